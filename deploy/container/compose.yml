@@ -20,7 +20,7 @@ x-store: &store
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   depends_on: [pd-1, pd-2, pd-3]
-  # The image asks a PD about its health; a store is asked by its status address instead, from outside.
+  # The health check of the image is for PD. Check a store from outside, at its status address.
   healthcheck:
     disable: true
 

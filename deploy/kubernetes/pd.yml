@@ -1,7 +1,7 @@
-# A group of three, each on a node of its own: `kubectl create namespace pd`, `kubectl apply -n pd -f deploy/kubernetes/`. The image is
-# built by deploy/container/Containerfile (the minimal one does); push it to where your nodes pull from, and name it here. Members find each other by
-# the names of the headless service, before they are ready: a group needs all its first members to begin. How to grow, and
-# what to do when a volume is lost: docs/deploy.md, "Kubernetes".
+# Three members, each on its own node: `kubectl create namespace pd`, `kubectl apply -n pd -f deploy/kubernetes/`.
+# Build the image with deploy/container/Containerfile (the minimal one is enough), push it to your registry, and name it below.
+# The headless service publishes members that are not ready yet, because the first start needs all of them.
+# To add members or replace a lost volume, see docs/deploy.md, "Kubernetes".
 apiVersion: v1
 kind: Service
 metadata:
@@ -26,7 +26,7 @@ spec:
   ports:
     - {name: client, port: 2379}
 ---
-# Two of three decide: never more than one may be taken away at a time.
+# A majority needs two members, so at most one may be evicted at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -44,7 +44,7 @@ metadata:
 spec:
   serviceName: pd-peer
   replicas: 3
-  # All at once at the start; updates still go one by one, each after the one before is ready.
+  # All pods start at once. Updates still replace one pod at a time, and wait until it is ready.
   podManagementPolicy: Parallel
   updateStrategy: {type: RollingUpdate}
   selector:
@@ -82,11 +82,11 @@ spec:
             # PD sends these names to clients and stores, so they must resolve in other namespaces, too.
             - --advertise-client-urls=http://$(POD_NAME).pd-peer.$(NAMESPACE).svc:2379
             - --advertise-peer-urls=http://$(POD_NAME).pd-peer.$(NAMESPACE).svc:2380
-            # One line for every pod and for ever: the first three begin the group together; whoever comes with an empty volume
-            # when it runs, a fourth one or one that lost its volume, joins it.
+            # This line never changes. The first three pods create the group together. Later, a pod with an empty volume
+            # joins the running group, whether it is a fourth pod or one that lost its volume.
             - --initial-cluster=pd-0=http://pd-0.pd-peer.$(NAMESPACE).svc:2380,pd-1=http://pd-1.pd-peer.$(NAMESPACE).svc:2380,pd-2=http://pd-2.pd-peer.$(NAMESPACE).svc:2380
-            # Each possible pod by its own name: the service `pd` leads to none of those that have no majority and are not ready, and
-            # it must not look as if no group ran. A name that nobody has yet does no harm, its own neither.
+            # List each possible pod. The service `pd` has no endpoints while the group lacks a majority, and a new pod would
+            # conclude that no group exists. Names of missing pods and the pod's own name do no harm.
             - --join=http://pd.$(NAMESPACE).svc:2379,http://pd-0.pd-peer.$(NAMESPACE).svc:2380,http://pd-1.pd-peer.$(NAMESPACE).svc:2380,http://pd-2.pd-peer.$(NAMESPACE).svc:2380,http://pd-3.pd-peer.$(NAMESPACE).svc:2380,http://pd-4.pd-peer.$(NAMESPACE).svc:2380
           env:
             - name: POD_NAME
@@ -98,18 +98,18 @@ spec:
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
-          # The process answers while it waits for the other members or joins; ten minutes cover a slow volume.
+          # The process answers while it waits for the other members or joins. The limit of 10 min allows for a slow volume.
           startupProbe:
             httpGet: {path: /livez, port: client}
             periodSeconds: 5
             failureThreshold: 120
-          # This process answers. Nothing about the group: a member must not be killed for what others lack.
+          # Checks only that this process answers. Kubernetes must not kill a member because others have failed.
           livenessProbe:
             httpGet: {path: /livez, port: client}
             periodSeconds: 10
             timeoutSeconds: 3
             failureThreshold: 6
-          # A leader that can serve is known here.
+          # Ready while this member knows a leader that can serve.
           readinessProbe:
             httpGet: {path: /readyz, port: client}
             periodSeconds: 2
@@ -117,8 +117,8 @@ spec:
             failureThreshold: 3
           lifecycle:
             # (Kubernetes 1.30 or newer.) After this pause and SIGTERM, a leader transfers leadership, which takes up to 2 s. The pause lets the
-            # services forget this member first, so that nobody new is sent to one that leaves. `pd-ctl member leader resign` has
-            # no place here: on a follower it would take leadership from a healthy leader.
+            # services forget this member first, so that no new client connects to it. Do not run `pd-ctl member leader resign`
+            # here. On a follower, it would take leadership from a healthy leader.
             preStop:
               sleep: {seconds: 2}
           resources:

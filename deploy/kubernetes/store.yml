@@ -1,4 +1,4 @@
-# Three stores. A store that is to go for good is drained first: `pd-ctl store delete ID`, see docs/stores.md.
+# Three stores. Drain a store before you remove it for good: `pd-ctl store delete ID`, see docs/stores.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -88,7 +88,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 3
             failureThreshold: 6
-          # Its Regions have caught up since the start: only then is the next store taken down.
+          # Ready when its Regions have caught up after the start. An update waits for this before it stops the next store.
           readinessProbe:
             httpGet: {path: /ready, port: status}
             periodSeconds: 2

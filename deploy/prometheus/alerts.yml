@@ -1,4 +1,4 @@
-# Few alerts: most come from the checks of the health status, which name one cause each. docs/health.md has the remedy of each code.
+# Most alerts come from the health checks, which name one cause each. docs/health.md has the remedy of each code.
 groups:
   - name: pd-group
     rules:
@@ -7,8 +7,8 @@ groups:
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: No PD leads - no timestamps, no scheduling
-          description: Elections take less than a second. See that a majority of members runs and reaches each other.
+          summary: PD has no leader, so there are no timestamps and no scheduling
+          description: Elections take less than a second. Check that a majority of the members runs, and that they reach each other.
       - alert: PdMemberMissing
         expr: up{job="pd"} == 0
         for: 1m
@@ -16,7 +16,7 @@ groups:
         annotations:
           summary: PD {{ $labels.instance }} does not answer
           description: Start it again, or replace it (docs/members.md).
-      # Of all that are scraped, count(up), a majority is floor(count / 2) + 1.
+      # count(up) is the number of members. A majority is floor(count / 2) + 1.
       - alert: PdMajorityAtStake
         expr: >-
           sum(up{job="pd"}) == floor(count(up{job="pd"}) / 2) + 1
@@ -24,71 +24,71 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: One more PD lost and nobody leads
+          summary: PD loses its majority if one more member fails
           description: '{{ $value }} members answer, which is just a majority.'
       - alert: PdMajorityLost
         expr: sum(up{job="pd"}) < floor(count(up{job="pd"}) / 2) + 1
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: Fewer PDs answer than a majority - nobody can lead
-          description: 'Only {{ $value }} answer. Start the others on their own folders, or see what parts them from Prometheus.'
+          summary: PD has lost its majority and cannot elect a leader
+          description: 'Only {{ $value }} of the members can be scraped. Start the others with their own data folders, or check their connection to Prometheus.'
       - alert: PdLeadMoves
         expr: sum(changes(etcd_server_is_leader{job="pd"}[15m])) > 4
         labels: {severity: warning}
         annotations:
-          summary: The lead moved more than twice within 15 min
-          description: Look at the disks (etcd_disk_wal_fsync_duration_seconds) and the network between the members.
+          summary: The PD leader changed more than twice within 15 min
+          description: Check the disks (etcd_disk_wal_fsync_duration_seconds) and the network between the members.
       - alert: PdLeaseLapsed
         expr: increase(pd_raft_lease_lapses_total{job="pd"}[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: The lease of {{ $labels.instance }} ran out while it led
-          description: Timestamps stood still meanwhile. Its disk or its way to the others is too slow.
-      # Buckets double; between two bounds a quantile is a guess. So these limits are bounds: 0.128 s and 0.064 s.
+          summary: The lease of the leader {{ $labels.instance }} expired
+          description: PD gave out no timestamps meanwhile. Check the disk of this member, and its connection to the others.
+      # A quantile is exact only at the bounds of the buckets. So these thresholds are such bounds: 0.128 s and 0.064 s.
       - alert: PdLogSyncSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="pd"}[5m]))) > 0.128
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Syncs of the Raft log of {{ $labels.instance }} take more than 128 ms
-          description: No write is faster than that. Give the log a disk of its own.
+          description: Every write waits for such a sync. Give the log a disk of its own.
       - alert: PdTimestampsSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(pd_server_handle_tso_duration_seconds_bucket{job="pd"}[5m]))) > 0.064
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Timestamps of {{ $labels.instance }} take more than 64 ms
-          description: See its processors and its lease (pd_raft_lease_age_seconds).
+          description: Check its CPU usage and its lease (pd_raft_lease_age_seconds).
       - alert: PdApplyLag
         expr: pd_raft_apply_lag_entries{job="pd"} > 1000
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: PD {{ $labels.instance }} applies {{ $value }} entries late
-          description: See its disk.
+          summary: PD {{ $labels.instance }} has {{ $value }} committed entries that it has not applied
+          description: Check its disk.
       - alert: PdQueueFills
         expr: pd_queue_waiting{job="pd"} / pd_queue_limit{job="pd"} > 0.8
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: The queue {{ $labels.queue }} of {{ $labels.instance }} is nearly full
-          description: What does not fit is refused or waits in the stores. See its processors.
+          description: When it is full, PD refuses requests or stores have to wait. Check the CPU usage of this member.
       - alert: PdPlannerDies
         expr: increase(pd_planner_deaths_total{job="pd"}[10m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: The planner of {{ $labels.instance }} died of a defect
-          description: A new one has begun and learns the cluster again from heartbeats; who dies often plans nothing. The log has the place; please report it.
+          summary: The planner of {{ $labels.instance }} panicked
+          description: A new planner learns the cluster again from heartbeats. Repeated panics stop all scheduling. Please report this bug with the log.
       - alert: PdPagePanics
         expr: increase(pd_dashboard_panics_total{job="pd"}[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: A request of the web page of {{ $labels.instance }} panicked
-          description: It did harm to that request only. The log has the place; please report it.
+          description: Only that request failed. Please report this bug with the log.
   # keep_firing_for (Prometheus 2.42): for up to 60 s, a new leader has not received all reports, so a check may be gone for
   # that long and come again.
-  - name: pd-verdict
+  - name: pd-health
     rules:
       - alert: PdAtRisk
         expr: max by (code) (pd_health_check{job="pd", severity="at-risk"}) > 0
@@ -119,8 +119,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.code }}: what should be done is refused'
-          description: '`pd-ctl status` names the reason; more by `pd-ctl why store ID`.'
+          summary: '{{ $labels.code }}: PD cannot do a necessary change'
+          description: '`pd-ctl status` names the reason. `pd-ctl why store ID` has the details.'
       - alert: PdAttention
         expr: max by (code) (pd_health_check{job="pd", severity="attention"}) > 0
         for: 1h

@@ -26,7 +26,7 @@ tests:
       - {eval_time: 10m, alertname: PdQueueFills, exp_alerts: []}
       - {eval_time: 10m, alertname: PdDegraded, exp_alerts: []}
 
-  # The leader is gone and nobody takes over; the group is at its last majority.
+  # The leader is gone, and no member takes over. The remaining members are just a majority.
   - interval: 15s
     input_series:
       - {series: 'up{job="pd", instance="a"}', values: '1+0x4 0+0x60'}
@@ -42,8 +42,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: No PD leads - no timestamps, no scheduling
-              description: Elections take less than a second. See that a majority of members runs and reaches each other.
+              summary: PD has no leader, so there are no timestamps and no scheduling
+              description: Elections take less than a second. Check that a majority of the members runs, and that they reach each other.
       - eval_time: 5m
         alertname: PdMemberMissing
         exp_alerts:
@@ -56,11 +56,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: One more PD lost and nobody leads
+              summary: PD loses its majority if one more member fails
               description: 2 members answer, which is just a majority.
       - {eval_time: 5m, alertname: PdMajorityLost, exp_alerts: []}
 
-  # One of three is left: that is no majority, and is not called one.
+  # One of three members is left. Only the alert for a lost majority fires.
   - interval: 15s
     input_series:
       - {series: 'up{job="pd", instance="a"}', values: '1+0x4 0+0x60'}
@@ -74,8 +74,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: Fewer PDs answer than a majority - nobody can lead
-              description: 'Only 1 answer. Start the others on their own folders, or see what parts them from Prometheus.'
+              summary: PD has lost its majority and cannot elect a leader
+              description: 'Only 1 of the members can be scraped. Start the others with their own data folders, or check their connection to Prometheus.'
 
   # Everything lies just below the limits (65 ms to 128 ms; 33 ms to 64 ms): nothing fires.
   - interval: 15s
@@ -111,10 +111,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: pd}
             exp_annotations:
-              summary: No PD leads - no timestamps, no scheduling
-              description: Elections take less than a second. See that a majority of members runs and reaches each other.
+              summary: PD has no leader, so there are no timestamps and no scheduling
+              description: Elections take less than a second. Check that a majority of the members runs, and that they reach each other.
 
-  # A slow disk, a lead that goes round, a full queue, slow timestamps, a planner that dies, a page that panics.
+  # A slow disk, frequent changes of the leader, a full queue, slow timestamps, a planner that dies, a page that panics.
   - interval: 15s
     input_series:
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="pd", instance="a", le="0.128"}', values: '0+0x60'}

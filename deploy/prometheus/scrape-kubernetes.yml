@@ -1,5 +1,5 @@
 # For a Prometheus that runs in the cluster of deploy/kubernetes/ and may list its pods (a ClusterRole with get, list and watch on
-# pods). Alerts and board ask for the jobs pd and store; what goes by the prometheus.io annotations has another job's name.
+# pods). Alerts and dashboard need the job names pd and store. Discovery by prometheus.io annotations gives other names.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -12,7 +12,7 @@ scrape_configs:
     kubernetes_sd_configs:
       - role: pod
     relabel_configs:
-      # Each named port of a pod is a target of its own: of members the one for clients counts.
+      # Each named port of a pod is a target of its own: keep only the client port of a member.
       - source_labels: [__meta_kubernetes_pod_label_app, __meta_kubernetes_pod_container_port_name]
         regex: pd;client
         action: keep

@@ -1,4 +1,4 @@
-# A whole configuration for a Prometheus of its own; or take rule_files and the two jobs into yours.
+# A complete configuration for a separate Prometheus. For an existing one, copy rule_files and the two jobs.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

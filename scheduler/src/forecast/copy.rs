@@ -71,7 +71,7 @@ fn unhindered(config: &Config) -> Config {
 fn stores_after(input: &ForecastInput, change: &ClusterChange) -> Result<Stores, Refusal> {
     let mut stores = input.stores.clone();
     for store in stores.iter_mut() {
-        // This passes within minutes.
+        // These conditions end within minutes, so the forecast ignores them.
         store.stats.is_busy = false;
         store.stats.is_stopping = false;
         store.stats.sending_snapshots = 0;
@@ -140,7 +140,7 @@ fn settled(view: RegionView, lost: &[StoreId]) -> RegionReport {
     let voters: SmallVec<[Peer; 5]> = voters.copied().collect();
     let is_down = |peer: &Peer| report.down.iter().any(|down| down.peer == peer.id);
     let lives = |peer: &Peer| !lost.contains(&peer.store) && !is_down(peer);
-    let has_majority = voters.iter().filter(|peer| lives(peer)).count() * 2 > voters.len();
+    let has_majority = report.meta.has_majority(lives);
     let leader_stays = voters.iter().any(|peer| peer.id == report.leader.id && lives(peer));
     if has_majority && !leader_stays {
         report.leader = voters.iter().find(|peer| lives(peer)).copied().unwrap_or(report.leader);

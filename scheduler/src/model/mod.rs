@@ -9,6 +9,7 @@ mod store;
 pub use id::{OperatorId, PeerId, RegionEpoch, RegionId, StoreId, Time};
 pub use load::{Load, LoadKind, LoadMeasure, StoreTraffic, Traffic};
 pub use rate::{LimitKind, Rate, StoreLimit, StoreWeights, Weight};
+pub(crate) use region::has_majority;
 pub use region::{DownPeer, Flow, Peer, PeerRole, Queries, RegionMeta, RegionReport, RegionView};
 pub use store::{
     NodeState, OnRecord, SlowTrend, StoreHealth, StoreLabel, StoreMeta, StoreState, StoreStats, StoreTrouble,

@@ -6,7 +6,7 @@ use super::peer::{PeerHealth, Reported, StoreStatus};
 use super::seating::Seating;
 use super::{RepairTimes, TroubleKinds};
 use crate::index::StoreSlot;
-use crate::model::{Peer, PeerId, PeerRole, StoreHealth};
+use crate::model::{Peer, PeerId, PeerRole, StoreHealth, has_majority};
 use crate::operator::{Cause, Step, TargetRole};
 use crate::rules::ResolvedList;
 
@@ -189,21 +189,16 @@ impl RegionFit {
 
     #[must_use]
     pub fn voters(&self) -> Voters {
-        let (mut new, mut old, mut healthy) = ((0, 0), (0, 0), 0);
-        for peer in &self.peers {
-            let (in_new, in_old) = match peer.peer.role {
-                PeerRole::Voter => (true, true),
-                PeerRole::IncomingVoter => (true, false),
-                PeerRole::DemotingVoter => (false, true),
-                PeerRole::Learner => continue,
-            };
-            let lives = !peer.health.state().is_lost();
-            new = (new.0 + usize::from(in_new), new.1 + usize::from(in_new && lives));
-            old = (old.0 + usize::from(in_old), old.1 + usize::from(in_old && lives));
-            healthy += usize::from(lives && !peer.health.is_pending);
+        let lives = |peer: &PeerFit| !peer.health.state().is_lost();
+        let (mut count, mut living, mut healthy) = (0, 0, 0);
+        for peer in self.peers.iter().filter(|p| p.peer.role != PeerRole::Learner) {
+            let is_in_new_half = peer.peer.role != PeerRole::DemotingVoter;
+            count += usize::from(is_in_new_half);
+            living += usize::from(is_in_new_half && lives(peer));
+            healthy += usize::from(lives(peer) && !peer.health.is_pending);
         }
-        let has_majority = |(count, living): (usize, usize)| living * 2 > count;
-        Voters { count: new.0, living: new.1, healthy, has_majority: has_majority(new) && has_majority(old) }
+        let has_majority = has_majority(self.peers.iter().map(|p| (p.peer.role, lives(p))));
+        Voters { count, living, healthy, has_majority }
     }
 
     /// The ways in which the Region does not satisfy its rules.

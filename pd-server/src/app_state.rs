@@ -1,4 +1,5 @@
-//! What HTTP and gRPC handlers share: access to the owners of this member's data.
+//! All owners of this member's data. Only the code that builds routes and services sees all of them. A handler names the
+//! parts that it uses.
 
 use std::sync::Arc;
 
@@ -9,22 +10,25 @@ use crate::cluster::LeaderSessions;
 use crate::config::Online;
 use crate::health::HealthMonitor;
 use crate::hot_history::HotHistory;
+use crate::leadership::Leadership;
 use crate::logging::AuditLog;
+use crate::member::{Members, Membership};
 use crate::metrics::Metrics;
 use crate::pd::Pd;
 use crate::service_middleware::ServiceMiddleware;
+use crate::state::Kv;
 
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct AppState {
     pub pd: Arc<Pd>,
-    /// What this member has while it leads.
+    /// The state that exists only while this member leads.
     pub sessions: LeaderSessions,
     /// The counters of this process.
     pub metrics: Arc<Metrics>,
     /// Computes the health status.
     pub health_monitor: Arc<HealthMonitor>,
-    /// Who may do what.
+    /// Checks the permissions of callers.
     pub access: AccessControl,
     pub audit: AuditLog,
     pub hot_history: HotHistory,
@@ -39,32 +43,33 @@ impl AppState {
         let audit = AuditLog::open(&pd.config.data_dir, &pd.config.name);
         let hot_history = HotHistory::open(&pd.config.data_dir);
         let middleware = ServiceMiddleware::new(pd.kv.clone(), audit.clone());
-        Self { pd, sessions, metrics, health_monitor: Arc::default(), access, audit, hot_history, middleware }
+        let health_monitor = Arc::new(HealthMonitor::new(Arc::clone(&pd), sessions.clone()));
+        Self { pd, sessions, metrics, health_monitor, access, audit, hot_history, middleware }
     }
 }
 
-// Most handlers ask for one of these parts.
-
-impl FromRef<AppState> for LeaderSessions {
-    fn from_ref(app: &AppState) -> Self {
-        app.sessions.clone()
-    }
+/// Lets handlers take a part as `State<Part>`.
+macro_rules! parts {
+    ($($part:ty = $($field:ident).+;)*) => {$(
+        impl FromRef<AppState> for $part {
+            fn from_ref(app: &AppState) -> Self {
+                Clone::clone(&app.$($field).+)
+            }
+        }
+    )*};
 }
 
-impl FromRef<AppState> for Arc<Pd> {
-    fn from_ref(app: &AppState) -> Self {
-        Arc::clone(&app.pd)
-    }
-}
-
-impl FromRef<AppState> for ServiceMiddleware {
-    fn from_ref(app: &AppState) -> Self {
-        app.middleware.clone()
-    }
-}
-
-impl FromRef<AppState> for Online {
-    fn from_ref(app: &AppState) -> Self {
-        app.pd.online.clone()
-    }
+parts! {
+    Arc<HealthMonitor> = health_monitor;
+    Arc<Metrics> = metrics;
+    Arc<Pd> = pd;
+    AuditLog = audit;
+    HotHistory = hot_history;
+    Kv = pd.kv;
+    LeaderSessions = sessions;
+    Leadership = pd.leadership;
+    Members = pd.members;
+    Membership = pd.membership;
+    Online = pd.online;
+    ServiceMiddleware = middleware;
 }

@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::app_state::AppState;
-use crate::config::Rotation;
+use crate::cluster::LeaderSessions;
+use crate::config::{Online, Rotation};
 use crate::logging::RotatingFile;
 use crate::wall_clock;
 
@@ -181,26 +181,26 @@ fn now_ms() -> i64 {
 }
 
 /// Records the hot Regions at intervals while this member leads.
-pub async fn follow(app: AppState, stop: CancellationToken) {
-    let (mut changes, mut last) = (app.pd.online.changes(), Instant::now());
+pub async fn follow(history: HotHistory, sessions: LeaderSessions, online: Online, stop: CancellationToken) {
+    let (mut changes, mut last) = (online.changes(), Instant::now());
     loop {
-        let interval = app.pd.online.now().schedule.hot_regions_write_interval.0.max(INTERVAL_MIN);
+        let interval = online.now().schedule.hot_regions_write_interval.0.max(INTERVAL_MIN);
         tokio::select! {
             () = stop.cancelled() => return,
             // The interval may have changed.
             changed = changes.changed() => if changed.is_err() { return },
             () = sleep(interval.saturating_sub(last.elapsed())) => {
                 last = Instant::now();
-                record(&app).await;
+                if online.now().schedule.hot_regions_reserved_days > 0 {
+                    record(history.clone(), &sessions).await;
+                }
             }
         }
     }
 }
 
-async fn record(app: &AppState) {
-    let session =
-        app.sessions.current().filter(|_| app.pd.online.now().schedule.hot_regions_reserved_days > 0);
-    let Some(cluster) = session.and_then(|session| session.cluster().ok()) else { return };
+async fn record(history: HotHistory, sessions: &LeaderSessions) {
+    let Some(cluster) = sessions.current().and_then(|session| session.cluster().ok()) else { return };
     let (mut records, now_ms) = (Vec::new(), now_ms());
     for kind in [LoadKind::Read, LoadKind::Write] {
         // This fails only at the end of the leader term.
@@ -210,7 +210,6 @@ async fn record(app: &AppState) {
             HotRegionRecord::new(peer, &cluster.regions().get_by_id(peer.region)?, kind, now_ms)
         }));
     }
-    let history = app.hot_history.clone();
     // The next records wait until these are written, so a disk that hangs blocks one thread at most.
     let _ = tokio::task::spawn_blocking(move || history.write(&records)).await;
 }

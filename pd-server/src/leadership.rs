@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 pub use self::confirmed::Confirmed;
+pub(crate) use self::confirmed::lease_holds;
 use self::leader_term::LeaderTerm;
 use crate::PD_GROUP;
 use crate::member::{Member, MemberId, Members, Membership};
@@ -141,8 +142,7 @@ impl Leadership {
             let state = self.state.borrow();
             (state.term, state.ready)
         };
-        let held = self.lease.check(BootTime::now());
-        if ready && held == Some(term.0) { Ok(term) } else { Err(NotLeader) }
+        if ready && lease_holds(&self.lease, term, BootTime::now()) { Ok(term) } else { Err(NotLeader) }
     }
 
     /// Like [`Leadership::check`], but waits up to [`HOLD_MAX`] while this member leads and is not ready.

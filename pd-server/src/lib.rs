@@ -19,6 +19,7 @@ mod clock_check;
 pub mod cluster;
 pub mod config;
 mod connection;
+mod data_folder;
 pub mod etcd;
 #[doc(hidden)]
 #[cfg(any(test, feature = "fuzz"))]

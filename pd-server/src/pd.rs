@@ -17,18 +17,20 @@ use tracing::{debug, info, warn};
 
 use crate::clock_check::Facts;
 use crate::config::{Config, Online};
+use crate::data_folder::DataFolder;
 use crate::gc::SafePoints;
 use crate::ids::Ids;
 use crate::keys::{self, Keys};
-use crate::leadership::Leadership;
+use crate::leadership::{Leadership, lease_holds};
 use crate::member::{
-    self, ClusterService, DataFolder, MemberDirectory, Members, Membership, PeerListeners, PeerRuntime,
-    RaftDirectory, StartError, Waiting,
+    self, ClusterService, MemberDirectory, Members, Membership, PeerListeners, PeerRuntime, RaftDirectory,
+    StartError, Waiting,
 };
 use crate::regions::{self, Regions, RegionsService, RegionsThread};
 use crate::restore::RestoredSnapshot;
 use crate::state::{Kv, Machine, Revision, StateView};
 use crate::take_over::{Inheritance, Origin};
+use crate::term::Term;
 use crate::tso::{self, TsoHandle, TsoThread, WallClock};
 use crate::{PD_GROUP, adopt};
 
@@ -64,7 +66,7 @@ pub struct Pd {
     running: Mutex<Option<Running>>,
 }
 
-/// What must end when the member stops.
+/// The tasks and threads that must end when the member stops.
 struct Running {
     stop: CancellationToken,
     /// These tasks end when `stop` is cancelled.
@@ -163,8 +165,10 @@ impl Pd {
         let kv = Kv::new(view, raft.clone());
         let online = Online::new(kv.clone(), &config.name, config.stated.clone());
         let timestamps = Arc::clone(&lease);
-        let (tso, tso_thread) =
-            tso::start(Arc::clone(&clock), Box::new(move |term, now| timestamps.check(now) == Some(term)))?;
+        let (tso, tso_thread) = tso::start(
+            Arc::clone(&clock),
+            Box::new(move |term, now| lease_holds(&timestamps, Term(term), now)),
+        )?;
         let caught_up = status.clone();
         let leadership =
             Leadership::new(raft.clone(), status, lease, kv.announced(), members.clone(), origin);

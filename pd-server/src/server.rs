@@ -35,7 +35,7 @@ use crate::member::Waiting;
 use crate::metrics::Metrics;
 use crate::pd::Pd;
 use crate::service_middleware::ServiceMiddleware;
-use crate::{access, grpc, health, hot_history, http, lease_log, limits, member, page};
+use crate::{access, grpc, hot_history, http, lease_log, limits, member, page};
 
 /// Interval of pings to a silent client. Without an answer within [`PING_TIMEOUT`], the connection is closed.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
@@ -163,8 +163,13 @@ pub async fn run(pd: Arc<Pd>, listeners: Listeners, stop: CancellationToken) -> 
     let metrics = Arc::new(Metrics::default());
     let sessions = LeaderSessions::start(Arc::clone(&pd), Arc::clone(&metrics), stop.clone());
     let app = AppState::new(pd, sessions, metrics);
-    tokio::spawn(health::watch(app.clone(), stop.clone()));
-    tokio::spawn(hot_history::follow(app.clone(), stop.clone()));
+    tokio::spawn(Arc::clone(&app.health_monitor).watch(stop.clone()));
+    tokio::spawn(hot_history::follow(
+        app.hot_history.clone(),
+        app.sessions.clone(),
+        app.pd.online.clone(),
+        stop.clone(),
+    ));
     tokio::spawn(lease_log::follow(app.pd.raft.clone(), stop.clone()));
     tokio::spawn(app.access.clone().follow(stop.clone()));
     tokio::spawn(keep_dr_state_file(app.pd.kv.clone(), app.pd.config.data_dir.clone(), stop.clone()));

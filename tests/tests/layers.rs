@@ -29,14 +29,12 @@ const LAYERS: [(&str, u8); 13] = [
     ("fuzz", 3),
 ];
 
-/// The modules of pd-server from the lowest layer to the highest. A module may use those of its own and of lower
-/// layers.
-const MODULES: [&[&str]; 11] = [
+/// The modules of pd-server from the lowest layer to the highest. A module may only use those of lower layers.
+const MODULES: &[&[&str]] = &[
     &[
         "address",
         "allocator",
         "clock_check",
-        "connection",
         "keys",
         "limits",
         "machine",
@@ -47,30 +45,60 @@ const MODULES: [&[&str]; 11] = [
         "trail",
         "wall_clock",
     ],
-    &["state"],
-    &["access", "etcd", "gc", "ids", "keyspaces", "restore", "take_over", "tso"],
-    // These know each other: the members of the group, who of them leads, and what they know of the Regions.
-    &["config", "leadership", "member", "placement_rules", "region_labels", "regions", "resource_control"],
-    &["adopt", "author", "logging", "pd"],
+    &["connection", "state"],
+    &["access", "etcd", "ids", "keyspaces", "restore", "tso"],
+    &["gc", "take_over"],
+    &["data_folder"],
+    &["config"],
+    &["author", "member", "placement_rules", "resource_control"],
+    &["leadership", "logging", "region_labels"],
+    &["regions", "service_middleware"],
+    &["adopt"],
+    &["pd"],
     &["cluster"],
-    &["app_state", "health", "hot_history", "service_middleware"],
+    &["health", "hot_history"],
+    &["app_state"],
     &["grpc"],
     &["http"],
     &["lease_log", "page"],
     &["server"],
 ];
 
+/// The only folders and files that use a module of a higher layer, each with that module. So these are all cycles.
+const CYCLES: [(&str, &str); 3] = [
+    // One transaction changes `max-replicas` and the default placement rule, which is made from the configuration.
+    ("config/online.rs", "placement_rules"),
+    // A leader that is to be removed transfers leadership first, and each leader term looks after the members.
+    ("member/", "leadership"),
+    // The peer URLs also serve the Regions to followers.
+    ("member/listen.rs", "regions"),
+];
+
+/// Folders and files in `pd-server/src` that may take all of `AppState`. Handlers name the parts that they use.
+const SEE_ALL_OWNERS: [&str; 5] = [
+    // These build the routes and services.
+    "app_state.rs",
+    "server.rs",
+    "grpc/services.rs",
+    "http/mod.rs",
+    // The data of the web page comes from nearly all owners.
+    "page/",
+];
+
 /// Names that only the edge of pd-server may use, each after its crate: messages of the gRPC API, and the statuses of
 /// answers. All other modules have types and errors of their own.
-const OF_THE_EDGE: [(&str, &str); 3] = [("proto::", "pdpb"), ("tonic::", "Status"), ("http::", "StatusCode")];
+const OF_THE_EDGE: [(&str, &str); 4] =
+    [("proto::", "pdpb"), ("proto::", "etcdserverpb"), ("tonic::", "Status"), ("http::", "StatusCode")];
 
 /// The edge of pd-server: folders and files in `pd-server/src`.
-const EDGE: [&str; 6] = [
+const EDGE: [&str; 7] = [
     "grpc/",
     "http/",
     // Services between the members. `grpc/` has those for stores and clients.
     "member/service.rs",
     "regions/service.rs",
+    // The client of `member/service.rs`. It compares the lists of members that it receives.
+    "member/joining.rs",
     // A member is stored as a `pdpb::Member` (docs/data-format.md).
     "member/register.rs",
     // The last heartbeat of a store is kept as it was received, because `GetStore` returns all of it.
@@ -162,7 +190,7 @@ fn modules_of_pd_server_use_lower_layers_only() -> Result<()> {
         .enumerate()
         .flat_map(|(layer, modules)| modules.iter().map(move |module| (*module, layer)))
         .collect();
-    let mut count = 0;
+    let (mut count, mut upwards) = (0, BTreeSet::new());
     for file in rust_files(&source)? {
         let path = file.strip_prefix(&source)?.to_string_lossy().into_owned();
         let module = path.split(['/', '.']).next().unwrap_or_default();
@@ -174,11 +202,36 @@ fn modules_of_pd_server_use_lower_layers_only() -> Result<()> {
         let text = fs::read_to_string(&file)?;
         for used in uses(&code_of(&text), "crate::") {
             let Some(below) = layers.get(used) else { continue };
-            ensure!(used == module || *below <= layer, "{path} uses {used}, which is in a higher layer");
+            if used != module && *below >= layer {
+                let cycle = CYCLES.into_iter().find(|(place, to)| path.starts_with(place) && *to == used);
+                upwards.insert(
+                    cycle.with_context(|| format!("{path} uses {used}, which is in no lower layer"))?,
+                );
+            }
             count += 1;
         }
     }
     ensure!(count > 300, "only {count} uses were read");
+    ensure!(upwards == BTreeSet::from(CYCLES), "only these cycles are left: {upwards:?}");
+    Ok(())
+}
+
+#[test]
+fn handlers_take_only_parts_of_the_app_state() -> Result<()> {
+    let source = root().join("pd-server/src");
+    let mut needed = BTreeSet::new();
+    for file in rust_files(&source)? {
+        let path = file.strip_prefix(&source)?.to_string_lossy().into_owned();
+        // The type of a router gives its handlers no access.
+        let code = code_of(&fs::read_to_string(&file)?)
+            .replace("use crate::app_state::AppState;", "")
+            .replace("Router<AppState>", "");
+        if code.contains("AppState") && !path.contains("tests") {
+            let place = SEE_ALL_OWNERS.into_iter().find(|place| path.starts_with(*place));
+            needed.insert(place.with_context(|| format!("{path} takes all of AppState: name the parts"))?);
+        }
+    }
+    ensure!(needed == BTreeSet::from(SEE_ALL_OWNERS), "only these take all of AppState: {needed:?}");
     Ok(())
 }
 

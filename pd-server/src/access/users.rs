@@ -90,7 +90,7 @@ pub enum UsersError {
     UnusablePassword,
     #[error("the name is too long: at most {NAME_BYTES_MAX} bytes are allowed")]
     LongName,
-    #[error("there is no room for more users, roles and permissions: remove some of them")]
+    #[error("the limit for users, roles and permissions is reached: remove some of them")]
     Full,
     #[error("users are being changed by others; try again")]
     Contended,

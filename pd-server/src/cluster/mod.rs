@@ -92,7 +92,7 @@ use crate::limits;
 use crate::metrics::Metrics;
 use crate::pd::Pd;
 use crate::regions::Loan;
-use crate::state::{KeyRange, KvError, Revision};
+use crate::state::{KeyRange, Kv, KvError, Revision};
 use crate::term::Term;
 use crate::tso::WallClock;
 use load::OwnerLoad;
@@ -166,10 +166,10 @@ impl Cluster {
         if pd.kv.get(&keys.cluster())?.is_none() {
             return Ok(None);
         }
-        let stores = load_stores(pd, keys)?;
+        let stores = load_stores(&pd.kv, keys)?;
         let first = routes::first_region(&pd.kv, keys, &stores)?;
         let cluster_version = store_changes::read_cluster_version(&pd.kv, keys)?;
-        let min_resolved = load_min_resolved(pd, keys)?;
+        let min_resolved = load_min_resolved(&pd.kv, keys)?;
         let seed = rand::random::<u64>();
         info!(term = term.0, seed, stores = stores.len(), %cluster_version, "the owner thread starts");
         // Subscribe before the settings are read, so that no change in between is missed.
@@ -362,8 +362,8 @@ async fn follow_configuration(
     }
 }
 
-fn load_stores(pd: &Pd, keys: &Keys) -> Result<Vec<metapb::Store>, KvError> {
-    let found = pd.kv.range(&KeyRange::between(keys.stores(), keys.stores_end()), 0, None)?;
+fn load_stores(kv: &Kv, keys: &Keys) -> Result<Vec<metapb::Store>, KvError> {
+    let found = kv.range(&KeyRange::between(keys.stores(), keys.stores_end()), 0, None)?;
     let decode = |kv: crate::state::KeyValue| {
         metapb::Store::decode(kv.value)
             .map_err(|error| KvError::Storage(format!("{}: {error}", String::from_utf8_lossy(&kv.key))))
@@ -371,8 +371,8 @@ fn load_stores(pd: &Pd, keys: &Keys) -> Result<Vec<metapb::Store>, KvError> {
     found.kvs.into_iter().map(decode).collect()
 }
 
-fn load_min_resolved(pd: &Pd, keys: &Keys) -> Result<MinResolved, KvError> {
-    let durable = match pd.kv.get(&keys.min_resolved_ts())? {
+fn load_min_resolved(kv: &Kv, keys: &Keys) -> Result<MinResolved, KvError> {
+    let durable = match kv.get(&keys.min_resolved_ts())? {
         Some(found) => keys::decode_hex(&found.value)
             .map_err(|error| KvError::Storage(format!("min_resolved_ts: {error}")))?,
         None => 0,

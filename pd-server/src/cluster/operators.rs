@@ -20,7 +20,7 @@ pub const KINDS: [(&str, u32); 8] = [
 /// The bits of an operator: its origin and what it changes.
 pub fn kind_bits(view: &OperatorView) -> u32 {
     let bit = |name: &str| KINDS.iter().find(|(known, _)| *known == name).map_or(0, |(_, bit)| *bit);
-    let producer = match view.kind {
+    let origin = match view.kind {
         OperatorKind::Admin => bit("admin"),
         OperatorKind::Replica => bit("replica"),
         OperatorKind::Region => bit("region"),
@@ -39,7 +39,7 @@ pub fn kind_bits(view: &OperatorView) -> u32 {
         Step::TransferLeader { .. } => bit("leader"),
         Step::SplitRegion { .. } | Step::MergeRegion { .. } => 0,
     });
-    content.fold(producer, |all, bit| all | bit)
+    content.fold(origin, |all, bit| all | bit)
 }
 
 /// The same as names: `admin,region,leader`.

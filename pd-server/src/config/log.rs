@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::member_config::Log;
 use super::{ConfigError, Flags, check_new_path, wrong};
-use crate::member;
+use crate::data_folder;
 
 /// Default size of a log file in MiB, as in tikv/pd. At this size, a new file starts.
 const LOG_FILE_MIB: u64 = 300;
@@ -113,7 +113,7 @@ impl LogConfig {
     pub(super) fn check_place(&self, data_dir: &Path) -> Result<(), String> {
         let Some(log) = self.file.as_deref() else { return Ok(()) };
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf());
-        if absolute(log).starts_with(absolute(data_dir)) && member::name_in(data_dir).is_none() {
+        if absolute(log).starts_with(absolute(data_dir)) && data_folder::name_in(data_dir).is_none() {
             return Err(format!(
                 "{} lies in the data folder {}, which only the member itself writes to; choose a file outside of it",
                 log.display(),

@@ -70,7 +70,7 @@ use self::member_config::{Dashboard, MemberConfig};
 use self::unapplied::SCHEDULERS;
 use crate::access::Rules;
 use crate::redaction::{Redaction, user_data};
-use crate::{address, member};
+use crate::{address, data_folder};
 
 /// Most members of a group. More members make every write slower and do not make the group safer.
 pub const MEMBERS_MAX: usize = 9;
@@ -166,11 +166,11 @@ impl Config {
         let folder = folder.filter(|folder| *folder != Path::new(""));
         let given_name = own.name.clone();
         // The host name can change, but the member in the folder keeps its name.
-        let kept_name = folder.as_deref().filter(|_| given_name.is_none()).and_then(member::name_in);
+        let kept_name = folder.as_deref().filter(|_| given_name.is_none()).and_then(data_folder::name_in);
         let is_kept_name = kept_name.is_some();
         let name = given_name.or(kept_name).unwrap_or_else(|| format!("pd-{}", host.name));
         check_name(&name).map_err(|reason| wrong("name", reason))?;
-        let is_new = || folder.as_deref().and_then(member::name_in).as_deref() != Some(name.as_str());
+        let is_new = || folder.as_deref().and_then(data_folder::name_in).as_deref() != Some(name.as_str());
         if let Some(found) = input::invisible(&name).filter(|_| is_new()) {
             return Err(wrong("name", format!("{name:?} has {found}; type it again")));
         }
@@ -292,7 +292,7 @@ impl Config {
         own.metric.job.get_or_insert_with(|| name.clone());
         // This may become the first configuration of the group, so it must be valid. Later, the group has its own. A rule
         // that an older version did not have must not keep a member from starting then.
-        if member::DataFolder::is_new(&data_dir) {
+        if data_folder::DataFolder::is_new(&data_dir) {
             let first = Settings::first(&stated);
             first
                 .validate(&ClusterConfig::default())

@@ -48,7 +48,7 @@ impl IncompleteMessages {
         let counted = bytes.min(limits::MESSAGE_BYTES_MAX);
         let full = |max: usize, whose: &str| {
             Status::resource_exhausted(format!(
-                "a message of {bytes} bytes finds no room: {} MiB {whose} are taken by messages that are not whole yet; try \
+                "a message of {bytes} bytes exceeds the memory limit: {} MiB {whose} are in use for incomplete messages; try \
                  again",
                 max >> 20
             ))

@@ -193,7 +193,7 @@ rpcs! { impl pd_server::Pd for PdService;
         request: Request<wire::GetRegionRequest>,
     ) -> PdResult<wire::GetRegionResponse> {
         if self.pd.regions.is_reading()
-            && let Some(answer) = regions::get_from_file(&self.pd, &self.sessions, request.get_ref()).await?
+            && let Some(answer) = regions::get_from_file(&self.pd.regions, &self.sessions, request.get_ref()).await?
         {
             return Ok(answer);
         }

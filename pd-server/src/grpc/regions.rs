@@ -14,7 +14,7 @@ use super::conversions::region_to_wire;
 use super::header::CallRefusal;
 use super::region_queries;
 use crate::cluster::{Cluster, LeaderSession, Routes};
-use crate::pd::Pd;
+use crate::regions::Regions;
 
 /// Most Regions in the answer to a scan, which is about 20 MiB. A client that receives this many continues from the
 /// last end key, as it does with a limit of its own.
@@ -92,11 +92,11 @@ pub async fn get_region(
 /// The Region that contains a key, from a leader that still reads its Regions after a start. None if its file does
 /// not have it. Then the call has to wait.
 pub async fn get_from_file(
-    pd: &Pd,
+    regions: &Regions,
     sessions: &ConfirmedSessions,
     request: &wire::GetRegionRequest,
 ) -> Result<Option<Response<wire::GetRegionResponse>>, Status> {
-    let unread = pd.regions.unread().await;
+    let unread = regions.unread().await;
     let Some(view) = unread.and_then(|unread| unread.get(&request.region_key)) else { return Ok(None) };
     let wire::Region { region, leader, .. } = region_to_wire(&view);
     let found = wire::GetRegionResponse { region, leader, ..Default::default() };

@@ -260,7 +260,7 @@ fn because(finding: &Finding) -> String {
     match cause {
         RegionCause::Store(store, trouble) => format!(" because store {store} {}", trouble.words()),
         RegionCause::PeerDown(store) => {
-            format!(" because leaders do not hear their peers on store {store}")
+            format!(" because leaders get no answer from their peers on store {store}")
         }
         RegionCause::AllStores(stores) => {
             format!(" because none of the {} is connected", count(stores, "store"))

@@ -5,21 +5,19 @@ use api::{Check, Code};
 
 use super::WAIT_MAX;
 use super::status::bare;
-use crate::app_state::AppState;
 use crate::gc::{self, Blocker};
 use crate::keys::Keys;
+use crate::state::Kv;
 use crate::tso::LOGICAL_BITS;
 
 /// An older need is reported. Backups and changefeeds that work need less, and TiDB keeps 10 min by default.
 const HELD_MS_MIN: u64 = 24 * 60 * 60 * 1_000;
 
-/// What needs the oldest snapshots. `None` also if the disk does not answer in time.
-pub async fn oldest_need(app: &AppState, cluster_id: u64, now_ms: u64) -> Option<Blocker> {
+/// The service or transaction that needs the oldest snapshots. `None` also if the disk does not answer in time.
+pub async fn oldest_need(kv: &Kv, cluster_id: u64, now_ms: u64) -> Option<Blocker> {
     let now_s = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
-    let read = app
-        .pd
-        .kv
-        .read_for_display(WAIT_MAX, move |kv| Ok(gc::oldest_need(kv, &Keys::new(cluster_id), now_s)));
+    let read =
+        kv.read_for_display(WAIT_MAX, move |kv| Ok(gc::oldest_need(kv, &Keys::new(cluster_id), now_s)));
     read.await.ok()?.ok()?
 }
 

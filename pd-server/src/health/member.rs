@@ -7,27 +7,27 @@ use futures::future::join_all;
 use raft_core::BootTime;
 use tls::Tls;
 
-use super::WAIT_MAX;
 use super::garbage;
 use super::security::MemberSecurity;
 use super::status::MemberPart;
+use super::{HealthMonitor, WAIT_MAX};
 use crate::PD_GROUP;
-use crate::app_state::AppState;
 use crate::keys::Keys;
 use crate::member::{MemberState, answers};
+use crate::pd::Pd;
 use crate::wall_clock::now_ms;
 
 /// A leader that is silent for this time counts as lost. It is as long as ten heartbeats and an election.
-const LEADER_HEARD: Duration = Duration::from_secs(1);
+const LEADER_SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// True if another member leads and has sent a message recently, or if this member leads and may answer.
-pub fn has_leader(app: &AppState) -> bool {
-    let state = app.pd.leadership.state();
+pub fn has_leader(pd: &Pd) -> bool {
+    let state = pd.leadership.state();
     if state.leading {
-        return app.pd.leadership.check().is_ok();
+        return pd.leadership.check().is_ok();
     }
-    let last_message = app.pd.raft.leader_heard(PD_GROUP);
-    state.leader.is_some() && last_message.is_some_and(|at| at + LEADER_HEARD >= BootTime::now())
+    let last_message = pd.raft.leader_heard(PD_GROUP);
+    state.leader.is_some() && last_message.is_some_and(|at| at + LEADER_SILENCE_MAX >= BootTime::now())
 }
 
 /// The first client URL without its scheme.
@@ -36,10 +36,10 @@ fn address(client_urls: &[String]) -> String {
 }
 
 /// Collects the current state.
-pub async fn look(app: &AppState) -> MemberPart {
-    let pd = &app.pd;
+pub async fn look(monitor: &HealthMonitor) -> MemberPart {
+    let pd = &monitor.pd;
     let state = pd.leadership.state();
-    let has_leader = has_leader(app);
+    let has_leader = has_leader(pd);
     let serves = pd.leadership.check().is_ok();
     let cluster_id = Some(pd.cluster_id()).filter(|id| *id != 0);
     let own = pd.members.own();
@@ -52,11 +52,11 @@ pub async fn look(app: &AppState) -> MemberPart {
     };
     let gc_need = async {
         match cluster_id.filter(|_| serves) {
-            Some(id) => garbage::oldest_need(app, id, now_ms()).await,
+            Some(id) => garbage::oldest_need(&pd.kv, id, now_ms()).await,
             None => None,
         }
     };
-    let (bootstrapped, (), gc_need) = tokio::join!(bootstrapped(app, cluster_id), asked, gc_need);
+    let (bootstrapped, (), gc_need) = tokio::join!(bootstrapped(monitor, cluster_id), asked, gc_need);
     let ahead_ms = pd.clock.unguarded_ms().saturating_sub(pd.clock.now_ms());
     let counters = pd.tso.counters();
     let newest_ms = counters.physical_ms.load(Relaxed).max(counters.first_ms.load(Relaxed));
@@ -77,7 +77,7 @@ pub async fn look(app: &AppState) -> MemberPart {
         leading: state.leading,
         serves,
         term: state.term.0,
-        no_leader_since_ms: app.health_monitor.no_leader_since_ms(),
+        no_leader_since_ms: monitor.no_leader_since_ms(),
         cluster_id,
         bootstrapped,
         others,
@@ -103,15 +103,15 @@ async fn ask_whether_they_run(tls: &Tls, others: &mut [MemberState]) {
 }
 
 /// True if the cluster is bootstrapped. `None` if the disk does not answer in time.
-async fn bootstrapped(app: &AppState, cluster_id: Option<u64>) -> Option<bool> {
+async fn bootstrapped(monitor: &HealthMonitor, cluster_id: Option<u64>) -> Option<bool> {
     // Without a cluster ID there is no cluster.
     let Some(id) = cluster_id else { return Some(false) };
     // A cluster stays bootstrapped.
-    if app.health_monitor.bootstrapped.load(Relaxed) {
+    if monitor.bootstrapped.load(Relaxed) {
         return Some(true);
     }
-    let found = app.pd.kv.read_for_display(WAIT_MAX, move |kv| kv.get(&Keys::new(id).cluster())).await;
+    let found = monitor.pd.kv.read_for_display(WAIT_MAX, move |kv| kv.get(&Keys::new(id).cluster())).await;
     let found = found.ok()?.is_some();
-    app.health_monitor.bootstrapped.fetch_or(found, Relaxed);
+    monitor.bootstrapped.fetch_or(found, Relaxed);
     Some(found)
 }

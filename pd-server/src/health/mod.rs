@@ -30,9 +30,9 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::app_state::AppState;
-use crate::cluster::LeaderSession;
+use crate::cluster::{LeaderSession, LeaderSessions};
 use crate::keys::Keys;
+use crate::pd::Pd;
 use crate::term::Term;
 use crate::wall_clock::now_ms;
 use failed_tombstones::FailedTombstone;
@@ -55,10 +55,11 @@ const LOOK: Duration = Duration::from_millis(250);
 /// Most key maps in memory. Each is kept for [`FRESH`], and a web page asks for one or two.
 const MAPS_MAX: usize = 8;
 
-/// Data that is kept between two computations of the health status. No caller waits for the planner longer than
+/// Computes the health status, and keeps data between two computations. No caller waits for the planner longer than
 /// [`WAIT_MAX`]. One task at a time asks the planner, and all callers read its last result.
-#[derive(Default)]
 pub struct HealthMonitor {
+    pd: Arc<Pd>,
+    sessions: LeaderSessions,
     /// Since when there is no leader, in ms since 1970. 0 while there is one.
     no_leader_since_ms: AtomicU64,
     /// True once this member has seen that the cluster is bootstrapped.
@@ -108,20 +109,6 @@ pub struct KeyMapAnswer {
     pub heard_permille: u16,
 }
 
-/// Computes the health status. The leader includes all that it knows about Regions and stores. Other members report
-/// only their own view. This takes at most about [`WAIT_MAX`], even if the planner or the disk hangs.
-pub async fn health(app: &AppState) -> Health {
-    let cluster = async {
-        match timeout(WAIT_MAX, leading(app)).await.ok().flatten() {
-            Some(session) => (app.health_monitor.cluster(&session).await, app.health_monitor.stuck_ms()),
-            None => (None, None),
-        }
-    };
-    let muted = app.health_monitor.mutes(app);
-    let ((cluster, planner_stuck_ms), member, muted) = tokio::join!(cluster, member::look(app), muted);
-    mutes::apply(status::health_status(cluster.as_ref(), &MemberPart { planner_stuck_ms, ..member }), &muted)
-}
-
 /// One number for each code, for the metric `pd_health_check{code,severity}`. It is 0 if there is no problem. A problem
 /// counts at least 1, because some checks describe a state of the whole cluster and have the count 0.
 pub fn counts(health: &Health) -> impl Iterator<Item = (Code, Severity, u64)> + '_ {
@@ -131,35 +118,65 @@ pub fn counts(health: &Health) -> impl Iterator<Item = (Code, Severity, u64)> + 
     })
 }
 
-/// The leader term, if this member may answer as the leader now. Does not wait for that.
-async fn leading(app: &AppState) -> Option<Arc<LeaderSession>> {
-    app.pd.leadership.check().ok()?;
-    app.sessions.serve().await.ok()
-}
-
-/// Notes when the group loses or gets a leader, and repeats the survey while this member leads. Runs until `stop` is
-/// cancelled.
-pub async fn watch(app: AppState, stop: CancellationToken) {
-    let mut changes = app.pd.leadership.subscribe();
-    let mut look = tokio::time::interval(LOOK);
-    look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            _ = look.tick() => {}
-            changed = changes.changed() => if changed.is_err() { return },
-        }
-        let has_leader = member::has_leader(&app);
-        app.health_monitor.note_leader(has_leader, now_ms());
-        // Nothing here waits for the planner, so the loss of a leader is noted even while the planner hangs.
-        match app.sessions.current() {
-            Some(session) => drop(app.health_monitor.begin(&session, PAUSE)),
-            None => *app.health_monitor.surveyed.lock() = None,
+impl HealthMonitor {
+    pub fn new(pd: Arc<Pd>, sessions: LeaderSessions) -> Self {
+        Self {
+            pd,
+            sessions,
+            no_leader_since_ms: AtomicU64::default(),
+            bootstrapped: AtomicBool::default(),
+            surveyed: Mutex::default(),
+            asked: Mutex::default(),
+            turn: Arc::default(),
+            mutes: Mutex::default(),
         }
     }
-}
 
-impl HealthMonitor {
+    /// Computes the health status. The leader includes all that it knows about Regions and stores. Other members report
+    /// only their own view. This takes at most about [`WAIT_MAX`], even if the planner or the disk hangs.
+    pub async fn health(self: &Arc<Self>) -> Health {
+        let cluster = async {
+            match timeout(WAIT_MAX, self.leading()).await.ok().flatten() {
+                Some(session) => (self.cluster(&session).await, self.stuck_ms()),
+                None => (None, None),
+            }
+        };
+        let muted = self.mutes();
+        let ((cluster, planner_stuck_ms), member, muted) = tokio::join!(cluster, member::look(self), muted);
+        mutes::apply(
+            status::health_status(cluster.as_ref(), &MemberPart { planner_stuck_ms, ..member }),
+            &muted,
+        )
+    }
+
+    /// The leader term, if this member may answer as the leader now. Does not wait for that.
+    async fn leading(&self) -> Option<Arc<LeaderSession>> {
+        self.pd.leadership.check().ok()?;
+        self.sessions.serve().await.ok()
+    }
+
+    /// Notes when the group loses or gets a leader, and repeats the survey while this member leads. Runs until `stop` is
+    /// cancelled.
+    pub async fn watch(self: Arc<Self>, stop: CancellationToken) {
+        let mut changes = self.pd.leadership.subscribe();
+        let mut look = tokio::time::interval(LOOK);
+        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                _ = look.tick() => {}
+                changed = changes.changed() => if changed.is_err() { return },
+            }
+            let has_leader = member::has_leader(&self.pd);
+            self.note_leader(has_leader, now_ms());
+            // Nothing here waits for the planner, so the loss of a leader is noted even while the planner hangs.
+            match self.sessions.current() {
+                Some(session) => drop(self.begin(&session, PAUSE)),
+                None => *self.surveyed.lock() = None,
+            }
+        }
+    }
+
     /// Since when there is no leader, in ms since 1970.
     pub fn no_leader_since_ms(&self) -> Option<u64> {
         Some(self.no_leader_since_ms.load(Relaxed)).filter(|since| *since > 0)
@@ -181,13 +198,13 @@ impl HealthMonitor {
     }
 
     /// The mutes that this member has applied. While its disk does not answer, the ones that were read last.
-    async fn mutes(&self, app: &AppState) -> Vec<Mute> {
-        let cluster_id = app.pd.cluster_id();
+    async fn mutes(&self) -> Vec<Mute> {
+        let cluster_id = self.pd.cluster_id();
         if cluster_id == 0 {
             return Vec::new();
         }
         let key = Keys::new(cluster_id).health_mutes();
-        if let Ok(found) = app.pd.kv.read_for_display(WAIT_MAX, move |kv| kv.get(&key)).await {
+        if let Ok(found) = self.pd.kv.read_for_display(WAIT_MAX, move |kv| kv.get(&key)).await {
             *self.mutes.lock() = found.map(|found| mutes::decode(&found.value)).unwrap_or_default();
         }
         self.mutes.lock().clone()

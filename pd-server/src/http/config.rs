@@ -47,7 +47,7 @@ pub fn routes() -> AppRoutes {
 
 /// This member's own configuration and the shared one. Each member answers for itself.
 async fn whole(State(pd): State<Arc<Pd>>, State(sessions): State<LeaderSessions>) -> Response<Body> {
-    let stores = stores(&pd, &sessions).await;
+    let stores = stores(&pd.kv, &sessions).await;
     json::ok(&process_document(&pd.config, log_level(&pd.config), &pd.online.now(), &stores))
 }
 
@@ -56,8 +56,8 @@ async fn defaults() -> Response<Body> {
     json::ok(&default_document())
 }
 
-async fn schedule(State(pd): State<Arc<Pd>>, State(sessions): State<LeaderSessions>) -> HttpResult {
-    let stores = stores(&pd, &sessions).await;
+async fn schedule(State(kv): State<Kv>, State(sessions): State<LeaderSessions>) -> HttpResult {
+    let stores = stores(&kv, &sessions).await;
     show(&sessions, |settings| schedule_section(settings, &stores)).await
 }
 
@@ -307,17 +307,17 @@ fn read_level(name: &str, value: &Value) -> Result<LogLevel, String> {
 }
 
 /// The stores that are not removed. Each is shown with its limit.
-async fn stores(pd: &Pd, sessions: &LeaderSessions) -> Vec<u64> {
+async fn stores(kv: &Kv, sessions: &LeaderSessions) -> Vec<u64> {
     if let Some(cluster) = sessions.current().and_then(|session| session.cluster().ok()) {
         return cluster.stores().present();
     }
-    let keys = Keys::new(pd.cluster_id());
+    let keys = Keys::new(kv.cluster_id().unwrap_or(0));
     let read = move |kv: &Kv| kv.range(&KeyRange::between(keys.stores(), keys.stores_end()), 0, None);
     let id = |kv: crate::state::KeyValue| {
         let store = metapb::Store::decode(kv.value).ok()?;
         (store.state() != metapb::StoreState::Tombstone).then_some(store.id)
     };
     // Without a readable state nothing else works either, so the limits are then omitted.
-    let found = pd.kv.off_thread(read).await;
+    let found = kv.off_thread(read).await;
     found.map(|found| found.kvs.into_iter().filter_map(id).collect()).unwrap_or_default()
 }

@@ -14,9 +14,9 @@ use serde::Serialize;
 use super::query::{self, Query};
 use super::store_view::ShortNumber;
 use super::{AppRoutes, HttpResult, bootstrapped, json, json_body, not_leader, units};
-use crate::app_state::AppState;
 use crate::cluster::{HotStore, LeaderSessions};
-use crate::hot_history::{HistoryFilter, HotRegionRecord};
+use crate::config::Online;
+use crate::hot_history::{HistoryFilter, HotHistory, HotRegionRecord};
 use crate::limits::LONG_READS;
 use crate::wall_clock;
 
@@ -109,15 +109,15 @@ struct HotHistoryView {
 }
 
 /// The hot Regions that this member has recorded. The body says which ones are wanted.
-async fn history(State(app): State<AppState>, body: Bytes) -> HttpResult {
+async fn history(State(online): State<Online>, State(history): State<HotHistory>, body: Bytes) -> HttpResult {
     let filter: HistoryFilter =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
-    let days = app.pd.online.now().schedule.hot_regions_reserved_days;
+    let days = online.now().schedule.hot_regions_reserved_days;
     let place = LONG_READS.take(1).await;
     let read = move || {
         // The read goes on if the client gives up, and keeps its place.
         let _place = place;
-        app.hot_history.read(&filter, days)
+        history.read(&filter, days)
     };
     let found = tokio::task::spawn_blocking(read).await.map_err(json::failed)?.map_err(json::bad_request)?;
     Ok(json::ok(&HotHistoryView { history_hot_region: Some(found).filter(|found| !found.is_empty()) }))

@@ -11,8 +11,9 @@ use super::leader_connection::nothing_done;
 use super::path::Path;
 use super::{json, not_leader};
 use crate::app_state::AppState;
-use crate::leadership::TransferError;
-use crate::member::MemberId;
+use crate::cluster::LeaderSessions;
+use crate::leadership::{Leadership, TransferError};
+use crate::member::{MemberId, Members};
 
 pub fn routes() -> Router<AppState> {
     Router::new()
@@ -31,47 +32,59 @@ struct LeaderView {
 }
 
 /// The leader, if it can serve.
-async fn leader(State(app): State<AppState>) -> Response<Body> {
-    match app.pd.leadership.wait_for_leader().await {
+async fn leader(
+    State(leadership): State<Leadership>,
+    State(sessions): State<LeaderSessions>,
+) -> Response<Body> {
+    match leadership.wait_for_leader().await {
         Some(leader) => json::ok(&LeaderView {
             name: leader.name,
             member_id: leader.id.0,
             peer_urls: leader.peer_urls,
             client_urls: leader.client_urls,
         }),
-        None => not_leader(&app.sessions),
+        None => not_leader(&sessions),
     }
 }
 
 /// Answers once leadership is transferred. A leader without other members keeps it, which is no error, as in tikv/pd.
-async fn resign(State(app): State<AppState>) -> Response<Body> {
-    let done = match app.pd.leadership.transfer(None).await {
-        Err(TransferError::NoTransferee) => Ok(app.pd.members.own().id),
+async fn resign(
+    State(leadership): State<Leadership>,
+    State(members): State<Members>,
+    State(sessions): State<LeaderSessions>,
+) -> Response<Body> {
+    let done = match leadership.transfer(None).await {
+        Err(TransferError::NoTransferee) => Ok(members.own().id),
         done => done,
     };
     match done {
         // Without `nothing_done`, because that mark lets the caller repeat the request at the next leader. That leader
         // would then resign, although the request meant the former one.
-        Err(TransferError::NotLeader(_)) => not_leader(&app.sessions),
-        done => answer(&app, done, "The resign command is submitted."),
+        Err(TransferError::NotLeader(_)) => not_leader(&sessions),
+        done => answer(&sessions, done, "The resign command is submitted."),
     }
 }
 
 /// Answers once leadership is transferred.
-async fn transfer(State(app): State<AppState>, Path(name): Path<String>) -> Response<Body> {
-    let Some(to) = app.pd.members.list().into_iter().find(|member| member.name == name) else {
-        let names: Vec<String> = app.pd.members.list().into_iter().map(|member| member.name).collect();
+async fn transfer(
+    State(leadership): State<Leadership>,
+    State(members): State<Members>,
+    State(sessions): State<LeaderSessions>,
+    Path(name): Path<String>,
+) -> Response<Body> {
+    let Some(to) = members.list().into_iter().find(|member| member.name == name) else {
+        let names: Vec<String> = members.list().into_iter().map(|member| member.name).collect();
         let text = format!("no valid pd to transfer etcd leader: {name} is none of {}", names.join(", "));
         return json::error(StatusCode::INTERNAL_SERVER_ERROR, &text);
     };
-    let done = app.pd.leadership.transfer(Some(to.id)).await;
-    answer(&app, done, "The transfer command is submitted.")
+    let done = leadership.transfer(Some(to.id)).await;
+    answer(&sessions, done, "The transfer command is submitted.")
 }
 
-fn answer(app: &AppState, done: Result<MemberId, TransferError>, words: &str) -> Response<Body> {
+fn answer(sessions: &LeaderSessions, done: Result<MemberId, TransferError>, words: &str) -> Response<Body> {
     match done {
         Ok(_) => json::ok(&words),
-        Err(TransferError::NotLeader(_)) => nothing_done(not_leader(&app.sessions)),
+        Err(TransferError::NotLeader(_)) => nothing_done(not_leader(sessions)),
         Err(error @ (TransferError::NoTransferee | TransferError::NotTaken(_))) => {
             let text = format!("leadership was not transferred: {error}");
             json::error(StatusCode::INTERNAL_SERVER_ERROR, &text)

@@ -13,9 +13,8 @@ use tracing::debug;
 
 use crate::access::{ClientCertificate, forward_certificate};
 use crate::author::{Author, FORWARDED_FOR};
-use crate::leadership::LeadershipState;
+use crate::leadership::{Leadership, LeadershipState};
 use crate::member::{Member, MemberId};
-use crate::pd::Pd;
 
 /// Longest time for one attempt to connect to the leader.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
@@ -75,15 +74,16 @@ pub async fn reach(tls: &Tls, member: &Member) -> Option<LeaderConnection> {
 }
 
 /// Sends the request to the leader and streams the answer back. If another member becomes leader, the old leader still
-/// has `last_words` to answer.
+/// has `late_answer_within` to answer.
 pub async fn send(
-    pd: &Pd,
+    leadership: &Leadership,
+    own_name: &str,
     reached: LeaderConnection,
     request: &Request<Bytes>,
-    last_words: Duration,
+    late_answer_within: Duration,
 ) -> Result<Response<Body>, ForwardError> {
     let LeaderConnection { leader, stream, authority } = reached;
-    let Some(outgoing) = outgoing(request, &authority, &pd.members.own().name) else {
+    let Some(outgoing) = outgoing(request, &authority, own_name) else {
         return Err(ForwardError::Nothing("the path cannot be passed on".to_owned()));
     };
     let (mut sender, connection) = match hyper::client::conn::http1::handshake(TokioIo::new(stream)).await {
@@ -96,12 +96,12 @@ pub async fn send(
             debug!(%error, "connection to the leader ended");
         }
     });
-    let mut leadership = pd.leadership.subscribe();
+    let mut leadership = leadership.subscribe();
     let leads_no_more = |state: &LeadershipState| state.leader.as_ref().map(|known| known.id) != Some(leader);
     let given_up = async {
         // A leader that hangs does not answer, but its successor can.
         let _ = leadership.wait_for(leads_no_more).await;
-        sleep(last_words).await;
+        sleep(late_answer_within).await;
     };
     let answered = tokio::select! {
         answered = timeout(ANSWER_MAX, sender.send_request(outgoing)) => answered,

@@ -1,5 +1,6 @@
 //! The members: list them, check their health, set their priority as leader, and remove them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -14,7 +15,9 @@ use super::leader_connection::nothing_done;
 use super::path::Path;
 use super::{HttpResult, json, json_body, not_leader, not_written};
 use crate::app_state::AppState;
-use crate::member::{Member, MemberChangeError, MemberId, MemberState, answers};
+use crate::cluster::LeaderSessions;
+use crate::member::{Member, MemberChangeError, MemberId, MemberState, Members, Membership, answers};
+use crate::pd::Pd;
 
 /// Longest time for an answer to a ping. A member that takes longer counts as unhealthy.
 const PING_LIMIT: Duration = Duration::from_secs(1);
@@ -41,16 +44,14 @@ struct MemberHealthView {
 
 /// The health of each member. The leader knows it from Raft, and other members ask each one. A member that clients
 /// cannot reach is unhealthy.
-async fn health(State(app): State<AppState>) -> Response<Body> {
-    let own = app.pd.members.own().id;
+async fn health(State(pd): State<Arc<Pd>>) -> Response<Body> {
+    let own = pd.members.own().id;
     let check = |member: Member| {
-        let app = app.clone();
+        let pd = &pd;
         async move {
-            let health = match app.pd.members.healthy(member.id) {
-                Some(healthy) => healthy && app.pd.members.wrong_url(member.id).is_none(),
-                None => {
-                    member.id == own || answers(&app.pd.config.tls, &member.client_urls, PING_LIMIT).await
-                }
+            let health = match pd.members.healthy(member.id) {
+                Some(healthy) => healthy && pd.members.wrong_url(member.id).is_none(),
+                None => member.id == own || answers(&pd.config.tls, &member.client_urls, PING_LIMIT).await,
             };
             MemberHealthView {
                 name: member.name,
@@ -60,7 +61,7 @@ async fn health(State(app): State<AppState>) -> Response<Body> {
             }
         }
     };
-    let all = future::join_all(app.pd.members.list().into_iter().map(check)).await;
+    let all = future::join_all(pd.members.list().into_iter().map(check)).await;
     json::ok(&all)
 }
 
@@ -117,13 +118,13 @@ impl From<&MemberState> for MemberView {
 }
 
 /// All members, and the leader if it can serve.
-async fn members(State(app): State<AppState>) -> Response<Body> {
-    let leader = app.pd.leadership.wait_for_leader().await;
-    let states = app.pd.members.states();
+async fn members(State(pd): State<Arc<Pd>>) -> Response<Body> {
+    let leader = pd.leadership.wait_for_leader().await;
+    let states = pd.members.states();
     let leader = leader.and_then(|leader| states.iter().find(|state| state.member.id == leader.id));
     let leader = leader.map(MemberView::from);
     json::ok(&MembersView {
-        header: HeaderView { cluster_id: app.pd.cluster_id() },
+        header: HeaderView { cluster_id: pd.cluster_id() },
         members: states.iter().map(MemberView::from).collect(),
         etcd_leader: leader.clone(),
         leader,
@@ -131,40 +132,54 @@ async fn members(State(app): State<AppState>) -> Response<Body> {
 }
 
 /// Removes the member with this name. A member that is already removed gives the same answer.
-async fn delete_by_name(State(app): State<AppState>, Path(name): Path<String>) -> HttpResult {
-    let found = app.pd.members.list().into_iter().find(|member| member.name == name);
-    let Some(id) = found.map(|member| member.id).or_else(|| app.pd.members.removed_id(&name)) else {
+async fn delete_by_name(
+    State(members): State<Members>,
+    State(membership): State<Membership>,
+    State(sessions): State<LeaderSessions>,
+    Path(name): Path<String>,
+) -> HttpResult {
+    let found = members.list().into_iter().find(|member| member.name == name);
+    let Some(id) = found.map(|member| member.id).or_else(|| members.removed_id(&name)) else {
         return Err(unknown(&name));
     };
-    Ok(match app.pd.membership.remove(id).await {
+    Ok(match membership.remove(id).await {
         Ok(_) => json::ok(&format!("removed, pd: {name}")),
         Err(MemberChangeError::NotFound) => unknown(&name),
-        Err(error) => refused(&app, &error),
+        Err(error) => refused(&sessions, &error),
     })
 }
 
-async fn delete_by_id(State(app): State<AppState>, Path(text): Path<String>) -> HttpResult {
+async fn delete_by_id(
+    State(membership): State<Membership>,
+    State(sessions): State<LeaderSessions>,
+    Path(text): Path<String>,
+) -> HttpResult {
     let Ok(id) = text.parse() else {
         return Err(json::bad_request(format!("strconv.ParseUint: parsing {text:?}: invalid syntax")));
     };
-    app.pd.membership.remove(MemberId(id)).await.map_err(|error| refused(&app, &error))?;
+    membership.remove(MemberId(id)).await.map_err(|error| refused(&sessions, &error))?;
     Ok(json::ok(&format!("removed, pd: {id}")))
 }
 
 /// Sets the priority of a member as leader: `{"leader-priority": 3}`. Other properties are ignored, as in tikv/pd.
-async fn set_property(State(app): State<AppState>, Path(name): Path<String>, body: Bytes) -> HttpResult {
-    let Some(id) = app.pd.members.list().into_iter().find(|member| member.name == name).map(|found| found.id)
-    else {
+async fn set_property(
+    State(members): State<Members>,
+    State(membership): State<Membership>,
+    State(sessions): State<LeaderSessions>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> HttpResult {
+    let Some(id) = members.list().into_iter().find(|member| member.name == name).map(|found| found.id) else {
         return Err(unknown(&name));
     };
     let properties: serde_json::Map<String, serde_json::Value> =
         json_body::parse(&body).map_err(json::bad_body)?;
     let Some(value) = properties.get(LEADER_PRIORITY) else { return Ok(json::ok(&"success")) };
     let Some(priority) = whole(value) else { return Err(json::bad_request("bad format leader priority")) };
-    Ok(match app.pd.membership.set_priority(id, priority).await {
+    Ok(match membership.set_priority(id, priority).await {
         Ok(()) => json::ok(&"success"),
         Err(MemberChangeError::NotFound) => unknown(&name),
-        Err(error) => refused(&app, &error),
+        Err(error) => refused(&sessions, &error),
     })
 }
 
@@ -181,10 +196,10 @@ fn unknown(name: &str) -> Response<Body> {
 }
 
 /// The answer of tikv/pd when its etcd refuses, with our reason.
-fn refused(app: &AppState, error: &MemberChangeError) -> Response<Body> {
+fn refused(sessions: &LeaderSessions, error: &MemberChangeError) -> Response<Body> {
     let reason = match error {
         // This is checked first, so nothing was done.
-        MemberChangeError::NotLeader(_) => return nothing_done(not_leader(&app.sessions)),
+        MemberChangeError::NotLeader(_) => return nothing_done(not_leader(sessions)),
         // Tools know this text.
         MemberChangeError::NotFound => {
             "etcdserver: member not found: etcdserver: member not found".to_owned()

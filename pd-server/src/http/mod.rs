@@ -120,7 +120,8 @@ pub fn routes(app: &AppState) -> Router {
         .merge(store_limits::routes())
         .merge(stores::routes());
     // The metrics have no limit for long answers, because monitoring is needed most while readers are slow.
-    bounded(finished(app, routes), &limits::V1_ANSWERS).merge(finished(app, metrics::routes(app)))
+    bounded(finished(app, routes), &limits::V1_ANSWERS)
+        .merge(finished(app, metrics::routes(&app.metrics, &app.pd)))
 }
 
 /// The routes under `/pd/api/v2`, except those of the dashboard: our own, and tikv/pd's.

@@ -4,6 +4,7 @@
 //! It also ensures that an answer is sent only if this member still led after it read the state. A request that can be
 //! repeated safely (a read, or one without an effect) is sent to the next leader within the same wait.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -16,8 +17,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::leader_connection::{self, ForwardError, LeaderConnection};
 use super::refusal::{is_v2, refusal};
 use super::{audit, body_limit};
-use crate::app_state::AppState;
-use crate::leadership::NotLeader;
+use crate::leadership::{Leadership, NotLeader};
+use crate::logging::AuditLog;
+use crate::pd::Pd;
 use crate::term::Term;
 
 /// Longest wait for a leader that answers. An election takes less than a second.
@@ -67,13 +69,18 @@ struct Failure {
 }
 
 /// Passes a request to this member's handlers, or forwards it to the leader.
-pub async fn forward(State(app): State<AppState>, request: Request, next: Next) -> Response<Body> {
+pub async fn forward(
+    State(pd): State<Arc<Pd>>,
+    State(log): State<AuditLog>,
+    request: Request,
+    next: Next,
+) -> Response<Body> {
     let request = match body_limit::whole(request).await {
         Ok(request) => request,
         Err(refused) => return refused,
     };
     if is_answered_here(request.uri().path()) {
-        return run(&app, &request, next).await;
+        return run(&log, &request, next).await;
     }
     let is_read = request.method().is_safe();
     // The second API does not wait for a leader. It answers at once, and says when to ask again.
@@ -85,7 +92,7 @@ pub async fn forward(State(app): State<AppState>, request: Request, next: Next) 
     };
     let deadline = Instant::now() + wait;
     let failure = loop {
-        let failure = match ask(&app, &request, &next, deadline).await {
+        let failure = match ask(&pd, &log, &request, &next, deadline).await {
             Ok(answer) => return answer,
             Err(failure) => failure,
         };
@@ -95,7 +102,7 @@ pub async fn forward(State(app): State<AppState>, request: Request, next: Next) 
         sleep(RETRY).await;
     };
     if has_own_view {
-        return run(&app, &request, next).await;
+        return run(&log, &request, next).await;
     }
     let Failure { mut text, is_undone } = failure;
     if !is_read && !is_undone {
@@ -107,17 +114,26 @@ pub async fn forward(State(app): State<AppState>, request: Request, next: Next) 
 
 /// One attempt, on this member or on the leader.
 async fn ask(
-    app: &AppState,
+    pd: &Pd,
+    log: &AuditLog,
     request: &http::Request<Bytes>,
     next: &Next,
     deadline: Instant,
 ) -> Result<Response<Body>, Failure> {
     let is_forwarded = request.headers().contains_key(leader_connection::REDIRECTOR);
-    match find_leader(app, is_forwarded, deadline).await {
-        LeaderLocation::Here(term) => lead(app, term, request, next.clone()).await,
+    match find_leader(pd, is_forwarded, deadline).await {
+        LeaderLocation::Here(term) => lead(&pd.leadership, log, term, request, next.clone()).await,
         LeaderLocation::There(leader) => {
             let late_answer_within = late_answer_within(request.method(), request.uri().path());
-            leader_connection::send(&app.pd, leader, request, late_answer_within).await.map_err(|lost| {
+            leader_connection::send(
+                &pd.leadership,
+                &pd.members.own().name,
+                leader,
+                request,
+                late_answer_within,
+            )
+            .await
+            .map_err(|lost| {
                 let (reason, is_undone) = match lost {
                     ForwardError::Nothing(reason) => (reason, true),
                     ForwardError::Unknown(reason) => (reason, false),
@@ -145,12 +161,13 @@ async fn ask(
 /// member's state is sent only if the member led in the same term after it read the state. This includes refusals,
 /// because a client takes "not found" as "removed". For a streamed list, it holds only for the start.
 async fn lead(
-    app: &AppState,
+    leadership: &Leadership,
+    log: &AuditLog,
     term: Term,
     request: &http::Request<Bytes>,
     next: Next,
 ) -> Result<Response<Body>, Failure> {
-    let answer = run(app, request, next).await;
+    let answer = run(log, request, next).await;
     if answer.headers().contains_key(leader_connection::NOT_LEADER) {
         let text = "not leader: leadership was lost before the request was handled".to_owned();
         return Err(Failure { text, is_undone: true });
@@ -158,15 +175,15 @@ async fn lead(
     if stands_without_leadership(request.method(), request.uri().path(), answer.status()) {
         return Ok(answer);
     }
-    let confirmed = app.pd.leadership.confirm(term, answer).await.map_err(|NotLeader| Failure {
+    let confirmed = leadership.confirm(term, answer).await.map_err(|NotLeader| Failure {
         text: "not leader: leadership was lost before the answer".to_owned(),
         is_undone: false,
     })?;
     Ok(confirmed.into_inner())
 }
 
-async fn run(app: &AppState, request: &http::Request<Bytes>, next: Next) -> Response<Body> {
-    audit::follow(app, request, next.run(request.clone().map(Body::from))).await
+async fn run(log: &AuditLog, request: &http::Request<Bytes>, next: Next) -> Response<Body> {
+    audit::follow(log, request, next.run(request.clone().map(Body::from))).await
 }
 
 /// True if the answer is valid although this member no longer leads. This holds for a successful change of the leader.
@@ -214,17 +231,17 @@ enum LeaderLocation {
 }
 
 /// Searches for the leader until it can be reached or `deadline` is over. Makes at least one attempt.
-async fn find_leader(app: &AppState, is_forwarded: bool, deadline: Instant) -> LeaderLocation {
+async fn find_leader(pd: &Pd, is_forwarded: bool, deadline: Instant) -> LeaderLocation {
     loop {
-        if let Ok(term) = app.pd.leadership.serve().await {
+        if let Ok(term) = pd.leadership.serve().await {
             return LeaderLocation::Here(term);
         }
         if is_forwarded {
             return LeaderLocation::NotHere;
         }
-        if let Ok(Some(leader)) = timeout_at(deadline, app.pd.leadership.wait_for_leader()).await
-            && leader.id != app.pd.members.own().id
-            && let Some(reached) = leader_connection::reach(&app.pd.config.tls, &leader).await
+        if let Ok(Some(leader)) = timeout_at(deadline, pd.leadership.wait_for_leader()).await
+            && leader.id != pd.members.own().id
+            && let Some(reached) = leader_connection::reach(&pd.config.tls, &leader).await
         {
             return LeaderLocation::There(reached);
         }

@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
+use crate::app_state::AppState;
 use crate::cluster::LeaderSessions;
 use crate::config::{Config, Flags};
 use crate::metrics::Metrics;

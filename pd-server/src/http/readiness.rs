@@ -12,8 +12,10 @@ use super::json;
 use super::leader_connection::nothing_done;
 use super::query::Query;
 use crate::app_state::AppState;
+use crate::cluster::LeaderSessions;
 use crate::grpc;
-use crate::member::Waiting;
+use crate::leadership::Leadership;
+use crate::member::{Members, Waiting};
 
 /// The routes of a member that has not joined its group yet. It is alive and answers a ping. It is not ready, and says
 /// what it waits for. All other requests are refused with the same text.
@@ -92,11 +94,15 @@ struct Described;
         (status = 503, description = "This member's part in the group is over, or did not begin"),
     )
 )]
-async fn ready(State(app): State<AppState>, query: Query) -> Response<Body> {
-    if let Some(membership_end) = app.pd.members.parted() {
+async fn ready(
+    State(members): State<Members>,
+    State(sessions): State<LeaderSessions>,
+    query: Query,
+) -> Response<Body> {
+    if let Some(membership_end) = members.parted() {
         return not_ready(&membership_end.text);
     }
-    let cluster = app.sessions.current().and_then(|session| session.cluster().ok());
+    let cluster = sessions.current().and_then(|session| session.cluster().ok());
     let region_loaded = match &cluster {
         None => true,
         Some(cluster) => cluster.plan(|planner, _| planner.is_prepared()).await.unwrap_or(true),
@@ -131,8 +137,8 @@ async fn alive() -> Response<Body> {
         (status = 503, description = "None is, or this member is not in its group", body = String, content_type = "text/plain"),
     )
 )]
-async fn has_leader(State(app): State<AppState>) -> Response<Body> {
-    match unfit(&app).await {
+async fn has_leader(State(members): State<Members>, State(leadership): State<Leadership>) -> Response<Body> {
+    match unfit(&members, &leadership).await {
         None => words(StatusCode::OK, "ok\n"),
         Some(Unfit::Parted(text)) => not_ready(&text),
         Some(Unfit::NoLeader) => {
@@ -148,8 +154,8 @@ struct ReadinessView<'a> {
 }
 
 /// The same in the form of etcd, which tikv/pd embeds.
-async fn health(State(app): State<AppState>) -> Response<Body> {
-    match unfit(&app).await {
+async fn health(State(members): State<Members>, State(leadership): State<Leadership>) -> Response<Body> {
+    match unfit(&members, &leadership).await {
         None => reported(StatusCode::OK, &ReadinessView { health: "true", reason: "" }),
         Some(Unfit::Parted(text)) => unhealthy(&text),
         Some(Unfit::NoLeader) => unhealthy("RAFT NO LEADER"),
@@ -169,12 +175,12 @@ enum Unfit {
     NoLeader,
 }
 
-async fn unfit(app: &AppState) -> Option<Unfit> {
+async fn unfit(members: &Members, leadership: &Leadership) -> Option<Unfit> {
     // This comes first, because a member that left its group may still know the leader.
-    if let Some(membership_end) = app.pd.members.parted() {
+    if let Some(membership_end) = members.parted() {
         return Some(Unfit::Parted(membership_end.text));
     }
-    let leader = app.pd.leadership.wait_for_leader().await;
+    let leader = leadership.wait_for_leader().await;
     leader.is_none().then_some(Unfit::NoLeader)
 }
 

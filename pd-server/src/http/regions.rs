@@ -17,7 +17,6 @@ use crate::cluster::{LeaderSessions, RegionFilter, RegionScan};
 use crate::keyspaces::{self, KeyMode, KeyspaceError, KeyspaceRef};
 use crate::redaction;
 
-/// Its routes.
 pub fn routes() -> AppRoutes {
     Router::new()
         .route("/pd/api/v1/region/id/{id}", get(by_id))

@@ -9,7 +9,7 @@ use axum::routing::{delete, get, post};
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use proto::metapb::{self, NodeState, StoreState};
-use scheduler::{StoreHealth, StoreSummary};
+use scheduler::{DISCONNECTED_MS, StoreHealth, StoreSummary};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -140,7 +140,10 @@ async fn remove(
         let Ok(summaries) = summaries(&cluster).await else { return Err(not_leader(&sessions)) };
         let health = summaries.get(&id).map(|summary| summary.health);
         if health.is_some_and(StoreHealth::sends_heartbeats) {
-            let text = format!("store {id} is not lost: it sent a heartbeat within the last 20 s");
+            let text = format!(
+                "store {id} is not lost: it sent a heartbeat within the last {} s",
+                DISCONNECTED_MS / 1_000
+            );
             return Err(json::bad_request(text));
         }
         if health.is_some_and(StoreHealth::is_awaited) {

@@ -1,5 +1,7 @@
 //! The answers of the leader. They are sent only after a check of the lease (rule 1, item 10).
 
+use raft_core::{BootTime, Lease};
+
 use super::{Leadership, NotLeader};
 use crate::term::Term;
 
@@ -25,6 +27,14 @@ impl Leadership {
     pub fn confirm_now<T>(&self, term: Term, answer: T) -> Result<Confirmed<T>, NotLeader> {
         confirmed(self.check(), term, answer)
     }
+}
+
+/// The check of the lease: whether this member holds it for `term`. The caller must have read `now` just before.
+///
+/// Timestamps call this directly. They have their term and the time already, so [`Leadership::check`] would cost them
+/// another lock and another reading of the clock.
+pub(crate) fn lease_holds(lease: &Lease, term: Term, now: BootTime) -> bool {
+    lease.check(now) == Some(term.0)
 }
 
 fn confirmed<T>(leads: Result<Term, NotLeader>, term: Term, answer: T) -> Result<Confirmed<T>, NotLeader> {

@@ -70,7 +70,7 @@ pub(super) fn not_removable(why: NotRemovable, member: &Member, register: &Regis
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::folder::AgreedMember;
+    use crate::data_folder::AgreedMember;
 
     #[test]
     fn a_refused_removal_names_who_does_not_answer() {

@@ -65,16 +65,16 @@ impl Membership {
     ///
     /// # Errors
     /// This member is not the leader, or the group refuses the new member.
-    pub async fn add(&self, greeting: &[u8]) -> Result<Member, MemberChangeError> {
+    pub async fn add(&self, handshake: &[u8]) -> Result<Member, MemberChangeError> {
         // A separate task finishes the change even if the new member disconnects.
-        let (membership, greeting) = (self.clone(), greeting.to_vec());
-        let addition = tokio::spawn(async move { membership.add_now(&greeting).await });
+        let (membership, handshake) = (self.clone(), handshake.to_vec());
+        let addition = tokio::spawn(async move { membership.add_now(&handshake).await });
         addition.await.unwrap_or(Err(MemberChangeError::Slow))
     }
 
-    async fn add_now(&self, greeting: &[u8]) -> Result<Member, MemberChangeError> {
+    async fn add_now(&self, handshake: &[u8]) -> Result<Member, MemberChangeError> {
         let unwanted = |refusal: HandshakeRefusal| MemberChangeError::Unwanted(refusal.to_string());
-        let newcomer = MemberIdentity::parse(greeting).map_err(unwanted)?;
+        let newcomer = MemberIdentity::parse(handshake).map_err(unwanted)?;
         let _one = self.one.lock().await;
         let (term, keys) = self.lead().await?;
         let register = self.members.directory().register();

@@ -14,13 +14,13 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 
 use super::StartError;
-use super::folder::AgreedMember;
 use super::identity::{Agreed, MemberIdentity};
 use super::member_directory::MemberDirectory;
 use super::membership_end::RemovalSource;
 use super::waiting::Waiting;
 use super::{Member, MemberId};
 use crate::address;
+use crate::data_folder::AgreedMember;
 use crate::tso::ClockReading;
 
 /// Timeout of one handshake.

@@ -11,10 +11,10 @@ use tls::Tls;
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 
-use super::super::folder::DataFolder;
 use super::super::{listen, register};
 use super::*;
 use crate::config::{Config, Flags};
+use crate::data_folder::DataFolder;
 use crate::keys::{self, Keys};
 use crate::state::{Machine, testing};
 use crate::tso::WallClock;

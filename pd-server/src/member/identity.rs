@@ -4,9 +4,9 @@
 use bytes::Bytes;
 use prost::Message;
 
-use super::folder::AgreedMember;
 use super::register::Register;
 use super::{Member, MemberId};
+use crate::data_folder::AgreedMember;
 
 /// The handshake message of a member. Members of other versions read it too, so fields may be added but never changed.
 #[derive(Clone, PartialEq, prost::Message)]

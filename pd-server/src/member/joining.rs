@@ -13,12 +13,12 @@ use tracing::{info, warn};
 use super::MemberId;
 use super::StartError;
 use super::discovery::MemberRefused;
-use super::folder::AgreedMember;
 use super::member_directory::MemberDirectory;
 use super::service::{MemberCallError, ask_for_members, ask_to_join};
 use super::startup::texts;
 use super::waiting::Waiting;
 use crate::config::ServerUrl;
+use crate::data_folder::AgreedMember;
 
 /// Pause between two rounds of requests.
 const ASK_PAUSE: Duration = Duration::from_millis(500);
@@ -108,8 +108,8 @@ pub(crate) async fn join(
                 // yet.
                 continue;
             }
-            let greeting = directory.identity().to_bytes();
-            match ask_to_join(directory.tls(), &url, own.peer_urls.clone(), &greeting).await {
+            let handshake = directory.identity().to_bytes();
+            match ask_to_join(directory.tls(), &url, own.peer_urls.clone(), &handshake).await {
                 Ok(members) => {
                     let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
                     info!(url, members = names.join(", "), "the group accepted this member as a learner");

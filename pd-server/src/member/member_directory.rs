@@ -16,13 +16,13 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
-use super::folder::{AgreedMember, Agreement, DataFolder};
 use super::identity::{Agreed, HandshakeRefusal, MemberIdentity, judge};
 use super::membership_end::{MembershipEnd, RemovalSource};
 use super::register::Register;
 use super::url_check::WrongUrl;
 use super::{Member, MemberId};
 use crate::config::{Config, InitialMember};
+use crate::data_folder::{AgreedMember, Agreement, DataFolder};
 use crate::state::StateView;
 use crate::tso::{ClockReading, WallClock};
 use crate::{COMPATIBLE_VERSION, PD_GROUP, program_version};
@@ -324,8 +324,8 @@ impl MemberDirectory {
 
     /// Handles the handshake of another member, and refuses it if the sender is not in the group. `reading` is the
     /// sender's clock if this member started the handshake.
-    pub(crate) fn meet(&self, greeting: &[u8], reading: Option<ClockReading>) -> Result<(), String> {
-        let theirs = MemberIdentity::parse(greeting).map_err(|refusal| refusal.to_string())?;
+    pub(crate) fn meet(&self, handshake: &[u8], reading: Option<ClockReading>) -> Result<(), String> {
+        let theirs = MemberIdentity::parse(handshake).map_err(|refusal| refusal.to_string())?;
         if theirs.removed_id != 0 {
             // The sender may be a member that this one does not know yet, because this one may have been away for long.
             // A removal notice has no other content.

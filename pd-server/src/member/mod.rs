@@ -3,7 +3,6 @@
 mod change_error;
 mod changes;
 mod discovery;
-mod folder;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
 mod identity;
@@ -28,7 +27,6 @@ mod waiting;
 pub use change_error::MemberChangeError;
 pub use changes::Membership;
 pub use discovery::MemberRefused;
-pub use folder::FolderError;
 pub use members::Members;
 pub use membership_end::{MembershipEnd, MembershipEndReason, RemovalSource};
 pub use service::ClusterService;
@@ -37,7 +35,6 @@ pub use url_check::WrongUrl;
 pub use waiting::Waiting;
 
 pub(crate) use discovery::keep_up;
-pub(crate) use folder::{DataFolder, name_in};
 pub(crate) use joining::{OtherClusters, look_before_joining};
 pub(crate) use listen::{PeerListeners, bind};
 pub(crate) use member_directory::MemberDirectory;
@@ -47,12 +44,9 @@ pub(crate) use raft_directory::RaftDirectory;
 pub(crate) use register::{put, put_leader, to_record};
 pub(crate) use startup::begin;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-/// A member's Raft ID. It is chosen at random when the data folder is created, is never 0, and is never used again.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct MemberId(pub u64);
+pub use crate::data_folder::{FolderError, MemberId};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {

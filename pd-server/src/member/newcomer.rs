@@ -97,7 +97,7 @@ pub(super) fn has_forgotten(member: &Member) -> MemberChangeError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::folder::AgreedMember;
+    use crate::data_folder::AgreedMember;
 
     fn identity(name: &str, id: u64) -> MemberIdentity {
         MemberIdentity {

@@ -6,9 +6,9 @@ use prost::Message;
 use proto::pdpb;
 use tracing::warn;
 
-use super::folder::AgreedMember;
 use super::identity::MemberIdentity;
 use super::{Member, MemberId};
+use crate::data_folder::AgreedMember;
 use crate::keys::Keys;
 use crate::state::{Compare, KeyRange, KeyValue, Op, StateView, Txn};
 

@@ -15,12 +15,12 @@ use tracing::info;
 
 use super::StartError;
 use super::discovery::agree;
-use super::folder::{AgreedMember, DataFolder, FolderError};
 use super::joining::{join, runs, until_runs};
 use super::member_directory::MemberDirectory;
 use super::waiting::Waiting;
 use crate::PD_GROUP;
 use crate::config::{Config, ServerUrl};
+use crate::data_folder::{AgreedMember, DataFolder, FolderError};
 use crate::state::Machine;
 
 /// Starts this member's part of the group. A new member first waits for the agreement of all members, or until the

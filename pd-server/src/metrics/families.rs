@@ -27,6 +27,11 @@ impl Families {
         self.family(name, help, MetricType::HISTOGRAM)
     }
 
+    /// Adds families with other names.
+    pub fn append(&mut self, other: Families) {
+        self.0.extend(other.0);
+    }
+
     /// Adds a gauge without labels.
     pub fn gauge(&mut self, name: &str, help: &str, value: f64) {
         self.gauges(name, help).put(&[], value);

@@ -53,9 +53,9 @@ pub fn own(app: &AppState, meter: &Meter, folder: &Arc<Folder>) -> MemberRow {
     }
 }
 
-/// What rows are made with.
+/// The sources of the data in a row.
 #[derive(Clone, Copy)]
-pub struct Means<'a> {
+pub struct RowSources<'a> {
     pub meter: &'a Meter,
     /// Measures this member's data folder.
     pub folder: &'a Arc<Folder>,
@@ -68,16 +68,16 @@ pub struct Others(Mutex<BTreeMap<MemberId, MemberRow>>);
 
 impl Others {
     /// All members by ID. Other members are asked only if `depth` asks for rows.
-    pub async fn rows(&self, app: &AppState, means: Means<'_>, depth: Depth) -> Vec<MemberRow> {
+    pub async fn rows(&self, app: &AppState, sources: RowSources<'_>, depth: Depth) -> Vec<MemberRow> {
         let members = app.pd.members.list();
         let own_id = app.pd.members.own().id;
         let asked = members.iter().map(async |member| {
             if member.id == own_id {
-                return own(app, means.meter, means.folder);
+                return own(app, sources.meter, sources.folder);
             }
             match depth {
                 Depth::Figures => self.kept(member, None),
-                Depth::Rows => self.ask(member, means.fetch).await,
+                Depth::Rows => self.ask(member, sources.fetch).await,
             }
         });
         let mut rows = join_all(asked).await;

@@ -30,8 +30,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::app_state::AppState;
+use crate::limits;
 use crate::wall_clock::now_ms;
-use crate::{health, limits};
 use fetch::Fetch;
 use folder::Folder;
 use leaders::Leaders;
@@ -141,8 +141,12 @@ impl Source for PageSource {
                         None => None,
                     }
                 },
-                others.rows(&app, members::Means { meter: &meter, folder: &folder, fetch: &fetch }, depth),
-                health::health(&app),
+                others.rows(
+                    &app,
+                    members::RowSources { meter: &meter, folder: &folder, fetch: &fetch },
+                    depth
+                ),
+                app.health_monitor.health(),
                 members::gc_safe_point(&app)
             );
             let as_of_ms = now_ms();

@@ -17,7 +17,6 @@ use super::meter::{Meter, Rates};
 use super::{now_ms, operators, stores};
 use crate::app_state::AppState;
 use crate::cluster::{Cluster, KnownStore, OperatorCounts, PlannerQueries, Stores};
-use crate::health;
 use crate::keys::{self, Keys};
 use crate::leadership::Confirmed;
 use crate::state::Kv;
@@ -76,7 +75,7 @@ impl Viewer {
             },
         };
         let rates = meter.rates(app);
-        let (health, timestamps) = tokio::join!(health::health(app), timestamps(app, rates));
+        let (health, timestamps) = tokio::join!(app.health_monitor.health(), timestamps(app, rates));
         let figures = figures(rates, &snapshot);
         let is_deep = depth == Depth::Rows;
         let view = View {

@@ -2,21 +2,22 @@
 //! it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use api::Code;
 use proto::metapb::{self, NodeState};
 use scheduler::{DrState, StoreHealth};
 
 use super::planned::PlannerMetrics;
-use crate::app_state::AppState;
 use crate::cluster::Cluster;
-use crate::health;
+use crate::config::Online;
+use crate::health::{self, HealthMonitor};
 use crate::metrics::Families;
 
 /// Writes the count of each health check. Each member exports its own view and does not ask the leader, so this works
 /// without a leader, too. `ONE_MEMBERS_VIEW` is left out, because Prometheus also scrapes the leader.
-pub async fn write_health(out: &mut Families, app: &AppState) {
-    let health = health::health(app).await;
+pub async fn write_health(out: &mut Families, monitor: &Arc<HealthMonitor>) {
+    let health = monitor.health().await;
     let help = "Count of each health check, as this member sees it. 0: no problem.";
     let mut family = out.gauges("pd_health_check", help);
     let reported = health::counts(&health).filter(|(code, ..)| *code != Code::OneMembersView);
@@ -26,9 +27,9 @@ pub async fn write_health(out: &mut Families, app: &AppState) {
 }
 
 /// Writes stores by state, their limits and the planner's work.
-pub fn write(out: &mut Families, app: &AppState, cluster: &Cluster, planned: Option<&PlannerMetrics>) {
+pub fn write(out: &mut Families, online: &Online, cluster: &Cluster, planned: Option<&PlannerMetrics>) {
     write_states(out, cluster, planned);
-    write_limits(out, app, cluster);
+    write_limits(out, online, cluster);
     write_dr_auto_sync(out, cluster);
     let load = cluster.load();
     let help = "Working time of the planner since this member became leader.";
@@ -81,7 +82,7 @@ const STATES: [&str; 8] = [
 ];
 /// States that depend on the last heartbeat. For a store in service, one of them is 1. All are 0 while a new leader
 /// still waits for the store's first heartbeat.
-const HEARD: [&str; 4] =
+const HEARTBEAT_STATES: [&str; 4] =
     ["store_up_count", "store_disconnected_count", "store_unhealth_count", "store_down_count"];
 
 const fn heartbeat_state(health: StoreHealth) -> Option<&'static str> {
@@ -101,7 +102,7 @@ fn write_states(out: &mut Families, cluster: &Cluster, planned: Option<&PlannerM
     // zeros without an ID.
     let mut numbers: BTreeMap<(&str, &str, u64), f64> = BTreeMap::new();
     if stores.table.is_empty() {
-        numbers.extend(STATES.iter().chain(&HEARD).map(|state| ((*state, "tikv", 0), 0.0)));
+        numbers.extend(STATES.iter().chain(&HEARTBEAT_STATES).map(|state| ((*state, "tikv", 0), 0.0)));
     }
     for record in stores.table.values() {
         let (engine, id) = (engine(&record.meta), record.meta.id);
@@ -109,7 +110,7 @@ fn write_states(out: &mut Families, cluster: &Cluster, planned: Option<&PlannerM
         let mut add = |state: &'static str, by: f64| *numbers.entry((state, engine, id)).or_default() += by;
         let known = planned.and_then(|planned| planned.stores.get(&id));
         if known.is_some() {
-            HEARD.into_iter().for_each(|state| add(state, 0.0));
+            HEARTBEAT_STATES.into_iter().for_each(|state| add(state, 0.0));
         }
         match record.meta.node_state() {
             NodeState::Removed => {
@@ -146,8 +147,8 @@ fn write_states(out: &mut Families, cluster: &Cluster, planned: Option<&PlannerM
     }
 }
 
-fn write_limits(out: &mut Families, app: &AppState, cluster: &Cluster) {
-    let settings = app.pd.online.now();
+fn write_limits(out: &mut Families, online: &Online, cluster: &Cluster) {
+    let settings = online.now();
     let help = "Store limits: replicas that may be added to a store or removed from it per minute.";
     let mut family = out.gauges("pd_cluster_store_limit", help);
     for record in cluster.stores().table.values() {

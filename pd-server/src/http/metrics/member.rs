@@ -8,10 +8,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use raft_core::{BootTime, Counters};
 
 use crate::PD_GROUP;
-use crate::app_state::AppState;
+use crate::cluster::LeaderSessions;
 use crate::keys::{self, Keys};
 use crate::limits;
-use crate::metrics::Families;
+use crate::metrics::{Families, Metrics};
+use crate::pd::Pd;
 use crate::state::Kv;
 use crate::tso;
 
@@ -21,9 +22,9 @@ const PURPOSE: (&str, &str) = ("purpose", "leader election");
 const DISK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Registers the counters of Raft, timestamps and writes, which are lock-free, and those of the process.
-pub fn register(app: &AppState) {
-    let (pd, started) = (Arc::clone(&app.pd), SystemTime::now());
-    app.metrics.register(move |out| {
+pub fn register(metrics: &Metrics, pd: Arc<Pd>) {
+    let started = SystemTime::now();
+    metrics.register(move |out| {
         write_log(out, pd.raft.counters());
         write_timestamps(out, pd.tso.counters());
         write_txns(out, &pd.kv);
@@ -32,18 +33,18 @@ pub fn register(app: &AppState) {
 }
 
 /// Writes the member's state, which must be read anew for each scrape.
-pub async fn write(out: &mut Families, app: &AppState) {
-    write_leading(out, app);
-    write_raft(out, app);
-    write_state(out, app).await;
-    write_queues(out, app);
+pub async fn write(out: &mut Families, pd: &Pd, sessions: &LeaderSessions) {
+    write_leading(out, pd);
+    write_raft(out, pd);
+    write_state(out, pd).await;
+    write_queues(out, pd, sessions);
 }
 
-fn write_leading(out: &mut Families, app: &AppState) {
-    let leads = if app.pd.leadership.check().is_ok() { 1.0 } else { 0.0 };
+fn write_leading(out: &mut Families, pd: &Pd) {
+    let leads = if pd.leadership.check().is_ok() { 1.0 } else { 0.0 };
     out.gauge("etcd_server_is_leader", "1 on the leader while it may answer, otherwise 0.", leads);
     out.gauges("service_member_role", "1 on the leader, otherwise 0.").put(&[("service", "PD")], leads);
-    let Some(lease) = app.pd.raft.lease(PD_GROUP) else { return };
+    let Some(lease) = pd.raft.lease(PD_GROUP) else { return };
     let (left, age) = lease.age(BootTime::now()).unwrap_or_default();
     let help = "Time until the leader's lease ends unless it is renewed. 0 without a lease.";
     out.gauges("pd_lease_local_ttl_remaining_seconds", help).put(&[PURPOSE], left.as_secs_f64());
@@ -53,8 +54,8 @@ fn write_leading(out: &mut Families, app: &AppState) {
     out.counter("pd_raft_lease_lapses_total", help, lease.lapses() as f64);
 }
 
-fn write_raft(out: &mut Families, app: &AppState) {
-    let Some(status) = app.pd.raft.status(PD_GROUP) else { return };
+fn write_raft(out: &mut Families, pd: &Pd) {
+    let Some(status) = pd.raft.status(PD_GROUP) else { return };
     let status = status.borrow().clone();
     let help = "Term and indexes of the members' Raft group.";
     let mut family = out.gauges("pd_server_etcd_state", help);
@@ -69,7 +70,7 @@ fn write_raft(out: &mut Families, app: &AppState) {
     // Only the leader has a view of the others.
     let help = "On the leader: entries that a member lacks.";
     let mut behind = out.gauges("pd_member_lag_entries", help);
-    let name = |id: u64| app.pd.members.get(crate::member::MemberId(id)).map_or(id.to_string(), |m| m.name);
+    let name = |id: u64| pd.members.get(crate::member::MemberId(id)).map_or(id.to_string(), |m| m.name);
     for other in &status.progress {
         behind.put(&[("to", &name(other.id))], status.last.saturating_sub(other.matched) as f64);
     }
@@ -131,9 +132,9 @@ fn write_txns(out: &mut Families, kv: &Kv) {
     writes.tally(&[("result", "failed")], &failed, 1e-9);
 }
 
-async fn write_state(out: &mut Families, app: &AppState) {
-    let folder = app.pd.config.data_dir.join("state");
-    let on_disk = app.pd.kv.read_for_display(DISK_TIMEOUT, move |kv| {
+async fn write_state(out: &mut Families, pd: &Pd) {
+    let folder = pd.config.data_dir.join("state");
+    let on_disk = pd.kv.read_for_display(DISK_TIMEOUT, move |kv| {
         let stored = kv.cluster_id().map(|id| kv.get(&Keys::new(id).alloc_id())).transpose()?.flatten();
         let reserved = stored.and_then(|kv| keys::decode_be(&kv.value).ok()).unwrap_or(0);
         Ok((folder_bytes(&folder), reserved))
@@ -143,7 +144,7 @@ async fn write_state(out: &mut Families, app: &AppState) {
         let help = "Bytes of the replicated state on disk.";
         out.gauge("etcd_mvcc_db_total_size_in_bytes", help, bytes as f64);
     }
-    let Some(cluster_id) = app.pd.kv.cluster_id() else { return };
+    let Some(cluster_id) = pd.kv.cluster_id() else { return };
     let help = "The ID of the cluster, as a label.";
     let label = format!("cluster{cluster_id}");
     out.gauges("pd_cluster_metadata", help).put(&[("type", &label)], 0.0);
@@ -151,7 +152,7 @@ async fn write_state(out: &mut Families, app: &AppState) {
         let help = "Highest reserved ID. IDs are reserved in blocks.";
         out.gauges("pd_cluster_id", help).put(&[("type", "idalloc")], reserved as f64);
     }
-    let settings = app.pd.online.now();
+    let settings = pd.online.now();
     let (schedule, replication) = (&settings.schedule, &settings.replication);
     let mut family = out.gauges("pd_config_status", "Numeric items of the group's configuration.");
     for (name, value) in [
@@ -171,13 +172,12 @@ async fn write_state(out: &mut Families, app: &AppState) {
 }
 
 /// Writes the queues of every member, and those of the cluster's owner on the leader.
-fn write_queues(out: &mut Families, app: &AppState) {
-    let (raft, raft_limit) = app.pd.raft.inbox_depth();
-    let load =
-        app.sessions.current().and_then(|session| session.cluster().ok()).map(|cluster| cluster.load());
+fn write_queues(out: &mut Families, pd: &Pd, sessions: &LeaderSessions) {
+    let (raft, raft_limit) = pd.raft.inbox_depth();
+    let load = sessions.current().and_then(|session| session.cluster().ok()).map(|cluster| cluster.load());
     let mut queues = vec![("raft".to_owned(), raft, raft_limit)];
     // Each destination has a queue. This is the longest.
-    if let Some((waiting, limit)) = app.pd.peers.upgrade().map(|peers| peers.longest_queue()) {
+    if let Some((waiting, limit)) = pd.peers.upgrade().map(|peers| peers.longest_queue()) {
         queues.push(("raft-messages".to_owned(), waiting, limit));
     }
     if let Some(load) = load {

@@ -20,9 +20,12 @@ use axum::routing::get;
 use http::{HeaderValue, Response, StatusCode};
 
 use self::region_kinds::RegionKinds;
-use super::json;
-use crate::app_state::AppState;
-use crate::cluster::PlannerQueries;
+use super::{AppRoutes, json};
+use crate::cluster::{LeaderSession, LeaderSessions, PlannerQueries};
+use crate::health::HealthMonitor;
+use crate::leadership::{Confirmed, NotLeader};
+use crate::metrics::{Families, Metrics};
+use crate::pd::Pd;
 
 /// The content type of the text format.
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
@@ -35,35 +38,53 @@ struct ScrapeState {
     region_kinds: RegionKinds,
 }
 
-/// Creates the route. Call this only once per [`AppState`], because it also registers the member's counters.
-pub fn routes(app: &AppState) -> Router<AppState> {
-    member::register(app);
+/// Creates the route. Call this only once per [`Metrics`], because it also registers the member's counters.
+pub fn routes(metrics: &Metrics, pd: &Arc<Pd>) -> AppRoutes {
+    member::register(metrics, Arc::clone(pd));
     let shared = Arc::new(ScrapeState::default());
-    Router::new()
-        .route("/metrics", get(move |State(app): State<AppState>| async move { scrape(&app, &shared).await }))
+    let handler = move |metrics, pd, sessions, monitor| scrape(metrics, pd, sessions, monitor, shared);
+    Router::new().route("/metrics", get(handler))
 }
 
-async fn scrape(app: &AppState, shared: &ScrapeState) -> Response<Body> {
-    let mut out = app.metrics.gather();
-    member::write(&mut out, app).await;
-    cluster::write_health(&mut out, app).await;
-    let session = app.sessions.current().filter(|_| app.pd.leadership.check().is_ok());
-    if let Some(session) = &session {
-        resource_groups::write(&mut out, &session.resource_groups.all());
-    }
-    if let Some(session) = session
-        && let Ok(cluster) = session.cluster()
+async fn scrape(
+    State(metrics): State<Arc<Metrics>>,
+    State(pd): State<Arc<Pd>>,
+    State(sessions): State<LeaderSessions>,
+    State(monitor): State<Arc<HealthMonitor>>,
+    shared: Arc<ScrapeState>,
+) -> Response<Body> {
+    let mut out = metrics.gather();
+    member::write(&mut out, &pd, &sessions).await;
+    cluster::write_health(&mut out, &monitor).await;
+    if let Some(session) = sessions.current()
+        && let Ok(confirmed) = of_leader(&session, &metrics, &shared).await
     {
+        out.append(confirmed.into_inner());
+    }
+    json::with_type(StatusCode::OK, TEXT, Body::from(out.into_text()))
+}
+
+/// The metrics that only the leader exports. A member that loses leadership while it collects them exports none.
+async fn of_leader(
+    session: &Arc<LeaderSession>,
+    metrics: &Metrics,
+    shared: &ScrapeState,
+) -> Result<Confirmed<Families>, NotLeader> {
+    // Without a lease, the work would be in vain.
+    session.confirm_now(())?;
+    let (mut out, online) = (Families::default(), &session.pd.online);
+    resource_groups::write(&mut out, &session.resource_groups.all());
+    if let Ok(cluster) = session.cluster() {
         let planned = planned::ask(&shared.asking, &cluster).await;
-        cluster::write(&mut out, app, &cluster, planned.as_ref());
-        stores::write_counts(&mut out, &app.metrics.stores, &cluster.stores().table);
+        cluster::write(&mut out, online, &cluster, planned.as_ref());
+        stores::write_counts(&mut out, &metrics.stores, &cluster.stores().table);
         let placement = planned.as_ref().map(|planned| &planned.placement);
-        shared.region_kinds.write(&mut out, &session, &cluster, placement).await;
+        shared.region_kinds.write(&mut out, session, &cluster, placement).await;
         if let Some(planned) = planned {
             stores::write(&mut out, &cluster, &planned.stores);
             planned.hot_regions.write(&mut out, &cluster.stores().table);
-            planned.write(&mut out, &app.pd.online, cluster.is_recovering());
+            planned.write(&mut out, online, cluster.is_recovering());
         }
     }
-    json::with_type(StatusCode::OK, TEXT, Body::from(out.into_text()))
+    session.confirm_now(out)
 }

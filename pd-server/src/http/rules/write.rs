@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::FromRequestParts;
+use axum::extract::{FromRef, FromRequestParts};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Response, StatusCode};
@@ -15,10 +15,9 @@ use serde_json::Value;
 use tracing::warn;
 
 use super::check_enabled;
-use crate::app_state::AppState;
 use crate::author::Author;
 use crate::cluster::{CallError, Cluster, ForecastError, LeaderSession, LeaderSessions, RuleChangeError};
-use crate::config::Draft;
+use crate::config::{Draft, Online};
 use crate::health::forecast::reported;
 use crate::http::path::Path;
 use crate::http::query::Query;
@@ -38,7 +37,7 @@ struct RuleOperation {
     delete_by_id_prefix: bool,
 }
 
-/// What a handler needs to change rules.
+/// Extracts everything that a handler needs to change rules.
 pub struct RuleChange {
     sessions: LeaderSessions,
     session: Arc<LeaderSession>,
@@ -50,15 +49,20 @@ pub struct RuleChange {
     is_dry_run: bool,
 }
 
-impl FromRequestParts<AppState> for RuleChange {
+impl<S: Sync> FromRequestParts<S> for RuleChange
+where
+    LeaderSessions: FromRef<S>,
+    Online: FromRef<S>,
+{
     type Rejection = Response<Body>;
 
-    async fn from_request_parts(parts: &mut Parts, app: &AppState) -> Result<Self, Self::Rejection> {
-        let (session, cluster) = bootstrapped(&app.sessions).await?;
-        check_enabled(&app.pd.online)?;
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Self::Rejection> {
+        let sessions = LeaderSessions::from_ref(state);
+        let (session, cluster) = bootstrapped(&sessions).await?;
+        check_enabled(&Online::from_ref(state))?;
         let query = Query::parse(parts.uri.query().unwrap_or_default());
         Ok(RuleChange {
-            sessions: app.sessions.clone(),
+            sessions,
             session,
             cluster,
             author: Author::of(&parts.headers, &parts.extensions),

@@ -7,8 +7,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::error_response::ErrorResponse;
-use crate::app_state::AppState;
-use crate::cluster::{Cluster, LeaderSession};
+use crate::cluster::{Cluster, LeaderSession, LeaderSessions};
 use crate::limits::QUESTIONS;
 
 /// Longest time for one question.
@@ -16,19 +15,19 @@ const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// Runs `work` on the leader's cluster, within the limits. Leadership is checked again before the answer is sent.
 pub async fn admitted<F, T>(
-    app: &AppState,
+    sessions: &LeaderSessions,
     work: impl FnOnce(Arc<LeaderSession>, Arc<Cluster>) -> F,
 ) -> Result<T, ErrorResponse>
 where
     F: Future<Output = Result<T, ErrorResponse>>,
 {
-    admitted_for(ANSWER_MAX, app, work).await
+    admitted_for(ANSWER_MAX, sessions, work).await
 }
 
 /// Like [`admitted`], with another time limit.
 pub async fn admitted_for<F, T>(
     answer_max: Duration,
-    app: &AppState,
+    sessions: &LeaderSessions,
     work: impl FnOnce(Arc<LeaderSession>, Arc<Cluster>) -> F,
 ) -> Result<T, ErrorResponse>
 where
@@ -37,10 +36,10 @@ where
     let _place = QUESTIONS.try_take(1).map_err(|over| {
         ErrorResponse::busy(format!("{} questions{} are being answered already", over.max, over.whose()))
     })?;
-    let session = app.sessions.serve().await.map_err(|_| ErrorResponse::no_leader(&app.sessions))?;
+    let session = sessions.serve().await.map_err(|_| ErrorResponse::no_leader(sessions))?;
     let cluster = session.cluster().map_err(|_| ErrorResponse::not_bootstrapped())?;
     let answered = timeout(answer_max, work(Arc::clone(&session), cluster)).await;
     let answered =
         answered.map_err(|_| ErrorResponse::busy(format!("no answer within {} s", answer_max.as_secs())))?;
-    session.confirm(answered).await.map_err(|_| ErrorResponse::no_leader(&app.sessions))?.into_inner()
+    session.confirm(answered).await.map_err(|_| ErrorResponse::no_leader(sessions))?.into_inner()
 }

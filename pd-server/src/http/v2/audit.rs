@@ -6,7 +6,7 @@ use dashboard::answer;
 
 use super::error_response::{Answer, ErrorResponse};
 use super::parameters::Parameters;
-use crate::app_state::AppState;
+use crate::logging::AuditLog;
 
 /// Who changed what at the member that is asked. Most changes are made by the leader of that time.
 #[utoipa::path(
@@ -19,11 +19,11 @@ use crate::app_state::AppState;
         (status = 400, description = "A parameter is wrong", body = ApiError),
     )
 )]
-pub async fn audit(State(app): State<AppState>, RawQuery(query): RawQuery) -> Answer {
+pub async fn audit(State(log): State<AuditLog>, RawQuery(query): RawQuery) -> Answer {
     let since_ms =
         Parameters::parse(query.as_deref(), &["since_ms"])?.whole("since_ms", 0, i64::MAX as usize)?;
     let since_ms = since_ms.unwrap_or_default() as u64;
-    let found = tokio::task::spawn_blocking(move || app.audit.read(since_ms)).await;
+    let found = tokio::task::spawn_blocking(move || log.read(since_ms)).await;
     let found =
         found.map_err(|error| ErrorResponse::internal(format!("the audit log cannot be read: {error}")))?;
     Ok(answer::json(&found))

@@ -13,8 +13,7 @@ use serde_json::Value;
 use super::admission::admitted_for;
 use super::error_response::{Answer, ErrorResponse};
 use super::parameters::Parameters;
-use crate::app_state::AppState;
-use crate::cluster::{Cluster, ForecastError, LeaderSession};
+use crate::cluster::{Cluster, ForecastError, LeaderSession, LeaderSessions};
 use crate::config::Draft;
 use crate::health::forecast::reported;
 
@@ -44,13 +43,13 @@ const LIMIT_MAX: usize = 1_000_000;
         (status = 503, description = "No leader, or another forecast is being made", body = ApiError),
     )
 )]
-pub async fn forecast(State(app): State<AppState>, RawQuery(query): RawQuery) -> Answer {
+pub async fn forecast(State(sessions): State<LeaderSessions>, RawQuery(query): RawQuery) -> Answer {
     let parameters =
         Parameters::parse(query.as_deref(), &["drain", "lose", "join", "labels", "limit", "set"])?;
-    let forecast = admitted_for(ANSWER_MAX, &app, async |session, cluster| {
+    let forecast = admitted_for(ANSWER_MAX, &sessions, async |session, cluster| {
         let change = change(&parameters, &session, &cluster).await?;
         let planned = cluster.forecast(change).await.map_err(|error| match error {
-            ForecastError::Call(_) => ErrorResponse::no_leader(&app.sessions),
+            ForecastError::Call(_) => ErrorResponse::no_leader(&sessions),
             ForecastError::Busy | ForecastError::Refused(_) | ForecastError::Failed(_) => {
                 ErrorResponse::busy(error.to_string())
             }

@@ -1,13 +1,14 @@
 //! The health status. Any member answers. The leader knows everything. Without a leader, a member reports its own view.
 
+use std::sync::Arc;
+
 use api::{ApiError, Health};
 use axum::extract::{RawQuery, State};
 use dashboard::answer;
 
 use super::error_response::Answer;
 use super::parameters::Parameters;
-use crate::app_state::AppState;
-use crate::health;
+use crate::health::HealthMonitor;
 
 /// The health status of the cluster, and each problem with its cause.
 #[utoipa::path(
@@ -19,7 +20,7 @@ use crate::health;
         (status = 400, description = "A parameter that does not exist", body = ApiError),
     )
 )]
-pub async fn health(State(app): State<AppState>, RawQuery(query): RawQuery) -> Answer {
+pub async fn health(State(monitor): State<Arc<HealthMonitor>>, RawQuery(query): RawQuery) -> Answer {
     Parameters::parse(query.as_deref(), &[])?;
-    Ok(answer::json(&health::health(&app).await))
+    Ok(answer::json(&monitor.health().await))
 }

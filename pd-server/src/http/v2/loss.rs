@@ -1,5 +1,7 @@
 //! The effect of losing a store, before it happens.
 
+use std::sync::Arc;
+
 use api::{ApiError, StoreLoss};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, RawQuery, State};
@@ -9,7 +11,8 @@ use scheduler::StoreId;
 use super::admission::admitted;
 use super::error_response::{Answer, ErrorResponse};
 use super::parameters::{self, Parameters};
-use crate::app_state::AppState;
+use crate::cluster::LeaderSessions;
+use crate::health::HealthMonitor;
 
 /// What it would mean if a Store went now: Regions that would be lost, on one replica, or without a majority.
 #[utoipa::path(
@@ -25,17 +28,18 @@ use crate::app_state::AppState;
     )
 )]
 pub async fn store(
-    State(app): State<AppState>,
+    State(sessions): State<LeaderSessions>,
+    State(monitor): State<Arc<HealthMonitor>>,
     id: Result<Path<String>, PathRejection>,
     RawQuery(query): RawQuery,
 ) -> Answer {
     Parameters::parse(query.as_deref(), &[])?;
     let id = parameters::id(id)?;
-    let loss = admitted(&app, async |session, cluster| {
+    let loss = admitted(&sessions, async |session, cluster| {
         if !cluster.stores().table.contains_key(&id) {
             return Err(ErrorResponse::not_found("store", id, "pd-ctl store"));
         }
-        let loss = app.health_monitor.loss(&session, StoreId(id)).await;
+        let loss = monitor.loss(&session, StoreId(id)).await;
         loss.ok_or_else(|| ErrorResponse::busy("regions were not looked at yet in this term".to_owned()))
     });
     Ok(answer::json(&loss.await?))

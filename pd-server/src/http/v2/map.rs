@@ -1,5 +1,7 @@
 //! The key space in a fixed number of columns, no matter how many Regions there are.
 
+use std::sync::Arc;
+
 use api::{ApiError, Heat, HeatLane, KeyMap, Trouble};
 use axum::extract::{RawQuery, State};
 use dashboard::answer;
@@ -9,8 +11,8 @@ use scheduler::{By, CellTrouble, MapRequest};
 use super::admission::admitted;
 use super::error_response::{Answer, ErrorResponse};
 use super::parameters::Parameters;
-use crate::app_state::AppState;
-use crate::health::KeyMapAnswer;
+use crate::cluster::LeaderSessions;
+use crate::health::{HealthMonitor, KeyMapAnswer};
 
 /// Default number of columns, for a wide screen.
 const CELLS: usize = 1_500;
@@ -37,17 +39,22 @@ const KEY_BYTES_MAX: usize = 1 << 20;
         (status = 503, description = "No leader, or too many questions at once", body = ApiError),
     )
 )]
-pub async fn map(State(app): State<AppState>, RawQuery(query): RawQuery, headers: HeaderMap) -> Answer {
+pub async fn map(
+    State(sessions): State<LeaderSessions>,
+    State(monitor): State<Arc<HealthMonitor>>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Answer {
     let request = request(query.as_deref())?;
-    let made = admitted(&app, async |session, _| {
-        let made = app.health_monitor.key_map(&session, request.clone()).await;
-        let mapped = made.ok_or_else(|| ErrorResponse::no_leader(&app.sessions))?;
+    let made = admitted(&sessions, async |session, _| {
+        let made = monitor.key_map(&session, request.clone()).await;
+        let mapped = made.ok_or_else(|| ErrorResponse::no_leader(&sessions))?;
         let keys = mapped.map.cells.iter().map(|cell| cell.start.len());
         match fewer(keys.len(), keys.sum()) {
             None => Ok(mapped),
             Some(cells) => {
-                let made = app.health_monitor.key_map(&session, MapRequest { cells, ..request }).await;
-                made.ok_or_else(|| ErrorResponse::no_leader(&app.sessions))
+                let made = monitor.key_map(&session, MapRequest { cells, ..request }).await;
+                made.ok_or_else(|| ErrorResponse::no_leader(&sessions))
             }
         }
     });

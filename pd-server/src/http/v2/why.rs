@@ -1,5 +1,7 @@
 //! Explains the state of a Region or a store, with the reasons of the planner.
 
+use std::sync::Arc;
+
 use api::{ApiError, Why};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, RawQuery, State};
@@ -9,9 +11,8 @@ use scheduler::{RegionId, StoreId};
 use super::admission::admitted;
 use super::error_response::{Answer, ErrorResponse};
 use super::parameters::{self, Parameters};
-use crate::app_state::AppState;
-use crate::cluster::Cluster;
-use crate::health;
+use crate::cluster::{Cluster, LeaderSessions};
+use crate::health::HealthMonitor;
 use crate::health::failed_tombstones::FailedTombstone;
 use crate::health::why::{self, RegionFacts, StoreFacts};
 use crate::wall_clock::now_ms;
@@ -33,14 +34,14 @@ use crate::wall_clock::now_ms;
     )
 )]
 pub async fn region(
-    State(app): State<AppState>,
+    State(sessions): State<LeaderSessions>,
     id: Result<Path<String>, PathRejection>,
     RawQuery(query): RawQuery,
 ) -> Answer {
     let parameters = Parameters::parse(query.as_deref(), &["store"])?;
     let id = parameters::id(id)?;
     let store = parameters.whole("store", 1, usize::MAX)?.map(|store| StoreId(store as u64));
-    let why = admitted(&app, async |_, cluster| {
+    let why = admitted(&sessions, async |_, cluster| {
         let unknown = || ErrorResponse::not_found("region", id, "pd-ctl region");
         let view = cluster.regions().get_by_id(RegionId(id)).ok_or_else(unknown)?;
         let asked = view.clone();
@@ -48,7 +49,7 @@ pub async fn region(
             let fit = store.map(|store| planner.why_not_store(now, &asked, store));
             (RegionFacts::ask(planner, now, &asked), fit)
         });
-        let (facts, fit) = facts.await.map_err(|_| ErrorResponse::no_leader(&app.sessions))?;
+        let (facts, fit) = facts.await.map_err(|_| ErrorResponse::no_leader(&sessions))?;
         let why = why::region(facts.ok_or_else(unknown)?, &view, now_ms());
         let Some((fit, store)) = fit.zip(store) else { return Ok(adapted(why, &cluster)) };
         let fit = fit.map_err(|_| unknown())?;
@@ -72,20 +73,21 @@ pub async fn region(
     )
 )]
 pub async fn store(
-    State(app): State<AppState>,
+    State(sessions): State<LeaderSessions>,
+    State(monitor): State<Arc<HealthMonitor>>,
     id: Result<Path<String>, PathRejection>,
     RawQuery(query): RawQuery,
 ) -> Answer {
     Parameters::parse(query.as_deref(), &[])?;
     let id = parameters::id(id)?;
-    let why = admitted(&app, async |_, cluster| {
+    let why = admitted(&sessions, async |_, cluster| {
         let unknown = || ErrorResponse::not_found("store", id, "pd-ctl store");
         // The planner still knows stores whose record was deleted.
         let without_tombstone =
             cluster.stores().table.get(&id).map(|record| FailedTombstone::of(record)).ok_or_else(unknown)?;
         let facts = cluster.plan(move |planner, now| StoreFacts::ask(planner, now, StoreId(id))).await;
-        let facts = facts.map_err(|_| ErrorResponse::no_leader(&app.sessions))?.ok_or_else(unknown)?;
-        let caused = why::caused_by(health::health(&app).await, id);
+        let facts = facts.map_err(|_| ErrorResponse::no_leader(&sessions))?.ok_or_else(unknown)?;
+        let caused = why::caused_by(monitor.health().await, id);
         Ok(adapted(why::store(facts, without_tombstone.as_ref(), &caused, now_ms()), &cluster))
     });
     Ok(answer::json(&why.await?))

@@ -25,7 +25,6 @@ use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
-use super::MemberId;
 use crate::take_over;
 
 const LOCK: &str = "LOCK";
@@ -36,6 +35,11 @@ const SIGN_OF_A_MEMBER: &str = "member/wal";
 const STATE: &str = "state";
 /// The format of the data folder. In format 1, the replicated state was a sled database.
 const FORMAT: u32 = 2;
+
+/// A member's Raft ID. It is chosen at random when the data folder is created, is never 0, and is never used again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct MemberId(pub u64);
 
 /// Why a data folder cannot be used. Nothing in it was changed.
 #[derive(Debug, thiserror::Error)]

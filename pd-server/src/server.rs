@@ -11,6 +11,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use dashboard::LeavesRoom;
+use futures::FutureExt;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper::{Request, Response, Uri, Version};
@@ -28,7 +29,9 @@ use crate::access::{AccessControl, Caller, ClientCertificate, Need, while_permit
 use crate::app_state::AppState;
 use crate::cluster::{LeaderSessions, keep_dr_state_file};
 use crate::config::ServerUrl;
-use crate::connection::{Accepting, LogThrottle, MinReadRate, take_all_descriptors};
+use crate::connection::{
+    Accepting, LogThrottle, MinReadRate, PrioritizedStream, Priority, take_all_descriptors,
+};
 use crate::grpc::{Calls, Services};
 use crate::limits::{ClientConnection, READ_REQUESTS_PER_HTTP, ReaderBody, admit_reader, as_reader};
 use crate::member::Waiting;
@@ -253,10 +256,11 @@ async fn accept(
             place = limits::CONNECTIONS.take(1) => place,
         };
         let (tls, front, stop) = (tls.clone(), front.clone(), stop.clone());
-        connections.spawn(async move {
-            serve_connection(stream, remote, client, tls, front, stop).await;
-            drop(place);
-        });
+        let priority = Priority::of_new_connection(client.answers());
+        let serving = serve_connection(stream, remote, client, priority.clone(), tls, front, stop);
+        connections.spawn(priority.follow(serving.map(|()| drop(place)).boxed()));
+        // Timestamps must not wait until a full backlog is accepted.
+        tokio::task::yield_now().await;
     }
 }
 
@@ -264,6 +268,7 @@ async fn serve_connection(
     stream: TcpStream,
     remote: SocketAddr,
     mut client: ClientConnection,
+    priority: Priority,
     tls: Tls,
     front: Front,
     stop: CancellationToken,
@@ -277,7 +282,9 @@ async fn serve_connection(
         client.pass_always();
     }
     let client = Arc::new(client);
-    let calls = Calls::of(Some(remote), certificate.clone(), Some(Arc::clone(&client)));
+    let calls =
+        Calls::of(Some(remote), certificate.clone(), Some(Arc::clone(&client)), Some(priority.clone()));
+    let stream = MinReadRate::new(PrioritizedStream::new(stream, priority.clone()), opened);
     let mut builder = auto::Builder::new(calls);
     builder.http1().timer(TokioTimer::new()).header_read_timeout(limits::HEADER_WITHIN);
     builder
@@ -291,17 +298,25 @@ async fn serve_connection(
         .keep_alive_timeout(PING_TIMEOUT);
     let answer = service_fn(move |mut request: Request<Incoming>| {
         let (front, certificate, client) = (front.clone(), certificate.clone(), Arc::clone(&client));
-        // A gRPC call gets both from its connection.
-        if request.version() < Version::HTTP_2 {
+        if request.version() == Version::HTTP_2 {
+            priority.begin_call(|| access::call_only_reads(request.uri().path()));
+        } else {
+            priority.begin_request(access::only_reads(request.method(), request.uri()));
+            // A gRPC call gets both from its connection.
             let extensions = request.extensions_mut();
             extensions.insert(ConnectInfo(remote));
             if let Some(name) = &certificate {
                 extensions.insert(ClientCertificate(Arc::clone(name)));
             }
         }
-        async move { Ok::<_, Infallible>(front.answer(request, certificate, client).await) }
+        let priority = priority.clone();
+        async move {
+            // A request of HTTP/1 runs in the task of its connection, which may be on the wrong threads for it.
+            priority.until_moved().await;
+            Ok::<_, Infallible>(front.answer(request, certificate, client).await)
+        }
     });
-    let connection = builder.serve_connection(TokioIo::new(MinReadRate::new(stream, opened)), answer);
+    let connection = builder.serve_connection(TokioIo::new(stream), answer);
     let mut connection = std::pin::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => Some(ended),

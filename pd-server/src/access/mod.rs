@@ -32,7 +32,9 @@ use tracing::warn;
 
 pub use caller::{Caller, ClientCertificate, Grants, forward_certificate, sender};
 pub use lasting_answer::while_permitted;
-pub use needs::{KeyAccess, Need, is_change, is_served, only_reads, returns_timestamps, route_of};
+pub use needs::{
+    KeyAccess, Need, call_only_reads, is_change, is_served, only_reads, returns_timestamps, route_of,
+};
 pub use role::CallerRole;
 pub use rules::Rules;
 pub use token_file::TokenFile;

@@ -344,6 +344,9 @@ const NOT_AUDITED: [&str; 11] = [
     "/pdpb.PD/StoreHeartbeat",
 ];
 
+/// Calls that need permissions for keys, and only read.
+const READS_OF_KEYS: [&str; 2] = ["/etcdserverpb.KV/Range", "/etcdserverpb.Watch/Watch"];
+
 /// Calls that return timestamps.
 const TIMESTAMPS: [&str; 4] = ["/pdpb.PD/GetMinTS", "/pdpb.PD/Tso", "/tsopb.TSO/GetMinTS", "/tsopb.TSO/Tso"];
 
@@ -388,6 +391,11 @@ pub fn is_change(path: &str) -> bool {
 /// Whether a gRPC call returns timestamps. These calls do not wait for others of clients that may only read.
 pub fn returns_timestamps(path: &str) -> bool {
     TIMESTAMPS.contains(&path)
+}
+
+/// Whether a gRPC call only reads. A call for timestamps does more.
+pub fn call_only_reads(path: &str) -> bool {
+    matches!(of_call(path), NOTHING | READ) && !returns_timestamps(path) || READS_OF_KEYS.contains(&path)
 }
 
 /// Whether there is a gRPC call with this path.

@@ -1,13 +1,17 @@
 //! Incoming connections from clients (`server.rs`) and from other members (`member/listen.rs`): how they are accepted,
-//! and when they are closed.
+//! which threads serve them, and when they are closed.
 
 mod accept;
 mod descriptors;
 mod log_throttle;
+mod prioritized_stream;
+mod priority;
 mod protocol_detection;
 mod read_rate;
 
 pub use accept::Accepting;
 pub use descriptors::take_all as take_all_descriptors;
 pub use log_throttle::LogThrottle;
+pub use prioritized_stream::PrioritizedStream;
+pub use priority::Priority;
 pub use read_rate::MinReadRate;

@@ -5,6 +5,7 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
+use futures::FutureExt;
 use hyper::rt::Executor;
 use tls::Tls;
 use tokio::sync::{Semaphore, watch};
@@ -13,6 +14,7 @@ use tonic::Status;
 
 use super::forward::{self, ForwardChannel};
 use crate::access::Caller;
+use crate::connection::Priority;
 use crate::limits::{self, ClientConnection};
 
 tokio::task_local! {
@@ -41,6 +43,7 @@ struct Connection {
     certificate: Option<Arc<str>>,
     /// What the client's address may use.
     client: Option<Arc<ClientConnection>>,
+    priority: Option<Priority>,
     /// Bytes of answers that the client may still leave unread.
     unread: Arc<Semaphore>,
     /// Bytes of incomplete messages that the client may still have sent.
@@ -62,7 +65,7 @@ enum ConnectedStore {
 
 impl Default for Calls {
     fn default() -> Self {
-        Self::of(None, None, None)
+        Self::of(None, None, None, None)
     }
 }
 
@@ -72,12 +75,14 @@ impl Calls {
         remote: Option<SocketAddr>,
         certificate: Option<Arc<str>>,
         client: Option<Arc<ClientConnection>>,
+        priority: Option<Priority>,
     ) -> Self {
         let room = |bytes| Arc::new(Semaphore::new(bytes));
         Self(Arc::new(Connection {
             remote,
             certificate,
             client,
+            priority,
             unread: room(limits::UNREAD_BYTES_MAX),
             incomplete: room(limits::INCOMPLETE_BYTES_MAX),
             leader_channel: OnceLock::new(),
@@ -93,7 +98,14 @@ where
 {
     fn execute(&self, work: F) {
         let call = self.call();
-        let task = tokio::spawn(CALL.scope(call.clone(), work));
+        let work = CALL.scope(call.clone(), work).map(drop);
+        let task = match &self.0.priority {
+            Some(priority) => match priority.fixed_threads() {
+                Some(threads) => threads.spawn(work),
+                None => tokio::spawn(priority.clone().follow(work.boxed())),
+            },
+            None => tokio::spawn(work),
+        };
         call.0.task.get_or_init(|| task.abort_handle());
     }
 }

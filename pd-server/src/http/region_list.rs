@@ -83,6 +83,8 @@ fn stream_all(reader: RegionReader, count: usize, limit: usize, select: RegionFi
         is_over: false,
     };
     json::stream(Body::from_stream(stream::unfold(listing, |mut listing| async move {
+        // A client that reads fast never makes its connection wait. Without this, other tasks would get no turn for many parts.
+        tokio::task::yield_now().await;
         let part = listing.part().await?;
         Some((Ok::<_, std::convert::Infallible>(part), listing))
     })))

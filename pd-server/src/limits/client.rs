@@ -11,12 +11,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    CONNECTIONS, CONNECTIONS_PER_ADDRESS_MAX, PASSWORDS_PER_ADDRESS_MAX, Pace, REQUESTS_PER_SECOND_MAX,
-    TURN_WITHIN, WATCHES_PER_ADDRESS_MAX, permits, readers,
+    CONNECTIONS, CONNECTIONS_PER_ADDRESS_MAX, NORMAL_READ_BYTES_PER_SECOND_MAX, PASSWORDS_PER_ADDRESS_MAX,
+    Pace, REQUESTS_PER_SECOND_MAX, TURN_WITHIN, WATCHES_PER_ADDRESS_MAX, permits, readers,
 };
 
 /// Time for which requests may come faster. Programs often send some hundred at once.
 const BURST: Duration = Duration::from_millis(10);
+/// Time for which answers may leave faster at normal priority. One part of a long list fits into it.
+const ANSWERS_BURST: Duration = Duration::from_millis(100);
+/// Longest time for which an address has a low priority after its load has ended.
+const ANSWERS_CALM_WITHIN: Duration = Duration::from_secs(1);
 
 /// All client addresses with connections.
 static ADDRESSES: Mutex<BTreeMap<IpAddr, Address>> = Mutex::new(BTreeMap::new());
@@ -29,6 +33,8 @@ struct Address {
 
 struct Usage {
     pace: Pace,
+    /// The bytes on connections that only read.
+    answers: Arc<Pace>,
     /// Places for further watches.
     watches: Arc<Semaphore>,
     /// Places for further passwords.
@@ -40,7 +46,9 @@ impl Default for Usage {
         let interval = Duration::from_secs(1) / permits(REQUESTS_PER_SECOND_MAX);
         let watches = Arc::new(Semaphore::new(WATCHES_PER_ADDRESS_MAX));
         let passwords = Arc::new(Semaphore::new(PASSWORDS_PER_ADDRESS_MAX));
-        Self { pace: Pace::new(interval, BURST, TURN_WITHIN), watches, passwords }
+        let per_byte = Duration::from_secs(1) / permits(NORMAL_READ_BYTES_PER_SECOND_MAX);
+        let answers = Arc::new(Pace::new(per_byte, ANSWERS_BURST, ANSWERS_CALM_WITHIN));
+        Self { pace: Pace::new(interval, BURST, TURN_WITHIN), answers, watches, passwords }
     }
 }
 
@@ -98,6 +106,11 @@ impl ClientConnection {
     /// each request, and all connections would compete for the lock of a shared one.
     pub fn closing(&self) -> CancellationToken {
         self.closing.clone()
+    }
+
+    /// Counts the bytes that the address gets on connections that only read.
+    pub fn answers(&self) -> Arc<Pace> {
+        Arc::clone(&self.usage.answers)
     }
 
     /// Lets requests of this connection pass at any rate. The cluster depends on those of stores and members.

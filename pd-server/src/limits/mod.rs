@@ -45,6 +45,13 @@ pub const READ_REQUESTS_PER_HTTP: usize = 4;
 pub static READ_REQUESTS: Budget = Budget::of_readers("read-requests", 48 * CALLS_MAX as usize);
 /// How long a request waits for these rates before it is refused.
 pub const TURN_WITHIN: Duration = Duration::from_secs(5);
+/// Most bytes per second that one client address gets at normal priority on connections that only read. These are about 4,000
+/// Regions or 500 small answers, which need a few percent of one CPU.
+pub const NORMAL_READ_BYTES_PER_SECOND_MAX: usize = 1 << 20;
+/// Each write to a connection counts for this rate like further bytes, because a small answer costs more than its bytes.
+pub const WRITE_COUNTS_AS_BYTES: usize = 2 << 10;
+/// Most new connections per second that are opened at normal priority. With TLS, they need a few percent of one CPU.
+pub const NORMAL_CONNECTIONS_PER_SECOND_MAX: usize = 100;
 /// Keys and IDs of a message of `QueryRegion` that count as one request.
 pub const QUERIES_PER_REQUEST: usize = 16;
 /// Most connections of other members per peer URL: 16 for each of nine. A member holds one or two, and uses more for
@@ -195,6 +202,8 @@ pub static TABLE: &[Limit] = &[
     Limit("requests per second from one client address", Any, Count(REQUESTS_PER_SECOND_MAX), "They wait."),
     Limit("requests per second of all clients with the role `read`", Any, PerCpu(READ_REQUESTS_PER_CPU_MAX), "They wait."),
     Limit("time that a request waits for these rates", Time(TURN_WITHIN), Any, "429, `RESOURCE_EXHAUSTED`"),
+    Limit("answers to one client address on connections that only read", Any, Rate(NORMAL_READ_BYTES_PER_SECOND_MAX, Duration::from_secs(1)), "These connections get a [low priority](#priority-of-timestamps)."),
+    Limit("new connections per second", Any, Count(NORMAL_CONNECTIONS_PER_SECOND_MAX), "They are opened at a [low priority](#priority-of-timestamps)."),
     Limit("requests and streams of all clients with the role `read` at a time", Any, Total(&READ_REQUESTS), "429, `RESOURCE_EXHAUSTED`"),
     Limit("connections of other members per peer URL", Any, Count(MEMBER_CONNECTIONS_MAX), "They wait until one ends."),
     Limit("connections per peer URL that have not identified themselves yet", Any, Count(OPENING_CONNECTIONS_MAX), "The oldest one is closed."),

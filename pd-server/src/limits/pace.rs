@@ -36,6 +36,15 @@ impl Pace {
         Some(wait)
     }
 
+    /// Counts `requests` that do not wait. Returns whether they are beyond the rate. That ends at most `within` after the
+    /// last ones.
+    pub fn is_exceeded_with(&self, now: Instant, requests: usize) -> bool {
+        let mut next = self.next.lock();
+        let end_of_burst = now + self.burst;
+        *next = (now.max(*next) + self.interval * permits(requests)).min(end_of_burst + self.within);
+        *next > end_of_burst
+    }
+
     /// Waits until the next `requests` are within the rate. Returns false if that would take too long.
     pub async fn turn(&self, requests: usize) -> bool {
         let Some(wait) = self.take(Instant::now(), requests) else { return false };
@@ -60,5 +69,14 @@ mod tests {
         assert_eq!(waits, [0, 0, 0, 10, 20].map(|wait| Some(ms(wait))));
         assert_eq!([pace.take(now, 100), pace.take(now, 1)], [Some(ms(30)), None]);
         assert_eq!(pace.take(now + ms(1_050), 1), Some(ms(0)), "time pays for them");
+    }
+
+    #[test]
+    fn the_rate_is_exceeded_until_a_limited_time_after_the_last_requests() {
+        let ms = Duration::from_millis;
+        let pace = Pace::new(ms(10), ms(20), ms(100));
+        let now = Instant::now() + ms(1_000);
+        assert_eq!([2, 1, 1_000].map(|requests| pace.is_exceeded_with(now, requests)), [false, true, true]);
+        assert_eq!([99, 100].map(|later| pace.is_exceeded_with(now + ms(later), 0)), [true, false]);
     }
 }

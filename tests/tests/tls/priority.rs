@@ -1,0 +1,62 @@
+//! A connection that reads much moves to the threads of low priority, and goes on working.
+
+use anyhow::{Context, Result, ensure};
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::{PutRequest, RangeRequest};
+use tests::certificates::{Authority, VALID};
+use tests::cluster::{TIMEOUT, eventually};
+use tls::Tls;
+
+use crate::{channel, connect, prepare};
+
+/// More than a client gets at normal priority at once.
+const VALUE_BYTES: usize = 1 << 20;
+
+/// The CPU time that the threads with the nice value 19 have used, in ticks of 10 ms.
+fn ticks_at_low_priority(pid: u32) -> Result<u64> {
+    let mut ticks = 0;
+    for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+        // A thread can end meanwhile.
+        let Ok(stat) = std::fs::read_to_string(thread?.path().join("stat")) else { continue };
+        let Some((_, fields)) = stat.split_once("(low-priority) ") else { continue };
+        let fields: Vec<&str> = fields.split(' ').collect();
+        if fields[16] == "19" {
+            ticks += fields[11].parse::<u64>()? + fields[12].parse::<u64>()?;
+        }
+    }
+    Ok(ticks)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_that_reads_much_is_served_at_low_priority() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let files = Authority::new(folder.path(), "authority")?.issue("all", "all", VALID)?;
+    let tls = Tls::client(files.clone())?;
+    let mut cluster = prepare(1, 0, &files, "")?;
+    cluster.start_members()?;
+    connect(&cluster, &tls).await?.get_timestamp().await?;
+    let (url, pid) = (&cluster.endpoints()[0], cluster.members()[0].process().pid().context("a process")?);
+    let put =
+        PutRequest { key: "/test/large".into(), value: vec![7; VALUE_BYTES].into(), ..Default::default() };
+    KvClient::new(channel(&tls, url).await?).put(put.clone()).await?;
+
+    let reader = KvClient::new(channel(&tls, url).await?);
+    let read = async || {
+        let range = RangeRequest { key: put.key.clone(), ..Default::default() };
+        let found = reader.clone().range(range).await?.into_inner().kvs;
+        ensure!(found.len() == 1 && found[0].value == put.value, "the value has changed");
+        Ok(())
+    };
+    eventually("threads of low priority serve the reader", TIMEOUT, async || {
+        for _ in 0..4 {
+            read().await?;
+        }
+        ensure!(ticks_at_low_priority(pid)? >= 3, "they have hardly worked");
+        Ok(())
+    })
+    .await?;
+    // A write brings the connection back.
+    reader.clone().put(put.clone()).await?;
+    read().await?;
+    cluster.passed()
+}

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use scheduler::{KeyRange, PeerRole, RegionRef, StoreId};
+use scheduler::{AffinityGroup, KeyRange, PeerRole, RegionRef, StoreId};
 
 use super::{CallError, Cluster, RegionScan};
 use crate::region_labels::AffinityGroupRecord;
@@ -84,8 +84,6 @@ impl Cluster {
 }
 
 fn is_gathered(region: &RegionRef<'_>, stores: &[StoreId]) -> bool {
-    let voters = || region.peers().filter(|peer| peer.role != PeerRole::Learner);
-    stores.first() == Some(&region.leader().store)
-        && voters().count() == stores.len()
-        && voters().all(|peer| stores.contains(&peer.store))
+    let voters = region.peers().filter(|peer| peer.role != PeerRole::Learner);
+    AffinityGroup::is_gathered(stores, voters.map(|peer| (peer.store, peer.id == region.leader().id)))
 }

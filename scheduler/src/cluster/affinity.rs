@@ -127,15 +127,11 @@ impl Cluster {
         }
     }
 
-    /// True if the Region has its voters on exactly these stores, and its leader on the first one.
+    /// True if the Region is on these stores of its group. See [`AffinityGroup::is_gathered`].
     pub fn is_gathered(&self, slot: Slot, stores: &[StoreId]) -> bool {
         let voters = self.index.replicas(slot).into_iter().filter(|(_, role)| *role != ListRole::Learner);
-        let mut count = 0;
-        let are_right = voters.inspect(|_| count += 1).all(|(store, role)| {
-            let store = self.index.store_id(store);
-            stores.contains(&store) && (role == ListRole::Leader) == (stores.first() == Some(&store))
-        });
-        are_right && count == stores.len()
+        let voters = voters.map(|(store, role)| (self.index.store_id(store), role == ListRole::Leader));
+        AffinityGroup::is_gathered(stores, voters)
     }
 }
 

@@ -34,6 +34,17 @@ pub struct AffinityGroup {
     pub stores: Vec<StoreId>,
 }
 
+impl AffinityGroup {
+    /// True if a Region has its voters on exactly these stores of a group, and its leader on the first one. `voters` has the
+    /// store of each voter, and whether that voter leads.
+    #[must_use]
+    pub fn is_gathered(stores: &[StoreId], voters: impl Iterator<Item = (StoreId, bool)>) -> bool {
+        let mut count = 0;
+        let is_right = |(store, leads)| stores.contains(&store) && leads == (stores.first() == Some(&store));
+        voters.inspect(|_| count += 1).all(is_right) && count == stores.len()
+    }
+}
+
 /// Gives labels to all Regions that lie in one of its key ranges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LabelRule {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Cluster, may_take};
+use super::{Cluster, Store, may_take};
 use crate::config::KeyRange;
 use crate::index::StoreSlot;
 use crate::model::{NodeState, RegionView, StoreId, StoreState, Time};
@@ -10,6 +10,10 @@ use crate::operator::Cause;
 use crate::placement::{self, PeerFit, RegionFit};
 use crate::refusal::{Refusal, RefusalKind};
 use crate::rules::ResolvedRule;
+
+/// How good a store is for a new replica: the crowding of its location, a full disk, a store outside the affinity group, and
+/// its load after the move. The lowest rank is the best.
+type StoreRank = (u64, bool, bool, u64);
 
 /// Why a Region needs a new replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +114,7 @@ fn shares_location(
 
 /// Chooses the store for one more replica of the Region, among those that its rule allows. The least crowded
 /// location comes first, then stores whose disks have room, then those of the Region's affinity group, then the lowest load
-/// after the move. The reasons of refused stores are added to `refused`.
+/// after the move. The reasons of refused stores are added to `refused`. Only with `NoTarget` does it name all stores.
 ///
 /// # Errors
 /// - `MovesInFlight` or `StoreLimit`, if a store may take the replica later. The error is that of the store that is
@@ -128,43 +132,40 @@ pub(crate) fn choose_store(
     let Opening { vacancy, rule } = opening.into();
     let list = cluster.rules_of(region);
     let rule = list.rules.get(rule).unwrap_or(&list.rules[0]);
-    let mut best: Option<(u64, bool, bool, u64, u64, StoreId)> = None;
+    let mut best: Option<(StoreRank, u64, StoreId)> = None;
     let mut later: Option<Refusal> = None;
     let mut better: Option<(u64, Refusal)> = None;
-    let (mut looked, mut up) = (0, 0);
     let refused_before = refused.len();
-    let density = cluster.density();
     let fit = cluster.fit(region, &[], now);
     let others = others(cluster, &fit, vacancy);
     let compared: Vec<StoreSlot> = cluster.neighbours(&fit, list, rule).collect();
     let place = VacantPlace { rule, vacancy, others: &others, compared: &compared };
     let range = KeyRange { start_key: region.meta.start_key.clone(), end_key: region.meta.end_key.clone() };
     let group = cluster.affinity_group(&range);
-    for store in cluster.stores.iter() {
-        let id = store.meta.id;
-        if store.meta.node_state == NodeState::Removed {
+    for slot in rule.stores() {
+        let id = cluster.index.store_id(slot);
+        let Some(store) = cluster.stores.get(id).filter(|s| s.meta.node_state != NodeState::Removed) else {
+            continue;
+        };
+        let crowding = place.crowding(slot);
+        let after = cluster.virtual_weight_kib(id).saturating_add(weight_kib);
+        let is_full = cluster.disk_cap_kib(store, cluster.recent_density).is_some_and(|cap| after > cap);
+        // Otherwise, the replica would move there later.
+        let is_apart = group.is_some_and(|group| !group.stores.contains(&id));
+        let rank = (crowding, is_full, is_apart, store.weights.region.scale(after));
+        // The checks cost more than the rank, and most stores rank behind an earlier one.
+        if best.is_some_and(|(best, ..)| best < rank) {
             continue;
         }
-        looked += 1;
-        let is_alive = store.health(now, &cluster.config).trouble().is_none();
-        up += usize::from(store.state() == StoreState::Up && is_alive);
-        let Some(slot) = cluster.index.slot_of(id) else { continue };
-        let crowding = place.crowding(slot);
         let checked = match region.meta.peer_on(id) {
             Some(_) => Err(Refusal::HoldsReplica(id)),
-            None => rule
-                .check_store((id, slot), &store.meta.labels)
-                .and_then(|()| place.check_location(cluster, slot))
-                .and_then(|()| may_take(cluster, store, weight_kib, now)),
+            None => {
+                place.check_location(cluster, slot).and_then(|()| may_take(cluster, store, weight_kib, now))
+            }
         };
         match checked {
             Ok(()) => {
-                let after = cluster.virtual_weight_kib(id).saturating_add(weight_kib);
-                let is_full = cluster.disk_cap_kib(store, density).is_some_and(|cap| after > cap);
-                // Otherwise, the replica would move there later.
-                let is_apart = group.is_some_and(|group| !group.stores.contains(&id));
-                let load = store.weights.region.scale(after);
-                let score = (crowding, is_full, is_apart, load, cluster.virtual_count(id), id);
+                let score = (rank, cluster.virtual_count(id), id);
                 best = Some(best.map_or(score, |b| b.min(score)));
             }
             Err(refusal) => {
@@ -180,17 +181,30 @@ pub(crate) fn choose_store(
         }
     }
     match (best, later) {
-        (Some((crowding, .., id)), _) => match better {
+        (Some(((crowding, ..), _, id)), _) => match better {
             // Wait for the better location: a replica that is placed next to another one would stay there.
             Some((less, refusal)) if less < crowding => Err(refusal),
             Some(_) | None => Ok(id),
         },
         (None, Some(later)) => Err(later),
         (None, None) => {
+            let stores = || cluster.stores.iter().filter(|s| s.meta.node_state != NodeState::Removed);
+            refused.extend(stores().filter_map(|store| forbidden(cluster, region, rule, store)));
             let because = most_frequent(&refused[refused_before..]);
-            Err(Refusal::NoTarget { region: region.meta.id, stores: looked, up, because })
+            let is_up = |store: &&Store| {
+                store.state() == StoreState::Up && store.health(now, &cluster.config).trouble().is_none()
+            };
+            let (stores, up) = (stores().count(), stores().filter(is_up).count());
+            Err(Refusal::NoTarget { region: region.meta.id, stores, up, because })
         }
     }
+}
+
+/// The refusal of a store that the rule does not allow. None for other stores.
+fn forbidden(cluster: &Cluster, region: &RegionView, rule: &ResolvedRule, store: &Store) -> Option<Refusal> {
+    let id = store.meta.id;
+    let refusal = rule.check_store((id, cluster.index.slot_of(id)?), &store.meta.labels).err()?;
+    Some(if region.meta.peer_on(id).is_some() { Refusal::HoldsReplica(id) } else { refusal })
 }
 
 /// The stores of the replicas that stay. A store that is down for good does not count: its replica protects nothing, so

@@ -121,6 +121,8 @@ pub(crate) struct Cluster {
     pub group_stores: GroupStores,
     /// Where searches start. It changes, so that each of many equal candidates has its turn.
     pub rotation: usize,
+    /// [`Cluster::density`] at the last periodic work. Reading all stores for each new replica would take too long.
+    pub recent_density: Density,
     influence: BTreeMap<StoreId, Influence>,
     limits: Limits,
 }
@@ -134,6 +136,8 @@ pub(crate) struct Density {
 }
 
 impl Density {
+    const UNKNOWN: Density = Density { regions_kib: 1, disk_kib: 1 };
+
     /// The weight in KiB of Regions that take this many bytes on disk.
     fn weight_kib(self, disk_bytes: u64) -> u64 {
         u64::try_from(u128::from(disk_bytes >> 10) * self.regions_kib / self.disk_kib).unwrap_or(u64::MAX)
@@ -162,6 +166,7 @@ impl Cluster {
             slow: SlowStores::default(),
             group_stores: GroupStores::default(),
             rotation,
+            recent_density: Density::UNKNOWN,
             influence: BTreeMap::new(),
             limits: Limits::default(),
         };
@@ -472,7 +477,7 @@ impl Cluster {
             all.regions_kib += u128::from(weight);
             all.disk_kib += u128::from(store.own_bytes() >> 10);
         }
-        if all.regions_kib == 0 || all.disk_kib == 0 { Density { regions_kib: 1, disk_kib: 1 } } else { all }
+        if all.regions_kib == 0 || all.disk_kib == 0 { Density::UNKNOWN } else { all }
     }
 
     /// The weight that the store's disk has room for, in KiB. None when the disk size is unknown.

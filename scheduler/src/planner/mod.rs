@@ -127,6 +127,7 @@ impl Planner {
         self.upkeep_at = now.after_ms(UPKEEP_MS);
         self.control.request_ids(now);
         self.watch_stores(now);
+        self.control.cluster.recent_density = self.control.cluster.density();
         self.drains.sample(&self.control.cluster, now);
         self.sweep.advance(&mut self.control.cluster, now);
         repair_next(&mut self.control, now, REPAIRS_PER_UPKEEP);
@@ -138,7 +139,7 @@ impl Planner {
     pub(crate) fn has_tried_all(&self, quiet_ticks: usize) -> bool {
         quiet_ticks >= QUIET_TICKS_MIN
             && quiet_ticks * REPAIRS_PER_UPKEEP >= self.control.cluster.unhealthy.len()
-            && !self.sweep.is_hurrying()
+            && !self.is_checking_regions()
             && !self.schedulers.is_searching(&self.control)
     }
 

@@ -32,6 +32,12 @@ impl Planner {
         self.schedulers.is_prepared()
     }
 
+    /// True until the Regions that a change affects are checked against their rules.
+    #[must_use]
+    pub fn is_checking_regions(&self) -> bool {
+        self.sweep.is_hurrying()
+    }
+
     /// The number of refusals by kind.
     pub fn refusal_counts(&self) -> impl Iterator<Item = (RefusalKind, u64)> + '_ {
         self.control.notes.counts()

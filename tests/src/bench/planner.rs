@@ -4,10 +4,11 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Instant;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use scheduler::{
-    ClusterChange, Config, Forecast, Input, LabelConstraint, LoadKind, PlacementRule, PlacementRules,
-    Planner, RegionId, RegionLoader, StoreLabel, TargetRole, Time,
+    ClusterChange, Config, Forecast, IdRange, Input, KeyRange, LabelConstraint, LoadKind, PlacementRule,
+    PlacementRules, Planner, Rate, RegionId, RegionLoader, RegionReport, StoreLabel, StoreLimit, TargetRole,
+    Time,
 };
 
 use super::BenchPlan;
@@ -37,8 +38,11 @@ const QUIET_TICKS: usize = 1_200;
 const TICK_MS: u64 = 500;
 const TICKS_PER_HEARTBEAT: usize = 10;
 
+/// Regions whose changes are timed.
+const CHANGED_REGIONS: u64 = 5_000;
+
 const MEMORY: &str = "planner_bytes_per_region";
-const OF_CLUSTER: [&str; 8] = [
+const OF_CLUSTER: [&str; 11] = [
     "planner_hour_s",
     "planner_hot_ratio",
     "planner_quiet_tick_ms",
@@ -47,6 +51,9 @@ const OF_CLUSTER: [&str; 8] = [
     "planner_join_s",
     "planner_moved_ratio",
     "planner_off_target",
+    "planner_check_all_s",
+    "planner_check_one_us",
+    "planner_decision_us",
 ];
 
 /// The Regions of the simulated cluster.
@@ -80,6 +87,9 @@ pub fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
         figures.extend(hour(&mut cluster));
         figures.extend(quiet(&mut cluster));
         figures.extend(join(&cluster)?);
+        figures.push(check_all(&mut cluster));
+        figures.push(check_one(&mut cluster, count)?);
+        figures.push(decision(&mut cluster, count)?);
     }
     Ok(figures)
 }
@@ -194,20 +204,13 @@ fn quiet(cluster: &mut SimCluster) -> [Figure; 2] {
     let operators = cluster.operators_created();
     let mut took_ms = Vec::new();
     while took_ms.len() < QUIET_TICKS {
-        for _ in 0..TICKS_PER_HEARTBEAT {
-            cluster.now = cluster.now.after_ms(TICK_MS);
-            let began = Instant::now();
-            cluster.planner.tick(cluster.now);
-            took_ms.push(began.elapsed().as_secs_f64() * 1e3);
-        }
-        cluster.step();
+        took_ms.push(tick_s(cluster, took_ms.len()) * 1e3);
     }
-    took_ms.sort_by(f64::total_cmp);
     let started = cluster.operators_created() - operators;
     [
         Figure {
             name: "planner_quiet_tick_ms",
-            value: took_ms[took_ms.len() * 99 / 100],
+            value: p99(took_ms),
             unit: "ms, p99",
             target: Goal::AtMost(10.0),
         },
@@ -218,6 +221,85 @@ fn quiet(cluster: &mut SimCluster) -> [Figure; 2] {
             target: Goal::AtMost(0.0),
         },
     ]
+}
+
+/// Calls `tick` for the `nth` time, and returns how many seconds it took. Now and then, the stores send heartbeats after it.
+fn tick_s(cluster: &mut SimCluster, nth: usize) -> f64 {
+    cluster.now = cluster.now.after_ms(TICK_MS);
+    let began = Instant::now();
+    cluster.planner.tick(cluster.now);
+    let took_s = began.elapsed().as_secs_f64();
+    if (nth + 1).is_multiple_of(TICKS_PER_HEARTBEAT) {
+        cluster.step();
+    }
+    took_s
+}
+
+fn p99(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[values.len() * 99 / 100]
+}
+
+/// The time of all calls of `tick` until each Region is checked, as after a change of all rules.
+fn check_all(cluster: &mut SimCluster) -> Figure {
+    println!("planner: all Regions are checked");
+    cluster.planner.check_soon(cluster.now, vec![KeyRange::default()]);
+    let (mut value, mut ticks) = (0.0, 0);
+    while cluster.planner.is_checking_regions() {
+        value += tick_s(cluster, ticks);
+        ticks += 1;
+    }
+    Figure { name: "planner_check_all_s", value, unit: "s", target: Goal::AtMost(1.0) }
+}
+
+/// The last heartbeats of Regions from all over the key space.
+fn some_reports(cluster: &SimCluster, count: u64) -> Vec<RegionReport> {
+    let ids = (0..CHANGED_REGIONS).map(|nth| nth * (count / CHANGED_REGIONS) + 1);
+    ids.map(|id| cluster.region(id).clone()).collect()
+}
+
+/// Sends a heartbeat, and returns how many microseconds the planner took.
+fn heartbeat_us(cluster: &mut SimCluster, report: &RegionReport) -> Result<f64> {
+    let began = Instant::now();
+    cluster.planner.handle_region_heartbeat(cluster.now, report)?;
+    Ok(began.elapsed().as_secs_f64() * 1e6)
+}
+
+/// Heartbeats with a new epoch. The planner changes its index, and finds that each Region still satisfies its rules.
+fn check_one(cluster: &mut SimCluster, count: u64) -> Result<Figure> {
+    println!("planner: {CHANGED_REGIONS} Regions change");
+    let mut took_us = 0.0;
+    for mut report in some_reports(cluster, count) {
+        report.meta.epoch.conf_ver += 1;
+        took_us += heartbeat_us(cluster, &report)?;
+    }
+    let value = took_us / CHANGED_REGIONS as f64;
+    Ok(Figure { name: "planner_check_one_us", value, unit: "us, mean", target: Goal::AtMost(10.0) })
+}
+
+/// Heartbeats that lack a follower. The planner chooses a store for a new one, and starts the operator. The simulated stores
+/// learn nothing of this, so they cannot run afterwards.
+fn decision(cluster: &mut SimCluster, count: u64) -> Result<Figure> {
+    println!("planner: {CHANGED_REGIONS} Regions lose a replica");
+    // No time passes, so store limits would soon refuse each store.
+    let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
+    cluster.send(Input::Config(Config { default_store_limit, ..cluster.planner.config().clone() }));
+    cluster.send(Input::Ids(IdRange { first: cluster.next_id + 1, count: 2 * CHANGED_REGIONS }));
+    let mut took_us = Vec::new();
+    for mut whole in some_reports(cluster, count) {
+        let mut short = whole.clone();
+        let follower = short.meta.peers.iter().position(|peer| peer.id != short.leader.id);
+        short.meta.peers.remove(follower.context("a Region has no follower")?);
+        short.meta.epoch.conf_ver += 2;
+        took_us.push(heartbeat_us(cluster, &short)?);
+        let started = cluster.planner.cancel_operator(cluster.now, short.meta.id);
+        started.context("the planner has started no repair")?;
+        whole.meta.epoch.conf_ver += 3;
+        heartbeat_us(cluster, &whole)?;
+        while cluster.planner.poll_effect().is_some() {}
+    }
+    let value = p99(took_us);
+    Ok(Figure { name: "planner_decision_us", value, unit: "us, p99", target: Goal::AtMost(100.0) })
 }
 
 /// Plans to the end after new stores have joined.

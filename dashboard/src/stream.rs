@@ -39,7 +39,7 @@ const POLL_MS: u64 = 10_000;
 pub struct Streams {
     places: Arc<Semaphore>,
     /// Distinguishes the revisions of this process from those of earlier ones.
-    era: u64,
+    process_tag: u64,
 }
 
 /// The parameters of a stream.
@@ -74,9 +74,9 @@ impl StreamRequest {
 }
 
 impl Streams {
-    /// `era` must be a number that no earlier process on this member had.
-    pub fn new(era: u64) -> Self {
-        Self { places: Arc::new(Semaphore::new(STREAMS_MAX)), era }
+    /// `process_tag` must be a number that no earlier process on this member had.
+    pub fn new(process_tag: u64) -> Self {
+        Self { places: Arc::new(Semaphore::new(STREAMS_MAX)), process_tag }
     }
 
     pub fn open(&self) -> usize {
@@ -95,8 +95,15 @@ impl Streams {
         let (out, body) = mpsc::channel(1);
         let sent = wanted.last.as_deref().and_then(|last| self.revision(last));
         let forgotten = wanted.last.is_some() && sent.is_none();
-        let pump =
-            Pump { snapshots, out, topics: wanted.topics, era: self.era, sent, forgotten, pace: TIMEOUTS };
+        let pump = Pump {
+            snapshots,
+            out,
+            topics: wanted.topics,
+            process_tag: self.process_tag,
+            sent,
+            forgotten,
+            pace: TIMEOUTS,
+        };
         tokio::spawn(pump.run(place, awake));
         let mut response =
             Response::new(Body::from_stream(ReceiverStream::new(body).map(Ok::<_, Infallible>)));
@@ -111,8 +118,8 @@ impl Streams {
 
     /// The revision in an event ID, if this process created the ID.
     fn revision(&self, id: &str) -> Option<u64> {
-        let (era, revision) = id.split_once('-')?;
-        (u64::from_str_radix(era, 16) == Ok(self.era)).then(|| revision.parse().ok())?
+        let (process_tag, revision) = id.split_once('-')?;
+        (u64::from_str_radix(process_tag, 16) == Ok(self.process_tag)).then(|| revision.parse().ok())?
     }
 }
 
@@ -131,7 +138,7 @@ struct Pump {
     snapshots: watch::Receiver<Arc<Snapshot>>,
     out: mpsc::Sender<Bytes>,
     topics: Vec<Topic>,
-    era: u64,
+    process_tag: u64,
     /// Everything up to this revision was sent.
     sent: Option<u64>,
     /// The server no longer knows what data the client has. The next event is `resync`: the client must drop its data.
@@ -147,8 +154,8 @@ impl Pump {
         let mut hello = Some(Bytes::from_static(b":\n\n"));
         loop {
             let since = Instant::now();
-            let room = self.out.clone();
-            let Ok(Ok(room)) = timeout(self.pace.gone, room.reserve()).await else { break };
+            let sender = self.out.clone();
+            let Ok(Ok(permit)) = timeout(self.pace.gone, sender.reserve()).await else { break };
             if since.elapsed() > self.pace.slow {
                 (self.sent, self.forgotten) = (None, true);
             }
@@ -157,16 +164,16 @@ impl Pump {
                 None => self.events(),
             };
             if let Some(events) = events {
-                room.send(events);
+                permit.send(events);
                 said_at = Instant::now();
                 continue;
             }
             if said_at.elapsed() >= self.pace.heartbeat {
-                room.send(Bytes::from_static(b":\n\n"));
+                permit.send(Bytes::from_static(b":\n\n"));
                 said_at = Instant::now();
                 continue;
             }
-            drop(room);
+            drop(permit);
             tokio::select! {
                 changed = self.snapshots.changed() => if changed.is_err() { break },
                 () = tokio::time::sleep_until(said_at + self.pace.heartbeat) => {}
@@ -202,7 +209,7 @@ impl Pump {
             }
         }
         // Insert the ID before the blank line that ends the last event.
-        let id = format!("id: {:x}-{}\n\n", self.era, snapshot.revision);
+        let id = format!("id: {:x}-{}\n\n", self.process_tag, snapshot.revision);
         if text.ends_with("\n\n") {
             text.truncate(text.len() - 1);
             text.push_str(&id);

@@ -23,7 +23,7 @@ impl Tap {
     fn new(topics: Vec<Topic>, sent: Option<u64>, forgotten: bool, pace: StreamTimeouts) -> Self {
         let (publish, snapshots) = watch::channel(Arc::new(Snapshot::empty()));
         let (sender, out) = mpsc::channel(1);
-        let pump = Pump { snapshots, out: sender, topics, era: 0xe, sent, forgotten, pace };
+        let pump = Pump { snapshots, out: sender, topics, process_tag: 0xe, sent, forgotten, pace };
         let place = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
         let (_, awake) = SnapshotPoller::new().follow();
         tokio::spawn(pump.run(place, awake));
@@ -78,6 +78,15 @@ async fn first_everything_then_what_changed() {
     assert_eq!(tap.events().await, stores(7, false, &[moved], "", 2));
     tap.show(vec![one]);
     assert_eq!(tap.events().await, stores(7, false, &[], "2", 3));
+}
+
+#[tokio::test]
+async fn line_breaks_in_a_text_begin_no_event() {
+    let mut tap = Tap::new(vec![Topic::Stores], None, false, TIMEOUTS);
+    tap.show(vec![a_store(1, "a\r\n\nevent: resync\ndata: {}\n\n")]);
+    let text = tap.events().await;
+    let fields: Vec<_> = text.split(['\r', '\n']).filter_map(|line| Some(line.split_once(':')?.0)).collect();
+    assert_eq!(fields, ["event", "data", "id"], "{text}");
 }
 
 #[tokio::test]

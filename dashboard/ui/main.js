@@ -300,12 +300,12 @@ function notices() {
       add("learning", "learning", () => [
         h("strong", null, () => `Learning ${share(live.health.value?.heard?.regions_permille)}`),
         () =>
-          ` of regions heard, ${live.health.value?.heard?.stores ?? "?"} of ${live.health.value?.heard?.stores_expected ?? "?"} stores. Alarms that need to know the rest wait for it.`,
+          ` of regions and ${live.health.value?.heard?.stores ?? "?"} of ${live.health.value?.heard?.stores_expected ?? "?"} stores have reported. Some health checks wait for the rest.`,
       ]);
     } else if (health?.heard && health.heard.stores < health.heard.stores_expected) {
       // No alarm waits for reports any more, but some stores are still silent.
-      add("unheard", "attention", () => [
-        () => unheard(live.health.value?.heard),
+      add("missingStores", "attention", () => [
+        () => missingStores(live.health.value?.heard),
         ". ",
         h("a", { href: "#/stores" }, "Which ones"),
       ]);
@@ -334,7 +334,7 @@ function notices() {
 }
 
 /** @param {import("./types.d.ts").ReportProgress | null | undefined} heard */
-const unheard = (heard) =>
+const missingStores = (heard) =>
   heard ? `${heard.stores_expected - heard.stores} of ${some(heard.stores_expected, "store")} without a heartbeat in this leader term` : "";
 
 /** Links to the same view on other members. Their addresses may arrive later than the notice. */

@@ -144,7 +144,7 @@ impl Apply {
                 let _ = self.files.send(FileJob::Make { group, request, writer });
             }
             Err(error) => {
-                tracing::warn!(group, %error, "a snapshot could not be begun");
+                tracing::warn!(group, %error, "a snapshot could not be started");
                 self.inbox.push_control(Control::SnapshotMade { group, request, made: None });
             }
         }

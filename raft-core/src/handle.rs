@@ -237,7 +237,7 @@ impl Handle {
     /// demoted or removed them, which is the next thing to do. With an empty list, all voters count again. A member
     /// that names only itself leads with all voters, also after it has lost entries.
     ///
-    /// This breaks the promise that acknowledged entries survive: those that only lost voters had are gone. If a lost
+    /// This breaks the guarantee that acknowledged entries survive: those that only lost voters had are gone. If a lost
     /// voter comes back, the group may have two leaders. Choose the member with the newest entry of all that are left,
     /// because the others do not vote for another one. Members that have lost entries (rule 3) take part again. Has no
     /// effect in a group with a lease.

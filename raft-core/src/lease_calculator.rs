@@ -135,7 +135,7 @@ impl LeaseCalculator {
         (now < until).then_some((self.term, until))
     }
 
-    /// Q: the largest `s` for which this member and all members with an echo of at least `s` form a quorum.
+    /// The largest time `s` for which this member and all members with an echo of at least `s` form a quorum.
     fn quorum_echo(&self, me: u64, conf: &ConfState, now: BootTime) -> Option<BootTime> {
         let mut candidates: Vec<BootTime> = self.echoes.iter().map(|(_, s)| *s).collect();
         candidates.push(now);

@@ -128,11 +128,11 @@ impl Files {
     fn take(&self, envelope: &Envelope, file: &mut ReceivedFile) -> io::Result<()> {
         let snapshot = envelope.message.as_ref().and_then(|m| m.snapshot.as_ref());
         let snapshot = snapshot.ok_or_else(|| io::Error::other("its message holds no snapshot"))?;
-        let promised = SnapshotDescriptor::decode(snapshot.data.clone()).map_err(io::Error::other)?;
+        let expected = SnapshotDescriptor::decode(snapshot.data.clone()).map_err(io::Error::other)?;
         let open = File::open(&file.0)?;
         let found = describe(&open)?;
-        if found != promised {
-            return Err(io::Error::other(format!("it should be {promised:?} but is {found:?}")));
+        if found != expected {
+            return Err(io::Error::other(format!("it should be {expected:?} but is {found:?}")));
         }
         disk::sync(&open, &file.0);
         let index = snapshot.metadata.as_ref().map_or(0, |m| m.index);

@@ -153,7 +153,7 @@ impl InboundFilter {
             Err(why) => {
                 warn!(store = %self.core.id, region = envelope.group_id, why, "snapshot refused");
                 if let Err(error) = std::fs::remove_file(&file) {
-                    warn!(file = %file.display(), %error, "a refused snapshot stays behind");
+                    warn!(file = %file.display(), %error, "the file of a refused snapshot could not be removed");
                 }
             }
         }

@@ -85,7 +85,7 @@ async fn remove_marked(core: &Arc<StoreCore>) {
             continue;
         }
         if let Err(error) = destroy(core, region).await {
-            error!(store = %core.id, %region, %error, "a peer is not removed; the next start goes on with it");
+            error!(store = %core.id, %region, %error, "the removal of a peer failed; the next start completes it");
         }
     }
 }
@@ -132,7 +132,7 @@ pub async fn restart(core: &Arc<StoreCore>) -> io::Result<()> {
     for state in states {
         let region = region_id(&state);
         let ended = match state.stage() {
-            StateStage::Dying => bury(core, state, true).await,
+            StateStage::Dying => finish_removal(core, state, true).await,
             StateStage::Tombstone if logged.contains(&region) => remove_log(core, region).await,
             StateStage::Tombstone
             | StateStage::Normal
@@ -141,7 +141,7 @@ pub async fn restart(core: &Arc<StoreCore>) -> io::Result<()> {
             | StateStage::Applying => Ok(()),
         };
         if let Err(error) = ended {
-            error!(store = %core.id, %region, %error, "data or log of a removed peer stay on disk; the next start goes on with them");
+            error!(store = %core.id, %region, %error, "data or log of a removed peer stay on disk; the next start removes them");
         }
     }
     Ok(())
@@ -343,7 +343,7 @@ fn prepare_region(core: &StoreCore, region: Region) -> io::Result<Option<(Arc<Pe
 async fn destroy(core: &Arc<StoreCore>, region: RegionId) -> io::Result<()> {
     let on_engine = core.clone();
     let Some((state, had_data)) = blocking(move || condemn(&on_engine, region)).await? else { return Ok(()) };
-    bury(core, state, had_data).await
+    finish_removal(core, state, had_data).await
 }
 
 /// Stops all writes of a peer and records durably that it is being removed.
@@ -361,7 +361,7 @@ fn condemn(core: &StoreCore, region: RegionId) -> io::Result<Option<(RegionState
 
 /// Finishes a removal: it removes the data, then the log, and then frees the range. It removes only keys that the
 /// Region holds, whatever its record says.
-async fn bury(core: &Arc<StoreCore>, mut state: RegionState, had_data: bool) -> io::Result<()> {
+async fn finish_removal(core: &Arc<StoreCore>, mut state: RegionState, had_data: bool) -> io::Result<()> {
     let region = region_id(&state);
     if let Some(range) = core.regions.held(region).filter(|_| had_data) {
         let on_engine = core.clone();

@@ -73,7 +73,7 @@ pub async fn follow(core: Arc<StoreCore>, addresses: Arc<Addresses>, readiness: 
         behind = still_behind(&core, &leaders, behind).await;
         if let Some(first) = behind.first().filter(|_| began.elapsed() >= TIMEOUT) {
             let (regions, region) = (behind.len(), first.region);
-            warn!(store = %core.id, regions, %region, "reported as ready although some Regions did not catch up, this one among them");
+            warn!(store = %core.id, regions, %region, "the store reports ready although this Region, and perhaps others, did not catch up");
             behind.clear();
         }
         readiness.behind.store(behind.len(), Ordering::Release);

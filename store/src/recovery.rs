@@ -62,7 +62,7 @@ async fn run(core: Arc<StoreCore>, pd: pd_client::Client, mut plan: RecoveryPlan
                 None => return,
             },
             Err(error) => {
-                warn!(store = %core.id, %error, "PD does not take the report of the peers here; it will ask again");
+                warn!(store = %core.id, %error, "PD does not accept this store's report of its peers; PD will ask again");
                 return;
             }
         }
@@ -104,7 +104,7 @@ async fn force_leaders(core: &StoreCore, force: &ForceLeader) {
         tokio::time::sleep(LOOK).await;
     }
     for peer in peers.iter().filter(|peer| !peer.leads(handle)) {
-        warn!(store = %core.id, region = %peer.region_id(), "the peer here is not elected without the lost stores");
+        warn!(store = %core.id, region = %peer.region_id(), "this store's peer is not elected without the lost stores");
         handle.lead_without(peer.region_id().0, Vec::new());
     }
 }
@@ -155,7 +155,7 @@ async fn remove(core: &StoreCore, region: RegionId) {
     let deadline = Instant::now() + REMOVE_WITHIN;
     while core.regions.get(region).is_some() || core.regions.held(region).is_some() {
         if Instant::now() >= deadline {
-            warn!(store = %core.id, %region, "the peer here is not removed yet");
+            warn!(store = %core.id, %region, "this store's peer is not removed yet");
             return;
         }
         tokio::time::sleep(LOOK).await;
@@ -210,7 +210,7 @@ async fn start_damaged(core: &Arc<StoreCore>, handle: &Handle) {
             continue;
         }
         if let Err(error) = lifecycle::start_again(core, peer).await {
-            warn!(store = %core.id, %region, %error, "the peer here does not start");
+            warn!(store = %core.id, %region, %error, "this store's peer does not start");
         }
     }
 }

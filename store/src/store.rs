@@ -230,7 +230,7 @@ impl Store {
         match ended.await {
             Ok(Ok(())) => info!(store = %id, "store stopped"),
             Ok(Err(error)) => {
-                warn!(store = %id, %error, "the engine could not be synced; the raft log has it all");
+                warn!(store = %id, %error, "the engine could not be synced; the raft log still has all writes");
             }
             Err(error) => warn!(store = %id, %error, "the store did not stop cleanly"),
         }
@@ -323,7 +323,7 @@ impl Handshake for SameClusterCheck {
     }
 
     fn admit(&self, theirs: &[u8]) -> Result<(), String> {
-        let theirs = Identity::decode(theirs).map_err(|error| format!("not a store's greeting: {error}"))?;
+        let theirs = Identity::decode(theirs).map_err(|error| format!("not a store's handshake: {error}"))?;
         if theirs.cluster_id != self.cluster_id {
             let (ours, theirs) = (self.cluster_id, theirs.cluster_id);
             return Err(format!("this is a store of cluster {ours}, you are of cluster {theirs}"));

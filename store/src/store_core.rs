@@ -216,7 +216,7 @@ impl StoreCore {
         // between.
         let held = self.regions.held(RegionId(parent.id));
         if !held.is_some_and(|held| held.covers(&KeyRange::of(&part))) {
-            error!(store = %self.id, %region, parent = parent.id, "a split hands over keys that its region does not hold here");
+            error!(store = %self.id, %region, parent = parent.id, "a split includes keys that its region does not hold on this store");
             return Ok(None);
         }
         Ok(Some(new_region_state(part, own)))
@@ -244,7 +244,7 @@ impl StoreCore {
         parent.set_region(Arc::new(rest));
         if let Err(held) = split {
             // `split_off` has checked that this cannot happen. Without their ranges, the new peers must not start.
-            error!(store = %self.id, region = %parent.region_id(), %held, "a split meets a region it should not");
+            error!(store = %self.id, region = %parent.region_id(), %held, "a split overlaps an unexpected region");
             return;
         }
         if let Some(handle) = self.handle() {
@@ -273,7 +273,7 @@ impl StoreCore {
         peer.set_region(Arc::new(region));
         if let Err(held) = self.regions.resize(peer.region_id(), range) {
             // The installation began by holding this range, so this cannot happen.
-            error!(store = %self.id, region = %peer.region_id(), %held, "a snapshot meets a region it should not");
+            error!(store = %self.id, region = %peer.region_id(), %held, "a snapshot overlaps an unexpected region");
         }
     }
 }

@@ -95,10 +95,10 @@ async fn a_read_waits_for_the_next_leader_and_a_write_says_what_is_known() -> Re
     // Leadership is transferred through a third member, which may see the change before the answer arrives.
     for _ in 0..STOPS_MAX {
         let leader = cluster.wait_for_pd_leader().await?;
-        let (heir, url) = ((leader + 1) % 3, cluster.members()[(leader + 2) % 3].client_url());
-        let heir = cluster.members()[heir].name().to_owned();
+        let (transferee, url) = ((leader + 1) % 3, cluster.members()[(leader + 2) % 3].client_url());
+        let transferee = cluster.members()[transferee].name().to_owned();
         let moved = eventually("another member leads", TIMEOUT, async || {
-            let url = format!("{url}/pd/api/v1/leader/transfer/{heir}");
+            let url = format!("{url}/pd/api/v1/leader/transfer/{transferee}");
             let (status, text) = http::request(Method::POST, &url).await?;
             let text = String::from_utf8_lossy(&text).into_owned();
             // The request is repeated while the transferee lags behind. If the member did not wait for the leader's

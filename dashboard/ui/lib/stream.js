@@ -60,14 +60,14 @@ export class Decoder {
  * Sends `GET path` and returns the answer.
  * @param {string} path below the v2 API @param {AbortSignal} [stop] @param {string} [api] @returns {Promise<any>}
  */
-export const ask = (path, stop, api) => patiently(path, stop, async (signal) => (await reach(path, signal, api)).json());
+export const ask = (path, stop, api) => withTimeout(path, stop, async (signal) => (await reach(path, signal, api)).json());
 
 /**
  * Runs `body` until `stop` is aborted, or until there was no sign of life for too long. The caller may then retry.
  * @template T @param {string} path @param {AbortSignal | undefined} stop
  * @param {(signal: AbortSignal, alive: () => void) => Promise<T>} body
  */
-async function patiently(path, stop, body) {
+async function withTimeout(path, stop, body) {
   const silence = new AbortController();
   let timer = 0;
   const alive = () => {
@@ -105,7 +105,7 @@ async function reach(path, signal, api = target.api) {
 export function read(topics, last, on, stop) {
   // Not sent as a header, because that would cost a preflight request for other members.
   const path = `stream?topics=${topics.join(",")}${last && `&last_event_id=${last}`}`;
-  return patiently(path, stop, async (signal, alive) => {
+  return withTimeout(path, stop, async (signal, alive) => {
     const response = await reach(path, signal);
     on.open(response.headers.get("pd-dashboard-hash") ?? "");
     const decoder = new Decoder();

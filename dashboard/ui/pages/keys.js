@@ -158,7 +158,7 @@ export function page(place, wrong) {
           ? [
               "made ",
               ago(() => shown.value?.map.as_of_ms),
-              ` · ${share(shown.value.map.heard_permille)} of regions heard`,
+              ` · ${share(shown.value.map.heard_permille)} of regions known`,
             ]
           : "",
       ),

@@ -65,7 +65,7 @@ function table() {
         ["Clock", () => (item.value.name === members.value?.from ? "own" : offset(item.value.clock_offset_ms))],
         ["Data", () => bytes(item.value.data_bytes)],
         ["Version", () => item.value.version || "?"],
-        ["Heard", () => [ago(() => item.value.last_heard_ms)]],
+        ["Last seen", () => [ago(() => item.value.last_heard_ms)]],
       ];
       return h(
         "tr",
@@ -90,7 +90,7 @@ function table() {
       );
     },
   );
-  const heads = ["Member", "Role", "Address", "Term", "Applied", "Log sync", "Clock", "Data", "Version", "Heard"].map(
+  const heads = ["Member", "Role", "Address", "Term", "Applied", "Log sync", "Clock", "Data", "Version", "Last seen"].map(
     (text, at) => h("th", { scope: "col", class: at >= 3 && at <= 7 ? "number" : null }, text),
   );
   const lead = () => {

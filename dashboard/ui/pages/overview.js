@@ -179,7 +179,7 @@ function figures() {
       "dd",
       { class: "note" },
       () =>
-        `of regions known · ${count(health.value?.heard?.stores)} of ${count(health.value?.heard?.stores_expected)} stores heard in this term`,
+        `of regions known · ${count(health.value?.heard?.stores)} of ${count(health.value?.heard?.stores_expected)} stores reported in this term`,
     ),
   );
   // This element stays last, because the figures are inserted before it.

@@ -74,7 +74,7 @@ function facts({ answer }) {
     ),
     fact("Leader", of((it) => (it.leader === null ? "not known" : storeLink(it.leader)))),
     fact("Size", of((it) => `${bytes(it.bytes)} · ${count(it.keys)} keys`)),
-    fact("Heard", ago(() => answer.value?.region?.heard_ms)),
+    fact("Last seen", ago(() => answer.value?.region?.heard_ms)),
     fact("On the map", h("a", { href: map }, "show its stretch")),
   );
   const none = () =>

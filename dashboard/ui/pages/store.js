@@ -72,7 +72,7 @@ function facts(id, row) {
       ),
     ),
     fact(
-      "Heard",
+      "Last seen",
       ago(() => row()?.last_heartbeat_ms),
     ),
     fact(

@@ -113,7 +113,7 @@ const COLUMNS = [
   { name: "version", head: "Version", order: (row) => row.version, cell: (item) => () => item.value.version || "?" },
   {
     name: "heard",
-    head: "Heard",
+    head: "Last seen",
     number: true,
     order: (row) => row.last_heartbeat_ms,
     cell: (item) => ago(() => item.value.last_heartbeat_ms),

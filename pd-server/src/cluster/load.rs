@@ -1,11 +1,11 @@
-//! How busy the cluster owner is. Metrics use it, and it shows a queue that fills up before it is full.
+//! Measures how busy the cluster owner is. With these metrics, users can see that a queue grows before it is full.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use super::Cluster;
 
-/// The owner counts, and any thread can read.
+/// Counters that only the owner writes. Any thread can read them.
 #[derive(Debug, Default)]
 pub struct OwnerLoad {
     planner_ns: AtomicU64,
@@ -13,7 +13,7 @@ pub struct OwnerLoad {
 }
 
 impl OwnerLoad {
-    /// Counts one round of the loop with events for the planner, which took this time.
+    /// Counts one round of the loop in which the planner worked for `took`.
     pub fn count(&self, took: Duration) {
         self.planner_ns.fetch_add(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX), Relaxed);
         self.rounds.fetch_add(1, Relaxed);

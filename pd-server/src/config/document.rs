@@ -1,4 +1,4 @@
-//! Converts between names with dots and nested JSON.
+//! Reads and writes nested JSON by dotted names, such as `schedule.max-store-down-time`.
 
 use serde_json::{Map, Value};
 
@@ -36,7 +36,7 @@ pub(super) fn take(document: &mut Map<String, Value>, name: &str) -> Option<Valu
     }
 }
 
-/// Copies values from `other` that `document` lacks. This keeps what another version wrote.
+/// Copies values from `other` that `document` lacks. So items that only another version of PD knows are kept.
 pub(super) fn complete(document: &mut Map<String, Value>, other: &Map<String, Value>) {
     for (name, value) in other {
         match (document.get_mut(name), value) {

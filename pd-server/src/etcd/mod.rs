@@ -226,7 +226,7 @@ impl Etcd {
                         due.drain(..ended);
                     }
                     Err(error) => {
-                        warn!(term = self.term.0, %error, "leases not ended, tried again");
+                        warn!(term = self.term.0, %error, "expired leases could not be revoked; trying again");
                         drop(alone);
                         sleep(EXPIRY_PAUSE).await;
                     }

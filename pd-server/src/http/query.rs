@@ -1,4 +1,4 @@
-//! Reads query strings and numbers. Keys can contain any bytes. Errors have the texts that tools know.
+//! Reads query strings and numbers. Keys can contain any bytes. Errors have the texts of tikv/pd, because tools compare them.
 
 use std::borrow::Cow;
 use std::convert::Infallible;
@@ -113,7 +113,7 @@ pub fn decode(text: &str) -> Result<Vec<u8>, String> {
 /// A whole number with a sign.
 ///
 /// # Errors
-/// It is not one, or too large.
+/// The text is no whole number, or the number is too large.
 pub fn whole(text: &str) -> Result<i64, String> {
     text.parse().map_err(|error| number_error("Atoi", text, &error))
 }

@@ -90,7 +90,7 @@ impl<B> AnswerBody<B> {
 async fn watch(client: Weak<AnswerClient>, within: Duration, end: impl FnOnce()) {
     while let Some(waited) = client.upgrade().map(|client| client.waited()) {
         let Some(left) = within.checked_sub(waited).filter(|left| !left.is_zero()) else {
-            info!(?within, "a call is ended: its client does not take the answer");
+            info!(?within, "a call is cancelled because its client does not read the answer");
             return end();
         };
         sleep(left).await;

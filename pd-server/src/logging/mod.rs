@@ -77,7 +77,7 @@ fn log_panics() {
         let thread = std::thread::current();
         let place = panic.location().map(ToString::to_string).unwrap_or_default();
         let said = panic.payload_as_str().unwrap_or("something that is no text");
-        error!(thread = thread.name().unwrap_or("unnamed"), place, "a defect ends this work: {said}");
+        error!(thread = thread.name().unwrap_or("unnamed"), place, "a task or thread has panicked: {said}");
         usual(panic);
     }));
 }

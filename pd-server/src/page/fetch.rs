@@ -1,4 +1,4 @@
-//! Asks other members, at their client addresses, for data that only they have. Time and size are limited. A member
+//! Asks other members, at their client addresses, for data that only they have. Requests have limits on time and size. A member
 //! that does not answer counts as unknown, and nobody waits for it.
 
 use std::time::Duration;

@@ -216,7 +216,9 @@ impl Regions {
         let index = match std::mem::replace(&mut *place, IndexState::Lent(number)) {
             IndexState::Here(index) => *index,
             IndexState::Loading | IndexState::Lent(_) => {
-                warn!("the planner of the term before does not end: the Regions are read from the file");
+                warn!(
+                    "the planner of the previous leader term has not stopped; reading the Regions from the file"
+                );
                 self.load(&mut RegionFile::new(&self.folder))
             }
         };

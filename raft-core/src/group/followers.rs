@@ -102,15 +102,14 @@ impl Followers {
         self.get(id).is_some_and(|follower| follower.acknowledgements.lost().is_some())
     }
 
-    /// Last entry for which this leader counts on a member. The member has acknowledged it in this term, but may have
-    /// lost it since.
+    /// Index of the last entry that a member has acknowledged in this term. The member may have lost it since.
     pub fn counts_on(&self, id: u64, members: &ProgressTracker) -> u64 {
         let lost = self.get(id).and_then(|follower| follower.acknowledgements.lost());
         members.get(id).map_or(0, |p| p.matched).max(lost.unwrap_or(0))
     }
 
-    /// A member has accepted or rejected entries. Returns whether this is the first proof that it has lost entries. If
-    /// so, nothing counts as stored there any more. Otherwise, an entry could be committed that only a minority has.
+    /// A member has accepted or rejected entries. Returns whether this is the first proof that it has lost entries. The
+    /// leader then counts no entry as stored there, so that it cannot commit an entry that only a minority has.
     pub fn proves_loss(&mut self, response: &Message, echo_ns: u64, members: &mut ProgressTracker) -> bool {
         let from = response.from;
         let (Some(follower), Some(progress)) = (self.get_mut(from), members.get_mut(from)) else {

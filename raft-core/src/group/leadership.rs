@@ -123,7 +123,7 @@ impl Group {
         tracing::info!(
             group = self.id,
             to,
-            "the disk is full: leadership is transferred to a member with room"
+            "the disk is full: leadership is transferred to a member with free space"
         );
         // Nobody waits for the outcome. If the transfer fails, the next check begins another one.
         let (done, _) = tokio::sync::oneshot::channel();

@@ -23,7 +23,7 @@ const MAX_UNAPPLIED: u64 = 65_536;
 /// The proposals of one group that are not answered yet.
 #[derive(Default)]
 pub(super) struct PendingProposals {
-    /// Arrived in this round and not appended yet.
+    /// Not appended yet.
     incoming: Vec<Proposal>,
     /// Callers that wait for appended data, ordered by index. The apply thread answers them.
     entries: VecDeque<Waiter>,
@@ -37,7 +37,7 @@ impl PendingProposals {
         self.incoming.push(proposal);
     }
 
-    /// Appends the proposals of this round, in as few messages as their sizes allow, or refuses them. The state machine
+    /// Appends the proposals that wait, in as few messages as their sizes allow, or refuses them. The state machine
     /// has applied the entries up to `applied`. Returns whether there are new entries.
     pub fn append<T: Storage>(
         &mut self,
@@ -90,7 +90,7 @@ impl PendingProposals {
         }
     }
 
-    /// Takes out the callers that wait for entries up to `last`. They go to the apply thread with the entries.
+    /// Removes the callers that wait for entries up to `last`. They go to the apply thread with the entries.
     pub fn take_waiters(&mut self, last: u64) -> Vec<Waiter> {
         let count = self.entries.partition_point(|waiter| waiter.index <= last);
         self.entries.drain(..count).collect()

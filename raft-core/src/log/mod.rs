@@ -172,7 +172,7 @@ impl Log {
     /// be cut.
     pub fn purge(&self) -> Vec<u64> {
         self.engine.purge_expired_files().unwrap_or_else(|error| {
-            tracing::warn!(%error, "purging the raft log failed; tried again later");
+            tracing::warn!(%error, "purging the raft log failed; trying again later");
             Vec::new()
         })
     }

@@ -2,8 +2,8 @@
 //!
 //! By itself, the engine would cut a file at the first record that it cannot read. It would also cut everything after
 //! it that this member has acknowledged, including votes. Each record is synced before the next one is written
-//! (`Log::write`, `files`), so only the last record of a file can be unfinished. A power cut keeps any of its sectors
-//! from the disk, in any order. They read as zeros, or the file ends before them. So this module cuts a record only if
+//! (`Log::write`, `files`), so only the last record of a file can be unfinished. After a power cut, any of its sectors
+//! can be missing. They read as zeros, or the file ends before them. So this module cuts a record only if
 //! it is the last one and one of its sectors is missing. Any other record with a bad checksum stops the member. After
 //! these checks, the engine is opened in a mode in which it cuts nothing.
 //!
@@ -160,7 +160,7 @@ struct Records<'a> {
     signature: u32,
 }
 
-/// What a record's header says, if it can be a header of this log.
+/// A decoded header of a record, with values that are possible in this log.
 struct Header {
     /// Offsets in the file at which the footer begins and the record ends.
     footer: usize,

@@ -59,6 +59,7 @@ pub trait Handshake: Send + Sync + 'static {
 }
 
 /// Deprecated name of [`Handshake`], for programs that were written for the first release.
+// Rust has no aliases of traits, and ignores `#[deprecated]` on a re-export. So the compiler cannot warn of this name.
 pub use self::Handshake as Gatekeeper;
 
 /// Receives messages and snapshots from the network. [`Handle`] implements it, and an owner can put its own
@@ -190,7 +191,7 @@ async fn connect_admitted(
         Ok((client, theirs))
     });
     let (client, theirs) = asked.await.unwrap_or_else(|_| {
-        Err(GreetError::Unreachable { address: address.into(), reason: "no answer to the greeting".into() })
+        Err(GreetError::Unreachable { address: address.into(), reason: "no answer to the handshake".into() })
     })?;
     handshake.admit(&theirs).map_err(|ours| GreetError::Refused {
         address: address.into(),

@@ -24,7 +24,8 @@ pub(super) const CANDIDATES_MAX: usize = 512;
 const EXIT_PER_MILLE: i64 = 5;
 /// Weight of the number of Regions when it is compared with their bytes.
 const COUNT_WEIGHT: f64 = 0.3;
-/// Moves that a plan checks against the rules. Where these refuse nearly all moves, the search would take seconds.
+/// Most moves that one plan checks against the rules. Without this limit, the search takes seconds if the rules refuse
+/// nearly all moves.
 const CHECKED_MAX: usize = 2_000_000;
 /// Waiting repairs that are examined to find the stores that they relieve.
 const REPAIRS_LOOKED_AT: usize = 4_096;
@@ -98,7 +99,7 @@ pub(crate) fn plan_sizes(
 }
 
 /// Stores that repairs will relieve, because they hold replicas that the rules do not allow there. They take part in the
-/// balance after that. If it took other replicas from them now, it would have to bring them back later.
+/// balance after that. Other replicas that the balance took from them now would have to come back later.
 fn relieved_stores(cluster: &Cluster) -> BTreeSet<StoreId> {
     let (index, rules, unhealthy) = (&cluster.index, &cluster.rules, &cluster.unhealthy);
     let mut stores = BTreeSet::new();
@@ -196,7 +197,7 @@ pub(super) struct Fill<'a> {
 
 impl Fill<'_> {
     fn next_move(&self, bins: &[Bin], rotation: usize) -> Option<Move> {
-        // Usually the first source gives a Region, so the others need no order.
+        // Usually the first source gives a Region, so the other sources are not sorted.
         let sources = bins.iter().enumerate().filter(|(_, b)| b.excess() > 0);
         let mut sources: BinaryHeap<(i64, Reverse<StoreId>, usize)> =
             sources.map(|(at, b)| (b.excess(), Reverse(b.store), at)).collect();

@@ -12,7 +12,7 @@ const GROUP_MS: u64 = 180_000;
 const GROUPS_MAX: usize = 1_024;
 const REGIONS_MAX: usize = 65_536;
 
-/// What a store got of a group.
+/// The replicas and leaders of a group that were put on one store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct GroupShare {
     pub replicas: u64,
@@ -40,7 +40,7 @@ pub(crate) struct ScatterGroups {
 }
 
 impl ScatterGroups {
-    /// What the store got of the group.
+    /// The replicas and leaders of the group that were put on the store.
     pub fn share(&self, group: &str, store: StoreId) -> GroupShare {
         self.groups.get(group).and_then(|group| group.shares.get(&store)).copied().unwrap_or_default()
     }
@@ -52,7 +52,7 @@ impl ScatterGroups {
     }
 
     /// Prepares to scatter a Region: forgets where it was put before, and all old groups.
-    pub fn take_out(&mut self, region: RegionId, now: Time) {
+    pub fn forget(&mut self, region: RegionId, now: Time) {
         if let Some(old) = self.regions.remove(&region)
             && let Some(group) = self.groups.get_mut(&old.group)
         {
@@ -64,7 +64,7 @@ impl ScatterGroups {
         }
     }
 
-    /// Remembers where a Region of the group is put. The Region must have been taken out.
+    /// Remembers where a Region of the group is put. Call [`Self::forget`] first.
     pub fn put(&mut self, name: &str, region: RegionId, stores: Vec<StoreId>, leader: StoreId, now: Time) {
         while self.regions.len() >= REGIONS_MAX
             || self.groups.len() >= GROUPS_MAX && !self.groups.contains_key(name)
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     fn put(groups: &mut ScatterGroups, name: &str, region: u64, at: u64) {
-        groups.take_out(RegionId(region), Time(at));
+        groups.forget(RegionId(region), Time(at));
         groups.put(name, RegionId(region), vec![StoreId(1), StoreId(2)], StoreId(2), Time(at));
     }
 

@@ -217,7 +217,7 @@ impl Heat {
         self.split_keys.get(&region)?.as_ref()
     }
 
-    /// A store was told to split the Region.
+    /// The planner has asked a store to split the Region.
     pub fn set_split_tried(&mut self, region: RegionId) {
         self.split_keys.insert(region, None);
     }

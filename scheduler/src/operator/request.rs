@@ -176,7 +176,7 @@ pub(crate) fn start_requested(
         return Err(Refusal::Joint(region));
     }
     if matches!(request, OperatorRequest::Scatter { .. }) {
-        control.cluster.scattered.take_out(region, now);
+        control.cluster.scattered.forget(region, now);
         if control.cluster.check_affinity(region, &control.cluster.index.range(slot)).is_err() {
             // It would move back to the stores of its affinity group.
             return Err(Refusal::NothingToDo(region));

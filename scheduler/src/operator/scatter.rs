@@ -9,7 +9,7 @@ use crate::refusal::Refusal;
 
 /// What is spread, and where the group is now.
 pub(crate) struct Scatter<'a> {
-    /// What a store has of the group, without this Region.
+    /// The group's replicas and leaders on a store, without this Region.
     pub share: &'a dyn Fn(StoreId) -> GroupShare,
     /// Whether a replica may move to a store with fewer replicas.
     pub moves: &'a dyn Fn(&Peer) -> bool,
@@ -74,7 +74,7 @@ impl Plan<'_> {
         }
     }
 
-    /// What the store has of the group, without this Region.
+    /// The group's replicas and leaders on the store, without this Region.
     fn share(&self, store: StoreId) -> GroupShare {
         (self.scatter.share)(store)
     }

@@ -1,4 +1,4 @@
-//! Assigns the peers of a Region to its rules. `places` then says what becomes of each peer.
+//! Assigns the peers of a Region to its rules. The module `places` then decides which peers stay.
 
 use smallvec::{SmallVec, smallvec};
 
@@ -10,7 +10,7 @@ use crate::model::PeerRole;
 use crate::operator::{Step, TargetRole};
 use crate::rules::{ResolvedList, ResolvedRule};
 
-/// Exchanges of peers between rules. Each one leaves fewer peers in shared locations, so more are hardly ever needed.
+/// Most exchanges of peers between rules. Each leaves fewer peers in shared locations, so more are hardly ever needed.
 const EXCHANGES_MAX: usize = 64;
 
 /// One value per rule.
@@ -65,7 +65,7 @@ impl<'a> Seating<'a> {
             fit.rules.iter().filter(|rule| rule.role != TargetRole::Learner).map(|rule| rule.missing).sum();
     }
 
-    /// Assigns the peers of one role to rules for this role. If not all of them find a place, the least needed do not.
+    /// Assigns the peers of one role to rules for this role. If places are short, the least needed peers get none.
     fn seat_role(&mut self, peers: &mut [PeerFit], role: PeerRole) {
         let mut waiting: SmallVec<[usize; 8]> = (0..peers.len())
             .filter(|at| peers[*at].peer.role == role && !self.is_set_apart(&peers[*at]))
@@ -88,8 +88,7 @@ impl<'a> Seating<'a> {
         }
     }
 
-    /// Learners that do not fill a learner's place: an operator promotes them, or a label of their store keeps
-    /// them apart.
+    /// True for a learner that fills no learner's place. An operator promotes it, or a label reserves its store.
     fn is_set_apart(&self, peer: &PeerFit) -> bool {
         peer.peer.role == PeerRole::Learner
             && (self.list.is_configured || self.under_way.iter().any(|step| step.promotes(peer.peer.id)))

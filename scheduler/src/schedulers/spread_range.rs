@@ -109,7 +109,7 @@ impl SpreadRange {
         }
     }
 
-    /// True when the caller was told that the job is over.
+    /// True when the planner has reported the end of the job.
     fn has_ended(&self, job: u64) -> bool {
         self.reported.is_some_and(|(id, is_over, _)| is_over && id == job)
     }

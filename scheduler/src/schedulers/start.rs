@@ -37,7 +37,7 @@ pub(super) fn start_transfer(
     Ok(())
 }
 
-/// Moves a replica. If it leads its Region, the leadership goes to the best remaining replica, or moves along.
+/// Moves a replica. If it leads its Region, the best remaining replica or the new one becomes leader.
 pub(super) fn start_move(
     control: &mut OperatorController,
     now: Time,

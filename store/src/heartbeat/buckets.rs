@@ -29,7 +29,7 @@ pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client) {
             peers.iter().filter_map(|peer| report(handle, peer, period_ms)).collect();
         for part in reports.chunks(REPORTS_MAX) {
             if let Err(error) = pd.report_buckets(part.to_vec()).await {
-                warn!(store = %core.id, %error, "PD does not take the buckets of regions");
+                warn!(store = %core.id, %error, "PD does not accept the report of buckets");
                 break;
             }
         }

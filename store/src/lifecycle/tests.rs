@@ -166,7 +166,7 @@ async fn no_peer_is_created_over_a_range_that_is_still_being_removed() {
     for refused in [ask(&core, 2, "b", "m", 9), ask(&core, 20, "c", "d", 21)] {
         assert_eq!(refused.err(), Some(Refusal::Held(RegionId(2))));
     }
-    bury(&core, state, had_data).await.unwrap();
+    finish_removal(&core, state, had_data).await.unwrap();
     assert!(ask(&core, 20, "c", "d", 21).is_ok());
     assert!(data(&core).is_empty());
 }

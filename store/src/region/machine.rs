@@ -194,7 +194,7 @@ impl RegionMachine {
         ended.set_stage(source_stage, Stage::Dying);
         if let Err(held) = self.core.regions.merge(source_id, self.peer.region_id(), range) {
             // Both peers held their ranges, and these are neighbours.
-            error!(store = %self.core.id, region = region.id, %held, "a merge meets a region it should not");
+            error!(store = %self.core.id, region = region.id, %held, "a merge overlaps an unexpected region");
         }
         let (own, other) = (&self.peer.size, &ended.size);
         own.guess(own.bytes() + other.bytes(), own.keys() + other.keys());
@@ -235,7 +235,7 @@ impl RegionMachine {
         if **stage != Stage::Merging {
             return Ok(output(&region_error::other("the region does not merge")));
         }
-        info!(store = %self.core.id, region = region.id, "the region does not merge and serves again");
+        info!(store = %self.core.id, region = region.id, "the merge is rolled back, and the region serves requests again");
         self.state.set_stage(StateStage::Normal);
         self.state.target = None;
         self.put_region(pending, at, with_next_version(&region))?;

@@ -116,7 +116,7 @@ impl Failure {
                 "a majority of the members must run; asking again may help, or others by -u URL,URL".to_owned()
             }
             FailureKind::Refused(StatusCode::SERVICE_UNAVAILABLE) => {
-                "`pd-ctl health` needs no leader and tells which members are well: a majority of them must run; asking again may help".to_owned()
+                "`pd-ctl health` needs no leader and shows which members are healthy: a majority of them must run; asking again may help".to_owned()
             }
             FailureKind::Refused(status) if status.is_client_error() => {
                 format!("nothing was changed; {}", list(root))
@@ -148,7 +148,7 @@ fn list(root: &str) -> &'static str {
         "scheduler" => "`pd-ctl scheduler show` lists the schedulers",
         "keyspace" => "`pd-ctl keyspace list` lists the keyspaces and their states",
         "config" => "`pd-ctl config show all` lists every item with its value",
-        "status" => "`pd-ctl health` tells which members are well",
+        "status" => "`pd-ctl health` shows which members are healthy",
         _ => "`pd-ctl status` tells how the cluster is",
     }
 }

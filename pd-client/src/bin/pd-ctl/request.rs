@@ -43,7 +43,7 @@ pub enum Show {
     Body,
     /// The body with one newline at its end.
     Trimmed,
-    /// The body with one newline at its end, without the numbers of states, because their names are next to them.
+    /// Like `Trimmed`, but without the numeric state of each store. The answer also has the name of the state.
     Stores,
     /// `Success!`.
     Done,

@@ -174,7 +174,7 @@ pub fn print(text: &str) -> Result<bool, Failure> {
         Err(error) => Err(Failure {
             on_stderr: true,
             ..Failure::here(format!("the answer could not be written whole: {error}\n"))
-                .advise("make room where it goes; if this was a change, it was done")
+                .advise("free space for the output; if this was a change, it was done")
         }),
     }
 }

@@ -46,7 +46,7 @@ impl ScatterRange {
         self.planned().map(|_| ())
     }
 
-    /// Adds the range to the list. Returns false if one has this name.
+    /// Adds the range to the list. Returns false if the list already has a range with this name.
     pub fn add_to(&self, entries: &mut Vec<SchedulerEntry>) -> bool {
         let is_new = !Self::read(entries).unwrap_or_default().iter().any(|r| r.range_name == self.range_name);
         if let (true, Ok(args_payload)) = (is_new, serde_json::to_string(self)) {

@@ -60,7 +60,7 @@ fn range(asked: &wire::RangeRequest) -> Result<Operation, Status> {
     if asked.key.is_empty() {
         return Err(errors::empty_key());
     }
-    // Without their natural order, all keys are needed to choose the first ones.
+    // If the request sorts or filters, the limit applies afterwards. So all keys must be read.
     let is_in_order = Choice::of(asked)?.is_everything_in_order();
     Ok(Operation::Range(RangeRead {
         range: KeyRange::from_etcd(asked.key.clone(), asked.range_end.clone()),

@@ -82,7 +82,7 @@ async fn regions(http: &Http) -> Result<u64, Failure> {
             reply.status,
             format!("no number of Regions: [{}] {}\n", reply.status.as_u16(), reply.body.trim()),
         )
-        .advise("the old group needs a leader; `pd-ctl -u URL health` tells which of its members are well")
+        .advise("the old group needs a leader; `pd-ctl -u URL health` shows which of its members are healthy")
     })
 }
 

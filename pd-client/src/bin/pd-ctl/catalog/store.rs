@@ -127,16 +127,16 @@ fn state(name: &str) -> Result<&'static str, Failure> {
 
 async fn delete(session: Session, args: Args) -> Result<Answer, Failure> {
     let [id] = args.exactly()?;
-    take_out(&session, &number_or(id, NO_NUMBER)?.to_string(), &args).await
+    remove_store(&session, &number_or(id, NO_NUMBER)?.to_string(), &args).await
 }
 
 async fn delete_address(session: Session, args: Args) -> Result<Answer, Failure> {
     let [address] = args.exactly()?;
     let store = at_address(&session, address).await?;
-    take_out(&session, &store["id"].to_string(), &args).await
+    remove_store(&session, &store["id"].to_string(), &args).await
 }
 
-async fn take_out(session: &Session, id: &str, args: &Args) -> Result<Answer, Failure> {
+async fn remove_store(session: &Session, id: &str, args: &Args) -> Result<Answer, Failure> {
     let (path, failed) = (format!("/pd/api/v1/store/{id}"), format!("Failed to delete store {id}: "));
     if !args.is_set("lost") {
         return ApiRequest::delete(path).or_say(failed).send(session).await;

@@ -22,7 +22,7 @@ const SILENCE: Duration = Duration::from_secs(12);
 /// Pause before the members are tried again.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Pause after reading from a member that has no room for another stream.
+/// Pause after reading from a member that has reached its limit of streams.
 const POLL: Duration = Duration::from_secs(10);
 
 /// Interval between two requests for the key space, which changes slowly.
@@ -121,13 +121,13 @@ async fn maps(session: Session, endpoint: String, news: mpsc::Sender<FeedEvent>)
     }
 }
 
-/// Reads all data once from a member that has no room for another stream, and then waits.
+/// Reads all data once from a member that has reached its limit of streams, and then waits.
 async fn poll(session: &Session, endpoint: &str, news: &mpsc::Sender<FeedEvent>) -> String {
     for (topic, path) in questions() {
         ask(session, endpoint, topic, &path, news).await;
     }
     sleep(POLL).await;
-    format!("{endpoint}: no room for a stream, asking each {} s", POLL.as_secs())
+    format!("{endpoint}: too many streams, polling every {} s", POLL.as_secs())
 }
 
 async fn ask(session: &Session, endpoint: &str, topic: &str, path: &str, news: &mpsc::Sender<FeedEvent>) {

@@ -503,7 +503,7 @@ mod tests {
 
     #[test]
     fn the_record_of_the_first_version_is_read() {
-        let text = include_bytes!("member-v1.json");
+        let text = include_bytes!("member/member-v1.json");
         let record = parse(Path::new("member.json"), text).unwrap();
         assert_eq!((record.name.as_str(), record.member_id), ("pd1", MemberId(17_012_345_678_901_234_567)));
         let agreed = record.group.unwrap();

@@ -237,20 +237,28 @@ impl Fill<'_> {
             let looked_at = list.up_to(unsigned(size), rotation).take(LOOKED_AT);
             few.extend(looked_at.filter(|s| self.fits(*s, size)).take(CANDIDATES));
         }
-        let best = |slots: &mut dyn Iterator<Item = Slot>| {
-            let scored = slots.filter_map(|slot| self.score(slot, source, sinks, scales));
-            scored.min_by(|a, b| {
+        let best = |slots: &mut dyn Iterator<Item = Slot>, checks_rules: bool| {
+            let scored = slots.filter_map(|slot| {
+                let rules = checks_rules.then(|| self.rules_of(slot));
+                Some((slot, self.score(slot, rules, source, sinks, scales)?))
+            });
+            scored.min_by(|(_, a), (_, b)| {
                 // Among equal candidates, choose the store that needs most. Stores that join together then fill up
                 // together.
                 let order = |(_, need, chosen): &(f64, i64, Move)| (*need, chosen.region);
                 a.0.total_cmp(&b.0).then_with(|| order(a).cmp(&order(b)))
             })
         };
-        let found = best(&mut few.into_iter()).or_else(|| {
+        // Finding the rules of a Region costs more than all the rest, and they allow most moves.
+        let is_allowed = |(slot, (.., chosen)): &(Slot, (f64, i64, Move))| {
+            self.keeps_apart(*slot, self.rules_of(*slot), chosen.from, chosen.to)
+        };
+        let found = best(&mut few.iter().copied(), false).filter(is_allowed);
+        let found = found.or_else(|| best(&mut few.into_iter(), true)).or_else(|| {
             let looked_at = list.up_to(unsigned(bound), rotation).take(CANDIDATES_MAX);
-            best(&mut looked_at.filter(|s| self.fits(*s, bound)))
+            best(&mut looked_at.filter(|s| self.fits(*s, bound)), true)
         });
-        found.map(|(_, _, chosen)| chosen)
+        found.map(|(_, (.., chosen))| chosen)
     }
 
     /// True when the Region may move and is not larger than `bound`.
@@ -271,16 +279,22 @@ impl Fill<'_> {
     }
 
     /// Moves the Region to the allowed store that is furthest below its target. Returns the cost of the move, how far
-    /// the store is off its target, and the move.
-    fn score(&self, slot: Slot, source: &Bin, sinks: &[&Bin], scales: &Scales) -> Option<(f64, i64, Move)> {
+    /// the store is off its target, and the move. Without `rules`, they are not checked.
+    fn score(
+        &self,
+        slot: Slot,
+        rules: Option<&ResolvedList>,
+        source: &Bin,
+        sinks: &[&Bin],
+        scales: &Scales,
+    ) -> Option<(f64, i64, Move)> {
         let index = &self.cluster.index;
         let weight = signed(index.weight_kib(slot));
-        let rules = self.rules_of(slot);
         let sink = sinks.iter().find(|sink| {
             -sink.excess() >= weight
                 && !(source.is_close() && sink.is_close())
                 && index.role_on(slot, sink.store).is_none()
-                && self.keeps_apart(slot, rules, source.store, sink.store)
+                && rules.is_none_or(|rules| self.keeps_apart(slot, rules, source.store, sink.store))
         })?;
         let change = 1.0 / scales.count - real(weight) / scales.load;
         let off = |b: &Bin| (real(b.count) - scales.count) / scales.count - real(b.excess()) / scales.load;

@@ -53,14 +53,30 @@ pub(crate) fn plan_leaders(cluster: &Cluster, planned: &Planned<'_>, now: Time) 
     for (store, lead) in &mut leads {
         lead.share = planned.targets.leaders(*store).map_or(mean, |leaders| level(leaders, lead.weight));
     }
-    let least = leads.values().map(|lead| lead.with_one_more).min()?;
-    let has_too_many =
-        |lead: &LeaderLoad| lead.now > least && (!planned.is_moving || lead.with_one_less() >= lead.share);
+    let mut pools: BTreeMap<Option<usize>, LeaderPool> = BTreeMap::new();
+    for (store, lead) in &leads {
+        let pool = pools.entry(planned.targets.leader_pool(*store));
+        let pool = pool.or_insert(LeaderPool { stores: 0, least: u128::MAX });
+        *pool = LeaderPool { stores: pool.stores + 1, least: pool.least.min(lead.with_one_more) };
+    }
+    let pool_of = |store: StoreId| pools[&planned.targets.leader_pool(store)];
+    let has_too_many = |(store, lead): &(&StoreId, &LeaderLoad)| {
+        lead.now > pool_of(**store).least && (!planned.is_moving || lead.with_one_less() >= lead.share)
+    };
     let mut sources: Vec<(u128, StoreId)> =
-        leads.iter().filter(|(_, lead)| has_too_many(lead)).map(|(s, lead)| (lead.now, *s)).collect();
+        leads.iter().filter(has_too_many).map(|(s, lead)| (lead.now, *s)).collect();
     sources.sort_by_key(|(now, s)| (std::cmp::Reverse(*now), *s));
     let mut search = Search { cluster, planned, leads: &leads, now, closed: BTreeSet::new() };
-    sources.into_iter().find_map(|(_, source)| search.chain_from(source))
+    sources.into_iter().find_map(|(_, source)| search.chain_from(source, pool_of(source)))
+}
+
+/// The stores between which leaderships can move. A search that visits all their Regions takes long, so it ends as soon as
+/// these numbers show that it can find nothing better.
+#[derive(Clone, Copy)]
+struct LeaderPool {
+    stores: usize,
+    /// The lowest level that one of the stores has after one more transfer to it.
+    least: u128,
 }
 
 /// Leaders of a store in relation to its weight, so that stores with different weights can be compared.
@@ -117,7 +133,7 @@ struct Search<'a> {
 impl Search<'_> {
     /// Finds the shortest chain to a store that will have fewer leaders for its weight than `source`. Among chains of
     /// equal length, it ends at the store with the lowest level.
-    fn chain_from(&mut self, source: StoreId) -> Option<Vec<Transfer>> {
+    fn chain_from(&mut self, source: StoreId, pool: LeaderPool) -> Option<Vec<Transfer>> {
         if self.closed.contains(&source) {
             return None;
         }
@@ -125,17 +141,20 @@ impl Search<'_> {
         let mut came_by: BTreeMap<StoreId, Transfer> = BTreeMap::new();
         let mut ring = VecDeque::from([source]);
         let is_moving = self.planned.is_moving;
+        let after = |s: &StoreId| self.leads[s].with_one_more;
         for _ in 0..if is_moving { 1 } else { CHAIN_MAX } {
             let mut next_ring = VecDeque::new();
-            while let Some(from) = ring.pop_front() {
-                for (to, region) in self.arcs(from) {
+            let mut has_lowest = false;
+            while let Some(from) = ring.pop_front().filter(|_| !has_lowest && came_by.len() + 1 < pool.stores)
+            {
+                for (to, region) in self.arcs(from, pool) {
                     if to != source && !came_by.contains_key(&to) {
                         came_by.insert(to, Transfer { region, from, to });
                         next_ring.push_back(to);
+                        has_lowest |= after(&to) <= pool.least;
                     }
                 }
             }
-            let after = |s: &StoreId| self.leads[s].with_one_more;
             let lacks = |s: &StoreId| !is_moving || self.leads[s].now < self.leads[s].share;
             let ends = next_ring.iter().filter(|s| after(s) < bound && lacks(s));
             let end = ends.min_by_key(|s| (after(s), **s));
@@ -152,7 +171,7 @@ impl Search<'_> {
     }
 
     /// For each store that can take a leadership from `from`, the first suitable Region.
-    fn arcs(&self, from: StoreId) -> BTreeMap<StoreId, RegionId> {
+    fn arcs(&self, from: StoreId, pool: LeaderPool) -> BTreeMap<StoreId, RegionId> {
         let mut found: BTreeMap<StoreId, RegionId> = BTreeMap::new();
         let index = &self.cluster.index;
         let Some(lists) = index.store(from) else { return found };
@@ -172,7 +191,7 @@ impl Search<'_> {
                     found.entry(store).or_insert(region);
                 }
             }
-            if found.len() + 1 >= self.leads.len() {
+            if found.len() + 1 >= pool.stores {
                 break;
             }
         }

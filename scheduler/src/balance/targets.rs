@@ -29,6 +29,8 @@ pub(crate) struct Targets {
     basis: Basis,
     /// Ordered by store ID.
     goals: Vec<Goal>,
+    /// See [`Targets::leader_pool`]. In the order of the stores of the basis.
+    leader_pools: Vec<usize>,
 }
 
 /// What the targets were computed from.
@@ -83,6 +85,7 @@ impl Targets {
         let basis = Basis::of(cluster, now);
         if !basis.is_like(&self.basis) {
             self.goals = goals(cluster, &basis);
+            self.leader_pools = leader_pools(&basis);
             self.basis = basis;
         }
     }
@@ -124,6 +127,13 @@ impl Targets {
     pub fn leaders(&self, store: StoreId) -> Option<u64> {
         let at = self.goals.binary_search_by_key(&store, |goal| goal.store).ok()?;
         self.goals[at].leaders
+    }
+
+    /// The same number for all stores between which the rules let leaderships move, directly or over other stores. None for a
+    /// store that has no target yet.
+    pub fn leader_pool(&self, store: StoreId) -> Option<usize> {
+        let at = self.basis.stores.binary_search_by_key(&store, |known| known.id).ok()?;
+        self.leader_pools.get(at).copied()
     }
 }
 
@@ -239,6 +249,18 @@ fn goals(cluster: &Cluster, basis: &Basis) -> Vec<Goal> {
         leaders: limits_leaders.then(|| leaders[at].round() as u64),
     };
     stores.iter().enumerate().filter(|(at, _)| is_allowed[*at]).map(goal).collect()
+}
+
+/// Joins the stores that can hold voters of the same Regions. Returns the pool of each store.
+fn leader_pools(basis: &Basis) -> Vec<usize> {
+    let stores = &basis.stores;
+    let mut pools: Vec<usize> = (0..stores.len()).collect();
+    for list in basis.rules.in_use() {
+        let holds_voters =
+            |at: &usize| list.rules.iter().any(|rule| rule.votes() && rule.allows(stores[*at].slot));
+        join(&mut pools, &(0..stores.len()).filter(holds_voters).collect::<Vec<_>>());
+    }
+    (0..stores.len()).map(|at| root(&pools, at)).collect()
 }
 
 /// Shares out the demands, those with the fewest stores first.

@@ -51,7 +51,7 @@ impl Sweep {
 
     /// Checks the next part of the Regions.
     pub fn advance(&mut self, cluster: &mut Cluster, now: Time) {
-        let keeps_voters = |id: &StoreId| cluster.store_status(*id, now).keeps_voters();
+        let keeps_voters = |id: &StoreId| cluster.keeps_voters(*id, now);
         let keeps_voters: Vec<bool> = cluster.index.store_ids().iter().map(keeps_voters).collect();
         self.check_changed(cluster, &keeps_voters, now);
         let slow = (cluster.index.len() / SWEEP_CALLS).max(SWEEP_MIN);

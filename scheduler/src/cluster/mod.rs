@@ -339,14 +339,17 @@ impl Cluster {
         }
         let voters: SmallVec<[StoreSlot; 4]> =
             self.index.replicas(slot).into_iter().map(|(store, _)| store).collect();
-        let keeps_voters = |slot: StoreSlot| {
-            let store = self.stores.get(self.index.store_id(slot));
-            store.is_some_and(|s| {
-                placement::keeps_voters(s.health(now, &self.config), s.state() != StoreState::Up)
-            })
-        };
+        let keeps_voters = |slot: StoreSlot| self.keeps_voters(self.index.store_id(slot), now);
         placement::all_voters_stay(&voters, self.rules.list_at(start_key), keeps_voters)
             && !self.rules.written().crosses(start_key, end_key)
+    }
+
+    /// Answers [`StoreStatus::keeps_voters`] without the cost of a whole status.
+    pub fn keeps_voters(&self, store: StoreId, now: Time) -> bool {
+        let store = self.stores.get(store);
+        store.is_some_and(|s| {
+            placement::keeps_voters(s.health(now, &self.config), s.state() != StoreState::Up)
+        })
     }
 
     /// A copy of the rules and the stores. Readers use it to check Regions without calling the planner for each.

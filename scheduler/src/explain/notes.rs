@@ -50,6 +50,8 @@ pub(crate) struct Notes {
     subjects: BTreeMap<Subject, SubjectNotes>,
     by_touch: BTreeSet<(u64, Subject)>,
     touches: u64,
+    /// True in a forecast, where nobody asks how its operators have ended.
+    pub skips_ends: bool,
     counts: BTreeMap<RefusalKind, u64>,
     /// Waits by store limit. At most one entry per store and kind, for all stores that ever existed.
     by_limit: BTreeMap<(StoreId, LimitKind), ByLimit>,
@@ -79,7 +81,9 @@ impl Notes {
     }
 
     pub fn ended(&mut self, region: RegionId, how: String, now: Time) {
-        push_bounded(&mut self.touch(Subject::Region(region)).ended, (now, how));
+        if !self.skips_ends {
+            push_bounded(&mut self.touch(Subject::Region(region)).ended, (now, how));
+        }
     }
 
     /// Records that a repair of the Region timed out after `limit_ms`.

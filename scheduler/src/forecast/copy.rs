@@ -32,6 +32,7 @@ pub(super) fn planner_after(input: &ForecastInput, change: &ClusterChange) -> Re
     let mut planner = Planner::with_regions(config, 0, Time(0), regions);
     let ids = IdRange { first: last_id.saturating_add(1), count: u64::MAX - last_id };
     planner.handle_ids(Time(0), ids);
+    planner.control.notes.skips_ends = true;
     let cluster = &mut planner.control.cluster;
     for store in stores.iter() {
         cluster.index.store_slot(store.meta.id)?;

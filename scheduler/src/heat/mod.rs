@@ -167,6 +167,9 @@ impl Heat {
             heat.reads.report(region, load, least, now);
             changed.push(region);
         }
+        // Most of these Regions were hot before, too.
+        changed.sort_unstable();
+        changed.dedup();
         changed.into_iter().for_each(|region| self.update_flag(region, index));
     }
 

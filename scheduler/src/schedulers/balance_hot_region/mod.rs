@@ -4,11 +4,11 @@
 mod change;
 mod relief;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use crate::cluster::SchedulerName;
 use crate::explain::Subject;
-use crate::model::Time;
+use crate::model::{StoreId, Time};
 use crate::operator::{OperatorController, OperatorKind, OperatorPlan};
 use crate::refusal::Refusal;
 use change::{HotAction, HotChange, has_to_wait};
@@ -23,11 +23,13 @@ pub(super) struct BalanceHotRegion {
     /// Planned changes that have not started.
     changes: VecDeque<HotChange>,
     planned_at: Time,
+    /// See [`relief::plan`].
+    unfinished: BTreeSet<StoreId>,
 }
 
 impl BalanceHotRegion {
     pub fn new(now: Time) -> BalanceHotRegion {
-        BalanceHotRegion { changes: VecDeque::new(), planned_at: now }
+        BalanceHotRegion { changes: VecDeque::new(), planned_at: now, unfinished: BTreeSet::new() }
     }
 
     /// Plans if the last plan is done and its effect is known, and starts changes.
@@ -46,7 +48,7 @@ impl BalanceHotRegion {
         }
         let may_start = control.may_start(OperatorKind::HotRegion).is_ok();
         if may_plan && may_start && !is_changing && self.changes.is_empty() && age_ms >= PLAN_MS {
-            self.changes = relief::plan(&control.cluster, now).into();
+            self.changes = relief::plan(&control.cluster, &mut self.unfinished, now).into();
             self.planned_at = now;
         }
         self.start_changes(control, now);

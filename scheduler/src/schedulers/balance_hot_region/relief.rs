@@ -64,8 +64,19 @@ fn rank_of(settings: &HotBalance, measure: usize) -> Option<usize> {
 
 /// Plans changes that relieve hot stores. Empty when no store is hot, when nothing helps, or while the effect of the
 /// last changes is not known yet.
-pub(super) fn plan(cluster: &Cluster, now: Time) -> Vec<HotChange> {
-    let plan = |group: Option<&StoreLabel>| Relief::new(cluster, group, now).map(Relief::plan);
+///
+/// `unfinished` has the stores that have given or taken load since the last empty plan. They stay hot until they are near the
+/// mean. Otherwise, they could end just below the ratio at which a store becomes hot.
+pub(super) fn plan(cluster: &Cluster, unfinished: &mut BTreeSet<StoreId>, now: Time) -> Vec<HotChange> {
+    let plan = |group: Option<&StoreLabel>| {
+        let mut relief = Relief::new(cluster, group, unfinished, now)?;
+        let changes = relief.plan();
+        if changes.is_empty() {
+            unfinished.retain(|store| !relief.loads.contains_key(store));
+        }
+        unfinished.extend(changes.iter().flat_map(|change| [change.from, change.to]));
+        Some(changes)
+    };
     groups(cluster).into_iter().filter_map(plan).flatten().collect()
 }
 
@@ -100,7 +111,12 @@ struct Relief<'a> {
 
 impl<'a> Relief<'a> {
     /// None while the load of a store is not known.
-    fn new(cluster: &'a Cluster, group: Option<&StoreLabel>, now: Time) -> Option<Relief<'a>> {
+    fn new(
+        cluster: &'a Cluster,
+        group: Option<&StoreLabel>,
+        unfinished: &BTreeSet<StoreId>,
+        now: Time,
+    ) -> Option<Relief<'a>> {
         let settings = &cluster.config.scheduler_settings.hot_balance;
         let (mut loads, mut certain) = (BTreeMap::new(), Vec::new());
         for store in cluster.stores.iter().filter(|store| store.exclusive_label() == group) {
@@ -125,8 +141,11 @@ impl<'a> Relief<'a> {
             let high = (0..MEASURES).filter(move |m| load[*m] >= least[*m]);
             high.map(move |m| (load[m] / mean[m], m, *store))
         });
-        let hot_ratio = relieved_per_mille(settings).saturating_add(HOT_ABOVE_PER_MILLE) as f64 / 1_000.0;
-        let ranked = ratios.filter(|(ratio, ..)| *ratio > hot_ratio).filter_map(|(ratio, measure, store)| {
+        let is_hot = |(ratio, _, store): &(f64, usize, StoreId)| {
+            let above = if unfinished.contains(store) { 0 } else { HOT_ABOVE_PER_MILLE };
+            *ratio > relieved_per_mille(settings).saturating_add(above) as f64 / 1_000.0
+        };
+        let ranked = ratios.filter(is_hot).filter_map(|(ratio, measure, store)| {
             let is_balanced = settings.left_out != Some(kind_of(measure));
             Some((rank_of(settings, measure).filter(|_| is_balanced)?, ratio, measure, store))
         });
@@ -138,7 +157,7 @@ impl<'a> Relief<'a> {
         Some(Relief { cluster, settings, now, loads, mean, least, hot, changed, splits, checks })
     }
 
-    fn plan(mut self) -> Vec<HotChange> {
+    fn plan(&mut self) -> Vec<HotChange> {
         let mut changes = Vec::new();
         for (measure, store) in std::mem::take(&mut self.hot) {
             while changes.len() < CHANGES_MAX && self.loads[&store][measure] > self.bound(measure) {

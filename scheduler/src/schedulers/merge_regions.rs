@@ -20,8 +20,10 @@ const REGIONS_PER_RUN: usize = 8_192;
 const ATTEMPTS_PER_RUN: usize = 256;
 /// The next run reads this many Regions again, because a pair also depends on the Regions beside it.
 const OVERLAP: usize = 3;
-/// Pause after a pass over all Regions that found nothing to merge, in ms.
-const IDLE_MS: u64 = 60_000;
+/// Shortest and longest pause after a pass over all Regions that found nothing to merge, in ms. It doubles with each such pass.
+/// The first ones are short, because Regions that have just merged report their size and their peers a moment later.
+const IDLE_MS_MIN: u64 = 1_000;
+const IDLE_MS_MAX: u64 = 60_000;
 /// Regions of an affinity group merge while they have at most this many keys per MiB of their size limit.
 const KEYS_PER_MIB: u64 = 10_000;
 /// The age of Regions is known to this part of `split-merge-interval`.
@@ -34,6 +36,8 @@ pub(super) struct MergeRegions {
     /// The pass has found Regions to merge.
     has_found: bool,
     run_at: Time,
+    /// The pause after the last pass.
+    idle_ms: u64,
     ages: RegionAges,
 }
 
@@ -72,7 +76,7 @@ impl Candidate {
 impl MergeRegions {
     /// Starts the next pass at once, because the cluster has changed.
     pub fn hurry(&mut self) {
-        self.run_at = Time(0);
+        (self.run_at, self.idle_ms) = (Time(0), 0);
     }
 
     /// Looks at the next Regions, and starts merges within the limits. It needs all Regions, because two Regions with a
@@ -135,7 +139,8 @@ impl MergeRegions {
             (None, _) => {
                 // What has merged may merge again.
                 let is_busy = self.has_found || control.count(OperatorKind::Merge) > 0;
-                self.run_at = now.after_ms(if is_busy { 0 } else { IDLE_MS });
+                self.idle_ms = if is_busy { 0 } else { (2 * self.idle_ms).clamp(IDLE_MS_MIN, IDLE_MS_MAX) };
+                self.run_at = now.after_ms(self.idle_ms);
                 (self.next_key, self.has_found) = (Bytes::new(), false);
             }
         }

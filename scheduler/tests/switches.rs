@@ -5,8 +5,9 @@
 mod simulated;
 
 use scheduler::{
-    Cause, CheckerName, Config, Input, OperatorChange, OperatorKind, Rate, Refusal, RefusalKind, RegionId,
-    SchedulerName, SchedulerSettings, SchedulerState, StoreId, StoreLimit, StoreWeights, Weight,
+    Cause, CheckerName, Config, Input, OperatorChange, OperatorKind, PeerRole, PlacementRule, PlacementRules,
+    Rate, Refusal, RefusalKind, RegionId, SchedulerName, SchedulerSettings, SchedulerState, StoreId,
+    StoreLimit, StoreWeights, TargetRole, Weight,
 };
 use simulated::SimCluster;
 
@@ -79,19 +80,38 @@ fn the_balance_of_leaders_starts_one_batch_at_a_time() {
 }
 
 #[test]
-fn a_paused_checker_says_so_and_how_long_still() {
-    let mut cluster = SimCluster::new(Config::default(), 1, 3);
-    cluster.send(Input::PauseChecker { checker: CheckerName::Rule, for_ms: 600_000 });
-    cluster.add_regions(&[(vec![1, 2], 10)]);
-    cluster.run(10_000);
-    assert_eq!(cluster.operators_created(), 0);
-    let why = cluster.planner.explain_region(cluster.now, RegionId(1)).unwrap();
-    assert!(
-        why.now.contains(&Refusal::CheckerPaused { checker: CheckerName::Rule, left_ms: 590_000 }),
-        "{why:?}"
-    );
-    cluster.send(Input::PauseChecker { checker: CheckerName::Rule, for_ms: 0 });
-    cluster.run_until(30_000, "repaired", SimCluster::all_replicated);
+fn a_paused_checker_stops_its_repairs_and_says_how_long_still() {
+    use CheckerName::{Learner, Replica, Rule, Split};
+    let lacks_voter: fn(&mut SimCluster) = |cluster| cluster.add_regions(&[(vec![1, 2], 10)]);
+    let has_learner: fn(&mut SimCluster) = |cluster| {
+        cluster.add_regions(&[(vec![1, 2, 3], 10)]);
+        cluster.regions.get_mut(&RegionId(1)).unwrap().report.meta.peers[2].role = PeerRole::Learner;
+    };
+    let crosses_rules: fn(&mut SimCluster) = |cluster| {
+        let rule = |id| PlacementRule::new("pd", id, TargetRole::Voter, 3);
+        let low = PlacementRule { end_key: "m".into(), ..rule("low") };
+        let location_labels = vec!["zone".to_owned()];
+        let high = PlacementRule { start_key: "m".into(), location_labels, ..rule("high") };
+        cluster.send(Input::Rules(PlacementRules::new(vec![low, high], Vec::new()).unwrap()));
+        cluster.add_regions(&[(vec![1, 2, 3], 10)]);
+    };
+    for (fault, stopping) in
+        [(lacks_voter, &[Replica, Rule][..]), (has_learner, &[Learner, Rule]), (crosses_rules, &[Split])]
+    {
+        for checker in CheckerName::ALL {
+            let mut cluster = SimCluster::new(Config::default(), 1, 3);
+            cluster.send(Input::PauseChecker { checker, for_ms: 600_000 });
+            fault(&mut cluster);
+            cluster.run(10_000);
+            if stopping.contains(&checker) {
+                assert_eq!(cluster.operators_created(), 0, "{checker}");
+                let why = cluster.planner.explain_region(cluster.now, RegionId(1)).unwrap();
+                assert!(why.now.contains(&Refusal::CheckerPaused { checker, left_ms: 590_000 }), "{why:?}");
+                cluster.send(Input::PauseChecker { checker, for_ms: 0 });
+            }
+            cluster.run_until(30_000, checker.name(), |c| c.operators_created() > 0 && c.all_replicated());
+        }
+    }
 }
 
 #[test]

@@ -231,7 +231,7 @@ async fn refusals_have_the_words_of_the_tools_and_change_nothing() -> Result<()>
         ("/pd/api/v1/schedulers", json!({"name": "balance-leader-scheduler"}), 400, "scheduler existed"),
         ("/pd/api/v1/schedulers/balance-leader-scheduler", json!({"delay": -1}), 400, "delay"),
         ("/pd/api/v1/schedulers/bogus", json!({"delay": 1}), 500, "scheduler not found"),
-        ("/pd/api/v1/checker/split", json!({"delay": 1}), 404, "joint-state, merge, rule"),
+        ("/pd/api/v1/checker/bogus", json!({"delay": 1}), 404, "learner, merge, replica, rule, split"),
         ("/pd/api/v1/checker/rule", json!({}), 400, "missing pause time"),
         ("/pd/api/v1/store/99/limit", json!({"rate": 1}), 404, "store 99 not found"),
         ("/pd/api/v1/store/x/limit", json!({"rate": 1}), 400, "invalid syntax"),

@@ -75,9 +75,18 @@ impl PlacementFix {
     /// Checks whether the planner may create an operator for this fix now. The error is `CheckerPaused` or
     /// `SwitchedOff`.
     pub fn check_allowed(&self, cluster: &Cluster, now: Time) -> Result<(), Refusal> {
-        let checker =
-            if *self == PlacementFix::LeaveJoint { CheckerName::JointState } else { CheckerName::Rule };
-        cluster.check_checker(checker, now)?;
+        let checkers: &[CheckerName] = match self {
+            PlacementFix::LeaveJoint => &[CheckerName::JointState],
+            PlacementFix::Split => &[CheckerName::Split],
+            PlacementFix::Promote { .. } => &[CheckerName::Rule, CheckerName::Learner],
+            PlacementFix::Add { .. } | PlacementFix::Replace { .. } | PlacementFix::Remove { .. } => {
+                &[CheckerName::Rule, CheckerName::Replica]
+            }
+            PlacementFix::WaitFor { .. } | PlacementFix::TransferLeader | PlacementFix::Demote(_) => {
+                &[CheckerName::Rule]
+            }
+        };
+        checkers.iter().try_for_each(|checker| cluster.check_checker(*checker, now))?;
         self.switched_off(&cluster.config).map_or(Ok(()), |item| Err(Refusal::SwitchedOff(item)))
     }
 

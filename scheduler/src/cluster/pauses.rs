@@ -12,22 +12,38 @@ use crate::model::Time;
 pub enum CheckerName {
     /// Ends joint states that belong to no operator.
     JointState,
+    /// The part of `Rule` that promotes learners which belong to no operator.
+    Learner,
     /// Merges small neighbours.
     Merge,
-    /// Adds, replaces, promotes and removes peers until each Region satisfies its placement rule.
+    /// The part of `Rule` that adds, replaces and removes peers.
+    Replica,
+    /// Changes peers and their roles until each Region satisfies its placement rules.
     Rule,
+    /// Splits Regions where other placement rules or labels begin.
+    Split,
 }
 
 impl CheckerName {
-    pub const ALL: [CheckerName; 3] = [CheckerName::JointState, CheckerName::Merge, CheckerName::Rule];
+    pub const ALL: [CheckerName; 6] = [
+        CheckerName::JointState,
+        CheckerName::Learner,
+        CheckerName::Merge,
+        CheckerName::Replica,
+        CheckerName::Rule,
+        CheckerName::Split,
+    ];
 
     /// Name in routes and commands.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             CheckerName::JointState => "joint-state",
+            CheckerName::Learner => "learner",
             CheckerName::Merge => "merge",
+            CheckerName::Replica => "replica",
             CheckerName::Rule => "rule",
+            CheckerName::Split => "split",
         }
     }
 

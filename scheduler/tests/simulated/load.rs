@@ -13,7 +13,7 @@ const KEY_BYTES: u64 = 100;
 const QUERY_KEYS: u64 = 10;
 
 /// Bytes per second that are read from a Region and written to it.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SimLoad {
     pub read: u64,
     pub written: u64,
@@ -42,12 +42,20 @@ fn traffic(bytes: u64) -> Traffic {
 
 /// The load of a store in bytes per second.
 #[derive(Default)]
-pub(super) struct SimStoreLoad {
+struct SimStoreLoad {
     /// The reads of the Regions that it leads.
     reads: Vec<(RegionId, u64)>,
     /// The writes to all Regions that it holds, and to those that it leads.
     written: u64,
     written_as_leader: u64,
+}
+
+/// The loads of all stores, and what they were computed from. With a million Regions, this takes longer than the planner.
+#[derive(Default)]
+pub(super) struct KnownLoads {
+    version: u64,
+    of_regions: BTreeMap<RegionId, SimLoad>,
+    of_stores: BTreeMap<StoreId, SimStoreLoad>,
 }
 
 impl SimStoreLoad {
@@ -69,8 +77,17 @@ impl SimCluster {
         self.stores.keys().map(load).collect()
     }
 
+    /// Computes the loads of the stores again if Regions or their loads have changed.
+    pub(super) fn refresh_loads(&mut self) {
+        let version = self.regions.version;
+        if self.known_loads.version != version || self.known_loads.of_regions != self.loads {
+            self.known_loads =
+                KnownLoads { version, of_regions: self.loads.clone(), of_stores: self.loads_by_store() };
+        }
+    }
+
     /// The loads of all stores that have any.
-    pub(super) fn loads_by_store(&self) -> BTreeMap<StoreId, SimStoreLoad> {
+    fn loads_by_store(&self) -> BTreeMap<StoreId, SimStoreLoad> {
         let mut stores: BTreeMap<StoreId, SimStoreLoad> = BTreeMap::new();
         for (id, load) in &self.loads {
             let Some(region) = self.regions.get(id) else { continue };
@@ -84,7 +101,9 @@ impl SimCluster {
         stores
     }
 
-    pub(super) fn traffic(&self, store: StoreId, load: &SimStoreLoad) -> StoreTraffic {
+    pub(super) fn traffic(&self, store: StoreId) -> StoreTraffic {
+        let idle = SimStoreLoad::default();
+        let load = self.known_loads.of_stores.get(&store).unwrap_or(&idle);
         let percent = noise(self.noise_percent, self.now, store.0);
         let during = |rate: u64| traffic(rate * STORE_S * percent / 100);
         // Each replica stores what is written, and only the leader executes the queries.

@@ -45,6 +45,8 @@ pub struct SimStore {
     pub is_stopping: bool,
     pub slow_score: u64,
     pub slow_trend: Option<SlowTrend>,
+    /// When the store will have received all its snapshots, if the bandwidth is limited.
+    receives_until: Time,
 }
 
 pub struct SimCluster {
@@ -66,8 +68,11 @@ pub struct SimCluster {
     pub splits: bool,
     /// The size estimates of Regions divided by the space that their data takes on disk.
     pub compression: u64,
+    /// MiB per second that each store can receive. None: snapshots do not delay each other.
+    pub bandwidth_mib: Option<u64>,
     /// The load of Regions. Without any, stores report no traffic.
     pub loads: BTreeMap<RegionId, SimLoad>,
+    known_loads: load::KnownLoads,
     /// The Regions that grow. All others keep their size.
     pub growth: BTreeMap<RegionId, SimGrowth>,
     /// Reported loads vary by up to this many percent.
@@ -128,7 +133,9 @@ impl SimCluster {
             deaf: false,
             splits: false,
             compression: 1,
+            bandwidth_mib: None,
             loads: BTreeMap::new(),
+            known_loads: load::KnownLoads::default(),
             growth: BTreeMap::new(),
             noise_percent: 0,
             log: Vec::new(),
@@ -153,6 +160,7 @@ impl SimCluster {
             is_stopping: false,
             slow_score: 1,
             slow_trend: None,
+            receives_until: Time(0),
         };
         self.stores.insert(StoreId(id), store);
         self.send_store_meta(id);
@@ -299,7 +307,7 @@ impl SimCluster {
         if due.is_empty() {
             return;
         }
-        let mut loads = self.loads_by_store();
+        self.refresh_loads();
         for id in due {
             let held = self.regions.held(id);
             let used_bytes = held.bytes / self.compression;
@@ -323,7 +331,7 @@ impl SimCluster {
             self.note(Input::StoreHeartbeat(stats));
             self.planner.handle_store_heartbeat(self.now, stats).unwrap();
             if !self.loads.is_empty() {
-                let traffic = self.traffic(id, &loads.remove(&id).unwrap_or_default());
+                let traffic = self.traffic(id);
                 self.note(Input::StoreTraffic(traffic.clone()));
                 self.planner.handle_store_traffic(self.now, &traffic).unwrap();
             }

@@ -57,8 +57,17 @@ impl SimCluster {
                         && changes.len() == 1;
                     if is_new {
                         self.moved_bytes += report.size_bytes;
-                        let ms = (report.size_bytes >> 20) * SNAPSHOT_MS_PER_MIB + 100;
-                        region.catching_up.insert(change.peer.id, now.after_ms(ms));
+                        let mib = report.size_bytes >> 20;
+                        let arrived = match self.bandwidth_mib {
+                            Some(per_s) => {
+                                let until =
+                                    &mut self.stores.get_mut(&change.peer.store).unwrap().receives_until;
+                                *until = now.max(*until).after_ms(mib * 1_000 / per_s);
+                                *until
+                            }
+                            None => now.after_ms(mib * SNAPSHOT_MS_PER_MIB),
+                        };
+                        region.catching_up.insert(change.peer.id, arrived.after_ms(100));
                     }
                 }
                 region.catching_up.retain(|id, _| report.meta.peer(*id).is_some());

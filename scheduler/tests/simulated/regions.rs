@@ -39,6 +39,8 @@ pub struct SimRegions {
     held: BTreeMap<StoreId, HeldReplicas>,
     /// It may also have earlier times of a Region. A visit at such a time changes nothing.
     due: BTreeSet<(Time, RegionId)>,
+    /// Rises whenever a Region may have changed.
+    pub version: u64,
 }
 
 impl SimRegions {
@@ -86,6 +88,7 @@ impl SimRegions {
 
     /// Call this before the Region changes.
     fn set_changed(&mut self, id: RegionId) {
+        self.version += 1;
         if self.changed.insert(id)
             && let Some(region) = self.all.get(&id)
         {

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use scheduler::{
-    Config, Input, LoadKind, NodeState, OperatorChange, OperatorRequest, Rate, RegionId, Step, StoreId,
+    ClusterChange, Config, Forecast, Input, LoadKind, NodeState, OperatorChange, OperatorRequest, Rate,
+    RegionId, Step, StoreId,
 };
 
 use super::dump;
@@ -68,6 +69,7 @@ pub fn play(scenario: &Scenario, seed: u64, dump: Option<&Path>) -> Result<Playe
     scenario.config.apply(&mut config)?;
     let mut cluster = SimCluster::new(config, seed, 0);
     cluster.keeps_log = false;
+    cluster.bandwidth_mib = scenario.cluster.bandwidth_mib.map(u64::from);
     match dump {
         Some(folder) => dump::load(&mut cluster, folder)?,
         None => fill(&mut cluster, &scenario.cluster),
@@ -78,7 +80,14 @@ pub fn play(scenario: &Scenario, seed: u64, dump: Option<&Path>) -> Result<Playe
         simulation.run_to(event.at_s);
         simulation.happen(event)?;
     }
+    let (cluster, moved_before) = (&simulation.cluster, simulation.cluster.moved_bytes);
+    let forecast =
+        |_| cluster.planner.forecast_input(cluster.now).forecast(&ClusterChange::default(), || true);
+    let forecast = scenario.pass.forecast_percent.map(forecast).transpose()?;
     let mut played = simulation.finish();
+    if let Some((forecast, percent)) = forecast.zip(scenario.pass.forecast_percent) {
+        check_forecast(&mut played, &forecast, simulation.cluster.moved_bytes - moved_before, percent);
+    }
     let grown = sizes(&mut simulation.cluster).into_iter();
     let grown = grown.map(|(store, bytes)| bytes.saturating_sub(before.get(&store).copied().unwrap_or(0)));
     played.least_bytes = grown.sum();
@@ -377,6 +386,18 @@ fn regions_that_share(cluster: &SimCluster, label: &str) -> usize {
     regions.filter(|region| shares(region.report.meta.peers.iter().map(|peer| peer.store).collect())).count()
 }
 
+/// Compares a forecast with the time and the bytes that the moves after it took.
+fn check_forecast(played: &mut Played, forecast: &Forecast, moved_bytes: u64, percent: u64) {
+    let seconds = forecast.duration.map_or(0, |duration| duration.ms / 1_000);
+    for (unit, expected, real) in
+        [("s", seconds, played.seconds), ("MiB", forecast.moved_bytes / MIB, moved_bytes / MIB)]
+    {
+        if expected.abs_diff(real) * 100 > real * percent {
+            played.problems.push(format!("the forecast was {expected} {unit}, the moves took {real} {unit}"));
+        }
+    }
+}
+
 /// Checks what was counted during the whole scenario.
 fn check_counts(played: &mut Played, conditions: &Conditions) {
     let counts = [
@@ -391,8 +412,7 @@ fn check_counts(played: &mut Played, conditions: &Conditions) {
             played.problems.push(format!("{count} {what}, {fewest} to {most} were expected"));
         }
     }
-    let percent = played.moved_bytes * 100 / played.least_bytes.max(1);
-    if conditions.moved_percent.is_some_and(|limit| percent > limit) {
+    if conditions.moved_percent.is_some_and(|limit| played.moved_bytes * 100 > played.least_bytes * limit) {
         let (moved, least) = (played.moved_bytes / MIB, played.least_bytes / MIB);
         played.problems.push(format!("{moved} MiB moved, {least} MiB are enough"));
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::num::NonZeroU64;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
@@ -76,6 +77,8 @@ pub struct ClusterPlan {
     pub compression: u64,
     /// Reported loads vary by up to this many percent.
     pub noise_percent: u64,
+    /// MiB per second that each store can receive. By default, snapshots do not delay each other.
+    pub bandwidth_mib: Option<NonZeroU64>,
     /// What differs from the other stores.
     pub store: Vec<StoreScenario>,
 }
@@ -91,6 +94,7 @@ impl Default for ClusterPlan {
             zones: 0,
             compression: 1,
             noise_percent: 0,
+            bandwidth_mib: None,
             store: Vec::new(),
         }
     }
@@ -218,6 +222,8 @@ pub struct Conditions {
     pub disk_percent: Option<u64>,
     /// Bytes that moved, compared with the least possible number.
     pub moved_percent: Option<u64>,
+    /// Largest error of a forecast after the last event, for the bytes that still move and for their time.
+    pub forecast_percent: Option<u64>,
     /// Fewest and most leaders that were transferred.
     pub transfers: Option<[u64; 2]>,
     /// Fewest and most operators.
@@ -243,6 +249,7 @@ impl Default for Conditions {
             write_percent: None,
             disk_percent: None,
             moved_percent: None,
+            forecast_percent: None,
             transfers: None,
             operators: None,
             returned: None,

@@ -145,6 +145,10 @@ struct Score {
     filled: usize,
     /// Number of peers.
     peers: usize,
+    /// Each place has a peer on a store in service, and no peer is left over.
+    is_whole: bool,
+    /// Pairs of peers in the same zone with the same engine. None unless all rules keep replicas apart in the same way.
+    pairs: Option<usize>,
 }
 
 fn votes(role: TargetRole) -> bool {
@@ -174,10 +178,24 @@ fn score(cluster: &SimCluster, region: RegionId) -> Option<Score> {
     let labels = |peer: &Peer| (*peer, &cluster.stores[&peer.store].labels[..]);
     let peers: Vec<_> = meta.peers.iter().map(labels).collect();
     let mut free: Vec<i64> = rules.iter().map(|rule| rule.count).collect();
-    Some(Score { filled: most_filled(&peers, &rules, &mut free), peers: peers.len() })
+    let filled = most_filled(&peers, &rules, &mut free);
+    let is_whole = filled == peers.len()
+        && i64::try_from(filled) == Ok(free.iter().sum())
+        && peers.iter().all(|(peer, _)| cluster.up_stores().any(|store| store == peer.store));
+    let locations = &rules[0].location_labels;
+    let by_zone = locations.first().is_some_and(|label| label == "zone")
+        && rules.iter().all(|rule| rule.location_labels == *locations);
+    Some(Score { filled, peers: peers.len(), is_whole, pairs: by_zone.then(|| pairs_in_a_zone(&peers)) })
 }
 
-/// Runs, and checks that no Region loses a replica that its rules need.
+fn pairs_in_a_zone(peers: &[(Peer, &[StoreLabel])]) -> usize {
+    let is_place = |label: &&StoreLabel| label.key == "zone" || label.key == "engine";
+    let places: Vec<Vec<_>> =
+        peers.iter().map(|(_, labels)| labels.iter().filter(is_place).collect()).collect();
+    (0..places.len()).map(|nth| places[..nth].iter().filter(|other| **other == places[nth]).count()).sum()
+}
+
+/// Runs, and checks that no Region loses a replica that its rules need. Only a repair may bring replicas closer together.
 fn run(cluster: &mut SimCluster, ms: u64) {
     let mut before: BTreeMap<RegionId, (RegionEpoch, Score)> = BTreeMap::new();
     for _ in 0..ms / 100 {
@@ -189,11 +207,21 @@ fn run(cluster: &mut SimCluster, ms: u64) {
             }
             let Some(now) = score(cluster, *region) else { continue };
             if let Some((_, before)) = before.insert(*region, (meta.epoch, now)) {
-                assert!(now.filled >= before.filled, "region {region}: {before:?}, then {now:?}");
+                let stays_apart = !before.is_whole || now.pairs <= before.pairs;
+                assert!(
+                    now.filled >= before.filled && stays_apart,
+                    "region {region}: {before:?}, then {now:?}"
+                );
             }
         }
         cluster.step();
     }
+}
+
+fn fail_over(cluster: &mut SimCluster, seed: u64) {
+    let rules = cluster.planner.rules().as_ref().clone();
+    cluster.fail_over(seed);
+    cluster.planner.handle_rules(cluster.now, rules);
 }
 
 fn play(start: &RuleCase) -> SimCluster {
@@ -227,11 +255,7 @@ fn play(start: &RuleCase) -> SimCluster {
                 cluster.kill(up[n % up.len()]);
             }
             RuleEvent::Drain(_) | RuleEvent::Kill(_) => {}
-            RuleEvent::FailOver(seed) => {
-                let rules = cluster.planner.rules().as_ref().clone();
-                cluster.fail_over(*seed);
-                cluster.planner.handle_rules(cluster.now, rules);
-            }
+            RuleEvent::FailOver(seed) => fail_over(&mut cluster, *seed),
             RuleEvent::Wait(ms) => run(&mut cluster, *ms),
         }
         cluster.drain();
@@ -274,5 +298,9 @@ proptest! {
             let satisfied = why.is_healthy.then(|| score(&cluster, *region)).flatten();
             prop_assert!(satisfied.is_none_or(|score| score.filled == score.peers), "{satisfied:?} {why:?}");
         }
+        // A plan on a plan's result yields nothing, also with another seed and a new index.
+        fail_over(&mut cluster, start.seed ^ 0x5555);
+        run(&mut cluster, 90_000);
+        prop_assert_eq!(cluster.operators_created(), before, "{:?}", cluster.operator_log().last());
     }
 }

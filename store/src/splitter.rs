@@ -69,6 +69,10 @@ async fn points(core: &Arc<StoreCore>, peer: &Arc<Peer>) -> Result<Vec<Bytes>, S
     let (scanned, buckets) = scan(core, range.clone(), core.tuning.thresholds).await?;
     let (bytes, keys) = scanned.totals();
     peer.size.count(before, bytes, keys);
+    if (bytes, keys) != before {
+        // Otherwise, PD would learn only after minutes that an idle Region is empty and can merge.
+        peer.wake();
+    }
     if core.tuning.bucket_bytes.is_some() {
         let former = peer.buckets.load_full();
         peer.buckets.store(Some(Arc::new(Buckets::new(range, bytes, buckets, former.as_deref()))));

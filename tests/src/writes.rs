@@ -160,10 +160,15 @@ impl Book {
     /// # Errors
     ///
     /// Names a replica that is still missing or wrong after `limit`.
-    pub async fn check_on_stores(&self, stores: &[Store], limit: Duration) -> Result<()> {
+    pub async fn check_on_stores(
+        &self,
+        stores: impl IntoIterator<Item = &Store>,
+        limit: Duration,
+    ) -> Result<()> {
+        let stores: Vec<&Store> = stores.into_iter().collect();
         eventually("every store's own copy", limit, async || {
             let mut copies = 0_usize;
-            for store in stores {
+            for store in &stores {
                 let held = store.held_regions().await?;
                 let local = local_pairs(store).await?;
                 for key in self.keys().filter(|key| held.iter().any(|region| holds(region, key))) {

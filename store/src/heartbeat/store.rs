@@ -1,8 +1,9 @@
+use std::cmp::Reverse;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use proto::pdpb::{StoreStats, TimeInterval};
+use proto::pdpb::{PeerStat, StoreStats, TimeInterval};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -10,7 +11,10 @@ use super::unix_seconds;
 use crate::StoreCore;
 use crate::boot;
 use crate::recovery::RecoveryTask;
-use crate::region::Stage;
+use crate::region::{Peer, Stage};
+
+/// Most Regions whose reads one heartbeat reports.
+const READ_REGIONS_MAX: usize = 1_000;
 
 #[derive(Clone, Debug)]
 pub struct Disk {
@@ -67,6 +71,23 @@ fn snapshots(core: &StoreCore) -> (u32, u32) {
     (sending, applying)
 }
 
+/// The reads of Regions since the last call, the most bytes first. PD finds hot Regions among them.
+fn reads_of_regions(core: &StoreCore) -> Vec<PeerStat> {
+    let reads_of = |peer: &Arc<Peer>| {
+        let reads = peer.recent_reads.take();
+        (reads.keys_read > 0).then(|| PeerStat {
+            region_id: peer.region_id().0,
+            read_keys: reads.keys_read,
+            read_bytes: reads.bytes_read,
+            ..PeerStat::default()
+        })
+    };
+    let mut all: Vec<PeerStat> = core.regions.all().iter().filter_map(reads_of).collect();
+    all.sort_unstable_by_key(|reads| Reverse(reads.read_bytes));
+    all.truncate(READ_REGIONS_MAX);
+    all
+}
+
 /// Sends heartbeats until dropped, or until PD answers that the store is a tombstone. Then it cancels `removed`.
 pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client, disk: Disk, removed: CancellationToken) {
     let start_time = unix_seconds();
@@ -102,6 +123,7 @@ pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client, disk: Disk, remove
             keys_written: flow.keys_written,
             bytes_read: flow.bytes_read,
             keys_read: flow.keys_read,
+            peer_stats: reads_of_regions(&core),
             interval: Some(TimeInterval { start_timestamp: since, end_timestamp: now }),
             ..StoreStats::default()
         };

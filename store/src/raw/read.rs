@@ -48,14 +48,20 @@ pub async fn get(
         values.push(value);
     }
     request.check_after(core)?;
-    request.peer.flow.read(keys.len() as u64, bytes as u64);
+    count(core, &request.peer, keys.len(), bytes);
     if let Some(buckets) = request.peer.buckets.load_full() {
         for (key, value) in keys.iter().zip(&values) {
             buckets.flow(key).read(1, (key.len() + value.as_ref().map_or(0, Bytes::len)) as u64);
         }
     }
-    core.flow.read(keys.len() as u64, bytes as u64);
     Ok(values)
+}
+
+/// Counts a read for the next heartbeats of the Region and the store.
+pub fn count(core: &StoreCore, peer: &Peer, keys: usize, bytes: usize) {
+    for flow in [&peer.flow, &peer.recent_reads, &core.flow] {
+        flow.read(keys as u64, bytes as u64);
+    }
 }
 
 /// The error for an answer above [`MAX_ANSWER_BYTES`].

@@ -50,13 +50,12 @@ pub async fn scan(
     if bytes > MAX_ANSWER_BYTES {
         return Err(answer_too_large("a smaller limit"));
     }
-    request.peer.flow.read(pairs.len() as u64, bytes as u64);
+    super::read::count(core, &request.peer, pairs.len(), bytes);
     if let Some(buckets) = request.peer.buckets.load_full() {
         for pair in &pairs {
             buckets.flow(&pair.key).read(1, (pair.key.len() + pair.value.len()) as u64);
         }
     }
-    core.flow.read(pairs.len() as u64, bytes as u64);
     Ok(pairs)
 }
 

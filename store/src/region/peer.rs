@@ -52,6 +52,8 @@ pub struct Peer {
     status: OnceLock<watch::Receiver<GroupStatus>>,
     /// Reads and writes since the last heartbeat.
     pub flow: Flow,
+    /// Reads since the last heartbeat of the store.
+    pub recent_reads: Flow,
     pub size: RegionSize,
     /// None until this peer has led the Region, and if the configuration asks for no buckets.
     pub buckets: ArcSwapOption<Buckets>,
@@ -77,6 +79,7 @@ impl Peer {
             applied: Mutex::new(Vec::new()),
             status: OnceLock::new(),
             flow: Flow::default(),
+            recent_reads: Flow::default(),
             size: RegionSize::default(),
             buckets: ArcSwapOption::empty(),
         })

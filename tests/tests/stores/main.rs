@@ -2,6 +2,7 @@
 
 mod changes;
 mod come_and_go;
+mod scheduling;
 mod stopped;
 mod two_in_one_process;
 mod unreached;

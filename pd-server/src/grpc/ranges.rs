@@ -18,7 +18,7 @@ use super::unread::UNREAD;
 use crate::limits::{
     ANSWER_BYTES_MAX, AnswerMemory, LONG_READS, Memory, SMALL_ANSWER_BYTES, SORTED_BYTES_MAX,
 };
-use crate::state::{KeyRange, KeyValue, Kv, KvError, PageLimit, Revision};
+use crate::state::{KeyRange, KeyValue, Kv, KvError, PageLimit, RangeResult, Revision};
 
 /// Most keys that are read at once. [`ANSWER_BYTES_MAX`] limits their bytes.
 const PAGE_KEYS_MAX: usize = 10_000;
@@ -69,7 +69,12 @@ pub struct RangeAnswer {
 }
 
 enum AnswerKeys {
-    Read { kvs: Vec<KeyValue>, memory: Memory },
+    /// At most one small key, which needs no reserved memory.
+    Cached(Vec<KeyValue>),
+    Read {
+        kvs: Vec<KeyValue>,
+        memory: Memory,
+    },
     ToRead(Rest),
 }
 
@@ -117,6 +122,10 @@ impl Ranges {
         let (range, revision) = (wanted.range.clone(), wanted.revision);
         let call = Call::current();
         check_read(&call, &range)?;
+        if let Some(RangeResult { revision, mut kvs, count, more }) = self.kv.cached(&range, revision) {
+            kvs.iter_mut().for_each(|kv| strip(kv, wanted.keys_only));
+            return Ok(RangeAnswer { revision, count, more, keys: AnswerKeys::Cached(kvs) });
+        }
         let measured = range.clone();
         let measure = async {
             Ok::<_, ReadError>(self.kv.off_thread(move |kv| kv.page_bytes(&measured, page, revision)).await?)
@@ -273,6 +282,10 @@ impl RangeAnswer {
     /// Creates the response. `head` has all fields except the keys.
     pub fn answer<A: CarriesKeys>(self, mut head: A) -> Result<Response<A>, Status> {
         match self.keys {
+            AnswerKeys::Cached(kvs) => {
+                head.carry(kvs);
+                Ok(Response::new(head))
+            }
             AnswerKeys::Read { kvs, memory } => {
                 let bytes = kvs.iter().map(KeyValue::bytes).sum();
                 head.carry(kvs);

@@ -7,6 +7,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
 use api::{AuditChange, AuditEntry, AuditList};
 use parking_lot::Mutex;
@@ -27,6 +28,12 @@ const ROTATION: Rotation = Rotation { bytes_max: 8 << 20, age_max: None, files_m
 /// Most bytes of the lines in an answer.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
+/// Shortest time between two writes of the file. Clients of etcd's API can make thousands of changes per second, and a
+/// write for each would cost as much as the change.
+const WRITE_INTERVAL: Duration = Duration::from_millis(5);
+/// Most lines of one write. A file is rotated between writes only.
+const WRITE_LINES_MAX: usize = 64;
+
 /// The audit log of this member. Cheap to clone.
 #[derive(Clone)]
 pub struct AuditLog(Arc<AuditState>);
@@ -39,8 +46,8 @@ struct AuditState {
     file: Option<RotatingFile>,
     /// Lines that are not in the file yet.
     waiting: Mutex<Vec<String>>,
-    /// Held while lines are written, so that they stay in order.
-    writing: Mutex<()>,
+    /// Held while lines are written, so that they stay in order. It has the time of the last write.
+    writing: Mutex<Instant>,
 }
 
 impl AuditLog {
@@ -48,7 +55,7 @@ impl AuditLog {
     pub fn open(folder: &Path, member: &str) -> Self {
         let file = RotatingFile::open(&folder.join(FILE), ROTATION);
         let file = file.inspect_err(|error| warn!(%error, "there is no audit log")).ok();
-        let (waiting, writing) = (Mutex::default(), Mutex::default());
+        let (waiting, writing) = (Mutex::default(), Mutex::new(Instant::now()));
         let is_wanted = AtomicBool::new(true);
         Self(Arc::new(AuditState { member: member.to_owned(), is_wanted, file, waiting, writing }))
     }
@@ -86,20 +93,29 @@ impl AuditLog {
         if is_first {
             let log = self.clone();
             match Handle::try_current() {
-                Ok(runtime) => drop(runtime.spawn_blocking(move || log.flush())),
+                Ok(runtime) => drop(runtime.spawn_blocking(move || log.flush_in_turn())),
                 Err(_) => log.flush(),
             }
         }
     }
 
+    fn flush_in_turn(&self) {
+        let written = *self.0.writing.lock();
+        std::thread::sleep(WRITE_INTERVAL.saturating_sub(written.elapsed()));
+        self.flush();
+    }
+
     /// Writes all lines that wait. Blocks on the disk.
     pub fn flush(&self) {
-        let _writing = self.0.writing.lock();
+        let mut written = self.0.writing.lock();
+        *written = Instant::now();
         let lines = std::mem::take(&mut *self.0.waiting.lock());
         let Some(mut file) = self.0.file.as_ref() else { return };
-        for line in lines {
-            if let Err(error) = file.write_all(line.as_bytes()) {
-                warn!(%error, line = cut(&line), "a change is missing in the audit log");
+        for lines in lines.chunks(WRITE_LINES_MAX) {
+            if let Err(error) = file.write_all(lines.concat().as_bytes()) {
+                for line in lines {
+                    warn!(%error, line = cut(line), "a change is missing in the audit log");
+                }
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Notes what a transaction changes, for the audit log. Records in JSON are compared field by field.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::fmt::Debug;
 
 use bytes::Bytes;
@@ -9,7 +10,7 @@ use proto::keyspacepb::KeyspaceMeta;
 use proto::resource_manager::ResourceGroup;
 use serde_json::{Map, Value};
 
-use super::{KeyRange, Kv, Op, OpResult, Txn, TxnResult};
+use super::{KeyRange, KeyValue, Kv, Op, OpResult, Txn, TxnResult};
 use crate::keys::{self, CLUSTER_ID, RESOURCE_GROUPS};
 use crate::redaction::user_data;
 use crate::trail::Trail;
@@ -43,8 +44,31 @@ impl AuditedWrites {
     /// Reads the present values. Blocks on the disk. A value that cannot be read counts as missing, because the log must not
     /// prevent a change.
     pub fn read(kv: &Kv, txn: &Txn) -> Self {
-        let branch = |ops: &[Op]| ops.iter().map(|op| AuditedWrite::read(kv, op)).collect();
-        Self { own: OwnClusters::of(kv, txn), then: branch(&txn.then), otherwise: branch(&txn.otherwise) }
+        let Ok(read) = Self::of(kv, txn, |key| Ok::<_, Infallible>(kv.get(&key.start).ok().flatten()));
+        read
+    }
+
+    /// Like [`Self::read`], without the disk. `None` if a value is not in memory.
+    pub fn cached(kv: &Kv, txn: &Txn) -> Option<Self> {
+        Self::of(kv, txn, |key| kv.cached(key, None).map(|mut found| found.kvs.pop()).ok_or(())).ok()
+    }
+
+    fn of<E>(kv: &Kv, txn: &Txn, get: impl Fn(&KeyRange) -> Result<Option<KeyValue>, E>) -> Result<Self, E> {
+        let write = |op: &Op| {
+            let (range, after) = match op {
+                Op::Put { key, value, .. } => (KeyRange::single(key.clone()), Some(value.clone())),
+                Op::Delete { range, .. } => (range.clone(), None),
+                Op::Range { .. } => return Ok(None),
+            };
+            let found = if range.is_single() { get(&range)? } else { None };
+            Ok(Some(AuditedWrite { range, before: found.map(|found| found.value), after }))
+        };
+        let branch = |ops: &[Op]| ops.iter().map(write).collect::<Result<_, E>>();
+        Ok(Self {
+            own: OwnClusters::of(kv, txn),
+            then: branch(&txn.then)?,
+            otherwise: branch(&txn.otherwise)?,
+        })
     }
 
     /// Notes the writes that were executed.
@@ -63,18 +87,6 @@ impl AuditedWrites {
                 _ => note(trail, &self.own, &range.start, before.as_deref(), after.as_deref()),
             }
         }
-    }
-}
-
-impl AuditedWrite {
-    fn read(kv: &Kv, op: &Op) -> Option<Self> {
-        let (range, after) = match op {
-            Op::Put { key, value, .. } => (KeyRange::single(key.clone()), Some(value.clone())),
-            Op::Delete { range, .. } => (range.clone(), None),
-            Op::Range { .. } => return None,
-        };
-        let found = if range.is_single() { kv.get(&range.start).ok().flatten() } else { None };
-        Some(Self { range, before: found.map(|found| found.value), after })
     }
 }
 

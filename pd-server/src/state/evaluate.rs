@@ -1,5 +1,4 @@
-//! Evaluates a transaction against the state at one revision. Returns the answer and the writes, and writes nothing
-//! itself.
+//! Evaluates transactions against the newest state. It collects their writes, and does not change the map itself.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
@@ -21,13 +20,30 @@ pub(super) struct Write {
     pub lease_before: u64,
 }
 
-/// Evaluates a transaction on top of `base`. Its writes, if there are any, get the next revision.
-pub(super) fn evaluate(
-    tables: &Tables,
-    base: Revision,
-    txn: &Txn,
-) -> Result<(TxnResult, Vec<Write>), KvError> {
-    let mut evaluation = Evaluation { tables, base, touched: BTreeMap::new(), writes: Vec::new() };
+/// The writes of transactions that are evaluated and not in the map yet. They all go into one batch, because a batch costs
+/// several times as much as a write.
+#[derive(Default)]
+pub(super) struct Unwritten {
+    /// In the order of the history.
+    pub writes: Vec<Write>,
+    /// Size of their keys and values in bytes.
+    pub bytes: usize,
+    /// The results of the writes, which later operations see. `None` is a deleted key.
+    keys: BTreeMap<Bytes, Option<KeyValue>>,
+}
+
+impl Unwritten {
+    /// The revision after these writes.
+    pub(super) fn revision(&self, tables: &Tables) -> Revision {
+        self.writes.last().map_or_else(|| tables.revision(), |write| write.at.revision)
+    }
+}
+
+/// Evaluates a transaction on top of the map and `unwritten`. Its writes, if there are any, get the next revision and are
+/// added to `unwritten`.
+pub(super) fn evaluate(tables: &Tables, unwritten: &mut Unwritten, txn: &Txn) -> Result<TxnResult, KvError> {
+    let base = unwritten.revision(tables);
+    let mut evaluation = Evaluation { tables, unwritten, base, next_sub: 0 };
     let mut succeeded = true;
     for compare in &txn.compares {
         let found = evaluation.get(&compare.key)?;
@@ -38,21 +54,22 @@ pub(super) fn evaluate(
     for op in ops {
         results.push(evaluation.run(op)?);
     }
-    let revision = if evaluation.writes.is_empty() { base } else { base.next() };
+    let revision = unwritten.revision(tables);
     for result in &mut results {
         if let OpResult::Range(range) = result {
             range.revision = revision;
         }
     }
-    Ok((TxnResult { succeeded, revision, results }, evaluation.writes))
+    Ok(TxnResult { succeeded, revision, results })
 }
 
 struct Evaluation<'a> {
     tables: &'a Tables,
+    unwritten: &'a mut Unwritten,
+    /// The revision before the transaction.
     base: Revision,
-    /// Results of earlier operations, which later operations see. `None` is a deleted key.
-    touched: BTreeMap<Bytes, Option<KeyValue>>,
-    writes: Vec<Write>,
+    /// The number of its next write.
+    next_sub: u32,
 }
 
 impl Evaluation<'_> {
@@ -84,16 +101,16 @@ impl Evaluation<'_> {
     }
 
     fn get(&self, key: &Bytes) -> Result<Option<KeyValue>, KvError> {
-        match self.touched.get(key) {
+        match self.unwritten.keys.get(key) {
             Some(touched) => Ok(touched.clone()),
-            None => self.tables.get_at(key, self.base),
+            None => self.tables.get_at(key, self.tables.revision()),
         }
     }
 
     /// The keys of a range. Without `with_values`, it does not keep values in memory.
     fn range(&self, range: &KeyRange, with_values: bool) -> Result<Vec<KeyValue>, KvError> {
         let mut found = BTreeMap::new();
-        self.tables.visit(range, self.base, |there| {
+        self.tables.visit(range, self.tables.revision(), |there| {
             let mut kv = there.into_key_value()?;
             if !with_values {
                 kv.value.clear();
@@ -101,7 +118,8 @@ impl Evaluation<'_> {
             found.insert(kv.key.clone(), kv);
             Ok(ControlFlow::Continue(()))
         })?;
-        let touched = self.touched.range::<Bytes, _>((Bound::Included(&range.start), Bound::Unbounded));
+        let touched =
+            self.unwritten.keys.range::<Bytes, _>((Bound::Included(&range.start), Bound::Unbounded));
         for (key, touched) in touched.take_while(|(key, _)| range.contains(key)) {
             match touched {
                 Some(kv) => found.insert(key.clone(), kv.clone()),
@@ -122,17 +140,18 @@ impl Evaluation<'_> {
             lease,
         };
         self.write(key, KeyVersion::of(&kv), previous.map_or(0, |kv| kv.lease));
-        self.touched.insert(key.clone(), Some(kv));
+        self.unwritten.keys.insert(key.clone(), Some(kv));
     }
 
     fn delete(&mut self, kv: &KeyValue) {
         self.write(&kv.key, KeyVersion::default(), kv.lease);
-        self.touched.insert(kv.key.clone(), None);
+        self.unwritten.keys.insert(kv.key.clone(), None);
     }
 
     fn write(&mut self, key: &Bytes, version: KeyVersion, lease_before: u64) {
-        let sub = u32::try_from(self.writes.len()).unwrap_or(u32::MAX);
-        let at = Position { revision: self.base.next(), sub };
-        self.writes.push(Write { at, key: key.clone(), version, lease_before });
+        let at = Position { revision: self.base.next(), sub: self.next_sub };
+        self.next_sub = self.next_sub.saturating_add(1);
+        self.unwritten.bytes += key.len() + version.value.len();
+        self.unwritten.writes.push(Write { at, key: key.clone(), version, lease_before });
     }
 }

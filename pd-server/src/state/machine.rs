@@ -11,17 +11,20 @@ use prost::Message;
 use raft_core::{Committed, Mark, Outcome, SnapshotWriter, StateMachine};
 use tracing::{info, warn};
 
-use super::KvError;
 use super::command::{CommandResult, StateAction, StateCommand, TimestampBound};
-use super::evaluate::{Write, evaluate};
+use super::evaluate::{Unwritten, evaluate};
 use super::generation::Generations;
 use super::layout::{self, MarkRecord};
 use super::model::Revision;
-use super::snapshot;
 use super::tables::Tables;
 use super::txn::{Op, Txn};
 use super::view::{SharedTables, StateView};
+use super::{KvError, cache, snapshot};
 use crate::keys;
+
+/// Entries of one round of applying share a batch, until it has so many writes or bytes.
+const BATCH_WRITES_MAX: usize = cache::WRITES_MAX / 2;
+const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// Fewest keys that compaction may remove after one round of applying. Few, so that no entry waits long for it.
 const SWEEP_KEYS_MIN: usize = 400;
@@ -51,8 +54,10 @@ pub(crate) struct Machine {
     generation: u64,
     tables: Arc<Tables>,
     mark: Mark,
-    /// The mark has moved since it was last written, by entries that did not change the data.
+    /// The mark has moved since it was last written.
     mark_pending: bool,
+    /// Empty between two rounds of applying.
+    unwritten: Unwritten,
     synced: Instant,
     /// Writes since compaction last removed keys, and when that was.
     unswept_writes: usize,
@@ -85,6 +90,7 @@ impl Machine {
                 tables,
                 mark,
                 mark_pending: false,
+                unwritten: Unwritten::default(),
                 synced: Instant::now(),
                 unswept_writes: 0,
                 swept: Instant::now(),
@@ -94,13 +100,21 @@ impl Machine {
     }
 
     fn apply_normal(&mut self, index: u64, term: u64, data: &[u8]) -> io::Result<Outcome> {
+        let command = (!data.is_empty()).then(|| StateCommand::decode(data));
+        let is_full =
+            self.unwritten.writes.len() >= BATCH_WRITES_MAX || self.unwritten.bytes >= BATCH_BYTES_MAX;
+        // Only transactions see writes that are not in the map yet.
+        let reads_map =
+            matches!(&command, Some(Ok(command)) if !matches!(command.action, StateAction::Txn(_)));
+        if is_full || reads_map {
+            // Before the mark moves, because this batch does not have the entry (rule 7).
+            self.write()?;
+        }
         self.mark.index = index;
         self.mark.term = term;
         self.mark_pending = true;
-        if data.is_empty() {
-            return Ok(Outcome::default());
-        }
-        let answer = match StateCommand::decode(data) {
+        let Some(command) = command else { return Ok(Outcome::default()) };
+        let answer = match command {
             Ok(command) if command.term != term => CommandResult::Fenced { asked: command.term, term },
             Ok(command) => self.act(command.action, term)?,
             Err(reason) => {
@@ -114,18 +128,15 @@ impl Machine {
     /// Applies a change of membership together with the change of the member records. One batch has both, so neither
     /// exists without the other. If a condition of the transaction does not hold, the change is refused.
     fn apply_change(&mut self, mark: Mark, context: &[u8]) -> io::Result<Outcome> {
+        self.write()?;
         match self.records_of_change(context, mark.term)? {
-            Ok((writes, revision)) if !writes.is_empty() => {
-                self.mark = mark;
-                self.write(writes, revision)?;
-            }
-            Ok(_) => {
-                self.mark = mark;
-                self.write_mark()?;
+            Ok(records) => {
+                (self.mark, self.mark_pending, self.unwritten) = (mark, true, records);
+                self.write()?;
             }
             Err(reason) => {
                 (self.mark.index, self.mark.term) = (mark.index, mark.term);
-                self.write_mark()?;
+                self.mark_pending = true;
                 return Ok(Outcome { output: reason.into(), refused: true });
             }
         }
@@ -134,13 +145,10 @@ impl Machine {
 
     /// The writes that belong to a change of membership, or the reason to refuse it. An empty context writes nothing:
     /// it occurs when the group leaves a joint membership.
-    fn records_of_change(
-        &self,
-        context: &[u8],
-        term: u64,
-    ) -> io::Result<Result<(Vec<Write>, Revision), String>> {
+    fn records_of_change(&self, context: &[u8], term: u64) -> io::Result<Result<Unwritten, String>> {
+        let mut records = Unwritten::default();
         if context.is_empty() {
-            return Ok(Ok((Vec::new(), self.tables.revision())));
+            return Ok(Ok(records));
         }
         let txn = match StateCommand::decode(context) {
             Ok(StateCommand { term: asked, .. }) if asked != term => {
@@ -155,11 +163,10 @@ impl Machine {
             }
             Err(reason) => return Ok(Err(reason)),
         };
-        let (result, writes) = evaluate(&self.tables, self.tables.revision(), &txn).map_err(storage)?;
-        if !result.succeeded {
+        if !evaluate(&self.tables, &mut records, &txn).map_err(storage)?.succeeded {
             return Ok(Err("the records of the members have changed meanwhile".to_owned()));
         }
-        Ok(Ok((writes, result.revision)))
+        Ok(Ok(records))
     }
 
     fn act(&mut self, action: StateAction, term: u64) -> io::Result<CommandResult> {
@@ -171,6 +178,7 @@ impl Machine {
                 let saved_ns = saved.map_or(Ok(0), |kv| keys::decode_be(&kv.value)).map_err(storage)?;
                 let bound = raise(saved_ns, now_ns);
                 self.transact(&Txn::of(vec![Op::put(key, keys::encode_be(bound.bound_ns))]))?;
+                self.write()?;
                 self.tables.publish_bound_term(term);
                 Ok(CommandResult::Bound(bound))
             }
@@ -182,34 +190,37 @@ impl Machine {
     }
 
     fn transact(&mut self, txn: &Txn) -> io::Result<super::TxnResult> {
-        let base = self.tables.revision();
-        let (result, writes) = evaluate(&self.tables, base, txn).map_err(storage)?;
-        if !writes.is_empty() {
-            self.write(writes, result.revision)?;
-        }
-        Ok(result)
+        evaluate(&self.tables, &mut self.unwritten, txn).map_err(storage)
     }
 
-    /// Writes all changes of a revision and the mark in one batch.
-    fn write(&mut self, writes: Vec<Write>, revision: Revision) -> io::Result<()> {
+    /// Writes the changes of all evaluated entries and the mark in one batch, and publishes them.
+    fn write(&mut self) -> io::Result<()> {
+        if !self.mark_pending {
+            return Ok(());
+        }
+        let revision = self.unwritten.revision(&self.tables);
+        let writes = std::mem::take(&mut self.unwritten).writes;
         let mut batch = Batch::default();
         let about_members = writes.iter().any(|write| keys::is_about_members(&write.key));
         let about_config = writes.iter().any(|write| keys::is_about_config(&write.key));
         let has_cluster_id = writes.iter().any(|write| write.key == keys::CLUSTER_ID);
-        let keys: Vec<_> = writes.iter().map(|write| write.key.clone()).collect();
         self.unswept_writes += writes.len();
         for write in &writes {
             self.tables.attachments.change(&write.key, write.lease_before, write.version.lease);
-        }
-        for write in writes {
             batch.put(layout::data_key(&write.key, write.at), write.version.encoded().into());
-            batch.put(layout::history_key(write.at), write.key);
+            batch.put(layout::history_key(write.at), write.key.clone());
         }
-        batch.put(layout::REVISION, revision.0.to_be_bytes().to_vec().into());
+        if !writes.is_empty() {
+            batch.put(layout::REVISION, revision.0.to_be_bytes().to_vec().into());
+        }
         self.insert_mark(&mut batch);
         self.tables.write(batch)?;
+        self.tables.cache.add(&writes);
         self.tables.publish(revision, self.tables.compacted());
-        self.shared.wake_watches(revision, &keys);
+        for writes in writes.chunk_by(|a, b| a.at.revision == b.at.revision) {
+            let keys: Vec<_> = writes.iter().map(|write| write.key.clone()).collect();
+            self.shared.wake_watches(writes[0].at.revision, &keys);
+        }
         if has_cluster_id {
             self.shared.learn_cluster_id().map_err(storage)?;
         }
@@ -293,12 +304,6 @@ impl Machine {
         batch.put(layout::MARK, record.encode_to_vec().into());
         self.mark_pending = false;
     }
-
-    fn write_mark(&mut self) -> io::Result<()> {
-        let mut batch = Batch::default();
-        self.insert_mark(&mut batch);
-        self.tables.write(batch)
-    }
 }
 
 impl StateMachine for Machine {
@@ -307,8 +312,8 @@ impl StateMachine for Machine {
     }
 
     fn bootstrap(&mut self, mark: Mark) -> io::Result<()> {
-        self.mark = mark;
-        self.write_mark()
+        (self.mark, self.mark_pending) = (mark, true);
+        self.write()
     }
 
     fn apply(&mut self, entries: Vec<Committed>) -> io::Result<Vec<Outcome>> {
@@ -322,9 +327,7 @@ impl StateMachine for Machine {
                 }
             });
         }
-        if self.mark_pending {
-            self.write_mark()?;
-        }
+        self.write()?;
         if self.synced.elapsed() >= SYNC_INTERVAL {
             self.flush()?;
         }
@@ -354,9 +357,9 @@ impl StateMachine for Machine {
         self.mark_pending = false;
         self.shared.replace(Arc::clone(&self.tables));
         self.shared.learn_cluster_id().map_err(storage)?;
-        self.shared.announce();
         self.shared.notify_members_changed();
         self.shared.notify_config_changed();
+        self.shared.announce();
         info!(index = self.mark.index, revision = self.tables.revision().0, "snapshot installed");
         // Readers may still have the old map open. Its files can be removed nevertheless.
         if let Err(error) = self.generations.remove(former) {

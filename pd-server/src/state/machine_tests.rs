@@ -1,6 +1,6 @@
 //! Compares the machine with a simple model, across crashes and snapshots.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 use std::sync::LazyLock;
@@ -10,6 +10,7 @@ use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop, prop_oneof, p
 use proto::eraftpb::ConfState;
 
 use super::*;
+use crate::state::history::HistoryQuery;
 use crate::state::layout::{KeyVersion, Position};
 use crate::state::{
     Compare, Event, EventKind, KeyRange, KeyValue, OpResult, Relation, Target, TxnResult, WATCH_BYTES_MAX,
@@ -71,9 +72,15 @@ fn check_derived(view: &StateView, former: Option<&StateView>) {
 fn image(machine: &Machine, view: &StateView) -> Image {
     let (compacted, newest) = (view.compacted(), view.revision());
     let all = KeyRange { start: Bytes::new(), end: None };
-    let states = (compacted.0..=newest.0)
+    let states: Vec<Vec<KeyValue>> = (compacted.0..=newest.0)
         .map(|revision| view.range(&all, 0, Some(Revision(revision))).unwrap().kvs)
         .collect();
+    // Single keys may come from the cache, and ranges never do.
+    let keys: BTreeSet<&Bytes> = states.iter().flatten().map(|kv| &kv.key).collect();
+    for (state, revision) in states.iter().zip(compacted.0..) {
+        let get = |key: &&Bytes| view.range(&KeyRange::single((*key).clone()), 0, Some(Revision(revision)));
+        assert_eq!(keys.iter().flat_map(|key| get(key).unwrap().kvs).collect::<Vec<_>>(), *state);
+    }
     let mut events = Vec::new();
     let mut watch = view.watch(all, Some(compacted.next())).unwrap();
     while events.last().map_or(compacted, |event: &Event| event.kv.mod_revision) < newest {
@@ -242,7 +249,7 @@ proptest! {
         let dir = tempfile::tempdir().unwrap();
         let (mut machine, view) = Machine::open(dir.path().join("a"), &Arc::default()).unwrap();
         let mut model = Model::new();
-        let mut entries = Vec::new();
+        let (mut entries, mut single_outputs) = (Vec::new(), Vec::new());
         for (i, txn) in txns.iter().enumerate() {
             let index = i as u64 + 1;
             // `None` is the empty entry of a new leader.
@@ -255,6 +262,7 @@ proptest! {
             if let Some(txn) = txn {
                 assert_eq!(CommandResult::decode(&outcome.output), Ok(CommandResult::Txn(model.run(txn))));
             }
+            single_outputs.push(outcome.output);
             if i == crash_at.index(txns.len()) {
                 copy_folder(&dir.path().join("a"), &dir.path().join("crashed"));
             }
@@ -264,6 +272,20 @@ proptest! {
         let seen = image(&machine, &view);
         assert_eq!((&seen.3, &seen.4), (&expected, &model.events));
         check_derived(&view, None);
+        for (from, prev_kv) in (1..model.states.len() as u64).flat_map(|from| [(from, false), (from, true)]) {
+            let query = HistoryQuery { range: KeyRange::prefix(""), from: Revision(from), prev_kv };
+            let stored = query.read(&machine.tables, 1).unwrap();
+            match query.read_cached(&machine.tables, 1) {
+                Some(cached) => assert_eq!((cached.events, cached.next), (stored.events, stored.next)),
+                None => assert!(prev_kv, "the cache has all events, but not each previous value"),
+            }
+        }
+
+        // Entries that are applied together share a batch, and have the same results.
+        let (mut batched, batched_view) = Machine::open(dir.path().join("batched"), &Arc::default()).unwrap();
+        let outputs: Vec<Bytes> = batched.apply(entries.clone()).unwrap().into_iter().map(|it| it.output).collect();
+        assert_eq!((outputs, image(&batched, &batched_view)), (single_outputs, seen.clone()));
+        check_derived(&batched_view, Some(&view));
 
         // The files as kill -9 leaves them. Applying the log after their mark must lead to the same state.
         let (mut crashed, crashed_view) = Machine::open(dir.path().join("crashed"), &Arc::default()).unwrap();
@@ -295,6 +317,16 @@ proptest! {
         assert!(matches!(changed, CommandResult::Txn(_)));
         assert_ne!(crashed_view.hash(None), view.hash(None));
     }
+}
+
+#[test]
+fn a_compaction_sees_the_writes_before_it_in_its_round() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut machine, view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();
+    let put = |index| entry(index, StateAction::Txn(Txn::of(vec![Op::put("k", "v")])));
+    machine.apply(vec![put(1), put(2), entry(3, StateAction::Compact(Revision(2))), put(4)]).unwrap();
+    assert_eq!((view.revision(), view.compacted()), (Revision(3), Revision(2)));
+    assert_eq!((view.get(b"k").unwrap().unwrap().version, machine.tables.mark().unwrap().index), (3, 4));
 }
 
 #[test]
@@ -477,12 +509,9 @@ fn half_an_entry_is_invisible_and_applying_it_again_mends_it() {
     machine.tables.write(batch).unwrap();
     assert_eq!(image(&machine, &view), seen);
     let mut watch = view.watch(KeyRange::single("a"), Some(Revision(2))).unwrap();
-    let all = KeyRange { start: Bytes::new(), end: None };
-    assert_eq!(
-        view.events(&all, Revision(2), true, WATCH_BYTES_MAX).unwrap().events,
-        [],
-        "an event of an unpublished revision"
-    );
+    let query = HistoryQuery { range: KeyRange::prefix(""), from: Revision(2), prev_kv: true };
+    let events = query.read(&machine.tables, WATCH_BYTES_MAX).unwrap().events;
+    assert_eq!(events, [], "an event of an unpublished revision");
     let mut file = Vec::new();
     let mark = machine.snapshot().unwrap()(&mut file).unwrap();
     let (mut other, other_view) = Machine::open(dir.path().join("b"), &Arc::default()).unwrap();

@@ -2,17 +2,19 @@
 //!
 //! Writes go through Raft as transactions and carry the proposer's term. A write of a former leader that is applied in
 //! a later term is refused. Reads return what this member has applied and published. A reader that needs up-to-date
-//! data must check leadership first ([`crate::leadership`]). Watches read the history on disk, so a slow watcher costs
-//! no memory here.
+//! data must check leadership first ([`crate::leadership`]). A watch is a position in the history, so a slow
+//! watcher costs no memory here.
 
 mod attachments;
 mod audited;
+mod cache;
 mod command;
 mod evaluate;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
 mod generation;
 mod hash;
+mod history;
 mod layout;
 mod machine;
 mod model;
@@ -218,10 +220,7 @@ impl Kv {
     async fn transact(&self, term: Term, txn: Txn) -> Result<TxnResult, KvError> {
         let trail = Trail::current();
         let audited = match trail.is_on() {
-            true => {
-                let copy = txn.clone();
-                Some(self.off_thread(move |kv| Ok(AuditedWrites::read(kv, &copy))).await?)
-            }
+            true => Some(self.audited_writes(&txn).await?),
             false => None,
         };
         let began = Instant::now();
@@ -237,6 +236,14 @@ impl Kv {
             }
             other => Err(unexpected(&other)),
         }
+    }
+
+    async fn audited_writes(&self, txn: &Txn) -> Result<AuditedWrites, KvError> {
+        if let Some(cached) = AuditedWrites::cached(self, txn) {
+            return Ok(cached);
+        }
+        let txn = txn.clone();
+        self.off_thread(move |kv| Ok(AuditedWrites::read(kv, &txn))).await
     }
 
     /// Time from proposal to answer, for applied transactions and for failed ones.

@@ -113,6 +113,13 @@ pub struct RangeResult {
     pub more: bool,
 }
 
+impl RangeResult {
+    /// The result for a range of one key.
+    pub(super) fn of_key(revision: Revision, kv: Option<KeyValue>) -> Self {
+        Self { revision, count: kv.is_some().into(), kvs: Vec::from_iter(kv), more: false }
+    }
+}
+
 /// The change of one key by a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {

@@ -13,6 +13,7 @@ use raft_core::Mark;
 
 use super::KvError;
 use super::attachments::Attachments;
+use super::cache::Cache;
 use super::layout::{self, KeyVersion, MarkRecord, Position, Presence};
 use super::model::{KeyRange, KeyValue, PageLimit, RangeResult, Revision};
 
@@ -31,6 +32,7 @@ pub(super) struct Tables {
     /// Term of the last bound of timestamps that was applied since this process started, or 0.
     bound_term: AtomicU64,
     pub(super) attachments: Attachments,
+    pub(super) cache: Cache,
 }
 
 /// A key that existed at a revision, with its version from that time. Its value is not decoded yet.
@@ -72,6 +74,7 @@ impl Tables {
             compacted: compacted.into(),
             bound_term: 0.into(),
             attachments: Attachments::default(),
+            cache: Cache::new(Revision(revision)),
         };
         tables.find_attachments().map_err(io::Error::other)?;
         Ok(tables)
@@ -103,6 +106,7 @@ impl Tables {
     /// Makes a written state visible to readers. Sets the start of the history first, so that a reader that sees the
     /// new revision also sees the new start.
     pub(super) fn publish(&self, revision: Revision, compacted: Revision) {
+        self.cache.advance_to(revision);
         self.compacted.store(compacted.0, Ordering::Release);
         self.revision.store(revision.0, Ordering::Release);
     }
@@ -146,7 +150,12 @@ impl Tables {
 
     /// A key as of a revision, or `None` if it was absent.
     pub(super) fn get_at(&self, key: &Bytes, revision: Revision) -> Result<Option<KeyValue>, KvError> {
-        get_at(&self.map.view()?, key, revision)
+        if let Some(cached) = self.cache.get(key, revision) {
+            return Ok(cached);
+        }
+        let stored = get_at(&self.map.view()?, key, revision)?;
+        self.cache.fill(key, revision, stored.as_ref());
+        Ok(stored)
     }
 
     /// Calls `visit` with each key of a range that existed at a revision, in order, until it returns `Break`.
@@ -193,6 +202,9 @@ impl Tables {
         page: PageLimit,
         revision: Revision,
     ) -> Result<RangeResult, KvError> {
+        if range.is_single() {
+            return Ok(RangeResult::of_key(revision, self.get_at(&range.start, revision)?));
+        }
         let mut result = RangeResult::default();
         let mut bytes = 0;
         self.visit(range, revision, |found| {

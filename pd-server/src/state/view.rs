@@ -9,16 +9,13 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use super::hash::{self, StateHash};
-use super::layout::Position;
-use super::model::{Event, EventKind, KeyRange, KeyValue, PageLimit, RangeResult, Revision};
+use super::history::{HistoryQuery, check_history};
+use super::model::{KeyRange, KeyValue, PageLimit, RangeResult, Revision};
 use super::tables::Tables;
 use super::watchers::{Registration, WatchPosition, Watchers};
-use super::{KvError, WATCH_BYTES_MAX, WATCH_EVENTS_MAX, WatchBatch, off_thread};
+use super::{KvError, WATCH_BYTES_MAX, WatchBatch, off_thread};
 use crate::keys;
 use crate::limits::REVISION_BYTES_MAX;
-
-/// Most writes of the history that a watch reads at a time, before it lets other tasks of its thread run.
-const WATCH_SCAN_MAX: usize = 5_000;
 
 /// Data that the machine shares with its readers.
 pub(super) struct SharedTables {
@@ -56,22 +53,6 @@ pub struct Watch {
     registration: Registration,
     next: Revision,
     prev_kv: bool,
-}
-
-#[derive(Debug)]
-struct Located {
-    /// The revision of the next events, or the revision to continue from if there are none.
-    next: Revision,
-    /// Estimated size of the events in bytes, never too low. `None` if there are no events.
-    bytes: Option<usize>,
-}
-
-/// The result of one read of the history.
-#[derive(Debug)]
-pub(super) struct HistoryRead {
-    pub events: Vec<Event>,
-    /// The revision to continue from.
-    pub next: Revision,
 }
 
 impl SharedTables {
@@ -164,6 +145,18 @@ impl StateView {
     pub fn get(&self, key: &[u8]) -> Result<Option<KeyValue>, KvError> {
         let key = Bytes::copy_from_slice(key);
         self.read(None, |tables, revision| tables.get_at(&key, revision)).map(|(kv, _)| kv)
+    }
+
+    /// Reads a range as of `revision`, or as of the newest one, without the disk. `None` unless the range is one small key
+    /// that was used lately.
+    pub fn cached(&self, range: &KeyRange, revision: Option<Revision>) -> Option<RangeResult> {
+        let tables = self.shared.tables.load();
+        let newest = tables.revision();
+        let at = revision.unwrap_or(newest);
+        if !range.is_single() || check_readable(at, &tables).is_err() {
+            return None;
+        }
+        tables.cache.get(&range.start, at).map(|kv| RangeResult::of_key(newest, kv))
     }
 
     /// Reads a range as of `revision`, or as of the newest one. `limit` 0 returns all keys. Use that only for ranges
@@ -310,76 +303,6 @@ impl StateView {
             // Compacted during the read. The next round reads at the newest revision, and refuses an old one.
         }
     }
-
-    /// Finds the first revision from `from` on that has events of the range, without reading their values.
-    fn locate(&self, range: &KeyRange, from: Revision, prev_kv: bool) -> Result<Located, KvError> {
-        let tables = self.shared.tables.load_full();
-        let newest = tables.revision();
-        let mut located = Located { next: newest.next().max(from), bytes: None };
-        let mut open = from;
-        for (scanned, entry) in tables.history(from)?.enumerate() {
-            let (at, key) = entry?;
-            if at.revision > newest || (at.revision != open && located.bytes.is_some()) {
-                break;
-            }
-            if at.revision != open && scanned >= WATCH_SCAN_MAX {
-                located.next = at.revision;
-                break;
-            }
-            open = at.revision;
-            if range.contains(&key) {
-                located.next = at.revision;
-                let event = tables.stored_bytes(&key, at, prev_kv)?;
-                located.bytes = Some(located.bytes.unwrap_or(0) + event);
-            }
-        }
-        check_history(from, &tables)?;
-        Ok(located)
-    }
-
-    /// Reads the events of whole revisions from `from` on. With `prev_kv`, each event has the previous value. The
-    /// result has more than `bytes_max` bytes only if it is a single revision.
-    pub(super) fn events(
-        &self,
-        range: &KeyRange,
-        from: Revision,
-        prev_kv: bool,
-        bytes_max: usize,
-    ) -> Result<HistoryRead, KvError> {
-        let tables = self.shared.tables.load_full();
-        let newest = tables.revision();
-        let mut look = HistoryRead { events: Vec::new(), next: newest.next().max(from) };
-        let mut bytes = 0;
-        // The revision that is being read, and the number of events before it.
-        let mut open = (from, 0);
-        for (scanned, entry) in tables.history(from)?.enumerate() {
-            let (at, key) = entry?;
-            // Entries after the published revision are still being written.
-            if at.revision > newest {
-                break;
-            }
-            if at.revision != open.0 {
-                let is_enough = look.events.len() >= WATCH_EVENTS_MAX || scanned >= WATCH_SCAN_MAX;
-                if is_enough {
-                    look.next = at.revision;
-                    break;
-                }
-                open = (at.revision, look.events.len());
-            }
-            if range.contains(&key) {
-                let event = event(&tables, key, at, prev_kv)?;
-                bytes += event.bytes();
-                look.events.push(event);
-            }
-            if bytes > bytes_max && open.1 > 0 {
-                look.events.truncate(open.1);
-                look.next = open.0;
-                break;
-            }
-        }
-        check_history(from, &tables)?;
-        Ok(look)
-    }
 }
 
 impl Watch {
@@ -422,8 +345,11 @@ impl Watch {
     pub async fn ready(&mut self) -> Result<usize, KvError> {
         loop {
             let from = self.registration.touched().await.max(self.next);
-            let (view, range, prev_kv) = (self.view.clone(), self.registration.range().clone(), self.prev_kv);
-            let located = off_thread(move || view.locate(&range, from, prev_kv)).await?;
+            let (query, tables) = (self.query(from), self.view.shared.tables.load_full());
+            let located = match query.locate_cached(&tables) {
+                Some(located) => located,
+                None => off_thread(move || query.locate(&tables)).await?,
+            };
             self.next = located.next;
             if let Some(bytes) = located.bytes {
                 if self.prev_kv && bytes > REVISION_BYTES_MAX {
@@ -436,7 +362,7 @@ impl Watch {
         }
     }
 
-    /// Reads the events since the last call, in whole revisions: at most [`WATCH_EVENTS_MAX`] events and `bytes_max`
+    /// Reads the events since the last call, in whole revisions: at most [`super::WATCH_EVENTS_MAX`] events and `bytes_max`
     /// bytes, unless one revision has more. Returns `None` if none of the writes that it read are in the range.
     /// Dropping the future loses no events.
     ///
@@ -444,13 +370,19 @@ impl Watch {
     /// [`KvError::Compacted`] if compaction has overtaken the watch, which is then over. [`KvError::Storage`] if the
     /// files failed.
     pub async fn look(&mut self, bytes_max: usize) -> Result<Option<WatchBatch>, KvError> {
-        let (view, range) = (self.view.clone(), self.registration.range().clone());
-        let (from, prev_kv) = (self.next, self.prev_kv);
-        let look = off_thread(move || view.events(&range, from, prev_kv, bytes_max)).await?;
+        let (query, tables) = (self.query(self.next), self.view.shared.tables.load_full());
+        let look = match query.read_cached(&tables, bytes_max) {
+            Some(look) => look,
+            None => off_thread(move || query.read(&tables, bytes_max)).await?,
+        };
         self.next = look.next;
         self.registration.looked(self.next);
         let covered = Revision(look.next.0 - 1);
         Ok((!look.events.is_empty()).then_some(WatchBatch { revision: covered, events: look.events }))
+    }
+
+    fn query(&self, from: Revision) -> HistoryQuery {
+        HistoryQuery { range: self.registration.range().clone(), from, prev_kv: self.prev_kv }
     }
 }
 
@@ -463,27 +395,4 @@ fn check_readable(revision: Revision, tables: &Tables) -> Result<(), KvError> {
         return Err(KvError::Compacted { asked: revision, compacted });
     }
     Ok(())
-}
-
-fn check_history(from: Revision, tables: &Tables) -> Result<(), KvError> {
-    let compacted = tables.compacted();
-    if from < compacted {
-        return Err(KvError::Compacted { asked: from, compacted });
-    }
-    Ok(())
-}
-
-fn event(tables: &Tables, key: Bytes, at: Position, prev_kv: bool) -> Result<Event, KvError> {
-    let version = tables.version(&key, at)?.unwrap_or_default();
-    // A transaction can delete a key and create it again. As in etcd, the new key has no previous value.
-    let is_created = !version.is_deletion() && version.create_revision == at.revision.0;
-    let before = if prev_kv && !is_created { tables.version_before(&key, at)? } else { None };
-    let before = before.filter(|(_, version)| !version.is_deletion());
-    let prev_kv = before.map(|(before, version)| version.into_key_value(key.clone(), before.revision));
-    Ok(if version.is_deletion() {
-        let kv = KeyValue { key, mod_revision: at.revision, ..KeyValue::default() };
-        Event { kind: EventKind::Delete, kv, prev_kv }
-    } else {
-        Event { kind: EventKind::Put, kv: version.into_key_value(key, at.revision), prev_kv }
-    })
 }

@@ -110,19 +110,25 @@ fn the_size_of_a_page_is_estimated_without_reading_it() {
 fn a_watch_does_not_block_its_thread_while_the_disk_hangs() {
     let dir = tempfile::tempdir().unwrap();
     let (mut machine, view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();
-    let mut watch = view.watch(KeyRange::single("a"), None).unwrap();
     put(&mut machine, 1, "a", "1");
+    // After a start, only the disk has the event.
+    drop((machine, view));
+    let (mut machine, view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();
+    let mut watch = view.watch(KeyRange::single("a"), Some(Revision(1))).unwrap();
+    let mut recent = view.watch(KeyRange::single("b"), None).unwrap();
+    put(&mut machine, 2, "b", "2");
     let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
     // Simulates a disk that hangs: the only thread for reads is blocked.
     let (answers, hangs) = mpsc::channel::<()>();
     let hung = runtime.spawn_blocking(move || hangs.recv().is_err());
     runtime.block_on(async {
         assert!(futures::poll!(std::pin::pin!(watch.next())).is_pending(), "the read blocked the thread");
+        assert!(futures::poll!(std::pin::pin!(recent.next())).is_ready(), "a new event needs no disk");
         drop(answers);
         let batch = watch.next().await.unwrap();
         assert_eq!(
             (batch.revision, batch.events.len()),
-            (Revision(1), 1),
+            (Revision(2), 1),
             "a dropped future loses no events"
         );
         assert!(hung.await.unwrap());

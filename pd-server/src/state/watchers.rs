@@ -114,8 +114,9 @@ impl Watchers {
 impl WatchedRange {
     fn touch(&self, new: UnreadRevisions) {
         let mut unread = self.unread.lock();
-        let first = unread.map_or(new.first, |before| before.first);
-        *unread = Some(UnreadRevisions { first, last: new.last });
+        let before = unread.unwrap_or(new);
+        // Several revisions are published together. A watch that has just registered already knows the last of them.
+        *unread = Some(UnreadRevisions { first: before.first, last: before.last.max(new.last) });
         self.rung.notify_one();
     }
 }

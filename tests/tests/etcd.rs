@@ -7,9 +7,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::{
+    AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, CompactionRequest,
     HashKvRequest, HashRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest,
     RangeRequest, WatchCreateRequest,
 };
@@ -262,6 +264,60 @@ async fn answers_and_events_fit_one_history_while_leaders_are_killed() -> Result
     if let Some(cancelled) = watching.try_join_next() {
         bail!("{}", cancelled?);
     }
+    cluster.passed()
+}
+
+/// The follower is stopped while the leader changes something. It finds the read and the change together when it goes on.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_lags_answers_reads_as_the_leader_would() -> Result<()> {
+    let mut cluster = Cluster::start(Setup::of_a_test(3, 0)).await?;
+    let at = cluster.wait_for_pd_leader().await?;
+    let clients = clients(&cluster).await?;
+    let (leader, follower) = (&clients[at], &clients[(at + 1) % 3]);
+    let process = cluster.members()[(at + 1) % 3].process();
+    let resume_and_read = async |revision| {
+        let range = Operation::Range(RangeRequest { key: "k".into(), revision, ..Default::default() });
+        let resume = async {
+            sleep(RETRY_PAUSE).await;
+            process.resume()
+        };
+        let (answer, resumed) = tokio::join!(done(follower, range), resume);
+        resumed.map(|()| answer)
+    };
+    let own_id = MaintenanceClient::new(follower.channel.clone()).hash(HashRequest {}).await?.into_inner();
+    let own_id = own_id.header.context("a header")?.member_id;
+    let (mut answered_itself, mut revision) = (0, 0);
+    while answered_itself < 5 {
+        process.pause()?;
+        let Answer::Put(put) =
+            done(leader, Operation::Put(PutRequest { key: "k".into(), ..Default::default() })).await
+        else {
+            bail!("the put was refused")
+        };
+        revision = put.header.context("a header")?.revision;
+        let Answer::Range(found) = resume_and_read(0).await? else { bail!("the read was refused") };
+        ensure!(
+            found.kvs.iter().map(|kv| kv.mod_revision).eq([revision]),
+            "{found:?} after revision {revision}"
+        );
+        answered_itself += usize::from(found.header.context("a header")?.member_id == own_id);
+        ensure!(found.kvs[0].version < 200, "the follower forwards its reads");
+    }
+
+    process.pause()?;
+    done(leader, Operation::Compact(CompactionRequest { revision, physical: false })).await;
+    let answer = resume_and_read(revision - 1).await?;
+    ensure!(matches!(answer, Answer::Refused(tonic::Code::OutOfRange, _)), "{answer:?}");
+
+    let (mut auth, root) = (AuthClient::new(leader.channel.clone()), || "root".to_owned());
+    auth.role_add(AuthRoleAddRequest { name: root() }).await?;
+    auth.user_add(AuthUserAddRequest { name: root(), password: "secret".into(), ..Default::default() })
+        .await?;
+    auth.user_grant_role(AuthUserGrantRoleRequest { user: root(), role: root() }).await?;
+    process.pause()?;
+    auth.auth_enable(AuthEnableRequest::default()).await?;
+    let answer = resume_and_read(0).await?;
+    ensure!(matches!(answer, Answer::Refused(tonic::Code::PermissionDenied, _)), "{answer:?}");
     cluster.passed()
 }
 

@@ -18,7 +18,7 @@ mod token_file;
 mod users;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Acquire, Ordering::Relaxed, Ordering::Release};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -69,6 +69,8 @@ struct AccessState {
     passwords: Passwords,
     /// Counts changes of users and tokens, for requests that last longer.
     changes: Arc<AtomicU64>,
+    /// Number of writes of the configuration that `users` has seen ([`Kv::config_changed`]).
+    writes_seen: AtomicU64,
     /// Held while users are read and published, so that older ones never replace newer ones.
     reading: Mutex<()>,
     /// Allows one change at a time on this member.
@@ -96,6 +98,7 @@ impl AccessControl {
             users: ArcSwap::default(),
             passwords: Passwords::default(),
             changes: Arc::default(),
+            writes_seen: AtomicU64::new(0),
             reading: Mutex::default(),
             changing: tokio::sync::Mutex::default(),
         }));
@@ -111,9 +114,12 @@ impl AccessControl {
         let mut written = self.0.kv.config_changed();
         let follow = async {
             loop {
-                written.borrow_and_update();
+                let writes = *written.borrow_and_update();
                 let has_failed = match self.read_anew().await {
-                    Ok(()) => false,
+                    Ok(()) => {
+                        self.0.writes_seen.store(writes, Release);
+                        false
+                    }
                     Err(error) => {
                         warn!(%error, "users cannot be read; the last readable ones stay in force");
                         true
@@ -137,6 +143,11 @@ impl AccessControl {
                 self.0.changes.fetch_add(1, Relaxed);
             }
         }
+    }
+
+    /// Whether checks use the users of the last revision that this member has announced. They lag for a moment.
+    pub fn has_read_users(&self) -> bool {
+        *self.0.kv.config_changed().borrow() == self.0.writes_seen.load(Acquire)
     }
 
     /// What a request needs at the moment.

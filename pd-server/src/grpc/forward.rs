@@ -2,8 +2,10 @@
 //! `pd-forwarded-host`. The whole call then goes to the leader and back unchanged, including streams. Calls that
 //! clients send to any member, as to an etcd, are forwarded without that metadata. A forwarded call is never forwarded
 //! again. Each client connection has a connection of its own to the leader, so that the leader's limits per connection
-//! hold for each client, whichever way it connects.
+//! hold for each client, whichever way it connects. Only small writes of all clients share one connection, which saves most
+//! of their system calls (`small_writes.rs`).
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +20,7 @@ use tonic::body::Body;
 use tracing::debug;
 
 use super::call::Call;
-use super::header;
+use super::{header, small_writes};
 use crate::access;
 use crate::author::{Author, FORWARDED_FOR};
 use crate::limits::{self, AnswerBody, CALLS_MAX, FORWARD_WINDOW_BYTES};
@@ -47,7 +49,7 @@ const NOT_FORWARDED: [&str; 6] = [
 ];
 
 /// Calls that clients send to any member, as to etcd, but that only the leader can answer. They are forwarded without
-/// being asked. Each member serves watches of etcd's API itself.
+/// being asked. Each member serves watches of etcd's API itself, and most reads (`etcd/follower_reads.rs`).
 const FOR_THE_LEADER: [&str; 8] = [
     "/etcdserverpb.Auth/",
     "/etcdserverpb.KV/",
@@ -63,10 +65,11 @@ const FOR_THE_LEADER: [&str; 8] = [
 const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
 
 /// A client for the leader. It connects when it is needed.
-pub type ForwardChannel = Client<Connector, Incoming>;
+pub type ForwardChannel = Client<Connector, Body>;
 
 pub struct Forwarder {
     pd: Arc<Pd>,
+    small_writes: ForwardChannel,
 }
 
 /// Creates the connection for the calls of one client.
@@ -84,7 +87,7 @@ pub fn leader_channel(tls: &Tls) -> ForwardChannel {
 
 impl Forwarder {
     pub fn new(pd: Arc<Pd>) -> Self {
-        Self { pd }
+        Self { small_writes: leader_channel(&pd.config.tls), pd }
     }
 
     /// Returns where a call must be forwarded, or `None` if this member answers it.
@@ -161,11 +164,18 @@ impl Forwarder {
         let mut parts = std::mem::take(request.uri_mut()).into_parts();
         (parts.scheme, parts.authority) = (Some(Scheme::HTTP), Some(to.clone()));
         *request.uri_mut() = Uri::from_parts(parts).map_err(|error| Status::internal(error.to_string()))?;
-        let answer = call.leader_channel(&self.pd.config.tls).request(request).await.map_err(|error| {
+        let unreachable = |error: &dyn Display| {
             debug!(%to, %error, "the call was not forwarded");
             // Clients look for "not leader" and then ask the members for the leader.
             Status::unavailable(format!("not leader: cannot reach the leader at {to}"))
-        })?;
+        };
+        let (request, is_small_write) = small_writes::recognize(&call, request).await?;
+        if is_small_write {
+            let answer = small_writes::send(&self.small_writes, request, place).await;
+            return answer.map_err(|error| unreachable(&error));
+        }
+        let answer = call.leader_channel(&self.pd.config.tls).request(request).await;
+        let answer = answer.map_err(|error| unreachable(&error))?;
         Ok(answer.map(|body| {
             let body = AnswerBody::new(body, Some(place));
             Body::new(body.watched(limits::READ_WITHIN, move || call.end()))

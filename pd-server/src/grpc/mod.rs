@@ -34,6 +34,7 @@ mod safe_points;
 mod scatter;
 mod served;
 mod services;
+mod small_writes;
 mod splits;
 mod stores;
 mod text;

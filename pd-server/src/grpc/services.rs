@@ -61,6 +61,7 @@ struct ServiceSet {
     election: ElectionServer<etcd::ElectionService>,
     maintenance: MaintenanceServer<etcd::MaintenanceService>,
     health: HealthServer<HealthService>,
+    follower_reads: etcd::FollowerReads,
     forwarder: Forwarder,
     calls: Arc<CallCounts>,
     audit: AuditLog,
@@ -83,7 +84,9 @@ impl Services {
         };
         let meta_storage =
             meta_storage::MetaStorageService { sessions: sessions.clone(), ranges: ranges.clone() };
+        let follower_reads = etcd::FollowerReads::start(Arc::clone(&app.pd), app.access.clone());
         let etcd_kv = etcd::KvService {
+            follower_reads: follower_reads.clone(),
             pd: Arc::clone(&app.pd),
             sessions: etcd_sessions.clone(),
             ranges: ranges.clone(),
@@ -120,13 +123,14 @@ impl Services {
                 .max_decoding_message_size(MESSAGE_BYTES_MAX),
             maintenance: MaintenanceServer::new(maintenance).max_decoding_message_size(MESSAGE_BYTES_MAX),
             health: HealthServer::new(health),
+            follower_reads,
             forwarder: Forwarder::new(Arc::clone(&app.pd)),
             calls,
             audit: app.audit.clone(),
         }))
     }
 
-    pub async fn call(&self, request: Request<Incoming>) -> Response<Body> {
+    pub async fn call(&self, mut request: Request<Incoming>) -> Response<Body> {
         // If the client disconnects before there is an answer, this future is dropped, and with it the watch.
         let Some(watch) = self.0.calls.begin(request.uri().path()) else {
             return served::unimplemented(request.uri().path());
@@ -134,7 +138,14 @@ impl Services {
         if let Some(caller) = request.extensions().get::<Arc<Caller>>() {
             Call::current().set_caller(Arc::clone(caller));
         }
-        let response = match self.0.forwarder.target(request.uri().path(), request.headers()).await {
+        let target = match self.0.follower_reads.revision_for(request.uri()).await {
+            Some(revision) => {
+                request.extensions_mut().insert(revision);
+                Ok(None)
+            }
+            None => self.0.forwarder.target(request.uri().path(), request.headers()).await,
+        };
+        let response = match target {
             Ok(None) => {
                 let audited = AuditedCall::begin(&self.0.audit, &request);
                 let trail = audited.as_ref().map(AuditedCall::trail).unwrap_or_default();

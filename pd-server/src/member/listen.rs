@@ -81,8 +81,8 @@ impl PeerListeners {
         regions: RegionsService,
     ) -> JoinSet<()> {
         let service = net::service(Arc::new(raft.clone()), Arc::clone(handshake));
-        let routes =
-            Routes::new(service).add_service(cluster.server()).add_service(regions.server()).prepare();
+        let routes = Routes::new(service).add_service(cluster.clone().reads_server());
+        let routes = routes.add_service(cluster.server()).add_service(regions.server()).prepare();
         let mut accepting = JoinSet::new();
         for (url, listener) in self.listeners {
             info!(%url, "serving members");

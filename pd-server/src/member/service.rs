@@ -1,6 +1,8 @@
 //! `etcdserverpb.Cluster` between members. A new member uses it to join, and a leader that is to be removed uses it to
 //! ask the new leader to remove it. It is served on client and peer URLs. The message has no field for the handshake of
 //! the new member, so the request metadata carries it.
+//!
+//! Only the peer URLs serve `memberpb.Reads`, with which followers answer linearizable reads.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -11,7 +13,10 @@ use proto::etcdserverpb::{
     self as etcd, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberRemoveRequest, MemberRemoveResponse,
 };
+use proto::memberpb::reads_server::{Reads, ReadsServer};
+use proto::memberpb::{ReadRevisionRequest, ReadRevisionResponse};
 use tls::Tls;
+use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
@@ -19,6 +24,7 @@ use tonic::{Code, Request, Response, Status};
 use super::change_error::MemberChangeError;
 use super::changes::Membership;
 use super::{Member, MemberId, MemberRole};
+use crate::leadership::{HOLD_MAX, NotLeader};
 use crate::rpcs::rpcs;
 
 /// Metadata key with the handshake of the new member.
@@ -59,6 +65,10 @@ impl ClusterService {
         ClusterServer::new(self)
     }
 
+    pub(super) fn reads_server(self) -> ReadsServer<Self> {
+        ReadsServer::new(self)
+    }
+
     fn membership(&self) -> Result<&Membership, Status> {
         self.membership.get().ok_or_else(|| Status::unavailable("server not started"))
     }
@@ -70,12 +80,12 @@ rpcs! { impl Cluster for ClusterService;
         request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
         let membership = self.membership()?;
-        let greeting = request.metadata().get_bin(NEWCOMER).and_then(|value| value.to_bytes().ok());
-        let Some(greeting) = greeting else {
+        let handshake = request.metadata().get_bin(NEWCOMER).and_then(|value| value.to_bytes().ok());
+        let Some(handshake) = handshake else {
             let text = "a member joins by itself: start it with --join and a URL of this group";
             return Err(Status::failed_precondition(text));
         };
-        let member = membership.add(&greeting).await.map_err(|error| refusal(&error))?;
+        let member = membership.add(&handshake).await.map_err(|error| refusal(&error))?;
         Ok(Response::new(MemberAddResponse {
             header: Some(header(membership)),
             member: Some(to_wire(&member, true)),
@@ -108,16 +118,39 @@ rpcs! { impl Cluster for ClusterService;
     }
 }
 
+rpcs! { impl Reads for ClusterService;
+    async fn get_read_revision(
+        &self,
+        request: Request<ReadRevisionRequest>,
+    ) -> Result<Response<ReadRevisionResponse>, Status> {
+        let (membership, asked) = (self.membership()?, request.into_inner());
+        let (kv, leadership) = (membership.kv(), membership.leadership());
+        let is_member = membership.members().get(MemberId(asked.member_id)).is_some();
+        if !is_member || kv.cluster_id() != Some(asked.cluster_id) {
+            return Err(Status::failed_precondition("no member of this group"));
+        }
+        let term = leadership.check()?;
+        // A follower can apply an entry before the leader. A client may have seen its event there already.
+        let mut announced = kv.announced();
+        let applied = announced.wait_for(|state| state.revision.0 >= asked.revision);
+        if timeout(HOLD_MAX, applied).await.is_err() {
+            return Err(NotLeader.into());
+        }
+        let response = ReadRevisionResponse { revision: kv.revision().0, compacted: kv.compacted().0 };
+        Ok(Response::new(leadership.confirm_now(term, response)?.into_inner()))
+    }
+}
+
 /// Asks a member to add the sender of this handshake to the group. Returns all members, including the new one.
 pub(super) async fn ask_to_join(
     tls: &Tls,
     url: &str,
     peer_urls: Vec<String>,
-    greeting: &[u8],
+    handshake: &[u8],
 ) -> Result<Vec<etcd::Member>, MemberCallError> {
     let mut client = connect(tls, url).await?;
     let mut request = Request::new(MemberAddRequest { peer_ur_ls: peer_urls, is_learner: true });
-    request.metadata_mut().insert_bin(NEWCOMER, MetadataValue::from_bytes(greeting));
+    request.metadata_mut().insert_bin(NEWCOMER, MetadataValue::from_bytes(handshake));
     request.set_timeout(ASK_MAX);
     Ok(client.member_add(request).await.map_err(asked)?.into_inner().members)
 }

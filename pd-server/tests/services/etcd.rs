@@ -120,8 +120,8 @@ async fn any_member_answers_as_an_etcd() {
         let answer = range(&mut kv, asked).await.unwrap();
         assert_eq!(
             (answer.count, answer.header.unwrap().member_id),
-            (1, status.leader),
-            "the leader answers"
+            (1, header.member_id),
+            "the member answers itself"
         );
     }
     ids.sort_unstable();

@@ -1,4 +1,4 @@
-//! `etcdserverpb.KV`: reads, writes and transactions. Only the leader answers, except for reads that may be outdated.
+//! `etcdserverpb.KV`: reads, writes and transactions. Only the leader answers, except for `Range`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +11,13 @@ use proto::etcdserverpb::{
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 
+use super::follower_reads::{FollowerReads, ReadRevision};
 use super::{errors, header_of, lost_group, own_numbers, range, txn};
 use crate::cluster::LeaderSession;
 use crate::etcd::{Transaction, TransactionResult};
 use crate::grpc::access;
 use crate::grpc::confirmed_sessions::ConfirmedSessions;
-use crate::grpc::ranges::Ranges;
+use crate::grpc::ranges::{self, Ranges};
 use crate::limits::AnswerMemory;
 use crate::pd::Pd;
 use crate::rpcs::rpcs;
@@ -29,9 +30,36 @@ pub struct KvService {
     pub pd: Arc<Pd>,
     pub sessions: ConfirmedSessions,
     pub ranges: Ranges,
+    pub follower_reads: FollowerReads,
 }
 
 impl KvService {
+    /// Reads what this member has applied.
+    async fn read_applied(&self, asked: RangeRequest) -> Result<Response<RangeResponse>, Status> {
+        range::wait_for_revision(&self.pd, &asked).await;
+        range::read(&self.pd, &self.ranges, asked, None).await
+    }
+
+    /// Gives the answer that the leader would have given when `newest` was its newest revision.
+    async fn read_as_follower(
+        &self,
+        asked: RangeRequest,
+        mut newest: Revision,
+    ) -> Result<Response<RangeResponse>, Status> {
+        if ranges::revision(asked.revision).is_some_and(|revision| revision > newest) {
+            range::wait_for_revision(&self.pd, &asked).await;
+            newest = self.follower_reads.ask().await.map_err(errors::leader_changed)?;
+        }
+        loop {
+            let answer = range::read(&self.pd, &self.ranges, asked.clone(), Some(newest)).await;
+            if answer.is_ok() || self.pd.kv.compacted() <= newest {
+                return answer;
+            }
+            // A compaction has overtaken the read.
+            newest = self.follower_reads.ask().await.map_err(errors::leader_changed)?;
+        }
+    }
+
     /// Executes a transaction as leader, and turns its result into the answer. Its request has `bytes` bytes.
     async fn execute<A: Message>(
         &self,
@@ -74,13 +102,17 @@ impl KvService {
 
 rpcs! { impl Kv for KvService;
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
+        let of_leader = request.extensions().get::<ReadRevision>().copied();
         let asked = request.into_inner();
+        if let Some(ReadRevision(newest)) = of_leader {
+            return self.read_as_follower(asked, newest).await;
+        }
         if asked.serializable {
             // A serializable read may be outdated, so it needs no leader.
-            return range::read(&self.pd, &self.ranges, asked).await;
+            return self.read_applied(asked).await;
         }
         let read = |session: Arc<LeaderSession>| async move {
-            let read = session.during(range::read(&self.pd, &self.ranges, asked)).await;
+            let read = session.during(self.read_applied(asked)).await;
             read.map_err(errors::leader_changed)?
         };
         self.sessions.answer(read).await

@@ -3,6 +3,7 @@
 mod auth;
 mod election;
 pub(super) mod errors;
+mod follower_reads;
 mod kv;
 mod lease;
 mod lock;
@@ -17,6 +18,7 @@ mod watch;
 
 pub use auth::AuthService;
 pub use election::ElectionService;
+pub use follower_reads::FollowerReads;
 pub use kv::KvService;
 pub use lease::LeaseService;
 pub use lock::LockService;

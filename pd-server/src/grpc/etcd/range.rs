@@ -11,7 +11,7 @@ use tonic::{Response, Status};
 use super::{errors, header};
 use crate::grpc::ranges::{self, CarriesKeys, RangeAnswer, RangeQuery, Ranges};
 use crate::pd::Pd;
-use crate::state::{KeyRange, KeyValue, RangeResult, Revision};
+use crate::state::{KeyRange, KeyValue, KvError, RangeResult, Revision};
 
 /// How long a read waits for a revision that this member has not applied yet. The client may know it from another
 /// member.
@@ -27,17 +27,28 @@ pub struct Choice {
     created: (i64, i64),
 }
 
-/// Reads a range as it was applied here.
-pub async fn read(pd: &Pd, reads: &Ranges, asked: RangeRequest) -> Result<Response<RangeResponse>, Status> {
+/// Waits for a moment until this member has the revision that a client asks for. If it does not come, the read refuses it.
+pub async fn wait_for_revision(pd: &Pd, asked: &RangeRequest) {
+    if let Some(revision) = ranges::revision(asked.revision) {
+        let mut announced = pd.kv.announced();
+        let _ = timeout(REVISION_WAIT, announced.wait_for(|state| state.revision >= revision)).await;
+    }
+}
+
+/// Reads a range as it was applied here. With `newest`, the answer shows nothing of later revisions.
+pub async fn read(
+    pd: &Pd,
+    reads: &Ranges,
+    asked: RangeRequest,
+    newest: Option<Revision>,
+) -> Result<Response<RangeResponse>, Status> {
     if asked.key.is_empty() {
         return Err(errors::empty_key());
     }
     let choice = Choice::of(&asked)?;
-    let (limit, revision) = (ranges::limit(asked.limit), ranges::revision(asked.revision));
-    if let Some(revision) = revision {
-        let mut announced = pd.kv.announced();
-        // If the revision does not come in time, the read below refuses it.
-        let _ = timeout(REVISION_WAIT, announced.wait_for(|state| state.revision >= revision)).await;
+    let (limit, revision) = (ranges::limit(asked.limit), ranges::revision(asked.revision).or(newest));
+    if let Some((asked, newest)) = revision.zip(newest).filter(|(asked, newest)| asked > newest) {
+        return Err(errors::of_state(KvError::Future { asked, newest }));
     }
     let range = KeyRange::from_etcd(asked.key, asked.range_end);
     let keys_only = asked.keys_only || asked.count_only;
@@ -51,7 +62,7 @@ pub async fn read(pd: &Pd, reads: &Ranges, asked: RangeRequest) -> Result<Respon
     };
     let found: RangeAnswer = found.map_err(errors::of_read)?;
     let head = RangeResponse {
-        header: Some(header(pd, found.revision)),
+        header: Some(header(pd, newest.unwrap_or(found.revision))),
         kvs: Vec::new(),
         more: found.more && !asked.count_only,
         count: signed(found.count),

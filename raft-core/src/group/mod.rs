@@ -93,6 +93,8 @@ pub(crate) struct Group {
     noticed_role: (Role, u64),
     /// Ticks since this group was started in this process.
     ticks: u64,
+    /// When this member last appended entries as the leader.
+    appended_at_tick: Option<u64>,
     /// This member has lost entries (rule 3). It accepts nothing, sends nothing and never campaigns, until
     /// [`Group::end_silence`].
     lost_entries: bool,
@@ -161,6 +163,7 @@ impl Group {
             noticed_role: (Role::Follower, raw.raft.term),
             published: Arc::new(published),
             ticks: 0,
+            appended_at_tick: None,
             lost_entries: plan.log.lost,
             incoming_snapshot: None,
             is_due: false,

@@ -15,8 +15,11 @@ impl Group {
         self.reads.push(done);
     }
 
-    /// Appends this round's proposals.
+    /// Appends the proposals that wait, unless it is better to collect more of them.
     pub fn append_proposals(&mut self, env: &Env) {
+        if self.collects_proposals() {
+            return;
+        }
         let applied = self.apply_queue.applied().0;
         let is_transferring = self.transfer.holds_proposals();
         if self.proposals.append(&mut self.raw.raft, &mut self.membership, applied, is_transferring) {
@@ -24,8 +27,18 @@ impl Group {
         }
     }
 
+    /// While its last entries are not committed, a leader collects new proposals, at most until its next tick. They then
+    /// share one sync on each member and one exchange of messages, which cost far more than an entry. Only a leader with a
+    /// lease is visited at each tick.
+    fn collects_proposals(&self) -> bool {
+        let log = &self.raw.raft.raft_log;
+        let is_committing = log.committed < log.last_index() && self.appended_at_tick == Some(self.ticks);
+        self.lease.is_some() && self.leads() && is_committing
+    }
+
     /// This leader has appended entries. Its lease ends if they are not applied in time.
     pub(super) fn appended(&mut self, env: &Env) {
+        self.appended_at_tick = Some(self.ticks);
         if let Some(lease) = &mut self.lease {
             lease.wrote(self.raw.raft.raft_log.last_index(), env.now);
         }

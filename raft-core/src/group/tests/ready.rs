@@ -118,3 +118,27 @@ fn a_sole_member_syncs_the_commit_of_a_membership_change_before_it_is_applied() 
     assert_eq!(rig.on_disk().hard_state.commit, 4);
     assert_eq!(rig.syncs(), before + 3, "the entry, and its commit");
 }
+
+#[test]
+fn proposals_during_a_commit_share_the_next_sync_and_wait_one_tick_at_most() {
+    let mut rig = Rig::new(&[1, 2, 3], GroupConfig::pd(1));
+    rig.group.raw.campaign().unwrap();
+    rig.settle();
+    for kind in [MessageType::MsgRequestPreVoteResponse, MessageType::MsgRequestVoteResponse] {
+        rig.respond(kind, 0);
+    }
+    rig.respond(MessageType::MsgAppendResponse, 2);
+    let syncs = rig.syncs();
+    for data in ["a", "b", "c"] {
+        rig.propose(data);
+        rig.settle();
+    }
+    assert_eq!((rig.on_disk().last, rig.syncs()), (3, syncs + 1), "the first one does not wait");
+    rig.respond(MessageType::MsgAppendResponse, 3);
+    assert_eq!((rig.on_disk().last, rig.syncs()), (5, syncs + 2));
+    rig.propose("d");
+    rig.settle();
+    assert_eq!(rig.on_disk().last, 5);
+    rig.tick();
+    assert_eq!(rig.on_disk().last, 6);
+}

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use proto::etcdserverpb::{PutRequest, RangeRequest};
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::{PutRequest, StatusRequest};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::time::sleep;
 
@@ -74,17 +75,11 @@ async fn fill(client: &EtcdClient) -> Result<i64> {
     Ok(revision)
 }
 
-/// Fails unless the member has applied this revision.
+/// Fails unless the member has applied this revision. A read would not show it, because the member would forward it.
 async fn has(url: &str, revision: i64) -> Result<()> {
-    let asked = RangeRequest {
-        key: "large/0".into(),
-        revision,
-        serializable: true,
-        count_only: true,
-        ..Default::default()
-    };
-    let found = EtcdClient::connect(url).await?.kv().range(asked).await?.into_inner();
-    ensure!(found.count == 1, "the member has no keys yet");
+    let mut maintenance = MaintenanceClient::new(EtcdClient::connect(url).await?.channel);
+    let status = maintenance.status(StatusRequest {}).await?.into_inner();
+    ensure!(status.header.context("a header")?.revision >= revision, "the member has no keys yet");
     Ok(())
 }
 

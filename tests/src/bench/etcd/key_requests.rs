@@ -1,5 +1,7 @@
 //! Puts, reads and transactions of single keys.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -15,7 +17,7 @@ const CLIENTS: usize = 48;
 const KEYS: usize = 1_000;
 /// Keys that one transaction writes before the measurement. etcd allows 128.
 const KEYS_PER_TXN: usize = 100;
-const VALUE: &[u8] = &[b'v'; 256];
+const VALUE_BYTES: usize = 256;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Request {
@@ -72,8 +74,12 @@ impl ClosedLoopClient for KeyClient {
     }
 }
 
+/// Each put has a new value, because PD's audit log leaves out those that change nothing.
 fn put(key: Bytes) -> PutRequest {
-    PutRequest { key, value: Bytes::from_static(VALUE), ..Default::default() }
+    static PUTS: AtomicU64 = AtomicU64::new(0);
+    let mut value = PUTS.fetch_add(1, Relaxed).to_string().into_bytes();
+    value.resize(VALUE_BYTES, b'v');
+    PutRequest { key, value: value.into(), ..Default::default() }
 }
 
 fn put_operation(key: Bytes) -> RequestOp {

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
 use tracing::{debug, info, warn};
 
 use crate::clock_check::Facts;
@@ -153,7 +154,7 @@ impl Pd {
             &handshake,
             config.rules.as_ref(),
             cluster_service.clone(),
-            regions_service.clone(),
+            Routes::new(regions_service.clone().server()),
         );
 
         member::begin(&config, &directory, &folder, &runtime, machine, waiting).await?;

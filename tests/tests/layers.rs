@@ -65,13 +65,11 @@ const MODULES: &[&[&str]] = &[
 ];
 
 /// The only folders and files that use a module of a higher layer, each with that module. So these are all cycles.
-const CYCLES: [(&str, &str); 3] = [
+const CYCLES: [(&str, &str); 2] = [
     // One transaction changes `max-replicas` and the default placement rule, which is made from the configuration.
     ("config/online.rs", "placement_rules"),
     // A leader that is to be removed transfers leadership first, and each leader term looks after the members.
     ("member/", "leadership"),
-    // The peer URLs also serve the Regions to followers.
-    ("member/listen.rs", "regions"),
 ];
 
 /// Folders and files in `pd-server/src` that may take all of `AppState`. Handlers name the parts that they use.

@@ -207,7 +207,7 @@ fn refused(sessions: &LeaderSessions, error: &MemberChangeError) -> Response<Bod
         MemberChangeError::LastVoter { .. }
         | MemberChangeError::NoQuorum { .. }
         | MemberChangeError::Unwanted(_)
-        | MemberChangeError::NotHandedOver { .. } => error.to_string(),
+        | MemberChangeError::NotTransferred { .. } => error.to_string(),
         // Unlike the others, this change may still succeed later.
         MemberChangeError::Slow => return json::error(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()),
         MemberChangeError::Kv(failed) => return not_written(failed, &error.to_string()),

@@ -37,7 +37,7 @@ pub enum MemberChangeError {
     Unwanted(String),
     /// A leader must transfer its leadership before it is removed, and that failed.
     #[error("{name} leads, and its leadership cannot be transferred: {reason}; try again")]
-    NotHandedOver { name: String, reason: String },
+    NotTransferred { name: String, reason: String },
     /// The group did not agree in time. The change may still be applied later.
     #[error(
         "not agreed within {} s: it may or may not be done later; look at the members (pd-ctl member) and ask again",

@@ -159,19 +159,19 @@ impl Membership {
 
     /// The new leader removes this member. If a leader removed itself, the group would be left without one.
     async fn remove_own(&self, own: Member) -> Result<String, MemberChangeError> {
-        let not_handed_over = |error: TransferError| MemberChangeError::NotHandedOver {
+        let not_transferred = |error: TransferError| MemberChangeError::NotTransferred {
             name: own.name.clone(),
             reason: error.to_string(),
         };
         let deadline = Instant::now() + CHANGE_MAX;
         info!(name = own.name, "the leader is being removed: it transfers its leadership first");
-        self.leadership.transfer(None).await.map_err(not_handed_over)?;
+        self.leadership.transfer(None).await.map_err(not_transferred)?;
         let asked = async {
             loop {
                 match self.leadership.wait_for_leader().await {
                     Some(leader) if leader.id == own.id => {
                         // This member became leader again, perhaps because of its priority.
-                        self.leadership.transfer(None).await.map_err(not_handed_over)?;
+                        self.leadership.transfer(None).await.map_err(not_transferred)?;
                     }
                     Some(leader) => {
                         match service::ask_to_remove(self.members.directory().tls(), &leader, own.id).await {

@@ -23,7 +23,6 @@ use crate::access::Rules;
 use crate::config::ServerUrl;
 use crate::connection::{Accepting, LogThrottle, MinReadRate};
 use crate::limits::{HEADER_WITHIN, MEMBER_CONNECTIONS_MAX, OPENING_CONNECTIONS_MAX};
-use crate::regions::RegionsService;
 
 /// After this time without data the server pings the other member, and closes the connection if no answer comes within
 /// the same time. A stopped process or a broken network would otherwise go unnoticed.
@@ -68,9 +67,9 @@ impl PeerListeners {
         Ok(Self { listeners })
     }
 
-    /// Starts to serve on this runtime, which must be the one that has bound the URLs. The handshake says how connections are
-    /// protected, and the rules say which certificates members have. Dropping the returned tasks closes all connections,
-    /// including those with endless streams.
+    /// Serves Raft, `cluster` and `others` on this runtime, which must be the one that has bound the URLs. The handshake says
+    /// how connections are protected, and the rules say which certificates members have. Dropping the returned tasks closes
+    /// all connections, including those with endless streams.
     pub(crate) fn serve(
         self,
         runtime: &Handle,
@@ -78,11 +77,11 @@ impl PeerListeners {
         handshake: &Arc<dyn Handshake>,
         rules: Option<&Arc<Rules>>,
         cluster: ClusterService,
-        regions: RegionsService,
+        others: Routes,
     ) -> JoinSet<()> {
         let service = net::service(Arc::new(raft.clone()), Arc::clone(handshake));
-        let routes = Routes::new(service).add_service(cluster.clone().reads_server());
-        let routes = routes.add_service(cluster.server()).add_service(regions.server()).prepare();
+        let routes = others.add_service(service).add_service(cluster.clone().reads_server());
+        let routes = routes.add_service(cluster.server()).prepare();
         let mut accepting = JoinSet::new();
         for (url, listener) in self.listeners {
             info!(%url, "serving members");
@@ -95,8 +94,8 @@ impl PeerListeners {
 /// A connection that may be served, and when it was opened.
 type Opened = (Stream, Instant);
 
-/// Accepts connections until the task is dropped. Whoever has not shown yet that it may be here has no place among the
-/// members, and cannot keep them out: when too many are opening, the oldest is closed.
+/// Accepts connections until the task is dropped. Connections that are not authenticated yet have their own limit, so they
+/// cannot keep members out. At that limit, the oldest of them is closed.
 pub(super) async fn accept(listener: TcpListener, tls: Tls, rules: Option<Arc<Rules>>, routes: Routes) {
     let mut accepting = Accepting::default();
     let mut opening = JoinSet::<Option<Opened>>::new();

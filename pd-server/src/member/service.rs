@@ -235,7 +235,7 @@ fn refusal(error: &MemberChangeError) -> Status {
     let text = error.to_string();
     match error {
         MemberChangeError::NotLeader(_)
-        | MemberChangeError::NotHandedOver { .. }
+        | MemberChangeError::NotTransferred { .. }
         | MemberChangeError::Slow
         | MemberChangeError::Kv(_) => Status::unavailable(text),
         MemberChangeError::NotFound => Status::not_found("etcdserver: member not found"),

@@ -34,7 +34,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use axum::{Router, middleware};
 use tokio_util::sync::CancellationToken;
 
-pub use request_queue::LeavesRoom;
+pub use request_queue::TakePlace;
 pub use routes::openapi;
 pub use source::{Depth, Source, SourceView};
 
@@ -47,11 +47,13 @@ use stream::Streams;
 /// The path of the page.
 pub const PREFIX: &str = "/dashboard";
 
-/// Most concurrent requests to the page's own routes, which share one thread.
-const OWN_MAX: usize = 8;
-/// Most concurrent requests to the server's routes that run on this thread ([`Dashboard::guard`]). They mostly wait for
-/// other tasks and members, and a request for the health status must find a place while others wait.
-const OTHERS_MAX: usize = 64;
+/// Limits the requests that run on the dashboard's thread.
+pub struct Places {
+    /// For the page's own routes ([`Dashboard::router`]).
+    pub own: TakePlace,
+    /// For the server's routes ([`Dashboard::guard`]).
+    pub others: TakePlace,
+}
 
 #[derive(Clone, Debug, Default)]
 pub struct Options {
@@ -86,7 +88,12 @@ impl Dashboard {
     ///
     /// # Errors
     /// The thread cannot be started.
-    pub fn start(source: Arc<dyn Source>, options: Options, stop: CancellationToken) -> io::Result<Self> {
+    pub fn start(
+        source: Arc<dyn Source>,
+        options: Options,
+        places: Places,
+        stop: CancellationToken,
+    ) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
         let poller = SnapshotPoller::new();
@@ -95,16 +102,16 @@ impl Dashboard {
         std::thread::Builder::new().name("dashboard".to_owned()).spawn(move || runtime.block_on(run))?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         // It distinguishes the IDs of events and requests from those of earlier processes.
-        let era = u64::try_from(now.as_micros()).unwrap_or_default();
-        let streams = Streams::new(era);
+        let process_tag = u64::try_from(now.as_micros()).unwrap_or_default();
+        let streams = Streams::new(process_tag);
         let shared =
             Arc::new(Shared { poller, tree: Tree::load(), streams, source, version: options.version });
         // The first letter of a request ID names the queue: `p` for the page, `a` for other routes.
-        let queue = |places, letter: char| {
-            let name = format!("{letter}{era:x}");
-            Arc::new(RequestQueue::new(handle.clone(), places, name, options.panic_word.clone()))
+        let queue = |take_place, letter: char| {
+            let name = format!("{letter}{process_tag:x}");
+            Arc::new(RequestQueue::new(handle.clone(), take_place, name, options.panic_word.clone()))
         };
-        Ok(Self { shared, queue: queue(OWN_MAX, 'p'), other_queue: queue(OTHERS_MAX, 'a'), options })
+        Ok(Self { shared, queue: queue(places.own, 'p'), other_queue: queue(places.others, 'a'), options })
     }
 
     /// All routes: `/pd/api/v2/{stores,operators,members,stats,stream,view,member}`, and the page.

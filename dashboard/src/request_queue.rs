@@ -1,4 +1,4 @@
-//! Transfers requests from the server's tasks to the dashboard's own thread, and limits their number. A request that is
+//! Transfers requests from the server's tasks to the dashboard's own thread, once they have a place. A request that is
 //! slow or panics there affects no other.
 
 use std::sync::Arc;
@@ -9,9 +9,9 @@ use api::ApiError;
 use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
+use futures::future::BoxFuture;
 use http::{HeaderName, HeaderValue, Response, StatusCode};
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 use tracing::error;
@@ -20,9 +20,6 @@ use crate::answer;
 
 /// Identifies a request in its answer and, if it fails, in the log.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
-/// Most requests that wait for a free place. If fifty pages are opened at once, they ask for a few hundred files.
-/// Further requests get an error and can be retried.
-const WAITING_MAX: usize = 512;
 /// Timeout of a read, including its wait for a place.
 const READ_MAX: Duration = Duration::from_secs(5);
 /// Timeout of a write. PD waits up to 30 s for the Regions of a new keyspace.
@@ -30,15 +27,13 @@ const WRITE_MAX: Duration = Duration::from_secs(40);
 /// When a refused client may retry, in milliseconds.
 const RETRY_MS: u64 = 1_000;
 
-/// In the extensions of a request, it says that the client must leave room for others. Such requests get at most three
-/// quarters of the places together.
-#[derive(Clone, Copy, Debug)]
-pub struct LeavesRoom;
+/// Waits until one more request may run. The request keeps the returned value until it ends. The server provides this, because
+/// it knows the limits and the role of the client.
+pub type TakePlace = Box<dyn Fn() -> BoxFuture<'static, Box<dyn Send>> + Send + Sync>;
 
 pub struct RequestQueue {
     runtime: Handle,
-    all: Places,
-    leaving_room: Places,
+    take_place: TakePlace,
     panics: AtomicU64,
     shed: AtomicU64,
     /// Prefix of the request IDs. It differs between processes, and between the request queues of one process.
@@ -49,19 +44,14 @@ pub struct RequestQueue {
 }
 
 impl RequestQueue {
-    /// Runs at most `places` requests at once on `runtime`. Request IDs start with `name`. For tests, a request with
+    /// Runs requests on `runtime`. Request IDs start with `name`. For tests, a request with
     /// `panic=<panic_word>` in its query panics.
-    pub fn new(runtime: Handle, places: usize, name: String, panic_word: Option<String>) -> Self {
+    pub fn new(runtime: Handle, take_place: TakePlace, name: String, panic_word: Option<String>) -> Self {
         Self {
             name,
             asked: AtomicU64::new(0),
             runtime,
-            all: Places::new(places, WAITING_MAX, ""),
-            leaving_room: Places::new(
-                places - places / 4,
-                WAITING_MAX - WAITING_MAX / 4,
-                " of clients that may only read",
-            ),
+            take_place,
             panics: AtomicU64::new(0),
             shed: AtomicU64::new(0),
             panic_word,
@@ -81,10 +71,8 @@ impl RequestQueue {
     async fn serve(&self, request: Request, next: Next, id: &str) -> Response<Body> {
         let limit = if request.method().is_safe() { READ_MAX } else { WRITE_MAX };
         let deadline = Instant::now() + limit;
-        let leaves_room = request.extensions().get::<LeavesRoom>().is_some();
-        let place = match self.places(leaves_room, deadline).await {
-            Ok(place) => place,
-            Err(why) => return self.busy(why),
+        let Ok(place) = timeout_at(deadline, (self.take_place)()).await else {
+            return self.busy("no place was free in time".to_owned());
         };
         // The path itself can have a key of a user, which must not be in the log.
         let route = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str).to_owned();
@@ -107,16 +95,6 @@ impl RequestQueue {
         }
     }
 
-    /// Waits for the places that a request needs.
-    async fn places(
-        &self,
-        leaves_room: bool,
-        deadline: Instant,
-    ) -> Result<(OwnedSemaphorePermit, Option<OwnedSemaphorePermit>), String> {
-        let share = if leaves_room { Some(self.leaving_room.take(deadline).await?) } else { None };
-        Ok((self.all.take(deadline).await?, share))
-    }
-
     fn busy(&self, why: String) -> Response<Body> {
         self.shed.fetch_add(1, Relaxed);
         let error = ApiError::new("BUSY", why).retry_after_ms(RETRY_MS);
@@ -126,32 +104,6 @@ impl RequestQueue {
     fn is_to_panic(&self, query: Option<&str>) -> bool {
         let (Some(word), Some(query)) = (&self.panic_word, query) else { return false };
         query.split('&').any(|parameter| parameter.strip_prefix("panic=") == Some(word))
-    }
-}
-
-/// Places for requests that run, and for those that wait.
-struct Places {
-    running: Arc<Semaphore>,
-    waiting: Semaphore,
-    waiting_max: usize,
-    /// Whose requests these are, for messages. Empty for all clients.
-    whose: &'static str,
-}
-
-impl Places {
-    fn new(running: usize, waiting_max: usize, whose: &'static str) -> Self {
-        let (running, waiting) = (Arc::new(Semaphore::new(running)), Semaphore::new(waiting_max));
-        Self { running, waiting, waiting_max, whose }
-    }
-
-    /// Waits for a place. The error says why there is none.
-    async fn take(&self, deadline: Instant) -> Result<OwnedSemaphorePermit, String> {
-        let Self { running, waiting, waiting_max, whose } = self;
-        let Ok(_waits) = waiting.try_acquire() else {
-            return Err(format!("{waiting_max} requests{whose} wait already"));
-        };
-        let taken = timeout_at(deadline, Arc::clone(running).acquire_owned()).await;
-        taken.ok().and_then(Result::ok).ok_or_else(|| format!("no place{whose} was free in time"))
     }
 }
 

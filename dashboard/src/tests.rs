@@ -16,11 +16,11 @@ use futures::future::{BoxFuture, pending};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tower::ServiceExt;
 
-use crate::{Dashboard, Depth, LeavesRoom, Options, Source, SourceView, check_prefix};
+use crate::{Dashboard, Depth, Options, Places, Source, SourceView, TakePlace, check_prefix};
 
 pub(crate) fn health(verdict: Severity) -> Health {
     Health {
@@ -177,7 +177,9 @@ impl Bed {
     fn new(options: Options) -> Self {
         let (shown, stop) = (Arc::new(TestSource::default()), CancellationToken::new());
         let source: Arc<dyn Source> = Arc::clone(&shown) as _;
-        let dashboard = Dashboard::start(source, options, stop.clone()).unwrap();
+        let dashboard =
+            Dashboard::start(source, options, Places { own: places(8), others: places(8) }, stop.clone())
+                .unwrap();
         Self { router: dashboard.router(), dashboard, shown, _stop: stop.drop_guard() }
     }
 
@@ -210,6 +212,11 @@ impl Bed {
         let (_, text) = self.get(path).await;
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{path}: {error}: {text}"))
     }
+}
+
+fn places(count: usize) -> TakePlace {
+    let places = Arc::new(Semaphore::new(count));
+    Box::new(move || Arc::clone(&places).acquire_owned().map(|place| Box::new(place) as _).boxed())
 }
 
 fn options() -> Options {
@@ -446,29 +453,19 @@ async fn requests_that_hang_are_given_up_and_make_room() {
 }
 
 #[tokio::test]
-async fn guarded_routes_that_wait_leave_places_for_others() {
+async fn guarded_routes_that_wait_leave_the_places_of_the_page_free() {
     let bed = Bed::new(options());
     let routes = Router::new()
         .route("/hang", get(|| async { pending::<&str>().await }))
         .route("/quick", get(|| async { "quick" }));
     let routes = bed.dashboard.guard(routes);
-    let ask = |path: &str, leaves_room: bool| {
-        let mut request = Request::builder().uri(path).body(Body::empty()).unwrap();
-        if leaves_room {
-            request.extensions_mut().insert(LeavesRoom);
-        }
-        routes.clone().oneshot(request)
-    };
-    // Clients that must leave room can send more requests than there are places.
-    for (count, leave_room) in [(16, false), (200, true)] {
-        let hang = futures::future::join_all((0..count).map(|_| ask("/hang", leave_room)));
-        let quick = tokio::select! {
-            biased;
-            _ = hang => panic!("what hangs was answered first"),
-            quick = ask("/quick", false) => quick.unwrap(),
-        };
-        assert_eq!(quick.status(), StatusCode::OK, "{count} requests hang");
-        assert_eq!(quick.headers()["x-content-type-options"], "nosniff");
+    let ask = |path: &str| routes.clone().oneshot(Request::builder().uri(path).body(Body::empty()).unwrap());
+    assert_eq!(ask("/quick").await.unwrap().headers()["x-content-type-options"], "nosniff");
+    let hang = futures::future::join_all((0..16).map(|_| ask("/hang")));
+    tokio::select! {
+        biased;
+        _ = hang => panic!("the requests that hang were answered first"),
+        (status, _) = bed.get("/pd/api/v2/member") => assert_eq!(status, StatusCode::OK),
     }
 }
 

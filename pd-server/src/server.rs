@@ -10,7 +10,6 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
-use dashboard::LeavesRoom;
 use futures::FutureExt;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -111,7 +110,6 @@ impl Front {
             && !access::returns_timestamps(request.uri().path());
         let mut reader_place = None;
         if is_reader {
-            request.extensions_mut().insert(LeavesRoom);
             let requests = if is_grpc { 1 } else { READ_REQUESTS_PER_HTTP };
             match Box::pin(admit_reader(requests)).await {
                 Ok(place) => reader_place = Some(place),
@@ -127,7 +125,7 @@ impl Front {
         };
         let response = match self.services.as_ref().filter(|_| is_grpc) {
             Some(services) => as_reader(is_reader, services.call(request)).await,
-            None => match self.router.call(request).await {
+            None => match as_reader(is_reader, self.router.call(request)).await {
                 Ok(response) => response,
                 Err(never) => match never {},
             },

@@ -23,8 +23,8 @@ pub fn bounded(routes: Router, places: &'static Budget) -> Router {
     routes.layer(map_response_with_state(places, admit)).layer(from_fn(with_role))
 }
 
-/// Handles a request within the limits of its client's role. The dashboard runs requests in tasks of its own, so this is part of
-/// the routes and not of the server.
+/// Handles a request within the limits of its client's role. The dashboard runs requests in tasks of its own, which do not
+/// know the role that the server has set.
 async fn with_role(request: Request, next: Next) -> Response<Body> {
     let caller = request.extensions().get::<Arc<Caller>>();
     let is_reader = caller.is_some_and(|caller| caller.is_reader());

@@ -131,6 +131,11 @@ const LONG_ANSWERS_MAX: usize = 64;
 pub static V1_ANSWERS: Budget = Budget::of_places("v1-answers", LONG_ANSWERS_MAX);
 pub static V2_ANSWERS: Budget = Budget::of_places("v2-answers", LONG_ANSWERS_MAX);
 pub static PAGE_ANSWERS: Budget = Budget::of_places("page-answers", LONG_ANSWERS_MAX);
+/// Requests for the files, lists and streams of the web page that are handled at the same time. They share one thread.
+pub static PAGE_REQUESTS: Budget = Budget::of_places("page-requests", 8);
+/// The same for the other routes on that thread. They mostly wait for other tasks and members, and a request for the health
+/// status must find a place while others wait.
+pub static V2_REQUESTS: Budget = Budget::of_places("v2-requests", 64);
 
 /// Most requests that wait for the planner. Each is small and answered in microseconds.
 pub const PLANNER_REQUESTS_MAX: usize = 4_096;
@@ -229,6 +234,8 @@ pub static TABLE: &[Limit] = &[
     Limit("large answers in progress under `/pd/api/v1`", Any, Total(&V1_ANSWERS), "503 with `Retry-After: 5`"),
     Limit("large answers in progress under `/pd/api/v2`", Any, Total(&V2_ANSWERS), "503 with `Retry-After: 5`"),
     Limit("large answers in progress of the web page", Any, Total(&PAGE_ANSWERS), "503 with `Retry-After: 5`"),
+    Limit("requests for files, lists and streams of the web page at a time", Any, Total(&PAGE_REQUESTS), "They wait, at most for the [time of a request](#http)."),
+    Limit("other requests under `/pd/api/v2` and `/dashboard` at a time", Any, Total(&V2_REQUESTS), "They wait, at most for the [time of a request](#http)."),
     Limit("requests that wait for the planner", Any, Count(PLANNER_REQUESTS_MAX), "Callers wait."),
     Limit("batches of Region heartbeats that wait for the planner", Any, Count(HEARTBEAT_BATCHES_MAX), "The streams wait."),
     Limit("Regions whose heartbeats wait for the planner", Count(HEARTBEATS_KEPT_MAX), Any, "The store waits."),

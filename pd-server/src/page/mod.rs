@@ -21,7 +21,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::{Router, middleware};
-use dashboard::{Dashboard, Depth, Options, Source, SourceView, answer};
+use dashboard::{Dashboard, Depth, Options, Places, Source, SourceView, TakePlace, answer};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::{Method, Response};
@@ -31,6 +31,7 @@ use tracing::warn;
 
 use crate::app_state::AppState;
 use crate::limits;
+use crate::limits::Budget;
 use crate::wall_clock::now_ms;
 use fetch::Fetch;
 use folder::Folder;
@@ -60,7 +61,10 @@ pub fn start(app: &AppState, api: &Router, stop: &CancellationToken) -> io::Resu
     });
     let panic_word = std::env::var(PANIC_WORD).ok().filter(|word| cfg!(debug_assertions) && !word.is_empty());
     if panic_word.is_some() {
-        warn!(variable = PANIC_WORD, "set: requests of the dashboard may ask for a panic; for tests only");
+        warn!(
+            variable = PANIC_WORD,
+            "this variable lets requests to the dashboard cause a panic; use it only in tests"
+        );
     }
     let config = &app.pd.config.dashboard;
     let prefix = Some(config.public_path_prefix.clone());
@@ -68,7 +72,8 @@ pub fn start(app: &AppState, api: &Router, stop: &CancellationToken) -> io::Resu
         warn!(%error, "the page is below /dashboard only");
     }
     let options = Options { version: crate::OWN_VERSION, page: config.enabled, prefix, panic_word };
-    let dashboard = Dashboard::start(source, options, stop.clone())?;
+    let places = Places { own: places_of(&limits::PAGE_REQUESTS), others: places_of(&limits::V2_REQUESTS) };
+    let dashboard = Dashboard::start(source, options, places, stop.clone())?;
     let v2 = crate::http::v2_routes(app);
     let below = dashboard.guard(api.clone().merge(v2.clone())).layer(middleware::from_fn(only_read));
     let nested = dashboard.prefixes().iter().fold(Router::new(), |all, at| all.nest(at, below.clone()));
@@ -86,6 +91,10 @@ pub fn start(app: &AppState, api: &Router, stop: &CancellationToken) -> io::Resu
         out.counter("pd_dashboard_failed_looks_total", help, counts.failed_reads as f64);
     });
     Ok(page.layer(middleware::from_fn_with_state(app.pd.members.clone(), crate::http::admit_members)))
+}
+
+fn places_of(budget: &'static Budget) -> TakePlace {
+    Box::new(move || budget.take(1).map(|place| Box::new(place) as _).boxed())
 }
 
 /// Routes below the page's own prefixes are read-only.

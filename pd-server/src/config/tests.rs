@@ -39,6 +39,14 @@ fn without_anything_it_is_a_group_of_one() {
 }
 
 #[test]
+fn access_without_roles_counts_as_open_unless_only_this_machine_can_connect() {
+    for (host, is_open) in [("127.0.0.1", false), ("[::1]", false), ("0.0.0.0", true), ("10.0.0.7", true)] {
+        let urls = format!("--client-urls http://{host}:2379 --advertise-client-urls http://127.0.0.1:2379");
+        assert_eq!(load(&urls, "").unwrap().is_open(), is_open, "{host}");
+    }
+}
+
+#[test]
 fn flags_win_over_the_file() {
     let file = r#"
         name = "pd2"

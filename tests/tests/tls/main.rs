@@ -1,6 +1,11 @@
 //! TLS between real processes: who is refused, certificates that change under load, and the move of a cluster from plain
 //! text to TLS and back. Also what each role may do.
 
+mod each_call;
+mod priority;
+mod users;
+
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -581,7 +586,8 @@ async fn each_role_is_refused_what_it_may_not_do() -> Result<()> {
     let tokens = folder.path().join("tokens");
     std::fs::write(&tokens, format!("read prometheus {TOKEN}\n"))?;
     let roles = format!("{ROLES}token-path = '{}'", tokens.display());
-    let [pd_toml, _] = sections(&certificate("member")?, &roles);
+    let member_files = certificate("member")?;
+    let [pd_toml, _] = sections(&member_files, &roles);
     let [_, store_toml] =
         sections(&certificate("store")?, "[security.roles]\nstore = ['store']\nread = ['admin']");
     let mut cluster = cluster_with(3, 1, &[pd_toml, store_toml])?;
@@ -690,9 +696,19 @@ async fn each_role_is_refused_what_it_may_not_do() -> Result<()> {
     ensure!(audit.contains("certificate \"admin\"") && audit.contains(change), "{output:?}");
     ensure!(audit.contains("user \"app\"") && audit.contains("/app/1"), "{audit}");
     ensure!(!audit.contains(PASSWORD), "{audit}");
+    let key = std::fs::read_to_string(&member_files.key)?;
+    let secrets = [TOKEN, PASSWORD, key.lines().nth(2).context("a line of the private key")?];
     for member in cluster.members() {
-        let log = member.process().log_text()?;
-        ensure!([TOKEN, PASSWORD].iter().all(|secret| !log.contains(secret)), "a secret is in the log");
+        let mut outputs =
+            vec![member.process().log_text()?, std::fs::read_to_string(member.data().join("audit.log"))?];
+        for path in ["/pd/api/v1/config", "/pd/api/v2/config", "/metrics"] {
+            outputs.push(get(&admin, &format!("{}{path}", member.client_url())).await?);
+        }
+        for output in outputs {
+            ensure!(secrets.iter().all(|secret| !output.contains(secret)), "a secret is in {output}");
+        }
+        let mode = member.data().metadata()?.permissions().mode() & 0o777;
+        ensure!(mode == 0o700, "the data folder has the mode {mode:o}");
     }
     cluster.passed()
 }

@@ -9,13 +9,15 @@ use crate::failure::Failure;
 
 type JqData = data::JustLut<Val>;
 
-/// Functions of jq that the library lacks, written in jq's language.
+/// Functions of jq that the library lacks, written in jq's language. Unlike jq, `@csv` puts `'` before a text
+/// that a spreadsheet would take for a formula, because labels and names come from others.
 const DEFINITIONS: &str = r#"
 def table_field(quoted): if isstring then quoted elif . == null then "" elif isarray or isobject then
   error("\(type) (\(tojson)) is not valid in a row") else tostring end;
 def table_row(quoted; $between): if isarray then map(table_field(quoted)) | join($between) else
   error("\(type) (\(tojson)) is no row: only an array is one") end;
-def @csv: table_row("\"" + (split("\"") | join("\"\"")) + "\""; ",");
+def no_formula: if [startswith("=", "+", "-", "@", "\t", "\r")] | any then "'" + . else . end;
+def @csv: table_row("\"" + (no_formula | split("\"") | join("\"\"")) + "\""; ",");
 def @tsv: table_row(split("\\") | join("\\\\") | split("\t") | join("\\t") | split("\n") | join("\\n")
   | split("\r") | join("\\r"); "\t");
 "#;
@@ -92,6 +94,12 @@ mod tests {
             let failure = filter(code, "{}").unwrap_err().words;
             assert!(failure.contains(words), "{code}: {failure}");
         }
+    }
+
+    #[test]
+    fn no_text_in_csv_is_a_formula() {
+        let shown = filter("@csv", r#"["=1+1", "@a", "a=1", "", -1]"#).unwrap();
+        assert_eq!(shown.trim_end(), r#""\"'=1+1\",\"'@a\",\"a=1\",\"\",-1""#);
     }
 
     #[test]

@@ -38,7 +38,7 @@ fn add_learner(cluster: &mut SimCluster, store: u64) {
 }
 
 fn ends(mut cluster: SimCluster) {
-    cluster.run_until(60_000, "store 2 is buried", |c| c.buried.contains(&StoreId(2)));
+    cluster.run_until(60_000, "store 2 is a tombstone", |c| c.tombstones.contains(&StoreId(2)));
     cluster.run_until(60_000, "three voters", SimCluster::all_replicated);
 }
 
@@ -83,7 +83,7 @@ fn a_surplus_peer_that_must_stay_does_not_block_a_drain() {
         }
         leave_behind(&mut cluster, 4);
         cluster.set_state(2, NodeState::Removing);
-        cluster.run_until(60_000, "store 2 is buried", |c| c.buried.contains(&StoreId(2)));
+        cluster.run_until(60_000, "store 2 is a tombstone", |c| c.tombstones.contains(&StoreId(2)));
         assert!(cluster.region(1).meta.peer_on(StoreId(4)).is_some());
     }
 }
@@ -102,7 +102,7 @@ fn a_repair_that_is_switched_off_holds_up_no_drain() {
     cluster.kill(3);
     cluster.run(70_000);
     cluster.set_state(2, NodeState::Removing);
-    cluster.run_until(60_000, "store 2 is buried", |c| c.buried.contains(&StoreId(2)));
+    cluster.run_until(60_000, "store 2 is a tombstone", |c| c.tombstones.contains(&StoreId(2)));
     assert!(cluster.region(1).meta.peer_on(StoreId(3)).is_some());
 }
 

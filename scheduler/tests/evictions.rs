@@ -273,7 +273,7 @@ fn learners_on_an_exclusive_store_are_left_alone_and_fill_no_voters_place() {
     }
     // Its drain ends.
     cluster.set_state(9, scheduler::NodeState::Removing);
-    cluster.run_until(60_000, "store 9 is buried", |c| c.buried.contains(&StoreId(9)));
+    cluster.run_until(60_000, "store 9 is a tombstone", |c| c.tombstones.contains(&StoreId(9)));
 }
 
 #[test]

@@ -51,7 +51,7 @@ fn a_drain_moves_what_its_forecast_says() {
     assert_eq!(cluster.planner.operators().count(), 0, "the planner itself has not changed");
 
     cluster.set_state(4, NodeState::Removing);
-    cluster.run_until(600_000, "store 4 is buried", |c| c.buried.contains(&StoreId(4)));
+    cluster.run_until(600_000, "store 4 is a tombstone", |c| c.tombstones.contains(&StoreId(4)));
     cluster.run(10_000);
     assert_eq!(cluster.moved_bytes, forecast.moved_bytes);
 }

@@ -81,18 +81,18 @@ fn a_store_that_joins_a_zone_gets_replicas_of_that_zone_only() {
 fn a_drain_stays_in_its_zone_or_names_what_it_waits_for() {
     let mut cluster = in_three_zones(with_zones(), 60);
     cluster.set_state(1, NodeState::Removing);
-    cluster.run_until(60_000, "store 1 is buried", |c| c.buried.contains(&StoreId(1)));
+    cluster.run_until(60_000, "store 1 is a tombstone", |c| c.tombstones.contains(&StoreId(1)));
     assert_eq!(sharing(&cluster), 0);
     // No other store is left in zone z1.
     cluster.set_state(4, NodeState::Removing);
     cluster.run(60_000);
     assert_eq!(sharing(&cluster), 0);
-    assert!(cluster.buried.len() == 1 && cluster.all_hold(4));
+    assert!(cluster.tombstones.len() == 1 && cluster.all_hold(4));
     let why = cluster.planner.explain_region(cluster.now, RegionId(1)).unwrap();
     let Some(Refusal::NoTarget { because, .. }) = why.now.last() else { panic!("{why:?}") };
     assert!(because.contains(&(RefusalKind::SharesLocation, 2)), "{because:?}");
     add_to_zone(&mut cluster, 7);
-    cluster.run_until(60_000, "store 4 is buried", |c| c.buried.contains(&StoreId(4)));
+    cluster.run_until(60_000, "store 4 is a tombstone", |c| c.tombstones.contains(&StoreId(4)));
     assert_eq!(sharing(&cluster), 0);
 }
 

@@ -52,7 +52,7 @@ fn a_removing_store_is_drained_and_becomes_a_tombstone() {
     cluster.add_regions(&on_each(&[1, 2, 3], 30));
     cluster.run(3_000);
     cluster.set_state(2, NodeState::Removing);
-    cluster.run_until(60_000, "store 2 is buried", |c| c.buried.contains(&StoreId(2)));
+    cluster.run_until(60_000, "store 2 is a tombstone", |c| c.tombstones.contains(&StoreId(2)));
     assert!(cluster.all_replicated());
     assert_eq!(NodeState::Removed.store_state(), StoreState::Tombstone);
     // A leader transfers its leadership before the snapshot is sent. All replicas leave through a joint change.
@@ -93,7 +93,7 @@ fn a_drain_without_a_place_names_its_blocker() {
     let reported = "no store can take a replica of region 1: 3 stores were checked, 2 of them are in service; 3 hold a replica of it; start another store";
     assert_eq!(why.now.last().unwrap().to_string(), reported);
     assert!(matches!(why.kept.last().unwrap().refusal, Refusal::NoTarget { .. }));
-    assert!(cluster.buried.is_empty());
+    assert!(cluster.tombstones.is_empty());
     assert!(
         cluster.planner.refusal_counts().any(|(kind, n)| kind == scheduler::RefusalKind::NoTarget && n >= 3)
     );
@@ -127,7 +127,7 @@ fn a_drain_whose_operators_time_out_again_and_again_names_them() {
     let still = drain(&cluster).stopped.unwrap().regions;
     let left = |id: &RegionId| cluster.region(id.0).meta.peer_on(StoreId(2)).is_some();
     assert!(still.len() == 1 && still.iter().all(left), "the other one has shown nothing yet: {still:?}");
-    cluster.run_until(60_000, "store 2 is buried", |c| c.buried.contains(&StoreId(2)));
+    cluster.run_until(60_000, "store 2 is a tombstone", |c| c.tombstones.contains(&StoreId(2)));
 }
 
 #[test]
@@ -337,7 +337,7 @@ fn the_only_replica_of_a_region_moves() {
     cluster.add_regions(&[(vec![1], 10)]);
     cluster.run(2_000);
     cluster.set_state(1, NodeState::Removing);
-    cluster.run_until(20_000, "store 1 is buried", |c| c.buried.contains(&StoreId(1)));
+    cluster.run_until(20_000, "store 1 is a tombstone", |c| c.tombstones.contains(&StoreId(1)));
     assert_eq!(cluster.region(1).leader.store, StoreId(2));
 }
 
@@ -425,7 +425,7 @@ fn the_limit_of_repairs_holds() {
         let replica =
             cluster.planner.operators().filter(|o| o.kind == scheduler::OperatorKind::Replica).count();
         assert!(replica <= 3);
-        if cluster.buried.contains(&StoreId(1)) {
+        if cluster.tombstones.contains(&StoreId(1)) {
             return;
         }
     }

@@ -186,7 +186,7 @@ fn a_learner_moves_off_a_tiflash_store_that_is_removed() {
     let on_9 = cluster.regions.values().filter(|r| r.report.meta.peer_on(StoreId(9)).is_some()).count();
     assert!((3..=7).contains(&on_9), "{on_9} of 10");
     cluster.set_state(9, NodeState::Removing);
-    cluster.run_until(60_000, "store 9 is buried", |c| c.buried.contains(&StoreId(9)));
+    cluster.run_until(60_000, "store 9 is a tombstone", |c| c.tombstones.contains(&StoreId(9)));
     assert!(cluster.all_hold(8));
     cluster.kill(8);
     cluster.add_store(7);

@@ -162,7 +162,7 @@ fn a_store_on_its_way_out_has_no_limit_to_lose() {
     cluster.set_state(3, scheduler::NodeState::Removing);
     let [_, remove] = cluster.planner.store_limits(cluster.now, StoreId(3));
     assert_eq!((remove.rate, remove.available), (Rate::UNLIMITED, None));
-    cluster.run_until(60_000, "store 3 is empty", |c| c.buried.contains(&StoreId(3)));
+    cluster.run_until(60_000, "store 3 is empty", |c| c.tombstones.contains(&StoreId(3)));
 }
 
 #[test]

@@ -150,7 +150,7 @@ pub async fn split(
     let made = made.iter().map(|region| region.as_ref().clone()).collect();
     if let Err(error) = pd.report_batch_split(made).await {
         // PD only logs the report. It learns of the Regions from their heartbeats.
-        warn!(store = %core.id, region = region.id, %error, "PD does not take the report of a split");
+        warn!(store = %core.id, region = region.id, %error, "PD does not accept the report of a split");
     }
     Ok(())
 }

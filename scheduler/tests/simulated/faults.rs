@@ -66,8 +66,8 @@ impl SimCluster {
         let is = |id: &&RegionId| {
             let Some(why) = self.planner.explain_region(self.now, **id) else { return false };
             // The Region may wait for its turn although the limit currently has room for one operator.
-            let was_told = why.kept.last().is_some_and(|n| self.now.ms_since(n.at) <= EXPLAINED_MS);
-            !why.is_healthy && why.operator.is_none() && why.now.is_empty() && !was_told
+            let was_explained = why.kept.last().is_some_and(|n| self.now.ms_since(n.at) <= EXPLAINED_MS);
+            !why.is_healthy && why.operator.is_none() && why.now.is_empty() && !was_explained
         };
         self.regions.keys().filter(is).copied().collect()
     }

@@ -58,7 +58,7 @@ pub struct SimCluster {
     pub effects: Vec<Effect>,
     pub moved_bytes: u64,
     pub transfers: u64,
-    pub buried: BTreeSet<StoreId>,
+    pub tombstones: BTreeSet<StoreId>,
     outbox: VecDeque<Command>,
     /// Time between two Region heartbeats in ms.
     pub region_interval_ms: u64,
@@ -127,7 +127,7 @@ impl SimCluster {
             effects: Vec::new(),
             moved_bytes: 0,
             transfers: 0,
-            buried: BTreeSet::new(),
+            tombstones: BTreeSet::new(),
             outbox: VecDeque::new(),
             region_interval_ms: 10_000,
             deaf: false,
@@ -431,7 +431,7 @@ impl SimCluster {
             }
             Effect::Store(StoreEvent::TombstoneDue(store)) => {
                 assert!(self.regions.values().all(|r| r.report.meta.peer_on(*store).is_none()));
-                self.buried.insert(*store);
+                self.tombstones.insert(*store);
                 self.set_state(store.0, NodeState::Removed);
             }
             Effect::RangeJob { job, is_over } => {

@@ -296,3 +296,24 @@ fn hot_regions_do_not_merge() {
     cluster.run(60_000);
     assert_eq!((start_keys(&cluster), end_keys(&cluster)), before);
 }
+
+/// Each store leads ten Regions with reads, and two stores lead twenty. In the end, these two have only Regions that are too
+/// heavy for a store at the mean. They must still not keep so much load that they are just not hot. The balance of
+/// leaders must not pass on a Region before its new store has reported its load.
+#[test]
+fn stores_that_take_load_end_near_the_mean() {
+    let stores = 100;
+    let mut cluster = SimCluster::new(Config::default(), 0, stores);
+    let placement = |n: u64| {
+        let round = n / stores;
+        ([n, n + 1 + round, n + 50 + round].map(|place| place % stores + 1).to_vec(), 64)
+    };
+    cluster.add_regions(&(0..30 * stores).map(placement).collect::<Vec<_>>());
+    let is_read = |n: &u64| n / stores < if n.is_multiple_of(50) { 20 } else { 10 };
+    let load = |n: u64| (RegionId(n + 1), SimLoad { read: (1 + n / stores % 3) * MIB, written: 0 });
+    cluster.loads = (0..30 * stores).filter(is_read).map(load).collect();
+    cluster.run(300_000);
+    let mut others = cluster.operator_log().filter(|event| event.kind != OperatorKind::HotRegion);
+    assert_eq!(others.find(|event| cluster.loads.contains_key(&event.region)), None);
+    assert!(highest_percent(&cluster, LoadKind::Read) < 110, "{:?}", cluster.store_loads(LoadKind::Read));
+}

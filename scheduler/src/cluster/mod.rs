@@ -242,9 +242,10 @@ impl Cluster {
     /// not merge.
     pub fn is_placed_by_load(&self, slot: Slot) -> bool {
         let by_load = [SchedulerName::BalanceHotRegion, SchedulerName::GrantHotRegion];
-        self.index.line(slot).has(flag::HOT)
-            && by_load.iter().any(|scheduler| self.config.schedulers.contains(scheduler))
-            && self.heat.is_hot(slot, &self.index)
+        let line = self.index.line(slot);
+        let is_hot =
+            self.heat.was_moved(line.id()) || line.has(flag::HOT) && self.heat.is_hot(slot, &self.index);
+        is_hot && by_load.iter().any(|scheduler| self.config.schedulers.contains(scheduler))
     }
 
     /// True when a scheduler spreads the Region with its key range. The balance then leaves it alone. Only the first job

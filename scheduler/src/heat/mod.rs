@@ -35,6 +35,8 @@ pub const HOT_RATES_MIN: Traffic = Traffic { bytes: 100, keys: 10, queries: 10, 
 /// The lowest loads of hot Regions are computed anew after one in this many stores has reported. With fewer stores, each
 /// report changes them.
 const STORES_PART: usize = 32;
+/// A Region counts as hot for this time in ms after it was moved for its load. Its new store has reported it twice by then.
+const MOVED_MS: u64 = 30_000;
 /// No Region reaches this load.
 const UNREACHED: Traffic =
     Traffic { bytes: u64::MAX, keys: u64::MAX, queries: u64::MAX, cpu_percent: u64::MAX };
@@ -54,6 +56,8 @@ pub(crate) struct Heat {
     /// Keys at which hot Regions can be split. `None` after an attempt: if the store refuses the split, other changes get
     /// their turn. An entry lasts while the Region is hot and keeps its range.
     split_keys: BTreeMap<RegionId, Option<Bytes>>,
+    /// Regions that were moved for their load, with the last time at which they had an operator.
+    moved: BTreeMap<RegionId, Time>,
 }
 
 /// The load of a store.
@@ -94,6 +98,7 @@ impl Default for Heat {
             least_stays_for: 0,
             changed: Time(0),
             split_keys: BTreeMap::new(),
+            moved: BTreeMap::new(),
         }
     }
 }
@@ -129,6 +134,26 @@ impl Heat {
     /// load is unknown.
     pub fn set_changed(&mut self, now: Time) {
         self.changed = now;
+    }
+
+    /// An operator has begun to move the Region or its leadership for its load.
+    pub fn set_moved(&mut self, region: RegionId, now: Time) {
+        self.moved.insert(region, now);
+    }
+
+    /// True for a Region whose new store may not have reported its load yet.
+    pub fn was_moved(&self, region: RegionId) -> bool {
+        self.moved.contains_key(&region)
+    }
+
+    /// Forgets the moves that have ended long enough ago.
+    pub fn forget_moves(&mut self, index: &Index, now: Time) {
+        self.moved.retain(|region, at| {
+            if index.find(*region).is_some_and(|slot| index.line(slot).has(flag::OPERATOR)) {
+                *at = now;
+            }
+            now.ms_since(*at) < MOVED_MS
+        });
     }
 
     /// Handles the totals of a store and the reads of its Regions.

@@ -95,6 +95,7 @@ impl Schedulers {
         self.preparation.advance(control, now);
         control.cluster.judge_slow_stores(now);
         control.cluster.judge_group_stores(now);
+        control.cluster.heat.forget_moves(&control.cluster.index, now);
         if self.is_prepared() {
             self.targets.refresh(&control.cluster, now);
         }

@@ -90,6 +90,8 @@ fn start_change(control: &mut OperatorController, now: Time, change: &HotChange)
     control.start(now, slot, &view, OperatorPlan::new(change.cause(), steps))?;
     if change.action == HotAction::Split {
         control.cluster.heat.set_split_tried(change.region);
+    } else {
+        control.cluster.heat.set_moved(change.region, now);
     }
     Ok(())
 }

@@ -2,8 +2,8 @@
 //!
 //! The plan takes the store that is furthest above the mean, and tries the cheapest changes first: to transfer a
 //! leadership, to exchange two, to split a Region with much load, and to move a replica. Each change counts for the next
-//! ones. No store gets more than slightly above the mean, or more than the hot store keeps. So no later plan has to undo a
-//! change.
+//! ones. A store gets load only while it stays close to the mean, or has no more than the hot store keeps. So no later plan has
+//! to undo a change.
 
 use std::array;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +23,10 @@ const SOURCE_TOLERANCE_MIN: u64 = 1_000;
 const TARGET_TOLERANCE_MIN: u64 = 1_050;
 /// A store is near the mean up to this ratio. This is below the lowest ratio of a hot store.
 const NEAR_RATIO: f64 = 1.05;
+/// A store may get more load than the hot store keeps, up to this ratio to the mean. It must then have less than the hot store had,
+/// by the second part of the mean. So noise cannot move a Region back and forth.
+const OVERSHOOT_RATIO_MAX: f64 = 1.1;
+const OVERSHOOT_GAIN_MIN: f64 = 0.025;
 /// An exchange must relieve a store by at least this part of the mean.
 const EXCHANGE_PART_MIN: f64 = 0.05;
 /// Moving a replica costs its size once. The Region must have as much traffic within this time, in seconds.
@@ -339,7 +343,7 @@ impl<'a> Relief<'a> {
     }
 
     /// Checks one measure of a change: the store that gets load must stay near the mean. Without `stays_cold`, it may
-    /// also get up to the load of the other store.
+    /// also get up to the load of the other store, or slightly more.
     fn fits(&self, from: StoreId, to: StoreId, shift: &Measures, measure: usize, stays_cold: bool) -> bool {
         let (source, target) = (self.loads[&from][measure], self.loads[&to][measure]);
         let after = (source - shift[measure], target + shift[measure]);
@@ -347,7 +351,9 @@ impl<'a> Relief<'a> {
         // With a higher tolerance, a store counts as hotter than it is, so it takes less.
         let tolerance = self.settings.target_tolerance_per_mille.max(TARGET_TOLERANCE_MIN);
         let gets = gets * (tolerance as f64 / TARGET_TOLERANCE_MIN as f64);
-        gets <= self.mean[measure] * NEAR_RATIO || !stays_cold && gets <= loses
+        let (mean, had) = (self.mean[measure], loses + shift[measure].abs());
+        let overshoot_max = (mean * OVERSHOOT_RATIO_MAX).min(had - mean * OVERSHOOT_GAIN_MIN);
+        gets <= mean * NEAR_RATIO || !stays_cold && gets <= loses.max(overshoot_max)
     }
 
     /// Checks all measures that count and in which the change matters.

@@ -34,13 +34,13 @@ pub struct TokenBucket {
     /// Tokens that belong to no client. The next refill distributes them.
     spare: f64,
     /// The clients by ID.
-    clients: BTreeMap<u64, Share>,
+    clients: BTreeMap<u64, ClientShare>,
     refilled_at: BootTime,
 }
 
 /// The part of a bucket that belongs to a client.
 #[derive(Clone, Copy, Debug, Default)]
-struct Share {
+struct ClientShare {
     /// Negative while the client has a loan.
     tokens: f64,
     /// Tokens that the client has asked for since the shares were last equal.
@@ -131,7 +131,7 @@ impl TokenBucket {
     }
 
     /// Returns a function for the part of refill, rate and burst that a client gets. All parts together are 1.
-    fn parts(&self) -> impl Fn(&Share) -> f64 + use<> {
+    fn parts(&self) -> impl Fn(&ClientShare) -> f64 + use<> {
         let clients = self.clients.len();
         let even = 1.0 / clients.max(1) as f64;
         let all: f64 = self.clients.values().map(|share| share.asked).sum();
@@ -152,7 +152,7 @@ impl TokenBucket {
                 let oldest = oldest.map(|(id, _)| *id);
                 oldest.and_then(|id| self.clients.remove(&id));
             }
-            self.clients.insert(client, Share::default());
+            self.clients.insert(client, ClientShare::default());
         } else if self.clients.len() == before {
             return;
         }
@@ -170,7 +170,7 @@ impl TokenLimits {
     }
 }
 
-impl Share {
+impl ClientShare {
     /// Takes tokens, and a loan if there are too few. Returns the tokens and their trickle time.
     ///
     /// | debt, in refills of a period | speed of the loan |

@@ -2,6 +2,7 @@
 //! time, so that they do not depend on how much of the machine the load generator uses. `planner` and `region_file` need no
 //! server.
 
+mod comparison;
 mod dashboard;
 mod etcd;
 mod failover;
@@ -22,12 +23,13 @@ mod target;
 mod tls;
 mod tso;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
 use crate::cluster::{Cluster, Setup};
+pub use comparison::compare;
 pub use heartbeats::Streams;
 pub use regions::ClusterSize as Invented;
 use report::{Figure, FigureTarget as Goal};
@@ -37,19 +39,43 @@ use tso::Shape;
 /// Pause before the memory is measured, or the CPU time of an idle server.
 const SETTLE: Duration = Duration::from_secs(2);
 
+const OF_HEARTBEATS: &[&str] = &[
+    "heartbeats_new",
+    "heartbeats_unchanged",
+    "heartbeats_changed",
+    "bytes_per_region_1m",
+    "region_disk_bytes",
+];
+const OF_READS: &[&str] = &[
+    "list_1m_seconds",
+    "list_1m_extra_mb",
+    "list_tso_ratio",
+    "get_region",
+    "get_region_tso_ratio",
+    "query_region",
+    "http_store_per_s",
+];
+const OF_HEALTH: &[&str] = &["verdict_cpu_ms", "map_cpu_ms", "loss_cpu_ms", "why_ms"];
+
 #[derive(Clone, Debug)]
 pub struct BenchPlan {
     /// Number of Regions in the simulated cluster.
     pub regions: u64,
     /// Duration of each measurement that runs for a fixed time.
     pub length: Duration,
-    /// Measure only figures whose name contains this text.
-    pub only: Option<String>,
+    /// Measure only figures whose name contains one of these texts. Empty means all.
+    pub only: Vec<String>,
+    /// The `pd-server` that serves timestamps and Regions. None means the one beside this program.
+    pub server: Option<PathBuf>,
 }
 
 impl BenchPlan {
     fn wants(&self, figure: &str) -> bool {
-        self.only.as_ref().is_none_or(|only| figure.contains(only.as_str()))
+        self.only.is_empty() || self.only.iter().any(|only| figure.contains(only.as_str()))
+    }
+
+    fn wants_any(&self, figures: &[&str]) -> bool {
+        figures.iter().any(|figure| self.wants(figure))
     }
 }
 
@@ -60,31 +86,9 @@ pub async fn run(plan: &BenchPlan, json: &Path) -> Result<()> {
     // First, because it measures the memory of this process.
     figures.extend(planner::figures(plan)?);
     figures.extend(region_file::figures(plan)?);
-    if wanted("tso_requests") || wanted("tso_timestamps") {
-        figures.extend(timestamps(plan).await?);
-    }
-    let of_regions = [
-        "heartbeats_new",
-        "heartbeats_unchanged",
-        "heartbeats_changed",
-        "list_1m_seconds",
-        "list_1m_extra_mb",
-        "list_tso_ratio",
-        "get_region",
-        "get_region_tso_ratio",
-        "query_region",
-        "http_store_per_s",
-        "bytes_per_region_1m",
-        "verdict_cpu_ms",
-        "map_cpu_ms",
-        "loss_cpu_ms",
-        "why_ms",
-        "region_disk_bytes",
-    ];
-    if of_regions.into_iter().any(wanted) {
-        figures.extend(regions(plan).await?);
-    }
-    if ["failover_lookup_ms", "failover_schedule_ms", "cold_start_1m_ms"].into_iter().any(wanted) {
+    figures.extend(timestamps(plan).await?);
+    figures.extend(regions(plan).await?);
+    if plan.wants_any(&["failover_lookup_ms", "failover_schedule_ms", "cold_start_1m_ms"]) {
         println!("known Regions: three members, the leader is killed, then all are");
         figures.extend(known_regions::figures(plan.regions).await?);
     }
@@ -100,7 +104,7 @@ pub async fn run(plan: &BenchPlan, json: &Path) -> Result<()> {
     }
     if wanted("dashboard_tso_ratio") {
         println!("pages: timestamps with 50 pages open and 200 calls/s, and without");
-        let (_cluster, server) = group(1).await?;
+        let (_cluster, server) = group(plan, 1).await?;
         let value = dashboard::tso_ratio(&server, plan.length).await?;
         figures.push(Figure {
             name: "dashboard_tso_ratio",
@@ -117,7 +121,10 @@ pub async fn run(plan: &BenchPlan, json: &Path) -> Result<()> {
 }
 
 async fn timestamps(plan: &BenchPlan) -> Result<Vec<Figure>> {
-    let (_cluster, server) = group(1).await?;
+    if !plan.wants_any(&["tso_requests_pipelined", "tso_requests_closed_loop", "tso_timestamps"]) {
+        return Ok(Vec::new());
+    }
+    let (_cluster, server) = group(plan, 1).await?;
     let mut figures = Vec::new();
     println!("timestamps: 4 streams with 64 requests in flight each");
     let shape = Shape { streams: 4, in_flight: 64, count: 1 };
@@ -136,9 +143,13 @@ async fn timestamps(plan: &BenchPlan) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
+/// The figures of a server that knows many Regions.
 async fn regions(plan: &BenchPlan) -> Result<Vec<Figure>> {
+    if !plan.wants_any(&[OF_HEARTBEATS, OF_READS, OF_HEALTH].concat()) {
+        return Ok(Vec::new());
+    }
     // The group has a follower, which receives every change.
-    let (group, server) = group(2).await?;
+    let (group, server) = group(plan, 2).await?;
     let cluster = Invented { regions: plan.regions, stores: 10, empty_stores: 0 };
     let unit = "heartbeats/s of server CPU";
     let mut figures = Vec::new();
@@ -149,16 +160,19 @@ async fn regions(plan: &BenchPlan) -> Result<Vec<Figure>> {
     figures.push(Figure { name: "heartbeats_new", value, unit, target: Goal::AtLeast(300e3) });
     // The server frees the memory of messages in flight during this pause.
     tokio::time::sleep(SETTLE).await;
-    let grown = process::resident_bytes(server.pid).saturating_sub(before);
+    let value = process::resident_bytes(server.pid).saturating_sub(before) as f64 / cluster.regions as f64;
+    figures.push(Figure { name: "bytes_per_region_1m", value, unit: "bytes", target: Goal::AtMost(250.0) });
     println!("heartbeats: all unchanged");
+    // Versions without a file of Regions can be measured, too.
+    let watched = if plan.wants("region_disk_bytes") { group.members() } else { &[] };
     let mut written = Vec::new();
-    for member in group.members() {
+    for member in watched {
         written.push(known_regions::written(member.data()).await?);
     }
     let value = streams.round(false).await?;
     figures.push(Figure { name: "heartbeats_unchanged", value, unit, target: Goal::AtLeast(1e6) });
     let mut bytes = 0;
-    for (member, before) in group.members().iter().zip(written) {
+    for (member, before) in watched.iter().zip(written) {
         bytes += known_regions::written(member.data()).await?.since(before);
     }
     let value = bytes as f64 / (cluster.regions as f64 / 1e6);
@@ -167,61 +181,61 @@ async fn regions(plan: &BenchPlan) -> Result<Vec<Figure>> {
     println!("heartbeats: a tenth changed");
     let value = streams.round(true).await?;
     figures.push(Figure { name: "heartbeats_changed", value, unit, target: Goal::AtLeast(700e3) });
-    println!("list: all Regions, while timestamps go on");
-    figures.extend(listing::figures(&server, cluster).await?);
-    println!("list: timestamps with and without a client that reads the list again and again");
-    let value = listing::tso_ratio(&server, cluster, plan.length).await?;
-    figures.push(Figure {
-        name: "list_tso_ratio",
-        value,
-        unit: "p99 with lists / without",
-        target: Goal::AtMost(1.1),
-    });
-    println!("lookups: GetRegion by random keys");
-    let value = lookups::per_cpu_s(&server, cluster, plan.length).await?;
-    figures.push(Figure {
-        name: "get_region",
-        value,
-        unit: "lookups/s of server CPU",
-        target: Goal::AtLeast(80e3),
-    });
-    println!("lookups: timestamps with and without a client that sends GetRegion as fast as it can");
-    let value = lookups::tso_ratio(&server, cluster, plan.length).await?;
-    figures.push(Figure {
-        name: "get_region_tso_ratio",
-        value,
-        unit: "p99 with look-ups / without",
-        target: Goal::AtMost(1.1),
-    });
-    println!("lookups: QueryRegion, 512 random keys a message");
-    let value = query_region::per_cpu_s(&server, cluster, plan.length).await?;
-    figures.push(Figure {
-        name: "query_region",
-        value,
-        unit: "lookups/s of server CPU",
-        target: Goal::AtLeast(700e3),
-    });
-    println!("http: GET /store/1 on 16 connections");
-    let value = http::per_cpu_s(&server, plan.length).await?;
-    figures.push(Figure {
-        name: "http_store_per_s",
-        value,
-        unit: "answers/s of server CPU",
-        target: Goal::AtLeast(10e3),
-    });
-    println!("verdict, map and why");
-    figures.extend(health::figures(&server, cluster).await?);
-    let value = grown as f64 / cluster.regions as f64;
-    figures.push(Figure { name: "bytes_per_region_1m", value, unit: "bytes", target: Goal::AtMost(250.0) });
+    figures.extend(reads(plan, &server, cluster).await?);
+    if plan.wants_any(OF_HEALTH) {
+        println!("verdict, map and why");
+        figures.extend(health::figures(&server, cluster).await?);
+    }
+    Ok(figures)
+}
+
+/// Lists and look-ups at a server that knows `cluster`.
+async fn reads(plan: &BenchPlan, server: &BenchedServer, cluster: Invented) -> Result<Vec<Figure>> {
+    let mut figures = Vec::new();
+    if plan.wants_any(&["list_1m_seconds", "list_1m_extra_mb"]) {
+        println!("list: all Regions, while timestamps go on");
+        figures.extend(listing::figures(server, cluster).await?);
+    }
+    let mut add = |name, value, unit, target| figures.push(Figure { name, value, unit, target });
+    if plan.wants("list_tso_ratio") {
+        println!("list: timestamps with and without a client that reads the list again and again");
+        let value = listing::tso_ratio(server, cluster, plan.length).await?;
+        add("list_tso_ratio", value, "p99 with lists / without", Goal::AtMost(1.1));
+    }
+    if plan.wants("get_region") {
+        println!("lookups: GetRegion by random keys");
+        let value = lookups::per_cpu_s(server, cluster, plan.length).await?;
+        add("get_region", value, "lookups/s of server CPU", Goal::AtLeast(80e3));
+    }
+    if plan.wants("get_region_tso_ratio") {
+        println!("lookups: timestamps with and without a client that sends GetRegion as fast as it can");
+        let value = lookups::tso_ratio(server, cluster, plan.length).await?;
+        add("get_region_tso_ratio", value, "p99 with look-ups / without", Goal::AtMost(1.1));
+    }
+    if plan.wants("query_region") {
+        println!("lookups: QueryRegion, 512 random keys a message");
+        let value = query_region::per_cpu_s(server, cluster, plan.length).await?;
+        add("query_region", value, "lookups/s of server CPU", Goal::AtLeast(700e3));
+    }
+    if plan.wants("http_store_per_s") {
+        println!("http: GET /store/1 on 16 connections");
+        let value = http::per_cpu_s(server, plan.length).await?;
+        add("http_store_per_s", value, "answers/s of server CPU", Goal::AtLeast(10e3));
+    }
     Ok(figures)
 }
 
 /// Starts a group with scheduling halted, so that the simulated stores get no commands. Returns the group and its
 /// leader.
-async fn group(members: usize) -> Result<(Cluster, BenchedServer)> {
+async fn group(plan: &BenchPlan, members: usize) -> Result<(Cluster, BenchedServer)> {
     let mut setup = Setup::new(members, 0);
     setup.pd_toml = "[schedule]\nhalt-scheduling = true\n".into();
     let mut cluster = Cluster::prepare(setup)?;
+    if let Some(program) = &plan.server {
+        for member in 0..members {
+            cluster.member(member).process_mut().start_mut().program.clone_from(program);
+        }
+    }
     cluster.start_members()?;
     let leader = cluster.wait_for_pd_leader().await?;
     let server = BenchedServer::of(&cluster.members()[leader]).await?;

@@ -48,7 +48,7 @@ pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
         return Ok(Vec::new());
     }
     let folder = tempfile::tempdir()?;
-    let (_plain_group, plain) = super::group(1).await?;
+    let (_plain_group, plain) = super::group(plan, 1).await?;
     let (_secured_group, secured) = start(&Authority::new(folder.path(), "authority")?).await?;
     let mut figures = Vec::new();
     let (unit, target) = ("CPU per request with TLS / without", Goal::AtMost(1.15));

@@ -19,16 +19,22 @@ struct BenchFlags {
     /// Seconds of each measurement that runs for a fixed time.
     #[arg(long, default_value_t = 8)]
     seconds: u64,
-    /// Measure only figures whose name contains this text.
-    #[arg(long)]
-    only: Option<String>,
+    /// Measure only figures whose name contains one of these texts, separated by commas.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<String>,
+    /// Compare timestamps and Regions with this other pd-server. Both run five times, in turn.
+    #[arg(long, value_name = "PROGRAM")]
+    beside: Option<PathBuf>,
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
     let flags = BenchFlags::parse();
-    let plan =
-        BenchPlan { regions: flags.regions, length: Duration::from_secs(flags.seconds), only: flags.only };
+    let length = Duration::from_secs(flags.seconds);
+    let plan = BenchPlan { regions: flags.regions, length, only: flags.only, server: None };
+    if let Some(other) = &flags.beside {
+        return bench::compare(&plan, other).await;
+    }
     // <target>/<profile>/bench -> <target>/bench.json
     let program = std::env::current_exe()?;
     let target: PathBuf = program.ancestors().nth(2).context("bench lies outside a target folder")?.into();

@@ -29,9 +29,9 @@ pub fn is_wanted(plan: &BenchPlan) -> bool {
     plan.wants(TSO_GAP) || plan.wants(PUT_GAP)
 }
 
-pub async fn figures() -> Result<[Figure; 2]> {
+pub async fn figures(plan: &BenchPlan) -> Result<[Figure; 2]> {
     println!("{TSO_GAP}: a fourth member gets 1 GB, while clients go on");
-    let (mut cluster, _) = crate::bench::group(super::MEMBERS).await?;
+    let (mut cluster, _) = crate::bench::group(plan, super::MEMBERS).await?;
     let client = EtcdClient::connect(&cluster.endpoints()[0]).await?;
     let revision = fill(&client).await?;
     let urls = cluster.endpoints();

@@ -63,7 +63,7 @@ pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
     let comparisons: Vec<&Comparison> = COMPARISONS.iter().filter(is_wanted).collect();
     let mut figures = Vec::new();
     if join::is_wanted(plan) {
-        figures.extend(Box::pin(join::figures()).await?);
+        figures.extend(Box::pin(join::figures(plan)).await?);
     }
     if comparisons.is_empty() && !plan.wants(TSO_RATIO) && !plan.wants(LEASES) {
         return Ok(figures);
@@ -72,7 +72,7 @@ pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
     if !tools::has(&["etcd", "--version"], "etcd-server")? {
         return Ok(figures);
     }
-    let (cluster, leader) = super::group(MEMBERS).await?;
+    let (cluster, leader) = super::group(plan, MEMBERS).await?;
     // Their data is in the cluster's folder. They are dropped before it, because they are declared after it.
     let etcd_members = RealEtcd::start_group(cluster.folder(), MEMBERS).await?;
     let (pd, etcd) = (ServerGroup::of_pd(&cluster)?, ServerGroup::of_etcd(&etcd_members)?);

@@ -1,8 +1,12 @@
 //! The memory allocator of the program. It returns free memory to the system quickly.
 
-#![allow(unsafe_code, reason = "the allocator's options have no safe way")]
+#![allow(unsafe_code, reason = "the allocator's options and its collection have no safe way")]
 
-use libmimalloc_sys::{mi_option_set_default, mi_option_t};
+use std::cell::Cell;
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
+use libmimalloc_sys::{mi_collect, mi_option_set_default, mi_option_t};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -10,9 +14,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// `mi_option_purge_delay` in mimalloc's header. The Rust crate has no name for it.
 const PURGE_DELAY: mi_option_t = 15;
 /// Time after which free memory returns to the system, in ms. Updates replace pages of the Region index all the time.
-/// With the allocator's default of 1 s, each of a million Regions took 288 bytes. With this value it is 231 to 236
-/// bytes (`make bench`).
+/// With the allocator's default of 1 s, each of a million Regions takes about 50 bytes more (`make bench`).
 const PURGE_DELAY_MS: std::ffi::c_long = 10;
+/// Shortest time between two collections of one thread.
+const COLLECT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Sets the option, unless the environment does (`MIMALLOC_PURGE_DELAY`). Call it first, before any other thread
 /// exists.
@@ -20,6 +25,30 @@ pub fn set_up() {
     // SAFETY: the option is a number in a table of the allocator, which refuses unknown ones. Only a change by another
     // thread at the same time would be unsafe, and no other thread exists yet.
     unsafe { mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS) }
+}
+
+/// Call it when a thread of the runtime has no more work. It returns the memory that this thread has allocated and others
+/// have freed. The allocator only does that while the thread allocates. The planner's thread frees the heartbeats that the
+/// runtime has decoded, so idle threads kept 28 MB after a million heartbeats.
+pub fn collect_when_idle() {
+    thread_local!(static COLLECTED: Cell<Instant> = Cell::new(Instant::now()));
+    if COLLECTED.get().elapsed() >= COLLECT_INTERVAL {
+        COLLECTED.set(Instant::now());
+        // SAFETY: any thread may call this at any time. It only touches memory that is free.
+        unsafe { mi_collect(true) }
+    }
+}
+
+/// Wakes the idle threads of the runtime regularly, so that they [collect](collect_when_idle). It must run outside of these
+/// threads, because only tasks from outside are sure to wake one.
+pub async fn wake_idle_threads() -> Infallible {
+    let runtime = tokio::runtime::Handle::current();
+    loop {
+        tokio::time::sleep(2 * COLLECT_INTERVAL).await;
+        for _ in 0..runtime.metrics().num_workers() {
+            runtime.spawn(async {});
+        }
+    }
 }
 
 #[cfg(test)]

@@ -88,8 +88,17 @@ fn say(text: &str) {
 }
 
 fn run(config: Config) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Runtime::new().context("threads cannot be started")?;
-    let result = runtime.block_on(serve(config));
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .on_thread_park(allocator::collect_when_idle)
+        .build()
+        .context("threads cannot be started")?;
+    let result = runtime.block_on(async {
+        tokio::select! {
+            result = Box::pin(serve(config)) => result,
+            never = allocator::wake_idle_threads() => match never {},
+        }
+    });
     // Does not wait for threads. Everything that must end in order has ended, or has used up its time.
     runtime.shutdown_background();
     result

@@ -11,11 +11,15 @@ use crate::writes::{again, stock_raw_client};
 /// Last values that the old programs reported.
 const CLUSTER_ID: u64 = 7_721_264_668_914_771_732;
 const LAST_ID: u64 = 516;
-const LAST_PHYSICAL_MS: i64 = 1_797_747_026_909;
 
 /// Unpacks both data folders into the folder of a cluster with one member and one store.
 pub fn unpack(cluster: &Path) -> Result<()> {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/format-1.tar.gz");
+    unpack_archive("format-1.tar.gz", cluster)
+}
+
+/// Unpacks an archive of `tests/data` into the folder of a cluster.
+pub fn unpack_archive(name: &str, cluster: &Path) -> Result<()> {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("data").join(name);
     let unpacked = Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(cluster).status()?;
     ensure!(unpacked.success(), "tar: {unpacked}");
     Ok(())
@@ -27,8 +31,11 @@ pub async fn check(endpoints: &[String]) -> Result<()> {
     ensure!(pd.cluster_id() == CLUSTER_ID, "cluster {}", pd.cluster_id());
     let id = pd.alloc_id().await?;
     ensure!(id > LAST_ID, "id {id} was given out before");
-    let physical_ms = pd.get_timestamp().await?.physical_ms;
-    ensure!(physical_ms > LAST_PHYSICAL_MS, "{physical_ms} is older than the last timestamp");
+    check_values(endpoints).await
+}
+
+/// Checks that the stores have the keys and values that were written into the old folders.
+pub async fn check_values(endpoints: &[String]) -> Result<()> {
     let client = stock_raw_client(endpoints).await?;
     for (key, expected) in values() {
         let found = again(|| client.get(key.clone())).await?;

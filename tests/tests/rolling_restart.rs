@@ -28,17 +28,7 @@ async fn tiup_restarts_all_members_and_stores() -> Result<()> {
             })
             .await?;
         }
-        cluster.member(member).process().request_stop()?;
-        cluster.member(member).process_mut().wait_end(LONG)?;
-        cluster.member(member).start()?;
-        let health = format!("{}/pd/api/v1/health", cluster.members()[member].client_url());
-        eventually("all members are healthy", LONG, async || {
-            let health = http::get_json(&health).await?;
-            let members = health.as_array().context("members")?;
-            ensure!(members.len() == 3 && members.iter().all(|member| member["health"] == true), "{health}");
-            Ok(())
-        })
-        .await?;
+        restart_member(&mut cluster, member).await?;
     }
     // With this request, tiup tries to let more leaders move while it restarts stores. Like tikv/pd, PD accepts it and
     // changes nothing, because the route has no such item.
@@ -70,35 +60,54 @@ async fn tiup_restarts_all_members_and_stores() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tidb_operator_upgrades_a_store_while_pd_fails_over() -> Result<()> {
+async fn tidb_operator_upgrades_all_members_and_stores_while_pd_fails_over() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(3, 4)).await?;
-    let leader = cluster.wait_for_pd_leader().await?;
-    let survivor = (leader + 1) % 3;
-    let api = format!("{}/pd/api/v1", cluster.members()[survivor].client_url());
+    let api = format!("{}/pd/api/v1", cluster.members()[0].client_url());
     spread_regions(&api).await?;
-    let address = cluster.store(0).address();
-    let (id, _) = store_at(&api, &address).await?;
-
-    // tidb-operator starts the upgrade, and repeats the request if it is restarted itself.
-    let wanted = json!({"name": EVICT, "store_id": id});
-    for _ in 0..2 {
-        expect(Method::POST, &format!("{api}/schedulers"), &wanted, StatusCode::OK).await?;
-        ensure!(evicted(&api).await? == [id], "it looks there for the stores that it has begun with");
+    // tidb-operator begins with the last pod. It transfers leadership away from a pod before it stops that pod.
+    for member in (0..3).rev() {
+        if cluster.wait_for_pd_leader().await? == member {
+            let transferee = if member == 2 { 0 } else { 2 };
+            let transfer = format!("{api}/leader/transfer/{}", cluster.members()[transferee].name());
+            // It repeats the request until the leader has changed.
+            eventually("another leader", LONG, async || {
+                http::by_leader(Method::POST, &transfer, "").await?;
+                ensure!(cluster.wait_for_pd_leader().await? != member, "it still leads");
+                Ok(())
+            })
+            .await?;
+        }
+        restart_member(&mut cluster, member).await?;
     }
-    leads_nothing(&api, &address).await?;
-    cluster.member(leader).kill()?;
-    cluster.wait_for_pd_leader().await?;
-    ensure!(evicted(&api).await? == [id], "a new leader knows of it");
-    cluster.store(0).kill()?;
-    cluster.store(0).start()?;
-    cluster.wait_for_stores_up(4).await?;
-    leads_nothing(&api, &address).await?;
 
-    let one = format!("{api}/schedulers/{EVICT}-{id}");
-    expect(Method::DELETE, &one, &Value::Null, StatusCode::OK).await?;
-    let schedulers = http::get_json(&format!("{api}/schedulers")).await?;
-    ensure!(!schedulers.to_string().contains(EVICT), "{schedulers}");
-    leads_again(&api, &address).await?;
+    let leader = cluster.wait_for_pd_leader().await?;
+    let api = format!("{}/pd/api/v1", cluster.members()[(leader + 1) % 3].client_url());
+    for index in (0..4).rev() {
+        let address = cluster.store(index).address();
+        let (id, _) = store_at(&api, &address).await?;
+        // tidb-operator starts the upgrade, and repeats the request if it is restarted itself.
+        let wanted = json!({"name": EVICT, "store_id": id});
+        for _ in 0..2 {
+            expect(Method::POST, &format!("{api}/schedulers"), &wanted, StatusCode::OK).await?;
+            ensure!(evicted(&api).await? == [id], "it looks there for the stores that it has begun with");
+        }
+        leads_nothing(&api, &address).await?;
+        if index == 0 {
+            cluster.member(leader).kill()?;
+            cluster.wait_for_pd_leader().await?;
+            ensure!(evicted(&api).await? == [id], "a new leader knows of it");
+        }
+        cluster.store(index).kill()?;
+        cluster.store(index).start()?;
+        cluster.wait_for_stores_up(4).await?;
+        leads_nothing(&api, &address).await?;
+
+        let one = format!("{api}/schedulers/{EVICT}-{id}");
+        expect(Method::DELETE, &one, &Value::Null, StatusCode::OK).await?;
+        let schedulers = http::get_json(&format!("{api}/schedulers")).await?;
+        ensure!(!schedulers.to_string().contains(EVICT), "{schedulers}");
+        leads_again(&api, &address).await?;
+    }
     cluster.passed()
 }
 
@@ -131,6 +140,21 @@ async fn a_store_that_is_taken_out_shows_how_far_it_is() -> Result<()> {
     })
     .await?;
     cluster.passed()
+}
+
+/// Stops and starts a member, and waits until it reports all members as healthy.
+async fn restart_member(cluster: &mut Cluster, member: usize) -> Result<()> {
+    cluster.member(member).process().request_stop()?;
+    cluster.member(member).process_mut().wait_end(LONG)?;
+    cluster.member(member).start()?;
+    let health = format!("{}/pd/api/v1/health", cluster.members()[member].client_url());
+    eventually("all members are healthy", LONG, async || {
+        let health = http::get_json(&health).await?;
+        let members = health.as_array().context("members")?;
+        ensure!(members.len() == 3 && members.iter().all(|member| member["health"] == true), "{health}");
+        Ok(())
+    })
+    .await
 }
 
 /// Creates some Regions, and waits until every store has leaders.

@@ -29,7 +29,7 @@ use crate::state::{Compare, KeyRange, Kv, KvError, Op, Txn, run_to_completion};
 
 pub use consumption::{Consumed, Work};
 pub use group::{DEFAULT_GROUP, default_group, keyspace_id};
-use service_limit::ServiceLimits;
+use service_limit::{LimitedClient, ServiceLimits};
 pub use token_bucket::{Grant, TokenBucket, TokenLimits};
 
 /// Limit for the number of groups of all keyspaces.
@@ -233,8 +233,11 @@ impl ResourceGroups {
         let group = groups.get_mut(id)?;
         let bucket = group.bucket.as_mut()?;
         group.is_used = true;
-        let grant = bucket.request(client, needed, period, BootTime::now());
-        let reduced = self.service_limits.lock().reduce(id.keyspace_id, client, grant, period);
+        let now = BootTime::now();
+        let grant = bucket.request(client, needed, period, now);
+        let limited =
+            LimitedClient { keyspace_id: id.keyspace_id, priority: group.settings.priority, id: client };
+        let reduced = self.service_limits.lock().reduce(limited, grant, period, now);
         bucket.take_back(client, grant.tokens - reduced.tokens);
         Some(reduced)
     }

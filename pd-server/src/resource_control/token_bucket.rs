@@ -70,14 +70,19 @@ impl TokenBucket {
 
     /// Changes the limits. If the clients owe tokens, their debts were made under the old limits and are forgiven.
     pub fn set_limits(&mut self, limits: TokenLimits, now: BootTime) {
-        self.refill(now);
-        self.limits = limits.with_rate();
+        self.adjust_limits(limits, now);
         if self.tokens() <= 0.0 {
             self.spare = 0.0;
             for share in self.clients.values_mut() {
                 (share.tokens, share.asked) = (0.0, 0.0);
             }
         }
+    }
+
+    /// Changes the limits and keeps the debts, for limits that change all the time.
+    pub fn adjust_limits(&mut self, limits: TokenLimits, now: BootTime) {
+        self.refill(now);
+        self.limits = limits.with_rate();
     }
 
     /// Grants a client up to `needed` tokens for the next `period`. A client that needs none gives its share back.

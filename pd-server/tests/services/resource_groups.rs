@@ -105,6 +105,9 @@ async fn a_keyspace_limits_all_its_groups_together() {
     // It gets the saved tokens of a second, and those of the next ten.
     let (tokens, trickle_ms) = acquire(&mut client, "free", 1, 1e9).await;
     assert!((100.0..1_101.0).contains(&tokens) && trickle_ms > 0, "{tokens} over {trickle_ms} ms");
+    // A group with a higher priority does not inherit the debts of that one.
+    add(&mut client, wire::ResourceGroup { priority: 16, ..group("urgent", -1) }).await.unwrap();
+    assert_eq!(acquire(&mut client, "urgent", 1, 90.0).await, (90.0, 0));
     assert_eq!(server.http_json("POST", route, &json!({"service_limit": 0})).await.0, 200);
     assert_eq!(acquire(&mut client, "free", 1, 1e9).await, (1e9, 0));
 }

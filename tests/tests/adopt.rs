@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use pd_client::Client;
+use prost::Message;
 use proto::etcdserverpb::RangeRequest;
-use serde_json::Value;
-use tests::cluster::{Cluster, Process, Setup, Start, TIMEOUT, binaries, eventually, ports, stores_up};
+use proto::keyspacepb::{KeyspaceMeta, keyspace_meta};
+use proto::resource_manager::{GroupMode, ResourceGroup};
+use serde_json::{Value, json};
+use tests::cluster::{Cluster, Process, Setup, Start, TIMEOUT, binaries, eventually, http, ports, stores_up};
 use tests::etcd::EtcdClient;
 use tests::tikv_pd::TikvPd;
 use tests::timestamp_clients::TimestampClients;
@@ -129,6 +132,7 @@ async fn everything_goes_along_and_only_once() -> Result<()> {
         old.put(&format!("/tidb/stats/{n}"), "kept", 0);
     }
     old.put("/topology/tidb/a/ttl", "1", 9);
+    put_settings(&old)?;
     let old_client = Client::connect([&old.url]).await?;
     let (last_id, last_timestamp) = (old_client.alloc_id().await?, old_client.get_timestamp().await?);
 
@@ -161,6 +165,7 @@ async fn everything_goes_along_and_only_once() -> Result<()> {
     );
 
     let url = cluster.endpoints().remove(0);
+    check_settings(&url).await?;
     let mut etcd = EtcdClient::connect(&url).await?.kv();
     for (key, expected) in [("/tidb/stats/249", Some("kept")), ("/topology/tidb/a/ttl", None)] {
         let found = etcd.range(RangeRequest { key: key.into(), ..Default::default() }).await?.into_inner();
@@ -182,6 +187,60 @@ async fn everything_goes_along_and_only_once() -> Result<()> {
     ensure!(!second.members()[0].data().exists(), "a refused start leaves a folder behind");
     second.passed()?;
     cluster.passed()
+}
+
+/// Writes one record of each kind that users set, at the path and in the form of tikv/pd.
+fn put_settings(old: &TikvPd) -> Result<()> {
+    let below = |path: &str| format!("/pd/{}/{path}", old.cluster_id());
+    let mut config: Value =
+        serde_json::from_slice(&old.get(&below("config")).context("a configuration")?.value)?;
+    config["schedule"]["leader-schedule-limit"] = json!(17);
+    let rule =
+        json!({"group_id": "t", "id": "r", "start_key": "", "end_key": "", "role": "learner", "count": 2});
+    let label = json!({
+        "id": "kept", "labels": [{"key": "owner", "value": "shop"}], "rule_type": "key-range",
+        "data": [{"start_key": "61", "end_key": "62"}],
+    });
+    let service = json!({"service_id": "ticdc-a", "expired_at": i64::MAX, "safe_point": 300});
+    let id = Some(keyspace_meta::Keyspace::Id(7));
+    let keyspace = KeyspaceMeta { name: "shop".into(), keyspace: id, ..Default::default() };
+    let mode = GroupMode::RuMode.into();
+    let group = ResourceGroup { name: "batch".into(), mode, priority: 3, ..Default::default() };
+    for (key, value) in [
+        (below("config"), config.to_string()),
+        (below("scheduler_config/balance-leader-scheduler"), json!({"batch": 7}).to_string()),
+        (below("rules/74-72"), rule.to_string()),
+        (below("region_label/kept"), label.to_string()),
+        (below("gc/safe_point"), "ff".to_owned()),
+        (below("gc/safe_point/service/ticdc-a"), service.to_string()),
+        (below("keyspaces/id/shop"), "7".to_owned()),
+        // These messages have only bytes below 128.
+        (below("keyspaces/meta/00000007"), String::from_utf8(keyspace.encode_to_vec())?),
+        ("resource_group/settings/batch".to_owned(), String::from_utf8(group.encode_to_vec())?),
+    ] {
+        old.put(&key, &value, 0);
+    }
+    Ok(())
+}
+
+/// Checks that the new group has understood the records of [`put_settings`].
+async fn check_settings(url: &str) -> Result<()> {
+    for (route, field, expected) in [
+        ("pd/api/v1/config/schedule", "/leader-schedule-limit", json!(17)),
+        ("pd/api/v1/scheduler-config/balance-leader-scheduler/list", "/batch", json!(7)),
+        ("pd/api/v1/config/rule/t/r", "/count", json!(2)),
+        ("pd/api/v1/config/region-label/rule/kept", "/labels/0/value", json!("shop")),
+        ("pd/api/v1/gc/safepoint", "/gc_safe_point", json!(255)),
+        ("pd/api/v2/keyspaces/shop", "/id", json!(7)),
+        ("resource-manager/api/v1/config/group/batch", "/priority", json!(3)),
+    ] {
+        let answer = http::get_json(&format!("{url}/{route}")).await?;
+        ensure!(answer.pointer(field) == Some(&expected), "{route}: {answer}");
+    }
+    let safe_points = http::get_json(&format!("{url}/pd/api/v1/gc/safepoint")).await?;
+    let mut services = safe_points["service_gc_safe_points"].as_array().into_iter().flatten();
+    ensure!(services.any(|it| it["service_id"] == "ticdc-a" && it["safe_point"] == 300), "{safe_points}");
+    Ok(())
 }
 
 /// What `pd-ctl adopt --check` says, and whether the cluster can be taken over.

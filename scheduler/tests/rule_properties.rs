@@ -304,3 +304,29 @@ proptest! {
         prop_assert_eq!(cluster.operators_created(), before, "{:?}", cluster.operator_log().last());
     }
 }
+
+#[test]
+fn a_new_planner_does_not_count_on_a_store_that_is_down_on_record() {
+    let rules = |count, label: &str| {
+        let (end_key, location_labels) = ("k000010".into(), vec![label.to_owned()]);
+        let rule = PlacementRule::new("g2", "", TargetRole::Voter, count);
+        RuleEvent::Rules(vec![PlacementRule { end_key, location_labels, ..rule }])
+    };
+    let mut cluster = play(&RuleCase {
+        stores: vec![(0, 0, 0), (2, 0, 0), (2, 1, 0), (2, 0, 0), (2, 1, 0), (1, 1, 1)],
+        regions: vec![
+            (vec![5, 3, 4], 3),
+            (vec![1, 2, 6], 1),
+            (vec![2, 6, 1], 37),
+            (vec![1, 3, 2], 31),
+            (vec![1, 2, 4], 21),
+        ],
+        turns: vec![rules(3, "host"), RuleEvent::Kill(2), RuleEvent::Wait(39_000), rules(2, "zone")],
+        seed: 1,
+    });
+    run(&mut cluster, 300_000);
+    let before = cluster.operators_created();
+    fail_over(&mut cluster, 2);
+    run(&mut cluster, 90_000);
+    assert_eq!(cluster.operators_created(), before, "{:?}", cluster.operator_log().last());
+}

@@ -14,7 +14,7 @@ use super::judge::ENTER_PER_MILLE;
 use super::water_filling::{Demand, Vessel, share_out};
 use crate::cluster::{Cluster, check_has_leaders};
 use crate::index::StoreSlot;
-use crate::model::{StoreHealth, StoreId, StoreState, Time, Weight};
+use crate::model::{OnRecord, StoreHealth, StoreId, StoreState, Time, Weight};
 use crate::operator::TargetRole;
 use crate::rules::{ResolvedList, ResolvedRule, ResolvedRules};
 
@@ -154,8 +154,13 @@ impl Basis {
         let participants = cluster.stores.iter().filter_map(|store| {
             let id = store.meta.id;
             let stays = store.state() == StoreState::Up;
-            // The data of a store that is down is replaced elsewhere.
-            if stays && store.health(now, config) == StoreHealth::Down {
+            // The data of a store that is down is replaced elsewhere. A new planner follows the record here. Otherwise, it would
+            // move replicas until the store counts as down again, and then move them back.
+            let is_down = matches!(
+                store.health(now, config),
+                StoreHealth::Down | StoreHealth::DownOnRecord | StoreHealth::Awaited(OnRecord::Down)
+            );
+            if stays && is_down {
                 return None;
             }
             let has_leaders = check_has_leaders(cluster, store).is_ok();

@@ -91,10 +91,12 @@ async fn random_operations_are_answered_as_by_a_real_etcd() -> Result<()> {
     } else {
         Path::new("/tmp")
     })?;
-    let setup = Setup { folder: Some(folder.keep()), ..Setup::of_a_test(1, 0) };
-    let cluster = Cluster::start(setup).await?;
+    let setup = Setup { folder: Some(folder.keep()), ..Setup::of_a_test(2, 0) };
+    let mut cluster = Cluster::start(setup).await?;
+    // A follower answers reads and watches itself, and the leader answers the rest. So both are compared.
+    let follower = 1 - cluster.wait_for_pd_leader().await?;
     let real = RealEtcd::start(cluster.folder()).await?;
-    let mut pair = Pair::connect(&real.url, &cluster.endpoints()[0], seed).await?;
+    let mut pair = Pair::connect(&real.url, &cluster.endpoints()[follower], seed).await?;
     let begun = Instant::now();
     let mut done = 0;
     while done < OPERATIONS && (begun.elapsed() < TIME || done < OPERATIONS_MIN) {

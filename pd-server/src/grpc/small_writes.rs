@@ -1,8 +1,10 @@
 //! Small writes of etcd's API that a follower forwards. Those of all clients can share a connection to the leader, because
 //! no client can hold it up: the follower has the whole request before it sends it, and reads the whole answer at once.
 
+use std::future::ready;
+
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use http::{Request, Response};
 use http_body_util::{BodyExt, BodyStream, Full, StreamBody};
 use hyper::body::{Body as _, Frame, Incoming};
@@ -52,6 +54,9 @@ pub async fn recognize(call: &Call, request: Request<Incoming>) -> Result<(Reque
         return Ok((Request::from_parts(head, Body::new(Full::new(data.clone()))), true));
     }
     let all = stream::iter(first.map(Ok)).chain(BodyStream::new(rest));
+    // Some clients end a request with an empty frame. Here it would lose its mark of the end, and HTTP/2 closes a connection
+    // after 100 such frames.
+    let all = all.try_filter(|frame| ready(!frame.data_ref().is_some_and(Bytes::is_empty)));
     Ok((Request::from_parts(head, Body::new(StreamBody::new(all))), false))
 }
 

@@ -72,16 +72,18 @@ impl AuditedWrites {
     }
 
     /// Notes the writes that were executed.
-    pub fn note(self, trail: &Trail, result: &TxnResult) {
+    pub fn note(self, kv: &Kv, trail: &Trail, result: &TxnResult) {
+        // Another transaction may have written a key after its value was read here.
+        let replaced = kv.replaced_at(result.revision);
         let executed = if result.succeeded { self.then } else { self.otherwise };
         for (write, result) in executed.into_iter().zip(&result.results) {
             let Some(AuditedWrite { range, before, after }) = write else { continue };
+            let before = replaced.get(&range.start).cloned().unwrap_or(before);
             match result {
+                OpResult::Delete { deleted: 0, .. } => {}
                 OpResult::Delete { deleted, .. } if !range.is_single() => {
-                    if *deleted > 0 {
-                        let name = format!("{} and the keys after it", user_data(&text(&range.start)));
-                        trail.note(&name, &format!("{deleted} keys"), "");
-                    }
+                    let name = format!("{} and the keys after it", user_data(&text(&range.start)));
+                    trail.note(&name, &format!("{deleted} keys"), "");
                 }
                 _ if before == after => {}
                 _ => note(trail, &self.own, &range.start, before.as_deref(), after.as_deref()),

@@ -3,6 +3,7 @@
 //! time.
 
 use std::collections::{HashMap, VecDeque};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -22,6 +23,8 @@ const OVERHEAD_BYTES: usize = 256;
 /// Most writes that are added at a time. After more, the cache starts empty. Threads that serve timestamps wait for its
 /// lock.
 pub(super) const WRITES_MAX: usize = 2_048;
+/// Longest wait of a reader for the lock. Then it reads the disk, because a thread of low priority may hold the lock.
+const LOCK_WAIT: Duration = Duration::from_micros(500);
 
 pub(super) struct Cache(RwLock<Cached>);
 
@@ -57,7 +60,8 @@ impl Cache {
 
     /// A key as of a published revision, which is `Some(None)` if it was absent. `None` if only the disk knows it.
     pub(super) fn get(&self, key: &[u8], at: Revision) -> Option<Option<KeyValue>> {
-        self.0.read().keys.get(key).filter(|cached| cached.since <= at).map(|cached| cached.kv.clone())
+        let cached = self.0.try_read_for(LOCK_WAIT)?;
+        cached.keys.get(key).filter(|cached| cached.since <= at).map(|cached| cached.kv.clone())
     }
 
     /// Keeps a key that was read from the disk as of `at`, unless a later revision may have changed it.
@@ -69,7 +73,7 @@ impl Cache {
         let key = Bytes::copy_from_slice(key);
         let kv = kv.map(|kv| KeyValue { key: key.clone(), ..kv.clone() });
         let since = kv.as_ref().map_or(at, |kv| kv.mod_revision);
-        let mut cached = self.0.write();
+        let Some(mut cached) = self.0.try_write_for(LOCK_WAIT) else { return };
         if cached.revision == at {
             cached.replace(key, CachedKey { since, kv });
             let _forgotten = cached.take_keys_if_full();
@@ -105,15 +109,31 @@ impl Cache {
         from: Revision,
         read: impl FnOnce(&mut dyn Iterator<Item = &CachedEvent>) -> T,
     ) -> Option<T> {
+        let cached = self.0.try_read_for(LOCK_WAIT)?;
+        (from >= cached.events_from).then(|| read(&mut cached.events_since(from)))
+    }
+
+    /// The values that the writes of a revision have replaced, by key, as far as the cache knows them.
+    pub(super) fn replaced_at(&self, revision: Revision) -> HashMap<Bytes, Option<Bytes>> {
         let cached = self.0.read();
-        let first = cached.events.partition_point(|cached| cached.event.kv.mod_revision < from);
-        (from >= cached.events_from).then(|| read(&mut cached.events.range(first..)))
+        cached
+            .events_since(revision)
+            .take_while(|cached| cached.event.kv.mod_revision == revision)
+            .filter(|cached| cached.has_prev_kv)
+            .map(|CachedEvent { event, .. }| {
+                (event.kv.key.clone(), event.prev_kv.as_ref().map(|kv| kv.value.clone()))
+            })
+            .collect()
     }
 }
 
 impl Cached {
     fn empty(revision: Revision) -> Self {
         Self { revision, events_from: revision.next(), ..Self::default() }
+    }
+
+    fn events_since(&self, from: Revision) -> impl Iterator<Item = &CachedEvent> {
+        self.events.range(self.events.partition_point(|cached| cached.event.kv.mod_revision < from)..)
     }
 
     fn add(&mut self, write: &Write) {
@@ -196,6 +216,26 @@ mod tests {
         cache.advance_to(Revision(4));
         assert_eq!(cache.get(b"b", Revision(4)), None, "the cache has not seen the writes of revision 4");
         assert_eq!(cache.read_events(Revision(4), |events| events.count()), None);
+    }
+
+    #[test]
+    fn each_write_knows_the_value_that_it_replaced() {
+        let cache = Cache::new(Revision(1));
+        let values = [2, 3, 4].map(|revision| put(&cache, revision, "a", revision as usize).value);
+        assert_eq!(cache.replaced_at(Revision(2)), HashMap::new(), "only the disk has the value before");
+        for (revision, before) in [3, 4].into_iter().zip(values) {
+            assert_eq!(cache.replaced_at(Revision(revision)), HashMap::from([("a".into(), Some(before))]));
+        }
+    }
+
+    #[test]
+    fn a_reader_does_not_wait_for_a_thread_that_keeps_the_lock() {
+        let cache = Cache::new(Revision(1));
+        put(&cache, 2, "a", 1);
+        let held = cache.0.write();
+        assert_eq!((cache.get(b"a", Revision(2)), cache.read_events(Revision(2), |_| ())), (None, None));
+        drop(held);
+        assert!(cache.get(b"a", Revision(2)).is_some());
     }
 
     #[test]

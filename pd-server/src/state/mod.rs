@@ -230,7 +230,7 @@ impl Kv {
         match answer? {
             CommandResult::Txn(result) => {
                 if let Some(audited) = audited {
-                    audited.note(&trail, &result);
+                    audited.note(self, &trail, &result);
                 }
                 Ok(result)
             }

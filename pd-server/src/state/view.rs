@@ -1,5 +1,6 @@
 //! Reads of the state on this member, and watches on its history.
 
+use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -157,6 +158,11 @@ impl StateView {
             return None;
         }
         tables.cache.get(&range.start, at).map(|kv| RangeResult::of_key(newest, kv))
+    }
+
+    /// The values that the writes of a recent revision have replaced, by key. It has only keys that are in memory.
+    pub(super) fn replaced_at(&self, revision: Revision) -> HashMap<Bytes, Option<Bytes>> {
+        self.shared.tables.load().cache.replaced_at(revision)
     }
 
     /// Reads a range as of `revision`, or as of the newest one. `limit` 0 returns all keys. Use that only for ranges

@@ -13,5 +13,5 @@ pub use accept::Accepting;
 pub use descriptors::take_all as take_all_descriptors;
 pub use log_throttle::LogThrottle;
 pub use prioritized_stream::PrioritizedStream;
-pub use priority::Priority;
+pub use priority::{Priority, is_low_thread};
 pub use read_rate::MinReadRate;

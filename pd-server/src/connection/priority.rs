@@ -1,7 +1,7 @@
 //! Moves connections that cause much load to threads of low priority, so that they do not delay timestamps and heartbeats.
 //!
-//! Such a connection either is one of many new ones, or only reads while its client address gets many answers. The kernel
-//! interrupts these threads whenever another thread has work. They still get all CPU time that is left.
+//! Such a connection either is one of many new ones, or only reads while its client address gets many answers. These
+//! threads have their own queues, and the kernel prefers the others. They still get all CPU time that is left.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -18,8 +18,9 @@ use tracing::warn;
 
 use crate::limits::{NORMAL_CONNECTIONS_PER_SECOND_MAX, Pace, WRITE_COUNTS_AS_BYTES, permits};
 
-/// The lowest priority of Linux. With 15, timestamps still wait for a whole time slice too often.
-const NICE: i32 = 19;
+/// A thread with this priority gets a quarter of a CPU beside a busy one. With 19 it is 1.5 %. Long answers then time out on
+/// a busy machine, and Raft waits for the locks that these threads hold.
+const NICE: i32 = 5;
 /// Time for which new connections may come faster.
 const CONNECTIONS_BURST: Duration = Duration::from_millis(300);
 /// Longest time for which new connections have a low priority after many have come.
@@ -46,7 +47,7 @@ static NEW_CONNECTIONS: LazyLock<Pace> = LazyLock::new(|| {
     Pace::new(interval, CONNECTIONS_BURST, CONNECTIONS_CALM_WITHIN)
 });
 
-pub(super) fn is_low_thread() -> bool {
+pub fn is_low_thread() -> bool {
     IS_LOW_THREAD.get()
 }
 

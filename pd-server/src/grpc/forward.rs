@@ -15,6 +15,8 @@ use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tls::{Connector, Protocol, Tls, without_scheme};
+use tokio::runtime::Handle;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tonic::body::Body;
 use tracing::debug;
@@ -23,6 +25,7 @@ use super::call::Call;
 use super::{header, small_writes};
 use crate::access;
 use crate::author::{Author, FORWARDED_FOR};
+use crate::connection::is_low_thread;
 use crate::limits::{self, AnswerBody, CALLS_MAX, FORWARD_WINDOW_BYTES};
 use crate::pd::Pd;
 
@@ -70,6 +73,7 @@ pub type ForwardChannel = Client<Connector, Body>;
 pub struct Forwarder {
     pd: Arc<Pd>,
     small_writes: ForwardChannel,
+    normal_threads: Handle,
 }
 
 /// Creates the connection for the calls of one client.
@@ -87,7 +91,7 @@ pub fn leader_channel(tls: &Tls) -> ForwardChannel {
 
 impl Forwarder {
     pub fn new(pd: Arc<Pd>) -> Self {
-        Self { small_writes: leader_channel(&pd.config.tls), pd }
+        Self { small_writes: leader_channel(&pd.config.tls), normal_threads: Handle::current(), pd }
     }
 
     /// Returns where a call must be forwarded, or `None` if this member answers it.
@@ -174,7 +178,14 @@ impl Forwarder {
             let answer = small_writes::send(&self.small_writes, request, place).await;
             return answer.map_err(|error| unreachable(&error));
         }
-        let answer = call.leader_channel(&self.pd.config.tls).request(request).await;
+        let sent = call.leader_channel(&self.pd.config.tls).request(request);
+        // The connection stays on the threads that open it, and may carry timestamps later.
+        let answer = if is_low_thread() {
+            let moved = AbortOnDropHandle::new(self.normal_threads.spawn(sent));
+            moved.await.map_err(|error| unreachable(&error))?
+        } else {
+            sent.await
+        };
         let answer = answer.map_err(|error| unreachable(&error))?;
         Ok(answer.map(|body| {
             let body = AnswerBody::new(body, Some(place));

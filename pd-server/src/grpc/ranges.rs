@@ -15,6 +15,7 @@ use super::access::check_read;
 use super::call::Call;
 use super::long_answer::LongAnswer;
 use super::unread::UNREAD;
+use crate::connection::is_low_thread;
 use crate::limits::{
     ANSWER_BYTES_MAX, AnswerMemory, LONG_READS, Memory, SMALL_ANSWER_BYTES, SORTED_BYTES_MAX,
 };
@@ -267,7 +268,9 @@ impl Ranges {
         &self,
         read: impl FnOnce(&Kv) -> Result<T, KvError> + Send + 'static,
     ) -> Result<T, KvError> {
-        let place = LONG_READS.take(1).await;
+        // Reads of low priority can take long. They leave a place for others, such as the transactions of a lock.
+        let place =
+            if is_low_thread() { LONG_READS.take_as_reader(1).await } else { LONG_READS.take(1).await };
         self.kv
             .off_thread(move |kv| {
                 // The read goes on if the client gives up, and keeps its place.

@@ -112,7 +112,16 @@ impl Budget {
 
     /// Waits for a part. Those who wait are served in order. Readers first wait for each other.
     pub async fn take(&'static self, amount: usize) -> BudgetPart {
-        let of_readers = if is_reader() { Some(self.of_readers.take(amount).await) } else { None };
+        self.take_for(is_reader(), amount).await
+    }
+
+    /// Like [`Self::take`], but it counts as a reader whatever the role of the client.
+    pub async fn take_as_reader(&'static self, amount: usize) -> BudgetPart {
+        self.take_for(true, amount).await
+    }
+
+    async fn take_for(&'static self, is_reader: bool, amount: usize) -> BudgetPart {
+        let of_readers = if is_reader { Some(self.of_readers.take(amount).await) } else { None };
         BudgetPart { in_total: self.all.take(amount).await, of_readers }
     }
 

@@ -12,7 +12,7 @@ use crate::{channel, connect, prepare};
 /// More than a client gets at normal priority at once.
 const VALUE_BYTES: usize = 1 << 20;
 
-/// The CPU time that the threads with the nice value 19 have used, in ticks of 10 ms.
+/// The CPU time that the threads with the nice value 5 have used, in ticks of 10 ms.
 fn ticks_at_low_priority(pid: u32) -> Result<u64> {
     let mut ticks = 0;
     for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
@@ -20,7 +20,7 @@ fn ticks_at_low_priority(pid: u32) -> Result<u64> {
         let Ok(stat) = std::fs::read_to_string(thread?.path().join("stat")) else { continue };
         let Some((_, fields)) = stat.split_once("(low-priority) ") else { continue };
         let fields: Vec<&str> = fields.split(' ').collect();
-        if fields[16] == "19" {
+        if fields[16] == "5" {
             ticks += fields[11].parse::<u64>()? + fields[12].parse::<u64>()?;
         }
     }

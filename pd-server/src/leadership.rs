@@ -193,6 +193,11 @@ impl Leadership {
         }
     }
 
+    /// Whether this follower has received a message from its leader recently.
+    pub fn has_fresh_heartbeat(&self) -> bool {
+        self.raft.leader_heard(PD_GROUP).is_some_and(|at| at + HEARTBEAT_FRESH >= BootTime::now())
+    }
+
     /// The leader, if it can serve and has sent a heartbeat recently.
     fn serving_leader(&self) -> Option<Member> {
         let (term, leader, own) = {
@@ -204,8 +209,7 @@ impl Leadership {
         } else {
             // The leader's bound of this term is applied here. So it is applied there, or will be in a moment.
             let ready = self.announced.borrow().bound_term == term;
-            let last_message = self.raft.leader_heard(PD_GROUP);
-            ready && last_message.is_some_and(|at| at + HEARTBEAT_FRESH >= BootTime::now())
+            ready && self.has_fresh_heartbeat()
         };
         if leader == 0 || !serves { None } else { self.members.get(MemberId(leader)) }
     }

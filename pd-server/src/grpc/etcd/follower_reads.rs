@@ -55,7 +55,9 @@ impl FollowerReads {
 
     /// The revision for the current call. `None` unless it is a read that this member answers as a follower.
     pub async fn revision_for(&self, uri: &Uri) -> Option<ReadRevision> {
-        if uri.path() != RANGE || self.pd.leadership.is_leading() {
+        let leadership = &self.pd.leadership;
+        // A silent leader is not asked. The read then waits for the next leader, as other calls do.
+        if uri.path() != RANGE || leadership.is_leading() || !leadership.has_fresh_heartbeat() {
             return None;
         }
         // Boxed, so that other calls need no memory for it.

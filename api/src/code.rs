@@ -221,9 +221,9 @@ codes! {
         "At once.",
         "Start more stores, or run `pd-ctl config set max-replicas N`. This changes the default rule. For other rules, see `pd-ctl config placement-rules show`.";
     SchedulingHalted, "SCHEDULING_HALTED", Attention,
-        "`halt-scheduling` is on, or an unsafe recovery runs: nothing is repaired or balanced, and no split is granted. Or the rule checker is paused: nothing is repaired. Or lost replicas are not replaced, because `replica-schedule-limit` is 0, or `enable-make-up-replica` or `enable-remove-down-replica` is off.",
+        "`halt-scheduling` is on, or an unsafe recovery runs: nothing is repaired or balanced, and no split is granted. Or the rule or replica checker is paused: no replica is replaced. Or lost replicas are not replaced, because `replica-schedule-limit` is 0, or `enable-make-up-replica` or `enable-remove-down-replica` is off.",
         "At once.",
-        "If the group was restored, compare its stores and configuration with the cluster first. `pd-ctl plan set halt-scheduling false` shows which replicas PD would move or remove. Then run `pd-ctl config set halt-scheduling false`. A paused rule checker resumes with `pd-ctl checker resume rule`. If the message names an item of the configuration, it also names the command that resets it. An unsafe recovery resumes scheduling when it ends: `pd-ctl unsafe remove-failed-stores show` has its progress.";
+        "If the group was restored, compare its stores and configuration with the cluster first. `pd-ctl plan set halt-scheduling false` shows which replicas PD would move or remove. Then run `pd-ctl config set halt-scheduling false`. A paused checker resumes with `pd-ctl checker resume rule` or `pd-ctl checker resume replica`. If the message names an item of the configuration, it also names the command that resets it. An unsafe recovery resumes scheduling when it ends: `pd-ctl unsafe remove-failed-stores show` has its progress.";
     ScheduleDenied, "SCHEDULE_DENIED", Attention,
         "Label rules with `schedule=deny` keep the Regions of some keys where they are. These Regions are repaired, but neither balanced nor merged.",
         "At once. This is normal while a tool such as BR works on these keys.",

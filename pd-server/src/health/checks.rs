@@ -195,7 +195,10 @@ fn summary(finding: &Finding) -> String {
         },
         FindingKind::Halted => "scheduling is halted: nothing is repaired, balanced or split".to_owned(),
         FindingKind::RepairsPaused => {
-            format!("the rule checker is paused for {} more: nothing is repaired", duration(first))
+            format!(
+                "the rule or replica checker is paused for {} more: no replica is replaced",
+                duration(first)
+            )
         }
         FindingKind::RepairsOff => match &finding.reason {
             Some(Refusal::OperatorLimit { item, limit, .. }) => {
@@ -310,7 +313,9 @@ fn next(finding: &Finding) -> Vec<String> {
     let user_rule = short_user_rule(finding);
     match finding.kind {
         FindingKind::Halted => commands.extend(RESUME_SCHEDULING.map(str::to_owned)),
-        FindingKind::RepairsPaused => commands.push("pd-ctl checker resume rule".to_owned()),
+        FindingKind::RepairsPaused => {
+            commands.extend(["rule", "replica"].map(|checker| format!("pd-ctl checker resume {checker}")));
+        }
         FindingKind::TooFewStores => {
             commands.push("pd-ctl store".to_owned());
             // The other way is to start more stores.
@@ -610,7 +615,7 @@ mod tests {
             (
                 FindingKind::RepairsPaused,
                 "SCHEDULING_HALTED",
-                "the rule checker is paused for 1 ms more: nothing is repaired",
+                "the rule or replica checker is paused for 1 ms more: no replica is replaced",
             ),
             (
                 FindingKind::LeadersEvicted,

@@ -18,7 +18,9 @@ pub(crate) fn survey_input(control: &OperatorController, now: Time) -> SurveyInp
         placement: cluster.placement(now),
         halted: cluster.config.halt_scheduling,
         spreads_replicas: cluster.config.enable_location_replacement,
-        repairs_paused: cluster.pauses.checker(CheckerName::Rule, now),
+        repairs_paused: [CheckerName::Rule, CheckerName::Replica]
+            .into_iter()
+            .find_map(|checker| cluster.pauses.checker(checker, now)),
         repairs_off: repairs_off(&cluster.config),
         all_evicted: all_evicted(cluster, now),
         stores: cluster.stores.iter().map(|store| survey_store(cluster, now, store)).collect(),

@@ -147,4 +147,6 @@ fn repairs_that_people_let_wait_are_reported_before_one_is_needed() {
     scene.pass(60);
     scene.planner.tick(scene.now);
     assert_eq!(scene.health().findings, []);
+    scene.planner.pause_checker(scene.now, CheckerName::Replica, 60_000);
+    assert_eq!(scene.only().kind, FindingKind::RepairsPaused);
 }

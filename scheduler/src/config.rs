@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::cluster::SchedulerName;
 use crate::heat::HOT_RATES_MIN;
-use crate::model::{LoadKind, LoadMeasure, RegionMeta, StoreId, StoreLabel, StoreLimit, Traffic};
+use crate::model::{LoadKind, LoadMeasure, Peer, RegionMeta, StoreId, StoreLabel, StoreLimit, Traffic};
 use crate::operator::TargetRole;
 
 /// The planner's configuration, with the names of tikv/pd.
@@ -40,6 +40,11 @@ pub struct Config {
     pub affinity_schedule_limit: usize,
     /// At most this many operators that move witnesses run at a time.
     pub witness_schedule_limit: usize,
+    /// True: the planner follows `is_witness` of placement rules. False: it treats witnesses like full replicas, except that it
+    /// gives them no leadership.
+    pub enable_witness: bool,
+    /// After a witness became a full replica, no replica of its Region becomes a witness for this time, in ms.
+    pub switch_witness_interval_ms: u64,
     /// At most this many operators for hot Regions run at a time.
     pub hot_region_schedule_limit: usize,
     /// The replicas of a larger hot Region do not move. In MiB.
@@ -231,6 +236,12 @@ impl Config {
     pub fn store_limit(&self, store: StoreId) -> StoreLimit {
         self.store_limits.get(&store).copied().unwrap_or(self.default_store_limit)
     }
+
+    /// True when the planner treats the peer as a witness.
+    #[must_use]
+    pub const fn is_witness(&self, peer: &Peer) -> bool {
+        self.enable_witness && peer.is_witness
+    }
 }
 
 impl Default for Config {
@@ -249,6 +260,8 @@ impl Default for Config {
             split_merge_interval_ms: 60 * 60 * 1000,
             affinity_schedule_limit: 0,
             witness_schedule_limit: 4,
+            enable_witness: false,
+            switch_witness_interval_ms: 60 * 60 * 1000,
             hot_region_schedule_limit: 4,
             max_movable_hot_peer_mib: 512,
             max_snapshot_count: 64,

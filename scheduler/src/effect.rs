@@ -52,6 +52,8 @@ pub enum Action {
     ChangePeers(Vec<PeerChange>),
     /// `transfer_leader` to this peer.
     TransferLeader(Peer),
+    /// `switch_witnesses` for this peer, which has its new flag.
+    SwitchWitness(Peer),
     /// `split_region`.
     Split {
         policy: SplitPolicy,

@@ -240,6 +240,16 @@ pub enum Refusal {
     /// The peer is not a voter.
     #[error("peer {0} is not a voter")]
     NotVoter(PeerId),
+    /// A replica of the Region has to become a witness, but the last switch was a short time ago.
+    #[error(
+        "no replica of region {region} becomes a witness for {} more (switch-witness-interval)",
+        Lasting(*left_ms)
+    )]
+    WitnessInterval {
+        region: RegionId,
+        /// Time until the interval ends.
+        left_ms: u64,
+    },
     /// No store may take the replica. The reasons of the single stores come before this one in the list.
     #[error(
         "no store can take a replica of region {region}: {stores} stores were checked, {up} of them are in service{}{}",
@@ -258,7 +268,7 @@ pub enum Refusal {
     /// No other voter may become leader.
     #[error("no other voter of region {0} can lead")]
     NoLeaderTarget(RegionId),
-    /// Removing the peer would leave too few healthy voters.
+    /// Removing the peer or its data would leave too few healthy voters. Where data is at stake, witnesses do not count.
     #[error("region {region} has {healthy} other healthy voters, {needed} are needed")]
     TooFewHealthy {
         region: RegionId,
@@ -339,6 +349,7 @@ pub enum RefusalKind {
     StoreLimit,
     PeerUnhealthy,
     NotVoter,
+    WitnessInterval,
     NoTarget,
     NoLeaderTarget,
     TooFewHealthy,
@@ -394,6 +405,7 @@ impl Refusal {
             Refusal::StoreLimit { .. } => RefusalKind::StoreLimit,
             Refusal::PeerUnhealthy(_) => RefusalKind::PeerUnhealthy,
             Refusal::NotVoter(_) => RefusalKind::NotVoter,
+            Refusal::WitnessInterval { .. } => RefusalKind::WitnessInterval,
             Refusal::NoTarget { .. } => RefusalKind::NoTarget,
             Refusal::NoLeaderTarget(_) => RefusalKind::NoLeaderTarget,
             Refusal::TooFewHealthy { .. } => RefusalKind::TooFewHealthy,

@@ -32,6 +32,7 @@ struct RuleCase {
     regions: Vec<(Vec<u64>, u64)>,
     turns: Vec<RuleEvent>,
     seed: u64,
+    uses_witnesses: bool,
 }
 
 /// An event while the cluster runs.
@@ -119,6 +120,7 @@ fn start() -> impl Strategy<Value = RuleCase> {
             regions,
             turns,
             seed,
+            uses_witnesses: false,
         })
     })
 }
@@ -224,9 +226,40 @@ fn fail_over(cluster: &mut SimCluster, seed: u64) {
     cluster.planner.handle_rules(cluster.now, rules);
 }
 
+/// The same case, in which about half of the rules ask for witnesses. All turns with rules get one for a witness in addition.
+fn with_witnesses(mut case: RuleCase) -> RuleCase {
+    let mut bits = case.seed;
+    for turn in &mut case.turns {
+        let RuleEvent::Rules(rules) = turn else { continue };
+        for rule in rules.iter_mut().filter(|rule| votes(rule.role)) {
+            (rule.is_witness, bits) = (bits & 1 == 1, bits.rotate_right(1));
+        }
+        rules.push(PlacementRule { is_witness: true, ..PlacementRule::new("g1", "", TargetRole::Voter, 1) });
+    }
+    RuleCase { uses_witnesses: true, ..case }
+}
+
+/// True when the Region has as many witnesses as its rules ask for, and none of them leads.
+fn has_its_witnesses(cluster: &SimCluster, region: RegionId) -> bool {
+    let report = cluster.region(region.0);
+    let rules = cluster.planner.rules().applied_to(&report.meta.start_key, &report.meta.end_key);
+    let rules = rules.unwrap_or_default();
+    let is_witness = |rule: &PlacementRule| rule.is_witness && rule.role != TargetRole::Leader;
+    let has_data = rules.iter().any(|rule| votes(rule.role) && !is_witness(rule));
+    let wanted: i64 = rules.iter().filter(|rule| has_data && is_witness(rule)).map(|rule| rule.count).sum();
+    let witnesses = report.meta.peers.iter().filter(|peer| peer.is_witness).count();
+    i64::try_from(witnesses) == Ok(wanted) && !report.leader.is_witness
+}
+
 fn play(start: &RuleCase) -> SimCluster {
     let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
-    let config = Config { default_store_limit, max_store_down_time_ms: 40_000, ..Config::default() };
+    let config = Config {
+        default_store_limit,
+        max_store_down_time_ms: 40_000,
+        enable_witness: start.uses_witnesses,
+        switch_witness_interval_ms: 30_000,
+        ..Config::default()
+    };
     let mut cluster = SimCluster::new(config, start.seed, start.stores.len() as u64);
     cluster.splits = true;
     for (store, labels) in (1..).zip(&start.stores) {
@@ -274,34 +307,49 @@ fn is_final(refusal: &Refusal) -> bool {
     )
 }
 
+fn follows_its_rules_and_then_stays_quiet(start: &RuleCase) -> Result<(), TestCaseError> {
+    let mut cluster = play(start);
+    let mut before = usize::MAX;
+    // A pass that looks for crowded replicas starts every 60 s.
+    for _ in 0..15 {
+        run(&mut cluster, 90_000);
+        if cluster.operators_created() == before {
+            break;
+        }
+        before = cluster.operators_created();
+    }
+    run(&mut cluster, 120_000);
+    prop_assert_eq!(cluster.operators_created(), before, "{:?}", cluster.operator_log().last());
+    for region in cluster.regions.keys() {
+        let why = cluster.planner.explain_region(cluster.now, *region).unwrap();
+        let refusals = || why.now.iter().chain(why.kept.last().map(|noted| &noted.refusal));
+        prop_assert!(why.is_healthy || refusals().any(is_final), "{:?}", why);
+        let satisfied = why.is_healthy.then(|| score(&cluster, *region)).flatten();
+        prop_assert!(satisfied.is_none_or(|score| score.filled == score.peers), "{satisfied:?} {why:?}");
+        prop_assert!(
+            !why.is_healthy || has_its_witnesses(&cluster, *region),
+            "{:?}",
+            cluster.region(region.0)
+        );
+    }
+    // A plan on a plan's result yields nothing, also with another seed and a new index.
+    fail_over(&mut cluster, start.seed ^ 0x5555);
+    run(&mut cluster, 90_000);
+    prop_assert_eq!(cluster.operators_created(), before, "{:?}", cluster.operator_log().last());
+    Ok(())
+}
+
 proptest! {
     #![proptest_config(seeded(25))]
 
     #[test]
     fn every_cluster_follows_its_rules_and_then_stays_quiet(start in start()) {
-        let mut cluster = play(&start);
-        let mut before = usize::MAX;
-        // A pass that looks for crowded replicas starts every 60 s.
-        for _ in 0..15 {
-            run(&mut cluster, 90_000);
-            if cluster.operators_created() == before {
-                break;
-            }
-            before = cluster.operators_created();
-        }
-        run(&mut cluster, 120_000);
-        prop_assert_eq!(cluster.operators_created(), before, "{:?}", cluster.operator_log().last());
-        for region in cluster.regions.keys() {
-            let why = cluster.planner.explain_region(cluster.now, *region).unwrap();
-            let refusals = || why.now.iter().chain(why.kept.last().map(|noted| &noted.refusal));
-            prop_assert!(why.is_healthy || refusals().any(is_final), "{:?}", why);
-            let satisfied = why.is_healthy.then(|| score(&cluster, *region)).flatten();
-            prop_assert!(satisfied.is_none_or(|score| score.filled == score.peers), "{satisfied:?} {why:?}");
-        }
-        // A plan on a plan's result yields nothing, also with another seed and a new index.
-        fail_over(&mut cluster, start.seed ^ 0x5555);
-        run(&mut cluster, 90_000);
-        prop_assert_eq!(cluster.operators_created(), before, "{:?}", cluster.operator_log().last());
+        follows_its_rules_and_then_stays_quiet(&start)?;
+    }
+
+    #[test]
+    fn so_does_every_cluster_with_witnesses(start in start().prop_map(with_witnesses)) {
+        follows_its_rules_and_then_stays_quiet(&start)?;
     }
 }
 
@@ -323,10 +371,30 @@ fn a_new_planner_does_not_count_on_a_store_that_is_down_on_record() {
         ],
         turns: vec![rules(3, "host"), RuleEvent::Kill(2), RuleEvent::Wait(39_000), rules(2, "zone")],
         seed: 1,
+        uses_witnesses: false,
     });
     run(&mut cluster, 300_000);
     let before = cluster.operators_created();
     fail_over(&mut cluster, 2);
     run(&mut cluster, 90_000);
     assert_eq!(cluster.operators_created(), before, "{:?}", cluster.operator_log().last());
+}
+
+#[test]
+fn no_witness_replaces_a_needed_copy_while_a_new_leader_reports_all_peers_as_pending() {
+    let mut cluster = play(&with_witnesses(RuleCase {
+        stores: vec![(2, 1, 0), (1, 1, 1), (2, 1, 0), (1, 1, 0), (2, 1, 0), (1, 1, 0), (0, 1, 0)],
+        regions: vec![(vec![2, 3, 6], 5), (vec![1, 2, 5], 13), (vec![1, 4, 5], 19), (vec![2, 3, 4], 1)],
+        turns: vec![
+            RuleEvent::Drain(5),
+            RuleEvent::Kill(4),
+            RuleEvent::FailOver(0),
+            RuleEvent::Rules(Vec::new()),
+        ],
+        seed: 1_889_062_311_181_252_771,
+        uses_witnesses: true,
+    }));
+    // Such an operator could only wait, and would delay the repair of the lost replica by minutes.
+    run(&mut cluster, 90_000);
+    assert!(!cluster.holds_any(5));
 }

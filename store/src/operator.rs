@@ -89,7 +89,9 @@ fn step_of(answer: &RegionHeartbeatResponse) -> Option<Step> {
 }
 
 fn change_of(change: &ChangePeer) -> OneChange {
-    OneChange { kind: change.change_type, peer: change.peer }
+    // Each peer here stores the data. With the flag, PD would count on a witness where there is none.
+    let peer = change.peer.map(|peer| metapb::Peer { is_witness: false, ..peer });
+    OneChange { kind: change.change_type, peer }
 }
 
 fn meant_for(peer: &Peer, answer: &RegionHeartbeatResponse) -> Result<(), &'static str> {

@@ -126,6 +126,30 @@ async fn replicas_follow_the_rules_also_after_a_change_of_the_leader() -> Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn our_stores_keep_a_full_replica_where_a_witness_is_asked_for() -> Result<()> {
+    let cluster = start().await?;
+    let pd = cluster.client().await?;
+    placed(&cluster, &pd, "", &[0, 1, 2], &[]).await?;
+    done(&cluster, Method::POST, "v1/config", &json!({"enable-witness": "true"})).await?;
+    let disk = |kind: &str| json!([{"key": "disk", "op": "in", "values": [kind]}]);
+    let fast = json!({"group_id": "pd", "id": "default", "role": "voter", "count": 2, "label_constraints": disk("ssd")});
+    accepted(&cluster, Method::POST, "rule", &fast).await?;
+    placed(&cluster, &pd, "", &[0, 1], &[]).await?;
+    let witness = json!({"group_id": "pd", "id": "witness", "role": "voter", "count": 1, "is_witness": true});
+    accepted(&cluster, Method::POST, "rule", &witness).await?;
+    placed(&cluster, &pd, "", &[0, 1, 2], &[]).await?;
+    eventually("PD asks for the switch", TIMEOUT, async || {
+        let operators = done(&cluster, Method::GET, "v1/operators", &Value::Null).await?;
+        ensure!(operators.contains("fix-witness-peer"), "{operators}");
+        Ok(())
+    })
+    .await?;
+    let region = pd.get_region(String::new()).await?.context("no Region")?.region;
+    ensure!(region.peers.iter().all(|peer| !peer.is_witness), "{region:?}");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn labelled_keys_get_a_region_of_their_own_until_the_label_ends() -> Result<()> {
     let mut cluster = start().await?;
     let pd = cluster.client().await?;

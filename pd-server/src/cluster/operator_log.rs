@@ -175,6 +175,7 @@ fn key_bytes(view: &OperatorView) -> usize {
         Step::AddLearner(_)
         | Step::PromoteLearner(_)
         | Step::RemovePeer(_)
+        | Step::SwitchWitness(_)
         | Step::TransferLeader { .. }
         | Step::EnterJoint { .. }
         | Step::LeaveJoint { .. } => 0,
@@ -188,6 +189,8 @@ fn step_name(step: &Step) -> &'static str {
         Step::AddLearner(_) => "add-learner",
         Step::PromoteLearner(_) => "promote-learner",
         Step::RemovePeer(_) => "remove-peer",
+        Step::SwitchWitness(peer) if peer.is_witness => "become-witness",
+        Step::SwitchWitness(_) => "become-non-witness",
         Step::TransferLeader { .. } => "transfer-leader",
         Step::EnterJoint { .. } => "enter-joint",
         Step::LeaveJoint { .. } => "leave-joint",

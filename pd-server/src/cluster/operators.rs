@@ -37,6 +37,7 @@ pub fn kind_bits(view: &OperatorView) -> u32 {
         | Step::EnterJoint { .. }
         | Step::LeaveJoint { .. } => bit("region"),
         Step::TransferLeader { .. } => bit("leader"),
+        Step::SwitchWitness(_) => bit("witness"),
         Step::SplitRegion { .. } | Step::MergeRegion { .. } => 0,
     });
     content.fold(origin, |all, bit| all | bit)

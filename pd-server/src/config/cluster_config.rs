@@ -42,7 +42,7 @@ sections! {
             "the same for the number of keys; 0: 10,000 per MiB of the size", temporary: true;
         split_merge_interval: ReadableDuration = hours(1), AtOnce,
             "time after a split before the new Regions may be merged; a new leader waits for the same time";
-        switch_witness_interval: ReadableDuration = hours(1), NotYet, "shortest time between two changes of a witness";
+        switch_witness_interval: ReadableDuration = hours(1), AtOnce, "time after a witness became a full replica in which its Region gets no witness by a switch";
         enable_one_way_merge: Flag = Flag(false), AtOnce, "merge Regions only into the next one";
         enable_cross_table_merge: Flag = Flag(true), AtOnce,
             "merge Regions with keys of different tables; only key-type table has tables";
@@ -92,7 +92,7 @@ sections! {
         hot_regions_reserved_days: u64 = 7, AtOnce, "days for which records of hot Regions are shown; 0: none are made";
         max_movable_hot_peer_size: i64 = 512, AtOnce, "largest hot peer that is moved, in MiB";
         enable_diagnostic: Flag = Flag(true), Unneeded, "explain why schedulers create no operators";
-        enable_witness: Flag = Flag(false), NotYet, "use witnesses";
+        enable_witness: Flag = Flag(false), AtOnce, "placement rules with `is_witness` get witnesses instead of full replicas";
         slow_store_evicting_affected_store_ratio_threshold: f64 = 0.3, AtOnce,
             "part of the stores that may lose their leaders because they are slow, at least one; by trend, this part must be affected", range: "0..1";
         store_limit_version: String = "v1".into(), AtOnce,
@@ -297,6 +297,9 @@ impl ClusterConfig {
                 .unwrap_or(u64::MAX),
             affinity_schedule_limit: limit(schedule.affinity_schedule_limit),
             witness_schedule_limit: limit(schedule.witness_schedule_limit),
+            enable_witness: schedule.enable_witness.0,
+            switch_witness_interval_ms: u64::try_from(schedule.switch_witness_interval.0.as_millis())
+                .unwrap_or(u64::MAX),
             hot_region_schedule_limit: limit(schedule.hot_region_schedule_limit),
             max_movable_hot_peer_mib: u64::try_from(schedule.max_movable_hot_peer_size).unwrap_or(0),
             max_snapshot_count: schedule.max_snapshot_count,

@@ -70,6 +70,10 @@ fn command_to_wire(cluster_id: u64, command: Command) -> pdpb::RegionHeartbeatRe
             message.transfer_leader =
                 Some(pdpb::TransferLeader { peer: Some(peer_to_wire(&to)), peers: Vec::new() });
         }
+        Action::SwitchWitness(peer) => {
+            let switch = pdpb::SwitchWitness { peer_id: peer.id.0, is_witness: peer.is_witness };
+            message.switch_witnesses = Some(pdpb::BatchSwitchWitness { switch_witnesses: vec![switch] });
+        }
         Action::Split { policy, keys } => {
             let policy = match policy {
                 SplitPolicy::Scan => pdpb::CheckPolicy::Scan,

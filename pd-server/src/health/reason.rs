@@ -77,6 +77,7 @@ fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
         | Refusal::SharesLocation { .. }
         | Refusal::PeerUnhealthy(_)
         | Refusal::NotVoter(_)
+        | Refusal::WitnessInterval { .. }
         | Refusal::NoLeaderTarget(_)
         | Refusal::BadRequest(_) => return (None, None),
     };
@@ -121,6 +122,7 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::BreaksRules { region, .. }
         | Refusal::LabelForbids { region, .. }
         | Refusal::TooFewHealthy { region, .. }
+        | Refusal::WitnessInterval { region, .. }
         | Refusal::TimesOut { region, .. } => (None, Some(*region)),
         Refusal::Halted
         | Refusal::SwitchedOff(_)

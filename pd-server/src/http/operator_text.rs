@@ -42,7 +42,8 @@ pub fn brief(view: &OperatorView) -> String {
             Step::MergeRegion { source, target, .. } => {
                 return format!("merge: region {source} to {target}");
             }
-            Step::TransferLeader { .. } | Step::LeaveJoint { .. } => {}
+            Step::SwitchWitness(_) if view.steps.len() == 1 => return self::step(step),
+            Step::SwitchWitness(_) | Step::TransferLeader { .. } | Step::LeaveJoint { .. } => {}
         }
     }
     promoted.retain(|store| !coming.contains(store));
@@ -76,6 +77,10 @@ pub fn step(step: &Step) -> String {
             format!("promote learner peer {} on store {} to voter", peer.id, peer.store)
         }
         Step::RemovePeer(peer) => format!("remove peer on store {}", peer.store),
+        Step::SwitchWitness(peer) => {
+            let to = if peer.is_witness { "witness" } else { "non-witness" };
+            format!("switch peer {} on store {} to {to}", peer.id, peer.store)
+        }
         Step::TransferLeader { from, to } => {
             format!("transfer leader from store {from} to store {}", to.store)
         }
@@ -153,6 +158,7 @@ fn transfer(steps: &[Step]) -> Option<(u64, u64)> {
         Step::AddLearner(_)
         | Step::PromoteLearner(_)
         | Step::RemovePeer(_)
+        | Step::SwitchWitness(_)
         | Step::EnterJoint { .. }
         | Step::LeaveJoint { .. }
         | Step::SplitRegion { .. }

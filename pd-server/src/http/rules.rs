@@ -10,7 +10,9 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use http::{Response, StatusCode};
-use scheduler::{Peer, PeerFit, PeerId, PeerRole, Place, PlacementRules, RegionFit, RuleName, StoreId};
+use scheduler::{
+    Cause, Peer, PeerFit, PeerId, PeerRole, Place, PlacementRules, RegionFit, RuleName, StoreId,
+};
 use serde::Serialize;
 
 pub use self::write::refused;
@@ -245,7 +247,10 @@ fn fits_of(rules: Vec<RuleRecord>, fit: &RegionFit, scores: &[u64], leader: Peer
     };
     let count = rules.len();
     let fit_of = |(at, (rule, score)): (usize, (RuleRecord, &u64))| {
-        let is_other = |of: &PeerFit| !has_role(&of.peer, &rule.role, leader);
+        let is_other = |of: &PeerFit| {
+            matches!(of.switch, Some(Cause::FixWitness | Cause::FixNonWitness))
+                || !has_role(&of.peer, &rule.role, leader)
+        };
         Fit {
             peers: picked(&|of| fills(of, at)),
             peers_different_role: picked(&|of| fills(of, at) && is_other(of)),

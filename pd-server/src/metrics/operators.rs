@@ -102,6 +102,7 @@ impl Operators {
                 }
                 Step::TransferLeader { .. }
                 | Step::PromoteLearner(_)
+                | Step::SwitchWitness(_)
                 | Step::EnterJoint { .. }
                 | Step::LeaveJoint { .. }
                 | Step::SplitRegion { .. }

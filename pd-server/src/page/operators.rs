@@ -136,7 +136,10 @@ const fn kind(kind: OperatorKind) -> &'static str {
 
 fn stores_of(step: &Step) -> Vec<StoreId> {
     match step {
-        Step::AddLearner(peer) | Step::PromoteLearner(peer) | Step::RemovePeer(peer) => vec![peer.store],
+        Step::AddLearner(peer)
+        | Step::PromoteLearner(peer)
+        | Step::RemovePeer(peer)
+        | Step::SwitchWitness(peer) => vec![peer.store],
         Step::TransferLeader { from, to } => vec![*from, to.store],
         Step::EnterJoint { promote, demote } | Step::LeaveJoint { promote, demote } => {
             promote.iter().chain(demote).map(|peer| peer.store).collect()

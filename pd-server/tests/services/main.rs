@@ -21,3 +21,4 @@ mod safe_points;
 mod scatter;
 mod server;
 mod timestamps;
+mod witnesses;

@@ -13,7 +13,7 @@ use super::contents::contents;
 use super::judge::ENTER_PER_MILLE;
 use super::water_filling::{Demand, Vessel, share_out};
 use crate::cluster::{Cluster, check_has_leaders};
-use crate::index::StoreSlot;
+use crate::index::{ListRole, StoreSlot};
 use crate::model::{OnRecord, StoreHealth, StoreId, StoreState, Time, Weight};
 use crate::operator::TargetRole;
 use crate::rules::{ResolvedList, ResolvedRule, ResolvedRules};
@@ -236,7 +236,9 @@ fn goals(cluster: &Cluster, basis: &Basis) -> Vec<Goal> {
             }
             domains.iter_mut().for_each(|domain| domain.retain(|at| stores[*at].stays));
             domains.retain(|domain| !domain.is_empty());
-            sizes.push(size_demand(rule, content.kib as f64, domains));
+            let witnesses_kib = content.regions * ListRole::Witness.weight_kib(0);
+            let kib = if rule.is_witness { witnesses_kib } else { content.kib };
+            sizes.push(size_demand(rule, kib as f64, domains));
         }
         if limits_leaders {
             leaders.push(leader_demand(list, content.regions as f64, stores));
@@ -333,7 +335,8 @@ fn leader_demand(list: &ResolvedList, regions: f64, stores: &[Participant]) -> D
     let role = if names_leader { TargetRole::Leader } else { TargetRole::Voter };
     let may_lead = |at: &usize| {
         let store = stores[*at];
-        store.stays && list.rules.iter().any(|rule| rule.role == role && rule.allows(store.slot))
+        store.stays
+            && list.rules.iter().any(|rule| rule.role == role && !rule.is_witness && rule.allows(store.slot))
     };
     Demand {
         amount: regions,

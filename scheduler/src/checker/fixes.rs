@@ -28,6 +28,11 @@ pub(super) fn fixes(fit: &RegionFit, config: &Config) -> Fixes {
         fixes.push(PlacementFix::LeaveJoint);
         return fixes;
     }
+    if fit.is_led_by_witness() {
+        // It could send no snapshot for another repair.
+        fixes.push(PlacementFix::TransferLeader);
+        return fixes;
+    }
     if fit.crosses {
         await_learners(fit, true, config, &mut fixes);
         replace(fit, PeerRole::Voter, Cause::ReplaceDownPeer, &mut fixes);
@@ -43,6 +48,7 @@ pub(super) fn fixes(fit: &RegionFit, config: &Config) -> Fixes {
         replace(fit, PeerRole::Voter, cause, &mut fixes);
     }
     fill(fit, true, &mut fixes);
+    switch(fit, false, &mut fixes);
     await_learners(fit, false, config, &mut fixes);
     for cause in [Cause::ReplaceDownPeer, Cause::ReplaceOfflinePeer] {
         replace(fit, PeerRole::Learner, cause, &mut fixes);
@@ -56,7 +62,15 @@ pub(super) fn fixes(fit: &RegionFit, config: &Config) -> Fixes {
         let demoted = fit.peers().iter().find(|p| p.place == Place::Demoting);
         fixes.extend(demoted.map(|p| PlacementFix::Demote(p.peer)));
     }
+    switch(fit, true, &mut fixes);
     fixes
+}
+
+/// Turns peers into witnesses, or witnesses into full replicas.
+fn switch(fit: &RegionFit, to_witness: bool, fixes: &mut Fixes) {
+    for p in fit.peers().iter().filter(|p| p.peer.is_witness != to_witness) {
+        fixes.extend(p.switch.map(|cause| PlacementFix::SwitchWitness { old: p.peer, cause }));
+    }
 }
 
 fn remove_surplus(fit: &RegionFit, fixes: &mut Fixes) {
@@ -116,9 +130,12 @@ fn replace(fit: &RegionFit, role: PeerRole, cause: Cause, fixes: &mut Fixes) {
     }
 }
 
-/// Fills the places without a peer: those of voters, or those of learners.
+/// Fills the places without a peer: those of voters, or those of learners. Witnesses come last, because they could take the
+/// only store that is left for the data.
 fn fill(fit: &RegionFit, votes: bool, fixes: &mut Fixes) {
-    for (rule, of_rule) in fit.rules().iter().enumerate() {
+    let rules =
+        |is_witness| fit.rules().iter().enumerate().filter(move |(_, of)| of.is_witness == is_witness);
+    for (rule, of_rule) in rules(false).chain(rules(true)) {
         if of_rule.empty > 0 && votes == (of_rule.role != TargetRole::Learner) {
             let learner = ready(fit, rule).filter(|_| votes);
             fixes.push(match learner {

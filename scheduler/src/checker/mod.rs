@@ -44,6 +44,8 @@ pub(crate) enum PlacementFix {
     TransferLeader,
     /// Take the vote of a peer whose rule asks for a learner.
     Demote(Peer),
+    /// Turn a peer into a witness, or a witness into a full replica.
+    SwitchWitness { old: Peer, cause: Cause },
 }
 
 impl PlacementFix {
@@ -67,6 +69,7 @@ impl PlacementFix {
             | PlacementFix::Promote { .. }
             | PlacementFix::WaitFor { .. }
             | PlacementFix::TransferLeader
+            | PlacementFix::SwitchWitness { .. }
             | PlacementFix::Demote(_) => return None,
         };
         Some(Opening { vacancy, rule })
@@ -82,9 +85,10 @@ impl PlacementFix {
             PlacementFix::Add { .. } | PlacementFix::Replace { .. } | PlacementFix::Remove { .. } => {
                 &[CheckerName::Rule, CheckerName::Replica]
             }
-            PlacementFix::WaitFor { .. } | PlacementFix::TransferLeader | PlacementFix::Demote(_) => {
-                &[CheckerName::Rule]
-            }
+            PlacementFix::WaitFor { .. }
+            | PlacementFix::TransferLeader
+            | PlacementFix::SwitchWitness { .. }
+            | PlacementFix::Demote(_) => &[CheckerName::Rule],
         };
         checkers.iter().try_for_each(|checker| cluster.check_checker(*checker, now))?;
         self.switched_off(&cluster.config).map_or(Ok(()), |item| Err(Refusal::SwitchedOff(item)))
@@ -101,6 +105,7 @@ impl PlacementFix {
             | PlacementFix::Split
             | PlacementFix::Remove { .. }
             | PlacementFix::TransferLeader
+            | PlacementFix::SwitchWitness { .. }
             | PlacementFix::Demote(_) => None,
         }
     }
@@ -127,6 +132,7 @@ impl PlacementFix {
             | PlacementFix::Split
             | PlacementFix::WaitFor { .. }
             | PlacementFix::TransferLeader
+            | PlacementFix::SwitchWitness { .. }
             | PlacementFix::Demote(_) => return None,
         };
         (!is_on).then_some(item)
@@ -169,7 +175,9 @@ fn repairs(region: &RegionView, fit: &RegionFit, cluster: &Cluster) -> SmallVec<
     if next.is_empty() {
         next.extend(all.first().copied());
     }
-    if cluster.rules_of(region).is_configured && !fit.crosses {
+    // The first repair may wait for a witness to get its data.
+    let switches = fit.peers().iter().any(|p| p.switch.is_some());
+    if cluster.rules_of(region).is_configured && !fit.crosses && !switches {
         next.truncate(1);
     }
     next

@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 use super::{PlacementFix, recheck};
 use crate::cluster::{
     Cluster, Opening, choose_any_leader, choose_fitting_leader, choose_next_leader, choose_store, may_lead,
-    substitutes,
+    may_take, substitutes,
 };
 use crate::effect::SplitPolicy;
 use crate::explain::Subject;
@@ -48,7 +48,8 @@ pub(crate) fn repair_next(control: &mut OperatorController, now: Time, count: us
 }
 
 /// Starts the first repair that need not wait. While a lost or missing voter waits for a store, no learner is added: its
-/// snapshot would delay the voter by minutes, and the Region could lose its majority.
+/// snapshot would delay the voter by minutes, and the Region could lose its majority. No witness is added either, because it
+/// could take the store that the voter waits for.
 fn repair_or_note(
     control: &mut OperatorController,
     now: Time,
@@ -59,8 +60,9 @@ fn repair_or_note(
     let (mut first, mut is_stuck, mut voter_waits) = (None, true, false);
     for fix in fixes {
         let rules = &control.cluster.rules_of(view).rules;
-        let votes = fix.rule().and_then(|nth| rules.get(nth)).map(ResolvedRule::votes);
-        if voter_waits && votes == Some(false) {
+        let rule = fix.rule().and_then(|nth| rules.get(nth));
+        let votes = rule.map(ResolvedRule::votes);
+        if voter_waits && rule.is_some_and(|rule| !rule.votes() || rule.is_witness) {
             continue;
         }
         let mut stores = Vec::new();
@@ -75,7 +77,10 @@ fn repair_or_note(
             Err(refusal) => {
                 let is_final = matches!(
                     refusal,
-                    Refusal::NoTarget { .. } | Refusal::BreaksRules { .. } | Refusal::NoLeaderTarget(_)
+                    Refusal::NoTarget { .. }
+                        | Refusal::BreaksRules { .. }
+                        | Refusal::NoLeaderTarget(_)
+                        | Refusal::WitnessInterval { .. }
                 );
                 // A voter on a store that its rule does not allow still works.
                 let is_misplaced =
@@ -122,13 +127,21 @@ pub(crate) fn steps_of(
     let mut newcomer = || {
         let weight = cluster.weight_kib(slot);
         let opening = fix.opening().ok_or(Refusal::NothingToDo(view.meta.id))?;
-        let store = choose_store(cluster, view, opening, weight, now, stores).or_else(|refusal| {
+        let is_witness = |opening: Opening| {
+            cluster.rules_of(view).rules.get(opening.rule).is_some_and(|rule| rule.is_witness)
+        };
+        let peer = |store, filled| Peer {
+            // The peer that changes its rule may have to drop its data, or may have none. The new one has it then.
+            is_witness: is_witness(opening) && is_witness(filled),
+            ..Peer::learner(PeerId(0), store)
+        };
+        let chosen = choose_store(cluster, view, opening, weight, now, stores);
+        chosen.map(|store| peer(store, opening)).or_else(|refusal| {
             let others = substitutes(cluster, view, opening.rule, now).into_iter();
             let mut openings = others.map(|rule| Opening { rule, ..opening });
             let chosen = |other| choose_store(cluster, view, other, weight, now, &mut Vec::new()).ok();
-            openings.find_map(chosen).ok_or(refusal)
-        })?;
-        Ok(Peer::learner(PeerId(0), store))
+            openings.find_map(|other| Some(peer(chosen(other)?, other))).ok_or(refusal)
+        })
     };
     match fix {
         PlacementFix::LeaveJoint => {
@@ -165,7 +178,11 @@ pub(crate) fn steps_of(
         }
         PlacementFix::WaitFor { learner, .. } => Err(Refusal::PeerUnhealthy(learner)),
         PlacementFix::TransferLeader => {
-            let to = choose_fitting_leader(cluster, view, now)?;
+            let to = if cluster.config.is_witness(&view.leader) {
+                choose_any_leader(cluster, view, view.leader.id, now)?
+            } else {
+                choose_fitting_leader(cluster, view, now)?
+            };
             Ok((Cause::FixLeaderRole, vec![Step::TransferLeader { from: view.leader.store, to }]))
         }
         PlacementFix::Demote(old) => {
@@ -173,7 +190,33 @@ pub(crate) fn steps_of(
             let next = choose_next_leader(cluster, view, old.id, now)?;
             Ok((Cause::DemoteVoter, build::demote(view, old, next)))
         }
+        PlacementFix::SwitchWitness { old, cause } => {
+            let new = Peer { is_witness: !old.is_witness, ..old };
+            check_switch(&new, cluster, now, slot, view)?;
+            Ok((cause, vec![Step::SwitchWitness(new)]))
+        }
     }
+}
+
+/// Checks whether the switch of a peer to this witness flag may start now.
+fn check_switch(
+    new: &Peer,
+    cluster: &Cluster,
+    now: Time,
+    slot: Slot,
+    view: &RegionView,
+) -> Result<(), Refusal> {
+    let region = view.meta.id;
+    guard::check_switch(new, view, cluster, now)?;
+    if !new.is_witness {
+        let store = cluster.stores.get(new.store).ok_or(Refusal::UnknownStore(new.store))?;
+        return may_take(cluster, store, cluster.weight_kib(slot), now);
+    }
+    if view.leader.id == new.id {
+        // The repair that transfers the leadership was tried before.
+        return Err(Refusal::NoLeaderTarget(region));
+    }
+    cluster.witness_switches.check(region, now, cluster.config.switch_witness_interval_ms)
 }
 
 /// The steps that replace `old` by `new` in a repair. If `old` is the leader, a voter that the rules want to lead takes
@@ -203,6 +246,9 @@ pub(crate) fn replace_steps(
 ) -> Result<Vec<Step>, Refusal> {
     if view.leader.id == old.id && next_leader.is_none() {
         let (Newcomer::Present(peer) | Newcomer::New(peer)) = new;
+        if cluster.config.is_witness(&peer) {
+            return Err(Refusal::NoLeaderTarget(view.meta.id));
+        }
         let store = cluster.stores.get(peer.store).ok_or(Refusal::UnknownStore(peer.store))?;
         may_lead(cluster, store, now)?;
     }

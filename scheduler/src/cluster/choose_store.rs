@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Cluster, Store, may_take};
 use crate::config::KeyRange;
-use crate::index::StoreSlot;
+use crate::index::{ListRole, StoreSlot};
 use crate::model::{NodeState, RegionView, StoreId, StoreState, Time};
 use crate::operator::Cause;
 use crate::placement::{self, PeerFit, RegionFit};
@@ -132,6 +132,7 @@ pub(crate) fn choose_store(
     let Opening { vacancy, rule } = opening.into();
     let list = cluster.rules_of(region);
     let rule = list.rules.get(rule).unwrap_or(&list.rules[0]);
+    let weight_kib = if rule.is_witness { ListRole::Witness.weight_kib(weight_kib) } else { weight_kib };
     let mut best: Option<(StoreRank, u64, StoreId)> = None;
     let mut later: Option<Refusal> = None;
     let mut better: Option<(u64, Refusal)> = None;
@@ -152,7 +153,9 @@ pub(crate) fn choose_store(
         let is_full = cluster.disk_cap_kib(store, cluster.recent_density).is_some_and(|cap| after > cap);
         // Otherwise, the replica would move there later.
         let is_apart = group.is_some_and(|group| !group.stores.contains(&id));
-        let rank = (crowding, is_full, is_apart, store.weights.region.scale(after));
+        // Witnesses hardly change the size of a store, so the smallest store would get them all.
+        let load = if rule.is_witness { cluster.virtual_count(id) } else { after };
+        let rank = (crowding, is_full, is_apart, store.weights.region.scale(load));
         // The checks cost more than the rank, and most stores rank behind an earlier one.
         if best.is_some_and(|(best, ..)| best < rank) {
             continue;

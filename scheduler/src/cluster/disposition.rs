@@ -122,11 +122,21 @@ pub(crate) fn check_senders(
     for step in steps {
         match step {
             Step::TransferLeader { to, .. } => leader = to.store,
-            Step::AddLearner(_) => {
+            Step::AddLearner(peer) => {
+                let i = cluster.influence_on(leader);
+                check_in_flight(
+                    cluster,
+                    leader,
+                    (i.outgoing, i.outgoing_kib),
+                    cluster.peer_kib(peer, weight_kib),
+                )?;
+            }
+            Step::SwitchWitness(peer) if !peer.is_witness => {
                 let i = cluster.influence_on(leader);
                 check_in_flight(cluster, leader, (i.outgoing, i.outgoing_kib), weight_kib)?;
             }
             Step::PromoteLearner(_)
+            | Step::SwitchWitness(_)
             | Step::RemovePeer(_)
             | Step::EnterJoint { .. }
             | Step::LeaveJoint { .. }

@@ -14,6 +14,7 @@ mod scheduler_name;
 mod slow_stores;
 mod stores;
 mod substitutes;
+mod witness_switches;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -57,6 +58,7 @@ use crate::refusal::Refusal;
 use crate::rules::{ConfiguredRule, PlacementRules, RegionLabels, ResolvedList, ResolvedRule, ResolvedRules};
 use limits::{Limits, mib};
 use pauses::Pauses;
+use witness_switches::WitnessSwitches;
 
 /// How the running operators will still change a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -119,6 +121,8 @@ pub(crate) struct Cluster {
     pub slow: SlowStores,
     /// Stores that can have the Regions of affinity groups.
     pub group_stores: GroupStores,
+    /// Regions whose replicas may not become witnesses yet.
+    pub witness_switches: WitnessSwitches,
     /// Where searches start. It changes, so that each of many equal candidates has its turn.
     pub rotation: usize,
     /// [`Cluster::density`] at the last periodic work. Reading all stores for each new replica would take too long.
@@ -165,6 +169,7 @@ impl Cluster {
             heat: Heat::default(),
             slow: SlowStores::default(),
             group_stores: GroupStores::default(),
+            witness_switches: WitnessSwitches::default(),
             rotation,
             recent_density: Density::UNKNOWN,
             influence: BTreeMap::new(),
@@ -177,6 +182,7 @@ impl Cluster {
     pub fn configure(&mut self, config: Config) {
         self.stores.set_location_labels(&config.location_labels);
         self.heat.set_rates_min(config.scheduler_settings.hot_rates_min);
+        self.index.list_witnesses(config.enable_witness);
         self.config = config;
         self.resolve_rules(Arc::clone(self.rules.written()));
     }
@@ -191,7 +197,7 @@ impl Cluster {
         };
         let labels = |id: &StoreId| self.stores.get(*id).map(|store| &store.meta.labels[..]);
         let labels: Vec<_> = self.index.store_ids().iter().map(labels).collect();
-        let resolved = ResolvedRules::new(written, configured, &labels);
+        let resolved = ResolvedRules::new(written, configured, self.config.enable_witness, &labels);
         let has_changed = resolved != *self.rules;
         if has_changed {
             self.rules = Arc::new(resolved);
@@ -335,7 +341,9 @@ impl Cluster {
     pub fn is_plainly_satisfied(&self, report: &RegionReport, slot: Slot, now: Time) -> bool {
         let RegionMeta { start_key, end_key, peers, .. } = &report.meta;
         let are_healthy = report.down.is_empty() && report.pending.is_empty();
-        if !are_healthy || peers.iter().any(|peer| peer.role != PeerRole::Voter) {
+        if !are_healthy
+            || peers.iter().any(|peer| peer.role != PeerRole::Voter || self.config.is_witness(peer))
+        {
             return false;
         }
         let voters: SmallVec<[StoreSlot; 4]> =
@@ -472,6 +480,11 @@ impl Cluster {
         self.index.weight_kib(slot)
     }
 
+    /// The weight of a peer whose Region has this weight.
+    pub fn peer_kib(&self, peer: &Peer, region_kib: u64) -> u64 {
+        if self.config.is_witness(peer) { ListRole::Witness.weight_kib(region_kib) } else { region_kib }
+    }
+
     /// The average over the whole cluster, so that a single disk that frees its space late hardly changes it.
     pub fn density(&self) -> Density {
         let known = |s: &&Store| s.stats.capacity_bytes > 0 && s.exclusive_label().is_none();
@@ -536,12 +549,18 @@ impl Cluster {
     /// The store limit that the step uses, and how many units of it. None for a step that uses none.
     pub fn load_of(&self, step: &Step, weight_kib: u64, now: Time) -> Option<(StoreId, LimitKind, u64)> {
         match step {
-            Step::AddLearner(peer) => Some((peer.store, LimitKind::AddPeer, limits::price(mib(weight_kib)))),
+            Step::AddLearner(peer) => {
+                Some((peer.store, LimitKind::AddPeer, limits::price(mib(self.peer_kib(peer, weight_kib)))))
+            }
+            Step::SwitchWitness(peer) => {
+                let kind = if peer.is_witness { LimitKind::RemovePeer } else { LimitKind::AddPeer };
+                Some((peer.store, kind, limits::price(mib(weight_kib))))
+            }
             Step::RemovePeer(peer) => {
                 let store = self.stores.get(peer.store);
                 let is_down = store.is_some_and(|s| s.health(now, &self.config).is_dead());
                 let price = if is_down { limits::price_off_dead } else { limits::price };
-                Some((peer.store, LimitKind::RemovePeer, price(mib(weight_kib))))
+                Some((peer.store, LimitKind::RemovePeer, price(mib(self.peer_kib(peer, weight_kib)))))
             }
             Step::PromoteLearner(_)
             | Step::TransferLeader { .. }

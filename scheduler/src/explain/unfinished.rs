@@ -206,6 +206,7 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::PendingPeers { .. }
         | Refusal::MovesInFlight { .. }
         | Refusal::PeerUnhealthy(_)
+        | Refusal::WitnessInterval { .. }
         // A label stops no repair.
         | Refusal::LabelForbids { .. }
         | Refusal::BadRequest(_) => false,

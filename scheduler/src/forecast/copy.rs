@@ -61,6 +61,7 @@ fn unhindered(config: &Config) -> Config {
         replica_schedule_limit: config.replica_schedule_limit.min(OPERATORS_MAX),
         affinity_schedule_limit: config.affinity_schedule_limit.min(OPERATORS_MAX),
         witness_schedule_limit: config.witness_schedule_limit.min(OPERATORS_MAX),
+        switch_witness_interval_ms: 0,
         max_merge_region_kib: 0,
         max_affinity_merge_region_kib: 0,
         default_store_limit: StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED },

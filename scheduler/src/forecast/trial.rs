@@ -165,7 +165,11 @@ impl Trial {
         // A moved replica counts once before and once after.
         self.removed += before.meta.peers.len().saturating_sub(after.len()) as u64;
         let Cluster { stores, config, .. } = &mut self.planner.control.cluster;
-        for peer in after.iter().filter(|peer| before.meta.peer_on(peer.store).is_none()) {
+        let has_data =
+            |peers: &[Peer], store| peers.iter().any(|p| p.store == store && !config.is_witness(p));
+        let is_only_in =
+            |these: &[Peer], those: &[Peer], store| has_data(these, store) && !has_data(those, store);
+        for peer in after.iter().filter(|peer| is_only_in(after, &before.meta.peers, peer.store)) {
             self.moves += 1;
             self.moved_bytes += before.size_bytes;
             self.work.entry(peer.store).or_default().received_bytes += before.size_bytes;
@@ -174,7 +178,7 @@ impl Trial {
                 store.stats.available_bytes = store.stats.available_bytes.saturating_sub(disk_bytes);
             }
         }
-        let is_gone = |peer: &&Peer| after.iter().all(|other| other.store != peer.store);
+        let is_gone = |peer: &&Peer| is_only_in(&before.meta.peers, after, peer.store);
         for peer in before.meta.peers.iter().filter(is_gone) {
             let Some(store) = stores.get_mut(peer.store) else { continue };
             store.stats.used_bytes = store.stats.used_bytes.saturating_sub(disk_bytes);

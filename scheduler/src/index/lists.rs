@@ -215,7 +215,7 @@ impl RoleList {
 
 #[derive(Debug, Default)]
 pub(crate) struct StoreLists {
-    roles: [RoleList; 3],
+    roles: [RoleList; ListRole::ALL.len()],
     /// Number of pending replicas on the store.
     pub pending: u64,
 }
@@ -241,16 +241,17 @@ impl StoreLists {
     }
 
     pub fn insert(&mut self, role: ListRole, id: RegionId, slot: Slot, weight_kib: u64) {
-        self.roles[role.place()].insert(id, slot, weight_kib);
+        self.roles[role.place()].insert(id, slot, role.weight_kib(weight_kib));
     }
 
     pub fn remove(&mut self, role: ListRole, id: RegionId, weight_kib: u64) {
-        self.roles[role.place()].remove(id, weight_kib);
+        self.roles[role.place()].remove(id, role.weight_kib(weight_kib));
     }
 
     /// Changes the weight of a Region that is in the list.
     pub fn reweigh(&mut self, role: ListRole, id: RegionId, slot: Slot, from_kib: u64, to_kib: u64) {
         let list = &mut self.roles[role.place()];
+        let (from_kib, to_kib) = (role.weight_kib(from_kib), role.weight_kib(to_kib));
         if bucket_of(from_kib) == bucket_of(to_kib) {
             list.weight_kib = list.weight_kib - from_kib + to_kib;
         } else {

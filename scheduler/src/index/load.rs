@@ -106,7 +106,8 @@ impl Loading {
             if store >= self.listed.len() {
                 self.listed.resize_with(store + 1, Default::default);
             }
-            let role = ListRole::of(peer, report.leader.id);
+            // The planner lists the witnesses later, when it knows the configuration.
+            let role = ListRole::of(peer, report.leader.id, false);
             self.listed[store][role.place()].push(Listed { id: report.meta.id, slot, weight_kib });
         }
     }

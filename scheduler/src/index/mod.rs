@@ -90,6 +90,8 @@ pub(crate) struct Index {
     store_ids: Vec<StoreId>,
     store_slots: BTreeMap<StoreId, StoreSlot>,
     lists: Vec<StoreLists>,
+    /// True when witnesses have the role [`ListRole::Witness`].
+    lists_witnesses: bool,
     /// Number of holes. With 0, every key has a Region.
     holes: usize,
     total_weight_kib: u64,
@@ -127,6 +129,7 @@ impl Index {
             store_ids: Vec::new(),
             store_slots: BTreeMap::new(),
             lists: Vec::new(),
+            lists_witnesses: false,
             holes: 1,
             total_weight_kib: 0,
             dropped: Vec::new(),
@@ -187,6 +190,25 @@ impl Index {
         }
     }
 
+    /// Sets whether witnesses have lists of their own. A change reads all Regions.
+    pub fn list_witnesses(&mut self, is_on: bool) {
+        if self.lists_witnesses == is_on {
+            return;
+        }
+        let of_page = |page: &Page| -> Vec<Slot> {
+            (0..page.len()).filter(|at| page.has_witness(*at)).map(|at| page.entries()[at].slot).collect()
+        };
+        let slots: Vec<Slot> = self.pages().flat_map(of_page).collect();
+        slots.iter().for_each(|slot| self.unlist(*slot));
+        self.lists_witnesses = is_on;
+        for slot in slots {
+            let (page, at) = self.page_of(slot);
+            let replicas: Replicas = roles_on(page, at, &self.store_ids, is_on).collect();
+            self.line(slot).placement.store(placement::pack(&replicas), Relaxed);
+            self.list(slot);
+        }
+    }
+
     /// The Regions of a store. None for an unknown store.
     pub fn store(&self, store: StoreId) -> Option<&StoreLists> {
         self.store_slots.get(&store).map(|slot| &self.lists[slot.0 as usize])
@@ -228,7 +250,7 @@ impl Index {
             return replicas.collect();
         }
         let (page, at) = self.page_of(slot);
-        roles_on(page, at, &self.store_ids).collect()
+        roles_on(page, at, &self.store_ids, self.lists_witnesses).collect()
     }
 
     /// First key of the Region.
@@ -243,10 +265,10 @@ impl Index {
         KeyRange { start_key: page.start_key(at), end_key: page.end_key_of(at) }
     }
 
-    /// The numbers of the Region's stores, if all its peers are voters outside a joint change.
+    /// The numbers of the Region's stores, if all its peers are voters outside a joint change, and none is listed as a witness.
     pub fn plain_voters(&self, slot: Slot) -> Option<&[StoreSlot]> {
         let (page, at) = self.page_of(slot);
-        page.plain_voters(at)
+        page.plain_voters(at).filter(|_| !(self.lists_witnesses && page.has_witness(at)))
     }
 
     /// A copy of everything that the index knows about the Region.
@@ -426,7 +448,7 @@ impl Index {
     fn fill_line(&mut self, slot: Slot, report: &RegionReport, stores: &[StoreSlot], print: u64, now: Time) {
         let line = self.columns.line(slot);
         let leader = report.leader.id;
-        let roles = report.meta.peers.iter().map(|p| ListRole::of(p, leader));
+        let roles = report.meta.peers.iter().map(|p| ListRole::of(p, leader, self.lists_witnesses));
         let replicas: Replicas = stores.iter().copied().zip(roles).collect();
         line.placement.store(placement::pack(&replicas), Relaxed);
         line.fingerprint.store(print, Relaxed);
@@ -479,7 +501,7 @@ impl Index {
             Some(replicas) => replicas.for_each(reweigh),
             None => {
                 let (page, at) = page_of(&self.directory, &self.columns, slot);
-                roles_on(page, at, &self.store_ids).for_each(&mut reweigh);
+                roles_on(page, at, &self.store_ids, self.lists_witnesses).for_each(&mut reweigh);
             }
         }
     }
@@ -531,9 +553,10 @@ fn roles_on<'a>(
     page: &'a Page,
     at: usize,
     names: &'a [StoreId],
+    lists_witnesses: bool,
 ) -> impl Iterator<Item = (StoreSlot, ListRole)> + 'a {
     let leader = page.leader(at, names).id;
-    let roles = page.peers(at, names).map(move |p| ListRole::of(&p, leader));
+    let roles = page.peers(at, names).map(move |p| ListRole::of(&p, leader, lists_witnesses));
     page.stores(at).iter().copied().zip(roles)
 }
 

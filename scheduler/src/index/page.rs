@@ -200,6 +200,11 @@ impl Page {
         &self.stores[self.peer_range(at)]
     }
 
+    /// True when a peer of the Region is a witness.
+    pub fn has_witness(&self, at: usize) -> bool {
+        self.roles[self.peer_range(at)].iter().any(|role| role & WITNESS != 0)
+    }
+
     /// The peers of the Region. `names` are the store IDs, indexed by store number.
     pub fn peers<'a>(&'a self, at: usize, names: &'a [StoreId]) -> impl ExactSizeIterator<Item = Peer> + 'a {
         self.peer_range(at).map(|i| {

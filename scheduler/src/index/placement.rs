@@ -3,6 +3,7 @@
 
 use smallvec::SmallVec;
 
+use super::WEIGHT_KIB_MIN;
 use crate::model::{Peer, PeerId, PeerRole};
 
 /// Number of a store in the index.
@@ -17,14 +18,19 @@ pub(crate) enum ListRole {
     Follower,
     /// Has no vote.
     Learner,
+    /// Stores no data and does not lead. It may have a vote.
+    Witness,
 }
 
 impl ListRole {
-    pub const ALL: [ListRole; 3] = [ListRole::Leader, ListRole::Follower, ListRole::Learner];
+    pub const ALL: [ListRole; 4] =
+        [ListRole::Leader, ListRole::Follower, ListRole::Learner, ListRole::Witness];
 
-    pub fn of(peer: &Peer, leader: PeerId) -> ListRole {
+    /// Without `lists_witnesses`, a witness is listed like a full replica.
+    pub fn of(peer: &Peer, leader: PeerId, lists_witnesses: bool) -> ListRole {
         match peer.role {
             _ if peer.id == leader => ListRole::Leader,
+            _ if peer.is_witness && lists_witnesses => ListRole::Witness,
             PeerRole::Learner => ListRole::Learner,
             PeerRole::Voter | PeerRole::IncomingVoter | PeerRole::DemotingVoter => ListRole::Follower,
         }
@@ -35,7 +41,13 @@ impl ListRole {
             ListRole::Leader => 0,
             ListRole::Follower => 1,
             ListRole::Learner => 2,
+            ListRole::Witness => 3,
         }
+    }
+
+    /// The weight of a replica in this role. A witness weighs as much as an empty Region.
+    pub const fn weight_kib(self, region_kib: u64) -> u64 {
+        if matches!(self, ListRole::Witness) { WEIGHT_KIB_MIN } else { region_kib }
     }
 }
 
@@ -54,7 +66,7 @@ pub(crate) fn pack(replicas: &[(StoreSlot, ListRole)]) -> u64 {
     replicas.iter().enumerate().fold(0, |packed, (i, (store, role))| {
         // Role 0 marks an empty place.
         let role = role.place() as u64 + 1;
-        packed | u64::from(store.0) << (16 * i) | role << (48 + 2 * i)
+        packed | u64::from(store.0) << (16 * i) | role << (48 + 3 * i)
     })
 }
 
@@ -64,10 +76,11 @@ pub(crate) fn unpack(packed: u64) -> Option<impl Iterator<Item = (StoreSlot, Lis
         return None;
     }
     Some((0..NARROW_MAX).filter_map(move |i| {
-        let role = match packed >> (48 + 2 * i) & 3 {
+        let role = match packed >> (48 + 3 * i) & 7 {
             1 => ListRole::Leader,
             2 => ListRole::Follower,
             3 => ListRole::Learner,
+            4 => ListRole::Witness,
             _ => return None,
         };
         Some((StoreSlot((packed >> (16 * i) & 0xffff) as u16), role))
@@ -81,7 +94,7 @@ mod tests {
     #[test]
     fn three_replicas_come_back_as_they_went_in() {
         let replicas = vec![
-            (StoreSlot(0), ListRole::Follower),
+            (StoreSlot(0), ListRole::Witness),
             (StoreSlot(u16::MAX), ListRole::Leader),
             (StoreSlot(7), ListRole::Learner),
         ];

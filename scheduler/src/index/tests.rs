@@ -58,7 +58,7 @@ impl Index {
                     .collect();
                 assert_eq!(
                     lists.role(role).weight_kib,
-                    real.iter().map(|s| self.weight_kib(*s)).sum::<u64>()
+                    real.iter().map(|s| role.weight_kib(self.weight_kib(*s))).sum::<u64>()
                 );
                 assert_eq!(lists.role(role).count, real.len() as u64);
                 listed.sort_unstable();

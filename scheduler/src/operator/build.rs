@@ -85,7 +85,8 @@ pub(crate) fn leave_joint(region: &RegionView, next_leader: Option<Peer>) -> Vec
 }
 
 /// Moves the replicas to exactly the stores of `targets`. A peer with ID 0 in `targets` is new. `next_leader` is the
-/// leader afterwards. With none, the current leader stays, and it must stay a voter.
+/// leader afterwards. With none, the current leader stays, and it must stay a voter. Witnesses get their data first, and
+/// replicas drop theirs last.
 pub(crate) fn rearrange(region: &RegionView, targets: &[Peer], next_leader: Option<Peer>) -> Vec<Step> {
     let is_voter = |peer: &Peer| region.meta.peer(peer.id).is_some_and(|p| p.role == PeerRole::Voter);
     let stays_voter =
@@ -119,7 +120,13 @@ pub(crate) fn rearrange(region: &RegionView, targets: &[Peer], next_leader: Opti
     }
     let goes = |p: &&Peer| !targets.iter().any(|t| t.store == p.store);
     steps.extend(region.meta.peers.iter().filter(goes).map(|p| Step::RemovePeer(as_learner(*p))));
-    steps
+    let switches = |is_witness: bool| {
+        let differs = move |t: &&Peer| {
+            t.is_witness == is_witness && region.meta.peer(t.id).is_some_and(|p| p.is_witness != is_witness)
+        };
+        targets.iter().filter(differs).map(|t| Step::SwitchWitness(*t))
+    };
+    switches(false).chain(steps).chain(switches(true)).collect()
 }
 
 pub(crate) const fn as_voter(peer: Peer) -> Peer {

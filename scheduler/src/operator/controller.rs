@@ -242,6 +242,11 @@ impl OperatorController {
             self.end(now, running, vec![OperatorChange::Ended(reason)]);
             return;
         }
+        if step.and_then(Step::receiver).is_some() && self.cluster.config.is_witness(&view.leader) {
+            let reason = EndReason::Cancelled("a witness leads the region and has no data to send");
+            self.end(now, running, vec![OperatorChange::Ended(reason)]);
+            return;
+        }
         if self.gives_way(now, &running.operator, view) {
             let reason = EndReason::Cancelled("a replica is lost and its repair goes first");
             self.end(now, running, vec![OperatorChange::Ended(reason)]);
@@ -252,7 +257,7 @@ impl OperatorController {
             self.notes.refused(Subject::Region(view.meta.id), why.clone(), now);
         }
         running.next_check = running.operator.next_check().max(now.after_ms(1));
-        let influence = running.operator.influence(view);
+        let influence = running.operator.influence(view, &self.cluster);
         self.cluster.change_influence(&running.influence, &influence);
         running.influence = influence;
         self.running.insert(running);
@@ -276,6 +281,7 @@ impl OperatorController {
             | PlacementFix::Promote { .. }
             | PlacementFix::WaitFor { .. }
             | PlacementFix::TransferLeader
+            | PlacementFix::SwitchWitness { .. }
             | PlacementFix::Demote(_) => false,
         });
         lost.is_some_and(|fix| {
@@ -288,6 +294,7 @@ impl OperatorController {
         self.cluster.change_influence(&running.influence, &[]);
         let operator = running.operator;
         let is_finished = changes.contains(&OperatorChange::Finished);
+        self.note_witness_switch(&operator, &changes, now);
         for change in changes {
             let how = match &change {
                 OperatorChange::Finished => Some(format!("{}: finished", operator.cause)),
@@ -310,6 +317,18 @@ impl OperatorController {
         if !checker::recheck(&view, &mut self.cluster, now).is_empty() {
             // Repair this Region first.
             self.cluster.unhealthy.continue_with(operator.region);
+        }
+    }
+
+    /// Starts `switch-witness-interval` after a witness was to get data, and after a store has ignored the command to become a
+    /// witness. Otherwise, the operators for such a store would keep all other repairs waiting.
+    fn note_witness_switch(&mut self, operator: &Operator, changes: &[OperatorChange], now: Time) {
+        let Some(Step::SwitchWitness(peer)) = operator.steps.last() else { return };
+        let is_late =
+            |change: &OperatorChange| matches!(change, OperatorChange::Ended(EndReason::StepTimedOut { .. }));
+        if !peer.is_witness || changes.iter().any(is_late) {
+            let interval_ms = self.cluster.config.switch_witness_interval_ms;
+            self.cluster.witness_switches.note(operator.region, now, interval_ms);
         }
     }
 

@@ -48,6 +48,7 @@ pub(super) fn check_pending(step: &Step, region: &RegionView, leader_knows: bool
         Step::RemovePeer(old) => votes(old.id),
         Step::EnterJoint { demote, .. } => !demote.is_empty(),
         Step::AddLearner(_)
+        | Step::SwitchWitness(_)
         | Step::PromoteLearner(_)
         | Step::TransferLeader { .. }
         | Step::LeaveJoint { .. }
@@ -75,8 +76,12 @@ pub(super) fn may_go(
         Step::PromoteLearner(peer) => works(peer),
         Step::EnterJoint { promote, demote } => {
             promote.iter().try_for_each(works)?;
-            check_exchange(promote.len(), demote, region.meta.id, &cluster.fit(region, &[], now))
+            let fit = cluster.fit(region, &[], now);
+            check_exchange(promote.len(), demote, region.meta.id, &fit)?;
+            check_copies(promote, demote, region.meta.id, &fit)
         }
+        Step::SwitchWitness(_) if step.action(region).is_none() => Ok(()),
+        Step::SwitchWitness(peer) => check_switch(peer, region, cluster, now),
         Step::RemovePeer(old) => {
             let fit = cluster.fit(region, &[], now);
             if fit.peer(old.id).is_none_or(|p| p.health.works() != Some(false)) {
@@ -108,6 +113,43 @@ fn check_exchange(coming: usize, demote: &[Peer], region: RegionId, fit: &Region
     if healthy >= needed { Ok(()) } else { Err(Refusal::TooFewHealthy { region, healthy, needed }) }
 }
 
+/// Checks a change in which the voters in `going` lose their vote or their data. As many healthy voters with data must remain
+/// as there are now, or as the rules require if that is less.
+fn check_copies(coming: &[Peer], going: &[Peer], region: RegionId, fit: &RegionFit) -> Result<(), Refusal> {
+    let Some(wanted) = fit.copies else { return Ok(()) };
+    let stays = |p: &&PeerFit| going.iter().all(|old| old.id != p.peer.id);
+    let is_sure =
+        |p: &&PeerFit| p.health.works() == Some(true) && p.health.store.health != StoreHealth::StreamClosed;
+    if fit.working_copies().all(|p| stays(&p)) {
+        return Ok(());
+    }
+    let coming = coming.iter().filter(|peer| !peer.is_witness).count();
+    let healthy = coming + fit.working_copies().filter(stays).filter(is_sure).count();
+    let needed = fit.working_copies().count().min(wanted);
+    if healthy >= needed { Ok(()) } else { Err(Refusal::TooFewHealthy { region, healthy, needed }) }
+}
+
+/// Checks whether a peer may get the witness flag that it has here. It must work. Before it drops its data, no peer may be
+/// behind, and enough other voters must have the data.
+pub(crate) fn check_switch(
+    peer: &Peer,
+    region: &RegionView,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<(), Refusal> {
+    check_works(peer, region, cluster, now)?;
+    if !peer.is_witness {
+        return Ok(());
+    }
+    if !cluster.config.enable_witness {
+        return Err(Refusal::SwitchedOff("enable-witness"));
+    }
+    if let Some(behind) = region.pending.first() {
+        return Err(Refusal::PeerUnhealthy(*behind));
+    }
+    check_copies(&[], &[*peer], region.meta.id, &cluster.fit(region, &[], now))
+}
+
 /// Checks whether a peer may be removed. Enough other voters must be healthy: a majority, and as many as the rules
 /// require if the peer itself works.
 ///
@@ -128,6 +170,7 @@ pub(crate) fn check_removable(
         let awaited = cluster.stores.get(old.store).filter(|_| works.is_none());
         return awaited.map_or(Ok(()), |store| Err(store.silence(now, &cluster.config)));
     }
+    check_copies(&[], &[*old], region.meta.id, &fit)?;
     let others = || fit.peers().iter().filter(|p| p.peer.id != old.id && p.peer.role == PeerRole::Voter);
     // A store whose stream has just closed may be dead. That is no reason for a repair yet, but a reason to wait.
     let is_cut_off = |p: &PeerFit| p.health.store.health == StoreHealth::StreamClosed;

@@ -108,7 +108,7 @@ impl IdPool {
                 Step::EnterJoint { promote, demote } | Step::LeaveJoint { promote, demote } => {
                     promote.iter_mut().chain(demote).for_each(name);
                 }
-                Step::SplitRegion { .. } | Step::MergeRegion { .. } => {}
+                Step::SwitchWitness(_) | Step::SplitRegion { .. } | Step::MergeRegion { .. } => {}
             }
         }
         Ok(steps)

@@ -64,7 +64,7 @@ pub(super) fn check_ready(source: &RegionView, target: RegionId, cluster: &Clust
     let target = cluster.index.view(slot);
     check_healthy(source)?;
     check_healthy(&target)?;
-    if places(&source.meta.peers) == places(&target.meta.peers) {
+    if places(cluster, source) == places(cluster, &target) {
         Ok(())
     } else {
         Err(Refusal::BadRequest("the two regions have different stores".into()))
@@ -126,10 +126,11 @@ fn check_store_merges(cluster: &Cluster, target: &RegionView) -> Result<(), Refu
 /// The steps after which the source has its replicas on the stores of the target, in the same roles. Empty if it has them
 /// there already.
 fn moves(cluster: &Cluster, source: &RegionView, target: &RegionView) -> Vec<Step> {
-    if places(&source.meta.peers) == places(&target.meta.peers) {
+    if places(cluster, source) == places(cluster, target) {
         return Vec::new();
     }
     let placed = |there: &Peer| match source.meta.peer_on(there.store) {
+        Some(own) if cluster.config.enable_witness => Peer { id: own.id, ..*there },
         Some(own) => Peer { role: there.role, ..*own },
         None => Peer { id: PeerId(0), ..*there },
     };
@@ -139,7 +140,8 @@ fn moves(cluster: &Cluster, source: &RegionView, target: &RegionView) -> Vec<Ste
     let follows_rules = cluster.rules_of(target).limits_leaders;
     // A replica that exists can take over at once. Otherwise, the store that leads the target is best.
     let next = voters.min_by_key(|peer| {
-        let votes = source.meta.peer(peer.id).is_some_and(|own| own.role == PeerRole::Voter);
+        let votes =
+            source.meta.peer(peer.id).is_some_and(|own| own.role == PeerRole::Voter && !own.is_witness);
         let is_apart = peer.store != target.leader.store;
         let leaders = leaders_after_one_more(cluster, peer.store);
         (follows_rules && is_apart, !votes, is_apart, leaders, peer.store)
@@ -147,9 +149,10 @@ fn moves(cluster: &Cluster, source: &RegionView, target: &RegionView) -> Vec<Ste
     build::rearrange(source, &peers, next.filter(|_| !stays).copied())
 }
 
-/// Stores and roles, in the order of the stores.
-fn places(peers: &[Peer]) -> Vec<(StoreId, PeerRole)> {
-    let mut places: Vec<_> = peers.iter().map(|peer| (peer.store, peer.role)).collect();
+/// The store and role of each peer, and whether it is a witness, in the order of the stores.
+fn places(cluster: &Cluster, region: &RegionView) -> Vec<(StoreId, PeerRole, bool)> {
+    let place = |peer: &Peer| (peer.store, peer.role, cluster.config.is_witness(peer));
+    let mut places: Vec<_> = region.meta.peers.iter().map(place).collect();
     places.sort_unstable();
     places
 }

@@ -71,6 +71,12 @@ pub enum Cause {
     DemoteVoter,
     /// The placement rules want another replica to lead.
     FixLeaderRole,
+    /// A placement rule asks for a witness where a full replica is.
+    FixWitness,
+    /// A placement rule asks for a full replica where a witness is.
+    FixNonWitness,
+    /// A voter with data is down, so a witness gets the data.
+    PromoteWitnessForDown,
     /// Other placement rules or labels apply to a part of the Region.
     SplitAtRules,
     /// A replica shares its location with another one, and a less crowded location is free.
@@ -172,6 +178,9 @@ impl Cause {
             | Cause::PromoteLearner
             | Cause::DemoteVoter
             | Cause::FixLeaderRole
+            | Cause::FixWitness
+            | Cause::FixNonWitness
+            | Cause::PromoteWitnessForDown
             | Cause::SplitAtRules => OperatorKind::Replica,
             Cause::ImproveLocation
             | Cause::BalanceSize
@@ -233,6 +242,9 @@ impl fmt::Display for Cause {
             Cause::PromoteLearner => "fix-peer-role",
             Cause::DemoteVoter => "fix-demote-voter",
             Cause::FixLeaderRole => "fix-leader-role",
+            Cause::FixWitness => "fix-witness-peer",
+            Cause::FixNonWitness => "fix-non-witness-peer",
+            Cause::PromoteWitnessForDown => "promote-witness-for-down",
             Cause::SplitAtRules => "rule-split-region",
             Cause::ImproveLocation => "move-to-better-location",
             Cause::BalanceSize => "balance-region",
@@ -404,10 +416,10 @@ pub struct OperatorView {
 }
 
 impl OperatorView {
-    /// Bytes that the operator copies between stores: the size of the Region for each new replica.
+    /// Bytes that the operator copies between stores: the size of the Region for each new replica with data.
     #[must_use]
     pub fn carried_bytes(&self) -> u64 {
-        let carries = |step: &&Step| matches!(step, Step::AddLearner(_));
+        let carries = |step: &&Step| step.receiver().is_some_and(|peer| !peer.is_witness);
         (self.steps.iter().filter(carries).count() as u64).saturating_mul(self.size_mib << 20)
     }
 }

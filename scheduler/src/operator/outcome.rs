@@ -18,9 +18,11 @@ const PAIR_BITS: usize = 12;
 struct Flaws {
     /// Places without a peer that may stay there.
     empty: usize,
+    /// Voters with data that are missing or lost. 0 without `enable-witness`.
+    lacking_copies: usize,
     /// Pairs of replicas that share a location at the isolation level.
     too_near: usize,
-    /// Peers that have to lose or gain the leadership or their vote.
+    /// Peers that have to lose or gain the leadership or their vote, or their data.
     wrong_roles: usize,
     /// Pairs of replicas that share a location. Those that share the widest label count most.
     shared: u128,
@@ -57,6 +59,7 @@ pub(crate) fn check_outcome(
     let (before, after) = (flaws(&region.meta.peers, region.leader.id), flaws(&peers, leader));
     let breaks = [
         (after.empty > before.empty, "lose a replica that its placement rules need"),
+        (after.lacking_copies > before.lacking_copies, "have a witness in place of a replica with data"),
         (after.too_near > before.too_near, "have replicas that share a location at the isolation level"),
         (
             after.wrong_roles > before.wrong_roles && !is_repair && !cause.evicts(),
@@ -101,6 +104,9 @@ pub(crate) fn outcome(region: &RegionView, steps: &[Step]) -> (Vec<Peer>, PeerId
             }
             Step::PromoteLearner(new) => set(&mut peers, &[*new], PeerRole::Voter),
             Step::RemovePeer(old) => peers.retain(|p| p.store != old.store),
+            Step::SwitchWitness(new) => {
+                peers.iter_mut().filter(|p| p.store == new.store).for_each(|p| p.is_witness = new.is_witness);
+            }
             Step::EnterJoint { promote, demote } => {
                 set(&mut peers, promote, PeerRole::Voter);
                 set(&mut peers, demote, PeerRole::Learner);
@@ -125,8 +131,10 @@ impl Flaws {
             places.clone().filter(|p| *p == Place::ToReplace(Cause::ReplaceMisplacedPeer)).count();
         let demoted = places.filter(|p| *p == Place::Demoting).count();
         let empty = fit.rules().iter().fold(misplaced, |sum, rule| sum.saturating_add(rule.empty));
-        let wrong_roles = demoted + usize::from(!fit.leader_fits);
-        let mut flaws = Flaws { empty, too_near: 0, wrong_roles, shared: 0 };
+        let switches = fit.peers().iter().filter(|p| p.switch.is_some()).count();
+        let wrong_roles = demoted + switches + usize::from(!fit.leader_fits);
+        let lacking_copies = fit.lacking_copies();
+        let mut flaws = Flaws { empty, lacking_copies, too_near: 0, wrong_roles, shared: 0 };
         let placed = fit.peers().iter().filter(|p| p.protects());
         let placed =
             placed.filter_map(|p| Some((cluster.index.slot_of(p.peer.store)?, list.rules.get(p.rule?)?)));

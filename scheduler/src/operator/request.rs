@@ -238,8 +238,16 @@ impl Requested<'_> {
             }
             OperatorRequest::TransferPeer { from, to, .. } => {
                 let old = *view.meta.peer_on(*from).ok_or(Refusal::HoldsNoReplica(*from))?;
-                let new = self.newcomer(*to)?;
                 let next = self.next_leader(old).unwrap_or_default();
+                let config = &self.cluster.config;
+                let is_witness = config.is_witness(&old) && view.leader.id != old.id;
+                let new = match self.newcomer(*to)? {
+                    Newcomer::New(peer) => Newcomer::New(Peer { is_witness, ..peer }),
+                    Newcomer::Present(peer) if config.is_witness(&peer) && !is_witness => {
+                        return Err(Refusal::HoldsReplica(*to));
+                    }
+                    present @ Newcomer::Present(_) => present,
+                };
                 Ok(build::replace(view, old, new, next))
             }
             OperatorRequest::TransferRegion { targets, .. } => self.rearrange(targets),
@@ -301,7 +309,9 @@ impl Requested<'_> {
             // Prefer a store that already has a voter, because it can take over at once. Among these, choose the one
             // with the fewest leaders for its weight.
             None => {
-                let candidates = peers.iter().filter(|p| role_on(p.store) == Some(TargetRole::Voter));
+                let candidates = peers
+                    .iter()
+                    .filter(|p| role_on(p.store) == Some(TargetRole::Voter) && !cluster.config.is_witness(p));
                 let best = candidates.min_by_key(|p| {
                     let is_new = view.meta.peer(p.id).is_none_or(|p| p.role != PeerRole::Voter);
                     (is_new, leaders_after_one_more(cluster, p.store), p.store)
@@ -312,6 +322,9 @@ impl Requested<'_> {
         let next = next.and_then(|store| peers.iter().find(|p| p.store == store)).copied();
         if let Some(next) = next.filter(|p| view.is_unhealthy(p.id)) {
             return Err(Refusal::PeerUnhealthy(next.id));
+        }
+        if let Some(next) = next.filter(|p| cluster.config.is_witness(p)) {
+            return Err(Refusal::NotVoter(next.id));
         }
         Ok(build::rearrange(view, &peers, next))
     }

@@ -193,33 +193,37 @@ impl Operator {
     }
 
     /// How the remaining steps will change each store, based on the newest state of the Region.
-    pub fn influence(&self, region: &RegionView) -> Vec<(StoreId, Influence)> {
-        let weight = i64::try_from(self.weight_kib).unwrap_or(i64::MAX);
+    pub fn influence(&self, region: &RegionView, cluster: &Cluster) -> Vec<(StoreId, Influence)> {
+        let kib = |peer: &Peer| cluster.peer_kib(peer, self.weight_kib);
+        let weight = |peer: &Peer| i64::try_from(kib(peer)).unwrap_or(i64::MAX);
         let is_there = |peer: &Peer| region.meta.peer(peer.id).is_some();
         let mut leader = region.leader.store;
         let mut all = Vec::new();
         for step in self.steps.get(self.current..).unwrap_or_default() {
             match step {
-                Step::AddLearner(peer) => {
-                    let counted = is_there(peer);
+                Step::AddLearner(peer) | Step::SwitchWitness(peer) => {
+                    let present = region.meta.peer(peer.id);
+                    let snapshots = u64::from(step.receiver().is_some());
                     all.push((
                         peer.store,
                         Influence {
-                            weight_kib: if counted { 0 } else { weight },
-                            count: i64::from(!counted),
-                            incoming: 1,
-                            incoming_kib: self.weight_kib,
+                            weight_kib: weight(peer) - present.map_or(0, weight),
+                            count: i64::from(present.is_none()),
+                            incoming: snapshots,
+                            incoming_kib: snapshots * kib(peer),
                             ..Influence::default()
                         },
                     ));
-                    let outgoing =
-                        Influence { outgoing: 1, outgoing_kib: self.weight_kib, ..Influence::default() };
-                    all.push((leader, outgoing));
+                    let outgoing_kib = snapshots * kib(peer);
+                    all.push((
+                        leader,
+                        Influence { outgoing: snapshots, outgoing_kib, ..Influence::default() },
+                    ));
                 }
                 Step::RemovePeer(peer) if is_there(peer) => {
                     all.push((
                         peer.store,
-                        Influence { weight_kib: -weight, count: -1, ..Influence::default() },
+                        Influence { weight_kib: -weight(peer), count: -1, ..Influence::default() },
                     ));
                 }
                 Step::TransferLeader { to, .. } if to.store != leader => {

@@ -17,6 +17,8 @@ pub enum Step {
     PromoteLearner(Peer),
     /// Removes a peer.
     RemovePeer(Peer),
+    /// Turns a peer into a witness. Or turns a witness into a full replica, and waits until it has the data.
+    SwitchWitness(Peer),
     /// Transfers the leadership.
     TransferLeader {
         /// Store of the leader when the operator was created.
@@ -85,6 +87,9 @@ impl Step {
             }
             Step::PromoteLearner(peer) => role_of(meta, peer) == Some(PeerRole::Voter),
             Step::RemovePeer(peer) => !has_peer(meta, peer),
+            Step::SwitchWitness(peer) => {
+                is_switched(meta, peer) && (peer.is_witness || !region.is_unhealthy(peer.id))
+            }
             Step::TransferLeader { to, .. } => region.leader.store == to.store,
             Step::EnterJoint { promote, demote } => {
                 promote.iter().all(|p| is_incoming_or_in(meta, p))
@@ -119,6 +124,7 @@ impl Step {
             | Step::TransferLeader { .. }
             | Step::EnterJoint { .. }
             | Step::LeaveJoint { .. }
+            | Step::SwitchWitness(_)
             | Step::MergeRegion { .. } => 0,
         }
     }
@@ -130,6 +136,7 @@ impl Step {
             Step::AddLearner(peer) => u64::from(has_peer(meta, peer)),
             Step::PromoteLearner(peer) => u64::from(role_of(meta, peer) == Some(PeerRole::Voter)),
             Step::RemovePeer(peer) => u64::from(!has_peer(meta, peer)),
+            Step::SwitchWitness(peer) => u64::from(is_switched(meta, peer)),
             Step::TransferLeader { .. } | Step::SplitRegion { .. } => 0,
             // A store raises the number each time it begins the merge.
             Step::MergeRegion { source, .. } if meta.id == *source => MERGE_ATTEMPTS_MAX,
@@ -157,7 +164,10 @@ impl Step {
                 Some(other) if other.id != peer.id => Err(StepBlock::StoreTaken(peer.store)),
                 Some(_) | None => Ok(()),
             },
-            Step::PromoteLearner(peer) => must_have(meta, peer),
+            Step::SwitchWitness(peer) if region.leader.id == peer.id => {
+                Err(StepBlock::WouldHitLeader(peer.id))
+            }
+            Step::PromoteLearner(peer) | Step::SwitchWitness(peer) => must_have(meta, peer),
             Step::RemovePeer(peer) => {
                 if region.leader.id == peer.id {
                     Err(StepBlock::WouldHitLeader(peer.id))
@@ -198,6 +208,7 @@ impl Step {
             Step::AddLearner(peer) => Some(simple(PeerChangeKind::AddLearnerNode, *peer)),
             Step::PromoteLearner(peer) => Some(simple(PeerChangeKind::AddNode, *peer)),
             Step::RemovePeer(peer) => Some(simple(PeerChangeKind::RemoveNode, *peer)),
+            Step::SwitchWitness(peer) => (!is_switched(meta, peer)).then_some(Action::SwitchWitness(*peer)),
             Step::TransferLeader { to, .. } => {
                 Some(Action::TransferLeader(meta.peer(to.id).copied().unwrap_or(*to)))
             }
@@ -222,8 +233,11 @@ impl Step {
     pub fn limit_ms(&self, size_mib: u64) -> u64 {
         let fast = FAST_MS.max(FAST_MS_PER_MIB.saturating_mul(size_mib));
         match self {
-            Step::AddLearner(_) => SLOW_MS.max(SLOW_MS_PER_MIB.saturating_mul(size_mib)),
+            Step::AddLearner(_) | Step::SwitchWitness(Peer { is_witness: false, .. }) => {
+                SLOW_MS.max(SLOW_MS_PER_MIB.saturating_mul(size_mib))
+            }
             Step::PromoteLearner(_)
+            | Step::SwitchWitness(_)
             | Step::RemovePeer(_)
             | Step::TransferLeader { .. }
             | Step::SplitRegion { .. } => fast,
@@ -231,6 +245,15 @@ impl Step {
                 fast.saturating_mul(1 + (promote.len() + demote.len()) as u64)
             }
             Step::MergeRegion { wait_ms, .. } => fast.saturating_mul(MERGE_FACTOR).saturating_add(*wait_ms),
+        }
+    }
+
+    /// The peer to which the leader sends a snapshot in this step. The snapshot for a witness is empty.
+    #[must_use]
+    pub const fn receiver(&self) -> Option<&Peer> {
+        match self {
+            Step::AddLearner(peer) | Step::SwitchWitness(peer @ Peer { is_witness: false, .. }) => Some(peer),
+            _ => None,
         }
     }
 
@@ -243,6 +266,7 @@ impl Step {
             Step::PromoteLearner(new) => new.id == peer,
             Step::EnterJoint { promote, .. } => promote.iter().any(|new| new.id == peer),
             Step::AddLearner(_)
+            | Step::SwitchWitness(_)
             | Step::RemovePeer(_)
             | Step::TransferLeader { .. }
             | Step::LeaveJoint { .. }
@@ -251,11 +275,13 @@ impl Step {
         }
     }
 
-    /// The peers that must work for the step to succeed: those that are added, promoted or become leader.
+    /// The peers that must work for the step to succeed: those that are added, promoted, switched or become leader.
     #[must_use]
     pub fn relies_on(&self) -> &[Peer] {
         match self {
-            Step::AddLearner(peer) | Step::PromoteLearner(peer) => slice::from_ref(peer),
+            Step::AddLearner(peer) | Step::PromoteLearner(peer) | Step::SwitchWitness(peer) => {
+                slice::from_ref(peer)
+            }
             Step::TransferLeader { to, .. } => slice::from_ref(to),
             Step::EnterJoint { promote, .. } => promote,
             Step::RemovePeer(_)
@@ -272,6 +298,10 @@ impl fmt::Display for Step {
             Step::AddLearner(p) => write!(f, "add-learner peer {} on store {}", p.id, p.store),
             Step::PromoteLearner(p) => write!(f, "promote-learner peer {} on store {}", p.id, p.store),
             Step::RemovePeer(p) => write!(f, "remove-peer peer {} on store {}", p.id, p.store),
+            Step::SwitchWitness(p) => {
+                let to = if p.is_witness { "witness" } else { "non-witness" };
+                write!(f, "become-{to} peer {} on store {}", p.id, p.store)
+            }
             Step::TransferLeader { from, to } => {
                 write!(f, "transfer-leader from store {from} to store {}", to.store)
             }
@@ -313,6 +343,11 @@ fn role_of(meta: &RegionMeta, peer: &Peer) -> Option<PeerRole> {
 
 fn has_peer(meta: &RegionMeta, peer: &Peer) -> bool {
     meta.peer(peer.id).is_some()
+}
+
+/// True when the Region shows the peer with the same witness flag.
+fn is_switched(meta: &RegionMeta, peer: &Peer) -> bool {
+    meta.peer(peer.id).is_some_and(|p| p.is_witness == peer.is_witness)
 }
 
 fn must_have(meta: &RegionMeta, peer: &Peer) -> Result<(), StepBlock> {

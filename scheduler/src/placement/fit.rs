@@ -17,6 +17,8 @@ pub struct RegionFit {
     pub wanted: usize,
     /// Places without a voter for which no learner is being prepared.
     pub missing: usize,
+    /// Number of required voters that store data. None when witnesses count like full replicas.
+    pub(crate) copies: Option<usize>,
     /// Number of all replicas that the rules require.
     pub(super) replicas: usize,
     /// False when the rules want another peer to lead, and one can.
@@ -31,6 +33,8 @@ pub struct RegionFit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RuleFit {
     pub role: TargetRole,
+    /// True when witnesses fill the places of the rule.
+    pub is_witness: bool,
     /// Places without a peer in the role.
     pub empty: usize,
     /// Places among them for which no learner is being prepared.
@@ -47,6 +51,8 @@ pub struct PeerFit {
     /// and during a joint state.
     pub rule: Option<usize>,
     pub health: PeerHealth,
+    /// Why the peer has to become a witness, or to stop being one. None when it stays as it is.
+    pub switch: Option<Cause>,
     /// Why the peer has to leave. None when it stays.
     pub(crate) must_go: Option<Cause>,
 }
@@ -95,7 +101,8 @@ pub struct Voters {
     pub count: usize,
     /// Voters among them that are not lost.
     pub living: usize,
-    /// Peers with a vote in either half that are neither lost nor far behind. Each of them has the newest data.
+    /// Peers with a vote in either half that are neither lost nor far behind, and no witnesses. Each of them has the newest
+    /// data.
     pub healthy: usize,
     /// True when a majority is alive. In a joint state, this must be true for both halves.
     pub has_majority: bool,
@@ -126,12 +133,13 @@ pub(crate) fn fit(
     let peers = peers.map(|PeerOnStore { peer, slot, status }| {
         slots.push(slot);
         let health = PeerHealth::new(&peer, status, region);
-        PeerFit { peer, place: Place::Kept, rule: None, health, must_go: health.must_go(times) }
+        PeerFit { peer, place: Place::Kept, rule: None, health, switch: None, must_go: health.must_go(times) }
     });
     let peers = peers.collect();
     let mut fit = RegionFit {
         wanted: list.voters,
         missing: 0,
+        copies: list.copies,
         replicas: list.replicas,
         leader_fits: true,
         crosses: false,
@@ -178,7 +186,7 @@ impl RegionFit {
 
     /// True when the Region needs no repair.
     pub(crate) fn is_satisfied(&self) -> bool {
-        let stays = |p: &PeerFit| matches!(p.place, Place::Kept | Place::KeptApart);
+        let stays = |p: &PeerFit| matches!(p.place, Place::Kept | Place::KeptApart) && p.switch.is_none();
         let is_full = self.missing == 0 && self.rules.iter().all(|rule| rule.missing == 0);
         is_full && self.leader_fits && !self.crosses && !self.is_joint() && self.peers.iter().all(stays)
     }
@@ -195,7 +203,7 @@ impl RegionFit {
             let is_in_new_half = peer.peer.role != PeerRole::DemotingVoter;
             count += usize::from(is_in_new_half);
             living += usize::from(is_in_new_half && lives(peer));
-            healthy += usize::from(lives(peer) && !peer.health.is_pending);
+            healthy += usize::from(lives(peer) && !peer.health.is_pending && !self.is_witness(&peer.peer));
         }
         let has_majority = has_majority(self.peers.iter().map(|p| (p.peer.role, lives(p))));
         Voters { count, living, healthy, has_majority }

@@ -80,6 +80,7 @@ impl Seating<'_> {
             // With several leaving voters, it is not known which one the learner replaces.
             let replaces = empty[*nth] == 0 && self.leaving.iter().sum::<usize>() == 1;
             is_open
+                && (rule.is_witness || !self.is_witness(&peers[at]))
                 && self.list.keeps(rule, self.slots[at])
                 && (self.list.is_configured || self.is_isolated(rule, peers, at, replaces))
         };
@@ -92,8 +93,13 @@ impl Seating<'_> {
         (0..self.free.len()).find(|nth| {
             let rule = &self.list.rules[*nth];
             let leaves = |p: &PeerFit| p.rule == Some(*nth) && p.must_go == Some(Cause::ReplaceOfflinePeer);
-            !rule.votes() && self.list.keeps(rule, self.slots[at]) && peers.iter().any(leaves)
+            let is_enough = rule.is_witness || !self.is_witness(&peers[at]);
+            !rule.votes() && is_enough && self.list.keeps(rule, self.slots[at]) && peers.iter().any(leaves)
         })
+    }
+
+    fn is_witness(&self, of: &PeerFit) -> bool {
+        self.list.copies.is_some() && of.peer.is_witness
     }
 
     /// True when the isolation level of the rule allows another replica on the store of this peer. With `replaces`, the

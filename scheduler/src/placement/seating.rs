@@ -15,6 +15,8 @@ const EXCHANGES_MAX: usize = 64;
 
 /// One value per rule.
 type PerRule<T> = SmallVec<[T; 2]>;
+/// Indexes of peers that have no place yet.
+type Waiting = SmallVec<[usize; 8]>;
 
 /// The places of a Region's rules while its peers are assigned to them.
 pub(super) struct Seating<'a> {
@@ -28,6 +30,8 @@ pub(super) struct Seating<'a> {
     pub(super) free: PerRule<usize>,
     /// Places whose peer has to be replaced.
     pub(super) leaving: PerRule<usize>,
+    /// While this is true, witnesses get only places of witnesses, and full replicas only the others.
+    matches_witnesses: bool,
 }
 
 impl<'a> Seating<'a> {
@@ -40,7 +44,7 @@ impl<'a> Seating<'a> {
     ) -> Seating<'a> {
         let free: PerRule<usize> = list.rules.iter().map(|rule| rule.count).collect();
         let leaving = smallvec![0; free.len()];
-        Seating { region, list, times, under_way, slots, free, leaving }
+        Seating { region, list, times, under_way, slots, free, leaving, matches_witnesses: false }
     }
 
     /// Gives each peer its place.
@@ -59,15 +63,22 @@ impl<'a> Seating<'a> {
         let empty = self.free.clone();
         self.place_learners(peers, &empty);
         let counts = self.list.rules.iter().zip(empty).zip(&self.free);
-        fit.rules =
-            counts.map(|((rule, empty), free)| RuleFit { role: rule.role, empty, missing: *free }).collect();
+        fit.rules = counts
+            .map(|((rule, empty), free)| RuleFit {
+                role: rule.role,
+                is_witness: rule.is_witness,
+                empty,
+                missing: *free,
+            })
+            .collect();
         fit.missing =
             fit.rules.iter().filter(|rule| rule.role != TargetRole::Learner).map(|rule| rule.missing).sum();
+        fit.judge_witnesses();
     }
 
     /// Assigns the peers of one role to rules for this role. If places are short, the least needed peers get none.
     fn seat_role(&mut self, peers: &mut [PeerFit], role: PeerRole) {
-        let mut waiting: SmallVec<[usize; 8]> = (0..peers.len())
+        let waiting: Waiting = (0..peers.len())
             .filter(|at| peers[*at].peer.role == role && !self.is_set_apart(&peers[*at]))
             .collect();
         if self.list.is_configured && waiting.len() <= self.free[0] {
@@ -76,6 +87,27 @@ impl<'a> Seating<'a> {
             waiting.iter().for_each(|at| peers[*at].rule = Some(0));
             return;
         }
+        let votes = role == PeerRole::Voter;
+        if self.list.copies.is_some() {
+            // Peers that stay come first. Among them, those come first that need no switch to or from a witness.
+            let (staying, leaving) = waiting.iter().copied().partition(|at| peers[*at].must_go.is_none());
+            self.seat_with_witnesses(peers, staying, votes);
+            self.seat_with_witnesses(peers, leaving, votes);
+        } else {
+            self.seat_in_order(peers, waiting, votes);
+        }
+    }
+
+    fn seat_with_witnesses(&mut self, peers: &mut [PeerFit], mut waiting: Waiting, votes: bool) {
+        self.matches_witnesses = true;
+        self.seat_in_order(peers, waiting.clone(), votes);
+        self.matches_witnesses = false;
+        waiting.retain(|at| peers[*at].rule.is_none());
+        self.seat_in_order(peers, waiting, votes);
+    }
+
+    /// Seats the most needed peers first.
+    fn seat_in_order(&mut self, peers: &mut [PeerFit], mut waiting: Waiting, votes: bool) {
         while !waiting.is_empty() {
             let order = |at: &usize| {
                 let peer = &peers[*at];
@@ -84,7 +116,7 @@ impl<'a> Seating<'a> {
             };
             let next = (0..waiting.len()).min_by_key(|nth| order(&waiting[*nth])).unwrap_or(0);
             let at = waiting.remove(next);
-            self.seat(peers, at, role == PeerRole::Voter, &mut self.untried());
+            self.seat(peers, at, votes, &mut self.untried());
         }
     }
 
@@ -114,8 +146,24 @@ impl<'a> Seating<'a> {
         votes: bool,
         tried: &mut PerRule<bool>,
     ) -> bool {
-        for (nth, rule) in self.list.rules.iter().enumerate() {
-            if tried[nth] || rule.votes() != votes || !self.list.keeps(rule, self.slots[at]) {
+        let (list, store) = (self.list, self.slots[at]);
+        let (matches_witnesses, is_witness) = (self.matches_witnesses, peers[at].peer.is_witness);
+        let accepts = |rule: &ResolvedRule| {
+            rule.votes() == votes
+                && list.keeps(rule, store)
+                && (!matches_witnesses || rule.is_witness == is_witness)
+        };
+        // A peer that makes room could have to become a witness, or to stop being one. So a free place comes first.
+        if list.copies.is_some() && !matches_witnesses {
+            let is_free = |nth: &usize| !tried[*nth] && self.free[*nth] > 0 && accepts(&list.rules[*nth]);
+            if let Some(nth) = (0..self.free.len()).find(is_free) {
+                self.free[nth] -= 1;
+                peers[at].rule = Some(nth);
+                return true;
+            }
+        }
+        for (nth, rule) in list.rules.iter().enumerate() {
+            if tried[nth] || !accepts(rule) {
                 continue;
             }
             tried[nth] = true;
@@ -148,14 +196,21 @@ impl<'a> Seating<'a> {
     fn seat_leader(&mut self, peers: &mut [PeerFit]) {
         let Some(at) = peers.iter().position(|peer| peer.health.leads) else { return };
         let Some(old) = peers[at].rule else { return };
-        for role in [TargetRole::Leader, TargetRole::Voter] {
+        let uses_witnesses = self.list.copies.is_some();
+        if uses_witnesses && peers[at].peer.is_witness {
+            return;
+        }
+        // Only the place of a witness is worth that another peer has to switch.
+        self.matches_witnesses = uses_witnesses && !self.list.rules[old].is_witness;
+        'roles: for role in [TargetRole::Leader, TargetRole::Voter] {
             for (nth, rule) in self.list.rules.iter().enumerate() {
-                let is_meant = rule.role == role && self.list.keeps(rule, self.slots[at]);
+                let is_meant = rule.role == role && !rule.is_witness && self.list.keeps(rule, self.slots[at]);
                 if is_meant && (nth == old || self.exchange(peers, at, old, nth)) {
-                    return;
+                    break 'roles;
                 }
             }
         }
+        self.matches_witnesses = false;
     }
 
     fn exchange(&mut self, peers: &mut [PeerFit], at: usize, old: usize, new: usize) -> bool {
@@ -190,7 +245,8 @@ impl<'a> Seating<'a> {
         let (Some(ones), Some(others)) = (rule(one), rule(other)) else { return false };
         let leads = self.list.limits_leaders && (peers[one].health.leads || peers[other].health.leads);
         let is_kept = || self.list.keeps(ones, self.slots[other]) && self.list.keeps(others, self.slots[one]);
-        if leads || ones.votes() != others.votes() || ones.is_apart_from(others) || !is_kept() {
+        let is_same_kind = (ones.votes(), ones.is_witness) == (others.votes(), others.is_witness);
+        if leads || !is_same_kind || ones.is_apart_from(others) || !is_kept() {
             return false;
         }
         let crowding = |rule: &ResolvedRule, at: usize| {
@@ -204,7 +260,8 @@ impl<'a> Seating<'a> {
 
     /// False when a working peer should lead instead of the present leader.
     fn leader_fits(&self, peers: &[PeerFit]) -> bool {
-        let role = |peer: &PeerFit| peer.rule.map(|rule| self.list.rules[rule].role);
+        let rule = |peer: &PeerFit| peer.rule.map(|nth| &self.list.rules[nth]);
+        let role = |peer: &PeerFit| rule(peer).filter(|rule| !rule.is_witness).map(|rule| rule.role);
         let Some(leader) = peers.iter().find(|peer| peer.health.leads) else { return true };
         let can_lead = |peer: &PeerFit| {
             let is_full_voter = peer.peer.role == PeerRole::Voter && !peer.peer.is_witness;
@@ -212,6 +269,8 @@ impl<'a> Seating<'a> {
         };
         let has = |wanted| peers.iter().any(|peer| role(peer) == Some(wanted) && can_lead(peer));
         match role(leader) {
+            // The leader cannot become a witness, so even a follower is better.
+            None if rule(leader).is_some() && has(TargetRole::Follower) => false,
             Some(TargetRole::Leader) => true,
             Some(TargetRole::Voter) => !has(TargetRole::Leader),
             Some(TargetRole::Follower | TargetRole::Learner) | None => {

@@ -87,7 +87,8 @@ impl Planner {
     /// Applies a new configuration. With `halt_scheduling`, no new operators start, and running ones continue.
     pub fn handle_config(&mut self, now: Time, config: Config) {
         let cluster = &mut self.control.cluster;
-        let rule_changed = config.max_replicas != cluster.config.max_replicas;
+        let rule_changed = config.max_replicas != cluster.config.max_replicas
+            || config.enable_witness != cluster.config.enable_witness;
         cluster.configure(config);
         if rule_changed {
             self.sweep.hurry();

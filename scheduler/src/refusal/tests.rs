@@ -6,7 +6,7 @@ use super::*;
 use crate::operator::EndReason;
 
 /// All kinds in the order of their declaration.
-const ALL: [RefusalKind; 49] = [
+const ALL: [RefusalKind; 50] = [
     RefusalKind::UnknownRegion,
     RefusalKind::UnknownStore,
     RefusalKind::BadReport,
@@ -50,6 +50,7 @@ const ALL: [RefusalKind; 49] = [
     RefusalKind::StoreLimit,
     RefusalKind::PeerUnhealthy,
     RefusalKind::NotVoter,
+    RefusalKind::WitnessInterval,
     RefusalKind::NoTarget,
     RefusalKind::NoLeaderTarget,
     RefusalKind::TooFewHealthy,
@@ -127,6 +128,7 @@ fn example(kind: RefusalKind) -> Refusal {
         }
         RefusalKind::PeerUnhealthy => Refusal::PeerUnhealthy(PeerId(8)),
         RefusalKind::NotVoter => Refusal::NotVoter(PeerId(8)),
+        RefusalKind::WitnessInterval => Refusal::WitnessInterval { region, left_ms: SOME_MS },
         RefusalKind::NoTarget => {
             let because = vec![(RefusalKind::StoreBusy, 2), (RefusalKind::SchedulerPaused, 1)];
             Refusal::NoTarget { region, stores: 3, up: 3, because }

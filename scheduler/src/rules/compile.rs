@@ -29,6 +29,7 @@ pub(crate) struct ListNo(u32);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RuleContent {
     pub role: TargetRole,
+    pub is_witness: bool,
     pub count: usize,
     pub label_constraints: Vec<LabelConstraint>,
     pub location_labels: Vec<String>,
@@ -291,6 +292,7 @@ impl RuleContent {
     fn of(rule: &PlacementRule) -> RuleContent {
         RuleContent {
             role: rule.role,
+            is_witness: rule.is_witness,
             count: usize::try_from(rule.count).unwrap_or(0),
             label_constraints: rule.label_constraints.clone(),
             location_labels: rule.location_labels.clone(),

@@ -35,6 +35,8 @@ pub(crate) struct ResolvedList {
     pub rules: Vec<ResolvedRule>,
     /// Number of voters that the rules ask for.
     pub voters: usize,
+    /// Number of voters among them that store data. None when witnesses count like full replicas.
+    pub copies: Option<usize>,
     /// Number of all replicas that the rules ask for.
     pub replicas: usize,
     /// True for the list that follows from the configuration. It removes no replicas because of the labels of their
@@ -51,6 +53,8 @@ pub(crate) struct ResolvedList {
 pub(crate) struct ResolvedRule {
     pub name: Arc<RuleName>,
     pub role: TargetRole,
+    /// True when witnesses fill the places of the rule.
+    pub is_witness: bool,
     pub count: usize,
     /// A new replica must not share this many of the first location labels with another one. 0: it may.
     pub isolation_levels: usize,
@@ -79,20 +83,23 @@ type Labels<'a> = [Option<&'a [StoreLabel]>];
 
 impl Default for ResolvedRules {
     fn default() -> Self {
-        ResolvedRules::new(Arc::default(), ConfiguredRule::default(), &[])
+        ResolvedRules::new(Arc::default(), ConfiguredRule::default(), false, &[])
     }
 }
 
 impl ResolvedRules {
+    /// `uses_witnesses` is `enable-witness`.
     pub fn new(
         written: Arc<PlacementRules>,
         configured: ConfiguredRule,
+        uses_witnesses: bool,
         stores: &Labels<'_>,
     ) -> ResolvedRules {
         let mut resolver = Resolver { stores, locations: BTreeMap::new() };
         let levels = configured.isolation_levels;
         let content = RuleContent {
             role: TargetRole::Voter,
+            is_witness: false,
             count: configured.max_replicas,
             label_constraints: Vec::new(),
             location_labels: configured.location_labels,
@@ -100,11 +107,12 @@ impl ResolvedRules {
         };
         let rule = resolver.rule(&content, RuleName::configured());
         let rule = ResolvedRule { isolation_levels: levels, ..rule };
-        let mut lists = vec![ResolvedList { is_configured: true, ..ResolvedList::of(vec![rule]) }];
+        let mut lists =
+            vec![ResolvedList { is_configured: true, ..ResolvedList::of(vec![rule], uses_witnesses) }];
         for (no, list) in (1..).map(ListNo::of_index).zip(written.lists()) {
             let name = |nth| written.name_in(no, nth).unwrap_or_default();
             let rules = list.iter().enumerate().map(|(nth, content)| resolver.rule(content, name(nth)));
-            lists.push(ResolvedList::of(rules.collect()));
+            lists.push(ResolvedList::of(rules.collect(), uses_witnesses));
         }
         ResolvedRules { written, lists }
     }
@@ -180,18 +188,24 @@ fn refusal(store: StoreId, labels: &[StoreLabel], rule: Option<&ResolvedRule>) -
 }
 
 impl ResolvedList {
-    fn of(rules: Vec<ResolvedRule>) -> ResolvedList {
+    fn of(mut rules: Vec<ResolvedRule>, uses_witnesses: bool) -> ResolvedList {
+        // The leader needs the data, and so does at least one voter. tikv/pd accepts rules that ask for less.
+        rules.iter_mut().for_each(|rule| rule.is_witness &= rule.role != TargetRole::Leader);
+        if !uses_witnesses || !rules.iter().any(ResolvedRule::has_copies) {
+            rules.iter_mut().for_each(|rule| rule.is_witness = false);
+        }
         let count = |counts: fn(&ResolvedRule) -> bool| {
             rules.iter().filter(|rule| counts(rule)).fold(0_usize, |sum, rule| sum.saturating_add(rule.count))
         };
         ResolvedList {
             voters: count(ResolvedRule::votes),
+            copies: uses_witnesses.then(|| count(ResolvedRule::has_copies)),
             replicas: count(|_| true),
             is_configured: false,
             mixes_locations: rules.iter().any(|rule| !rule.is_apart_from(&rules[0])),
-            limits_leaders: rules
-                .iter()
-                .any(|rule| matches!(rule.role, TargetRole::Leader | TargetRole::Follower)),
+            limits_leaders: rules.iter().any(|rule| {
+                rule.is_witness || matches!(rule.role, TargetRole::Leader | TargetRole::Follower)
+            }),
             rules,
         }
     }
@@ -213,6 +227,11 @@ impl ResolvedList {
 impl ResolvedRule {
     pub const fn votes(&self) -> bool {
         !matches!(self.role, TargetRole::Learner)
+    }
+
+    /// True when the rule asks for voters that store data.
+    const fn has_copies(&self) -> bool {
+        self.votes() && !self.is_witness
     }
 
     /// True when the constraints allow the store.
@@ -308,6 +327,7 @@ impl Resolver<'_> {
         ResolvedRule {
             name: Arc::new(name),
             role: content.role,
+            is_witness: content.is_witness,
             count: content.count,
             // An unknown level means the widest label, as in tikv/pd.
             isolation_levels: if is_isolated { level.unwrap_or(0) + 1 } else { 0 },

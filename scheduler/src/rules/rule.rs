@@ -23,7 +23,7 @@ pub struct PlacementRule {
     /// The first key after the range. Empty: the range goes to the end of the key space.
     pub end_key: Bytes,
     pub role: TargetRole,
-    /// The replicas may be witnesses. The planner creates none, and lets full replicas fill these places.
+    /// The replicas are witnesses. Without `enable-witness`, full replicas fill these places.
     pub is_witness: bool,
     /// Number of replicas per Region, at least 1.
     pub count: i64,

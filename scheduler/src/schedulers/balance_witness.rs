@@ -1,5 +1,4 @@
-//! Evens out the numbers of witnesses. The planner makes none, but a cluster that was taken over can have some. They move to
-//! stores without a replica of their Region, and stay witnesses.
+//! Evens out the numbers of witnesses. They move to stores without a replica of their Region, and stay witnesses.
 
 use std::collections::BTreeMap;
 

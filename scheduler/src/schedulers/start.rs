@@ -52,7 +52,11 @@ pub(super) fn start_move(
     }
     // Check the most frequent refusal first, because it is cheap.
     let store = cluster.stores.get(wanted.to).ok_or(Refusal::UnknownStore(wanted.to))?;
-    let weight = cluster.weight_kib(slot);
+    let is_witness = cause == Cause::BalanceWitness
+        || cluster.config.enable_witness
+            && cluster.index.role_on(slot, wanted.from) == Some(ListRole::Witness);
+    let new = Peer { is_witness, ..Peer::learner(PeerId(0), wanted.to) };
+    let weight = cluster.peer_kib(&new, cluster.weight_kib(slot));
     may_take(cluster, store, weight, now)?;
     let from = cluster.stores.get(wanted.from).ok_or(Refusal::UnknownStore(wanted.from))?;
     may_give_replica(cluster, from, weight, now)?;
@@ -68,8 +72,6 @@ pub(super) fn start_move(
         return Err(Refusal::Joint(region));
     }
     check_move(cluster, &view, wanted.from, wanted.to, now)?;
-    let is_witness = cause == Cause::BalanceWitness;
-    let new = Newcomer::New(Peer { is_witness, ..Peer::learner(PeerId(0), wanted.to) });
     let next = choose_next_leader(cluster, &view, old.id, now).unwrap_or_default();
     // Skip this transfer if the target store will have fewer leaders than `next`: the leadership would soon move there
     // anyway.
@@ -78,7 +80,7 @@ pub(super) fn start_move(
             || cluster.leader_fits(&view, next.id, now)
                 && leaders_after_one_more(cluster, next.store) <= leaders_after_one_more(cluster, wanted.to)
     });
-    let steps = replace_steps(cluster, now, &view, old, new, next)?;
+    let steps = replace_steps(cluster, now, &view, old, Newcomer::New(new), next)?;
     let score = |store| (store, cluster.virtual_weight_kib(store) << 10);
     let gain = (cause == Cause::BalanceSize)
         .then(|| Gain::of(Measure::Bytes, score(wanted.from), score(wanted.to), weight << 10));

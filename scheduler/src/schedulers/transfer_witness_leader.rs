@@ -1,4 +1,5 @@
 //! Moves leaders from witnesses to full replicas. A witness can win an election, but it has no data to answer reads.
+//! With `enable-witness`, the checker does this at once, also without this scheduler.
 
 use bytes::Bytes;
 

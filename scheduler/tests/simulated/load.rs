@@ -91,7 +91,7 @@ impl SimCluster {
         let mut stores: BTreeMap<StoreId, SimStoreLoad> = BTreeMap::new();
         for (id, load) in &self.loads {
             let Some(region) = self.regions.get(id) else { continue };
-            for peer in &region.report.meta.peers {
+            for peer in region.report.meta.peers.iter().filter(|peer| !peer.is_witness) {
                 stores.entry(peer.store).or_default().written += load.written;
             }
             let leader = stores.entry(region.report.leader.store).or_default();

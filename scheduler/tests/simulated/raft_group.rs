@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use scheduler::{
-    Action, Command, Peer, PeerChange, PeerChangeKind, PeerId, PeerRole, RegionId, RegionMeta, RegionReport,
-    SplitIds, StoreId, TargetRole, Time,
+    Action, Command, Peer, PeerChange, PeerChangeKind, PeerId, PeerRole, PlacementRule, RegionId, RegionMeta,
+    RegionReport, SplitIds, StoreId, TargetRole, Time,
 };
 
+use super::regions::data_bytes;
 use super::{SimCluster, SimGrowth, SimLoad, SimRegion, UNSURE_MS};
 
 /// Time that a snapshot takes per MiB, in ms.
@@ -17,7 +18,8 @@ const SNAPSHOT_MS_PER_MIB: u64 = 5;
 impl SimCluster {
     pub(super) fn carry_out(&mut self, command: &Command) {
         let now = self.now;
-        let wanted = self.voters_wanted(command.region);
+        let (wanted, copies_wanted) = self.voters_wanted(command.region);
+        let uses_witnesses = self.planner.config().enable_witness;
         let dead: BTreeSet<StoreId> =
             self.stores.iter().filter(|(_, s)| !s.alive).map(|(id, _)| *id).collect();
         let region = self.regions.get_mut(&command.region).expect("commands are for regions that exist");
@@ -43,9 +45,11 @@ impl SimCluster {
                     && !dead.contains(&p.store)
                     && !catching_up.contains_key(&p.id)
             };
-            report.meta.peers.iter().filter(counts).count()
+            let voters = report.meta.peers.iter().filter(counts);
+            (voters.clone().count(), voters.filter(|p| !p.is_witness).count())
         };
-        let before = healthy(report, &region.catching_up);
+        let (before, copies_before) = healthy(report, &region.catching_up);
+        let mut receivers = Vec::new();
         match &command.action {
             Action::ChangePeers(changes) => {
                 let known: Vec<PeerId> = report.meta.peers.iter().map(|p| p.id).collect();
@@ -55,26 +59,23 @@ impl SimCluster {
                         && change.peer.role == PeerRole::Learner
                         && report.meta.peer(change.peer.id).is_some_and(|p| p.role == PeerRole::Learner)
                         && changes.len() == 1;
-                    if is_new {
-                        self.moved_bytes += report.size_bytes;
-                        let mib = report.size_bytes >> 20;
-                        let arrived = match self.bandwidth_mib {
-                            Some(per_s) => {
-                                let until =
-                                    &mut self.stores.get_mut(&change.peer.store).unwrap().receives_until;
-                                *until = now.max(*until).after_ms(mib * 1_000 / per_s);
-                                *until
-                            }
-                            None => now.after_ms(mib * SNAPSHOT_MS_PER_MIB),
-                        };
-                        region.catching_up.insert(change.peer.id, arrived.after_ms(100));
-                    }
+                    receivers.extend(is_new.then_some(change.peer));
                 }
                 region.catching_up.retain(|id, _| report.meta.peer(*id).is_some());
+            }
+            Action::SwitchWitness(new) => {
+                assert!(!report.meta.is_joint() && new.id != report.leader.id, "{command:?}");
+                let peer =
+                    report.meta.peers.iter_mut().find(|p| p.id == new.id).expect("a peer of the region");
+                assert_ne!(peer.is_witness, new.is_witness, "a store refuses a switch that changes nothing");
+                peer.is_witness = new.is_witness;
+                report.meta.epoch.conf_ver += 1;
+                receivers.extend((!new.is_witness).then_some(*new));
             }
             Action::TransferLeader(to) => {
                 let peer = *report.meta.peer(to.id).expect("the target of a transfer is a peer");
                 assert!(matches!(peer.role, PeerRole::Voter | PeerRole::IncomingVoter));
+                assert!(!uses_witnesses || !peer.is_witness, "a witness is never chosen to lead");
                 if dead.contains(&peer.store) || region.catching_up.contains_key(&peer.id) {
                     return;
                 }
@@ -96,7 +97,24 @@ impl SimCluster {
                 return;
             }
         }
-        let after = healthy(report, &region.catching_up);
+        // A witness that waits for data still votes, so it is counted before it falls behind.
+        let (after, copies) = healthy(report, &region.catching_up);
+        let keeps_copies = !uses_witnesses || copies >= copies_before.min(copies_wanted);
+        assert!(keeps_copies, "{copies_before} healthy voters with data, then {copies}: {command:?}");
+        for peer in receivers {
+            assert!(!uses_witnesses || !report.leader.is_witness, "a witness sends no snapshot");
+            let bytes = data_bytes(report, &peer);
+            self.moved_bytes += bytes;
+            let arrived = match self.bandwidth_mib {
+                Some(per_s) => {
+                    let until = &mut self.stores.get_mut(&peer.store).unwrap().receives_until;
+                    *until = now.max(*until).after_ms((bytes >> 20) * 1_000 / per_s);
+                    *until
+                }
+                None => now.after_ms((bytes >> 20) * SNAPSHOT_MS_PER_MIB),
+            };
+            region.catching_up.insert(peer.id, arrived.after_ms(100));
+        }
         assert!(after >= before.min(wanted), "{before} healthy voters, then {after}: {command:?}");
         let stores: BTreeSet<StoreId> = report.meta.peers.iter().map(|p| p.store).collect();
         assert_eq!(stores.len(), report.meta.peers.len(), "never two replicas on a store");
@@ -105,15 +123,17 @@ impl SimCluster {
 }
 
 impl SimCluster {
-    /// Number of voters that the rules of the Region ask for.
-    fn voters_wanted(&self, region: RegionId) -> usize {
+    /// Number of voters that the rules of the Region ask for, and how many of them are no witnesses.
+    fn voters_wanted(&self, region: RegionId) -> (usize, usize) {
         let meta = &self.regions[&region].report.meta;
         let first = [&meta.start_key[..], &[0]].concat();
         let rules = self.planner.rules().applied_to(&meta.start_key, &first).unwrap_or_default();
         let voters = rules.iter().filter(|rule| rule.role != TargetRole::Learner);
-        match voters.map(|rule| usize::try_from(rule.count).unwrap()).sum() {
-            0 => self.planner.config().max_replicas,
-            voters => voters,
+        let count = |rule: &&PlacementRule| usize::try_from(rule.count).unwrap();
+        let copies = voters.clone().filter(|rule| !rule.is_witness).map(count).sum();
+        match voters.map(count).sum() {
+            0 => (self.planner.config().max_replicas, self.planner.config().max_replicas),
+            voters => (voters, copies),
         }
     }
 
@@ -127,7 +147,7 @@ impl SimCluster {
         assert!(ended.catching_up.is_empty() && region.catching_up.is_empty(), "both regions are whole");
         let (from, into) = (ended.report, &mut region.report);
         let stores = |report: &RegionReport| {
-            report.meta.peers.iter().map(|p| (p.store, p.role)).collect::<BTreeSet<_>>()
+            report.meta.peers.iter().map(|p| (p.store, p.role, p.is_witness)).collect::<BTreeSet<_>>()
         };
         assert_eq!(stores(&from), stores(into), "a store merges only what it has");
         if from.meta.end_key == into.meta.start_key && !from.meta.end_key.is_empty() {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::collections::btree_map::{self, BTreeMap};
 use std::ops::Deref;
 
-use scheduler::{PeerId, RegionId, RegionReport, StoreId, Time};
+use scheduler::{Peer, PeerId, RegionId, RegionReport, StoreId, Time};
 
 pub struct SimRegion {
     pub report: RegionReport,
@@ -21,6 +21,11 @@ impl SimRegion {
     fn due_at(&self) -> Time {
         self.catching_up.values().copied().chain(self.sure_at).fold(self.heartbeat_at, Time::min)
     }
+}
+
+/// The data that a peer of the Region stores.
+pub fn data_bytes(report: &RegionReport, peer: &Peer) -> u64 {
+    if peer.is_witness { 0 } else { report.size_bytes }
 }
 
 /// The replicas on a store.
@@ -95,7 +100,7 @@ impl SimRegions {
             for peer in &region.report.meta.peers {
                 let held = self.held.entry(peer.store).or_default();
                 held.replicas -= 1;
-                held.bytes -= region.report.size_bytes;
+                held.bytes -= data_bytes(&region.report, peer);
             }
         }
     }
@@ -106,7 +111,7 @@ impl SimRegions {
             for peer in &region.report.meta.peers {
                 let held = self.held.entry(peer.store).or_default();
                 held.replicas += 1;
-                held.bytes += region.report.size_bytes;
+                held.bytes += data_bytes(&region.report, peer);
             }
             self.due.insert((region.due_at(), id));
         }

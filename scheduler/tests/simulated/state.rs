@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use scheduler::{Effect, NodeState, OperatorChange, OperatorEvent, PeerRole, StoreId};
 
+use super::regions::data_bytes;
 use super::{SimCluster, SimStore};
 
 impl SimCluster {
@@ -35,7 +36,7 @@ impl SimCluster {
         let mut sizes: BTreeMap<StoreId, u64> = self.up_stores().map(|s| (s, 0)).collect();
         for region in self.regions.values() {
             for peer in &region.report.meta.peers {
-                *sizes.entry(peer.store).or_default() += (region.report.size_bytes >> 20).max(1);
+                *sizes.entry(peer.store).or_default() += (data_bytes(&region.report, peer) >> 20).max(1);
             }
         }
         sizes
@@ -88,7 +89,7 @@ impl SimCluster {
                     .regions
                     .values()
                     .filter(|r| reached.contains(&r.report.leader.store))
-                    .flat_map(|r| r.report.meta.peers.iter().map(|p| p.store))
+                    .flat_map(|r| r.report.meta.peers.iter().filter(|p| !p.is_witness).map(|p| p.store))
                     .filter(|s| !reached.contains(s))
                     .collect();
                 if more.is_empty() {

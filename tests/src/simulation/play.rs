@@ -286,6 +286,12 @@ impl Simulation<'_> {
             let shared = regions_that_share(cluster, label);
             check(shared == 0, &|| format!("{shared} Regions have replicas that share a {label}"));
         }
+        if let Some(wanted) = conditions.witnesses {
+            let peers = cluster.regions.values().map(|region| &region.report.meta.peers);
+            let wrong =
+                peers.filter(|peers| peers.iter().filter(|peer| peer.is_witness).count() != wanted).count();
+            check(wrong == 0, &|| format!("{wrong} Regions do not have {wanted} witnesses"));
+        }
         for store in &conditions.empty {
             check(!cluster.holds_any(*store), &|| format!("store {store} has replicas"));
         }

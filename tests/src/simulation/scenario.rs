@@ -49,6 +49,7 @@ pub struct ScenarioConfig {
     /// How many of the first `location-labels` replicas never share.
     isolation_levels: Option<usize>,
     halt_scheduling: Option<bool>,
+    enable_witness: Option<bool>,
     /// Schedulers to add.
     schedulers: Vec<String>,
     /// Schedulers to remove.
@@ -184,6 +185,8 @@ pub struct RulePlan {
     /// The earlier rules do not apply to these Regions.
     #[serde(default, rename = "override")]
     pub is_override: bool,
+    #[serde(default)]
+    pub is_witness: bool,
     /// Labels that a store must have.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
@@ -207,6 +210,8 @@ pub struct Conditions {
     pub even_leaders: bool,
     /// No two replicas of a Region share the value of this store label.
     pub apart: Option<String>,
+    /// Number of witnesses of each Region.
+    pub witnesses: Option<usize>,
     /// Stores without replicas.
     pub empty: Vec<u64>,
     /// Stores without leaders.
@@ -241,6 +246,7 @@ impl Default for Conditions {
             even_sizes: true,
             even_leaders: true,
             apart: None,
+            witnesses: None,
             empty: Vec::new(),
             no_leaders: Vec::new(),
             placed: Vec::new(),
@@ -300,6 +306,7 @@ impl ScenarioConfig {
         set(&mut config.location_labels, self.location_labels.clone());
         set(&mut config.isolation_levels, self.isolation_levels);
         set(&mut config.halt_scheduling, self.halt_scheduling);
+        set(&mut config.enable_witness, self.enable_witness);
         for name in &self.schedulers {
             config.schedulers.insert(scheduler_named(name)?);
         }
@@ -343,6 +350,7 @@ pub(super) fn compiled(rules: &[RulePlan], regions: u64) -> Result<PlacementRule
         Ok(PlacementRule {
             index: index as i64,
             is_override: plan.is_override,
+            is_witness: plan.is_witness,
             start_key,
             end_key,
             label_constraints: plan

@@ -1,6 +1,6 @@
 //! The role of a peer under the Region's rule, as one word and as a sentence.
 
-use scheduler::{Cause, Place, RegionFit, Surplus};
+use scheduler::{Cause, PeerFit, Place, RegionFit, Surplus};
 
 /// Programs may rely on these words, so they must not change.
 pub const fn word(place: Place) -> &'static str {
@@ -16,7 +16,20 @@ pub const fn word(place: Place) -> &'static str {
     }
 }
 
-pub fn reported(place: Place, fit: &RegionFit) -> String {
+pub fn reported(of: &PeerFit, fit: &RegionFit) -> String {
+    let witness = match of.switch {
+        Some(Cause::FixWitness) => "; it is to become a witness",
+        Some(Cause::PromoteWitnessForDown) => {
+            "; it is a witness, and is to get the data because a replica is down"
+        }
+        Some(_) => "; it is a witness, and is to become a full replica",
+        None if fit.is_witness(&of.peer) => "; it is a witness and stores no data",
+        None => "",
+    };
+    sentence(of.place, fit) + witness
+}
+
+fn sentence(place: Place, fit: &RegionFit) -> String {
     let (wanted, voters) = (fit.wanted, fit.voters().count);
     match place {
         Place::Kept => format!("fills one of the {wanted} voters' places"),

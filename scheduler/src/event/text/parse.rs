@@ -208,6 +208,8 @@ impl Fields<'_> {
             split_merge_interval_ms: self.number("split-merge-interval")?,
             affinity_schedule_limit: self.count("affinity-limit")?,
             witness_schedule_limit: self.count("witness-limit")?,
+            enable_witness: self.number("witnesses")? != 0,
+            switch_witness_interval_ms: self.number("switch-witness-interval")?,
             hot_region_schedule_limit: self.count("hot-region-limit")?,
             max_movable_hot_peer_mib: self.number("max-hot-peer")?,
             max_snapshot_count: self.number("max-snapshots")?,

@@ -112,6 +112,8 @@ fn every_input_comes_back_as_it_was_written() {
         max_affinity_merge_region_kib: 5,
         affinity_schedule_limit: 6,
         witness_schedule_limit: 0,
+        enable_witness: true,
+        switch_witness_interval_ms: 9,
         hot_region_schedule_limit: 7,
         max_movable_hot_peer_mib: 8,
         evict_leaders: [

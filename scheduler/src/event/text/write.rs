@@ -175,6 +175,8 @@ impl LineWriter<'_, '_> {
         self.number("split-merge-interval", config.split_merge_interval_ms)?;
         self.number("affinity-limit", config.affinity_schedule_limit as u64)?;
         self.number("witness-limit", config.witness_schedule_limit as u64)?;
+        self.number("witnesses", u64::from(config.enable_witness))?;
+        self.number("switch-witness-interval", config.switch_witness_interval_ms)?;
         self.number("hot-region-limit", config.hot_region_schedule_limit as u64)?;
         self.number("max-hot-peer", config.max_movable_hot_peer_mib)?;
         self.number("max-snapshots", config.max_snapshot_count)?;

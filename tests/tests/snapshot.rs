@@ -1,4 +1,5 @@
-//! A group that has lost its disks is started again from a snapshot. Real stores go on with it.
+//! A group that has lost its disks is started again from a snapshot. Real stores go on with it. The simulator starts
+//! from a dump.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -8,9 +9,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hyper::Method;
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Setup, TIMEOUT, binaries, http};
+use tests::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
 use tests::replay::tidb::members::Members;
 use tests::replay::tikv::command::number;
+use tests::simulation::{self, Scenario, play};
 
 const HOUR_MS: i64 = 3_600_000;
 const IDS_AFTER: usize = 1_500;
@@ -159,4 +161,53 @@ fn damaged_files_are_refused(cluster: &mut Cluster, saved: &Path, data: &Path) -
     ensure!(std::fs::read_dir(data)?.count() == 1, "a refused start has written to the folder");
     std::fs::remove_dir_all(data)?;
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_simulator_starts_from_a_dump_with_its_rules_and_settings() -> Result<()> {
+    let cluster = Cluster::start(Setup::of_a_test(1, 3)).await?;
+    cluster.wait_for_voters(3).await?;
+    let url = cluster.members()[0].client_url();
+    let done = |words: &[&str]| {
+        let output = pd_ctl(&url, words)?;
+        ensure!(output.status.success(), "{words:?}: {}", text(&output));
+        Ok(())
+    };
+    // The live cluster keeps its three voters.
+    done(&["config", "set", "halt-scheduling", "true"])?;
+    eventually("no operator runs", TIMEOUT, async || {
+        let operators = http::get_json(&format!("{url}/pd/api/v1/operators")).await?;
+        ensure!(operators.as_array().is_none_or(Vec::is_empty), "{operators}");
+        Ok(())
+    })
+    .await?;
+    let rules = json!([
+        {"group_id": "pd", "id": "default", "role": "voter", "count": 2},
+        {"group_id": "pd", "id": "learner", "role": "learner", "count": 1},
+    ]);
+    let (status, said) =
+        http::by_leader(Method::POST, &format!("{url}/pd/api/v1/config/rules"), &rules.to_string()).await?;
+    ensure!(status.is_success(), "{status} {said}");
+
+    let folder = cluster.folder().join("dump");
+    let words = ["snapshot", "dump", folder.to_str().context("a path")?];
+    done(&words)?;
+    ensure!(text(&pd_ctl(&url, &words)?).contains("exists already"));
+
+    let mut scenario = Scenario::read(&simulation::folder().join("live.toml"))?;
+    scenario.pass.within_s = 60;
+    let halted = play(&scenario, 7, Some(&folder))?;
+    ensure!(
+        halted.operators == 0 && halted.problems == ["1 Regions do not satisfy their rules"],
+        "{:?}",
+        halted.problems
+    );
+    scenario.config = toml::from_str("halt-scheduling = false")?;
+    let resumed = play(&scenario, 7, Some(&folder))?;
+    ensure!(
+        resumed.operators > 0 && resumed.replicas == 0 && resumed.problems.is_empty(),
+        "{:?}",
+        resumed.problems
+    );
+    cluster.passed()
 }

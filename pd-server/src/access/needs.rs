@@ -293,6 +293,7 @@ pub const ROUTES: &[(&str, Need, Need)] = &[
     ("/pd/api/v2/members", READ, READ),
     ("/pd/api/v2/openapi.json", READ, READ),
     ("/pd/api/v2/operators", READ, READ),
+    ("/pd/api/v2/planner", READ, READ),
     ("/pd/api/v2/ready", NOTHING, READ),
     ("/pd/api/v2/readyz", NOTHING, READ),
     ("/pd/api/v2/stats", READ, READ),

@@ -44,6 +44,12 @@ impl Planner {
         self.control.cluster.rules.written()
     }
 
+    /// The present label rules.
+    #[must_use]
+    pub fn labels(&self) -> &Arc<RegionLabels> {
+        &self.control.cluster.labels
+    }
+
     /// Checks a rule that a user sets, as tikv/pd does: some store must match its constraints, and it must not
     /// ask for too many witnesses. Fewer matching stores than replicas are accepted. [`Planner::short_rules`]
     /// names such rules.

@@ -1,4 +1,4 @@
-//! A copy of a live cluster: what `pd-ctl store` and `pd-ctl region` print, as `stores.json` and `regions.json`.
+//! A copy of a live cluster: the folder that `pd-ctl snapshot dump` writes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,7 +6,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 use scheduler::{
-    NodeState, Peer, PeerId, PeerRole, RegionEpoch, RegionId, RegionMeta, RegionReport, StoreId,
+    Event, Input, NodeState, Peer, PeerId, PeerRole, RegionEpoch, RegionId, RegionMeta, RegionReport,
+    StoreId, StoreWeights, Weight,
 };
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -47,6 +48,8 @@ struct DumpedLabel {
 struct DumpedStatus {
     #[serde(default)]
     capacity: String,
+    leader_weight: Option<f64>,
+    region_weight: Option<f64>,
 }
 
 #[derive(Deserialize)]
@@ -88,7 +91,7 @@ struct DumpedPeer {
     is_witness: bool,
 }
 
-/// Adds the stores and Regions of the folder.
+/// Adds the stores and Regions of the folder, and sets its rules and settings.
 ///
 /// # Errors
 ///
@@ -103,6 +106,11 @@ pub fn load(cluster: &mut SimCluster, folder: &Path) -> Result<()> {
         if let Some(known) = cluster.stores.get_mut(&StoreId(store.id)) {
             known.capacity_bytes = bytes(&status.capacity).unwrap_or(known.capacity_bytes);
         }
+        let weight =
+            |dumped: Option<f64>| Weight((dumped.unwrap_or(1.0) * Weight::default().0 as f64).round() as u64);
+        let weights =
+            StoreWeights { leader: weight(status.leader_weight), region: weight(status.region_weight) };
+        cluster.send(Input::StoreWeights { store: StoreId(store.id), weights });
         if store.state_name == "Offline" {
             cluster.set_state(store.id, NodeState::Removing);
         }
@@ -118,6 +126,14 @@ pub fn load(cluster: &mut SimCluster, folder: &Path) -> Result<()> {
         let heartbeat_at = cluster.now;
         let region = SimRegion { report, catching_up: BTreeMap::new(), sure_at: None, heartbeat_at };
         cluster.regions.insert(RegionId(id), region);
+    }
+    // The rules may cut Regions that the stores have not split yet.
+    cluster.splits = true;
+    // `pd-ctl store` and `pd-ctl region` print the other two files, also for tikv/pd.
+    let settings = folder.join("planner.json");
+    let lines: Vec<String> = if settings.exists() { read(&settings)? } else { Vec::new() };
+    for line in lines {
+        cluster.send(line.parse::<Event>().with_context(|| settings.display().to_string())?.input);
     }
     Ok(())
 }

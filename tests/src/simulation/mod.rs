@@ -27,8 +27,7 @@ struct SimulateArguments {
     /// Determines the order in which the planner visits equal Regions
     #[arg(long, value_name = "N", default_value_t = 7)]
     seed: u64,
-    /// Start with a copy of a live cluster: a folder with the output of `pd-ctl store` in stores.json, and of
-    /// `pd-ctl region` in regions.json
+    /// Start with a copy of a live cluster: the folder that `pd-ctl snapshot dump` writes
     #[arg(long, value_name = "FOLDER", requires = "cases")]
     cluster: Option<PathBuf>,
     /// Folder for result.json and the plots

@@ -11,7 +11,8 @@ use scheduler::{
 
 use super::dump;
 use super::scenario::{
-    ClusterPlan, Conditions, GrowthPlan, LoadPlan, Scenario, ScenarioEvent, StoreScenario, both, compiled,
+    ClusterPlan, Conditions, GrowthPlan, LoadPlan, Scenario, ScenarioConfig, ScenarioEvent, StoreScenario,
+    both, compiled,
 };
 use crate::simulated::{SimCluster, SimGrowth, SimLoad};
 
@@ -71,7 +72,10 @@ pub fn play(scenario: &Scenario, seed: u64, dump: Option<&Path>) -> Result<Playe
     cluster.keeps_log = false;
     cluster.bandwidth_mib = scenario.cluster.bandwidth_mib.map(u64::from);
     match dump {
-        Some(folder) => dump::load(&mut cluster, folder)?,
+        Some(folder) => {
+            dump::load(&mut cluster, folder)?;
+            configure(&mut cluster, &scenario.config)?;
+        }
         None => fill(&mut cluster, &scenario.cluster),
     }
     let before = sizes(&mut cluster);
@@ -95,6 +99,14 @@ pub fn play(scenario: &Scenario, seed: u64, dump: Option<&Path>) -> Result<Playe
     check_counts(&mut played, &scenario.pass);
     played.samples = simulation.samples;
     Ok(played)
+}
+
+/// Changes the items of the configuration that the scenario names.
+fn configure(cluster: &mut SimCluster, changes: &ScenarioConfig) -> Result<()> {
+    let mut config = cluster.planner.config().clone();
+    changes.apply(&mut config)?;
+    cluster.send(Input::Config(config));
+    Ok(())
 }
 
 /// Adds the stores and Regions of the scenario.
@@ -181,9 +193,7 @@ impl Simulation<'_> {
     fn happen(&mut self, event: &ScenarioEvent) -> Result<()> {
         let cluster = &mut self.cluster;
         if let Some(changes) = &event.config {
-            let mut config = cluster.planner.config().clone();
-            changes.apply(&mut config)?;
-            cluster.send(Input::Config(config));
+            configure(cluster, changes)?;
         }
         if !event.rules.is_empty() {
             let rules = compiled(&event.rules, self.scenario.cluster.regions)?;

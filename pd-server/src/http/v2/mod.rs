@@ -11,6 +11,7 @@ mod loss;
 mod map;
 mod mute;
 pub(super) mod parameters;
+mod planner;
 #[cfg(test)]
 mod tests;
 mod why;
@@ -46,6 +47,7 @@ fn described() -> (AppRoutes, utoipa::openapi::OpenApi) {
         .routes(routes!(loss::store))
         .routes(routes!(mute::list, mute::mute, mute::unmute))
         .routes(routes!(map::map))
+        .routes(routes!(planner::planner))
         .routes(routes!(why::region))
         .routes(routes!(why::store))
         .routes(routes!(document::openapi))

@@ -1,4 +1,4 @@
-//! `snapshot`: saves the state of PD in a file, and starts a new group from it.
+//! `snapshot`: saves the state of PD in a file, and starts a new group from it. Also dumps a cluster for the simulator.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Write};
@@ -20,10 +20,17 @@ use crate::answer::Answer;
 use crate::client::{Http, nobody};
 use crate::command::{Args, Command, Flag, Work};
 use crate::failure::Failure;
+use crate::request::ApiRequest;
 use crate::session::Session;
 
 /// Longest wait for a connection, and for each part of the snapshot.
 const SILENCE: Duration = Duration::from_secs(30);
+/// The files of a dump, each with its route. The stores come after the Regions, so that no store of a Region is missing.
+const DUMPED: [(&str, &str); 3] = [
+    ("planner.json", "/pd/api/v2/planner"),
+    ("regions.json", "/pd/api/v1/regions"),
+    ("stores.json", "/pd/api/v1/stores"),
+];
 
 pub fn command() -> Command {
     Command::group(
@@ -44,6 +51,12 @@ pub fn command() -> Command {
                 Work::Local(restore),
             )
             .flag(Flag::text("data-dir", None, "the data folder, which must be empty or absent")),
+            Command::new(
+                "dump",
+                "<folder>",
+                "save stores, regions, placement rules and scheduling settings for the simulator",
+                Work::Flow(|session, args| Box::pin(dump(session, args))),
+            ),
         ],
     )
 }
@@ -78,6 +91,27 @@ async fn save(session: Session, args: Args) -> Result<Answer, Failure> {
         }
     }
     Err(nobody(&unreached))
+}
+
+async fn dump(session: Session, args: Args) -> Result<Answer, Failure> {
+    let [folder] = args.exactly()?;
+    let folder = PathBuf::from(folder);
+    refuse_existing(&folder)?;
+    // The folder is created only when all answers have arrived.
+    let mut files = Vec::new();
+    for (name, route) in DUMPED {
+        files.push((folder.join(name), ApiRequest::get(route).send(&session).await?.text));
+    }
+    fs::create_dir_all(&folder).map_err(|error| failed(&folder, &error))?;
+    for (path, text) in files {
+        let mut draft = Draft::new(&path)?;
+        let written = draft.file.write_all(text.as_bytes()).and_then(|()| draft.keep(&path));
+        written.map_err(|error| failed(&path, &error))?;
+    }
+    let folder = folder.display();
+    Ok(Answer::words(format!(
+        "{folder}: dumped\nnext: make simulate CASE=live ARGS=\"--cluster {folder}\"\n"
+    )))
 }
 
 /// A member that can send a snapshot.

@@ -40,6 +40,8 @@ pub struct SimStore {
     /// The disk has no free space.
     pub is_full: bool,
     pub capacity_bytes: u64,
+    /// The space that other programs take on the disk.
+    pub other_bytes: u64,
     pub labels: Vec<StoreLabel>,
     /// The store waits until its leaders have moved away.
     pub is_stopping: bool,
@@ -156,6 +158,7 @@ impl SimCluster {
             heard: Time(0),
             is_full: false,
             capacity_bytes: 1 << 40,
+            other_bytes: 0,
             labels: Vec::new(),
             is_stopping: false,
             slow_score: 1,
@@ -319,7 +322,7 @@ impl SimCluster {
                 available_bytes: if store.is_full {
                     1 << 30
                 } else {
-                    store.capacity_bytes.saturating_sub(used_bytes)
+                    store.capacity_bytes.saturating_sub(used_bytes + store.other_bytes)
                 },
                 used_bytes,
                 region_count: held.replicas,

@@ -152,6 +152,7 @@ fn join(cluster: &mut SimCluster, plan: &StoreScenario) {
     cluster.add_store(plan.id);
     if let Some(store) = cluster.stores.get_mut(&StoreId(plan.id)) {
         store.capacity_bytes = plan.capacity_gib << 30;
+        store.other_bytes = plan.other_gib << 30;
     }
     let labels: Vec<(&str, &str)> =
         plan.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
@@ -218,6 +219,7 @@ impl Simulation<'_> {
             }
             store.is_stopping |= event.stopping.contains(&id.0);
         }
+        cluster.deaf = event.commands_lost.unwrap_or(cluster.deaf);
         event.load.iter().for_each(|load| put_load(cluster, load));
         event.growth.iter().for_each(|growth| put_growth(cluster, growth));
         if let Some([first, last]) = event.scatter {
@@ -280,6 +282,20 @@ impl Simulation<'_> {
             let unhealthy = cluster.regions.keys().filter(|id| !is_healthy(id)).count();
             check(unhealthy == 0, &|| format!("{unhealthy} Regions do not satisfy their rules"));
         }
+        if let Some(text) = &conditions.why {
+            let all =
+                cluster.regions.keys().filter_map(|id| cluster.planner.explain_region(cluster.now, *id));
+            let unhealthy: Vec<_> = all.filter(|why| !why.is_healthy).collect();
+            let other =
+                unhealthy.iter().find(|why| !why.now.iter().any(|reason| reason.to_string().contains(text)));
+            check(!unhealthy.is_empty() && other.is_none(), &|| {
+                format!("the reason is not {text:?}, but {:?}", other.map(|why| &why.now))
+            });
+        }
+        if let Some(wanted) = conditions.short_rules {
+            let short = cluster.planner.short_rules(cluster.now).len();
+            check(short == wanted, &|| format!("{short} rules lack stores instead of {wanted}"));
+        }
         if conditions.even_sizes {
             let up: Vec<u64> = cluster.up_stores().filter_map(|store| sizes.get(&store).copied()).collect();
             let mean = up.iter().sum::<u64>() / (up.len() as u64).max(1);
@@ -339,8 +355,10 @@ impl Simulation<'_> {
         }
         if let Some(limit) = conditions.disk_percent {
             let used = |(id, bytes): (&StoreId, &u64)| {
-                let capacity = cluster.stores.get(id).map_or(0, |store| store.capacity_bytes);
-                (bytes / cluster.compression / MIB) * 100 / (capacity / MIB).max(1)
+                let store = cluster.stores.get(id);
+                let (capacity, other) =
+                    store.map_or((0, 0), |store| (store.capacity_bytes, store.other_bytes));
+                ((bytes / cluster.compression + other) / MIB) * 100 / (capacity / MIB).max(1)
             };
             let fullest = sizes.iter().map(used).max().unwrap_or(0);
             check(fullest <= limit, &|| format!("a disk is {fullest} % full"));

@@ -108,6 +108,9 @@ pub struct StoreScenario {
     /// Size of the disk.
     #[serde(default = "usual_disk")]
     pub capacity_gib: u64,
+    /// The space that other programs take on the disk.
+    #[serde(default)]
+    pub other_gib: u64,
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
 }
@@ -137,6 +140,8 @@ pub struct ScenarioEvent {
     pub slow: Vec<u64>,
     /// Stores that report that they are about to stop.
     pub stopping: Vec<u64>,
+    /// Whether all commands of PD are lost from now on.
+    pub commands_lost: Option<bool>,
     pub load: Vec<LoadPlan>,
     /// Regions that grow. Stores split those that are too large.
     pub growth: Vec<GrowthPlan>,
@@ -204,6 +209,10 @@ pub struct Conditions {
     pub quiet_s: u64,
     /// Each Region satisfies its placement rules.
     pub healthy: bool,
+    /// Some Regions do not satisfy their rules, and `why` gives a reason with this text for each of them.
+    pub why: Option<String>,
+    /// Number of rules that are reported because too few stores match them.
+    pub short_rules: Option<usize>,
     /// The size of each store is within 1 % or one Region of the mean.
     pub even_sizes: bool,
     /// No transfer can even out the numbers of leaders further.
@@ -243,6 +252,8 @@ impl Default for Conditions {
             within_s: 600,
             quiet_s: 60,
             healthy: true,
+            why: None,
+            short_rules: None,
             even_sizes: true,
             even_leaders: true,
             apart: None,

@@ -5,10 +5,11 @@
 mod simulated;
 
 use scheduler::{
-    Config, HotBalance, Input, KeyRange, LabelRule, LoadKind, LoadMeasure, OperatorChange, OperatorKind,
-    Rate, RegionId, RegionLabel, RegionLabels, SchedulerName, StoreId, StoreLimit,
+    Config, HotBalance, Input, KeyRange, LabelConstraint, LabelRule, LoadKind, LoadMeasure, OperatorChange,
+    OperatorKind, PlacementRule, PlacementRules, Rate, RegionId, RegionLabel, RegionLabels, SchedulerName,
+    StoreId, StoreLimit, TargetRole,
 };
-use simulated::{SimCluster, SimLoad};
+use simulated::{SimCluster, SimLoad, key};
 
 const MIB: u64 = 1 << 20;
 const STORES: u64 = 6;
@@ -316,4 +317,44 @@ fn stores_that_take_load_end_near_the_mean() {
     let mut others = cluster.operator_log().filter(|event| event.kind != OperatorKind::HotRegion);
     assert_eq!(others.find(|event| cluster.loads.contains_key(&event.region)), None);
     assert!(highest_percent(&cluster, LoadKind::Read) < 110, "{:?}", cluster.store_loads(LoadKind::Read));
+}
+
+/// A rule keeps Regions 1 to 150 on stores 1 to 3. The other Regions are on stores 4 to 6, and with `is_apart` they have to be.
+fn with_two_store_sets(is_apart: bool) -> SimCluster {
+    let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
+    let mut cluster = SimCluster::new(Config { default_store_limit, ..Config::default() }, 7, STORES);
+    for store in 1..=STORES {
+        cluster.label(store, &[("class", if store <= 3 { "a" } else { "b" })]);
+    }
+    let placement = |n: u64| ((0..3).map(|nth| n / 150 * 3 + (n + nth) % 3 + 1).collect(), 20);
+    cluster.add_regions(&(0..300).map(placement).collect::<Vec<_>>());
+    let rule = |class: &str| PlacementRule {
+        label_constraints: vec![LabelConstraint::is("class", class)],
+        ..PlacementRule::new("table", class, TargetRole::Voter, 3)
+    };
+    let mut rest = PlacementRule { start_key: key(150, 300), ..rule("b") };
+    rest.label_constraints.retain(|_| is_apart);
+    let rules = vec![PlacementRule { end_key: key(150, 300), ..rule("a") }, rest];
+    cluster.send(Input::Rules(PlacementRules::new(rules, Vec::new()).unwrap()));
+    cluster
+}
+
+#[test]
+fn a_store_is_compared_with_the_stores_that_the_rules_allow() {
+    let mut cluster = with_two_store_sets(true);
+    // Store 4 has the mean load of all stores, and the whole load of its rule.
+    let loaded = (1..=45).chain((151..178).step_by(3));
+    cluster.loads.extend(loaded.map(|id| (RegionId(id), SimLoad { read: 2 * MIB, written: 0 })));
+    cluster.run(600_000);
+    let mib: Vec<u64> = cluster.store_loads(LoadKind::Read).iter().map(|load| load / MIB).collect();
+    assert_eq!((mib, hot_operators(&cluster)), (vec![30, 30, 30, 6, 6, 6], 6));
+}
+
+#[test]
+fn even_load_that_a_rule_keeps_on_some_stores_moves_nothing() {
+    let mut cluster = with_two_store_sets(false);
+    cluster.noise_percent = 3;
+    cluster.loads.extend((1..=150).map(|id| (RegionId(id), SimLoad { read: MIB, written: 0 })));
+    cluster.run(900_000);
+    assert_eq!(hot_operators(&cluster), 0, "{:?}", cluster.store_loads(LoadKind::Read));
 }

@@ -348,7 +348,10 @@ impl Simulation<'_> {
         let loads = [(LoadKind::Read, conditions.read_percent), (LoadKind::Write, conditions.write_percent)];
         for (kind, limit) in loads {
             let Some(limit) = limit else { continue };
-            let loads = cluster.store_loads(kind);
+            let is_meant =
+                |store: &StoreId| conditions.loads_of.as_ref().is_none_or(|ids| ids.contains(&store.0));
+            let loads = cluster.stores.keys().zip(cluster.store_loads(kind));
+            let loads: Vec<u64> = loads.filter(|(store, _)| is_meant(store)).map(|(_, load)| load).collect();
             let (highest, sum) = (loads.iter().max().copied().unwrap_or(0), loads.iter().sum::<u64>());
             let percent = highest * 100 * loads.len() as u64 / sum.max(1);
             check(percent <= limit, &|| format!("{kind:?}: a store has {percent} % of the mean load"));

@@ -232,6 +232,8 @@ pub struct Conditions {
     pub read_percent: Option<u64>,
     /// The same for writes.
     pub write_percent: Option<u64>,
+    /// The stores whose loads are compared. By default all.
+    pub loads_of: Option<Vec<u64>>,
     /// Highest use of a disk.
     pub disk_percent: Option<u64>,
     /// Bytes that moved, compared with the least possible number.
@@ -264,6 +266,7 @@ impl Default for Conditions {
             regions: None,
             read_percent: None,
             write_percent: None,
+            loads_of: None,
             disk_percent: None,
             moved_percent: None,
             forecast_percent: None,

@@ -72,16 +72,43 @@ fn rank_of(settings: &HotBalance, measure: usize) -> Option<usize> {
 /// `unfinished` has the stores that have given or taken load since the last empty plan. They stay hot until they are near the
 /// mean. Otherwise, they could end just below the ratio at which a store becomes hot.
 pub(super) fn plan(cluster: &Cluster, unfinished: &mut BTreeSet<StoreId>, now: Time) -> Vec<HotChange> {
-    let plan = |group: Option<&StoreLabel>| {
-        let mut relief = Relief::new(cluster, group, unfinished, now)?;
-        let changes = relief.plan();
-        if changes.is_empty() {
-            unfinished.retain(|store| !relief.loads.contains_key(store));
+    let mut changes: Vec<HotChange> = Vec::new();
+    let (mut relieved, mut open) = (BTreeSet::new(), BTreeSet::new());
+    for (stores, lists) in store_sets(cluster) {
+        // A store can be in several sets. Its load is not known before the changes of an earlier set are done.
+        let is_changed =
+            changes.iter().any(|change| stores.contains(&change.from) || stores.contains(&change.to));
+        let relief = if is_changed { None } else { Relief::new(cluster, &stores, &lists, unfinished, now) };
+        match relief.map(|mut relief| relief.plan()) {
+            Some(planned) if planned.is_empty() => relieved.extend(stores),
+            planned => {
+                changes.extend(planned.unwrap_or_default());
+                open.extend(stores);
+            }
         }
-        unfinished.extend(changes.iter().flat_map(|change| [change.from, change.to]));
-        Some(changes)
-    };
-    groups(cluster).into_iter().filter_map(plan).flatten().collect()
+    }
+    unfinished.retain(|store| open.contains(store) || !relieved.contains(store));
+    unfinished.extend(changes.iter().flat_map(|change| [change.from, change.to]));
+    changes
+}
+
+/// The stores of a group that a rule list allows, each set with the indexes of all its lists. A Region can move only within its
+/// set, so the mean of other stores says nothing about it.
+fn store_sets(cluster: &Cluster) -> BTreeMap<BTreeSet<StoreId>, BTreeSet<usize>> {
+    let rules = &cluster.rules;
+    let unused = rules.all().len() - rules.in_use().len();
+    let mut sets: BTreeMap<BTreeSet<StoreId>, BTreeSet<usize>> = BTreeMap::new();
+    for group in groups(cluster) {
+        let stores = cluster.stores.iter().filter(|store| store.exclusive_label() == group);
+        let stores: Vec<_> =
+            stores.map(|store| (store.meta.id, cluster.index.slot_of(store.meta.id))).collect();
+        for (nth, list) in rules.all().iter().enumerate().skip(unused) {
+            let allowed =
+                stores.iter().filter(|(_, slot)| list.rules.iter().any(|rule| list.keeps(rule, *slot)));
+            sets.entry(allowed.map(|(id, _)| *id).collect()).or_default().insert(nth);
+        }
+    }
+    sets
 }
 
 /// Stores that exchange load: those without an exclusive label, or those with the same one. Placement rules can place
@@ -99,6 +126,8 @@ struct Relief<'a> {
     cluster: &'a Cluster,
     settings: &'a HotBalance,
     now: Time,
+    /// Indexes of the rule lists whose Regions may change.
+    lists: &'a BTreeSet<usize>,
     /// The stores with their loads after the planned changes.
     loads: BTreeMap<StoreId, Measures>,
     mean: Measures,
@@ -117,13 +146,14 @@ impl<'a> Relief<'a> {
     /// None while the load of a store is not known.
     fn new(
         cluster: &'a Cluster,
-        group: Option<&StoreLabel>,
+        stores: &BTreeSet<StoreId>,
+        lists: &'a BTreeSet<usize>,
         unfinished: &BTreeSet<StoreId>,
         now: Time,
     ) -> Option<Relief<'a>> {
         let settings = &cluster.config.scheduler_settings.hot_balance;
         let (mut loads, mut certain) = (BTreeMap::new(), Vec::new());
-        for store in cluster.stores.iter().filter(|store| store.exclusive_label() == group) {
+        for store in cluster.stores.iter().filter(|store| stores.contains(&store.meta.id)) {
             if store.check_connected(now, &cluster.config).is_err() {
                 continue;
             }
@@ -158,7 +188,7 @@ impl<'a> Relief<'a> {
         let hot = hot.into_iter().map(|(.., measure, store)| (measure, store)).collect();
         let changed = BTreeSet::new();
         let (splits, checks) = (false, CHECKS_MAX);
-        Some(Relief { cluster, settings, now, loads, mean, least, hot, changed, splits, checks })
+        Some(Relief { cluster, settings, now, lists, loads, mean, least, hot, changed, splits, checks })
     }
 
     fn plan(&mut self) -> Vec<HotChange> {
@@ -283,6 +313,7 @@ impl<'a> Relief<'a> {
     /// The hot Regions of a store that may change, those with the most load in this measure first.
     fn candidates(&self, store: StoreId, measure: usize) -> Vec<(RegionId, Slot)> {
         let (cluster, index) = (self.cluster, &self.cluster.index);
+        let has_all_lists = self.lists.len() == cluster.rules.in_use().len();
         let is_free = |(region, slot): &(RegionId, Slot)| {
             !index.line(*slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS)
                 && !self.changed.contains(region)
@@ -290,6 +321,8 @@ impl<'a> Relief<'a> {
                 && !cluster.scattered.holds(*region, self.now)
                 && cluster.check_balance(*slot).is_ok()
                 && !cluster.is_in_spread_range(*slot)
+                && (has_all_lists
+                    || self.lists.contains(&cluster.rules.list_no(&index.start_key(*slot)).index()))
         };
         let hot = cluster.heat.regions(store, kind_of(measure));
         let free = hot.filter_map(|region| Some((region, index.find(region)?))).filter(is_free);

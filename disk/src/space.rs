@@ -22,8 +22,8 @@ use rustix::fs::{FallocateFlags, StatVfs, fallocate, fstatvfs};
 const RESERVE_BYTES: u64 = 32 << 20;
 /// With less free space than this, the disk counts as full.
 const FULL_BELOW: Free = Free { bytes: 16 << 20, files: 16 };
-/// With this much free space, the reserve is filled again. What remains is above [`FULL_BELOW`]. Otherwise, the state
-/// would change back and forth.
+/// With this much free space, the reserve is filled again. The space that remains is above [`FULL_BELOW`]. Otherwise,
+/// the state would change back and forth.
 pub(crate) const ROOM_FROM: Free =
     Free { bytes: RESERVE_BYTES + 2 * FULL_BELOW.bytes, files: 4 * FULL_BELOW.files };
 /// Interval of the check. Even a program that writes 100 MB/s needs longer than this to fill the space below the
@@ -68,7 +68,7 @@ pub struct Full {
     pub folder: PathBuf,
     /// Free space at the last check. With a quota, it can be above the threshold.
     pub free: Free,
-    /// Free space from which on the process works normally again.
+    /// Free space that the process needs before it works normally again.
     pub needed: Free,
 }
 
@@ -167,7 +167,7 @@ impl Space {
             self.release_reserve();
         } else if !has_reserve && has_room {
             let filled = match fallocate(&*reserve, FallocateFlags::empty(), 0, RESERVE_BYTES) {
-                // Such a file system cannot reserve space. The thresholds still work.
+                // This file system cannot reserve space. The thresholds still work.
                 Err(rustix::io::Errno::OPNOTSUPP) => reserve.set_len(RESERVE_BYTES).is_ok(),
                 other => other.is_ok(),
             };

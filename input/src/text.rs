@@ -19,7 +19,7 @@ pub enum TextError {
         line: usize,
         /// Counted from 1, in characters.
         column: usize,
-        /// What was found there.
+        /// Describes the invalid data at that place.
         what: String,
     },
     /// A character that has no meaning at this place in the format.

@@ -23,7 +23,7 @@ fn plain(text: &str) -> Result<String, TextError> {
     let mut at = 0;
     while let Some(found) = text[at..].chars().next() {
         if has_no_width(found) {
-            // It often stands inside a long word, where a web page allowed a line break.
+            // Web pages put such a character inside a long word to allow a line break.
             at += found.len_utf8();
             continue;
         }

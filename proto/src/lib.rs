@@ -1,4 +1,4 @@
-//! What is said on the wire, byte-compatible with the TiKV ecosystem: generated from the files under `protos/`.
+//! The wire protocol, byte-compatible with the TiKV ecosystem. The code is generated from the files under `protos/`.
 //!
 //! Messages get new fields with time, so create them with `..Default::default()`.
 //!

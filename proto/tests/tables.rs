@@ -1,6 +1,5 @@
-//! The compiled descriptors against the tables of the wire under `tests/data`: every row must be there exactly as
-//! written, and nothing may be there that no row names. A number or a type that drifts would cut us off from every
-//! store, client and tool of the ecosystem without a compile error anywhere.
+//! Compares the compiled descriptors with the protocol tables in `tests/data`. Both must have exactly the same rows. A
+//! changed field number or type causes no compile error, but would break every store, client and tool of the ecosystem.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,18 +7,19 @@ use prost_reflect::{
     Cardinality, DescriptorPool, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor,
 };
 
-/// The tables, by the name that a failure shows.
+/// The tables, each with its name for failure messages.
 const TABLES: [(&str, &str); 3] = [
     ("wire-pd.tsv", include_str!("data/wire-pd.tsv")),
     ("wire-etcd.tsv", include_str!("data/wire-etcd.tsv")),
     ("wire-debug.tsv", include_str!("data/wire-debug.tsv")),
 ];
 
-/// The tables reach two types of Raft's own package; the rest of it travels in our envelope, which no table describes.
-/// A surplus message is no error there; a surplus field of a listed message is one everywhere.
+/// Packages whose messages the tables list only in part. They list two types of Raft's package. The others travel in
+/// our envelope, which no table describes. An unlisted message is allowed in these packages, but an unlisted field of a
+/// listed message is always an error.
 const PACKAGES_LISTED_IN_PART: [&str; 1] = ["eraftpb"];
 
-/// One statement about the wire, in the words of the tables.
+/// One row of a protocol table.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Row {
     Rpc { service: String, method: String, request: String, response: String },
@@ -29,7 +29,7 @@ enum Row {
 }
 
 impl Row {
-    /// Reads one line; `None` for comments and blank lines.
+    /// Parses one line. Returns `None` for comments and blank lines.
     ///
     /// # Errors
     /// Names the line when it is no row of a kind known here.
@@ -64,7 +64,8 @@ impl Row {
         }))
     }
 
-    /// What a row is about, without what it says about it: rows of the same subject contradict each other.
+    /// The RPC, field, enum value or message that a row describes. Two different rows with the same subject contradict
+    /// each other.
     fn subject(&self) -> String {
         match self {
             Row::Rpc { service, method, .. } => format!("rpc {service}/{method}"),
@@ -133,7 +134,7 @@ fn rows_of(table: &str) -> Vec<Row> {
     rows.expect("a well-formed table").into_iter().flatten().collect()
 }
 
-/// Everything compiled, in the words of the tables.
+/// Converts all compiled descriptors to table rows.
 fn compiled_rows() -> BTreeSet<Row> {
     let pool = pool();
     let rpcs = pool.services().flat_map(|service| service.methods().map(|m| rpc_row(&m)).collect::<Vec<_>>());
@@ -214,7 +215,8 @@ fn kind_name(kind: &Kind) -> String {
     }
 }
 
-/// The package of a full name: what stands before its first dot (no package of the wire has one itself).
+/// The package of a full name, which is the part before the first dot. No package of the protocol has a dot in its
+/// name.
 fn package_of(full_name: &str) -> &str {
     full_name.split('.').next().unwrap_or(full_name)
 }

@@ -101,7 +101,7 @@ impl Dashboard {
         // When the thread ends, running requests end with it, and later ones are refused.
         std::thread::Builder::new().name("dashboard".to_owned()).spawn(move || runtime.block_on(run))?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        // It distinguishes the IDs of events and requests from those of earlier processes.
+        // The start time distinguishes the IDs of events and requests from those of earlier processes.
         let process_tag = u64::try_from(now.as_micros()).unwrap_or_default();
         let streams = Streams::new(process_tag);
         let shared =

@@ -16,8 +16,8 @@ use crate::source::{Depth, Source};
 
 /// Shortest time between two reads. Streams therefore send at most one change per second.
 pub const INTERVAL: Duration = Duration::from_secs(1);
-/// The same after an urgent change, such as a new leader, so that the page also shows states that last less than a
-/// second.
+/// Shortest time between two reads after an urgent change, such as a new leader. So the page also shows states that
+/// last less than a second.
 const URGENT_INTERVAL: Duration = Duration::from_millis(500);
 /// Largest age of a snapshot that answers a request without another read.
 const FRESH: Duration = Duration::from_millis(1_500);

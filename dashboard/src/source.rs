@@ -16,7 +16,7 @@ pub enum Depth {
 /// The server's side of the interface. The futures run on the dashboard's own thread. Each must end within about a
 /// second, and nothing else in the server may wait for them.
 pub trait Source: Send + Sync + 'static {
-    /// What this member reports about itself.
+    /// This member's own row in the list of members.
     fn own(&self) -> MemberRow;
 
     /// This member's data about the cluster while it leads. `None` if it does not lead, or cannot answer at the moment.

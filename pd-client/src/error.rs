@@ -17,7 +17,7 @@ pub enum Error {
     BadEndpoint {
         /// The endpoint as given.
         endpoint: String,
-        /// What is wrong with it.
+        /// Why the endpoint is not valid.
         reason: String,
     },
     /// No endpoint was given, or too many.
@@ -33,7 +33,7 @@ pub enum Error {
     BadArgument {
         /// Name of the call.
         call: &'static str,
-        /// What is wrong, and what is expected.
+        /// Describes the wrong value and the expected one.
         what: String,
     },
     /// The endpoints belong to different clusters.
@@ -80,7 +80,7 @@ pub enum Error {
         /// PD's error message.
         message: String,
     },
-    /// The call had no success before its deadline.
+    /// The call did not succeed before its deadline.
     #[error("{call}: no answer within {}; last: {last}", seconds(*.waited))]
     Deadline {
         /// Name of the call.
@@ -95,7 +95,7 @@ pub enum Error {
     Malformed {
         /// Name of the call.
         call: &'static str,
-        /// What is wrong with it.
+        /// How the answer violates the protocol.
         what: String,
     },
     /// PD returned a timestamp that is not above an earlier one. Callers never receive it.

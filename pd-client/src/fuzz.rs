@@ -44,7 +44,7 @@ mod tests {
         fn nothing_that_is_typed_makes_a_parser_panic(
             typed in prop_oneof![
                 prop::collection::vec(any::<u8>(), 0..64),
-                // Only characters that have a meaning.
+                // Only characters that the parsers treat specially.
                 prop::collection::vec(prop::sample::select(&b"\"'\\ \txX0123456789abcdefABCDEF\xc3\xa9"[..]), 0..24),
             ],
         ) {

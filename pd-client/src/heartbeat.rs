@@ -80,7 +80,7 @@ pub(crate) fn start(discovery: Arc<Discovery>) -> (HeartbeatSender, HeartbeatEve
 enum End {
     /// The caller has dropped the [`HeartbeatEvents`].
     Unwanted,
-    /// It broke, or another member leads.
+    /// The stream broke, or another member leads.
     Lost(String),
 }
 

@@ -1,15 +1,15 @@
-//! Kinds of records in the state of a tikv/pd, and whether they go along when its cluster is taken over.
+//! Kinds of records in the state of a tikv/pd, and whether a take-over copies them.
 
 use proto::mvccpb::KeyValue;
 
 /// A kind of records.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Kind {
-    /// What people call these records.
+    /// The name of these records in messages.
     pub name: &'static str,
-    /// Why these records do not go along. `None` if they do.
+    /// Why a take-over does not copy these records. `None` if it does.
     pub left_out: Option<&'static str>,
-    /// Starts of the keys. A start below the root of the cluster begins with `{}`, which stands for `/pd/{cluster ID}/`.
+    /// Key prefixes. A prefix below the root of the cluster begins with `{}`, which stands for `/pd/{cluster ID}/`.
     starts: &'static [&'static str],
 }
 

@@ -46,7 +46,7 @@ pub const NEWEST_VERSION: (u64, u64) = (9, 0);
 const CLUSTER_ID: &[u8] = b"/pd/cluster_id";
 /// Records in one answer.
 const PAGE: i64 = 100;
-/// Most bytes of an answer. It has room for a page of records that are larger than allowed.
+/// Most bytes of an answer. Even a page of oversized records fits.
 const ANSWER_BYTES_MAX: usize = 160 << 20;
 /// Longest wait for a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
@@ -69,7 +69,7 @@ pub struct OldGroup {
     members: Vec<Member>,
 }
 
-/// Who has the record of the old group's leader.
+/// The owner of the leader record in the old group.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Holder {
     /// A member of the old group, or nobody at the moment.
@@ -187,13 +187,13 @@ impl OldGroup {
         })
     }
 
-    /// Returns who has the record of the leader.
+    /// Returns the owner of the leader record.
     pub async fn holder(&self) -> Result<Holder> {
         Ok(holder(self.leader().await?.as_ref()))
     }
 
-    /// Gives the record of the leader to `owner`, a member of a new group, unless such a member has it already. Returns
-    /// the member that has it then.
+    /// Gives the leader record to `owner`, a member of a new group, unless such a member already owns it. Returns the
+    /// member that owns the record afterwards.
     pub async fn fence(&self, owner: &Member) -> Result<Member> {
         for _ in 0..FENCE_TRIES {
             let leader = self.leader().await?;
@@ -211,7 +211,7 @@ impl OldGroup {
             }
             let is_free = Compare {
                 result: CompareResult::Equal.into(),
-                // The old group has not elected another leader.
+                // The condition: the old group has not elected another leader.
                 target: CompareTarget::Mod.into(),
                 key: key.clone(),
                 target_union: Some(TargetUnion::ModRevision(0)),
@@ -304,7 +304,7 @@ fn dial(address: &Address, tls: &Tls) -> Channel {
     tls.lazy_channel(&endpoint.connect_timeout(CONNECT_MAX).tcp_nodelay(true))
 }
 
-/// Waits for an answer, but not for ever.
+/// Waits for an answer for at most [`ANSWER_MAX`].
 async fn ask<T>(
     address: &Address,
     call: &'static str,

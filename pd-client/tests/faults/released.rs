@@ -93,6 +93,6 @@ async fn a_program_of_the_first_release_runs() {
     assert!(matches!(nobody, Error::EndpointCount { given: 0, max: _ }) && !is_temporary(&nobody));
     let missing = client.get_store(2).await.unwrap_err();
     assert_eq!(missing.header_kind(), Some(pdpb::ErrorType::Unknown));
-    // They only have to compile.
+    // These calls only have to compile.
     drop(other_calls(client.with_deadline(SECOND), metapb::Store::default(), metapb::Region::default()));
 }

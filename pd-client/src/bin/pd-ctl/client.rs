@@ -26,7 +26,7 @@ const SILENCE: Duration = Duration::from_secs(10);
 /// fails and names the commands that read in pieces.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
 
-/// Header that tells a member to answer itself instead of forwarding the request to the leader.
+/// Header that makes a member answer itself instead of forwarding the request to the leader.
 pub const OWN_ANSWER: &str = "PD-Allow-follower-handle";
 /// Header with the name of the calling program, for the member's log.
 const CALLER: &str = "X-Caller-ID";

@@ -25,13 +25,13 @@ pub struct Command {
 
 #[derive(Clone, Copy)]
 pub enum Work {
-    /// It only has subcommands, and shows its help.
+    /// The command only has subcommands, and shows its help.
     Group,
-    /// It needs no server.
+    /// The command needs no server.
     Local(fn(&Args) -> Result<Answer, Failure>),
-    /// It sends one request and shows the answer.
+    /// The command sends one request and shows the answer.
     Ask(fn(&Args) -> Result<ApiRequest, Failure>),
-    /// It sends several requests, or processes the answer.
+    /// The command sends several requests, or processes the answer.
     Flow(fn(Session, Args) -> Flow),
 }
 

@@ -6,11 +6,11 @@ pub const FAILED: u8 = 1;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// What happened. As in tikv/pd's tools, this goes to standard output, because scripts read it there.
+    /// The error message. As in tikv/pd's tools, it goes to standard output, because scripts read it there.
     pub words: String,
     /// Whether tikv/pd prints this message on standard error.
     pub on_stderr: bool,
-    /// What to do next. This goes to standard error.
+    /// The suggested next step. It goes to standard error.
     pub advice: Option<String>,
     /// The part of the help that is shown before the message.
     pub shows: Shows,
@@ -67,7 +67,6 @@ impl Failure {
         Failure { kind: FailureKind::Here, ..Failure::typed(words) }
     }
 
-    /// Adds advice.
     #[must_use]
     pub fn advise(self, advice: impl Into<String>) -> Failure {
         Failure { advice: Some(advice.into()), ..self }
@@ -87,7 +86,7 @@ impl Failure {
             return advice.clone();
         }
         match self.kind {
-            // The text can also come from one of several members, so the kind does not matter.
+            // A command that asks several members can get this text, too. So it counts for every kind of failure.
             _ if self.says(&["permission denied: this needs"]) => {
                 "name a certificate, user or token that has this permission: --cert and --key, --user, or PD_TOKEN"
                     .to_owned()

@@ -28,7 +28,7 @@ pub fn plain(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
 }
 
-/// The same for a text of several lines.
+/// Like [`plain`], for a text of several lines.
 pub fn plain_lines(text: &str) -> String {
     let is_kept = |c: char| !c.is_control() || matches!(c, '\n' | '\t');
     text.chars().map(|c| if is_kept(c) { c } else { '\u{fffd}' }).collect()

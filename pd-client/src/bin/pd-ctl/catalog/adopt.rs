@@ -1,4 +1,4 @@
-//! `adopt`: shows what goes along when `pd-server --adopt` takes over the cluster of a running tikv/pd. Only reads.
+//! `adopt`: shows which data `pd-server --adopt` would copy from the cluster of a running tikv/pd. Changes nothing.
 
 use http::Method;
 use pd_client::old_group::{Holder, KINDS, Kind, OldGroup};

@@ -1,4 +1,4 @@
-//! `audit`: who changed what. Each member has its own audit log, so all of them are asked.
+//! `audit`: shows the audit log. Each member has its own, so the command asks all of them.
 
 use std::fmt::Write as _;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -35,7 +35,7 @@ async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
     Ok(Answer { code: if missing.is_empty() { 0 } else { FAILED }, ..answer })
 }
 
-/// One line for each change, the oldest first, and then what is missing.
+/// One line for each change, the oldest first. The members whose log is missing follow.
 fn text(lists: &[AuditList], missing: &[String]) -> String {
     let mut lines: Vec<(u64, String)> = lists
         .iter()

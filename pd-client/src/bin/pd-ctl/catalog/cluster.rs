@@ -134,8 +134,8 @@ async fn members(session: &Session) -> Result<Vec<String>, Failure> {
     listed.filter_map(|member| member["client_urls"][0].as_str()).map(endpoint).collect()
 }
 
-/// Asks each member for what only it knows. A member that does not answer must not hide the answers of the others, so the
-/// second list says which ones are missing, and why.
+/// Sends a request to each member, for data that only this member has. A member that does not answer must not hide the
+/// answers of the others. So the second list names the missing members, with the reasons.
 pub(super) async fn ask_members<T: DeserializeOwned>(
     session: &Session,
     path: &str,

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::failure::Failure;
 
-/// No command replaces a file.
+/// Fails if the file exists, because no command may replace a file.
 pub fn refuse_existing(path: &Path) -> Result<(), Failure> {
     if path.exists() {
         return Err(Failure::typed(format!("{} exists already\n", path.display())).advise("name a new file"));
@@ -15,7 +15,7 @@ pub fn refuse_existing(path: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The error of a file or folder.
+/// Converts an I/O error into a failure that names the path.
 pub fn failed(path: &Path, error: &io::Error) -> Failure {
     Failure::here(format!("{}: {error}\n", path.display())).advise("nothing was changed")
 }

@@ -59,7 +59,7 @@ struct History {
     history_hot_region: Option<Vec<Value>>,
 }
 
-/// Each member has recorded the time in which it led, so all of them are asked.
+/// A member records the history only while it leads, so this asks all members.
 async fn history(session: Session, args: Args) -> Result<Answer, Failure> {
     let filter = history_filter(&args)?;
     let path = "/pd/api/v1/hotspot/regions/history";

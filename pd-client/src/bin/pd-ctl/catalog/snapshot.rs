@@ -72,7 +72,7 @@ async fn save(session: Session, args: Args) -> Result<Answer, Failure> {
             Err(why) => unreached.push(format!("{endpoint}: {why}")),
         }
     }
-    // Others can lack the newest changes.
+    // The leader comes first, because other members can lack the newest changes.
     reached.sort_by_key(|source| !source.leads);
     for mut source in reached {
         let mut draft = Draft::new(&path)?;
@@ -204,7 +204,7 @@ fn content(folder: &Path) -> io::Result<Option<String>> {
     Ok(None)
 }
 
-/// Checks a snapshot and says what it has.
+/// Checks a snapshot and describes its content.
 fn describe(path: &Path) -> io::Result<String> {
     let (head, records) = check_snapshot(BufReader::new(File::open(path)?))?;
     Ok(format!("cluster {}, revision {}, {records} records", head.cluster_id, head.revision))
@@ -230,7 +230,7 @@ mod tests {
         let refused = restore(&args(&file, &folder)).unwrap_err();
         assert!(refused.words.contains("it was cut") && !folder.exists(), "{refused:?}");
         fs::write(&file, &bytes).unwrap();
-        // Neither the folder of a file system nor an interrupted copy is in the way.
+        // Neither `lost+found` nor an interrupted copy prevents the restore.
         fs::create_dir_all(folder.join("lost+found")).unwrap();
         fs::write(folder.join("restore.snapshot.part"), "half").unwrap();
         let done = restore(&args(&file, &folder)).unwrap().text;

@@ -77,7 +77,7 @@ impl Validator for Completion<'_> {}
 
 impl Helper for Completion<'_> {}
 
-/// What the last word of `config set` is.
+/// The position of the last word in `config set ITEM VALUE`.
 #[derive(Debug, PartialEq, Eq)]
 enum Setting {
     Item,

@@ -187,8 +187,8 @@ async fn watch(session: Session) -> Result<Answer, Failure> {
 /// The number of a question, and its answer.
 type WhyAnswer = (u64, Vec<String>);
 
-/// Requests the reasons in a separate task, so that the screen continues. The number of the question tells the screen
-/// whether it still needs the answer.
+/// Requests the reasons in a separate task, so that the screen continues. The screen uses the number of the question to
+/// drop outdated answers.
 fn ask(session: &Session, kind: &'static str, id: u64, (question, answer): (u64, mpsc::Sender<WhyAnswer>)) {
     let session = session.clone();
     tokio::spawn(async move {

@@ -1,4 +1,4 @@
-//! Puts together what the stores know, and makes the records with which a new PD group carries on their cluster.
+//! Combines the data of all stores, and creates the records with which a new PD group continues their cluster.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -13,15 +13,16 @@ use super::store::{HeldRegion, StoreFacts};
 /// Every TiKV that answers the calls of `store.rs` has at least this version. No call returns the real one, and stores
 /// report it when they restart. A version that is too high would keep them out.
 const VERSION_MIN: &str = "5.0.0";
-/// Timestamps that are further ahead of the clock, in ms, are no difference between the clocks of two machines.
+/// Timestamps count as ahead of the clock beyond this difference, in ms. A smaller one is normal between the clocks of
+/// two machines.
 const AHEAD_MIN_MS: u64 = 5_000;
-/// Timestamps to skip, in ms, if those of the stores are ahead of the clock. Only then could the old group have given out
-/// higher ones that a new group would repeat.
+/// Time that the new group skips if the stores' timestamps are ahead of the clock, in ms. Only in that case could the
+/// new group repeat timestamps of the old one.
 const SKIPPED_MS: u64 = 60 * 60 * 1_000;
 /// No cluster has ever used an ID above this one: it takes 1,000 IDs per second for 35 years.
 pub const LAST_ID_MAX: u64 = 1 << 40;
 
-/// What all stores know together.
+/// The combined data of all stores that answered.
 #[derive(Debug, Default)]
 pub struct ClusterFacts {
     /// The ID of the cluster.
@@ -52,7 +53,7 @@ struct NewestRegion {
 }
 
 impl ClusterFacts {
-    /// Adds what one store knows. Fails if it does not belong to the others.
+    /// Adds the data of one store. Fails if the store does not belong to the same cluster as the others.
     pub fn add(&mut self, facts: StoreFacts) -> Result<(), String> {
         let StoreFacts { address, cluster_id, id, newest_timestamp, regions } = facts;
         if let Some(other) = self.stores.values().next()
@@ -145,7 +146,7 @@ impl ClusterFacts {
     /// The time above which the new group gives out timestamps, in ns since 1970.
     fn bound_ns(&self, now_ms: u64) -> u64 {
         let skipped_ms = self.ahead_ms(now_ms).map_or(0, |_| SKIPPED_MS);
-        // One ms for the timestamps within the newest one, and one because metrics are rounded.
+        // Adds 1 ms for the logical timestamps within the newest millisecond, and 1 ms because metrics are rounded.
         (self.newest_ms() + 2 + skipped_ms).saturating_mul(1_000_000)
     }
 }

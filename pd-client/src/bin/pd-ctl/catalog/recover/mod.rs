@@ -1,5 +1,5 @@
-//! `recover`: writes a snapshot from what the stores know, for a cluster whose PD has lost its disks and has no snapshot.
-//! `pd-ctl snapshot restore` starts a new group from it.
+//! `recover`: writes a snapshot from the data of the stores, for a cluster whose PD has lost its disks and has no
+//! snapshot. `pd-ctl snapshot restore` starts a new group from it.
 
 mod cluster;
 mod store;
@@ -25,7 +25,7 @@ use crate::units;
 /// Most stores that are asked at the same time.
 const STORES_AT_ONCE: usize = 16;
 
-/// What the file does not have.
+/// The data that cannot be recovered from the stores.
 const LOST: [&str; 4] = [
     "configuration and schedulers",
     "placement rules, Region labels, weights and limits of stores",
@@ -166,8 +166,8 @@ fn refuse_forgotten(missing: &BTreeMap<u64, u64>, without: &BTreeSet<u64>) -> Re
 /// Writes the file. Its form is that of `pd-ctl snapshot save`.
 fn write(path: &Path, cluster_id: u64, records: BTreeMap<String, Vec<u8>>) -> Result<(), Failure> {
     let wrong = |error: io::Error| failed(path, &error);
-    // Nobody knows the last revision of the old group. It is lower than the time in ms since 1970, unless there were 1,000
-    // changes per second.
+    // The last revision of the old group is unknown. It is lower than the time in ms since 1970, unless there were
+    // 1,000 changes per second.
     let mut encoder = SnapshotEncoder::new(SnapshotHead { cluster_id, revision: units::now_ms() });
     for (key, value) in records {
         encoder.add(key.as_bytes(), &value).map_err(wrong)?;
@@ -204,7 +204,7 @@ fn text(path: &Path, cluster: &ClusterFacts, missing: &BTreeMap<u64, u64>, now_m
     text + &ending(path, &notes)
 }
 
-/// What is lost, what to watch out for, and the next command.
+/// The end of the output: the lost data, warnings, and the next command.
 fn ending(path: &Path, notes: &[String]) -> String {
     let lost: String = LOST.iter().map(|lost| format!("  {lost}\n")).collect();
     let notes: String = notes.iter().map(|note| format!("note: {note}\n")).collect();

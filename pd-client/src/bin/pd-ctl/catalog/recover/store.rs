@@ -1,5 +1,5 @@
-//! Asks one store for what it knows, over the service `debugpb.Debug`. TiKV serves it on its address for clients, also while
-//! there is no PD.
+//! Reads the IDs, Regions and highest timestamp of one store, over the service `debugpb.Debug`. TiKV serves it on its
+//! address for clients, also while there is no PD.
 
 use std::error::Error;
 use std::time::Duration;
@@ -25,12 +25,13 @@ const ANSWER_MAX: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// Most Regions that one store is asked about at the same time.
 const REGIONS_AT_ONCE: usize = 32;
-/// The property with the highest timestamp in the data of a Region. It lacks what is only in memory and in the log.
+/// The property with the highest timestamp in the data of a Region. It ignores data that is only in memory and in the
+/// log.
 const NEWEST_STORED: &str = "mvcc.max_ts";
 /// The metric with the highest timestamp that clients have sent. Older versions of TiKV do not have it.
 const NEWEST_SEEN: &str = "tikv_concurrency_manager_max_ts ";
 
-/// What one store knows.
+/// The data that one store has reported.
 #[derive(Debug)]
 pub struct StoreFacts {
     pub address: String,
@@ -112,7 +113,7 @@ async fn region(
     Ok(Some((HeldRegion { region, is_removed }, newest)))
 }
 
-/// Waits for an answer, but not for ever.
+/// Waits for an answer for at most [`ANSWER_MAX`].
 async fn answer<T>(asked: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
     let late = || Status::deadline_exceeded(format!("no answer for {} s", ANSWER_MAX.as_secs()));
     timeout(ANSWER_MAX, asked).await.map_err(|_| late())?.map(Response::into_inner)

@@ -10,7 +10,7 @@ pub enum Error {
     Folder {
         /// Path of the folder.
         dir: String,
-        /// What is wrong with it.
+        /// Why the folder cannot be used.
         reason: String,
     },
     /// A log file differs from what was written. Entries that this member acknowledged may be lost (rule 3).

@@ -61,7 +61,7 @@ pub enum Start {
     Empty,
     /// From its log and its state machine on disk.
     Restart,
-    /// From its state machine only, because its log is damaged. What the log still holds is removed, so this is only for a
+    /// From its state machine only, because its log is damaged. The rest of the log is removed, so this is only for a
     /// member that does not start otherwise. The member counts as one that has lost entries (rule 3), so it takes part
     /// only in a group without its majority ([`Handle::lead_without`]).
     WithoutLog,
@@ -245,8 +245,8 @@ impl Handle {
         self.shared.inbox.push_control(Control::LeadWithout { group, lost });
     }
 
-    /// What this member has of a group's log, to compare it with other members that are left. `None` if the group does
-    /// not exist here.
+    /// The state of a group's log on this member, for comparison with the other surviving members. `None` if the group
+    /// does not exist here.
     pub async fn survivor_state(&self, group: u64) -> Option<SurvivorState> {
         let (done, answer) = oneshot::channel();
         self.shared.inbox.push_control(Control::SurvivorState { group, done });

@@ -127,7 +127,7 @@ pub(crate) struct AppliedReport {
 pub(crate) struct ChangeOutcome {
     pub index: u64,
     pub term: u64,
-    /// `None` if it was refused.
+    /// The membership change, or `None` if the state machine refused it.
     pub accepted: Option<ConfChangeV2>,
     pub output: Bytes,
 }

@@ -10,7 +10,7 @@ use crate::{BOOTSTRAP_INDEX, Error, Mark, Result, Start};
 /// The term that goes with [`BOOTSTRAP_INDEX`].
 const BOOTSTRAP_TERM: u64 = 1;
 
-/// What has to be done to start a group.
+/// The steps that start a group.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Plan {
     /// The log with which the group starts. Its commit is never below the applied index (rule 5).
@@ -22,12 +22,12 @@ pub(crate) struct Plan {
     pub fresh: bool,
     /// Position of the state machine once `redo` is done.
     pub mark: Mark,
-    /// What the state machine must do before entries are applied.
+    /// The step that the state machine must repeat before entries are applied.
     pub redo: Redo,
 }
 
-/// The start of a state that the log has recorded. The state machine lacks it, because it never got it or has lost it
-/// in a crash.
+/// A bootstrap or snapshot that the log has recorded and the state machine lacks. The state machine never got it, or
+/// lost it in a crash.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Redo {
     Nothing,

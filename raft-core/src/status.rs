@@ -50,7 +50,7 @@ pub struct GroupStatus {
     /// acknowledge entries. To the others it appears as down, and must be replaced. Only a group that goes on without
     /// its majority needs it again ([`crate::Handle::lead_without`]).
     pub lost_entries: bool,
-    /// What a leader knows of each other member. Empty on other members.
+    /// The leader's view of each other member. Empty on members that do not lead.
     pub progress: Vec<Progress>,
 }
 
@@ -68,20 +68,21 @@ pub struct Progress {
     pub answered: BootTime,
     /// A snapshot is on its way to the member.
     pub snapshot: bool,
-    /// For how long it has lacked entries without accepting any, in ms. 0 while it has all entries.
+    /// For how long the member has lacked entries without accepting any, in ms. 0 while it has all entries.
     pub stuck_ms: u64,
-    /// It has just started and does not accept leadership yet. This takes one election timeout (rule 1, item 8).
+    /// The member has just started and does not accept leadership yet. This takes one election timeout (rule 1, item
+    /// 8).
     pub listens: bool,
-    /// It has rejected entries that it had acknowledged to this leader. So it has lost entries and must be replaced
-    /// (rule 3).
+    /// The member has rejected entries that it had acknowledged to this leader. So it has lost entries and must be
+    /// replaced (rule 3).
     pub lost_entries: bool,
-    /// Its disk is full, so it should not lead.
+    /// The member's disk is full, so it should not lead.
     pub disk_full: bool,
 }
 
-/// What a member has of its group's log, for the choice of the next leader after a majority was lost for good. The member
-/// with the highest (`last_term`, `last_index`) has everything that the others have, even if it has lost later entries
-/// (rule 3).
+/// The state of a member's log, for the choice of the next leader after a majority was lost for good. The member with
+/// the highest (`last_term`, `last_index`) has everything that the others have, even if it has lost later entries (rule
+/// 3).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SurvivorState {
     /// Last index in the log.
@@ -90,9 +91,9 @@ pub struct SurvivorState {
     pub last_term: u64,
     /// Last index that this member knows to be committed.
     pub committed: u64,
-    /// It leads, and lost voters do not count ([`crate::Handle::lead_without`]).
+    /// The member leads, and lost voters do not count ([`crate::Handle::lead_without`]).
     pub leads_without_majority: bool,
-    /// It has lost entries (rule 3), so it votes only for a member that leads without lost voters.
+    /// The member has lost entries (rule 3), so it votes only for a member that leads without lost voters.
     pub lost_entries: bool,
 }
 

@@ -143,7 +143,7 @@ async fn members_that_have_lost_entries_go_on_without_the_majority_that_is_lost(
     let lost = [3, 4, 5];
     lost.into_iter().for_each(|id| cluster.kill(id));
     for id in [1, 2] {
-        // Its leader counts on entries that it does not have.
+        // The commit index of this heartbeat is beyond the member's log, so the member finds that it has lost entries.
         let heartbeat = proto::eraftpb::Message {
             msg_type: proto::eraftpb::MessageType::MsgHeartbeat as i32,
             from: 3,

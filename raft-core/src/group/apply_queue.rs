@@ -47,7 +47,7 @@ impl ApplyQueue {
         }
     }
 
-    /// Hands the entries that were left in the log to the apply thread, as far as it has room.
+    /// Hands the entries that were left in the log to the apply thread, as far as its queue has space.
     pub fn refill(&mut self, log: &GroupLog, proposals: &mut PendingProposals, env: &Env) {
         while let Some(left) = self.left_in_log() {
             match log.read(left.start, left.end, READ_BACK_BYTES) {

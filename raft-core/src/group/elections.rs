@@ -1,4 +1,4 @@
-//! What raft-rs does not consider before an election: leases, and the cost of a campaign.
+//! Conditions for an election that raft-rs does not check: leases, and the cost of a campaign.
 
 use raft::{INVALID_ID, Raft, StateRole, Storage};
 

@@ -1,5 +1,5 @@
-//! What a leader knows of the other members, besides their progress in raft-rs: when they last responded, whether they
-//! still accept entries, and whether their disk is full.
+//! The leader's records of the other members, in addition to their progress in raft-rs: when they last responded,
+//! whether they still accept entries, and whether their disk is full.
 
 use std::time::Duration;
 
@@ -68,7 +68,7 @@ impl Followers {
         }
     }
 
-    /// What the leader `me` knows of each other member, ordered by ID.
+    /// The status of each other member as the leader `me` sees it, ordered by ID.
     pub fn status(
         &self,
         me: u64,

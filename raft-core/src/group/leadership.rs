@@ -110,8 +110,8 @@ impl Group {
         }
     }
 
-    /// If this leader's disk is full, transfers leadership to a voter whose disk has room. Without such a voter, the
-    /// leader stays. Otherwise, members with full disks would pass leadership around.
+    /// If this leader's disk is full, transfers leadership to a voter with free disk space. Without such a voter, the
+    /// leader stays, because members with full disks would only transfer leadership to each other.
     pub(super) fn leave_full_disk(&mut self, env: &Env) {
         if !self.leads() || !env.space.is_full() {
             return;
@@ -125,7 +125,7 @@ impl Group {
             to,
             "the disk is full: leadership is transferred to a member with free space"
         );
-        // Nobody waits for the outcome. If the transfer fails, the next check begins another one.
+        // The outcome is ignored. If the transfer fails, the next check begins another one.
         let (done, _) = tokio::sync::oneshot::channel();
         self.transfer(to, done, env);
     }

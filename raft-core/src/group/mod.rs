@@ -76,7 +76,7 @@ const MAX_UNCOMMITTED_BYTES: u64 = 64 << 20;
 /// Limit for the committed entries in one Ready, in bytes.
 const MAX_COMMITTED_BYTES_PER_READY: u64 = 16 << 20;
 
-/// What any thread can read of a group without asking the Raft thread.
+/// The state of a group that any thread can read without asking the Raft thread.
 pub(crate) struct Published {
     pub status: watch::Sender<GroupStatus>,
     pub lease: Option<Arc<Lease>>,

@@ -8,7 +8,7 @@ const MAX_WAITING: usize = 65_536;
 
 /// The reads of one group that are not answered yet.
 pub(super) struct PendingReads {
-    /// Not requested from raft-rs yet.
+    /// Reads that are not requested from raft-rs yet.
     incoming: Vec<Done>,
     /// In the order of the requests to raft-rs.
     requested: Vec<Request>,

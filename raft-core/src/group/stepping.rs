@@ -16,10 +16,10 @@ use crate::log::GroupLog;
 use crate::snapshots::ReceivedFile;
 use crate::{BootTime, convert};
 
-/// What happened to a received message.
+/// The result of handling a received message.
 pub(crate) enum Stepped {
     Done,
-    /// It is not for this member. The orphan callback gets it.
+    /// The message is not for this member. The orphan callback gets it.
     Orphan(Box<Envelope>),
 }
 
@@ -124,7 +124,7 @@ impl Group {
         );
         self.lost_entries = true;
         env.batch.lost(self.id);
-        // It takes over the leader's term. If unsafe recovery makes it lead, its term must be a later one.
+        // The member adopts the leader's term. If unsafe recovery makes it leader, it needs a higher term than that.
         self.raw.raft.become_follower(m.term, INVALID_ID);
     }
 
@@ -186,7 +186,7 @@ impl Group {
     }
 }
 
-/// What an accepted message says about its sender.
+/// The data of an accepted message that is recorded about its sender.
 struct Received {
     from: u64,
     kind: MessageType,

@@ -1,4 +1,4 @@
-//! What a member does on each tick.
+//! The work of a member on each tick.
 
 use proto::raftcore::Envelope;
 use raft::eraftpb::Entry;

@@ -49,7 +49,7 @@ enum Stage {
     Ordered { until: BootTime },
 }
 
-/// What the leader knows of a member that may become the next leader.
+/// The leader's view of a member that may become the next leader.
 #[derive(Clone, Debug)]
 pub(super) struct Transferee {
     pub id: u64,
@@ -63,7 +63,7 @@ pub(super) struct Transferee {
     pub answered: BootTime,
 }
 
-/// What this member knows of its own role and log.
+/// This member's own role and log position.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Position {
     pub me: u64,

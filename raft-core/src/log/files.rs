@@ -120,7 +120,7 @@ impl WriteExt for LogWriter {
     }
 
     fn allocate(&mut self, offset: usize, size: usize) -> io::Result<()> {
-        // Without room, the engine goes on and writes, and that write waits.
+        // On a full disk this fails. The engine then writes anyway, and that write waits for space.
         self.writer.allocate(offset, size)
     }
 }

@@ -65,7 +65,7 @@ pub(crate) struct Log {
     counters: Arc<Counters>,
 }
 
-/// What the log holds of a group when it is opened.
+/// The state of a group in the log, as found when the log is opened.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Found {
     pub hard_state: HardState,
@@ -110,7 +110,7 @@ impl Log {
         groups
     }
 
-    /// What the log holds of a group. `None` if it holds nothing.
+    /// Reads the state of a group from the log. `None` if the log has nothing about the group.
     pub fn find(&self, group: u64) -> Result<Option<Found>> {
         let (start, stored) = match (self.engine.get(group, START), self.engine.get(group, HARD_STATE)) {
             (Some(start), Some(hard_state)) => (start, hard_state),
@@ -151,7 +151,7 @@ impl Log {
         if let Err(error) = self.engine.write(&mut batch.engine, true) {
             let error = match error {
                 raft_engine::Error::Io(error) => error,
-                // The engine has tried the write twice and found no room.
+                // The engine has tried the write twice, and the disk was full.
                 raft_engine::Error::TryAgain(text) => {
                     std::io::Error::new(std::io::ErrorKind::StorageFull, text)
                 }

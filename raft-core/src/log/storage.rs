@@ -16,14 +16,14 @@ use crate::BootTime;
 /// State of a group's snapshot for other members.
 #[derive(Default)]
 pub(crate) enum SnapshotSlot {
-    /// Nobody has requested one.
+    /// No snapshot was requested.
     #[default]
     None,
     /// raft-rs has requested one for member `by`. The Raft thread has not seen the request yet.
     Wanted { by: u64 },
     /// The apply thread or a file thread is making it, for member `by`.
     Making { by: u64 },
-    /// It can be sent.
+    /// The snapshot can be sent.
     Ready(MadeSnapshot),
 }
 
@@ -61,7 +61,7 @@ impl GroupLog {
         }
     }
 
-    /// These entries were just written.
+    /// Records entries that were just written.
     pub fn appended(&mut self, entries: Vec<Entry>) {
         if let Some(last) = entries.last() {
             self.last = last.index;

@@ -106,7 +106,7 @@ pub enum GreetError {
     Unreachable {
         /// Address of the other side.
         address: String,
-        /// What failed.
+        /// The cause of the failure.
         reason: String,
     },
     /// One side does not admit the other.

@@ -5,7 +5,7 @@ use proto::eraftpb::{Message, MessageType};
 use super::Rig;
 use crate::{GroupConfig, Role};
 
-/// Member 1 of three after a restart. It announces its start to both others at once and every 5 ticks.
+/// Member 1 of three after a restart. It announces its start to both others at once, and again every 5 ticks.
 fn listener() -> Rig {
     let mut rig = Rig::new(&[1, 2, 3], GroupConfig::pd(1));
     rig.settle();

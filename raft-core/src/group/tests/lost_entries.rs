@@ -28,7 +28,7 @@ fn rule_3_a_member_that_rejects_what_it_has_acknowledged_counts_for_nothing() {
     let rejection = Message { index: 2, reject: true, reject_hint: 1, log_term: 1, ..response.clone() };
     receive(&mut rig, 2, rejection, 2);
     assert_eq!(rig.group.followers.get(2).unwrap().acknowledgements.lost(), Some(2));
-    // Its later responses do not count either.
+    // The member's later responses do not count either.
     receive(&mut rig, 2, acknowledgement(), 3);
     receive(&mut rig, 3, acknowledgement(), 1);
     assert_eq!(rig.group.raw.raft.raft_log.committed, 1, "only members 1 and 3 have the entry");

@@ -1,4 +1,4 @@
-//! Which membership is in force.
+//! Tests which membership is in force.
 
 use proto::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 

@@ -241,7 +241,7 @@ impl Rig {
         self.recorder.sent.lock().iter().map(|(kind, _)| *kind).collect()
     }
 
-    /// What was on disk when the member sent its first message of this kind.
+    /// The content of the log on disk when the member sent its first message of this kind.
     fn on_disk_at(&self, kind: MessageType) -> Option<Found> {
         self.recorder.sent.lock().iter().find(|(k, _)| *k == kind).map(|(_, found)| found.clone())
     }

@@ -31,7 +31,7 @@ pub struct EnvelopeContext {
     /// The Region as the sender has applied it. `None` from a peer without data.
     #[prost(message, optional, tag = "3")]
     pub region: Option<Region>,
-    /// Tells the receiving peer that it was removed. The Raft message then has only `from` and `to`.
+    /// Informs the receiving peer that it was removed. The Raft message then has only `from` and `to`.
     #[prost(bool, tag = "4")]
     pub removed: bool,
     /// The sender can merge Regions. A store of an earlier version cannot: it would skip the entries of a merge, and
@@ -49,18 +49,18 @@ pub struct InboundFilter {
     creations: mpsc::Sender<Creation>,
 }
 
-/// What to do with a message.
+/// How a received message is handled.
 #[derive(Debug, PartialEq, Eq)]
 enum MessageDecision {
-    /// It is for the peer here.
+    /// The message is for the peer on this store.
     Step,
-    /// It is not for any peer here.
+    /// The message is not for any peer on this store.
     Drop(&'static str),
     /// The sender was removed from the Region and should be informed.
     TellRemoved,
-    /// It is for a newer peer that has replaced the one here.
+    /// The message is for a newer peer that has replaced the one on this store.
     Replaced,
-    /// It is for a peer that should be created.
+    /// The message is for a peer that should be created.
     Create,
 }
 

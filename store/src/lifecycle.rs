@@ -60,7 +60,7 @@ enum Refusal {
 
 /// Creates and removes peers until dropped.
 pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client, creations: mpsc::Receiver<Creation>) {
-    // These run concurrently, because creations and removals must not wait for a PD that does not answer.
+    // Both loops run concurrently, because creations and removals must not wait for a PD that does not answer.
     tokio::join!(births_and_deaths(&core, creations), doubts(&core, &pd));
 }
 
@@ -324,7 +324,7 @@ fn prepare_region(core: &StoreCore, region: Region) -> io::Result<Option<(Arc<Pe
         return Err(io::Error::other("a region with this ID was here before"));
     }
     let peer = Peer::new(own, region.clone(), Stage::Normal);
-    // Nobody writes the range or the record before this is done.
+    // The lock keeps others from writing the range or the record until this is done.
     let mut stage = peer.stage();
     core.regions.insert(peer.clone()).map_err(io::Error::other)?;
     let state = new_region_state(region, own);

@@ -59,8 +59,8 @@ enum Next {
     RollBack,
     /// Another store leads the target, so it has to lead the source, too.
     FollowLeader(Arc<Peer>),
-    /// The target has no peer here that knows the end of the merge. One on another store may know it. If the source has
-    /// merged, PD does not know it any more.
+    /// No peer of the target on this store knows the outcome of the merge. A peer on another store may know it. If the
+    /// source has merged, PD no longer knows the source.
     AskOthers,
 }
 
@@ -96,7 +96,7 @@ pub async fn merge(core: &Arc<StoreCore>, source: &Arc<Peer>, target: &Region) -
         if !into.leads(handle) {
             return follow_leader(core, handle, source, &into).await;
         }
-        // The epoch is read before the stage. So it is not that of a target that merges itself.
+        // Reads the epoch before the stage. So the epoch cannot be that of a target that is itself being merged.
         let now = into.region();
         if into.stage_now() != Stage::Normal || epoch_of(&now) != epoch_of(target) {
             return Err("the target has changed".into());

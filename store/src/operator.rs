@@ -25,7 +25,7 @@ enum Step {
     Split(At),
     /// Merges the Region into this one.
     Merge(metapb::Region),
-    /// Not supported for raw key-value Regions: witnesses.
+    /// An action that raw key-value Regions do not support, such as a change of witnesses.
     Unknown(&'static str),
 }
 

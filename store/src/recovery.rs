@@ -1,5 +1,5 @@
-//! Unsafe recovery: reports to PD what the peers here have, and carries out PD's plans for Regions that have lost the
-//! majority of their voters for good.
+//! Unsafe recovery: reports the state of this store's peers to PD, and carries out PD's plans for Regions that have
+//! lost the majority of their voters for good.
 //!
 //! A plan can be repeated. Whatever could not be done appears in the next report, and PD plans again.
 
@@ -165,7 +165,7 @@ async fn remove(core: &StoreCore, region: RegionId) {
 /// Creates a Region without data, for keys that no store has any more.
 async fn create(core: &Arc<StoreCore>, region: Region) {
     let range = KeyRange::of(&region);
-    // Peers that wait for their first snapshot have nothing to lose, and nobody is left to send it.
+    // Removes peers that wait for their first snapshot. They have no data, and no peer is left that could send it.
     let is_empty = |peer: &Arc<Peer>| peer.stage_now() == Stage::Empty && peer.range().overlaps(&range);
     for peer in core.regions.all().into_iter().filter(is_empty) {
         remove(core, peer.region_id()).await;

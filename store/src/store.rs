@@ -38,7 +38,7 @@ use crate::{
 /// Most bytes in a request. The Go client puts up to 128 commands into one message, each with a value of up to 8 MiB. A
 /// somewhat larger value still arrives, so that the client receives `RaftEntryTooLarge` and not a broken stream.
 const MAX_REQUEST_BYTES: usize = 136 * (8 << 20);
-/// Most bytes in an answer. This has room for the largest answer of one command (`raw/read.rs`) and the others in the
+/// Most bytes in an answer. This is enough for the largest answer of one command (`raw/read.rs`) and the others in the
 /// same message.
 const MAX_ANSWER_BYTES: usize = 128 << 20;
 /// Longest time for which a store that stops tries to transfer its leaders. A transfer takes milliseconds if it is

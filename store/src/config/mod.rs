@@ -78,7 +78,7 @@ pub struct Tuning {
     pub log_keep: u64,
     /// Whether the status address shows stored keys and values.
     pub shows_data: bool,
-    /// Which clients may read that data, and send Raft messages.
+    /// The clients that may read that data, and those that may send Raft messages.
     pub roles: Arc<Roles>,
 }
 
@@ -198,7 +198,7 @@ fn is_host(host: &str) -> bool {
     !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
 }
 
-/// Refuses `0.0.0.0` and `::`. If PD passed on such an address, stores and clients would connect to their own machine.
+/// Refuses `0.0.0.0` and `::`. If PD gave out such an address, stores and clients would connect to their own machine.
 fn check_reachable(address: &str) -> Result<(), ConfigError> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let bare = host.trim_start_matches('[').trim_end_matches(']');

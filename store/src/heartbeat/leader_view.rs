@@ -1,4 +1,4 @@
-//! What the leader of a Region knows of it and reports to PD.
+//! The state of a Region that its leader reports to PD.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -111,7 +111,7 @@ async fn report(core: &StoreCore, sender: &HeartbeatSender, led: &mut LedRegions
 /// The view of a Region to report. `None` if another peer leads it.
 fn view(core: &StoreCore, peer: &Peer, led: &mut LedRegions) -> Option<LeaderView> {
     if peer.stage_now() == Stage::Dying {
-        // It may lead until its group has ended, for example after a merge.
+        // A peer that is being removed may lead until its group has ended, for example after a merge.
         return None;
     }
     let view = peer.with_status(core.handle()?, |status| {
@@ -182,7 +182,7 @@ mod tests {
         let elected = pd.region_heartbeat().await;
         let regular = pd.region_heartbeat().await;
         assert_eq!((elected.region, elected.term), (regular.region, regular.term));
-        // Nobody uses the Region, so the next regular report would come in 5 minutes.
+        // The Region is idle, so the next regular report would come in 5 minutes.
         pd.close_region_heartbeats();
         tokio::time::timeout(TIMEOUT, pd.region_heartbeat()).await.unwrap();
         node.stop().await;

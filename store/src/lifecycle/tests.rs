@@ -67,7 +67,7 @@ fn ask(
     reserve(core, region(id, start, end, peer), PeerId(peer)).unwrap()
 }
 
-/// A transport that hands over what is sent.
+/// A transport that puts all sent messages into a channel.
 struct Outbox(std::sync::mpsc::Sender<Envelope>);
 
 impl raft_core::Transport for Outbox {

@@ -144,7 +144,8 @@ impl RegionMachine {
         info!(store = %self.core.id, region = region.id, into = target.id, "region prepares to merge");
         self.state.set_stage(StateStage::Merging);
         self.state.target = Some(target);
-        // Before the Region changes, so that nobody takes its new epoch for that of a Region that serves.
+        // Sets the stage before the Region changes. Otherwise a reader could see the new epoch and assume that the
+        // Region still serves.
         self.peer.set_stage(stage, Stage::Merging);
         self.put_region(pending, at, prepared)?;
         Ok(Bytes::new())
@@ -193,7 +194,7 @@ impl RegionMachine {
         self.engine().sync()?;
         ended.set_stage(source_stage, Stage::Dying);
         if let Err(held) = self.core.regions.merge(source_id, self.peer.region_id(), range) {
-            // Both peers held their ranges, and these are neighbours.
+            // This cannot happen, because both peers held their ranges, and the ranges are adjacent.
             error!(store = %self.core.id, region = region.id, %held, "a merge overlaps an unexpected region");
         }
         let (own, other) = (&self.peer.size, &ended.size);
@@ -545,7 +546,7 @@ fn other_epoch(region: &Region, asked: Option<RegionEpoch>) -> Option<Bytes> {
     (check == EpochCheck::Different).then(|| output(&region_error::epoch_not_match(vec![region.clone()])))
 }
 
-/// The output that tells the proposer of an error. An empty output means success.
+/// Encodes an error as the output for the proposer. An empty output means success.
 fn output(error: &errorpb::Error) -> Bytes {
     error.encode_to_vec().into()
 }

@@ -289,7 +289,7 @@ impl RegionSize {
         self.counted.store(false, Ordering::Relaxed);
     }
 
-    /// Sets the result of a scan that began when the size was `before`. What was written since then is added.
+    /// Sets the result of a scan that began when the size was `before`. Writes since then are added.
     pub fn count(&self, before: (u64, u64), bytes: u64, keys: u64) {
         let added = (self.bytes().saturating_sub(before.0), self.keys().saturating_sub(before.1));
         self.bytes.store(bytes + added.0, Ordering::Relaxed);
@@ -308,7 +308,7 @@ pub struct Flow {
     keys_read: AtomicU64,
 }
 
-/// What a [`Flow`] counted.
+/// The values of a [`Flow`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FlowTotals {
     /// Bytes of keys and values written.

@@ -20,7 +20,7 @@ use bytes::Bytes;
 
 /// A frame ends once it has this many bytes of keys and values.
 const FRAME_BYTES: usize = 1 << 20;
-/// Most bytes of a frame that is read. This has room for [`FRAME_BYTES`] plus the largest value.
+/// Most bytes of a frame that is read. This is enough for [`FRAME_BYTES`] plus the largest value.
 const MAX_FRAME_BYTES: usize = 64 << 20;
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -10,7 +10,7 @@ use prometheus::{
 use super::Pages;
 use crate::StoreCore;
 
-/// Why the registration cannot fail.
+/// The message for `expect`. Registration cannot fail, because all names are constants.
 const NAMED: &str = "each metric has a valid name and is registered once";
 
 pub async fn page(State(pages): State<Pages>) -> String {

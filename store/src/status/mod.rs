@@ -99,7 +99,7 @@ async fn config(State(pages): State<Pages>) -> Json<Value> {
     }))
 }
 
-/// A size in the largest unit that divides it.
+/// Formats a size in the largest unit without a fraction.
 fn size(bytes: u64) -> String {
     let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
     match units.iter().find(|(shift, _)| bytes != 0 && bytes.trailing_zeros() >= *shift) {

@@ -216,7 +216,8 @@ impl DataFolder {
         }
         let mut record = record;
         if record.format < FORMAT {
-            // If there is no room for the conversion, the older version must still be able to use the folder.
+            // If there is not enough disk space for the conversion, the older version must still be able to use the
+            // folder.
             check_upgrade(&path.join(STATE))
                 .map_err(|error| FolderError::Upgrade { path: path.to_path_buf(), error })?;
             // The record comes before the state, so that an older version never opens a state that is partly converted.

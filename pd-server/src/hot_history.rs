@@ -1,5 +1,6 @@
-//! The history of hot Regions. The leader writes it to files of its own, because most of it is never read: memory would cost
-//! more, and the replicated state would store it on every member. So each member has the time in which it led.
+//! The history of hot Regions. The leader writes it to files of its own, because most of it is never read: memory would
+//! cost more, and the replicated state would store it on every member. So each member has the history only for the time
+//! in which it led.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -131,7 +132,7 @@ impl HotRegionRecord {
 }
 
 impl HotHistory {
-    /// Opens the files in a data folder. Without them, the member serves all the same, and says so.
+    /// Opens the files in a data folder. If that fails, the member logs it and serves without them.
     pub fn open(folder: &Path) -> Self {
         let file = RotatingFile::open(&folder.join(FILE), ROTATION);
         Self(file.inspect_err(|error| warn!(%error, "hot Regions are not recorded")).ok().map(Arc::new))

@@ -236,8 +236,8 @@ impl Keys {
         self.shared.config().into()
     }
 
-    /// Who changed which item of the configuration and when, and temporary values: JSON. tikv/pd does not have this
-    /// key.
+    /// The author and time of each configuration item's last change, and temporary values: JSON. tikv/pd does not have
+    /// this key.
     pub fn config_record(&self) -> Bytes {
         self.under("config/record")
     }

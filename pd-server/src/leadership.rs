@@ -57,7 +57,7 @@ const TRANSFER_MAX: Duration = Duration::from_secs(2);
 /// leader.
 const TRANSFEREE_READY_MAX: Duration = Duration::from_millis(200);
 
-/// What this member knows of leadership at the moment.
+/// This member's current view of leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeadershipState {
     pub term: Term,
@@ -95,7 +95,7 @@ pub struct Leadership {
     lease: Arc<Lease>,
     raft: raft_core::Handle,
     members: Members,
-    /// Where the first leader gets the cluster.
+    /// The source of the cluster's data for the first leader.
     origin: Origin,
     /// Revisions of the time in which this member led, with the time of each. They survive a change of the leader, because
     /// otherwise no history would ever be old enough if leaders change often.
@@ -263,7 +263,8 @@ impl Leadership {
                             Err(ProposeError::NotLeader { .. } | ProposeError::NoGroup) if !tried => {
                                 return Err(NotLeader.into());
                             }
-                            // A voter that lacks one entry gets it in a moment. A slow voter may still be elected.
+                            // The refusal may be temporary. A voter that lacks one entry gets it in a moment, and a
+                            // slow voter may still be elected.
                             Err(reason) => {
                                 debug!(to = transferee, %reason, "leadership is not transferred yet");
                                 last = reason.to_string();
@@ -410,8 +411,8 @@ fn next_step(status: &GroupStatus, to: Option<MemberId>, tried: bool) -> Result<
     }
 }
 
-/// Chooses the member to which leadership is transferred. The criteria are, in this order: its disk has room, it is not
-/// listening after a start, it has the most entries, and its last message is the latest.
+/// Chooses the member to which leadership is transferred. The criteria are, in this order: its disk is not full, it is
+/// not listening after a start, it has the most entries, and its last message is the latest.
 fn transferee(status: &GroupStatus) -> Option<u64> {
     if status.role != Role::Leader {
         return None;

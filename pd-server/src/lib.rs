@@ -57,14 +57,14 @@ mod trail;
 pub mod tso;
 mod wall_clock;
 
-/// The version for clients that ask PD for its version. It tells them which features they can use.
+/// The version for clients that ask PD for its version. Clients derive from it which features they can use.
 pub const COMPATIBLE_VERSION: &str = "v9.0.0-beta.2";
 
 /// The version of this program, for `--version` and the log.
 pub const OWN_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The version of this program, followed by the build if `PD_BUILD` was set during the build, for example to a commit.
-/// Members compare it with each other's.
+/// Members compare their versions.
 pub fn program_version() -> String {
     // The build does not ask Git for the commit. The Git repository may be missing, and each commit would cause a full
     // rebuild.

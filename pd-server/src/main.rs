@@ -20,8 +20,8 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
-/// Longest time for connections to end, and then for threads to end. A person who stops a whole group waits for each
-/// member.
+/// Timeout of each step of a stop: first for connections to end, then for threads. It is short, because a person who
+/// stops a whole group waits for each member.
 const STOP_MAX: Duration = Duration::from_millis(500);
 
 /// How long a removed member still answers. A client that asked it for its own removal waits for the answer. Clients
@@ -156,12 +156,12 @@ async fn serve(config: Config) -> anyhow::Result<()> {
         }
     };
     if timeout(STOP_MAX, pd.stop()).await.is_err() {
-        // Nothing is lost, because acknowledged data is in the log.
+        // No data is lost, because acknowledged data is in the log.
         warn!("not everything has stopped; the process ends nevertheless");
     }
     served.context("the server's task failed")??;
     match farewell {
-        // The removal was requested, so this is a success. After a failure, a service manager would start the process
+        // The removal was requested, so the exit code is 0. With another one, a service manager would start the process
         // again.
         Some(MembershipEnd {
             text,

@@ -20,10 +20,10 @@ use crate::state::{Op, Revision, TXN_BYTES_MAX, TXN_OPERATIONS_MAX};
 /// Number of IDs to skip, because a group may have allocated IDs after its records were copied. `pd-recover` of tikv/pd
 /// skips as many.
 const IDS_SKIPPED: u64 = 100_000_000;
-/// The same for IDs of keyspaces, of which there are at most 16 million.
+/// Number of keyspace IDs to skip. There are at most 16 million of them.
 const KEYSPACE_IDS_SKIPPED: u64 = 10_000;
-/// The same for revisions, so that clients do not wait for a revision of the old group. It is enough for 10 years with three
-/// writes per second.
+/// Number of revisions to skip, so that clients do not wait for a revision of the old group. It is enough for 10 years
+/// with three writes per second.
 pub(crate) const REVISIONS_SKIPPED: u64 = 1_000_000_000;
 
 /// A snapshot in the data folder of a new group.

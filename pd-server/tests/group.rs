@@ -425,7 +425,7 @@ async fn schedulers_of_the_first_release_keep_their_settings() {
     let old = [
         json!({"type": "balance-region", "args": null, "disable": true, "args-payload": ""}),
         json!({"type": "balance-leader", "args": null, "disable": false, "args-payload": ""}),
-        // It did not know this scheduler, and did not check it.
+        // The first release did not know this scheduler, and did not check it.
         json!({"type": "scatter-range", "args": ["a"], "disable": false, "args-payload": ""}),
         json!({
             "type": "evict-leader", "args": null, "disable": false,

@@ -1,4 +1,4 @@
-//! Who sends a request, and what it may do.
+//! The sender of a request, and its permissions.
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ const FORWARDED_CERTIFICATE: HeaderName = HeaderName::from_static("pd-client-cer
 #[derive(Clone, Debug)]
 pub struct ClientCertificate(pub Arc<str>);
 
-/// What a caller may do.
+/// The roles and key permissions of a caller.
 #[derive(Clone, Debug, Default)]
 pub struct Grants {
     pub roles: Vec<CallerRole>,
@@ -55,7 +55,7 @@ pub struct Caller {
     pub changes: Arc<AtomicU64>,
 }
 
-/// What a request has to identify its sender besides the certificate.
+/// The token or password with which a request identifies its sender, in addition to the certificate.
 #[derive(PartialEq, Eq)]
 #[cfg_attr(test, derive(Debug))]
 pub enum Credentials {
@@ -158,7 +158,8 @@ impl Credentials {
     }
 }
 
-/// Notes in the headers of a forwarded request whose request it is. This replaces what the client has sent itself.
+/// Writes the client's certificate name into the headers of a forwarded request. This replaces any such header that the
+/// client has sent itself.
 pub fn forward_certificate(certificate: Option<&str>, headers: &mut HeaderMap) {
     let name = HeaderValue::from_str(&hex::encode(certificate.unwrap_or_default()));
     // Hexadecimal digits are always valid.
@@ -173,7 +174,8 @@ pub fn forwarded_certificate(headers: &HeaderMap) -> Option<Option<String>> {
     Some(name.filter(|name| !name.is_empty()))
 }
 
-/// Who has sent a request, for the audit log. While access is open, names of forwarded certificates cannot be checked.
+/// The name of a request's sender, for the audit log. While access is open, names of forwarded certificates cannot be
+/// checked.
 pub fn sender(caller: Option<&Caller>, certificate: Option<&str>, headers: &HeaderMap) -> String {
     let unchecked = || match forwarded_certificate(headers).unwrap_or_else(|| certificate.map(str::to_owned))
     {
@@ -188,7 +190,7 @@ fn covers(permitted: &[KeyRange], range: &KeyRange) -> bool {
     let mut from = range.start.clone();
     loop {
         let here = permitted.iter().filter(|permitted| permitted.contains(&from));
-        // No end is beyond all others.
+        // A range without an end reaches furthest.
         let Some(farthest) = here.max_by_key(|permitted| (permitted.end.is_none(), permitted.end.clone()))
         else {
             return false;

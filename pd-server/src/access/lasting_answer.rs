@@ -22,7 +22,8 @@ pub fn while_permitted(answer: Response<Body>, caller: Arc<Caller>) -> Response<
 struct LastingBody {
     body: Body,
     caller: Arc<Caller>,
-    /// Whether a part was sent. The first one always is, because it can be the whole answer to a change that was made.
+    /// Whether a data frame was sent. The first one always passes, because it can be the whole answer to a completed
+    /// change.
     has_begun: bool,
 }
 
@@ -36,7 +37,7 @@ impl HttpBody for LastingBody {
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let this = &mut *self;
         let polled = ready!(Pin::new(&mut this.body).poll_frame(cx));
-        // Trailers still pass, because they can have a better error.
+        // Trailers always pass, because they can carry a more specific error.
         let is_data = matches!(&polled, Some(Ok(frame)) if frame.is_data());
         if is_data && std::mem::replace(&mut this.has_begun, true) && this.caller.is_outdated() {
             return Poll::Ready(Some(Err(axum::Error::new("users or tokens have changed: ask again"))));

@@ -51,7 +51,7 @@ use crate::wall_clock::now_ms;
 
 /// Attempts to write when another change comes first, which is rare.
 const ATTEMPTS_MAX: usize = 8;
-/// Pause between two looks at the file of tokens.
+/// Pause between two checks of the token file.
 const TOKENS_PAUSE: Duration = Duration::from_secs(1);
 /// Pause after a failed read of the state.
 const RETRY: Duration = Duration::from_millis(200);
@@ -137,7 +137,7 @@ impl AccessControl {
     async fn follow_tokens(&self) {
         while let Some(rules) = self.0.rules.clone().filter(|rules| rules.tokens().is_some()) {
             sleep(TOKENS_PAUSE).await;
-            // On another thread, because the disk can hang. The next look repeats one that failed.
+            // Reads on another thread, because the disk can hang. If the read fails, the next round repeats it.
             let followed = spawn_blocking(move || rules.tokens().is_some_and(TokenFile::follow)).await;
             if followed.unwrap_or(false) {
                 self.0.changes.fetch_add(1, Relaxed);
@@ -150,7 +150,7 @@ impl AccessControl {
         *self.0.kv.config_changed().borrow() == self.0.writes_seen.load(Acquire)
     }
 
-    /// What a request needs at the moment.
+    /// The access that a request requires under the current roles and users.
     pub fn need(&self, is_grpc: bool, method: &Method, uri: &Uri) -> Need {
         let path = uri.path();
         match (&self.0.rules, is_grpc) {
@@ -175,7 +175,7 @@ impl AccessControl {
         headers: &HeaderMap,
         client: &ClientConnection,
     ) -> Result<Arc<Caller>, AccessError> {
-        // This comes first, so that no change is missed.
+        // Reads the counter before the permissions, so that no change is missed.
         let changes = Arc::clone(&self.0.changes);
         let admitted_at = changes.load(Relaxed);
         let (identity, mut grants) = self.identify(certificate, headers, client).await?;
@@ -188,7 +188,7 @@ impl AccessControl {
         Ok(Arc::new(caller))
     }
 
-    /// A token or a password counts more than the certificate, because most clients have one in any case.
+    /// A token or a password takes precedence over the certificate, because most clients have a certificate anyway.
     async fn identify(
         &self,
         certificate: Option<&str>,
@@ -316,7 +316,7 @@ impl AccessControl {
             Some(kv) => Users::decode(&kv.value).map_err(|error| KvError::Storage(error.to_string()))?,
             None => Users::default(),
         };
-        // The configuration also changes without them.
+        // Other changes of the configuration also lead here. They must not count as a change of users.
         if **self.0.users.load() != users {
             self.0.users.store(Arc::new(users));
             self.0.changes.fetch_add(1, Relaxed);

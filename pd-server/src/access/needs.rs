@@ -6,13 +6,13 @@ use super::CallerRole;
 use crate::keys::Keys;
 use crate::state::KeyRange;
 
-/// What a request needs.
+/// The access that a request requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     /// Probes and logins are open to everybody.
     Nothing,
     Role(CallerRole),
-    /// Any role or permission. What the caller may do depends on the keys in the request ([`for_keys`]).
+    /// Any role or permission is admitted. The keys in the request are checked later ([`for_keys`]).
     Keys,
     /// The role `operate`, or a permission to write keys.
     Writes,
@@ -20,7 +20,6 @@ pub enum Need {
     OpenKeys,
 }
 
-/// What happens to keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyAccess {
     Read,
@@ -330,7 +329,8 @@ const TRIED_OUT: [&str; 8] = [
 /// request can pass for one.
 const DRY_RUN: &str = "dry-run=1";
 
-/// Calls that write nothing, or only what follows from others. Most are frequent, and none needs the time for the audit log.
+/// Calls that the audit log leaves out. They write nothing, or only routine data such as heartbeats and IDs. Most are
+/// frequent, so auditing them would cost time.
 const NOT_AUDITED: [&str; 11] = [
     "/etcdserverpb.KV/Range",
     "/etcdserverpb.Lease/LeaseKeepAlive",
@@ -351,10 +351,11 @@ const READS_OF_KEYS: [&str; 2] = ["/etcdserverpb.KV/Range", "/etcdserverpb.Watch
 /// Calls that return timestamps.
 const TIMESTAMPS: [&str; 4] = ["/pdpb.PD/GetMinTS", "/pdpb.PD/Tso", "/tsopb.TSO/GetMinTS", "/tsopb.TSO/Tso"];
 
-/// It reaches the same keys as etcd's API. Stores use it, and could not identify themselves without roles in the configuration.
+/// MetaStorage reaches the same keys as etcd's API. Stores use it, and they cannot identify themselves without roles in
+/// the configuration.
 const META_STORAGE: &str = "/meta_storagepb.MetaStorage/";
 
-/// Services that users protect also without roles in the configuration.
+/// Services that check users even if the configuration gives no roles.
 const OF_ETCD: [&str; 7] = [
     "/etcdserverpb.Auth/",
     "/etcdserverpb.KV/",
@@ -365,12 +366,13 @@ const OF_ETCD: [&str; 7] = [
     "/v3lockpb.Lock/",
 ];
 
-/// What a gRPC call needs. A call that is not served needs `read`, and is then refused as unknown.
+/// The access that a gRPC call requires. A call that is not served needs `read`, and is then refused as unknown.
 pub fn of_call(path: &str) -> Need {
     CALLS.binary_search_by_key(&path, |(call, _)| *call).map_or(READ, |at| CALLS[at].1)
 }
 
-/// What an HTTP request needs. Without a route, it needs `read` for its answer 404, and `admin` to change anything.
+/// The access that an HTTP request requires. If the path has no route, a read needs `read` to get its 404, and a change
+/// needs `admin`.
 pub fn of_route(method: &Method, uri: &Uri) -> Need {
     let row = row(uri.path());
     let (to_read, to_change) = row.map_or((READ, ADMIN), |(_, to_read, to_change)| (*to_read, *to_change));
@@ -409,7 +411,7 @@ pub fn route_of(path: &str) -> Option<&'static str> {
     row(path).map(|(route, ..)| *route)
 }
 
-/// What a gRPC call needs if users are checked, but the configuration gives no roles.
+/// The access that a gRPC call requires if users are checked, but the configuration gives no roles.
 pub fn of_call_without_roles(path: &str) -> Need {
     if OF_ETCD.iter().any(|service| path.starts_with(service)) {
         of_call(path)
@@ -423,7 +425,7 @@ pub fn of_call_without_roles(path: &str) -> Need {
 /// The role that a range of keys needs. A user's own permissions count for all keys that do not need `admin`.
 pub fn for_keys(keys: &Keys, range: &KeyRange, access: KeyAccess) -> CallerRole {
     match access {
-        // It has the hashes of passwords.
+        // This key holds the password hashes.
         _ if range.contains(&keys.users()) => CallerRole::Admin,
         KeyAccess::Read => CallerRole::Read,
         KeyAccess::Write if keys.own_in(&range.start, range.end.as_deref()).is_some() => CallerRole::Admin,
@@ -436,7 +438,8 @@ pub fn for_keys(keys: &Keys, range: &KeyRange, access: KeyAccess) -> CallerRole 
 fn row(path: &str) -> Option<&'static (&'static str, Need, Need)> {
     let words: Vec<&str> = words(path).collect();
     let begin = match words[..] {
-        // The path of the page never begins like this. Names further on can: a rule may have the group `pd` and the ID `api`.
+        // The page's prefix never begins with `pd/api`. Later segments can repeat these words: a rule may have the
+        // group `pd` and the ID `api`.
         ["pd", "api", ..] => 0,
         _ => words.windows(2).rposition(|pair| pair == ["pd", "api"]).unwrap_or(0),
     };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::CallerRole;
 use super::token_file::TokenFile;
 
-/// Who has which role.
+/// The roles of certificates and tokens.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Rules {
     /// By the common name of a certificate.

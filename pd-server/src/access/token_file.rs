@@ -32,7 +32,7 @@ type Tokens = BTreeMap<Vec<u8>, (String, CallerRole)>;
 struct Versions {
     /// The version that was read last.
     read: Option<FileStamp>,
-    /// The version at the last look.
+    /// The version at the last check.
     seen: Option<FileStamp>,
 }
 
@@ -49,9 +49,9 @@ impl TokenFile {
         Ok(Self { path: path.to_owned(), tokens, versions })
     }
 
-    /// Reads the file again if it has changed since the last look but one. A process can still be writing it at the first
-    /// look. If it cannot be used, the former tokens stay valid. Returns whether the tokens may be others now. Blocks on the
-    /// disk.
+    /// Reads the file again if it has changed, and two checks in a row have found the same version. At the first check,
+    /// a process may still be writing it. If the file is invalid, the former tokens stay valid. Returns whether the
+    /// tokens may have changed. Blocks on the disk.
     pub fn follow(&self) -> bool {
         let found = FileStamp::of(&self.path);
         let mut versions = self.versions.lock();

@@ -142,7 +142,7 @@ impl Users {
         }
         if !self.enabled {
             self.enabled = true;
-            // Before, others may have read the former key, because nobody was checked.
+            // Replaces the key, because anybody could read it while users were not checked.
             self.token_key = password::new_key();
         }
         Ok(())
@@ -180,7 +180,7 @@ impl Users {
         Ok(user.roles.iter().cloned().collect())
     }
 
-    /// Gives a role to a user. Roles with a meaning of their own need not be added before.
+    /// Gives a role to a user. Built-in roles need not be added first.
     pub fn grant_role(&mut self, user: &str, role: &str) -> Result<(), UsersError> {
         let found = self.users.get_mut(user).ok_or(UsersError::UserNotFound)?;
         if !self.roles.contains_key(role) && meaning(role).is_none() {
@@ -269,7 +269,7 @@ impl Users {
         password::is_valid(&self.token_key, &user, stored, token, now_s).then_some(user)
     }
 
-    /// What a user may do.
+    /// The roles and key permissions of a user.
     pub fn grants(&self, user: &str) -> Grants {
         let mut grants = Grants::default();
         for name in self.users.get(user).into_iter().flat_map(|user| &user.roles) {
@@ -287,7 +287,7 @@ impl Users {
     }
 }
 
-/// What a role allows besides its permissions for keys.
+/// The caller role that a role with a built-in name grants, in addition to its key permissions.
 fn meaning(role: &str) -> Option<CallerRole> {
     if role == ROOT { Some(CallerRole::Admin) } else { CallerRole::of_client(role) }
 }

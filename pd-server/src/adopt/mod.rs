@@ -23,8 +23,8 @@ use crate::take_over::Inheritance;
 /// Pause between two checks whether the old group still gives out timestamps.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long a member of the old group counts that neither refuses timestamps nor gives them out. tikv/pd reserves
-/// timestamps for 5 s, and its leader has a lease of 5 s.
+/// A member of the old group that neither refuses timestamps nor gives them out counts as stopped after this time.
+/// tikv/pd reserves timestamps for 5 s, and its leader has a lease of 5 s.
 const SILENT_MAX: Duration = Duration::from_secs(30);
 
 /// Checks that the cluster can be taken over by a member with a new data folder. Changes nothing.
@@ -51,7 +51,7 @@ pub(crate) async fn adopt(
     if !matches!(&holder, Holder::NewGroup(holder) if holder.member_id == own.member_id) {
         check_group(&old).await.map_err(failed)?;
         waiting.set("reads the Regions of the old group", std::iter::empty());
-        // Only a leader of the old group knows them, and there is none after the fence.
+        // Only a leader of the old group knows the Regions, and there is no leader after the fence.
         let known = http::regions(tls, url, regions).await.map_err(failed)?;
         regions.written().await;
         info!(regions = known, "Regions of the old group read");
@@ -86,7 +86,7 @@ async fn stop_and_read(
     waiting: &Waiting,
 ) -> Result<Inheritance, String> {
     if let Err(reason) = http::resign(tls, url).await {
-        // It also stops when the timestamps that it had reserved are used up.
+        // The old leader stops anyway once it has used up its reserved timestamps.
         info!(reason, "the old leader was not asked to resign");
     }
     let silent_until = Instant::now() + SILENT_MAX;
@@ -103,7 +103,7 @@ async fn stop_and_read(
         waiting.set("waits until the old group has stopped", std::iter::once(reason));
         sleep(LOOK_PAUSE).await;
     }
-    // Only now is nothing of PD written there any more.
+    // The old group has stopped, so its PD records no longer change.
     let records = old.records().await.map_err(|error| error.to_string())?;
     // In older versions, a member that has just lost leadership can remove the record of its successor.
     let is_fence = |record: &KeyValue| record.key == old.leader_key() && record.lease == 0;

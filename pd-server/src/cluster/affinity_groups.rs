@@ -12,9 +12,9 @@ const GROUPS_PER_TURN: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupPhase {
-    /// The group has no keys or no stores, or one of its stores does not work.
+    /// The group has no key ranges or no stores, or one of its stores is not available.
     Pending,
-    /// Regions are still on their way.
+    /// Some Regions are not on the stores of the group yet.
     Preparing,
     /// All Regions are on the stores of the group.
     Stable,

@@ -83,7 +83,7 @@ pub fn transaction(
         metapb::Cluster { id: cluster_id, max_peer_count: u32::try_from(max_replicas).unwrap_or(u32::MAX) };
     Txn::default()
         .when(Compare::absent(keys.cluster()))
-        // A tool can give the group another cluster ID at this moment.
+        // A tool may change the group's cluster ID concurrently.
         .when(Compare::value(keys::CLUSTER_ID, keys::encode_be(cluster_id)))
         .then(Op::put(keys.cluster(), Bytes::from(cluster.encode_to_vec())))
         .then(Op::put(keys.bootstrap_time(), keys::encode_be(now_ns)))

@@ -19,7 +19,7 @@ const ENTRY_BYTES: usize = 128;
 /// search visits every entry.
 const SWEEP_EVERY: u64 = 65_536;
 
-/// A Region is not split if one part would have less than one in this many bytes of its traffic. The other part would be as
+/// A Region is not split if one part would get less than its traffic divided by this number. The other part would be as
 /// hot as before.
 const PARTS_PER_LOAD: u128 = 10;
 

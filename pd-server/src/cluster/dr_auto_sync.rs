@@ -61,14 +61,14 @@ struct StoredState {
     available_stores: Vec<u64>,
 }
 
-/// What this leader knows about the current state.
+/// The current DR Auto-Sync state on this leader, with its confirmations.
 #[derive(Default)]
 pub(super) struct DrAutoSync {
     status: ArcSwapOption<DrStatus>,
     confirmations: Mutex<Confirmations>,
 }
 
-/// What has confirmed a state.
+/// The stores and Regions that have confirmed a state.
 #[derive(Default)]
 struct Confirmations {
     state_id: u64,
@@ -192,7 +192,7 @@ impl DrLeader {
             Some((state, stored)) if dr.has_confirmations(*state, stored.state_id, regions) => {
                 state.next(&view)
             }
-            // Regions must report once more, or for the first time.
+            // There is no stored state, or its confirmations are missing. So all Regions must report again.
             Some(_) | None => Some(DrState::SyncRecover),
         };
         let current = match next {
@@ -235,7 +235,8 @@ impl DrLeader {
                 if label(&record.meta.labels, &config.label_key) != Some(name) {
                     continue;
                 }
-                // A new leader gives each store the whole time.
+                // Silence counts from the start of this leader term at the earliest, so each store gets the full
+                // timeout.
                 let silent_ns = now_ns.saturating_sub(record.meta.last_heartbeat.max(began_ns));
                 let silent = Duration::from_nanos(u64::try_from(silent_ns).unwrap_or(0));
                 if silent < config.wait_store_timeout.0 {

@@ -1,4 +1,5 @@
-//! Runs forecasts, one at a time: what the planner would do after a change. `scheduler/src/forecast/` makes them.
+//! Runs forecasts, one at a time. A forecast shows the moves that a change would cause. `scheduler/src/forecast/` makes
+//! them.
 
 use std::time::{Duration, Instant};
 
@@ -26,8 +27,8 @@ pub enum ForecastError {
 }
 
 impl Cluster {
-    /// What the planner does after `change`. The planning has its own thread. It reads the published Regions, so the
-    /// owner only copies its stores.
+    /// Forecasts the planner's moves after `change`. The forecast runs on its own thread and reads the published
+    /// Regions. So the owner only has to copy its stores.
     pub async fn forecast(&self, change: ClusterChange) -> Result<Forecast, ForecastError> {
         let place = FORECASTS.try_take(1).map_err(|_| ForecastError::Busy)?;
         let input = self.plan(|planner, now| planner.forecast_input(now)).await?;

@@ -61,7 +61,7 @@ pub enum BootstrapError {
     Call(#[from] CallError),
 }
 
-/// What this member has while it leads in one Raft term.
+/// The state that exists only while this member leads in one Raft term.
 pub struct LeaderSession {
     pub term: Term,
     pub cluster_id: u64,
@@ -87,10 +87,11 @@ impl LeaderSession {
         let cluster_id = pd.cluster_id();
         let keys = Keys::new(cluster_id);
         let over = CancellationToken::new();
-        // Ends what has started if something else fails.
+        // If a later step fails, this guard cancels the tasks that have already started.
         let failed = over.clone().drop_guard();
         let groups = StoredGroups::load(&pd.kv)?;
-        // Last, because the time of the leases starts here, and clients cannot renew them before this returns.
+        // This comes last, because the leases start to expire here, and clients cannot renew them before this function
+        // returns.
         let etcd = Arc::new(Etcd::begin(pd.kv.clone(), term, keys.clone())?);
         tokio::spawn(over.clone().run_until_cancelled_owned(Arc::clone(&etcd).expire()));
         let resource_groups = ResourceGroups::new(pd.kv.clone(), keys.clone(), Arc::clone(&etcd), groups);
@@ -161,7 +162,8 @@ impl LeaderSession {
         self.over.cancelled()
     }
 
-    /// What a change of safe points needs. The time is that of the clock, because timestamps can be set ahead of it.
+    /// The context for a change of safe points. Its time comes from the wall clock, because timestamps can be set ahead
+    /// of the clock.
     pub fn gc_leader(&self) -> GcLeader<'_> {
         GcLeader { etcd: &self.etcd, keys: &self.keys, now_s: self.now_s() }
     }
@@ -269,9 +271,9 @@ impl Drop for LeaderSession {
 #[derive(Clone)]
 pub struct LeaderSessions {
     pd: Arc<Pd>,
-    /// From its begin on.
+    /// The session from the start of the leader term on. Its cluster may still be loading.
     begun: SessionReceiver,
-    /// Once it has the cluster.
+    /// The same session, published once its cluster is loaded.
     current: SessionReceiver,
 }
 
@@ -391,7 +393,7 @@ async fn follow(pd: Arc<Pd>, metrics: Arc<Metrics>, sessions: Arc<Published>, st
         let mut retry = None;
         if !stands {
             if let Some((term, _, over)) = &running {
-                // Only the owner's thread cancels `over` from within.
+                // If `over` is already cancelled here, the owner's thread has cancelled it.
                 if over.is_cancelled() {
                     metrics.planner_deaths.inc();
                     error!(term = term.0, "the owner thread panicked; a new one starts");
@@ -428,7 +430,7 @@ async fn follow(pd: Arc<Pd>, metrics: Arc<Metrics>, sessions: Arc<Published>, st
             changed = changes.changed() => if changed.is_err() { break },
             () = async { tokio::time::sleep(retry.unwrap_or_default()).await }, if retry.is_some() => {}
             () = async { if let Some(over) = &over { over.cancelled().await } }, if over.is_some() => {
-                // Cancelled from within: the owner died. Start again, but not in a tight loop.
+                // The owner died and has cancelled the session. Start again, but not in a tight loop.
                 tokio::time::sleep(RETRY).await;
             }
             () = stop.cancelled() => {}

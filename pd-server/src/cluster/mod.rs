@@ -1,4 +1,4 @@
-//! What this member stores and plans for the cluster while it is the leader. The planner belongs to one thread, the
+//! The stores, Regions and planner of the cluster while this member leads. The planner belongs to one thread, the
 //! owner. Handlers send requests to the owner. They read Regions and stores from the data that it publishes.
 
 mod affinity_groups;

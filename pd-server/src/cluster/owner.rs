@@ -74,7 +74,7 @@ pub(super) struct OwnerParts {
     pub load: Arc<OwnerLoad>,
 }
 
-/// What background tasks of the owner need.
+/// The handles that the owner's background tasks use.
 pub(super) struct TaskContext {
     pub runtime: tokio::runtime::Handle,
     pub kv: Kv,
@@ -155,7 +155,7 @@ impl Owner {
         for (store, weights) in weights {
             owner.weigh(store, weights);
         }
-        // After the stores, because the planner finds the stores of each rule.
+        // The rules come after the stores, because the planner looks up the stores of each rule.
         let now = owner.now();
         owner.planner.handle_rules(now, rules);
         let labels = Arc::clone(&owner.labels.present().compiled);
@@ -192,8 +192,7 @@ impl Owner {
                     self.judge_node_states();
                 }
             }
-            // Whatever ended the wait: heartbeats may have arrived meanwhile, and a flood of requests must not starve
-            // them.
+            // Handles waiting heartbeats after every event, so that a flood of requests cannot starve them.
             while batches.len() < ROUND_BATCHES
                 && let Ok(batch) = heartbeats.try_recv()
             {
@@ -257,7 +256,7 @@ impl Owner {
                     Unbound::Last => {
                         self.planner.handle_stream_closed(now, StoreId(store));
                         // The store is silent from now on. Its last heartbeat is stored, so that the next leader knows
-                        // since when.
+                        // when the silence began.
                         if self.records.heartbeat_to_keep(store).is_some() {
                             self.writes.push(StoreChange::Heartbeat(store));
                         }
@@ -364,7 +363,7 @@ impl Owner {
             }
             None => {}
         }
-        // Also after a failure, so that a store whose tombstone could not be written is reported.
+        // Publishes also after a failure, so that a store whose tombstone could not be written is reported.
         self.publish();
         if let Some(written) = written {
             written.answer_requester();

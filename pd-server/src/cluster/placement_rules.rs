@@ -66,7 +66,8 @@ struct RuleChanges {
     stored: StoredRules,
     /// The value of `enable-placement-rules` that the planner follows.
     is_enabled: bool,
-    /// False from a write or read of the rules until the planner has them. It stays false if the caller gives up before.
+    /// Whether the planner uses the stored rules. False from a write or read of the rules until the planner has them.
+    /// It stays false if the caller gives up before that.
     is_followed: bool,
 }
 
@@ -86,7 +87,7 @@ impl PlacementRuleOwner {
             warn_of_other_default(stored.set(), &settings);
         }
         let compiled = compile_stored(stored.set(), &settings).unwrap_or_else(|error| {
-            // Only a client that writes the records itself can cause this. The member must lead all the same.
+            // Only a client that writes the records itself can cause this. The member must be able to lead anyway.
             let error = error_text(&error);
             error!(%error, "the stored placement rules contradict each other; the default rule applies to all keys");
             PlacementRules::default()
@@ -273,7 +274,7 @@ impl Cluster {
         edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync + 'static,
     ) -> Result<(), RuleChangeError> {
         let rules = Arc::clone(&self.rules);
-        // Otherwise the planner would not follow a stored rule whose client has given up.
+        // Runs to completion even if the client gives up. Otherwise the planner could miss a rule that was stored.
         run_to_completion(async move { rules.change(&author, edit).await }).await?
     }
 }

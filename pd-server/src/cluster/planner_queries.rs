@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::Cluster;
 
-/// What the planner knows about a store.
+/// The planner's data about a store.
 pub struct KnownStore {
     pub summary: StoreSummary,
     pub surveyed: SurveyStore,

@@ -63,7 +63,7 @@ struct StoreReachability {
     sends_heartbeats: bool,
 }
 
-/// What is known about all stores. Cheap to clone.
+/// The reachability of all stores. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Reachability(Arc<Mutex<BTreeMap<u64, StoreReachability>>>);
 
@@ -76,7 +76,7 @@ impl Announcement {
 }
 
 impl Reachability {
-    /// Stores that cannot be reached for so long that people should know.
+    /// Stores that have been unreachable for long enough to be reported.
     pub fn reported(&self) -> Vec<UnreachedStore> {
         let now_ms = now_ms();
         let known = self.0.lock();
@@ -186,8 +186,8 @@ fn is_unreached(known: &BTreeMap<u64, StoreReachability>, id: u64) -> bool {
         && known.values().any(|other| other.is_reached)
 }
 
-/// An address that leads each machine to itself, although other stores are on other machines. This leader may well reach
-/// something there.
+/// Finds a loopback address of this store while other stores are on other machines. A connection test would miss the
+/// problem, because this leader may reach something at that address.
 fn only_local(known: &BTreeMap<u64, StoreReachability>, id: u64) -> Option<(String, String)> {
     let is_local = |address: &&String| address::is_local(address);
     let local = known.get(&id)?.announced.addresses.iter().find(is_local)?;

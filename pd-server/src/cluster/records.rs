@@ -1,4 +1,4 @@
-//! Converts what is kept of stores and Regions to the planner's types.
+//! Converts the records of stores and Regions to the planner's types.
 
 use proto::metapb;
 use scheduler::{
@@ -15,7 +15,7 @@ pub fn region_meta(region: metapb::Region) -> RegionMeta {
     RegionMeta {
         id: RegionId(region.id),
         epoch: epoch(region.region_epoch.as_ref()),
-        // By value, so that the new list takes over the memory of the old one. Both kinds of peers have the same size.
+        // Consumes the list, so that the new one reuses its memory. Both kinds of peers have the same size.
         peers: region.peers.into_iter().map(|one| peer(&one)).collect(),
         start_key: region.start_key,
         end_key: region.end_key,
@@ -116,7 +116,7 @@ pub fn store_traffic(stats: &StoreHeartbeat) -> StoreTraffic {
     }
 }
 
-/// A counter of a store without nonsense.
+/// Returns a counter that a store has reported, or 0 if it has underflowed.
 pub fn counter(value: u64) -> u64 {
     if value < COUNTER_END { value } else { 0 }
 }

@@ -31,7 +31,7 @@ use crate::term::Term;
 /// Interval at which the end of a recovery and its need for IDs are checked.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// What a person requests.
+/// The parameters of a requested recovery.
 #[derive(Clone, Debug)]
 pub struct RecoveryOrder {
     /// The stores that are lost for good.
@@ -171,7 +171,7 @@ impl Cluster {
         Ok(StoreAnswer { cluster_version: stores.cluster_version.to_string(), state })
     }
 
-    /// Divides the stores into those that are lost and those that are left. The latter have whether they can lead.
+    /// Returns the lost stores and the remaining ones. The flag of a remaining store says whether it can lead.
     async fn divide_stores(
         &self,
         order: &RecoveryOrder,
@@ -308,7 +308,7 @@ fn may_be_alive(store: u64, silent_ms: u64) -> String {
     )
 }
 
-/// Runs a recovery from its begin to its end. `started` learns whether it begins.
+/// Runs a recovery from start to end. `started` receives whether it could start.
 async fn recover(
     cluster: Arc<Cluster>,
     ids: Ids,

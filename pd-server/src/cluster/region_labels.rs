@@ -83,7 +83,7 @@ struct LabelChanges {
     stored: StoredLabels,
     /// The IDs of all keyspaces.
     keyspaces: Arc<[u32]>,
-    /// False from a write or read of the rules until the planner has them.
+    /// Whether the planner uses the stored rules. False from a write or read of the rules until the planner has them.
     is_followed: bool,
 }
 
@@ -101,7 +101,7 @@ impl RegionLabelOwner {
         let key_mode = key_mode(&online);
         let present = PresentLabels::new(changing.stored.set(), &changing.keyspaces, key_mode, now_ms(&wall));
         let present = present.unwrap_or_else(|error| {
-            // Only a client that writes the records itself can cause this. The member must lead all the same.
+            // Only a client that writes the records itself can cause this. The member must be able to lead anyway.
             error!(%error, "the stored label rules cannot be used; no Region has labels");
             PresentLabels::none(key_mode)
         });
@@ -268,7 +268,7 @@ impl Cluster {
         edit: impl Fn(&mut LabelSet, u64) -> Result<(), RuleChangeError> + Send + Sync + 'static,
     ) -> Result<(), RuleChangeError> {
         let labels = Arc::clone(&self.labels);
-        // Otherwise the planner would not follow a stored rule whose client has given up.
+        // Runs to completion even if the client gives up. Otherwise the planner could miss a rule that was stored.
         run_to_completion(async move { labels.change(&author, edit).await }).await?
     }
 }

@@ -145,7 +145,7 @@ pub async fn plan<T: Send + 'static>(
 ) -> Result<T, CallError> {
     ask(requests, |reply| {
         Request::Plan(Box::new(move |planner, now| {
-            // It is no error if nobody waits for the answer any more.
+            // The caller may have given up.
             let _ = reply.send(work(planner, now));
         }))
     })

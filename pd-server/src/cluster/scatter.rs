@@ -121,7 +121,7 @@ impl Cluster {
                 let keys = first_keys(keys);
                 let split = OperatorRequest::Split { region, policy: SplitPolicy::UseKey, keys };
                 match self.add_operator(split).await {
-                    // A refusal can pass: the Region may have an operator, or may not be known yet.
+                    // A refusal can be temporary. The Region may have an operator, or may not be known yet.
                     Ok(_) | Err(CallError::Planner(_)) => {}
                     Err(error) => return Err(error),
                 }

@@ -36,8 +36,8 @@ const CLUSTER_VERSION: &str = "cluster-version";
 /// Path of the limits of single stores in the replicated configuration.
 const STORE_LIMITS: [&str; 2] = ["schedule", "store-limit"];
 
-/// The planner's answer whether a store can be removed: the stores that would be left for voters and those that a Region
-/// needs, if they are too few.
+/// Asks the planner whether a store can be removed. If too few stores would be left for voters, returns their number
+/// and the number that a Region needs.
 type TooFewWithout<'a> = &'a dyn Fn(u64) -> Option<(usize, usize)>;
 
 pub struct Requester {

@@ -90,7 +90,7 @@ impl StoreRecords {
         &self.cluster_version
     }
 
-    /// The new version was raised by a store that has registered, or set by a person.
+    /// Call it after a store's registration has raised the version, or a person has set it.
     pub fn set_cluster_version(&mut self, version: Version) {
         self.cluster_version = version;
     }
@@ -163,7 +163,8 @@ impl StoreRecords {
 
     /// Starts the removal of a store. Returns the record to write, or `None` if the removal has already started.
     ///
-    /// `too_few` are the stores that would be left for voters and those that a Region needs, if they are too few.
+    /// `too_few` is set if too few stores would be left for voters. It has their number and the number that a Region
+    /// needs.
     pub fn remove(
         &self,
         id: u64,

@@ -102,7 +102,7 @@ fn a_store_goes_from_preparing_to_removed_and_does_not_come_back() {
         records.heartbeat(1, StoreStats { store_id: 1, ..Default::default() }).unwrap_err(),
         StoreRefusal::Tombstone(1)
     );
-    // Its address is free again.
+    // The store's address is free again.
     assert!(records.put(&Store { id: 9, ..store(1, "8.5.0") }, None).is_ok());
 }
 

@@ -93,7 +93,7 @@ struct StoreStreams {
     full_since: Option<Instant>,
 }
 
-/// What the end of a stream means for its store.
+/// The effect of a stream's end on the commands to its store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unbound {
     /// Another stream gets the commands, as before.
@@ -124,7 +124,7 @@ impl HeartbeatStreams {
 
     /// Removes a stream that has ended, or that belongs to another store.
     pub fn unbind(&mut self, store: u64, outbox: &Outbox) -> Unbound {
-        // A command may have found the end of the last stream before.
+        // An earlier send may have found the last stream closed, and removed it.
         let Some(streams) = self.by_store.get_mut(&store) else { return Unbound::Last };
         let was_newest = streams.outboxes.last() == Some(outbox);
         streams.outboxes.retain(|other| other != outbox && !other.sender.is_closed());

@@ -304,7 +304,7 @@ impl ClusterConfig {
             max_movable_hot_peer_mib: u64::try_from(schedule.max_movable_hot_peer_size).unwrap_or(0),
             max_snapshot_count: schedule.max_snapshot_count,
             max_pending_peer_count: schedule.max_pending_peer_count,
-            // The ratio is between 0 and 1.
+            // The ratio is between 0 and 1, so the cast is safe.
             low_space_per_mille: (schedule.low_space_ratio * 1_000.0).round() as u64,
             default_store_limit: rates(&schedule.default_store_limit),
             store_limits: schedule

@@ -14,7 +14,7 @@ pub(super) struct Host {
     pub name: String,
     /// IPv4 address for other machines. `None` if there is only a loopback address.
     pub v4: Option<IpAddr>,
-    /// The same for IPv6.
+    /// IPv6 address for other machines, if there is one.
     pub v6: Option<IpAddr>,
 }
 

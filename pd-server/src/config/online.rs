@@ -173,7 +173,8 @@ impl Online {
             let (old, new) = (&before.schedule.schedulers_v2, &settings.schedule.schedulers_v2);
             let mut records = records::follow(&keys, old, new);
             if !settings.replication_mode.has_same_centres(&before.replication_mode) {
-                // The leader begins with a new state, because the old one says nothing about these data centres.
+                // Deletes the DR Auto-Sync state, because it says nothing about the new data centres. The leader starts
+                // a new one.
                 records.push(Op::delete(keys.dr_auto_sync()));
             }
             let rule = self.default_rule(&keys, before, settings.clone()).await?;
@@ -282,7 +283,7 @@ impl Online {
         Ok(Checked { before, settings: draft.into_settings(), touched })
     }
 
-    /// What the change of the configuration must do to the default placement rule.
+    /// Returns the conditions and writes that make the default placement rule follow a change of the configuration.
     async fn default_rule(
         &self,
         keys: &Keys,
@@ -355,7 +356,7 @@ impl Online {
         }
         let revision = settings.revision;
         shared.current.store(Arc::new(settings));
-        // Also with the same revision, because a temporary value has ended.
+        // Notifies even if the revision is the same, because the end of a temporary value is a change, too.
         shared.changed.send_replace(revision);
         Ok(())
     }

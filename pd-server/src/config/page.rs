@@ -51,7 +51,7 @@ A file may still have these names. A newer name beside an older one counts.
 
 fn row(item: &Item) -> String {
     let default = match &item.default {
-        // A list is not computed when the member starts.
+        // A missing default is computed at the start of the member, except for lists.
         Value::Null if item.effect == ItemEffect::AtStart && item.kind != ItemKind::Array => {
             "see `pd-server --help`".to_owned()
         }

@@ -1,4 +1,4 @@
-//! Records for the replicated configuration: who changed which item and when, and temporary values.
+//! Records for the replicated configuration: the author and time of each item's last change, and temporary values.
 
 use std::collections::BTreeMap;
 

@@ -65,7 +65,7 @@ pub(super) fn rules(given: &Roles, tls: &Tls) -> Result<Option<Arc<Rules>>, Conf
     Ok(Some(Arc::new(rules)))
 }
 
-/// What `redact-info-log` asks for. As in tikv/pd, it is a boolean or a word.
+/// Parses `redact-info-log`. As in tikv/pd, it is a boolean or a word.
 pub(super) fn redaction(given: &Value) -> Result<Redaction, ConfigError> {
     const WORDS: [(&str, Redaction); 3] =
         [("false", Redaction::Off), ("true", Redaction::Hidden), ("marker", Redaction::Marked)];
@@ -75,7 +75,7 @@ pub(super) fn redaction(given: &Value) -> Result<Redaction, ConfigError> {
     })
 }
 
-/// Refuses `https` without certificates. The member would run without the protection that the URL promises.
+/// Refuses `https` without certificates. The member would run without the protection that the URL suggests.
 pub(super) fn check_https<'a>(
     tls: &Tls,
     key: &str,

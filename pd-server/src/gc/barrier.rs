@@ -26,7 +26,7 @@ pub struct GcBarrier {
     pub expires_at_s: Option<i64>,
 }
 
-/// Whose garbage collection a barrier holds back.
+/// The scopes whose garbage collection a barrier holds back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BarrierScope {
     One(GcScope),

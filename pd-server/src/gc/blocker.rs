@@ -1,4 +1,4 @@
-//! What holds garbage collection back.
+//! Services and transactions that hold garbage collection back.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use super::barrier::GcBarrier;
 pub enum Blocker {
     Barrier {
         barrier: GcBarrier,
-        /// It holds back the garbage collection of all keyspaces.
+        /// The barrier holds back the garbage collection of all keyspaces.
         is_global: bool,
     },
     /// The oldest transaction of a TiDB server.

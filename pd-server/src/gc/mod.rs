@@ -79,7 +79,7 @@ pub struct BarrierRequest {
 pub struct TxnAdvance {
     pub old: u64,
     pub new: u64,
-    /// What prevented that the target was reached.
+    /// The barrier or transaction that kept the safe point below the target.
     pub blocker: Option<Blocker>,
 }
 
@@ -403,7 +403,7 @@ impl SafePoints {
     }
 }
 
-/// What needs the oldest snapshots of any keyspace. `now_s` is in seconds since 1970.
+/// The barrier or transaction that needs the oldest snapshots, over all keyspaces. `now_s` is in seconds since 1970.
 pub fn oldest_need(kv: &Kv, keys: &Keys, now_s: i64) -> Result<Option<Blocker>, GcError> {
     let mut oldest = GcScope::Unified.read(kv, keys)?.blocker(now_s);
     for keyspace in keyspaces::list(kv, keys, 0, usize::MAX)? {
@@ -443,7 +443,8 @@ impl GcState {
     fn advance(&self, target: u64, now_s: i64) -> TxnAdvance {
         let old = self.txn_safe_point;
         let blocker = self.blocker(now_s).filter(|blocker| blocker.ts() < target);
-        // A barrier that a TiDB server or an earlier version has set behind the transaction safe point only stops it.
+        // A TiDB server or an earlier version may have set a barrier below the transaction safe point. Such a barrier
+        // stops the safe point, but does not move it back.
         let new = blocker.as_ref().map_or(target, Blocker::ts).max(old);
         TxnAdvance { old, new, blocker: blocker.filter(|_| new < target) }
     }

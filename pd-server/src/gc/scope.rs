@@ -19,7 +19,7 @@ pub enum GcScope {
     Keyspace(u32),
 }
 
-/// Who asks for the scope of a keyspace.
+/// The kind of client that looks up the scope of a keyspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Asker {
     /// A service or reader. For a keyspace without garbage collection of its own, it gets the unified one.
@@ -28,7 +28,7 @@ pub enum Asker {
     Collector,
 }
 
-/// All that decides on the garbage collection of a scope.
+/// All records that determine the garbage collection of a scope.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GcState {
     /// Stores may drop versions that only older snapshots need.
@@ -83,7 +83,8 @@ impl GcScope {
     /// Writes the transaction safe point.
     pub(super) fn put_txn(self, keys: &Keys, txn_safe_point: u64) -> Vec<Op> {
         let mut ops = vec![Op::put(self.txn_key(), keys::encode_decimal(txn_safe_point))];
-        // Members of earlier versions know it as the safe point of the garbage collector.
+        // Members of earlier versions read the transaction safe point from the service safe point of the garbage
+        // collector.
         let worker = GcBarrier { id: GC_WORKER.to_owned(), ts: txn_safe_point, expires_at_s: None };
         let scope = BarrierScope::One(self);
         if self == Self::Unified {
@@ -146,7 +147,7 @@ impl GcScope {
 }
 
 impl GcState {
-    /// What needs the oldest snapshots.
+    /// The barrier or transaction that needs the oldest snapshots.
     pub fn blocker(&self, now_s: i64) -> Option<Blocker> {
         let own = self.barriers.iter().map(|barrier| (barrier, false));
         let all = own.chain(self.global_barriers.iter().map(|barrier| (barrier, true)));

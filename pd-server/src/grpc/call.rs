@@ -31,7 +31,7 @@ pub struct Call(Arc<CallState>);
 
 struct CallState {
     task: OnceLock<AbortHandle>,
-    /// Set if the call was checked. Otherwise everybody may do it.
+    /// The caller, if access control has checked the call. Otherwise the call is open to everybody.
     caller: OnceLock<Arc<Caller>>,
     connection: Arc<Connection>,
 }
@@ -41,7 +41,7 @@ struct Connection {
     remote: Option<SocketAddr>,
     /// The common name of the client's certificate.
     certificate: Option<Arc<str>>,
-    /// What the client's address may use.
+    /// The limits of the client's address.
     client: Option<Arc<ClientConnection>>,
     priority: Option<Priority>,
     /// Bytes of answers that the client may still leave unread.
@@ -140,7 +140,7 @@ impl Call {
         self.0.connection.certificate.as_deref()
     }
 
-    /// What the client's address may use. `None` if the call did not come from a client.
+    /// The limits of the client's address. `None` if the call did not come from a client.
     pub(super) fn client(&self) -> Option<&ClientConnection> {
         self.0.connection.client.as_deref()
     }

@@ -147,7 +147,8 @@ impl Forwarder {
         to: Authority,
     ) -> Result<Response<Body>, Status> {
         let call = Call::current();
-        // The leader counts the passwords of all clients here for this member.
+        // Applies the limit for password checks here, because the leader sees all forwarded logins as coming from this
+        // member.
         let _password = match call.client() {
             Some(client) if request.uri().path() == LOGIN => Some(client.take_password().await),
             Some(_) | None => None,
@@ -179,7 +180,8 @@ impl Forwarder {
             return answer.map_err(|error| unreachable(&error));
         }
         let sent = call.leader_channel(&self.pd.config.tls).request(request);
-        // The connection stays on the threads that open it, and may carry timestamps later.
+        // A connection stays on the threads that open it, and may carry timestamps later. So threads of low priority
+        // must not open it.
         let answer = if is_low_thread() {
             let moved = AbortOnDropHandle::new(self.normal_threads.spawn(sent));
             moved.await.map_err(|error| unreachable(&error))?

@@ -225,7 +225,7 @@ async fn scope(
         None => NO_KEYSPACE_ID,
         Some(Some(Keyspace::KeyspaceId(id))) => id,
         Some(Some(Keyspace::KeyspaceIdentity(identity))) => return Err(header::unknown_identity(identity)),
-        // Older clients do not send the number 0.
+        // Older clients omit a keyspace ID of 0.
         Some(None) => 0,
     };
     session.pd.safe_points.scope(&session.keys, id, asker).await.map_err(in_header)

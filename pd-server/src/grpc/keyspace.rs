@@ -66,7 +66,7 @@ async fn watch(
     request: wire::WatchKeyspacesRequest,
 ) -> Result<Response<BoxStream<wire::WatchKeyspacesResponse>>, Status> {
     session.check_cluster_id(request.cluster_id())?;
-    // The list can be newer than this. Then the watch repeats what it already has.
+    // The list can be newer than this revision. The watch then repeats changes that the list already has.
     let seen = session.pd.kv.revision();
     let found = session.keyspaces().list(0, KEYSPACES_MAX).await.map_err(CallRefusal::from);
     let found = session.confirm(found).await?.into_inner()?;

@@ -221,7 +221,7 @@ impl Ranges {
         let are_keys = ranges.iter().all(|(range, _)| range.is_single());
         let measure = move |kv: &Kv| {
             let bytes = |range, revision| match kv.page_bytes(range, PageLimit::WHOLE, revision) {
-                // The transaction is refused if it reads this revision at all.
+                // Counts as 0, because a transaction that reads such a revision is refused anyway.
                 Err(KvError::Compacted { .. } | KvError::Future { .. }) => Ok(0),
                 measured => measured,
             };

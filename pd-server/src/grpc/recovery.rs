@@ -34,7 +34,7 @@ fn replica(report: pdpb::PeerReport) -> Option<ReplicaReport> {
         },
         leads_without_majority: report.is_force_leader,
         has_commit_merge: report.has_commit_merge,
-        // Our `store` reports these two like this, because the message has no fields for them.
+        // The message has no fields for these two flags, so our `store` encodes them in the log indexes.
         lost_entries: last == 0 || commit > last,
         is_incomplete: last == 0 && stage == PeerState::Applying,
     })

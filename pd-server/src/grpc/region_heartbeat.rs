@@ -330,7 +330,7 @@ impl Answers {
                     self.ended = None;
                     self.end = Some(end.unwrap_or(Ok(())));
                 }
-                // If all senders are gone, the end of the stream of the receiving side follows.
+                // If all senders are gone, this branch is disabled, and the end of the receiving side follows.
                 Some(message) = self.messages.recv() => {
                     self.keepalive = Instant::now() + KEEPALIVE;
                     return Some((Ok(conversions::message_to_wire(cluster_id, message)), self));

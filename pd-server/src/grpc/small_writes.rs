@@ -41,7 +41,7 @@ const WRITES: [(&str, HasSmallAnswer); 3] = [
 /// That part does not arrive.
 pub async fn recognize(call: &Call, request: Request<Incoming>) -> Result<(Request<Body>, bool), Status> {
     let write = WRITES.iter().find(|(path, _)| *path == request.uri().path());
-    // The leader would count the shared connection among those of readers.
+    // Writes of readers do not use the shared connection. Otherwise the leader would apply the limits of readers to it.
     let Some((_, has_small_answer)) = write.filter(|_| !call.caller().is_some_and(Caller::is_reader)) else {
         return Ok((request.map(Body::new), false));
     };
@@ -54,8 +54,8 @@ pub async fn recognize(call: &Call, request: Request<Incoming>) -> Result<(Reque
         return Ok((Request::from_parts(head, Body::new(Full::new(data.clone()))), true));
     }
     let all = stream::iter(first.map(Ok)).chain(BodyStream::new(rest));
-    // Some clients end a request with an empty frame. Here it would lose its mark of the end, and HTTP/2 closes a connection
-    // after 100 such frames.
+    // Drops empty frames, with which some clients end a request. A forwarded one would lose its end-of-stream flag, and
+    // HTTP/2 closes a connection after 100 such frames.
     let all = all.try_filter(|frame| ready(!frame.data_ref().is_some_and(Bytes::is_empty)));
     Ok((Request::from_parts(head, Body::new(StreamBody::new(all))), false))
 }

@@ -63,7 +63,7 @@ pub async fn store_heartbeat(
         cluster.confirm_dr_state(store, status.state_id);
     }
     let answered = match request.store_report {
-        // The stats of such a message name only the store.
+        // In a message with a recovery report, the stats have only the store's ID.
         Some(report) => cluster.report_replicas(store, report.step, recovery::replicas(report)).await,
         None => cluster.store_heartbeat(stats).await,
     };

@@ -54,8 +54,8 @@ impl UnreadLimits {
         Ok(self.in_total(of_connection, measure.await?, until).await?)
     }
 
-    /// Takes memory from the limit of the connection. If that is used up, the client waits for itself before it delays
-    /// others.
+    /// Takes memory from the limit of the connection. If that is used up, the call waits for the client's own unread
+    /// answers, so that it does not delay other clients.
     async fn of_connection(
         self,
         call: &Call,

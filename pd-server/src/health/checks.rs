@@ -12,7 +12,7 @@ use super::status::{ClusterPart, bare};
 /// The name of the default placement rule. Its number of replicas is `max-replicas`.
 const DEFAULT_RULE: &str = "pd/default";
 
-/// What to do before halted scheduling resumes. PD does not know whether a user or a restore halted it.
+/// The advice before halted scheduling is resumed. PD does not know whether a user or a restore halted it.
 const BEFORE_RESUMING: &str =
     "; after a restore, compare the stores and the configuration before you resume scheduling";
 
@@ -70,7 +70,7 @@ fn code(kind: FindingKind) -> Code {
 /// True if `count` of the finding counts subjects of this kind.
 fn is_counted(kind: FindingKind, subject: &FindingSubject) -> bool {
     match (kind, subject) {
-        // The store comes first, and `count` counts Regions.
+        // The first subject of a blocked drain is the store, but `count` counts Regions.
         (FindingKind::DrainBlocked, FindingSubject::Store(_)) => false,
         (_, FindingSubject::Region(_) | FindingSubject::Store(_) | FindingSubject::Range(..)) => true,
     }
@@ -173,7 +173,7 @@ fn summary(finding: &Finding) -> String {
         }
         FindingKind::StoreSilent(trouble) if one => format!("{stores} {}", trouble.words()),
         FindingKind::StoreSilent(StoreTrouble::Disconnected) => format!("{stores} are disconnected"),
-        // Nobody waits for heartbeats of a removed or unknown store, so its silence is not a finding.
+        // A removed or unknown store sends no heartbeats, so only `Down` occurs here.
         FindingKind::StoreSilent(StoreTrouble::Down | StoreTrouble::Gone | StoreTrouble::Unregistered) => {
             format!("{stores} are down")
         }
@@ -245,7 +245,7 @@ fn stores(finding: &Finding) -> (String, &'static str) {
     }
 }
 
-/// Names other stores that share the blame.
+/// The end of the sentence that names further missing stores. Empty if there are none.
 fn nor(also: &[StoreId]) -> String {
     match also {
         [] => String::new(),
@@ -285,7 +285,7 @@ fn because(finding: &Finding) -> String {
     }
 }
 
-/// Commands for the cause first, then for an example.
+/// The suggested commands: first those for the cause, then one for the first subject.
 fn next(finding: &Finding) -> Vec<String> {
     let mut commands = Vec::new();
     match finding.cause {
@@ -318,12 +318,12 @@ fn next(finding: &Finding) -> Vec<String> {
         }
         FindingKind::TooFewStores => {
             commands.push("pd-ctl store".to_owned());
-            // The other way is to start more stores.
+            // Suggests lowering `max-replicas`. The alternative, starting more stores, has no command.
             let stores = finding.numbers.map_or(0, |(in_service, _)| in_service);
             let is_lowered = stores > 0 && user_rule.is_none();
             commands.extend(is_lowered.then(|| format!("pd-ctl config set max-replicas {stores}")));
         }
-        // Stores that are down led these Regions.
+        // Holes come from Regions whose leaders were on stores that are down.
         FindingKind::Holes => commands.push("pd-ctl store".to_owned()),
         FindingKind::Region(_)
         | FindingKind::RegionSilent
@@ -341,7 +341,7 @@ fn next(finding: &Finding) -> Vec<String> {
     if lacks_stores || user_rule.is_some() {
         commands.push("pd-ctl config placement-rules show".to_owned());
     }
-    // Commands that remove the planner's own reason, if they are not in the list yet.
+    // Adds the commands that resolve the planner's refusal, unless they are already in the list.
     for remedy in remedies(finding.reason.as_slice()) {
         if !commands.contains(&remedy) {
             commands.push(remedy);

@@ -10,7 +10,8 @@ use crate::keys::Keys;
 use crate::state::Kv;
 use crate::tso::LOGICAL_BITS;
 
-/// An older need is reported. Backups and changefeeds that work need less, and TiDB keeps 10 min by default.
+/// A blocker is reported once it holds garbage collection back by this time, in ms. Working backups and changefeeds
+/// need less, and TiDB keeps 10 min by default.
 const HELD_MS_MIN: u64 = 24 * 60 * 60 * 1_000;
 
 /// The service or transaction that needs the oldest snapshots. `None` also if the disk does not answer in time.
@@ -28,7 +29,7 @@ pub fn check(need: &Blocker, now_ms: u64) -> Option<Check> {
         return None;
     }
     let (who, next) = match need {
-        // Barriers of single keyspaces, and global ones, are only in the second list.
+        // Only the second command lists global barriers and those of single keyspaces.
         Blocker::Barrier { barrier, .. } => {
             (format!("service {}", barrier.id), vec!["pd-ctl service-gc-safepoint", "pd-ctl gc-state all"])
         }

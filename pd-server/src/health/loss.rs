@@ -1,4 +1,4 @@
-//! The effect of losing a store now, by the newest survey: as numbers and as one sentence.
+//! Predicts from the newest survey the effect of losing a store now, as numbers and as one sentence.
 
 use std::sync::Arc;
 

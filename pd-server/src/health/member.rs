@@ -1,4 +1,4 @@
-//! What this member knows about itself and the other members.
+//! Collects the state of this member, and its view of the other members.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -66,7 +66,7 @@ pub async fn look(monitor: &HealthMonitor) -> MemberPart {
         let security = MemberSecurity::new(it.allows_plain_text, &it.tls_problem);
         (it.name, security.with_open_access(it.open_access))
     });
-    // One reading of the clock, so that the end of the time ahead is exact.
+    // Reads the clock only once, so that the reported time at which the clock catches up with the timestamps is exact.
     let as_of_ms = now_ms();
     MemberPart {
         as_of_ms,

@@ -60,12 +60,12 @@ const MAPS_MAX: usize = 8;
 pub struct HealthMonitor {
     pd: Arc<Pd>,
     sessions: LeaderSessions,
-    /// Since when there is no leader, in ms since 1970. 0 while there is one.
+    /// When the group lost its leader, in ms since 1970. 0 while there is one.
     no_leader_since_ms: AtomicU64,
     /// True once this member has seen that the cluster is bootstrapped.
     bootstrapped: AtomicBool,
     surveyed: Mutex<Option<Surveyed>>,
-    /// Since when a question to the planner has waited for its answer. `None` if no question waits.
+    /// When the pending question to the planner was sent. `None` if no question is pending.
     asked: Mutex<Option<Instant>>,
     /// The task that makes the next survey holds this lock.
     turn: Arc<tokio::sync::Mutex<()>>,
@@ -177,7 +177,7 @@ impl HealthMonitor {
         }
     }
 
-    /// Since when there is no leader, in ms since 1970.
+    /// When the group lost its leader, in ms since 1970. `None` while there is one.
     pub fn no_leader_since_ms(&self) -> Option<u64> {
         Some(self.no_leader_since_ms.load(Relaxed)).filter(|since| *since > 0)
     }
@@ -210,8 +210,8 @@ impl HealthMonitor {
         self.mutes.lock().clone()
     }
 
-    /// What the leader knows about the cluster, usually at most [`FRESH`] old. `None` before bootstrap, before the
-    /// first survey of a term, or if the leader term ends meanwhile.
+    /// The leader's survey of the cluster, usually at most [`FRESH`] old. `None` before bootstrap, before the first
+    /// survey of a term, or if the leader term ends meanwhile.
     async fn cluster(self: &Arc<Self>, session: &Arc<LeaderSession>) -> Option<ClusterPart> {
         self.freshen(session).await;
         self.surveyed.lock().as_ref().filter(|s| s.term == session.term).map(|s| s.part.clone())
@@ -241,7 +241,7 @@ impl HealthMonitor {
         let asked = request.clone();
         let map = tokio::task::spawn_blocking(move || survey.lock().key_map(&asked)).await;
         let map = Arc::new(map.map_err(|error| warn!(%error, "no key map")).ok()?);
-        // Keep the map together with its survey.
+        // Caches the map with the survey from which it was made.
         if let Some(surveyed) = self.surveyed.lock().as_mut().filter(|s| s.made == made) {
             if surveyed.maps.len() >= MAPS_MAX {
                 surveyed.maps.remove(0);

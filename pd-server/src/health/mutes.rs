@@ -13,8 +13,8 @@ pub const FOR_S_MAX: u64 = 7 * 86_400;
 const BY_MAX: usize = 64;
 /// Most bytes in the name of a subject, so that all mutes fit into one small value.
 const SUBJECT_BYTES_MAX: usize = 256;
-/// These codes cannot be muted. They mean that the leader cannot be asked or does not know enough. At such a time
-/// nobody could remove the mute, and a lack of knowledge is never in order.
+/// These codes cannot be muted. They mean that the leader is not available or lacks information. At such a time the
+/// mute could not be removed, and an unknown state must never count as healthy.
 const NEVER: [Code; 4] = [Code::NoLeader, Code::NoTimestamps, Code::Learning, Code::OneMembersView];
 
 /// Why a mute is refused.

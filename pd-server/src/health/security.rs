@@ -10,14 +10,14 @@ use super::status::bare;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberSecurity {
     allows_plain_text: bool,
-    /// What is wrong with the member's files for TLS.
+    /// The problem with the member's TLS files, if there is one.
     problem: Option<String>,
-    /// Whoever reaches the member may do everything.
+    /// Every client that reaches the member may do everything.
     open_access: bool,
 }
 
 impl MemberSecurity {
-    /// An empty `problem` is none.
+    /// An empty `problem` means that there is none.
     pub fn new(allows_plain_text: bool, problem: &str) -> Self {
         let problem = Some(problem).filter(|problem| !problem.is_empty()).map(str::to_owned);
         Self { allows_plain_text, problem, open_access: false }

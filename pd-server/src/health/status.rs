@@ -44,7 +44,7 @@ const CLOCK_MS_MIN: u64 = 1;
 /// A leader without timestamps for this time is not just new, and a restart is suggested.
 const NO_TIMESTAMPS_MS_MAX: u64 = 30_000;
 
-/// What the leader knows about the cluster, with the wall time for the planner's times.
+/// The leader's data about the cluster, with the wall time for the planner's times.
 #[derive(Clone, Debug)]
 pub struct ClusterPart {
     /// The findings of the survey.
@@ -65,7 +65,7 @@ pub struct ClusterPart {
     pub is_recovering: bool,
 }
 
-/// What this member knows about itself and the other members.
+/// The state of this member, and its view of the other members.
 #[derive(Clone, Debug, Default)]
 pub struct MemberPart {
     pub as_of_ms: u64,
@@ -82,7 +82,7 @@ pub struct MemberPart {
     /// True if this member leads and may answer, because it has a lease and a bound of timestamps.
     pub serves: bool,
     pub term: u64,
-    /// Since when there is no leader, in ms since 1970.
+    /// When the group lost its leader, in ms since 1970.
     pub no_leader_since_ms: Option<u64>,
     /// `None` before the group has chosen its cluster ID.
     pub cluster_id: Option<u64>,
@@ -101,7 +101,7 @@ pub struct MemberPart {
     pub timestamps_ahead_ms: u64,
     /// Settings of the group that have no effect.
     pub unapplied: Vec<Unapplied>,
-    /// What needs the oldest snapshots. Only the leader looks for it.
+    /// The barrier or transaction that needs the oldest snapshots. Only the leader looks for it.
     pub gc_need: Option<Blocker>,
     /// Set if this member leads and announces a URL that does not work.
     pub wrong_url: Option<WrongUrl>,
@@ -195,7 +195,7 @@ fn lead(member: &MemberPart) -> Vec<Check> {
     let since_ms = member.no_leader_since_ms;
     let for_ms = since_ms.map(|since| member.as_of_ms.saturating_sub(since));
     let reported = for_ms.map_or(String::new(), |ms| format!(" for {}", duration(ms)));
-    // Only a command that works without a leader.
+    // Suggests only a command that works without a leader.
     let mut next = vec!["pd-ctl health".to_owned()];
     let majority = majority(member).map_or(String::new(), |reported| format!("; {reported}"));
     let (code, summary) = if member.leader.is_none() {
@@ -204,7 +204,7 @@ fn lead(member: &MemberPart) -> Vec<Check> {
             format!("no leader{reported}, as {name} sees it: no timestamps and no scheduling{majority}");
         (Code::NoLeader, summary)
     } else if member.leading && !member.serves {
-        // A leader that does not serve cannot resign, either.
+        // Suggests a restart, because a leader that does not serve cannot resign.
         if for_ms.is_some_and(|ms| ms >= NO_TIMESTAMPS_MS_MAX) {
             next.push(restart(member));
         }
@@ -332,7 +332,7 @@ fn others(member: &MemberPart) -> Vec<Check> {
         let runs = if differing.len() == 1 { "runs" } else { "run" };
         format!("{names} {runs} another version ({versions}) than {} ({})", member.name, member.version)
     });
-    // Only the table has the versions of the programs.
+    // Only the table output shows the versions of the programs.
     let next = vec!["pd-ctl -o table member".to_owned()];
     found.extend(versions.map(|check| Check { next, ..check }));
     found
@@ -361,7 +361,7 @@ fn lagging(member: &MemberPart) -> Option<Check> {
     };
     let reported = lagging.iter().map(how).collect::<Vec<_>>().join("; ");
     let mut check = about(&lagging, Code::MemberLagging, |_| reported)?;
-    // Others catch up by themselves.
+    // Only a member that has lost entries must be replaced. The others catch up by themselves.
     let replaced = lagging.iter().filter(|o| o.lost_entries && is_plain(&o.member.name));
     check.next.extend(replaced.map(|o| format!("pd-ctl member delete name {}", o.member.name)));
     Some(check)

@@ -15,7 +15,7 @@ mod place;
 #[cfg(test)]
 mod tests;
 
-/// What the planner knows about a Region at one time.
+/// The planner's data about a Region at one moment.
 #[derive(Debug)]
 pub struct RegionFacts {
     now: Time,
@@ -24,7 +24,7 @@ pub struct RegionFacts {
     max_store_down_ms: u64,
 }
 
-/// What the planner knows about a store at one time.
+/// The planner's data about a store at one moment.
 #[derive(Debug)]
 pub struct StoreFacts {
     now: Time,
@@ -174,7 +174,7 @@ fn without_majority(id: RegionId, fit: &RegionFit, lost: &Voters) -> String {
     )
 }
 
-/// Says which stores must come back: `lacking` of these.
+/// Says that `lacking` of these stores must come back.
 fn bring_back(stores: &[String], lacking: usize) -> String {
     let or = stores.join(" or ");
     if lacking > stores.len() {
@@ -214,7 +214,7 @@ fn region_summary(
             let (cause, steps) = (operator.cause, operator.steps.len());
             format!("region {id}: {cause} is under way, step {step} of {steps}{waits}")
         }
-        // A label is no problem. It has its own line.
+        // A label that forbids scheduling does not make the Region unhealthy. It has its own line.
         None if healthy && explanation.now.iter().all(|r| matches!(r, Refusal::LabelForbids { .. })) => {
             format!("region {id} is healthy: {voters} of {wanted} replicas, nothing to do")
         }

@@ -21,7 +21,7 @@ use crate::wall_clock;
 
 /// Start of the process in seconds since 1970. This is the time when the routes were created, which is close enough.
 static STARTED_S: LazyLock<i64> = LazyLock::new(|| wall_clock::now_ns() / 1_000_000_000);
-/// What tikv/pd prints for a missing time.
+/// The text that tikv/pd prints for a missing time.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
 pub fn routes() -> AppRoutes {

@@ -156,7 +156,7 @@ fn view_peer(peer: &HotPeer, now: Time) -> HotPeerView {
         flow_keys: whole(peer.load.keys),
         flow_query: whole(peer.load.queries),
         flow_cpu: whole(peer.load.cpu_percent),
-        // The first report with less load ends the entry.
+        // Always 1, because the first report with less load removes the entry.
         anti_count: 1,
         last_update_time: units::time(Duration::from_secs(updated_s)),
     }

@@ -47,7 +47,7 @@ fn worded(error: &serde_json::Error) -> String {
     }
 }
 
-/// What the scanner expects next.
+/// The token that the scanner expects next.
 #[derive(Clone, Copy)]
 enum Expect {
     Value,

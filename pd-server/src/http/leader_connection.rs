@@ -56,7 +56,7 @@ pub struct LeaderConnection {
 pub enum ForwardError {
     /// The request had no effect.
     Nothing(String),
-    /// It is unknown whether the request had an effect.
+    /// The request may or may not have had an effect.
     Unknown(String),
 }
 
@@ -179,7 +179,7 @@ mod tests {
         assert_eq!(outgoing.uri(), "/pd//x?y=%ff");
         let headers = outgoing.headers();
         let names: Vec<&str> = headers.keys().map(http::HeaderName::as_str).collect();
-        // The fourth one says that the client has no certificate.
+        // The fourth header says that the client has no certificate.
         assert_eq!(headers.len(), 4, "{names:?}");
         assert_eq!(
             (&headers["host"], &headers[REDIRECTOR], &headers["x-caller-id"]),

@@ -1,4 +1,4 @@
-//! The members: list them, check their health, set their priority as leader, and remove them.
+//! The members: list them, check their health, set their leader priority, and remove them.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -78,7 +78,7 @@ fn object(record: &OperatorRecord) -> Object {
         region_epoch: EpochView { conf_ver: view.epoch.conf_ver, version: view.epoch.version },
         kind: kind_bits(view),
         timeout: operator_text::limit(view),
-        // All operators here have started.
+        // 1 means started, which is true of all operators here.
         status: 1,
     }
 }

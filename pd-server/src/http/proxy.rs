@@ -24,14 +24,15 @@ use crate::term::Term;
 
 /// Longest wait for a leader that answers. An election takes less than a second.
 const LEADER_WAIT: Duration = Duration::from_secs(3);
-/// The same for a request that this member can answer itself. Deployment tools wait only a few seconds for the list of
-/// members, and start the next member once they have it.
+/// Longest wait for a leader if this member can also answer the request itself. Deployment tools wait only a few
+/// seconds for the list of members, and start the next member once they have it.
 const LEADER_WAIT_FOR_OWN_VIEW: Duration = Duration::from_millis(500);
 /// Pause before the next attempt to find the leader.
 const RETRY: Duration = Duration::from_millis(50);
 /// How long a write may still be answered after another member became leader. By then it was carried out or refused.
 const LATE_ANSWER_WITHIN: Duration = Duration::from_millis(500);
-/// The same for requests that change the leader. The old leader answers once the new one has taken over.
+/// How long a request that changes the leader may still be answered after that change. The old leader answers once the
+/// new one has taken over.
 const TRANSFER_ANSWER_WITHIN: Duration = Duration::from_secs(8);
 
 /// Paths that each member answers for itself.
@@ -83,7 +84,7 @@ pub async fn forward(
         return run(&log, &request, next).await;
     }
     let is_read = request.method().is_safe();
-    // The second API does not wait for a leader. It answers at once, and says when to ask again.
+    // The v2 API does not wait for a leader. It answers at once, and says when to ask again.
     let has_own_view = is_read && ANSWERED_WITHOUT_LEADER.contains(&request.uri().path());
     let wait = match (is_v2(request.uri()), has_own_view) {
         (true, _) => Duration::ZERO,
@@ -220,7 +221,7 @@ fn is_answered_here(path: &str) -> bool {
 
 /// Where the leader is.
 enum LeaderLocation {
-    /// It is this member.
+    /// This member is the leader.
     Here(Term),
     /// Another member, with a connection to it.
     There(LeaderConnection),

@@ -102,7 +102,7 @@ async fn put_job(
     let input: Map<String, Value> =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
     let added = add_job(&sessions, &headers, &input).await?;
-    // tikv/pd has no text for this route.
+    // On success, tikv/pd answers this route with `null`.
     Ok(if added.status().is_success() { json::ok(&Value::Null) } else { added })
 }
 

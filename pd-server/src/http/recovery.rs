@@ -95,7 +95,7 @@ struct StageView {
     info: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     time: String,
-    /// What each store has to do.
+    /// The planned actions of each store.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     actions: BTreeMap<String, Vec<String>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -171,7 +171,7 @@ fn actions(plan: &StorePlan) -> Vec<String> {
     shortened(lines)
 }
 
-/// Says for each Region that was recovered what may be lost.
+/// Describes the possible data loss of each recovered Region.
 fn losses(recovery: &Recovery) -> Vec<String> {
     let plans = || recovery.records().iter().flat_map(|record| record.plans.values());
     let created: BTreeMap<_, _> =

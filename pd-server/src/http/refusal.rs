@@ -14,7 +14,7 @@ use crate::access::AccessError;
 /// When a client should try again if there is no leader or too much to do, in ms.
 const RETRY_MS: u64 = 1_000;
 
-/// True for paths of the second API.
+/// True for paths of the v2 API.
 pub fn is_v2(uri: &Uri) -> bool {
     uri.path().starts_with("/pd/api/v2/")
 }

@@ -108,7 +108,8 @@ async fn change_rules(State(sessions): State<LeaderSessions>, author: Author, bo
     change(&sessions, author, true, done, edit).await
 }
 
-/// The rule of a keyspace that nobody has changed cannot be deleted. It comes from the keyspace.
+/// Deletes a stored rule. The automatic rule of a keyspace is not stored, so it cannot be deleted unless a user has
+/// changed it.
 async fn delete_rule(
     State(sessions): State<LeaderSessions>,
     Path(id): Path<String>,

@@ -208,7 +208,7 @@ async fn bundle(
     Ok(json::ok(&present(&sessions, &online).await?.bundle(&name)))
 }
 
-/// Which replicas of a Region fill which rule, and which are surplus.
+/// Shows which replicas of a Region fill which rule, and which are surplus.
 async fn fit(
     State(sessions): State<LeaderSessions>,
     State(online): State<Online>,

@@ -1,4 +1,4 @@
-//! Limits of keyspaces: what the resource groups of a keyspace may spend together, in request units per second.
+//! Limits of keyspaces: the total rate of all resource groups of a keyspace, in request units per second.
 
 use axum::Router;
 use axum::extract::State;

@@ -22,7 +22,7 @@ pub fn routes() -> AppRoutes {
         .route("/pd/api/v1/service-middleware/config/grpc-rate-limit", post(limit_call))
 }
 
-/// A change of a limit. What is missing stays as it is, and 0 removes it.
+/// A change of a limit. A missing number stays as it is, and 0 removes it.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct LimitChange {

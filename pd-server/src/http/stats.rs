@@ -36,7 +36,7 @@ struct RegionStats {
     store_peer_keys: Option<ByStore<u64>>,
 }
 
-/// The part of one store.
+/// The sums of one store.
 #[derive(Clone, Copy, Default)]
 struct StoreShare {
     leaders: u64,

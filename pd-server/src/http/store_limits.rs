@@ -193,7 +193,7 @@ fn has_labels(store: &metapb::Store, wanted: &BTreeMap<String, String>) -> bool 
     })
 }
 
-/// No store has the labels. The caller learns that nothing was changed.
+/// The error text if no store has these labels.
 fn nobody(labels: &BTreeMap<String, String>) -> String {
     let reported: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     format!("no store has the labels {}: no limit is set", reported.join(", "))

@@ -32,7 +32,7 @@ pub fn range(mode: KeyMode, keyspace_id: u32) -> Range<Bytes> {
     encode(prefix, keyspace_id)..end
 }
 
-/// TiKV stores keys in groups of 8 bytes, each followed by a byte that tells how many of them count. These 4 bytes are
+/// TiKV stores keys in groups of 8 bytes, each followed by a marker for the number of padding bytes. These 4 bytes are
 /// one group.
 fn encode(prefix: u8, keyspace_id: u32) -> Bytes {
     let [_, high, middle, low] = keyspace_id.to_be_bytes();

@@ -116,7 +116,7 @@ impl Keyspaces {
         Err(KeyspaceError::Contended)
     }
 
-    /// Removes a keyspace that was created in vain. Returns false if somebody has changed it since.
+    /// Removes a keyspace whose creation has failed. Returns false if it was changed since.
     pub async fn remove(&self, keyspace: &Keyspace) -> Result<bool, KeyspaceError> {
         let (record, found) = self.stored(KeyspaceRef::Id(keyspace.id)).await?;
         if found != *keyspace {

@@ -90,7 +90,7 @@ impl Keyspace {
                 None => self.config.remove(key),
             };
         }
-        // Safe points belong to whoever collects the garbage.
+        // The setting is fixed, because the safe points belong to the garbage collector that has set them.
         if self.collects_own_garbage() != before.collects_own_garbage() {
             return Err(KeyspaceError::Fixed(GC_MANAGEMENT));
         }

@@ -1,4 +1,4 @@
-//! The tasks of a leader in its term. It makes itself ready, and then maintains what only a leader maintains.
+//! The tasks of a leader in its term. The leader first becomes ready to serve, and then runs its periodic tasks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +70,7 @@ impl LeaderTerm {
             self.leadership.set_ready(self.term);
             self.log_election();
             tokio::select! {
-                // First, so that no bound of the old ID comes into force after the change.
+                // Checks the cluster ID first, so that no timestamp bound of the old ID takes effect after the change.
                 biased;
                 () = self.cluster_id_changed(&keys) => {}
                 () = self.keep_all(&keys, window) => return,
@@ -104,7 +104,7 @@ impl LeaderTerm {
         );
     }
 
-    /// Maintains what only a leader maintains.
+    /// Runs the periodic tasks of the leader.
     async fn keep_all(&self, keys: &Keys, window: TimestampWindow) {
         tokio::join!(
             self.keep_bound(keys, window),
@@ -114,7 +114,8 @@ impl LeaderTerm {
         );
     }
 
-    /// Resolves when the group has another cluster ID than that of `keys`. A new group gets the ID of a lost one so.
+    /// Resolves when the group has another cluster ID than that of `keys`. This happens when a new group gets the ID of
+    /// a lost one.
     async fn cluster_id_changed(&self, keys: &Keys) {
         let mut changed = self.kv.config_changed();
         while self.kv.cluster_id().map(Keys::new).as_ref() == Some(keys) {
@@ -171,7 +172,8 @@ impl LeaderTerm {
             }
             Origin::Snapshot(restored) => self.write_restored(restored).await?,
             Origin::Unreadable(reason) => {
-                // Once this is applied, this member knows whether an earlier start has written the ID.
+                // Once this empty transaction is applied, this member knows whether an earlier start has written the
+                // cluster ID.
                 let nothing = Txn::default().when(Compare::absent(keys::CLUSTER_ID));
                 if self.kv.txn(self.term, nothing).await?.succeeded {
                     warn!(reason, "no cluster yet: start this member again once the old one can be read");

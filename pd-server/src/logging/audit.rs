@@ -46,12 +46,12 @@ struct AuditState {
     file: Option<RotatingFile>,
     /// Lines that are not in the file yet.
     waiting: Mutex<Vec<String>>,
-    /// Held while lines are written, so that they stay in order. It has the time of the last write.
+    /// Held while lines are written, so that they stay in order. The value is the time of the last write.
     writing: Mutex<Instant>,
 }
 
 impl AuditLog {
-    /// Opens the log in a data folder. Without it, the member serves all the same, and says so.
+    /// Opens the log in a data folder. If that fails, the member reports it and serves without an audit log.
     pub fn open(folder: &Path, member: &str) -> Self {
         let file = RotatingFile::open(&folder.join(FILE), ROTATION);
         let file = file.inspect_err(|error| warn!(%error, "there is no audit log")).ok();

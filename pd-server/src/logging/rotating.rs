@@ -180,7 +180,7 @@ mod tests {
         assert!(names.contains(&"pd-notes.log".to_owned()), "{names:?}");
         let old = fs::read(path.with_file_name(&names[0])).unwrap();
         assert_eq!((old, fs::read(&path).unwrap()), (LINE.repeat(2), LINE.to_vec()));
-        // A new start goes on where the last one ended.
+        // After a restart, the log appends to the same file.
         drop(log);
         let log = RotatingFile::open(&path, rotation).unwrap();
         (&log).write_all(LINE).unwrap();

@@ -21,12 +21,12 @@ const PATTERN_BYTES_MAX: usize = 4 << 10;
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 /// Most bytes of a line. The rest is left out.
 const LINE_BYTES_MAX: usize = 16 << 10;
-/// What a line takes in an answer beside its text.
+/// Bytes that a line takes in an answer in addition to its text.
 const LINE_HEAD_BYTES: usize = 32;
-/// Longest time until a search returns what it has found. Only then can it end early.
+/// Longest time until a search returns the lines found so far. A search can only be cancelled between two such steps.
 const STEP: Duration = Duration::from_millis(100);
 
-/// What to search for.
+/// The conditions of a search.
 #[derive(Debug)]
 pub struct LogQuery {
     /// In ms since 1970.
@@ -55,7 +55,7 @@ pub struct LogLine {
     /// In ms since 1970.
     pub time_ms: i64,
     pub level: LogLevel,
-    /// What follows time and level. In the format `json`, it is the whole line.
+    /// The text after time and level. In the format `json`, it is the whole line.
     pub text: String,
 }
 
@@ -103,7 +103,7 @@ impl LogSearch {
         loop {
             self.line.clear();
             if let Some(open) = &mut self.open {
-                // A file that cannot be read on ends here.
+                // A read error counts as the end of the file.
                 let read = open.take(LINE_BYTES_MAX as u64).read_until(b'\n', &mut self.line);
                 if read.is_ok_and(|bytes| bytes > 0) {
                     return true;
@@ -179,7 +179,7 @@ fn parts(line: &str) -> Option<(&str, &str, &str)> {
     if let Some(rest) = line.strip_prefix(r#"{"timestamp":""#) {
         let (time, rest) = rest.split_once(r#"","level":""#)?;
         let (level, _) = rest.split_once('"')?;
-        // Patterns can name its fields.
+        // Returns the whole JSON line, so that patterns can match its fields.
         return Some((time, level, line));
     }
     let (time, rest) = line.split_once(' ')?;
@@ -272,7 +272,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let line = |text: &str| format!("2026-12-20T07:00:00.000000Z  INFO {text}\n");
         let head = line("").len() - 1;
-        // What follows the cut looks like an event.
+        // The text after the cut looks like a line of its own.
         let long = "x".repeat(LINE_BYTES_MAX - head) + line("forged").trim_end();
         let text = line(&long) + &line(&"y".repeat(1_000)).repeat(200);
         fs::write(folder.path().join("pd.log"), text).unwrap();

@@ -12,7 +12,7 @@ const MEASURED_FOR: Duration = Duration::from_secs(1);
 /// Names of the times in the first line of `/proc/stat`.
 const CPU_TIMES: [&str; 10] =
     ["user", "nice", "system", "idle", "iowait", "irq", "softirq", "steal", "guest", "guest_nice"];
-/// The last two of them are also part of the first two.
+/// Number of [`CPU_TIMES`] that add up to the total. The last two are already included in the first two.
 const SEPARATE_CPU_TIMES: usize = 8;
 
 /// Counters with their columns in `/proc/net/dev`.
@@ -60,7 +60,7 @@ fn averages(loadavg: &str) -> Device {
     Device::new("cpu", "cpu", ["load1", "load5", "load15"].into_iter().zip(averages))
 }
 
-/// What all processors did in the meantime.
+/// The usage of all processors between two readings of `/proc/stat`.
 fn cpu_usage(before: &str, now: &str) -> Device {
     let times = |stat: &str| {
         let all = stat.lines().next().unwrap_or_default().split_whitespace().skip(1);
@@ -102,7 +102,7 @@ fn interfaces(net_dev: &str) -> Vec<Device> {
     net_dev.lines().filter_map(device).take(DEVICES_MAX).collect()
 }
 
-/// What each disk and partition did in the time between two readings of its counters.
+/// The I/O rates of each disk and partition between two readings of `/proc/diskstats`.
 fn disks(before: &str, now: &str, took: Duration) -> Vec<Device> {
     let before = disk_counters(before);
     let disks = disk_counters(now).into_iter().filter_map(|(name, now)| {
@@ -118,7 +118,7 @@ fn disks(before: &str, now: &str, took: Duration) -> Vec<Device> {
 
 fn disk_counters(diskstats: &str) -> BTreeMap<&str, Vec<u64>> {
     let disks = diskstats.lines().filter_map(|line| {
-        // The numbers of the device come first.
+        // Skips the major and minor number of the device.
         let mut words = line.split_whitespace().skip(2);
         let name = words.next()?;
         Some((name, words.filter_map(|counter| counter.parse().ok()).collect::<Vec<u64>>()))

@@ -32,7 +32,7 @@ const STARTUP_PAUSE: Duration = Duration::from_millis(200);
 /// Pause between two handshakes with a member of a running group.
 const DISCOVERY_PAUSE: Duration = Duration::from_secs(10);
 
-/// The same pause while no leader is known.
+/// Pause between two handshakes while no leader is known.
 const LEADERLESS_PAUSE: Duration = Duration::from_secs(1);
 
 /// How often the log repeats which members the first start waits for.
@@ -204,8 +204,8 @@ async fn handshake_with(directory: &MemberDirectory, other: &Member) -> bool {
         Err(HandshakeFailure::Refused(refused)) => {
             debug!(member = other.name, reason = refused.reason, "handshake failed");
             if let Some(word) = refused.word {
-                // If this member runs while it is removed, its own state or the leader's removal notice tells it within
-                // this time.
+                // If this member runs while it is removed, it learns of the removal within this time, from its own
+                // state or from the leader's notice.
                 sleep(BETTER_NOTICE_WITHIN).await;
                 directory.handle_removal_notice(&word, RemovalSource::ByRefusal);
             }

@@ -179,7 +179,7 @@ async fn a_member_that_applies_a_removal_during_a_handshake_is_not_removed_itsel
     });
     tokio::task::spawn_blocking(move || is_asked.recv().unwrap()).await.unwrap();
 
-    // Its successful answer arrives after this member has applied its removal.
+    // The other member's successful answer arrives after this member has applied the removal of that member.
     let context = testing::txn(1, register::remove(&Keys::new(CLUSTER_ID), &other));
     let change = ConfChangeV2 { context, ..ConfChangeV2::default() };
     let next = ConfState::default();

@@ -30,7 +30,7 @@ pub(crate) struct MemberIdentity {
     pub deploy_path: String,
     #[prost(string, tag = "9")]
     pub git_hash: String,
-    /// The names in its `initial-cluster`, sorted.
+    /// The names in the sender's `initial-cluster`, sorted.
     #[prost(string, repeated, tag = "10")]
     pub initial: Vec<String>,
     /// The members with which it has agreed to begin, sorted by name. Empty before the agreement.
@@ -39,23 +39,23 @@ pub(crate) struct MemberIdentity {
     /// The group has begun on that member.
     #[prost(bool, tag = "12")]
     pub started: bool,
-    /// Its wall clock, in milliseconds since 1970.
+    /// The sender's wall clock, in milliseconds since 1970.
     #[prost(int64, tag = "13")]
     pub wall_ms: i64,
     /// Only in removal notices: the ID of the removed member, which is the receiver. A notice is sent after a removal,
     /// and with the refusal of a removed member.
     #[prost(uint64, tag = "14")]
     pub removed_id: u64,
-    /// Version and build of its program.
+    /// Version and build of the sender's program.
     #[prost(string, tag = "15")]
     pub program_version: String,
-    /// It accepts plain text beside TLS.
+    /// The sender accepts plain text in addition to TLS.
     #[prost(bool, tag = "16")]
     pub allows_plain_text: bool,
-    /// Why it does not use its changed files for TLS. Empty if there is no problem.
+    /// Why the sender does not use its changed TLS files. Empty if there is no problem.
     #[prost(string, tag = "17")]
     pub tls_problem: String,
-    /// Other machines reach it, and it gives no roles.
+    /// Other machines can reach the sender, and its configuration gives no roles.
     #[prost(bool, tag = "18")]
     pub open_access: bool,
 }
@@ -117,7 +117,7 @@ impl MemberIdentity {
         self.encode_to_vec().into()
     }
 
-    /// A notice that tells a member of its removal. It has only the fields that the receiver checks.
+    /// Creates the notice that informs a member of its removal. It has only the fields that the receiver checks.
     pub(crate) fn removal_notice(&self, removed: MemberId) -> Self {
         Self {
             name: self.name.clone(),

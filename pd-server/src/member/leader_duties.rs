@@ -1,6 +1,5 @@
-//! What a leader does about members on its own during its term. It leaves a joint membership and promotes learners that
-//! have caught up. It also transfers leadership to a member with a higher priority, or away from itself if clients
-//! cannot reach it.
+//! The leader's automatic membership tasks. The leader leaves a joint membership and promotes learners that have caught
+//! up. It also transfers leadership to a member with a higher priority, or away from itself if clients cannot reach it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

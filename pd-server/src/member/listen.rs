@@ -99,7 +99,7 @@ type Opened = (Stream, Instant);
 pub(super) async fn accept(listener: TcpListener, tls: Tls, rules: Option<Arc<Rules>>, routes: Routes) {
     let mut accepting = Accepting::default();
     let mut opening = JoinSet::<Option<Opened>>::new();
-    // The oldest comes first.
+    // Connections that are not authenticated yet, the oldest first.
     let mut unknown = VecDeque::<AbortHandle>::new();
     let mut members = JoinSet::<()>::new();
     let refused = Arc::<Mutex<LogThrottle>>::default();

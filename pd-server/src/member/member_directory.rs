@@ -31,20 +31,21 @@ use crate::{COMPATIBLE_VERSION, PD_GROUP, program_version};
 /// that is gone says nothing.
 const READING_MAX: Duration = Duration::from_secs(60);
 
-/// How often a member checks whether it has become a voter or learner, to log it, and whose clocks count.
+/// Interval at which a member checks the membership. It logs a change of its own role, and updates which members'
+/// clocks count.
 const PART_PAUSE: Duration = Duration::from_secs(1);
 
 /// Most bytes of a problem with TLS in a handshake, which has a limit.
 const TLS_PROBLEM_BYTES_MAX: usize = 512;
 
-/// What this process knows about members. Behind a [`RaftDirectory`](super::raft_directory::RaftDirectory) it gives the
-/// Raft core their addresses and checks handshakes.
+/// The members as this process knows them. Behind a [`RaftDirectory`](super::raft_directory::RaftDirectory) it gives
+/// the Raft core their addresses and checks handshakes.
 pub(crate) struct MemberDirectory {
     own: Member,
     initial: Vec<InitialMember>,
     /// Protects the connections to the other members.
     tls: Tls,
-    /// Whoever reaches this member may do everything.
+    /// Every client that reaches this member may do everything.
     is_open: bool,
     folder: Arc<DataFolder>,
     view: StateView,
@@ -74,7 +75,7 @@ pub(crate) struct MemberDirectory {
 #[derive(Clone, Debug)]
 pub(crate) struct HandshakeRecord {
     pub identity: MemberIdentity,
-    /// Its clock, if this member started a handshake. A handshake that the other one started gives none.
+    /// The other member's clock. Only a handshake that this member has started gives a reading.
     pub reading: Option<ClockReading>,
 }
 
@@ -208,7 +209,7 @@ impl MemberDirectory {
     /// not wait for the disk.
     pub(crate) async fn reload_off_thread(self: &Arc<Self>) {
         let directory = Arc::clone(self);
-        // It fails only when the process stops.
+        // This fails only when the process stops.
         let _ = tokio::task::spawn_blocking(move || directory.reload()).await;
     }
 

@@ -100,7 +100,8 @@ pub struct MemberState {
     /// Milliseconds for which it has lacked entries without accepting any. `None` if the queried member is not the
     /// leader.
     pub stuck_ms: Option<u64>,
-    /// It rejects entries that it had acknowledged, so it has lost them. False if the queried member is not the leader.
+    /// The member rejects entries that it had acknowledged, so it has lost them. False if the queried member is not the
+    /// leader.
     pub lost_entries: bool,
     /// False if the queried member is not the leader.
     pub disk_full: bool,

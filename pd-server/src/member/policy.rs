@@ -18,7 +18,7 @@ const SILENCE_MAX_MS: u64 = 200;
 /// Why a member cannot be removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NotRemovable {
-    /// It is the only voter.
+    /// The member is the only voter.
     LastVoter,
     /// The remaining voters would have no majority that answers.
     NoQuorum {

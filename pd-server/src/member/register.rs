@@ -24,7 +24,7 @@ pub(crate) struct Register {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RegisteredMember {
-    /// What the member announces about itself.
+    /// The data that the member announces about itself.
     pub member: Member,
     /// Identifies its data folder. Empty while this member does not know it.
     pub incarnation: String,

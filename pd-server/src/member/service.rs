@@ -168,7 +168,7 @@ pub(super) async fn ask_for_members(
     Ok((header.map_or(0, |header| header.cluster_id), members))
 }
 
-/// What answers at a URL.
+/// The result of asking which member answers at a URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ProbeResult {
     Member {

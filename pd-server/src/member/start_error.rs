@@ -23,7 +23,7 @@ pub enum StartError {
     StateBarred {
         /// The error of the system.
         error: io::Error,
-        /// What to do first.
+        /// The first step that the user should take.
         remedy: &'static str,
     },
     /// A socket, a thread or a file failed.

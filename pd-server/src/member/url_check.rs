@@ -20,7 +20,7 @@ use crate::address;
 /// Pause between two checks of URLs that have not changed.
 const PAUSE: Duration = Duration::from_secs(30);
 
-/// The same pause while a URL is wrong or may be wrong.
+/// Pause between two checks while a URL is wrong or may be wrong.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long a leader without other members waits for a store to show that its URLs are right. TiKV sends a store
@@ -34,7 +34,7 @@ const ASK_MAX: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WrongUrl {
     url: String,
-    /// What was found there instead, such as "member pd-1 answers".
+    /// The result of the probe, such as "member pd-1 answers".
     found: String,
     /// The command-line flag that sets the URL.
     flag: &'static str,
@@ -93,7 +93,7 @@ impl Membership {
             for (id, place) in self.places().await {
                 match place {
                     UrlCheckResult::Right => {}
-                    // Its URLs are as wrong as before.
+                    // A stopped member keeps the result of its last check.
                     UrlCheckResult::Stopped => wrong.extend(former.remove_entry(&id)),
                     UrlCheckResult::Taken(url) => {
                         wrong.insert(id, url);

@@ -1,4 +1,4 @@
-//! What a member that is not in its group yet waits for, as text for health probes and for people.
+//! The reason why a member is not in its group yet, as text for health probes and for people.
 
 use std::sync::Arc;
 

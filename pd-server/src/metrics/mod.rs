@@ -95,7 +95,7 @@ impl Metrics {
     }
 }
 
-/// Why registering does not fail: names are constants.
+/// The message for `expect`. Registration cannot fail, because all names are constants.
 const NAMED: &str = "each metric has a valid name and is registered once";
 
 /// Registers a metric.

@@ -95,7 +95,7 @@ impl Operators {
             match step {
                 Step::AddLearner(peer) => count(peer.store, "in"),
                 Step::RemovePeer(peer) => count(peer.store, "out"),
-                // A leader transfer within the move of a replica only makes room.
+                // A leader transfer that is only a step in the move of a replica does not count.
                 Step::TransferLeader { from, to } if view.kind == OperatorKind::Leader => {
                     count(*from, "out");
                     count(to.store, "in");

@@ -1,4 +1,4 @@
-//! What is counted for each store. The cluster's owner counts once per batch.
+//! Counters for each store. The cluster's owner updates them once per batch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub struct StoreCounts {
     pub binds: AtomicU64,
     /// Commands put on the store's heartbeat stream.
     pub commands_sent: AtomicU64,
-    /// Commands that found no stream, or no room on it.
+    /// Commands that were dropped because the store had no stream, or its queue was full.
     pub commands_dropped: AtomicU64,
     /// Reports of buckets that were kept.
     pub buckets_taken: AtomicU64,

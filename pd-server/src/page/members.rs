@@ -118,7 +118,7 @@ impl Others {
     }
 }
 
-/// What this member knows about the group.
+/// The leader history and the GC safe point, as this member knows them.
 #[derive(Clone, Copy)]
 pub struct GroupHistory<'a> {
     pub leaders: &'a Leaders,

@@ -13,7 +13,7 @@ use crate::app_state::AppState;
 const SPAN: Duration = Duration::from_secs(5);
 /// Least time between two readings. Several viewers share them.
 const APART: Duration = Duration::from_millis(500);
-/// The same for syncs of the log, which are rare on an idle member.
+/// Time over which the syncs of the log are measured. They are rare on an idle member.
 const SYNC_SPAN: Duration = Duration::from_secs(30);
 
 const NS_PER_MS: f64 = 1e6;

@@ -271,7 +271,7 @@ fn role<'de, D: Deserializer<'de>>(reader: D) -> Result<String, D::Error> {
     })
 }
 
-/// The same for the operation of a constraint.
+/// Reads the operation of a constraint in any letter case. An unknown one stays as it is.
 fn op<'de, D: Deserializer<'de>>(reader: D) -> Result<String, D::Error> {
     let typed: String = or_default(reader)?;
     Ok(match input::find(&typed, &ConstraintOp::ALL, ConstraintOp::name) {

@@ -75,7 +75,7 @@ impl RuleSet {
         let first = RuleName { group_id: group_id.to_owned(), id: String::new() };
         let of_group = self.rules.range(first..).take_while(|(name, _)| name.group_id == group_id);
         let mut rules: Vec<&RuleRecord> = of_group.map(|(_, rule)| &**rule).collect();
-        // They are sorted by ID already.
+        // The sort is stable, and the rules are already sorted by ID.
         rules.sort_by_key(|rule| rule.index);
         rules
     }
@@ -95,7 +95,7 @@ impl RuleSet {
             }
         }
         let mut groups: Vec<GroupRecord> = groups.into_values().collect();
-        // They are sorted by ID already.
+        // The sort is stable, and the groups are already sorted by ID.
         groups.sort_by_key(|group| group.index);
         groups
     }

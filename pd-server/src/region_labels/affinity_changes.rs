@@ -59,7 +59,7 @@ impl LabelSet {
         Ok(())
     }
 
-    /// Removes key ranges from groups, and adds others to other groups.
+    /// Removes key ranges from some groups, and adds key ranges to others. No group may be in both lists.
     pub fn change_group_ranges(
         &mut self,
         add: &GroupRanges,
@@ -81,7 +81,7 @@ impl LabelSet {
             }
         }
         for (id, ranges) in remove {
-            // A group has no key range twice.
+            // A map loses nothing here, because a group never has the same key range twice.
             let known = self.ranges_of(id).into_iter();
             let mut left: BTreeMap<(String, String), KeyRangeRecord> =
                 known.map(|range| (plain_keys(&range), range)).collect();
@@ -106,13 +106,13 @@ impl LabelSet {
         Ok(())
     }
 
-    /// Gives a group the stores that the planner has chosen, unless it has got others meanwhile.
+    /// Gives a group the stores that the planner has chosen, unless its stores are no longer `old`.
     pub fn accept_stores(&mut self, id: &str, old: &[StoreId], new: &[StoreId]) {
         let Some(group) = self.group(id).filter(|group| group.stores() == old) else { return };
         let mut voters: Vec<u64> = new.iter().map(|store| store.0).collect();
         let leader = voters.first().copied().unwrap_or_default();
         voters.sort_unstable();
-        // The planner only chooses stores that fit together.
+        // This cannot fail normally, because the planner chooses a valid set of stores.
         if let Ok(placed) = group.on(leader, voters) {
             self.set_group(placed);
         }
@@ -136,7 +136,7 @@ impl LabelSet {
         for rule in self.rules() {
             let Some(group) = affinity_group::group_of(rule) else { continue };
             for range in &rule.data {
-                // A key that is no hex is refused later, with its rule.
+                // A key that is not valid hex is refused later, when its rule is checked.
                 if let (Ok(start), Ok(end)) = (hex::decode(&range.start_key), hex::decode(&range.end_key)) {
                     all.push((start, end, group));
                 }
@@ -178,7 +178,7 @@ mod tests {
         set
     }
 
-    /// The reason for which a change is refused.
+    /// The error text of a change that must be refused.
     fn refused(change: impl Fn(&mut LabelSet) -> Result<(), AffinityError>) -> String {
         change(&mut set()).unwrap_err().to_string()
     }

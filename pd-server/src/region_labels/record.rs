@@ -119,10 +119,10 @@ impl LabelRuleRecord {
             index: self.index,
             labels: self.labels.iter().map(label).collect(),
             ranges: self.data.iter().map(|range| self.range(range)).collect::<Result<_, _>>()?,
-            // Other keyspaces get Regions of their own when they are created. In tikv/pd, the default one does, too, which
-            // gives a cluster without keyspaces two more Regions.
+            // The default keyspace does not split Regions. In tikv/pd it does, which gives a cluster without keyspaces
+            // two more Regions. Other keyspaces get their own Regions when they are created.
             splits: self.id != keyspace_rule(DEFAULT_KEYSPACE_ID),
-            // The group has a record of its own.
+            // An affinity group is read from its own record.
             affinity: None,
         })
     }

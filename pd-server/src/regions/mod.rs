@@ -37,12 +37,12 @@ pub(crate) const BEGIN: Time = Time(365 * 24 * 3_600 * 1_000);
 
 /// Interval of writes to the file. Several changes of one Region within this time are written once.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
-/// After a write, only few changes are written for a time that is so many times as long. While a leader gets to know many
-/// Regions, it needs its time for them.
+/// A full write is followed by a rest of this many times its duration. During the rest, only few changes are written,
+/// because a leader that receives many new Regions needs the processor time.
 const REST_PER_WRITE: u32 = 20;
-/// The rest is not longer than this, because changes that are not written are lost if all members are killed at once.
+/// Longest rest, because unwritten changes are lost if all members are killed at once.
 const REST_MAX: Duration = Duration::from_secs(5);
-/// Most changes per write during the rest. Splits and changes of peers are far fewer, so they do not wait for its end.
+/// Most changes per write during a rest. Splits and changes of peers are far fewer, so they are not delayed.
 const RESTING_REGIONS: usize = 1_000;
 /// Pause after a failed write.
 const WRITE_AGAIN_AFTER: Duration = Duration::from_secs(10);
@@ -235,7 +235,7 @@ impl Regions {
         loan.give_back(index);
     }
 
-    /// Waits until the file has all Regions, but not for ever, because they can be reported again.
+    /// Waits until the file has all Regions. The wait is limited, because stores can report the Regions again.
     pub(crate) async fn written(&self) {
         let newest = self.known().reader.changes();
         let has_all = async {
@@ -337,7 +337,7 @@ impl Writer {
                 self.mark = next;
             }
             Some(_) => {}
-            // Nothing is known yet. An older file may have more.
+            // The index is still empty, and must not replace an older file that has Regions.
             None if reader.is_empty() => {}
             None if is_limited => {}
             None => {

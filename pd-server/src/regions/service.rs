@@ -15,7 +15,7 @@ use crate::leadership::{Leadership, NotLeader};
 use crate::member::{MemberId, Members};
 use crate::rpcs::rpcs;
 
-/// Longest time until a request is answered. An answer without changes tells the follower that it has everything.
+/// Longest time until a request is answered. An answer without changes means that the follower is up to date.
 const WAIT_MAX: Duration = Duration::from_millis(200);
 /// Interval at which a waiting request checks for changes.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);

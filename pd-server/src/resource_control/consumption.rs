@@ -1,4 +1,4 @@
-//! What the clients of a resource group have spent.
+//! The resources that the clients of a resource group have consumed.
 
 use proto::resource_manager::Consumption;
 

@@ -94,7 +94,7 @@ mod tests {
             (|group| group.name = "n".repeat(33), "name has 33 bytes"),
             (|group| group.name = "a/b".into(), "slash"),
             (|group| group.priority = 17, "priority is 17"),
-            // tikv/pd dies of this one.
+            // This input crashes tikv/pd.
             (|group| group.mode = 0, "mode is 0"),
             (|group| group.mode = 99, "mode is 99"),
         ];

@@ -49,7 +49,7 @@ pub struct GroupView {
     pub settings: ResourceGroup,
     /// The tokens. `None` until a client has asked for some.
     pub tokens: Option<f64>,
-    /// What clients have spent since this member leads.
+    /// The consumption since this member became leader.
     pub consumed: Consumed,
 }
 
@@ -60,7 +60,7 @@ pub struct ResourceGroups {
     /// Clients may write the same keys.
     etcd: Arc<Etcd>,
     groups: Arc<Mutex<Groups>>,
-    /// Locked after the groups.
+    /// Lock order: first the groups, then these limits.
     service_limits: Arc<Mutex<ServiceLimits>>,
     /// Locked from the check to the end of a change.
     changing: Arc<tokio::sync::Mutex<()>>,
@@ -215,7 +215,7 @@ impl ResourceGroups {
         }
         let delete = vec![
             Op::delete(keys::resource_group_settings(id.keyspace(), &id.name)),
-            // tikv/pd keeps tokens there.
+            // tikv/pd stores the group's tokens under this key.
             Op::delete(keys::resource_group_states(id.keyspace(), &id.name)),
         ];
         let id = id.clone();
@@ -242,7 +242,7 @@ impl ResourceGroups {
         Some(reduced)
     }
 
-    /// What the groups of a keyspace may spend together, in tokens per second. 0 is no limit.
+    /// The total rate of all groups of a keyspace, in tokens per second. 0 means no limit.
     pub fn service_limit(&self, keyspace_id: u32) -> Number {
         self.service_limits.lock().rate(keyspace_id)
     }

@@ -1,5 +1,5 @@
-//! The limit of a keyspace: what its groups may spend together. Groups with a higher priority come first, and the
-//! others share what these leave.
+//! The limit of a keyspace, which applies to all its groups together. Groups with a higher priority come first, and the
+//! others share the rest.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -99,7 +99,7 @@ impl ServiceLimits {
         Grant {
             tokens: allowed.tokens,
             trickle: grant.trickle.max(allowed.trickle),
-            // A client with a negative number does not limit itself.
+            // A negative burst would mean no limit for the client.
             burst: if grant.burst < 0 { allowed.burst } else { grant.burst },
         }
     }

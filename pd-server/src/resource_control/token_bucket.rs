@@ -289,7 +289,7 @@ mod tests {
         let before = bucket.tokens();
         assert_eq!(ask(&mut bucket, 2, 0.0, 0.0), (0, 0));
         assert_eq!((bucket.clients.len(), bucket.clients[&1].tokens), (1, before));
-        // So does one that is silent for 10 min.
+        // A client that is silent for 10 min loses its share, too.
         ask(&mut bucket, 3, 1.0, 1_000.0);
         assert_eq!(bucket.clients.len(), 1);
     }

@@ -33,7 +33,7 @@ pub(super) fn adapt(keys: &Keys, records: &mut BTreeMap<Bytes, Bytes>) {
 /// the scheduler was added.
 fn copy_settings(keys: &Keys, records: &BTreeMap<Bytes, Bytes>, entry: &mut Value) {
     let Some(scheduler) = entry["type"].as_str().and_then(SchedulerName::of_kind) else { return };
-    // The entries of key ranges have all settings, and jobs are not continued.
+    // The entries of `scatter-range` already have all settings, and the jobs of `balance-range` are not continued.
     if matches!(scheduler, SchedulerName::ScatterRange | SchedulerName::BalanceRange) {
         return;
     }

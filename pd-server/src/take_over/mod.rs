@@ -37,7 +37,7 @@ const REVISION_BYTES: usize = 17;
 /// Where a new group gets its cluster.
 #[derive(Clone, Debug)]
 pub(crate) enum Origin {
-    /// It creates one, or has one already.
+    /// The group creates a new cluster, or already has one.
     Own,
     TakenOver(Arc<Inheritance>),
     /// A snapshot of a group that is lost.
@@ -46,7 +46,7 @@ pub(crate) enum Origin {
     Unreadable(String),
 }
 
-/// The data that a cluster brings along.
+/// The records that are copied from a cluster of tikv/pd.
 #[derive(Debug)]
 pub(crate) struct Inheritance {
     pub cluster_id: u64,
@@ -89,7 +89,7 @@ impl Inheritance {
         Ok(inheritance)
     }
 
-    /// Takes the records that go along. Fails if there is no cluster ID.
+    /// Selects the records that a take-over copies. Fails if there is no cluster ID.
     pub(crate) fn of(records: impl Iterator<Item = KeyValue>) -> Result<Self, String> {
         let mut records: BTreeMap<Bytes, KeyValue> =
             records.map(|record| (record.key.clone(), record)).collect();

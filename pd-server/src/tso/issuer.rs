@@ -19,15 +19,15 @@ const RETRY: Duration = Duration::from_millis(2);
 /// Checks whether this member holds the lease of a term at a given time. The caller must have read the time just now.
 pub(super) type LeaseCheck = Box<dyn Fn(u64, BootTime) -> bool + Send + Sync>;
 
-/// What this member may do with requests for timestamps.
+/// Whether this member may answer requests for timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum TsoState {
-    /// It does not lead. Requests are refused at once.
+    /// This member does not lead. Requests are refused at once.
     #[default]
     Following,
-    /// It leads, but its first bound is not applied yet. Requests wait.
+    /// This member leads, but its first bound is not applied yet. Requests wait.
     Preparing,
-    /// It may allocate timestamps in this window while it holds its lease.
+    /// This member may allocate timestamps in this window while it holds its lease.
     Serving(TimestampWindow),
 }
 

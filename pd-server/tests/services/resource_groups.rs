@@ -102,7 +102,7 @@ async fn a_keyspace_limits_all_its_groups_together() {
     assert_eq!(server.http("GET", route).await, shown(100));
     assert_eq!(server.http("GET", &format!("{route}/DEFAULT")).await, shown(5));
     let mut client = Client::connect(format!("http://{}", server.client)).await.unwrap();
-    // It gets the saved tokens of a second, and those of the next ten.
+    // The client gets the saved tokens of one second, and those of the next ten.
     let (tokens, trickle_ms) = acquire(&mut client, "free", 1, 1e9).await;
     assert!((100.0..1_101.0).contains(&tokens) && trickle_ms > 0, "{tokens} over {trickle_ms} ms");
     // A group with a higher priority does not inherit the debts of that one.
@@ -118,7 +118,7 @@ async fn wrong_groups_are_refused_and_change_nothing() {
     server.connect().await;
     let mut client = Client::connect(format!("http://{}", server.client)).await.unwrap();
     let wrong = [
-        // tikv/pd dies of this one.
+        // This input crashes tikv/pd.
         (wire::ResourceGroup { mode: GroupMode::Unknown.into(), ..group("rg", 1) }, "mode is 0"),
         (wire::ResourceGroup { mode: 99, ..group("rg", 1) }, "mode is 99"),
         (wire::ResourceGroup { priority: 17, ..group("rg", 1) }, "priority is 17"),

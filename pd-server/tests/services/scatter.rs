@@ -80,7 +80,7 @@ async fn a_table_is_scattered_as_tidb_does_it() {
     assert_eq!((running.region_id, running.status()), (11, pdpb::OperatorStatus::Running));
     assert_eq!((&running.desc[..], &running.kind[..]), (&b"scatter-region"[..], &b"admin,leader"[..]));
 
-    // It ends when a heartbeat shows the new leader.
+    // The operator ends when a heartbeat shows the new leader.
     let mut moved = part(1);
     moved.peers.swap(0, 1);
     let of_leader = Heartbeats::open(&mut pd).await;

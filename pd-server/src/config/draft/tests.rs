@@ -279,8 +279,8 @@ fn unknown_items_are_kept_and_impossible_values_replaced() {
 fn exactly_the_items_that_act_at_once_reach_the_planner() {
     let plain = draft().planner_config();
     assert_eq!(plain, scheduler::Config::default(), "the table and the planner have the same defaults");
-    // These items act outside the planner: in `StoreRecords`, in HTTP answers, on timestamps and on new keyspaces. So do
-    // those of two data centres.
+    // These items act outside the planner: in `StoreRecords`, in HTTP answers, on timestamps and on new keyspaces. So
+    // do the items of DR Auto-Sync.
     let elsewhere = [
         "cluster-version",
         "schedule.max-store-preparing-time",
@@ -289,7 +289,7 @@ fn exactly_the_items_that_act_at_once_reach_the_planner() {
         "schedule.hot-regions-reserved-days",
         "schedule.store-limit-version",
         "replication.location-labels",
-        // It acts only together with location labels.
+        // This item has an effect only together with location labels.
         "replication.isolation-level",
         "replication.strictly-match-label",
         "replication.enable-placement-rules",

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use super::{measures_in, shown};
 
-/// The settings for the planner. `settings` are all settings as tools know them.
+/// Converts the settings for the planner. `settings` has all settings of the scheduler, under the names of tikv/pd.
 pub(super) fn planned(settings: &Map<String, Value>) -> HotBalance {
     let number = |name: &str| settings.get(name).and_then(Value::as_f64).unwrap_or_default();
     let per_mille = |name: &str| (number(name) * 1_000.0).round() as u64;

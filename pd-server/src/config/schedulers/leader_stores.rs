@@ -34,8 +34,8 @@ impl LeaderStores {
         Self::read(entries, scheduler).unwrap_or_else(|_| Self::none(scheduler))
     }
 
-    /// The same for an unchecked list. An entry has all settings as JSON, or only the stores in `args`, as in a
-    /// configuration file.
+    /// Like [`Self::of`], for a list that was not checked. An entry has all settings as JSON, or only the stores
+    /// in `args`, as in a configuration file.
     pub(super) fn read(entries: &[SchedulerEntry], scheduler: SchedulerName) -> Result<Self, String> {
         let kind = scheduler.kind();
         let mut all = Self::none(scheduler);

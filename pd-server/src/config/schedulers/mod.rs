@@ -143,7 +143,7 @@ const fn table(scheduler: SchedulerName) -> &'static [(&'static str, Form)] {
         }
         SchedulerName::ShuffleRegion => &[("ranges", Form::AllKeys), ("roles", Form::Roles)],
         SchedulerName::TransferWitnessLeader => &[],
-        // These have types of their own.
+        // The settings of these schedulers have their own types.
         SchedulerName::BalanceRange
         | SchedulerName::EvictLeader
         | SchedulerName::GrantLeader
@@ -347,7 +347,7 @@ pub(super) fn planned(
         reject_leaders: rejecting
             .map(|label| StoreLabel { key: label.key.clone(), value: label.value.clone() })
             .collect(),
-        // The ratio is between 0 and 1.
+        // The ratio is between 0 and 1, so the cast is safe.
         slow_stores_per_mille: (slow_store_ratio * 1_000.0).round() as u64,
         slow_store_recovery_ms: recovery_ms(SchedulerName::EvictSlowStore),
         slow_trend_recovery_ms: recovery_ms(SchedulerName::EvictSlowTrend),

@@ -20,7 +20,7 @@ const ALIAS_BYTES_MAX: usize = 64;
 /// Longest time of a job that names none, as in tikv/pd.
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
-/// What a job spreads evenly.
+/// The kind of replicas that a job spreads evenly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobRule {
     #[serde(rename = "leader-scatter")]

@@ -1,5 +1,5 @@
-//! Settings of schedulers that tools know from tikv/pd, and that have no meaning here. They are stored and shown. Whoever sets one
-//! learns why it has no effect. `docs/compatibility.md` has the same reasons.
+//! Settings of schedulers that tools know from tikv/pd, and that have no meaning here. They are stored and shown. The
+//! answer to a change says why the setting has no effect. `docs/compatibility.md` has the same reasons.
 
 use scheduler::SchedulerName;
 use serde_json::{Map, Value};

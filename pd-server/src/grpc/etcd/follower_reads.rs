@@ -42,7 +42,7 @@ pub struct FollowerReads {
     waiting: mpsc::Sender<WaitingRead>,
 }
 
-/// It is dropped if the leader does not respond.
+/// The reply channel of a waiting read. It is dropped if the leader does not respond.
 type WaitingRead = oneshot::Sender<ReadRevisionResponse>;
 
 impl FollowerReads {

@@ -20,7 +20,7 @@ use crate::state::{Compare, KeyRange, KeyValue, Kv, Op, Relation, Revision, Targ
 /// once per second.
 const ATTEMPTS_MAX: usize = 10;
 
-/// What the tool knows of the lost group.
+/// The data about the lost group in the transaction of `pd-recover`.
 #[derive(Debug, PartialEq)]
 struct LostGroup {
     cluster_id: u64,

@@ -18,7 +18,7 @@ use crate::keys::{self, Keys};
 use crate::state::{Compare, KeyRange, OpResult};
 use crate::tso::{ResetError, Timestamp, TimestampReset};
 
-/// How far timestamps can jump. They never go back, so a mistyped number would stay.
+/// Longest allowed jump of timestamps. They never go back, so a mistyped number could not be corrected.
 const TIMESTAMP_JUMP_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// A transaction that only raises one number of PD.

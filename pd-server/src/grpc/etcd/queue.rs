@@ -116,7 +116,7 @@ pub async fn head(
         .await
 }
 
-/// The key that is better than all others. The first one is compared with an empty key.
+/// Returns the best key of a range according to `is_better`. The first key is compared with an empty `KeyValue`.
 async fn choose(
     session: &LeaderSession,
     keys: &KeyRange,

@@ -12,7 +12,7 @@ use crate::limits::{BudgetPart, SNAPSHOTS};
 use crate::pd::Pd;
 use crate::state::{KeyRange, PageLimit, Revision};
 
-/// What is read and sent at once.
+/// Limit for one part of the stream.
 const PAGE: PageLimit = PageLimit { keys: 10_000, bytes: 1 << 20 };
 
 /// A snapshot that is being sent.

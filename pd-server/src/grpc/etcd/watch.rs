@@ -278,7 +278,7 @@ impl WatchStream {
         let read = match first_bytes {
             None => return Ok(()),
             Some(Err(error)) => Err(error),
-            // A client whose stream ends with this code goes on where it was.
+            // After `UNAVAILABLE`, a client opens the watch again and continues where it stopped.
             Some(Ok(bytes)) => {
                 let read = self.reader.read(&mut watch, bytes).await;
                 read.map_err(|full| Status::unavailable(full.message()))?

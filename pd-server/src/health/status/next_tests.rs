@@ -10,7 +10,7 @@ use super::tests::{leader, of_version, unprotected, whole};
 use super::*;
 use crate::gc::GcBarrier;
 
-/// Placeholders for what only the user knows.
+/// Placeholders for values that only the user knows.
 const KNOWN_TO_USERS: [&str; 3] = ["FOLDER", "HOST", "NAME"];
 
 #[test]

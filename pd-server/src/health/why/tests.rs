@@ -50,7 +50,7 @@ fn beat(planner: &mut Planner, id: u64, now: Time, available_bytes: u64) {
     planner.handle_store_heartbeat(now, stats).unwrap();
 }
 
-/// These stores send a heartbeat, and the leader of the Region reports it.
+/// Sends a heartbeat of each of these stores, and one of the Region.
 fn beat_all(planner: &mut Planner, stores: &[u64], now: Time) {
     for store in stores {
         beat(planner, *store, now, 1 << 39);

@@ -1,4 +1,4 @@
-//! The hot Regions of each store in numbers, as boards draw them.
+//! Metrics of the hot Regions of each store, for Grafana dashboards.
 
 use std::collections::BTreeMap;
 

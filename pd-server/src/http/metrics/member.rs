@@ -1,4 +1,4 @@
-//! What each member exports about itself: leadership, Raft, lease, timestamps, writes, the process.
+//! Metrics that each member exports about itself: leadership, Raft, lease, timestamps, writes and the process.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::pd::Pd;
 use crate::state::Kv;
 use crate::tso;
 
-/// The purpose of the lease, as boards name it.
+/// The purpose of the lease, as Grafana dashboards name it.
 const PURPOSE: (&str, &str) = ("purpose", "leader election");
 /// Time limit for reads from the disk. A scrape goes on without them: metrics are needed most while a disk hangs.
 const DISK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -187,7 +187,7 @@ fn write_queues(out: &mut Families, pd: &Pd, sessions: &LeaderSessions) {
     }
     for budget in limits::budgets() {
         queues.push((budget.queue.to_owned(), budget.used(), budget.max()));
-        // The part for clients with the role `read`.
+        // The share of the budget for clients with the role `read`.
         queues.extend(budget.share().map(|share| (format!("read-{}", budget.queue), share.used, share.max)));
     }
     let mut waiting = out.gauges("pd_queue_waiting", "Waiting entries in a queue.");

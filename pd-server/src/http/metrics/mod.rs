@@ -70,7 +70,7 @@ async fn of_leader(
     metrics: &Metrics,
     shared: &ScrapeState,
 ) -> Result<Confirmed<Families>, NotLeader> {
-    // Without a lease, the work would be in vain.
+    // Checks the lease first, because the result would be dropped without one.
     session.confirm_now(())?;
     let (mut out, online) = (Families::default(), &session.pd.online);
     resource_groups::write(&mut out, &session.resource_groups.all());

@@ -1,4 +1,4 @@
-//! What only the planner knows. One short question per scrape asks for it, with a time limit.
+//! Metrics that only the planner has. Each scrape gets them with one short question that has a time limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,6 @@ use crate::metrics::Families;
 /// Time limit for the planner's answer. Prometheus gives up after 10 s, and heartbeats come first.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What the planner answers.
 pub struct PlannerMetrics {
     /// Stores by id.
     pub stores: BTreeMap<u64, KnownStore>,

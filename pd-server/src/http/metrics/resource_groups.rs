@@ -1,4 +1,4 @@
-//! What clients of resource groups have spent, and the limits of the groups. The names are those of tikv/pd.
+//! Metrics of the consumption and the limits of resource groups. The names are those of tikv/pd.
 
 use proto::resource_manager::Consumption;
 

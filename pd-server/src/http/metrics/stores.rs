@@ -1,4 +1,4 @@
-//! Stores in numbers, as boards draw them: what each store reports, what the planner counts on it, and its heartbeats.
+//! Metrics of each store for Grafana dashboards: the store's own reports, the planner's counts, and its heartbeats.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

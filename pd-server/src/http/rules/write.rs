@@ -128,7 +128,7 @@ pub fn refused(sessions: &LeaderSessions, error: &RuleChangeError, has_several: 
         RuleChangeError::NoLabelRule(_) => json::error(StatusCode::NOT_FOUND, &text),
         // Only the routes of affinity groups cause these, and answer them in their own form.
         RuleChangeError::Affinity(_) => json::bad_request(text),
-        // The status of tikv/pd.
+        // Status 500, as in tikv/pd.
         RuleChangeError::Build(_) | RuleChangeError::NoRule => json::failed(text),
         RuleChangeError::Write(failed) if failed.is_callers_mistake() => json::bad_request(text),
         RuleChangeError::Write(failed) => not_written(failed, &text),
@@ -157,7 +157,7 @@ async fn set(change: RuleChange, rules: Vec<RuleRecord>, done: &'static str) -> 
         edited.iter().for_each(|rule| set.set_rule(rule.clone()));
         Ok(())
     };
-    // Otherwise `max-replicas` would not follow the rule of a client that has disconnected.
+    // Runs to completion even if the client disconnects. Otherwise `max-replicas` might not follow the rule.
     let both = run_to_completion(async move {
         let answer: HttpResult = change.make(done, edit).await;
         if answer.is_ok() && !change.is_dry_run {
@@ -192,7 +192,7 @@ pub async fn batch(change: RuleChange, body: Bytes) -> HttpResult {
     change.make("Batch operations successfully.", edit).await
 }
 
-/// It is no error if there is no such rule.
+/// Deleting a rule that does not exist is not an error.
 pub async fn delete_rule(change: RuleChange, Path((group_id, id)): Path<(String, String)>) -> HttpResult {
     let name = RuleName { group_id, id };
     let edit = move |set: &mut RuleSet| {

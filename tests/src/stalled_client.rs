@@ -27,7 +27,7 @@ impl ReadSwitch {
     }
 }
 
-/// Opens a connection that reads until its ears are closed.
+/// Opens a connection that reads until its [`ReadSwitch`] is closed.
 pub async fn connect(url: &str) -> Result<(Channel, ReadSwitch)> {
     let reads = ReadSwitch::default();
     let given = reads.clone();

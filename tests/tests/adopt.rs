@@ -101,7 +101,7 @@ async fn a_cluster_under_load_moves_from_tikv_pd() -> Result<()> {
     writers.go_on(200).await?;
     numbers.further(400).await?;
 
-    // The old group ends. A new member at its address leads clients to the new group that know only this one.
+    // The old group ends. A new member at its address directs clients that know only this address to the new group.
     let old_url = old.url.clone();
     drop(old);
     let mut second = joining_member_at(&old_url, &cluster)?;
@@ -214,7 +214,7 @@ fn put_settings(old: &TikvPd) -> Result<()> {
         (below("gc/safe_point"), "ff".to_owned()),
         (below("gc/safe_point/service/ticdc-a"), service.to_string()),
         (below("keyspaces/id/shop"), "7".to_owned()),
-        // These messages have only bytes below 128.
+        // These messages have only bytes below 128, so they are valid UTF-8.
         (below("keyspaces/meta/00000007"), String::from_utf8(keyspace.encode_to_vec())?),
         ("resource_group/settings/batch".to_owned(), String::from_utf8(group.encode_to_vec())?),
     ] {
@@ -243,7 +243,7 @@ async fn check_settings(url: &str) -> Result<()> {
     Ok(())
 }
 
-/// What `pd-ctl adopt --check` says, and whether the cluster can be taken over.
+/// Returns the output of `pd-ctl adopt --check`, and whether the cluster can be taken over.
 fn check(old: &TikvPd) -> Result<(Value, bool)> {
     let asked =
         Command::new(binaries::pd_ctl()?).args(["adopt", "--check", &old.url, "-o", "json"]).output()?;

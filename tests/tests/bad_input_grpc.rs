@@ -108,7 +108,7 @@ async fn refusals_have_the_form_of_their_service_and_change_nothing() -> Result<
         (put, json!({"key": "YQ==", "value": "YQ==", "lease": "77"}), "NOT_FOUND", "lease"),
         (delete, json!({"key": ""}), "INVALID_ARGUMENT", "key"),
         (delete, json!({"key": own}), "PERMISSION_DENIED", "/pd/"),
-        // Whatever the end of the range is, only one key is deleted, not the whole state.
+        // The end of the range is ignored. So only one key is deleted, not the whole state.
         (delete, json!({"key": "AA==", "range_end": "AA=="}), "OK", ""),
         (delete, json!({"key": "eg==", "range_end": "YQ=="}), "OK", ""),
         ("pdpb.PD/QueryRegion", json!({"header": other, "keys": ["YQ=="]}), "FAILED_PRECONDITION", "need"),

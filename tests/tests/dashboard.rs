@@ -95,7 +95,7 @@ fn with_variable(member: &mut Member, variable: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panic_in_each_route_leaves_timestamps_alone() -> Result<()> {
-    // Not `of_a_test`, because this test causes panics on purpose.
+    // Uses `Setup::new` instead of `Setup::of_a_test`, because this test causes panics on purpose.
     let mut cluster = Cluster::prepare(Setup::new(1, 0))?;
     with_variable(cluster.member(0), "PD_TEST_DASHBOARD_PANIC=now");
     cluster.start_members()?;

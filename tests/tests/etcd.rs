@@ -226,7 +226,7 @@ async fn answers_and_events_fit_one_history_while_leaders_are_killed() -> Result
                 random.newest = recorder.newest().max(first);
                 let answer = recorder.execute(&client, random.key_operation()).await;
                 if matches!(answer, Answer::Refused(tonic::Code::Unavailable, _)) {
-                    // The fewer operations have an unknown outcome, the stricter is the check.
+                    // Pauses, because the check is stricter if fewer operations have an unknown outcome.
                     sleep(10 * RETRY_PAUSE).await;
                 }
             }

@@ -1,4 +1,4 @@
-//! A full disk ends no process. Leadership moves to a member or store whose disk has room.
+//! A full disk ends no process. Leadership moves to a member or store with free disk space.
 
 use std::time::Instant;
 

@@ -175,7 +175,7 @@ async fn sessions_of_etcds_client_survive_kills_of_the_leader() -> Result<()> {
         ensure!(go.ask("elected").await? == "first");
         cluster.start_members()?;
     }
-    // Nobody keeps this session alive any more. Its lease expires, and the other candidate is elected.
+    // No client keeps this session alive any more. Its lease expires, and the other candidate is elected.
     go.ask("abandon first").await?;
     let mut elected = String::new();
     while elected != "second" {

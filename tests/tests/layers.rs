@@ -192,7 +192,7 @@ fn modules_of_pd_server_use_lower_layers_only() -> Result<()> {
     for file in rust_files(&source)? {
         let path = file.strip_prefix(&source)?.to_string_lossy().into_owned();
         let module = path.split(['/', '.']).next().unwrap_or_default();
-        // These see everything: the roots of the crate, tests, and the targets for fuzzing.
+        // These files may use all modules: the roots of the crate, tests, and the targets for fuzzing.
         if ["lib", "main", "fuzz"].contains(&module) || path.contains("tests") || path.ends_with("fuzz.rs") {
             continue;
         }
@@ -274,7 +274,7 @@ fn code_of(text: &str) -> String {
     code
 }
 
-/// What some code names of a crate, as `owner::a` or as `owner::{a::x, b}`. `owner` ends with `::`.
+/// Returns the items of a crate that `code` names, as `owner::a` or as `owner::{a::x, b}`. `owner` ends with `::`.
 fn uses<'a>(code: &'a str, owner: &str) -> Vec<&'a str> {
     let name =
         |text: &str| text.len() - text.trim_start_matches(|c: char| c.is_alphanumeric() || c == '_').len();

@@ -94,7 +94,7 @@ async fn members_come_and_go_under_load() -> Result<()> {
     group_is(&cluster, &["pd-1", "pd-2", "pd-3"], &[]).await?;
     clients.further(ANSWERS_A_STEP).await?;
 
-    // The removed member starts again. The others tell it that it was removed, it records this, and the group is not
+    // The removed member starts again. It learns of its removal from the others and records it. The group is not
     // affected.
     cluster.member(third).start()?;
     ends(&mut cluster, third, STAY_AWAY, &["was removed from its group"])?;

@@ -146,7 +146,7 @@ async fn a_new_group_gets_the_cluster_id_of_a_lost_one() -> Result<()> {
     ensure!(id > alloc_id, "ID {id} may be in use");
     drop(client);
 
-    // The others go on without this one, so the member that was down has caught up.
+    // The group needs the member that was down for a majority now, which proves that it has caught up.
     cluster.member(leader).kill()?;
     let leader = cluster.wait_for_pd_leader().await?;
     let client = client_of(&cluster, cluster_id).await?;

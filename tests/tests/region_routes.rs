@@ -79,7 +79,7 @@ async fn regions_of_real_stores_stay_known_over_kills() -> Result<()> {
     .await?;
     kills_change_nothing(&mut cluster, None).await?;
 
-    // The routes lead to the data.
+    // Reads through the routes find the data.
     let reader = stock_raw_client(&cluster.endpoints()).await?;
     let found = again(|| reader.batch_get(keys.clone())).await.context("reading")?;
     ensure!(found.len() == keys.len(), "{} keys of {}", found.len(), keys.len());

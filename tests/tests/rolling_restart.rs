@@ -69,7 +69,7 @@ async fn tidb_operator_upgrades_all_members_and_stores_while_pd_fails_over() -> 
         if cluster.wait_for_pd_leader().await? == member {
             let transferee = if member == 2 { 0 } else { 2 };
             let transfer = format!("{api}/leader/transfer/{}", cluster.members()[transferee].name());
-            // It repeats the request until the leader has changed.
+            // tidb-operator repeats the request until the leader has changed.
             eventually("another leader", LONG, async || {
                 http::by_leader(Method::POST, &transfer, "").await?;
                 ensure!(cluster.wait_for_pd_leader().await? != member, "it still leads");

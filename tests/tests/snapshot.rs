@@ -110,7 +110,7 @@ async fn a_lost_group_goes_on_from_a_snapshot() -> Result<()> {
         ensure!(is_halted == (start == 0), "{schedule}");
         let resume = "pd-ctl config set halt-scheduling false";
         if is_halted {
-            // Nobody can split Regions for a new keyspace.
+            // While scheduling is halted, PD cannot split Regions for a new keyspace.
             let refused = keyspace().await.map_or_else(|error| error.to_string(), |id| id.to_string());
             ensure!(refused.starts_with("409") && refused.contains(resume), "{refused}");
             let refused = text(&pd_ctl(&url, &["keyspace", "create", "early"])?);

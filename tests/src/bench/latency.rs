@@ -40,7 +40,8 @@ pub async fn tso_ratio<L>(
     tso_ratio_during(server, length, name, load).await
 }
 
-/// The same for a load that returns the period in which it ran. It gets the length of a round without load.
+/// Like [`tso_ratio`], for a load that returns the period in which it ran. The load gets the length of a round
+/// without load.
 pub async fn tso_ratio_during(
     server: &BenchedServer,
     length: Duration,

@@ -1,4 +1,4 @@
-//! What TLS costs the server, and whether timestamps go on while all clients connect again.
+//! The CPU cost of TLS for the server, and the latency of timestamps while all clients reconnect.
 
 use std::time::{Duration, Instant};
 
@@ -39,7 +39,7 @@ const RETRY: Duration = Duration::from_millis(100);
 /// Time in which the server frees closed connections.
 const CLOSED_WITHIN: Duration = Duration::from_secs(1);
 
-/// A request that each member answers itself, and the begin of its answer.
+/// A request that each member answers itself, and the beginning of its answer.
 const REQUEST: &[u8] = b"GET /pd/api/v1/ping HTTP/1.1\r\nhost: pd\r\n\r\n";
 const ANSWER: &[u8; 12] = b"HTTP/1.1 200";
 

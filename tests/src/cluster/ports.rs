@@ -15,7 +15,7 @@ const RANGE: std::ops::Range<u16> = 21_000..32_000;
 const TRIES: u32 = 64;
 
 /// Ports that this process has given out. They stay reserved while their server is down: servers listen on TCP, and the
-/// UDP socket of the same number tells other test processes that the port is taken.
+/// UDP socket of the same number shows other test processes that the port is taken.
 static GIVEN: Mutex<BTreeMap<u16, UdpSocket>> = Mutex::new(BTreeMap::new());
 
 /// A port that nobody listens on and that no running test process has given out.

@@ -1,4 +1,4 @@
-//! Chooses operations. Few keys, leases and values make that operations meet.
+//! Chooses operations. There are few keys, leases and values, so that operations often affect each other.
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -145,7 +145,7 @@ impl Random {
     }
 
     fn delete(&mut self) -> DeleteRangeRequest {
-        // Deletes of single keys leave more for other operations.
+        // Mostly deletes single keys, so that enough keys remain for other operations.
         let (key, range_end) = if self.chance(70) { (self.key(), Bytes::new()) } else { self.keys() };
         DeleteRangeRequest { key, range_end, prev_kv: self.chance(50) }
     }

@@ -41,7 +41,7 @@ impl WatchedKeys {
         let (requests, asked) = mpsc::channel(16);
         let (send, answers) = mpsc::unbounded_channel();
         let events = EventsByWatch::default();
-        // The server answers the call with the first request.
+        // The server sends the response headers only after the first request.
         let (channel, seen) = (client.channel.clone(), Arc::clone(&events));
         tokio::spawn(async move {
             let Ok(stream) = WatchClient::new(channel).watch(ReceiverStream::new(asked)).await else {

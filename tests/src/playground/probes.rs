@@ -1,4 +1,4 @@
-//! PD clients that only request timestamps and IDs, and pass them all to the witnesses.
+//! PD clients that only request timestamps and IDs, and pass them all to the checkers.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -15,7 +15,7 @@ pub enum Fault {
     StartStores,
 }
 
-/// The deeds that are still to come, sorted by time.
+/// The faults and repairs that are still to come, sorted by time.
 #[derive(Debug, Default)]
 pub struct Schedule {
     due: Vec<(Instant, Fault)>,
@@ -42,13 +42,13 @@ impl Schedule {
         self.due.sort_by_key(|(at, _)| *at);
     }
 
-    /// Removes and returns the next deed if it is due.
+    /// Removes and returns the next fault or repair if it is due.
     pub fn take_due(&mut self, now: Instant) -> Option<Fault> {
         let (at, _) = self.due.first()?;
         (*at <= now).then(|| self.due.remove(0).1)
     }
 
-    /// The deeds that were not done.
+    /// The faults and repairs that were not carried out.
     pub fn left(&self) -> impl Iterator<Item = Fault> {
         self.due.iter().map(|(_, fault)| *fault)
     }

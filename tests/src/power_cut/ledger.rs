@@ -53,7 +53,7 @@ pub struct FactLedger {
     facts: Mutex<Vec<(Micros, Fact)>>,
 }
 
-/// What must still exist after a power cut.
+/// The data that must survive a power cut.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expected {
     #[serde(with = "as_list")]

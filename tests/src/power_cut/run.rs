@@ -232,7 +232,7 @@ fn matches(pattern: &str, name: &str) -> bool {
     })
 }
 
-/// What happens to unsynced data in one cut.
+/// The outcome of unsynced changes in one cut.
 #[derive(Debug, Clone, Copy)]
 enum FateKind {
     Lost,

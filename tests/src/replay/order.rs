@@ -11,8 +11,8 @@ const ITSELF: Unordered = Unordered(&[""]);
 const STORES: Unordered = Unordered(&["stores"]);
 /// `store label` puts labels into a map before it sends them, so their order in the recorded cluster is random.
 const STORES_LABELLED_BY_TOOL: Unordered = Unordered(&["stores", "stores.store.labels"]);
-/// These have no order even for a single store. tikv/pd joins three trees (leaders, followers and learners), while this
-/// project sorts by key.
+/// Lists of Regions have no order even for a single store. tikv/pd joins three trees (leaders, followers and learners),
+/// while this project sorts by key.
 const REGIONS: Unordered = Unordered(&["regions"]);
 
 /// Beginnings of paths. The first match counts.

@@ -28,7 +28,7 @@ pub struct Row {
     pub outcome: Outcome,
 }
 
-/// Which cluster ID a recorded request had.
+/// The kind of cluster ID in a recorded request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HeaderKind {

@@ -147,7 +147,7 @@ impl Kv for Shared {
 
 #[tonic::async_trait]
 impl Lease for Shared {
-    /// The leader still counts on the time that is left of its lease.
+    /// The leader continues to lead for the time that its lease had left.
     async fn lease_revoke(
         &self,
         request: Request<wire::LeaseRevokeRequest>,

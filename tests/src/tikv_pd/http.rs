@@ -20,7 +20,7 @@ pub fn routes(shared: Shared) -> Router {
         .with_state(shared)
 }
 
-/// The only member stays leader, and answers nevertheless like this.
+/// The only member stays leader. It still answers as if it resigned.
 async fn resign() -> &'static str {
     "\"The resign command is submitted.\"\n"
 }

@@ -46,7 +46,7 @@ pub struct TikvPd {
     runtime: Option<Runtime>,
 }
 
-/// What the services share.
+/// The state that the services share.
 #[derive(Clone)]
 struct Shared {
     cluster_id: u64,

@@ -73,7 +73,7 @@ async fn a_hot_range_is_split_and_spread() -> Result<()> {
     let loaded = LoadedCluster::start(&LABELS[..3]).await?;
     // Only the balance of the load may move leaders.
     loaded.ask(Method::DELETE, "v1/schedulers/balance-leader-scheduler", Value::Null).await?;
-    // So little data that the store does not split it.
+    // Writes so little data that the store does not split the Region by size.
     let keys = loaded.fill(48).await?;
     let (client, read) = (stock_raw_client(&loaded.cluster.endpoints()).await?, keys.clone());
     let mut reader = JoinSet::new();

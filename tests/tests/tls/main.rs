@@ -328,7 +328,7 @@ async fn certificates_that_do_not_fit_are_refused() -> Result<()> {
     cluster.passed()
 }
 
-/// Whether there is an answer to a greeting in the name of nobody. Members and stores refuse it.
+/// Whether the server answers a handshake without an identity. Members and stores answer it with a refusal.
 async fn answers_greeting(raft: &mut RaftClient<Channel>) -> bool {
     let answer = raft.greet(Greeting::default()).await;
     answer.is_err_and(|status| status.code() == Code::FailedPrecondition)
@@ -527,8 +527,8 @@ fn is_denied<T>(answer: Result<Response<T>, Status>) -> Result<bool> {
     Ok(is_denied)
 }
 
-/// What a client may do at a member: read, operate, administrate, and what only a store does. Each is tried over HTTP, gRPC,
-/// etcd's API and the web page, if there is such a call.
+/// Returns whether a client may read, operate, administrate, and act as a store at a member. Each is tried over HTTP,
+/// gRPC, etcd's API and the web page, if there is such a call.
 async fn allowed(tls: &Tls, url: &str) -> Result<[bool; 4]> {
     let mut http = Vec::new();
     for (method, path) in [

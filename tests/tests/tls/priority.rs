@@ -55,7 +55,7 @@ async fn a_client_that_reads_much_is_served_at_low_priority() -> Result<()> {
         Ok(())
     })
     .await?;
-    // A write brings the connection back.
+    // A write moves the connection back to the threads of normal priority.
     reader.clone().put(put.clone()).await?;
     read().await?;
     cluster.passed()

@@ -13,7 +13,7 @@ pub trait ClosedLoopClient: Send + 'static {
     fn request(&mut self) -> impl Future<Output = Result<u64>> + Send;
 }
 
-/// What a group has done under a load.
+/// The results of a group under one load.
 #[derive(Debug, Default)]
 pub struct Measured {
     /// Answers or events.

@@ -12,7 +12,7 @@ use tonic::transport::Channel;
 use super::closed_loop::ClosedLoopClient;
 use super::server_group::ServerGroup;
 
-/// Clients at a time. Each has a connection of its own.
+/// Number of concurrent clients. Each has a connection of its own.
 const CLIENTS: usize = 48;
 const KEYS: usize = 1_000;
 /// Keys that one transaction writes before the measurement. etcd allows 128.

@@ -24,8 +24,8 @@ const GRANTING: usize = 100;
 /// Shortest measurement. CPU time has a resolution of 10 ms per process.
 const LENGTH_MIN: Duration = Duration::from_secs(8);
 
-/// Returns the CPU time that kept leases cost all members together, in percent of a core. What the members use without
-/// leases does not count.
+/// Returns the CPU time that kept leases cost all members together, in percent of a core. The CPU time that the members
+/// use without leases is subtracted.
 pub async fn cpu_percent(group: &ServerGroup, length: Duration) -> Result<f64> {
     let length = length.max(LENGTH_MIN);
     sleep(SETTLE).await;
@@ -70,7 +70,7 @@ async fn grant(group: &ServerGroup) -> Result<Vec<i64>> {
 /// Renews the leases on one stream, as etcd's Go client does if it got them at different times.
 async fn keep_alive(client: &EtcdClient, leases: &[i64], length: Duration) -> Result<()> {
     let (ask, asked) = mpsc::channel(DUE);
-    // etcd answers the call with its first message.
+    // etcd sends the response headers only after the first request.
     ask.send(LeaseKeepAliveRequest { id: leases[0] }).await?;
     let mut answers = client.lease().lease_keep_alive(ReceiverStream::new(asked)).await?.into_inner();
     answers.message().await?.context("the stream of renewals ended")?;

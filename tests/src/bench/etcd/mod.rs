@@ -73,10 +73,11 @@ pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
         return Ok(figures);
     }
     let (cluster, leader) = super::group(plan, MEMBERS).await?;
-    // Their data is in the cluster's folder. They are dropped before it, because they are declared after it.
+    // The etcd members keep their data in the cluster's folder. They are declared after the cluster, so they are
+    // dropped first.
     let etcd_members = RealEtcd::start_group(cluster.folder(), MEMBERS).await?;
     let (pd, etcd) = (ServerGroup::of_pd(&cluster)?, ServerGroup::of_etcd(&etcd_members)?);
-    // First, because the other loads can change the leader.
+    // This comes first, because the other loads can change the leader.
     if plan.wants(TSO_RATIO) {
         println!("{TSO_RATIO}: timestamps with 10,000 watches, and without");
         let value = watches::tso_ratio(&leader, plan.length).await?;
@@ -86,7 +87,7 @@ pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
     for comparison in comparisons {
         figures.extend(comparison.figures(&pd, &etcd, plan.length).await?);
     }
-    // Last, because the end of 10,000 leases would disturb other figures.
+    // This comes last, because the end of 10,000 leases would disturb other figures.
     if plan.wants(LEASES) {
         println!("{LEASES}: 10,000 leases are kept alive");
         let (value, of_etcd) =

@@ -25,7 +25,7 @@ impl BenchedWatches {
             WatchRequest { request_union: Some(RequestUnion::CreateRequest(watch)) }
         };
         let requests: Vec<WatchRequest> = keys.into_iter().map(create).collect();
-        // The server would end the watches with the requests.
+        // Keeps the request stream open, because the server ends the watches when it ends.
         let requests = tokio_stream::iter(requests).chain(tokio_stream::pending());
         let answers = WatchClient::new(client.channel.clone()).watch(requests).await?.into_inner();
         let mut stream = Self { answers, _client: client };

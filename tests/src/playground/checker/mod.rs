@@ -1,4 +1,4 @@
-//! Witnesses receive the timestamps and IDs of all clients and find those that PD must not give out.
+//! Checkers that receive the timestamps and IDs of all clients, and find those that PD must not give out.
 
 mod ids;
 mod timestamps;

@@ -1,7 +1,7 @@
 //! Checks the timestamps of all clients. No timestamp is given twice, and none is lower than or equal to one that was
 //! answered before the request was sent.
 //!
-//! The witness needs little memory. Each request remembers the highest answer at its beginning, its floor, and an
+//! The checker needs little memory. Each request remembers the highest answer at its beginning, its floor, and an
 //! answer at or below the floor is an error. So only answers above the lowest floor of the open requests can still be
 //! repeated unnoticed, and only those are kept.
 

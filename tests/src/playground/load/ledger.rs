@@ -15,7 +15,7 @@ pub enum KeyContent {
     Value(u64),
 }
 
-/// What is known about one key.
+/// The writes to one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct KeyHistory {
     acknowledged: KeyContent,

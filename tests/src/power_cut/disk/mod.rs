@@ -56,7 +56,7 @@ pub enum NameSyncs {
     Journal,
 }
 
-/// What happens to unsynced changes in a power cut.
+/// The outcome of unsynced changes in a power cut.
 #[derive(Debug)]
 pub enum Fate {
     /// All of them are lost.

@@ -169,7 +169,7 @@ impl TidbPlayer {
                 self.scatter(line).await
             }
             (TidbDirection::ToPd, _, false) => self.ask(line).await,
-            // Compared when the request was sent.
+            // The answer was compared when the request was sent.
             (TidbDirection::ToTidb, false, _) => Ok(()),
             (TidbDirection::End, false, _) => {
                 self.calls.remove(&line.call);

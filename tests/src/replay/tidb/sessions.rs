@@ -88,7 +88,7 @@ async fn keep_alive(members: Arc<Members>, shared: Arc<SessionState>) {
             let lives = answer
                 .as_ref()
                 .is_ok_and(|reply| reply.result.as_ref().is_ok_and(|answer| answer.get("TTL").is_some()));
-            // It may have been revoked meanwhile.
+            // The replay may have revoked the lease meanwhile. Then it does not count as lost.
             if !lives && shared.leases.lock().remove(&lease) {
                 shared.lost.lock().push(format!("{lease:x}: {answer:?}"));
             }

@@ -158,7 +158,7 @@ impl Task {
                 command = self.commands.recv() => match command {
                     None => return Ok(()),
                     Some(WatchCommand::Create(index)) => {
-                        // The watch may have been created with the stream.
+                        // Skips a watch that was already created when the stream was opened.
                         let watch = self.shared.watches.lock()[index].clone();
                         if !creating.contains(&index) && watch.id.is_none() && !watch.canceled {
                             self.create(&mut stream, index).await?;
@@ -199,7 +199,7 @@ impl Task {
         };
         stream.send(from_json(&self.rpc.request, &message)?).await?;
         if !self.rpc.client_streams {
-            // The server reads the request to its end.
+            // The server answers only after the client has closed its side.
             stream.close();
         }
         Ok(())

@@ -117,12 +117,17 @@ async fn any_member_answers_as_an_etcd() {
         let mut kv = KvClient::connect(url).await.unwrap();
         let key = "/pd/cluster_id".into();
         let asked = RangeRequest { key, revision: header.revision, ..Default::default() };
-        let answer = range(&mut kv, asked).await.unwrap();
-        assert_eq!(
-            (answer.count, answer.header.unwrap().member_id),
-            (1, header.member_id),
-            "the member answers itself"
-        );
+        // A follower forwards the read while it lags, or has not heard from its leader lately.
+        let answers_itself = async {
+            loop {
+                let answer = range(&mut kv, asked.clone()).await.unwrap();
+                assert_eq!(answer.count, 1);
+                if answer.header.unwrap().member_id == header.member_id {
+                    break;
+                }
+            }
+        };
+        timeout(TIMEOUT, answers_itself).await.expect("the member answers itself");
     }
     ids.sort_unstable();
     ids.dedup();

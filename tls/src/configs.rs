@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use rustls::client::Resumption;
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::{self, kx_group};
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -135,7 +136,9 @@ impl Configs {
 /// The cryptography of all connections. Both sides get it explicitly, because a default for the process could be missing.
 #[expect(deprecated, reason = "the provider with post-quantum algorithms needs a large C library")]
 fn provider() -> CryptoProvider {
-    ring::default_provider()
+    // A client uses the first group. By default that is P-384, which makes a handshake four times as expensive for both sides.
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+    CryptoProvider { kx_groups, ..ring::default_provider() }
 }
 
 /// A resumed session would skip the check of the certificate, which may have expired since.

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::apply::Job;
 use crate::env::Env;
-use crate::group::{Group, Stepped, Written};
+use crate::group::{Collecting, Group, Stepped, Written};
 use crate::handle::Shared;
 use crate::inbox::{Control, Create, Input, NotTaken};
 use crate::snapshots::{self, FileJob, ReceivedFile};
@@ -28,6 +28,8 @@ pub(crate) struct Driver {
     groups: HashMap<u64, Group>,
     /// Groups to visit in this round. Each is in the list once.
     due: Vec<u64>,
+    /// Leaders that hold back proposals. They are visited in the next round.
+    collecting: Vec<(u64, Collecting)>,
     /// Destroyed groups that are still on disk, and the callers that wait for their removal. Until its log is gone, a
     /// group cannot be created again, because it would continue its former log.
     ending: HashMap<u64, Vec<oneshot::Sender<Result<()>>>>,
@@ -50,6 +52,7 @@ impl Driver {
             orphan,
             groups: HashMap::new(),
             due: Vec::new(),
+            collecting: Vec::new(),
             ending: HashMap::new(),
             ended: Vec::new(),
             after_write: Vec::new(),
@@ -59,8 +62,7 @@ impl Driver {
     /// Runs until it receives [`Control::Stop`].
     pub fn run(mut self) {
         loop {
-            let deadline = if self.due.is_empty() { self.next_tick } else { Instant::now() };
-            let (control, inputs) = self.env.inbox.take(deadline);
+            let (control, inputs) = self.wait_for_work();
             self.env.now = BootTime::now();
             for call in control {
                 if !self.control(call) {
@@ -74,6 +76,22 @@ impl Driver {
             self.tick();
             self.round();
         }
+    }
+
+    /// Empties the inbox as soon as a round has something to do.
+    fn wait_for_work(&mut self) -> (Vec<Control>, Vec<Input>) {
+        let now = Instant::now();
+        let mut deadline = if self.due.is_empty() { self.next_tick } else { now };
+        let mut proposals = 1;
+        for (id, collecting) in std::mem::take(&mut self.collecting) {
+            deadline = deadline.min(now + collecting.left);
+            // With several groups, a proposal may be for one that does not collect.
+            if self.groups.len() == 1 {
+                proposals = collecting.missing;
+            }
+            self.visit(id);
+        }
+        self.env.inbox.take(deadline, proposals)
     }
 
     fn stop(&mut self) {
@@ -93,7 +111,7 @@ impl Driver {
             group.is_due = false;
             group.notice_role(&self.env);
             group.drive_transfer(&self.env);
-            group.append_proposals(&self.env);
+            self.collecting.extend(group.append_proposals(&self.env).map(|collecting| (*id, collecting)));
             group.request_reads();
             if let Some(gathered) = group.begin_ready(&mut self.env) {
                 written.push((*id, gathered));

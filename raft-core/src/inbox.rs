@@ -150,7 +150,19 @@ struct Queues {
     control: Vec<Control>,
     inputs: Vec<Input>,
     bytes: usize,
+    /// Number of proposals among the inputs.
+    proposals: usize,
+    /// Fewer proposals do not wake the Raft thread, because it would only hold them back.
+    proposals_wanted: usize,
     closed: bool,
+}
+
+impl Queues {
+    fn has_work(&self) -> bool {
+        !self.control.is_empty()
+            || self.inputs.len() > self.proposals
+            || self.proposals >= self.proposals_wanted
+    }
 }
 
 impl Inbox {
@@ -175,9 +187,13 @@ impl Inbox {
             return Err(NotTaken::Full);
         }
         queues.bytes += bytes;
+        queues.proposals += usize::from(matches!(input, Input::Propose { .. }));
         queues.inputs.push(input);
+        let has_work = queues.has_work();
         drop(queues);
-        self.wake.notify_one();
+        if has_work {
+            self.wake.notify_one();
+        }
         Ok(())
     }
 
@@ -194,15 +210,17 @@ impl Inbox {
         self.wake.notify_one();
     }
 
-    /// Takes everything out. If the inbox is empty, waits for an input until the deadline.
-    pub fn take(&self, deadline: Instant) -> (Vec<Control>, Vec<Input>) {
+    /// Takes everything out. Before that, it waits until the deadline for this number of proposals, or for anything else.
+    pub fn take(&self, deadline: Instant, proposals: usize) -> (Vec<Control>, Vec<Input>) {
         let mut queues = self.queues.lock();
-        while queues.control.is_empty() && queues.inputs.is_empty() {
+        // The other half of the inbox stays free for messages.
+        queues.proposals_wanted = proposals.min(self.bound / 2).max(1);
+        while !queues.has_work() {
             if self.wake.wait_until(&mut queues, deadline).timed_out() {
                 break;
             }
         }
-        queues.bytes = 0;
+        (queues.bytes, queues.proposals) = (0, 0);
         (std::mem::take(&mut queues.control), std::mem::take(&mut queues.inputs))
     }
 
@@ -245,9 +263,29 @@ mod tests {
         }
         assert_eq!(inbox.push(Input::Unreachable { group: 1, to: 2 }).unwrap_err(), NotTaken::Full);
         inbox.push_control(Control::Campaign { group: 1 });
-        let (control, inputs) = inbox.take(Instant::now() + Duration::from_secs(5));
+        let (control, inputs) = inbox.take(Instant::now() + Duration::from_secs(5), 1);
         assert_eq!((control.len(), inputs.len()), (1, 2));
         inbox.push(Input::Unreachable { group: 1, to: 2 }).unwrap();
+    }
+
+    #[test]
+    fn too_few_proposals_are_no_work_but_a_message_is() {
+        let inbox = Inbox::new(8);
+        let propose = || {
+            let (payload, reply) = (Payload::Data(Bytes::new()), oneshot::channel().0);
+            inbox
+                .push(Input::Propose { group: 1, proposal: Proposal { term: None, payload, reply } })
+                .unwrap();
+            inbox.queues.lock().has_work()
+        };
+        inbox.take(Instant::now(), 2);
+        assert_eq!([propose(), propose()], [false, true]);
+        assert_eq!(inbox.take(Instant::now(), usize::MAX).1.len(), 2);
+        assert_eq!([propose(), propose(), propose(), propose()], [false, false, false, true]);
+        inbox.take(Instant::now(), 3);
+        assert!(!propose());
+        inbox.push(Input::Message(Box::default())).unwrap();
+        assert!(inbox.queues.lock().has_work());
     }
 
     #[test]

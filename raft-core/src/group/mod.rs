@@ -10,6 +10,7 @@
 //! | transfers of leadership | [`LeadershipTransfer`] |
 //! | what a leader knows about its followers | [`Followers`] |
 //! | proposals and reads that are not answered yet | [`PendingProposals`], [`PendingReads`] |
+//! | the time at which proposals are appended | [`GroupCommit`] |
 //! | committed entries on their way to the state machine | [`ApplyQueue`] |
 //! | log compaction | [`Compaction`] |
 //! | the membership in force | [`ActiveMembership`] |
@@ -26,6 +27,7 @@ mod apply_queue;
 mod compaction;
 mod elections;
 mod followers;
+mod group_commit;
 mod leader_clock;
 mod leader_lease;
 mod leadership;
@@ -60,6 +62,8 @@ use active_membership::ActiveMembership;
 use apply_queue::ApplyQueue;
 use compaction::Compaction;
 use followers::Followers;
+pub(crate) use group_commit::Collecting;
+use group_commit::GroupCommit;
 use leader_clock::LeaderClock;
 use leader_lease::LeaderLease;
 use listening::{Listening, RecentStarts};
@@ -93,8 +97,6 @@ pub(crate) struct Group {
     noticed_role: (Role, u64),
     /// Ticks since this group was started in this process.
     ticks: u64,
-    /// When this member last appended entries as the leader.
-    appended_at_tick: Option<u64>,
     /// This member has lost entries (rule 3). It accepts nothing, sends nothing and never campaigns, until
     /// [`Group::end_silence`].
     lost_entries: bool,
@@ -114,6 +116,7 @@ pub(crate) struct Group {
     transfer: LeadershipTransfer,
     followers: Followers,
     proposals: PendingProposals,
+    group_commit: GroupCommit,
     reads: PendingReads,
     apply_queue: ApplyQueue,
     compaction: Compaction,
@@ -163,7 +166,6 @@ impl Group {
             noticed_role: (Role::Follower, raw.raft.term),
             published: Arc::new(published),
             ticks: 0,
-            appended_at_tick: None,
             lost_entries: plan.log.lost,
             incoming_snapshot: None,
             is_due: false,
@@ -175,6 +177,7 @@ impl Group {
             transfer: LeadershipTransfer::new(env.tick, config.election_tick, config.heartbeat_tick),
             followers: Followers::default(),
             proposals: PendingProposals::default(),
+            group_commit: GroupCommit::default(),
             reads: PendingReads::new(),
             apply_queue: ApplyQueue::new(id, applied, plan.mark.index),
             compaction: Compaction::new(id, config.log_keep),

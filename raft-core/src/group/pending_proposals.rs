@@ -37,6 +37,11 @@ impl PendingProposals {
         self.incoming.push(proposal);
     }
 
+    /// Number of proposals that are not appended yet.
+    pub fn waiting(&self) -> usize {
+        self.incoming.len()
+    }
+
     /// Appends the proposals that wait, in as few messages as their sizes allow, or refuses them. The state machine
     /// has applied the entries up to `applied`. Returns whether there are new entries.
     pub fn append<T: Storage>(

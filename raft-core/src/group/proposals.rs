@@ -1,6 +1,6 @@
 //! Proposals and reads. A member refuses them at once or gives them to raft-rs.
 
-use super::Group;
+use super::{Collecting, Group, GroupCommit};
 use crate::env::Env;
 use crate::inbox::{Done, Proposal};
 
@@ -15,30 +15,32 @@ impl Group {
         self.reads.push(done);
     }
 
-    /// Appends the proposals that wait, unless it is better to collect more of them.
-    pub fn append_proposals(&mut self, env: &Env) {
-        if self.collects_proposals() {
-            return;
+    /// Appends the proposals that wait, unless it is better to collect more of them. If this leader collects, the driver
+    /// must visit it again in time.
+    pub fn append_proposals(&mut self, env: &Env) -> Option<Collecting> {
+        if let Some(collecting) = self.collecting(env) {
+            return Some(collecting);
         }
-        let applied = self.apply_queue.applied().0;
+        let (applied, waiting) = (self.apply_queue.applied().0, self.proposals.waiting());
         let is_transferring = self.transfer.holds_proposals();
         if self.proposals.append(&mut self.raw.raft, &mut self.membership, applied, is_transferring) {
             self.appended(env);
+            let last_index = self.raw.raft.raft_log.last_index();
+            self.group_commit = GroupCommit::appended(last_index, waiting, env.now, env.tick);
         }
+        self.collecting(env)
     }
 
-    /// While its last entries are not committed, a leader collects new proposals, at most until its next tick. They then
-    /// share one sync on each member and one exchange of messages, which cost far more than an entry. Only a leader with a
-    /// lease is visited at each tick.
-    fn collects_proposals(&self) -> bool {
-        let log = &self.raw.raft.raft_log;
-        let is_committing = log.committed < log.last_index() && self.appended_at_tick == Some(self.ticks);
-        self.lease.is_some() && self.leads() && is_committing
+    /// Only a leader with a lease collects proposals. The groups of a store already share their syncs with each other.
+    fn collecting(&mut self, env: &Env) -> Option<Collecting> {
+        if self.lease.is_none() || !self.leads() {
+            return None;
+        }
+        self.group_commit.collecting(self.raw.raft.raft_log.committed, self.proposals.waiting(), env.now)
     }
 
     /// This leader has appended entries. Its lease ends if they are not applied in time.
     pub(super) fn appended(&mut self, env: &Env) {
-        self.appended_at_tick = Some(self.ticks);
         if let Some(lease) = &mut self.lease {
             lease.wrote(self.raw.raft.raft_log.last_index(), env.now);
         }

@@ -5,8 +5,18 @@ use std::marker::PhantomData;
 use bytes::Buf as _;
 use prost::Message;
 use tonic::Status;
-use tonic::codec::{Codec, DecodeBuf, Decoder};
+use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder};
 use tonic_prost::ProstEncoder;
+
+/// First size of the two buffers of a call. They grow when they need to. Most messages are smaller, and tonic's 8 KiB make
+/// the allocator take pages from the system and return them all the time.
+const BUFFER_BYTES: usize = 1 << 10;
+/// Messages of a stream that are ready are sent together, up to this size. This is tonic's default.
+const SENT_TOGETHER_BYTES: usize = 32 << 10;
+
+fn buffers() -> BufferSettings {
+    BufferSettings::new(BUFFER_BYTES, SENT_TOGETHER_BYTES)
+}
 
 /// Decodes each message from one piece of memory. tonic's own codec decodes through a wrapper that checks its bounds for
 /// every field, and takes a third longer for a Region heartbeat.
@@ -30,7 +40,7 @@ where
     type Decoder = WholeMessageDecoder<U>;
 
     fn encoder(&mut self) -> Self::Encoder {
-        ProstEncoder::default()
+        ProstEncoder::new(buffers())
     }
 
     fn decoder(&mut self) -> Self::Decoder {
@@ -49,5 +59,9 @@ impl<U: Message + Default> Decoder for WholeMessageDecoder<U> {
         // This takes the memory over and copies nothing.
         let message = buf.copy_to_bytes(buf.remaining());
         U::decode(message).map(Some).map_err(|error| Status::internal(error.to_string()))
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        buffers()
     }
 }

@@ -1,6 +1,7 @@
 //! All owners of this member's data. Only the code that builds routes and services sees all of them. A handler names the
 //! parts that it uses.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
 use axum::extract::FromRef;
@@ -18,9 +19,11 @@ use crate::pd::Pd;
 use crate::service_middleware::ServiceMiddleware;
 use crate::state::Kv;
 
-/// Cheap to clone.
+/// One pointer, because axum clones it several times for each request.
 #[derive(Clone)]
-pub struct AppState {
+pub struct AppState(Arc<Owners>);
+
+pub struct Owners {
     pub pd: Arc<Pd>,
     /// The state that exists only while this member leads.
     pub sessions: LeaderSessions,
@@ -44,7 +47,24 @@ impl AppState {
         let hot_history = HotHistory::open(&pd.config.data_dir);
         let middleware = ServiceMiddleware::new(pd.kv.clone(), audit.clone());
         let health_monitor = Arc::new(HealthMonitor::new(Arc::clone(&pd), sessions.clone()));
-        Self { pd, sessions, metrics, health_monitor, access, audit, hot_history, middleware }
+        Self(Arc::new(Owners {
+            pd,
+            sessions,
+            metrics,
+            health_monitor,
+            access,
+            audit,
+            hot_history,
+            middleware,
+        }))
+    }
+}
+
+impl Deref for AppState {
+    type Target = Owners;
+
+    fn deref(&self) -> &Owners {
+        &self.0
     }
 }
 

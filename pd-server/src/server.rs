@@ -56,7 +56,6 @@ pub struct Listeners {
 }
 
 /// Handles the requests of a connection: gRPC calls and everything else.
-#[derive(Clone)]
 struct Front {
     /// `None` while the member is not in its group.
     services: Option<Services>,
@@ -73,7 +72,7 @@ impl Front {
     ///
     /// This is the one place that checks what a client may do. `certificate` is the common name of its certificate.
     async fn answer(
-        mut self,
+        self: Arc<Self>,
         mut request: Request<Incoming>,
         certificate: Option<Arc<str>>,
         client: Arc<ClientConnection>,
@@ -125,7 +124,7 @@ impl Front {
         };
         let response = match self.services.as_ref().filter(|_| is_grpc) {
             Some(services) => as_reader(is_reader, services.call(request)).await,
-            None => match as_reader(is_reader, self.router.call(request)).await {
+            None => match as_reader(is_reader, self.router.clone().call(request)).await {
                 Ok(response) => response,
                 Err(never) => match never {},
             },
@@ -184,7 +183,12 @@ pub async fn run(pd: Arc<Pd>, listeners: Listeners, stop: CancellationToken) -> 
     let page = page::start(&app, &api, &stop)?;
     let router = http::forgive_slashes(api.merge(page));
     let services = Some(Services::new(&app));
-    let front = Front { services, router, access: Some(app.access), middleware: Some(app.middleware) };
+    let front = Front {
+        services,
+        router,
+        access: Some(app.access.clone()),
+        middleware: Some(app.middleware.clone()),
+    };
     for listener in &listeners.listeners {
         info!(address = %listener.local_addr()?, "serving clients");
     }
@@ -206,6 +210,7 @@ pub async fn run_before_start(listeners: Listeners, waiting: Waiting, stop: Canc
 }
 
 async fn serve(listeners: Listeners, front: Front, stop: CancellationToken) {
+    let front = Arc::new(front);
     let connections = TaskTracker::new();
     let accepting = TaskTracker::new();
     limits::CONNECTIONS.lower_to(take_all_descriptors() / 2);
@@ -224,7 +229,7 @@ async fn serve(listeners: Listeners, front: Front, stop: CancellationToken) {
 async fn accept(
     listener: Arc<TcpListener>,
     tls: Tls,
-    front: Front,
+    front: Arc<Front>,
     connections: TaskTracker,
     stop: CancellationToken,
 ) {
@@ -268,7 +273,7 @@ async fn serve_connection(
     mut client: ClientConnection,
     priority: Priority,
     tls: Tls,
-    front: Front,
+    front: Arc<Front>,
     stop: CancellationToken,
 ) {
     let (opened, closing) = (Instant::now(), client.closing());
@@ -308,11 +313,12 @@ async fn serve_connection(
             }
         }
         let priority = priority.clone();
-        async move {
+        // Boxed, because hyper and tokio move it several times, and it has some KiB.
+        Box::pin(async move {
             // A request of HTTP/1 runs in the task of its connection, which may be on the wrong threads for it.
             priority.until_moved().await;
             Ok::<_, Infallible>(front.answer(request, certificate, client).await)
-        }
+        })
     });
     let connection = builder.serve_connection(TokioIo::new(stream), answer);
     let mut connection = std::pin::pin!(connection);

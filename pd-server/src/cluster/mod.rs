@@ -332,6 +332,11 @@ impl Cluster {
         self.ask(Request::Summaries).await
     }
 
+    /// The planner's data about one store.
+    pub async fn summary(&self, store: u64) -> Result<Option<StoreSummary>, CallError> {
+        self.plan(move |planner, now| planner.store_summary(now, StoreId(store))).await
+    }
+
     /// The newest lines of the operator log, and the number of operators in the last hour.
     pub async fn operator_log(&self) -> Result<OperatorStory, CallError> {
         self.ask(Request::OperatorLog).await

@@ -155,7 +155,10 @@ impl Services {
                 }
                 unread::keep_memory(long_answer::put_in_place(answer))
             }
-            Ok(Some(to)) => self.0.forwarder.forward(request, to).await.unwrap_or_else(Status::into_http),
+            // Boxed, so that other calls need no memory for it.
+            Ok(Some(to)) => {
+                Box::pin(self.0.forwarder.forward(request, to)).await.unwrap_or_else(Status::into_http)
+            }
             Err(status) => status.into_http(),
         };
         watch.over(response)

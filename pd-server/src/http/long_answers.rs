@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn, map_response_with_state};
+use axum::middleware::{Next, from_fn_with_state};
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Response, StatusCode};
 use hyper::body::Body as _;
@@ -20,19 +20,19 @@ const RETRY_AFTER_S: u16 = 5;
 
 /// Limits the long answers of these routes together, no matter whether this member or the leader built them.
 pub fn bounded(routes: Router, places: &'static Budget) -> Router {
-    routes.layer(map_response_with_state(places, admit)).layer(from_fn(with_role))
+    routes.layer(from_fn_with_state(places, with_role))
 }
 
 /// Handles a request within the limits of its client's role. The dashboard runs requests in tasks of its own, which do not
 /// know the role that the server has set.
-async fn with_role(request: Request, next: Next) -> Response<Body> {
+async fn with_role(State(places): State<&'static Budget>, request: Request, next: Next) -> Response<Body> {
     let caller = request.extensions().get::<Arc<Caller>>();
     let is_reader = caller.is_some_and(|caller| caller.is_reader());
-    as_reader(is_reader, next.run(request)).await
+    as_reader(is_reader, async { admit(places, next.run(request).await) }).await
 }
 
 /// Gives a long answer a place, which it holds until it is read. Without a free place, refuses it.
-async fn admit(State(places): State<&'static Budget>, answer: Response<Body>) -> Response<Body> {
+fn admit(places: &'static Budget, answer: Response<Body>) -> Response<Body> {
     if !is_long(&answer) {
         return answer;
     }

@@ -135,10 +135,7 @@ pub fn v2_routes(app: &AppState) -> Router {
 }
 
 fn finished(app: &AppState, routes: Router<AppState>) -> Router {
-    routes
-        .layer(middleware::from_fn_with_state(app.clone(), proxy::forward))
-        .layer(middleware::from_fn(other_sites::refuse_writes))
-        .with_state(app.clone())
+    routes.layer(middleware::from_fn_with_state(app.clone(), proxy::forward)).with_state(app.clone())
 }
 
 /// Accepts paths with double slashes, which some tools produce when they join parts of an address. Other unknown paths

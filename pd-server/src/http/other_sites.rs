@@ -18,13 +18,11 @@ use crate::member::Members;
 /// Browsers add this header.
 const FETCHED_BY: &str = "sec-fetch-site";
 
-/// Refuses a request with which a page would change something.
-pub async fn refuse_writes(request: Request, next: Next) -> Response<Body> {
-    if request.method().is_safe() || !is_of_a_page(request.headers()) {
-        return next.run(request).await;
-    }
+/// Returns the refusal for a request with which a page would change something.
+pub fn refuse_writes(request: &Request) -> Option<Response<Body>> {
     let text = "a page in a browser may change nothing here: use pd-ctl, or a tool that sends no Origin";
-    refusal(request.uri(), StatusCode::FORBIDDEN, text)
+    let is_refused = !request.method().is_safe() && is_of_a_page(request.headers());
+    is_refused.then(|| refusal(request.uri(), StatusCode::FORBIDDEN, text))
 }
 
 fn is_of_a_page(headers: &HeaderMap) -> bool {

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::leader_connection::{self, ForwardError, LeaderConnection};
 use super::refusal::{is_v2, refusal};
-use super::{audit, body_limit};
+use super::{audit, body_limit, other_sites};
 use crate::leadership::{Leadership, NotLeader};
 use crate::logging::AuditLog;
 use crate::pd::Pd;
@@ -76,6 +76,9 @@ pub async fn forward(
     request: Request,
     next: Next,
 ) -> Response<Body> {
+    if let Some(refused) = other_sites::refuse_writes(&request) {
+        return refused;
+    }
     let request = match body_limit::whole(request).await {
         Ok(request) => request,
         Err(refused) => return refused,

@@ -8,11 +8,9 @@ use bytes::Bytes;
 use futures::stream;
 use http::Response;
 use scheduler::{RegionReader, RegionView};
-use serde::Serialize;
-use tracing::warn;
 
 use super::json;
-use super::region_view::RegionBody;
+use super::region_view::{write_list, write_region};
 use crate::cluster::{PAGES_PER_TURN, RegionFilter, RegionScan, Routes};
 
 /// Up to this many Regions are sent as one answer with an exact count.
@@ -50,26 +48,23 @@ pub fn all(routes: &Routes) -> Response<Body> {
     stream_all(routes.reported().clone(), routes.len(), usize::MAX, Arc::new(|_| true))
 }
 
-#[derive(Serialize)]
-struct List {
-    count: usize,
-    regions: Vec<RegionBody>,
-}
-
 /// A list that is already in memory.
 pub fn whole(views: &[RegionView]) -> Response<Body> {
-    compact(&List { count: views.len(), regions: views.iter().map(RegionBody::from).collect() })
+    let mut out = Vec::new();
+    write_list(&mut out, &head(views.len()), views, write_region);
+    out.push(b'}');
+    json::stream(Body::from(out))
 }
 
 pub fn one(view: &RegionView) -> Response<Body> {
-    compact(&RegionBody::from(view))
+    let mut out = Vec::new();
+    write_region(&mut out, view);
+    json::stream(Body::from(out))
 }
 
-fn compact<T: Serialize>(value: &T) -> Response<Body> {
-    match serde_json::to_vec(value) {
-        Ok(bytes) => json::stream(Body::from(bytes)),
-        Err(error) => json::error(http::StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
-    }
+/// The text before the array of Regions.
+fn head(count: usize) -> String {
+    format!("{{\"count\":{count},\"regions\":")
 }
 
 fn stream_all(reader: RegionReader, count: usize, limit: usize, select: RegionFilter) -> Response<Body> {
@@ -77,7 +72,7 @@ fn stream_all(reader: RegionReader, count: usize, limit: usize, select: RegionFi
         reader,
         select,
         pass: RegionScan::new(&[], &[]),
-        head: Some(format!("{{\"count\":{count},\"regions\":[")),
+        head: Some(head(count) + "["),
         left: limit,
         is_first: true,
         is_over: false,
@@ -107,7 +102,9 @@ impl Listing {
         if self.is_over {
             return None;
         }
-        let mut out = self.head.take().unwrap_or_default().into_bytes();
+        // A part ends with a whole page of the index, so it has more than `PART_BYTES`.
+        let mut out = Vec::with_capacity(2 * PART_BYTES);
+        out.extend_from_slice(self.head.take().unwrap_or_default().as_bytes());
         let mut pages = 0_usize;
         while out.len() < PART_BYTES {
             let (select, left, is_first) = (&self.select, &mut self.left, &mut self.is_first);
@@ -119,9 +116,7 @@ impl Listing {
                 if !std::mem::take(is_first) {
                     out.push(b',');
                 }
-                if let Err(error) = serde_json::to_writer(&mut out, &RegionBody::from(&region.view())) {
-                    warn!(region = region.id().0, %error, "a region could not be written");
-                }
+                write_region(&mut out, &region.view());
             });
             if !more || self.left == 0 {
                 out.extend_from_slice(b"]}");

@@ -1,57 +1,8 @@
 //! Regions in the JSON form that tools for tikv/pd read: compact, with keys in upper-case hex, and roles as number and
-//! name.
+//! name. No value needs escaping, so the text is written directly. With `serde_json`, a list takes twice as long, because it
+//! searches the name of each field for characters to escape.
 
 use scheduler::{Peer, PeerId, PeerRole, RegionView};
-use serde::Serialize;
-
-#[derive(Serialize)]
-pub struct RegionBody {
-    id: u64,
-    start_key: String,
-    end_key: String,
-    epoch: RegionEpochView,
-    peers: Vec<PeerOut>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    leader: Option<PeerOut>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    down_peers: Vec<DownPeer>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pending_peers: Vec<PeerOut>,
-    cpu_usage: u64,
-    written_bytes: u64,
-    read_bytes: u64,
-    written_keys: u64,
-    read_keys: u64,
-    approximate_size: u64,
-    approximate_keys: u64,
-    approximate_kv_size: u64,
-    approximate_columnar_kv_size: u64,
-}
-
-#[derive(Serialize)]
-struct RegionEpochView {
-    conf_ver: u64,
-    version: u64,
-}
-
-#[derive(Serialize)]
-pub struct PeerOut {
-    role_name: &'static str,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    is_learner: bool,
-    id: u64,
-    store_id: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    role: Option<u8>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    is_witness: bool,
-}
-
-#[derive(Serialize)]
-struct DownPeer {
-    peer: PeerOut,
-    down_seconds: u64,
-}
 
 /// The name of a role and its protobuf number. The number 0 is `None`, because JSON omits it.
 pub fn role_of(peer: &Peer) -> (&'static str, Option<u8>) {
@@ -63,54 +14,119 @@ pub fn role_of(peer: &Peer) -> (&'static str, Option<u8>) {
     }
 }
 
-impl From<&Peer> for PeerOut {
-    fn from(peer: &Peer) -> Self {
-        let (role_name, role) = role_of(peer);
-        Self {
-            role_name,
-            is_learner: peer.role == PeerRole::Learner,
-            id: peer.id.0,
-            store_id: peer.store.0,
-            role,
-            is_witness: peer.is_witness,
-        }
+/// Appends a Region as a JSON object.
+pub fn write_region(out: &mut Vec<u8>, view: &RegionView) {
+    let (meta, flow) = (&view.meta, &view.flow);
+    write_number(out, r#"{"id":"#, meta.id.0);
+    write_key(out, r#","start_key":"#, &meta.start_key);
+    write_key(out, r#","end_key":"#, &meta.end_key);
+    write_number(out, r#","epoch":{"conf_ver":"#, meta.epoch.conf_ver);
+    write_number(out, r#","version":"#, meta.epoch.version);
+    write_list(out, r#"},"peers":"#, &meta.peers, write_peer);
+    if view.leader.id != PeerId(0) {
+        out.extend_from_slice(br#","leader":"#);
+        write_peer(out, &view.leader);
     }
+    let down: Vec<_> =
+        view.down.iter().filter_map(|down| Some((meta.peer(down.peer)?, down.seconds))).collect();
+    if !down.is_empty() {
+        write_list(out, r#","down_peers":"#, down, |out, (peer, seconds)| {
+            out.extend_from_slice(br#"{"peer":"#);
+            write_peer(out, peer);
+            write_number(out, r#","down_seconds":"#, seconds);
+            out.push(b'}');
+        });
+    }
+    let pending: Vec<_> = view.pending.iter().filter_map(|id| meta.peer(*id)).collect();
+    if !pending.is_empty() {
+        write_list(out, r#","pending_peers":"#, pending, write_peer);
+    }
+    write_number(out, r#","cpu_usage":"#, view.cpu_percent);
+    write_number(out, r#","written_bytes":"#, flow.bytes_written);
+    write_number(out, r#","read_bytes":"#, flow.bytes_read);
+    write_number(out, r#","written_keys":"#, flow.keys_written);
+    write_number(out, r#","read_keys":"#, flow.keys_read);
+    write_number(out, r#","approximate_size":"#, view.size_mib());
+    write_number(out, r#","approximate_keys":"#, view.keys);
+    out.extend_from_slice(br#","approximate_kv_size":0,"approximate_columnar_kv_size":0}"#);
 }
 
-impl From<&RegionView> for RegionBody {
-    fn from(view: &RegionView) -> Self {
-        let meta = &view.meta;
-        let peer = |id: PeerId| meta.peer(id).map(PeerOut::from);
-        Self {
-            id: meta.id.0,
-            start_key: hex::encode_upper(&meta.start_key),
-            end_key: hex::encode_upper(&meta.end_key),
-            epoch: RegionEpochView { conf_ver: meta.epoch.conf_ver, version: meta.epoch.version },
-            peers: meta.peers.iter().map(PeerOut::from).collect(),
-            leader: (view.leader.id != PeerId(0)).then(|| PeerOut::from(&view.leader)),
-            down_peers: view
-                .down
-                .iter()
-                .filter_map(|down| Some(DownPeer { peer: peer(down.peer)?, down_seconds: down.seconds }))
-                .collect(),
-            pending_peers: view.pending.iter().filter_map(|id| peer(*id)).collect(),
-            cpu_usage: view.cpu_percent,
-            written_bytes: view.flow.bytes_written,
-            read_bytes: view.flow.bytes_read,
-            written_keys: view.flow.keys_written,
-            read_keys: view.flow.keys_read,
-            approximate_size: view.size_mib(),
-            approximate_keys: view.keys,
-            approximate_kv_size: 0,
-            approximate_columnar_kv_size: 0,
+/// Appends `before`, and then a JSON array.
+pub fn write_list<T>(
+    out: &mut Vec<u8>,
+    before: &str,
+    items: impl IntoIterator<Item = T>,
+    write_item: impl Fn(&mut Vec<u8>, T),
+) {
+    out.extend_from_slice(before.as_bytes());
+    out.push(b'[');
+    for (at, item) in items.into_iter().enumerate() {
+        if at > 0 {
+            out.push(b',');
         }
+        write_item(out, item);
     }
+    out.push(b']');
+}
+
+fn write_peer(out: &mut Vec<u8>, peer: &Peer) {
+    let (role_name, role) = role_of(peer);
+    out.extend_from_slice(br#"{"role_name":""#);
+    out.extend_from_slice(role_name.as_bytes());
+    out.push(b'"');
+    if peer.role == PeerRole::Learner {
+        out.extend_from_slice(br#","is_learner":true"#);
+    }
+    write_number(out, r#","id":"#, peer.id.0);
+    write_number(out, r#","store_id":"#, peer.store.0);
+    if let Some(role) = role {
+        write_number(out, r#","role":"#, role.into());
+    }
+    if peer.is_witness {
+        out.extend_from_slice(br#","is_witness":true"#);
+    }
+    out.push(b'}');
+}
+
+fn write_number(out: &mut Vec<u8>, before: &str, number: u64) {
+    out.extend_from_slice(before.as_bytes());
+    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+}
+
+fn write_key(out: &mut Vec<u8>, before: &str, key: &[u8]) {
+    let digit = |half: u8| b"0123456789ABCDEF"[usize::from(half)];
+    out.extend_from_slice(before.as_bytes());
+    out.push(b'"');
+    out.extend(key.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 0xf)]));
+    out.push(b'"');
 }
 
 #[cfg(test)]
 mod tests {
-    use super::RegionBody;
-    use scheduler::{Flow, Peer, PeerId, RegionEpoch, RegionId, RegionMeta, RegionView, StoreId};
+    use scheduler::{DownPeer, Flow, RegionEpoch, RegionId, RegionMeta, StoreId};
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn text_of(view: &RegionView) -> String {
+        let mut out = Vec::new();
+        write_region(&mut out, view);
+        String::from_utf8(out).unwrap()
+    }
+
+    #[test]
+    fn down_and_pending_peers_are_listed_and_a_missing_leader_is_not() {
+        let witness = Peer { is_witness: true, ..Peer::voter(PeerId(7), StoreId(2)) };
+        let mut view = RegionView::default();
+        view.meta.peers = vec![witness, Peer::voter(PeerId(8), StoreId(3))];
+        view.down = [7, 9].map(|peer| DownPeer { peer: PeerId(peer), seconds: 40 }).into();
+        view.pending = [7, 8].map(PeerId).into();
+        let region: Value = serde_json::from_str(&text_of(&view)).unwrap();
+        let witness = json!({"role_name": "Voter", "id": 7, "store_id": 2, "is_witness": true});
+        assert_eq!(region["down_peers"], json!([{"peer": witness, "down_seconds": 40}]));
+        assert_eq!(region["pending_peers"], json!([witness, {"role_name": "Voter", "id": 8, "store_id": 3}]));
+        assert_eq!(region.get("leader"), None);
+    }
 
     #[test]
     fn a_region_reads_as_recorded_of_tikv_pd() {
@@ -130,8 +146,7 @@ mod tests {
             cpu_percent: 7,
             ..Default::default()
         };
-        let mut text = serde_json::to_string(&RegionBody::from(&view)).unwrap();
-        text = text.replace("C3BD", "FD");
+        let text = text_of(&view).replace("C3BD", "FD");
         assert_eq!(
             text,
             "{\"id\":107,\"start_key\":\"7430303030370000FD\",\"end_key\":\"\",\

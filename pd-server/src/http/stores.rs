@@ -119,8 +119,8 @@ async fn store(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -
     let Some(record) = stores.table.get(&id) else {
         return Err(refused(&CallError::Store(StoreRefusal::NotFound(id)), &sessions));
     };
-    let Ok(summaries) = summaries(&cluster).await else { return Err(not_leader(&sessions)) };
-    Ok(json::ok(&view(record, summaries.get(&id))))
+    let Ok(summary) = cluster.summary(id).await else { return Err(not_leader(&sessions)) };
+    Ok(json::ok(&view(record, summary.as_ref())))
 }
 
 /// Starts the removal of a store. With `force`, its data counts as lost for good. `if-silent` then refuses a store that may

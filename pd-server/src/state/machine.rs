@@ -62,6 +62,8 @@ pub(crate) struct Machine {
     /// Writes since compaction last removed keys, and when that was.
     unswept_writes: usize,
     swept: Instant,
+    /// Nothing is left to remove before this revision.
+    swept_before: Revision,
 }
 
 impl Drop for Machine {
@@ -94,6 +96,7 @@ impl Machine {
                 synced: Instant::now(),
                 unswept_writes: 0,
                 swept: Instant::now(),
+                swept_before: Revision(0),
             },
             view,
         ))
@@ -269,6 +272,9 @@ impl Machine {
         let by_time = (idle.as_nanos() / SWEEP_KEY_TIME.as_nanos()) as usize;
         let by_writes = std::mem::take(&mut self.unswept_writes) * SWEEP_KEYS_PER_WRITE;
         let most = by_time.clamp(SWEEP_KEYS_MIN, SWEEP_KEYS_MAX).max(by_writes);
+        if compacted <= self.swept_before {
+            return Ok(());
+        }
         let mut batch = Batch::default();
         let mut removed = 0;
         // Position of the last write of each key in this round. The batch already removes all versions before it.
@@ -291,6 +297,8 @@ impl Machine {
         }
         if removed > 0 {
             self.tables.write(batch)?;
+        } else {
+            self.swept_before = compacted;
         }
         Ok(())
     }
@@ -353,6 +361,7 @@ impl StateMachine for Machine {
         self.space.write(&self.generations.path(next), || self.generations.put_in_force(next))?;
         let former = std::mem::replace(&mut self.generation, next);
         self.tables = Arc::new(tables);
+        self.swept_before = Revision(0);
         self.mark = mark;
         self.mark_pending = false;
         self.shared.replace(Arc::clone(&self.tables));

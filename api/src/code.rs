@@ -11,11 +11,11 @@ use utoipa::{PartialSchema, ToSchema};
 
 use crate::Severity;
 
-/// The word for a code that cannot be kept.
+/// Replaces a malformed code, or one beyond [`NEWER_MAX`].
 const UNKNOWN: &str = "UNKNOWN";
 /// Most codes of newer versions that this process keeps.
 const NEWER_MAX: usize = 64;
-/// These codes. They are kept until the process ends, so that a [`Code`] can be copied.
+/// Codes that only newer versions know. They are kept until the process ends, so that a [`Code`] can be copied.
 static NEWER: Mutex<Vec<&'static str>> = Mutex::new(Vec::new());
 /// Most bytes of such a code.
 const NEWER_BYTES_MAX: usize = 64;
@@ -174,7 +174,7 @@ codes! {
         "Start the stores that are down: they led these Regions. `pd-ctl region range-holes` lists the key ranges.";
     RegionSilent, "REGION_SILENT", Down,
         "A Region has no leader, although a majority of its stores sends heartbeats. Its keys can neither be read nor written.",
-        "15 to 23 min after this PD leader saw the store with the Region's leader restart or disappear, if no store has reported the Region since. Silence alone is no sign: an idle Region sends no heartbeat for hours.",
+        "15 to 23 min after this PD leader saw the store with the Region's leader restart or disappear, if no store has reported the Region since. Silence alone does not show a failure: an idle Region sends no heartbeat for hours.",
         "Read the logs of the stores that hold it (`pd-ctl why region ID` names them). Do its elections fail? Restart a store that hangs. If the Raft logs of most of its replicas are damaged, run `pd-ctl unsafe remove-failed-stores --auto-detect`.";
     RegionShort, "REGION_SHORT", Degraded,
         "Regions have fewer healthy replicas than the placement rule asks for.",
@@ -191,7 +191,7 @@ codes! {
     StoreUnreachable, "STORE_UNREACHABLE", Degraded,
         "A store sends heartbeats, but the leader cannot connect to the address that the store announces, and no replica on it has caught up. The store gets neither replicas nor leaders.",
         "20 s after the start of the store, if the leader reaches another store.",
-        "Start the store again with an `--advertise-addr` at which the others reach it, or open the way to that address.";
+        "Start the store again with an `--advertise-addr` at which the others reach it, or allow connections to that address.";
     PeerDown, "PEER_DOWN", Degraded,
         "Region leaders miss their peers on a store that itself sends heartbeats.",
         "When a Region leader reports it.",
@@ -285,7 +285,7 @@ codes! {
         "At once.",
         "Give roles to certificates in the section `security.roles` of each member. See [security.md](security.md#roles). In a closed test network, mute this check: `pd-ctl mute OPEN_ACCESS --for 7d`.";
     MembersEven, "MEMBERS_EVEN", Attention,
-        "The group has an even number of members. It survives no more failures than with one member less, and a learner may wait for another one.",
+        "The group has an even number of members. It survives no more failures than with one member less. A learner may stay a learner until one more member joins.",
         "At once. This is normal while the group grows or a member is replaced.",
         "Let one more member join (`--join`), or remove one.";
     ClockAhead, "CLOCK_AHEAD", Attention,

@@ -1,4 +1,4 @@
-//! A small HTML writer that escapes every value.
+//! Escapes text for HTML, and fills templates with text that is already escaped.
 
 use std::fmt::Write;
 

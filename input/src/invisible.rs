@@ -9,7 +9,7 @@ pub struct Invisible(char);
 impl fmt::Display for Invisible {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            ' ' => f.write_str("a space at its end"),
+            ' ' => f.write_str("a space at its start or end"),
             other => write!(f, "the invisible character U+{:04X}", u32::from(other)),
         }
     }
@@ -18,8 +18,9 @@ impl fmt::Display for Invisible {
 /// The first invisible character of a name or path. A normal space counts only at the beginning and at the end.
 #[must_use]
 pub fn invisible(text: &str) -> Option<Invisible> {
-    let at_end = [text.chars().next(), text.chars().next_back()].into_iter().flatten().find(|c| *c == ' ');
-    text.chars().find(|c| is_invisible(*c)).or(at_end).map(Invisible)
+    let outer_space =
+        [text.chars().next(), text.chars().next_back()].into_iter().flatten().find(|c| *c == ' ');
+    text.chars().find(|c| is_invisible(*c)).or(outer_space).map(Invisible)
 }
 
 fn is_invisible(c: char) -> bool {
@@ -47,7 +48,7 @@ mod tests {
         let named = |text: &str| invisible(text).unwrap().to_string();
         assert_eq!(named("data\u{a0}"), "the invisible character U+00A0");
         assert_eq!(named("pd\u{200b}1"), "the invisible character U+200B");
-        assert_eq!((named("data "), named(" data")), (named(" "), "a space at its end".to_owned()));
+        assert_eq!((named("data "), named(" data")), (named(" "), "a space at its start or end".to_owned()));
         assert_eq!(named("a\tb"), "the invisible character U+0009");
     }
 }

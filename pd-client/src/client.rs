@@ -181,9 +181,9 @@ impl Client {
         let mut attempts = Attempts::new(call, self.call_timeout);
         let deadline = attempts.deadline();
         let run = async {
-            let mut let_down = None;
+            let mut failed_leader = None;
             loop {
-                let lead = match self.discovery.find(let_down.as_ref()).await {
+                let lead = match self.discovery.find(failed_leader.as_ref()).await {
                     Ok(lead) => lead,
                     Err(failure) => {
                         attempts.again(failure).await?;
@@ -207,7 +207,7 @@ impl Client {
                     Ok(answer) => return Ok(answer),
                     Err(failure) => failure,
                 };
-                let_down = matches!(failure, AttemptFailure::NotLeader(_)).then_some(lead);
+                failed_leader = matches!(failure, AttemptFailure::NotLeader(_)).then_some(lead);
                 attempts.again(failure).await?;
             }
         };

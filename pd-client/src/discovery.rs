@@ -21,7 +21,7 @@ const GET_MEMBERS: &str = "GetMembers";
 /// A member that knows no current leader delays its answer by up to 800 ms. One that is silent for longer hangs.
 const ASK_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// If a member names the leader that has just failed, the others get this long to name another one.
-const SECOND_OPINION: Duration = Duration::from_millis(200);
+const WAIT_FOR_OTHER_MEMBERS: Duration = Duration::from_millis(200);
 /// Most addresses that are asked at once. A group has up to 5 members, some with two addresses, and the caller may name
 /// others.
 pub(crate) const ADDRESSES_MAX: usize = 32;
@@ -111,23 +111,23 @@ impl Discovery {
         self.channels.stub(&lead.address)
     }
 
-    /// Returns the known leader. After a failure of `let_down`, returns the leader that the members name now. This
+    /// Returns the known leader. After a failure of `failed_leader`, returns the leader that the members name now. This
     /// takes one round of requests at most. The caller pauses and repeats.
     pub async fn find(
         &self,
-        let_down: Option<&KnownLeader>,
+        failed_leader: Option<&KnownLeader>,
     ) -> std::result::Result<KnownLeader, AttemptFailure> {
-        if let Some(lead) = self.known_after(let_down) {
+        if let Some(lead) = self.known_after(failed_leader) {
             return Ok(lead);
         }
         let _turn = self.asking.lock().await;
-        if let Some(lead) = self.known_after(let_down) {
+        if let Some(lead) = self.known_after(failed_leader) {
             return Ok(lead);
         }
-        if let Some(lead) = let_down {
+        if let Some(lead) = failed_leader {
             self.channels.drop(&lead.address);
         }
-        self.ask_all(let_down).await
+        self.ask_all(failed_leader).await
     }
 
     /// Asks the members again, although no call has failed. Only an answer of the leader itself counts, because a
@@ -181,16 +181,16 @@ impl Discovery {
         Err(AttemptFailure::NotLeader(last))
     }
 
-    fn known_after(&self, let_down: Option<&KnownLeader>) -> Option<KnownLeader> {
+    fn known_after(&self, failed_leader: Option<&KnownLeader>) -> Option<KnownLeader> {
         let view = self.view.lock().unwrap_or_else(PoisonError::into_inner);
-        view.lead.clone().filter(|lead| let_down.is_none_or(|old| lead.round > old.round))
+        view.lead.clone().filter(|lead| failed_leader.is_none_or(|old| lead.round > old.round))
     }
 
-    /// Sends one round of requests. The first answer that names another leader than `let_down` decides. If there is
-    /// none, the result is `let_down` itself, provided that a member still names it.
+    /// Sends one round of requests. The first answer that names another leader than `failed_leader` decides. If there is
+    /// none, the result is `failed_leader` itself, provided that a member still names it.
     async fn ask_all(
         &self,
-        let_down: Option<&KnownLeader>,
+        failed_leader: Option<&KnownLeader>,
     ) -> std::result::Result<KnownLeader, AttemptFailure> {
         let mut asked = self.ask(&self.addresses());
         let mut same_again: Option<(Leader, Address, Vec<Member>)> = None;
@@ -209,11 +209,11 @@ impl Discovery {
                 last = format!("{address} knows no leader");
                 continue;
             };
-            if let_down.is_none_or(|old| old.leader.member_id != leader.member_id) {
+            if failed_leader.is_none_or(|old| old.leader.member_id != leader.member_id) {
                 return Ok(self.remember(leader, at, &answer.members));
             }
             if same_again.is_none() {
-                settle_by = settle_by.min(Instant::now() + SECOND_OPINION);
+                settle_by = settle_by.min(Instant::now() + WAIT_FOR_OTHER_MEMBERS);
             }
             same_again = Some((leader, at, answer.members));
         }

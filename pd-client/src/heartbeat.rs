@@ -93,9 +93,9 @@ struct Keeper {
 impl Keeper {
     async fn run(self) {
         let mut backoff = Backoff::new();
-        let mut let_down: Option<KnownLeader> = None;
+        let mut failed_leader: Option<KnownLeader> = None;
         while !self.sender.is_closed() {
-            match self.discovery.find(let_down.as_ref()).await {
+            match self.discovery.find(failed_leader.as_ref()).await {
                 Ok(lead) => {
                     let mut answered = false;
                     match self.one_stream(&lead, &mut answered).await {
@@ -110,7 +110,7 @@ impl Keeper {
                     if answered {
                         backoff.reset();
                     }
-                    let_down = Some(lead);
+                    failed_leader = Some(lead);
                 }
                 Err(AttemptFailure::NotLeader(why) | AttemptFailure::Busy(why)) => {
                     tracing::debug!(why, "no leader for the heartbeat stream yet");

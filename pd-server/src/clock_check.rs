@@ -54,7 +54,7 @@ impl Facts {
 
     /// Returns a reason to doubt the clock at the start from a snapshot. A clock that is behind the snapshot would repeat
     /// timestamps that were given out after it.
-    pub(crate) fn doubt_behind(now_ns: u64, bound_ns: u64) -> Option<String> {
+    pub(crate) fn warning_if_behind(now_ns: u64, bound_ns: u64) -> Option<String> {
         let behind = Duration::from_nanos(bound_ns.saturating_sub(now_ns));
         (behind > BEHIND_MAX).then(|| {
             format!("the snapshot has timestamps {} ahead of what the wall clock shows now", rounded(behind))

@@ -26,25 +26,25 @@ const STOP_MAX: Duration = Duration::from_millis(500);
 
 /// How long a removed member still answers. A client that asked it for its own removal waits for the answer. Clients
 /// that know only this member learn the addresses of the others.
-const FAREWELL: Duration = Duration::from_secs(3);
+const SERVE_AFTER_REMOVAL: Duration = Duration::from_secs(3);
 
 /// Exit code of a member that must not be started again unchanged, because its folder is refused for good (EX_CONFIG of
 /// sysexits.h). A service manager can be configured not to restart after this code.
-const STAY_AWAY: u8 = 78;
+const EXIT_NO_RESTART: u8 = 78;
 
 /// This member can no longer take part in its group. The reason is a refusal or lost entries, not a confirmed removal.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct Over(String);
+struct MembershipEnded(String);
 
 fn main() -> ExitCode {
     allocator::set_up();
     let flags = Flags::of_process();
     if flags.version {
-        return answer(&format!("pd-server {OWN_VERSION}\nspeaks as {COMPATIBLE_VERSION}"));
+        return print_and_exit(&format!("pd-server {OWN_VERSION}\nspeaks as {COMPATIBLE_VERSION}"));
     }
     if let Some(kind) = flags.generate {
-        return answer(&kind.text(Flags::command().version(OWN_VERSION)));
+        return print_and_exit(&kind.text(Flags::command().version(OWN_VERSION)));
     }
     let config = match Config::load(&flags) {
         Ok(config) => config,
@@ -55,7 +55,9 @@ fn main() -> ExitCode {
     };
     if flags.config_check {
         let without_effect = named(&config.without_effect);
-        return answer(&format!("the configuration is good; known, without effect: {without_effect}"));
+        return print_and_exit(&format!(
+            "the configuration is good; known, without effect: {without_effect}"
+        ));
     }
     redaction::choose(config.redaction);
     match logging::start(&config.log).map_err(anyhow::Error::from).and_then(|()| run(config)) {
@@ -66,13 +68,17 @@ fn main() -> ExitCode {
             error!(reason = format!("{reason:#}"), "pd-server ends");
             say(&format!("{reason:#}"));
             let is_refused = reason.downcast_ref::<StartError>().is_some_and(StartError::is_final);
-            if is_refused || reason.is::<Over>() { ExitCode::from(STAY_AWAY) } else { ExitCode::FAILURE }
+            if is_refused || reason.is::<MembershipEnded>() {
+                ExitCode::from(EXIT_NO_RESTART)
+            } else {
+                ExitCode::FAILURE
+            }
         }
     }
 }
 
 /// Prints the requested text.
-fn answer(text: &str) -> ExitCode {
+fn print_and_exit(text: &str) -> ExitCode {
     match writeln!(std::io::stdout(), "{text}") {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -136,7 +142,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
         served = &mut serving => served,
         reported = &mut membership_end => {
             if matches!(reported.reason, MembershipEndReason::Removed(_)) {
-                sleep(FAREWELL).await;
+                sleep(SERVE_AFTER_REMOVAL).await;
             }
             farewell = Some(reported);
             stop.cancel();
@@ -165,7 +171,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
         // again.
         Some(MembershipEnd {
             text,
-            reason: MembershipEndReason::Removed(RemovalSource::ByState | RemovalSource::ByFarewell),
+            reason: MembershipEndReason::Removed(RemovalSource::ByState | RemovalSource::ByLeader),
         }) => {
             say(&text);
             info!("{text}");
@@ -175,7 +181,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
             text,
             reason: MembershipEndReason::Removed(RemovalSource::ByRefusal) | MembershipEndReason::EntriesLost,
         }) => {
-            return Err(Over(text).into());
+            return Err(MembershipEnded(text).into());
         }
         None => {}
     }

@@ -336,7 +336,7 @@ async fn restored(config: &Config, clock: &WallClock) -> Result<Option<Arc<Resto
         );
         return Err(io::Error::new(io::ErrorKind::InvalidInput, reason).into());
     }
-    match Facts::doubt_behind(clock.now_ns(), found.bound_ns).filter(|_| !config.accept_clock) {
+    match Facts::warning_if_behind(clock.now_ns(), found.bound_ns).filter(|_| !config.accept_clock) {
         Some(doubt) => Err(StartError::Clock(doubt)),
         None => Ok(Some(Arc::new(found))),
     }

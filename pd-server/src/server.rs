@@ -181,7 +181,7 @@ pub async fn run(pd: Arc<Pd>, listeners: Listeners, stop: CancellationToken) -> 
     }
     let api = http::routes(&app);
     let page = page::start(&app, &api, &stop)?;
-    let router = http::forgive_slashes(api.merge(page));
+    let router = http::accept_double_slashes(api.merge(page));
     let services = Some(Services::new(&app));
     let front = Front {
         services,

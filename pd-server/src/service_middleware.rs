@@ -196,7 +196,7 @@ impl ServiceMiddleware {
         let follow = async {
             loop {
                 written.borrow_and_update();
-                let read = self.read_anew().await;
+                let read = self.reload().await;
                 if let Err(error) = &read {
                     warn!(%error, "the service-middleware configuration cannot be read; the last one stays in force");
                 }
@@ -254,13 +254,13 @@ impl ServiceMiddleware {
             let value = serde_json::to_vec(&config).map_err(|error| KvError::Storage(error.to_string()))?;
             let put = Txn::of(vec![Op::put(key, value)]).when(unchanged);
             if self.0.kv.txn(term, put).await?.succeeded {
-                return Ok(self.read_anew().await?);
+                return Ok(self.reload().await?);
             }
         }
         Err(MiddlewareError::Contended)
     }
 
-    async fn read_anew(&self) -> Result<(), KvError> {
+    async fn reload(&self) -> Result<(), KvError> {
         let middleware = self.clone();
         self.0.kv.off_thread(move |_| middleware.refresh()).await
     }

@@ -61,10 +61,10 @@ enum Refusal {
 /// Creates and removes peers until dropped.
 pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client, creations: mpsc::Receiver<Creation>) {
     // Both loops run concurrently, because creations and removals must not wait for a PD that does not answer.
-    tokio::join!(births_and_deaths(&core, creations), doubts(&core, &pd));
+    tokio::join!(create_and_remove_peers(&core, creations), check_doubtful_peers(&core, &pd));
 }
 
-async fn births_and_deaths(core: &Arc<StoreCore>, mut creations: mpsc::Receiver<Creation>) {
+async fn create_and_remove_peers(core: &Arc<StoreCore>, mut creations: mpsc::Receiver<Creation>) {
     loop {
         tokio::select! {
             creation = creations.recv() => {
@@ -73,7 +73,7 @@ async fn births_and_deaths(core: &Arc<StoreCore>, mut creations: mpsc::Receiver<
                     error!(store = %core.id, %error, "a peer could not be created");
                 }
             }
-            () = core.signals.to_remove.rung() => remove_marked(core).await,
+            () = core.signals.to_remove.wait_for_added() => remove_marked(core).await,
         }
     }
 }
@@ -90,12 +90,13 @@ async fn remove_marked(core: &Arc<StoreCore>) {
     }
 }
 
-async fn doubts(core: &StoreCore, pd: &pd_client::Client) {
+async fn check_doubtful_peers(core: &StoreCore, pd: &pd_client::Client) {
     let mut leaderless = HashMap::new();
     loop {
         // Signals that arrive in the pause are handled after it, so that many messages cause only one request to PD.
         tokio::time::sleep(ASK_PAUSE).await;
-        let mut regions = match tokio::time::timeout(STALE_LOOK, core.signals.doubtful.rung()).await {
+        let mut regions = match tokio::time::timeout(STALE_LOOK, core.signals.doubtful.wait_for_added()).await
+        {
             Ok(()) => core.signals.doubtful.take(),
             Err(_) => Vec::new(),
         };

@@ -12,19 +12,19 @@ use crate::RegionId;
 #[derive(Default)]
 pub struct Marked {
     regions: Mutex<HashSet<RegionId>>,
-    bell: Notify,
+    added: Notify,
 }
 
 impl Marked {
     pub fn add(&self, region: RegionId) {
         self.regions.lock().insert(region);
-        self.bell.notify_one();
+        self.added.notify_one();
     }
 
     /// Adds several Regions with one notification.
     pub fn add_all(&self, regions: impl IntoIterator<Item = RegionId>) {
         self.regions.lock().extend(regions);
-        self.bell.notify_one();
+        self.added.notify_one();
     }
 
     /// Removes all Regions from the set and returns them.
@@ -33,8 +33,8 @@ impl Marked {
     }
 
     /// Waits until a Region was added since the last call. Only one task can wait at a time.
-    pub async fn rung(&self) {
-        self.bell.notified().await;
+    pub async fn wait_for_added(&self) {
+        self.added.notified().await;
     }
 }
 

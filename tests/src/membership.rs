@@ -12,7 +12,7 @@ use crate::cluster::http::get_json;
 use crate::cluster::{Cluster, TIMEOUT, eventually};
 
 /// Exit code of a member that must not be restarted without a change.
-pub const STAY_AWAY: i32 = 78;
+pub const EXIT_NO_RESTART: i32 = 78;
 
 /// Attempts of a part of a test when the leader changes meanwhile.
 const TRIES: usize = 5;

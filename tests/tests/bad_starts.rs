@@ -15,7 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tests::cluster::{Cluster, Member, Setup, TIMEOUT, binaries, eventually, http, ports};
 
 /// Exit code if a data folder is refused for good.
-const STAY_AWAY: i32 = 78;
+const EXIT_NO_RESTART: i32 = 78;
 /// A folder that nobody can create, not even root.
 const READ_ONLY: &str = "/sys/read-only";
 
@@ -94,7 +94,7 @@ fn an_error_that_cannot_be_printed_still_has_its_exit_code() -> Result<()> {
     let missing =
         vec!["--config".to_string(), folder.path().join("missing.toml").to_string_lossy().into_owned()];
     for (program, arguments, code) in [
-        (&pd, &refused, STAY_AWAY),
+        (&pd, &refused, EXIT_NO_RESTART),
         (&pd, &check, 1),
         (&pd, &missing, 1),
         (&store, &check, 1),
@@ -146,7 +146,7 @@ async fn a_damaged_log_is_refused_for_good() -> Result<()> {
     bytes[middle..][..16].fill(0xa5);
     std::fs::write(&log, bytes)?;
     let output = finish(Command::new(&program).args(&arguments).current_dir(folder.path()))?;
-    ensure!(output.status.code() == Some(STAY_AWAY), "ended with {}", output.status);
+    ensure!(output.status.code() == Some(EXIT_NO_RESTART), "ended with {}", output.status);
     refused(&output, &["damaged", "pd-ctl member delete", "--join"])
 }
 

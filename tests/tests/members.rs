@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use hyper::{Method, StatusCode};
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
-use tests::membership::{STAY_AWAY, ends, group_is, join, leader, leader_url};
+use tests::membership::{EXIT_NO_RESTART, ends, group_is, join, leader, leader_url};
 use tests::timestamp_clients::TimestampClients;
 
 const CLIENTS: usize = 4;
@@ -97,10 +97,10 @@ async fn members_come_and_go_under_load() -> Result<()> {
     // The removed member starts again. It learns of its removal from the others and records it. The group is not
     // affected.
     cluster.member(third).start()?;
-    ends(&mut cluster, third, STAY_AWAY, &["was removed from its group"])?;
+    ends(&mut cluster, third, EXIT_NO_RESTART, &["was removed from its group"])?;
     for _ in 0..2 {
         cluster.member(third).start()?;
-        ends(&mut cluster, third, STAY_AWAY, &["start it with an empty --data-dir and --join"])?;
+        ends(&mut cluster, third, EXIT_NO_RESTART, &["start it with an empty --data-dir and --join"])?;
     }
     group_is(&cluster, &["pd-1", "pd-2", "pd-3"], &[]).await?;
     clients.further(ANSWERS_A_STEP).await?;

@@ -23,7 +23,7 @@ const NEEDS_TLS: &str = "this port serves TLS only: use https:// and a client ce
 /// only ended, they would report a broken network.
 const NEEDS_PLAIN_TEXT: &str = "this port serves plain text only: use http://\n";
 /// Longest time for a refused client to read its answer, and most bytes of its request that are read meanwhile.
-const FAREWELL_MAX: Duration = Duration::from_secs(2);
+const CLOSED_WITHIN: Duration = Duration::from_secs(2);
 const REQUEST_BYTES_MAX: u64 = 1 << 20;
 
 /// Why a connection is not served.
@@ -135,7 +135,7 @@ async fn close(mut stream: TcpStream) {
         tokio::io::copy(&mut request, &mut tokio::io::sink()).await
     };
     // An error means that the client has closed the connection itself.
-    let _ = timeout(FAREWELL_MAX, ended).await;
+    let _ = timeout(CLOSED_WITHIN, ended).await;
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ pub(super) async fn serve(
     let mut server =
         Server { discovery, waiting, pending: Batch::default(), highest: None, silence, max_wait: silence };
     let mut backoff = Backoff::new();
-    let mut let_down: Option<KnownLeader> = None;
+    let mut failed_leader: Option<KnownLeader> = None;
     loop {
         server.pending.drop_abandoned();
         server.pending.fill(&mut server.waiting);
@@ -39,11 +39,11 @@ pub(super) async fn serve(
             }
             continue;
         }
-        let failure = match server.discovery.find(let_down.as_ref()).await {
+        let failure = match server.discovery.find(failed_leader.as_ref()).await {
             Ok(lead) => {
                 let mut answered = false;
                 let end = server.one_stream(&lead, &mut answered).await;
-                let_down = Some(lead);
+                failed_leader = Some(lead);
                 if answered {
                     backoff.reset();
                 }

@@ -115,7 +115,7 @@ impl AccessControl {
         let follow = async {
             loop {
                 let writes = *written.borrow_and_update();
-                let has_failed = match self.read_anew().await {
+                let has_failed = match self.reload().await {
                     Ok(()) => {
                         self.0.writes_seen.store(writes, Release);
                         false
@@ -295,13 +295,13 @@ impl AccessControl {
             };
             let put = Txn::of(vec![Op::put(key, users.encode()?)]).when(unchanged);
             if self.0.kv.txn(term, put).await?.succeeded {
-                return Ok(self.read_anew().await?);
+                return Ok(self.reload().await?);
             }
         }
         Err(UsersError::Contended)
     }
 
-    async fn read_anew(&self) -> Result<(), KvError> {
+    async fn reload(&self) -> Result<(), KvError> {
         let access = self.clone();
         self.0.kv.off_thread(move |_| access.refresh()).await
     }

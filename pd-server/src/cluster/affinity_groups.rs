@@ -70,7 +70,7 @@ impl Cluster {
         let (mut regions, mut gathered) = (0, 0);
         for range in ranges {
             let mut pass = RegionScan::new(&range.start_key, &range.end_key);
-            pass.rest(self.regions().reported(), |region| {
+            pass.visit_remaining(self.regions().reported(), |region| {
                 if range.contains(&region.start_key(), &region.end_key()) {
                     regions += 1;
                     gathered += u64::from(is_gathered(region, stores));

@@ -286,7 +286,7 @@ impl DrLeader {
             }
             goes_on
         };
-        RegionScan::new(b"", b"").rest(regions, look).await;
+        RegionScan::new(b"", b"").visit_remaining(regions, look).await;
         end.is_none()
     }
 

@@ -135,7 +135,7 @@ impl LeaderSession {
         self.cluster.load_full().ok_or(NotBootstrapped)
     }
 
-    /// Lets an answer leave if this member still leads in this term. Call it after the state was read. A lease that
+    /// Confirms an answer if this member still leads in this term. Call it after the state was read. A lease that
     /// lapsed for a moment can come back within [`HOLD_MAX`].
     pub fn confirm<T>(&self, answer: T) -> impl Future<Output = Result<Confirmed<T>, NotLeader>> {
         self.pd.leadership.confirm(self.term, answer)
@@ -189,9 +189,9 @@ impl LeaderSession {
         by: &str,
         edit: impl Fn(&mut Draft) -> Result<(), SettingError>,
     ) -> Result<Arc<Settings>, ConfigChangeError> {
-        let settings = self.pd.online.change(self.term, by, self.judged(edit)).await?;
+        let settings = self.pd.online.change(self.term, by, self.with_store_checks(edit)).await?;
         if let Some(cluster) = self.cluster.load_full() {
-            cluster.reconfigured().await;
+            cluster.apply_configuration().await;
         }
         Ok(settings)
     }
@@ -201,11 +201,11 @@ impl LeaderSession {
         &self,
         edit: impl Fn(&mut Draft) -> Result<(), SettingError>,
     ) -> Result<Settings, ConfigChangeError> {
-        self.pd.online.try_out(self.judged(edit)).await
+        self.pd.online.try_out(self.with_store_checks(edit)).await
     }
 
     /// Adds the checks that depend on the stores.
-    fn judged(
+    fn with_store_checks(
         &self,
         edit: impl Fn(&mut Draft) -> Result<(), SettingError>,
     ) -> impl Fn(&mut Draft) -> Result<(), SettingError> {
@@ -225,7 +225,7 @@ impl LeaderSession {
     pub async fn raise_ids(&self, to: u64, conditions: Vec<Compare>) -> Result<TxnResult, IdError> {
         let done = self.pd.ids.raise(self.term, to, conditions).await?;
         if done.succeeded {
-            // The planner has IDs in stock, which the tool may have used. This fails only if the planner has ended.
+            // The planner holds reserved IDs, which the tool may have used. This fails only if the planner has ended.
             if let Ok(cluster) = self.cluster() {
                 let _ = cluster.plan(move |planner, _| planner.use_ids_above(to)).await;
             }
@@ -387,11 +387,11 @@ async fn follow(pd: Arc<Pd>, metrics: Arc<Metrics>, sessions: Arc<Published>, st
             let is_current = session.term == state.term && session.cluster_id == pd.cluster_id();
             (session.term, is_current, session.over.clone())
         });
-        let stands = running
+        let is_valid = running
             .as_ref()
             .is_some_and(|(_, is_current, over)| state.ready && *is_current && !over.is_cancelled());
         let mut retry = None;
-        if !stands {
+        if !is_valid {
             if let Some((term, _, over)) = &running {
                 // If `over` is already cancelled here, the owner's thread has cancelled it.
                 if over.is_cancelled() {

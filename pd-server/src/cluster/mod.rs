@@ -63,7 +63,7 @@ pub use leader_session::{BootstrapError, LeaderSession, LeaderSessions, NotBoots
 pub use load::{LoadView, QueueDepth};
 pub use min_resolved::MinResolvedView;
 pub use node_states::prepared_bytes;
-pub use operator_log::{OperatorCounts, OperatorStory};
+pub use operator_log::{OperatorCounts, OperatorLogView};
 pub use operators::{OperatorRecord, OperatorStatus};
 pub use placement_rules::RuleChangeError;
 pub use planner_queries::{KnownStore, PlannerQueries};
@@ -107,7 +107,7 @@ use stores::StoreRecords;
 #[derive(Debug)]
 pub struct Stores {
     pub table: Arc<StoreTable>,
-    /// Comes only from the configuration.
+    /// The item `cluster-version` of the stored configuration.
     pub cluster_version: Version,
 }
 
@@ -227,7 +227,7 @@ impl Cluster {
         let following =
             follow_configuration(requests.clone(), Arc::clone(&rules), Arc::clone(&labels), changes);
         tokio::spawn(over.clone().run_until_cancelled_owned(following));
-        tokio::spawn(over.clone().run_until_cancelled_owned(Arc::clone(&labels).keep_up()));
+        tokio::spawn(over.clone().run_until_cancelled_owned(Arc::clone(&labels).maintain()));
         let reach = Reachability::default();
         let followed = reach.clone().follow(Arc::clone(&stores), requests.clone());
         tokio::spawn(over.clone().run_until_cancelled_owned(followed));
@@ -282,7 +282,7 @@ impl Cluster {
     }
 
     /// Returns once the owner uses the configuration that was read last, or once the leader term is over.
-    pub async fn reconfigured(&self) {
+    pub async fn apply_configuration(&self) {
         self.rules.follow_configuration().await;
         self.labels.follow_configuration().await;
         let (done, answer) = oneshot::channel();
@@ -338,7 +338,7 @@ impl Cluster {
     }
 
     /// The newest lines of the operator log, and the number of operators in the last hour.
-    pub async fn operator_log(&self) -> Result<OperatorStory, CallError> {
+    pub async fn operator_log(&self) -> Result<OperatorLogView, CallError> {
         self.ask(Request::OperatorLog).await
     }
 

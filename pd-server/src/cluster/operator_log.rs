@@ -37,7 +37,7 @@ pub struct OperatorLog {
 
 /// A copy of the log for callers.
 #[derive(Debug)]
-pub struct OperatorStory {
+pub struct OperatorLogView {
     /// Oldest first.
     pub lines: Vec<OperatorEvent>,
     /// Operators of the last hour by kind. Kinds without operators are missing.
@@ -103,7 +103,7 @@ impl OperatorLog {
         self.kept.push_back(event);
     }
 
-    pub fn story(&self, now: Time) -> OperatorStory {
+    pub fn view(&self, now: Time) -> OperatorLogView {
         let rate = |(kind, [begun, finished, broken_off]): (&OperatorKind, &[LastHour; 3])| {
             let total = |hour: &LastHour| hour.total(now);
             let (begun, finished, broken_off) = (total(begun), total(finished), total(broken_off));
@@ -111,7 +111,7 @@ impl OperatorLog {
         };
         let rates =
             self.hour.iter().map(rate).filter(|rate| rate.begun + rate.finished + rate.broken_off > 0);
-        OperatorStory { lines: self.kept.iter().cloned().collect(), rates: rates.collect() }
+        OperatorLogView { lines: self.kept.iter().cloned().collect(), rates: rates.collect() }
     }
 
     fn count(&mut self, event: &OperatorEvent) {
@@ -296,9 +296,9 @@ mod tests {
         log.write(event(1, 61_000, OperatorChange::Finished));
         log.write(event(2, 62_000, ended));
         let rate = |begun| OperatorCounts { kind: OperatorKind::Admin, begun, finished: 1, broken_off: 1 };
-        assert_eq!(log.story(Time(62_000)).rates, [rate(2)]);
-        assert_eq!(log.story(Time(3_600_000)).rates, [rate(1)], "the first minute is an hour ago");
-        assert!(log.story(Time(3_700_000)).rates.is_empty());
-        assert_eq!(log.story(Time(3_700_000)).lines.len(), 4);
+        assert_eq!(log.view(Time(62_000)).rates, [rate(2)]);
+        assert_eq!(log.view(Time(3_600_000)).rates, [rate(1)], "the first minute is an hour ago");
+        assert!(log.view(Time(3_700_000)).rates.is_empty());
+        assert_eq!(log.view(Time(3_700_000)).lines.len(), 4);
     }
 }

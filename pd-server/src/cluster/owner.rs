@@ -290,7 +290,7 @@ impl Owner {
                     reply.send(ids.filter_map(|id| self.planner.store_summary(now, StoreId(*id))).collect());
             }
             Request::OperatorLog(reply) => {
-                let _ = reply.send(self.operators.story(now));
+                let _ = reply.send(self.operators.view(now));
             }
             Request::StoreWritten(result) => self.store_written(result),
             Request::MinResolvedWritten { ts, result } => {
@@ -503,7 +503,7 @@ impl Owner {
     fn keep_records(&mut self) {
         let (planner, now) = (&self.planner, self.now());
         let is_silent = |id| planner.store_summary(now, StoreId(id)).is_some_and(|s| s.health.is_silent());
-        for id in self.records.fallen_silent(guarded_ns(&self.wall), is_silent) {
+        for id in self.records.newly_silent(guarded_ns(&self.wall), is_silent) {
             self.writes.push(StoreChange::Heartbeat(id));
         }
     }

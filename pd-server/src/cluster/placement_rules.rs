@@ -186,7 +186,7 @@ impl PlacementRuleOwner {
             // Only groups have changed, so the default rule still follows from the configuration.
             after.forget_rules();
         }
-        if let Some(text) = after.outgrown(&before) {
+        if let Some(text) = after.exceeded_limit(&before) {
             return Err(RuleChangeError::TooLarge(text));
         }
         self.check(settings, &before, &after).await?;

@@ -231,7 +231,7 @@ impl Cluster {
             }
             true
         };
-        scan.rest(self.regions().reported(), look).await;
+        scan.visit_remaining(self.regions().reported(), look).await;
         lost
     }
 
@@ -244,7 +244,7 @@ impl Cluster {
     ) -> Result<(Vec<u64>, RecoveryRequest), RecoveryRefusal> {
         let (lost, stores) = self.divide_stores(order).await?;
         // The planner halts first, so that it does not replace the replicas on these stores yet.
-        self.reconfigured().await;
+        self.apply_configuration().await;
         for id in &lost {
             self.give_up_store(*id, author.clone()).await?;
         }
@@ -341,5 +341,5 @@ async fn recover(
         }
     }
     cluster.recovery.is_running.store(false, Ordering::Release);
-    cluster.reconfigured().await;
+    cluster.apply_configuration().await;
 }

@@ -53,7 +53,7 @@ const KINDS: [(&str, RegionKind); 9] = [
 pub async fn count_kinds(cluster: &Cluster, placement: &Arc<Placement>) -> Vec<(&'static str, u64)> {
     let mut counts = KINDS.map(|(name, kind)| (name, kind.select(cluster, placement), 0));
     let mut pass = RegionScan::new(&[], &[]);
-    pass.rest(cluster.regions().reported(), |region| {
+    pass.visit_remaining(cluster.regions().reported(), |region| {
         for (_, select, count) in &mut counts {
             *count += u64::from(select(region));
         }

@@ -136,7 +136,7 @@ impl RegionLabelOwner {
     }
 
     /// Ends labels when their time is over, and records choices of the planner. Runs as long as the leader term.
-    pub async fn keep_up(self: Arc<Self>) {
+    pub async fn maintain(self: Arc<Self>) {
         let mut look = tokio::time::interval(LOOK);
         loop {
             look.tick().await;
@@ -166,7 +166,7 @@ impl RegionLabelOwner {
         if self.present().key_mode == key_mode(&self.online) {
             return;
         }
-        // If this fails, `keep_up` tries again.
+        // If this fails, `maintain` tries again.
         changing.is_followed = false;
         if let Err(error) = self.follow(&mut changing).await {
             warn!(%error, "the label rules of keyspaces do not follow key-type yet");
@@ -208,7 +208,7 @@ impl RegionLabelOwner {
                     rule.check_encoding()?;
                 }
             }
-            if let Some(text) = after.outgrown(&before) {
+            if let Some(text) = after.exceeded_limit(&before) {
                 return Err(RuleChangeError::TooLarge(text));
             }
             let present = self.compile(&after, &changing).await?;

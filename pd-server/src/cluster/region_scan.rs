@@ -50,7 +50,11 @@ impl RegionScan {
     }
 
     /// Visits all remaining Regions, with pauses for other tasks. `look` returns false to stop.
-    pub async fn rest(&mut self, reader: &RegionReader, mut look: impl FnMut(&RegionRef<'_>) -> bool) {
+    pub async fn visit_remaining(
+        &mut self,
+        reader: &RegionReader,
+        mut look: impl FnMut(&RegionRef<'_>) -> bool,
+    ) {
         let (mut goes_on, mut place) = (true, None);
         while goes_on && self.page(reader, |region| goes_on = goes_on && look(region)) {
             if self.pages.is_multiple_of(PAGES_PER_TURN) {
@@ -105,7 +109,7 @@ mod tests {
             true
         };
         let mut long = RegionScan::new(&[], &[]);
-        let mut waiting = std::pin::pin!(long.rest(&reader, look));
+        let mut waiting = std::pin::pin!(long.visit_remaining(&reader, look));
         for _ in 0..10 {
             assert!(futures::poll!(waiting.as_mut()).is_pending());
         }
@@ -115,7 +119,7 @@ mod tests {
             short += 1;
             true
         };
-        RegionScan::new(&5_u64.to_be_bytes(), &9_u64.to_be_bytes()).rest(&reader, count).await;
+        RegionScan::new(&5_u64.to_be_bytes(), &9_u64.to_be_bytes()).visit_remaining(&reader, count).await;
         assert_eq!(short, 4);
         drop(places);
         waiting.await;

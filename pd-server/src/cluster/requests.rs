@@ -8,7 +8,7 @@ use scheduler::{
 use tokio::sync::{mpsc, oneshot};
 
 use super::min_resolved::MinResolvedView;
-use super::operator_log::OperatorStory;
+use super::operator_log::OperatorLogView;
 use super::operators::OperatorRecord;
 use super::store_changes::StoreChange;
 use super::store_refusal::StoreRefusal;
@@ -116,7 +116,7 @@ pub enum Request {
     /// The planner's data about all stores.
     Summaries(oneshot::Sender<Vec<StoreSummary>>),
     /// The newest lines of the operator log, oldest first.
-    OperatorLog(oneshot::Sender<OperatorStory>),
+    OperatorLog(oneshot::Sender<OperatorLogView>),
     /// Result of a background task: the record is written. `false` means that the configuration changed meanwhile.
     StoreWritten(Result<bool, KvError>),
     /// Result of a background task that wrote the minimum of the resolved timestamps.

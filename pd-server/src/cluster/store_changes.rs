@@ -106,7 +106,7 @@ impl RecordChange {
     }
 
     /// The store that is removed for good by this change.
-    fn goes(&self) -> Option<u64> {
+    fn removed_store(&self) -> Option<u64> {
         let meta = self.meta()?;
         (meta.node_state() == metapb::NodeState::Removed).then_some(meta.id)
     }
@@ -119,7 +119,7 @@ impl RecordChange {
             Self::Weights(id, wanted) => return wanted.puts(keys, *id),
         };
         let weights = self
-            .goes()
+            .removed_store()
             .map(|id| [keys.store_leader_weight(id), keys.store_region_weight(id)].map(Op::delete));
         [record].into_iter().chain(weights.into_iter().flatten()).collect()
     }
@@ -232,7 +232,7 @@ impl StoreChanges {
         let proposal = Proposal {
             ops: decided.change.ops(keys),
             raise: version.filter(|version| version != records.cluster_version()),
-            gone: decided.change.goes(),
+            gone: decided.change.removed_store(),
         };
         self.in_flight = Some(decided);
         Some(proposal)
@@ -294,7 +294,8 @@ impl StoreChanges {
                 None
             }
             Err(error) => {
-                if let (RecordChange::Record(_), Some(id)) = (&decided.change, decided.change.goes()) {
+                if let (RecordChange::Record(_), Some(id)) = (&decided.change, decided.change.removed_store())
+                {
                     records.tombstone_failed(id, now_ns, error.to_string());
                 }
                 answer(decided.by, Err(error.into()));

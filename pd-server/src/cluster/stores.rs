@@ -339,7 +339,7 @@ impl StoreRecords {
     /// Returns silent stores whose last heartbeat is not stored yet. The planner knows which stores are silent. A leader with a wrong clock may have stored
     /// a heartbeat time in the future. Such a time is replaced by the current time, because each later leader would
     /// think that the store had just sent a heartbeat.
-    pub fn fallen_silent(&mut self, now_ns: i64, is_silent: impl Fn(u64) -> bool) -> Vec<u64> {
+    pub fn newly_silent(&mut self, now_ns: i64, is_silent: impl Fn(u64) -> bool) -> Vec<u64> {
         self.forget_the_future(now_ns);
         let to_keep = self.table.keys().copied().filter(|id| self.heartbeat_to_keep(*id).is_some());
         to_keep.filter(|id| is_silent(*id)).collect()

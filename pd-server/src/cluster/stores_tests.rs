@@ -143,17 +143,17 @@ fn heartbeats_are_written_rarely_and_silence_is_seen() {
     // Not every heartbeat is stored. The last one before a silence is stored once.
     records.heartbeat(step + 4 * second, stats()).unwrap();
     assert_eq!(
-        (records.heartbeat_to_keep(1), records.fallen_silent(step + 60 * second, |_| true)),
+        (records.heartbeat_to_keep(1), records.newly_silent(step + 60 * second, |_| true)),
         (None, Vec::new())
     );
     let last = step + 10 * second;
     records.heartbeat(last, stats()).unwrap();
-    assert_eq!(records.fallen_silent(last + 20 * second, |_| false), Vec::<u64>::new());
-    assert_eq!(records.fallen_silent(last + 21 * second, |_| true), [1]);
+    assert_eq!(records.newly_silent(last + 20 * second, |_| false), Vec::<u64>::new());
+    assert_eq!(records.newly_silent(last + 21 * second, |_| true), [1]);
     let meta = records.heartbeat_to_keep(1).unwrap();
     assert_eq!(meta.last_heartbeat, last);
     records.install(meta);
-    assert_eq!(records.fallen_silent(last + 600 * second, |_| true), Vec::<u64>::new());
+    assert_eq!(records.newly_silent(last + 600 * second, |_| true), Vec::<u64>::new());
 }
 
 #[test]
@@ -168,13 +168,13 @@ fn a_heartbeat_on_record_from_the_future_is_corrected_once() {
     assert_eq!(heard.heartbeat_to_keep(1).unwrap().last_heartbeat, hour);
     // The store is silent: the current time is stored as its last heartbeat, and the next leader reads that.
     let mut silent = of();
-    assert_eq!(silent.fallen_silent(hour, |_| false), Vec::<u64>::new());
+    assert_eq!(silent.newly_silent(hour, |_| false), Vec::<u64>::new());
     let later = hour + 21 * 1_000_000_000;
-    assert_eq!(silent.fallen_silent(later, |_| true), [1]);
+    assert_eq!(silent.newly_silent(later, |_| true), [1]);
     let kept = silent.heartbeat_to_keep(1).unwrap();
     assert_eq!(kept.last_heartbeat, hour);
     silent.install(kept);
-    assert_eq!(silent.fallen_silent(later, |_| true), Vec::<u64>::new());
+    assert_eq!(silent.newly_silent(later, |_| true), Vec::<u64>::new());
 }
 
 #[test]

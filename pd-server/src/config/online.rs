@@ -113,7 +113,7 @@ impl Online {
     /// Returns once [`Online::now`] includes everything that this member had applied at the time of the call. After
     /// [`Online::change`] and [`Online::seed`] this is not necessary. Returns false if the state cannot be read.
     pub(crate) async fn refreshed(&self) -> bool {
-        let read = self.read_anew().await;
+        let read = self.reload().await;
         if let Err(error) = &read {
             warn!(%error, "the replicated configuration cannot be read; the last readable one stays in force");
         }
@@ -190,7 +190,7 @@ impl Online {
                 });
                 let items = shown.collect::<Vec<_>>().join(", ");
                 info!(by, items, "configuration changed");
-                self.read_anew().await?;
+                self.reload().await?;
                 return Ok(self.now());
             }
         }
@@ -219,7 +219,7 @@ impl Online {
             let lacking = Settings::lacking(&found.document()?);
             if lacking.is_empty() {
                 // Everything that earlier leaders wrote is applied here, so a new read includes it.
-                return Ok(self.read_anew().await?);
+                return Ok(self.reload().await?);
             }
             let now_ms = now_ms();
             let mut settings = found.settings(&shared.stated, now_ms)?;
@@ -229,7 +229,7 @@ impl Online {
             }
             if self.write(term, &keys, &found, &settings, Txn::default()).await? {
                 info!(items = lacking.len(), "the group's configuration is written from file and defaults");
-                return Ok(self.read_anew().await?);
+                return Ok(self.reload().await?);
             }
         }
         Err(ConfigChangeError::Contended)
@@ -330,7 +330,7 @@ impl Online {
         self.shared.kv.off_thread(read).await
     }
 
-    async fn read_anew(&self) -> Result<(), KvError> {
+    async fn reload(&self) -> Result<(), KvError> {
         let online = self.clone();
         self.shared.kv.off_thread(move |_| online.refresh()).await
     }

@@ -46,7 +46,7 @@ struct Connection {
     priority: Option<Priority>,
     /// Bytes of answers that the client may still leave unread.
     unread: Arc<Semaphore>,
-    /// Bytes of incomplete messages that the client may still have sent.
+    /// Bytes of incomplete messages that the client may still send.
     incomplete: Arc<Semaphore>,
     /// The connection to the leader, created with the first call that is forwarded.
     leader_channel: OnceLock<ForwardChannel>,

@@ -14,20 +14,20 @@ use futures::{Stream, StreamExt};
 /// that expects to be polled anyway would never be polled again.
 pub(super) struct PollOnWake<S> {
     stream: S,
-    bell: Arc<Bell>,
-    /// Sets `bell` when the stream wakes its task.
+    flag: Arc<WakeFlag>,
+    /// Sets `flag` when the stream wakes its task.
     waker: Waker,
 }
 
-struct Bell {
-    rung: AtomicBool,
+struct WakeFlag {
+    is_woken: AtomicBool,
     listener: AtomicWaker,
 }
 
 impl<S> PollOnWake<S> {
     pub(super) fn new(stream: S) -> Self {
-        let bell = Arc::new(Bell { rung: AtomicBool::new(true), listener: AtomicWaker::new() });
-        Self { stream, waker: Waker::from(Arc::clone(&bell)), bell }
+        let flag = Arc::new(WakeFlag { is_woken: AtomicBool::new(true), listener: AtomicWaker::new() });
+        Self { stream, waker: Waker::from(Arc::clone(&flag)), flag }
     }
 }
 
@@ -37,26 +37,26 @@ impl<S: Stream + Unpin> Stream for PollOnWake<S> {
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<S::Item>> {
         let this = &mut *self;
         // Register first, then read the flag. `wake` does it in the opposite order, so no wake-up is lost.
-        this.bell.listener.register(context.waker());
-        if !this.bell.rung.swap(false, Ordering::AcqRel) {
+        this.flag.listener.register(context.waker());
+        if !this.flag.is_woken.swap(false, Ordering::AcqRel) {
             return Poll::Pending;
         }
         let polled = this.stream.poll_next_unpin(&mut Context::from_waker(&this.waker));
         if polled.is_ready() {
             // The stream may already have more items.
-            this.bell.rung.store(true, Ordering::Release);
+            this.flag.is_woken.store(true, Ordering::Release);
         }
         polled
     }
 }
 
-impl Wake for Bell {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        self.rung.store(true, Ordering::Release);
+        self.is_woken.store(true, Ordering::Release);
         self.listener.wake();
     }
 }

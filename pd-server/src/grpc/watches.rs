@@ -109,11 +109,11 @@ impl WatchReader {
     /// continue. A watch without events needs no memory.
     async fn next(&mut self) -> Result<Result<ReadEvents, KvError>, Status> {
         loop {
-            let first_bytes = match self.watch.ready().await {
+            let next_revision_bytes = match self.watch.ready().await {
                 Ok(bytes) => bytes,
                 Err(error) => return Ok(Err(error)),
             };
-            match self.reader.read(&mut self.watch, first_bytes).await? {
+            match self.reader.read(&mut self.watch, next_revision_bytes).await? {
                 Ok(None) => tokio::task::yield_now().await,
                 Ok(Some(batch)) => return Ok(Ok(batch)),
                 Err(error) => return Ok(Err(error)),
@@ -131,7 +131,7 @@ impl EventReader {
         &self.call
     }
 
-    /// Reads the next events of a watch that is ready. `first_bytes` is the size of the next revision.
+    /// Reads the next events of a watch that is ready. `next_revision_bytes` is the size of the next revision.
     ///
     /// # Errors
     /// `RESOURCE_EXHAUSTED` if there is no memory in time, because clients do not read their answers. `UNAVAILABLE` if the
@@ -139,9 +139,9 @@ impl EventReader {
     pub async fn read(
         &self,
         watch: &mut Watch,
-        first_bytes: usize,
+        next_revision_bytes: usize,
     ) -> Result<Result<Option<ReadEvents>, KvError>, Status> {
-        let memory = self.reserve(first_bytes).await.map_err(|full| {
+        let memory = self.reserve(next_revision_bytes).await.map_err(|full| {
             let from = watch.next_revision().0;
             Status::resource_exhausted(format!("{}; this watch goes on at revision {from}", full.message()))
         })?;
@@ -162,9 +162,9 @@ impl EventReader {
     }
 
     /// Reserves memory for the largest batch, or at least for the next revision.
-    async fn reserve(&self, first_bytes: usize) -> Result<Memory, Status> {
-        let most = WATCH_BYTES_MAX.max(first_bytes);
-        UNREAD.reserve_up_to(&self.call, most, async { Ok(first_bytes) }).await
+    async fn reserve(&self, next_revision_bytes: usize) -> Result<Memory, Status> {
+        let most = WATCH_BYTES_MAX.max(next_revision_bytes);
+        UNREAD.reserve_up_to(&self.call, most, async { Ok(next_revision_bytes) }).await
     }
 }
 

@@ -28,8 +28,8 @@ fn check(finding: &Finding, part: &ClusterPart) -> Check {
     let subjects: Vec<Subject> = finding.subjects.iter().map(subject).collect();
     let counted = finding.subjects.iter().filter(|s| is_counted(finding.kind, s)).count() as u64;
     let (summary, next) = match part.is_recovering {
-        true => (summary_in_recovery(finding), during_recovery(next(finding))),
-        false => (summary(finding) + before_resuming(finding), next(finding)),
+        true => (summary_in_recovery(finding), during_recovery(next_commands(finding))),
+        false => (summary(finding) + before_resuming(finding), next_commands(finding)),
     };
     Check {
         count: finding.count,
@@ -90,7 +90,7 @@ fn cause(finding: &Finding) -> Option<CheckCause> {
             return Some(CheckCause { code: Code::StoreDisconnected, subject: None });
         }
         RegionCause::TooFewStores => {
-            let rule = short_user_rule(finding).unwrap_or_else(|| DEFAULT_RULE.to_owned());
+            let rule = unsatisfied_user_rule(finding).unwrap_or_else(|| DEFAULT_RULE.to_owned());
             (Code::RuleUnsatisfiable, Subject::Rule(rule))
         }
         RegionCause::Halted => return Some(CheckCause { code: Code::SchedulingHalted, subject: None }),
@@ -100,7 +100,7 @@ fn cause(finding: &Finding) -> Option<CheckCause> {
 }
 
 /// The placement rule that too few stores match. `None` if it is the default rule.
-fn short_user_rule(finding: &Finding) -> Option<String> {
+fn unsatisfied_user_rule(finding: &Finding) -> Option<String> {
     let Some(Refusal::TooFewStores { rule, .. }) = &finding.reason else { return None };
     Some(rule.to_string()).filter(|rule| rule != DEFAULT_RULE)
 }
@@ -135,7 +135,7 @@ fn summary_in_recovery(finding: &Finding) -> String {
 fn summary(finding: &Finding) -> String {
     let regions = count(finding.count, "region");
     let one = finding.count == 1;
-    let because = because(finding) + &nor(&finding.also);
+    let because = because(finding) + &further_stores(&finding.also);
     let reason = finding.reason.as_ref().map_or(String::new(), |reason| format!(": {reason}"));
     let (stores, verb) = stores(finding);
     let (first, second) = finding.numbers.unwrap_or_default();
@@ -185,7 +185,7 @@ fn summary(finding: &Finding) -> String {
         FindingKind::RepairBlocked => {
             format!("{regions} {} not repaired{reason}", if one { "is" } else { "are" })
         }
-        FindingKind::TooFewStores => match short_user_rule(finding) {
+        FindingKind::TooFewStores => match unsatisfied_user_rule(finding) {
             Some(rule) => {
                 let (replicas, stores) = (count(second, "replica"), count(first, "store"));
                 let matches = if first == 1 { "matches" } else { "match" };
@@ -246,7 +246,7 @@ fn stores(finding: &Finding) -> (String, &'static str) {
 }
 
 /// The end of the sentence that names further missing stores. Empty if there are none.
-fn nor(also: &[StoreId]) -> String {
+fn further_stores(also: &[StoreId]) -> String {
     match also {
         [] => String::new(),
         [store] => format!("; store {store} is missing as well"),
@@ -268,7 +268,7 @@ fn because(finding: &Finding) -> String {
         RegionCause::AllStores(stores) => {
             format!(" because none of the {} is connected", count(stores, "store"))
         }
-        RegionCause::TooFewStores => match short_user_rule(finding) {
+        RegionCause::TooFewStores => match unsatisfied_user_rule(finding) {
             Some(rule) => {
                 format!(
                     " because too few stores in service match rule {rule}: start more, or change the rule"
@@ -286,7 +286,7 @@ fn because(finding: &Finding) -> String {
 }
 
 /// The suggested commands: first those for the cause, then one for the first subject.
-fn next(finding: &Finding) -> Vec<String> {
+fn next_commands(finding: &Finding) -> Vec<String> {
     let mut commands = Vec::new();
     match finding.cause {
         // `why` has nothing about a store that PD does not know.
@@ -310,7 +310,7 @@ fn next(finding: &Finding) -> Vec<String> {
         Some(RegionCause::Halted) => commands.extend(RESUME_SCHEDULING.map(str::to_owned)),
         Some(RegionCause::Store(..) | RegionCause::PeerDown(_) | RegionCause::FirstReplicas) | None => {}
     }
-    let user_rule = short_user_rule(finding);
+    let user_rule = unsatisfied_user_rule(finding);
     match finding.kind {
         FindingKind::Halted => commands.extend(RESUME_SCHEDULING.map(str::to_owned)),
         FindingKind::RepairsPaused => {

@@ -5,7 +5,7 @@ use api::{ForecastLoad, ForecastRegion, ForecastStore};
 use scheduler::{DurationBasis, Forecast, ForecastDuration, StoreForecast, StoreLoad, UnplacedRegion};
 
 /// Converts the planner's forecast and adds a sentence.
-pub fn reported(forecast: &Forecast) -> api::Forecast {
+pub fn to_api(forecast: &Forecast) -> api::Forecast {
     let basis = forecast.duration.map(|duration| match duration.basis {
         DurationBasis::Measured => "measured",
         DurationBasis::StoreLimits => "store-limits",
@@ -100,31 +100,31 @@ mod tests {
 
     #[test]
     fn the_sentence_has_moves_time_and_what_finds_no_place() {
-        assert_eq!(reported(&forecast()).summary, "no replica moves");
+        assert_eq!(to_api(&forecast()).summary, "no replica moves");
         let duration = Some(ForecastDuration { ms: 90_000, basis: DurationBasis::StoreLimits });
         let moving = Forecast { moves: 45, moved_bytes: 450 << 20, duration, ..forecast() };
         let moved =
             "45 replicas with 450 MiB are copied to other stores in about 1 m 30 s, within the store limits";
-        assert_eq!(reported(&moving).summary, moved);
-        let stuck = reported(&Forecast { unplaced: 1, ..moving.clone() }).summary;
+        assert_eq!(to_api(&moving).summary, moved);
+        let stuck = to_api(&Forecast { unplaced: 1, ..moving.clone() }).summary;
         assert_eq!(stuck, format!("{moved}; 1 region cannot satisfy the placement rules"));
-        let ended = reported(&Forecast { is_complete: false, unplaced: 9, ..moving }).summary;
+        let ended = to_api(&Forecast { is_complete: false, unplaced: 9, ..moving }).summary;
         assert!(ended.ends_with("only the first part"), "{ended}");
     }
 
     #[test]
     fn removed_replicas_and_lost_majorities_are_counted() {
         let fewer = Forecast { removed: 10, ..forecast() };
-        assert_eq!(reported(&fewer).summary, "10 replicas are removed for good");
+        assert_eq!(to_api(&fewer).summary, "10 replicas are removed for good");
         let both = Forecast { moves: 1, moved_bytes: 10 << 20, removed: 1, ..forecast() };
         let expected = "1 replica is removed for good, and 1 replica with 10 MiB is copied to other stores";
-        assert_eq!(reported(&both).summary, expected);
+        assert_eq!(to_api(&both).summary, expected);
         let lost = Forecast { unplaced: 5, without_majority: 5, ..forecast() };
         let expected = "5 regions will have no majority, so nobody can read or write there; no replica moves";
-        assert_eq!(reported(&lost).summary, expected);
+        assert_eq!(to_api(&lost).summary, expected);
         let more = Forecast { unplaced: 7, ..lost };
         let others = "; 2 other regions cannot satisfy the placement rules";
-        assert_eq!(reported(&more).summary, format!("{expected}{others}"));
+        assert_eq!(to_api(&more).summary, format!("{expected}{others}"));
     }
 
     #[test]
@@ -133,7 +133,7 @@ mod tests {
         let stores = vec![StoreForecast { store: StoreId(4), before, after: StoreLoad::default() }];
         let why = Some(Refusal::Halted);
         let named = vec![UnplacedRegion { region: RegionId(7), why }];
-        let reported = reported(&Forecast { stores, named, ..forecast() });
+        let reported = to_api(&Forecast { stores, named, ..forecast() });
         assert_eq!(reported.stores[0].before, ForecastLoad { replicas: 5, leaders: 2, bytes: 9 });
         assert_eq!(reported.named[0].why, "scheduling is halted");
     }

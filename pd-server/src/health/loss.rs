@@ -17,7 +17,7 @@ impl HealthMonitor {
         session: &Arc<LeaderSession>,
         store: scheduler::StoreId,
     ) -> Option<StoreLoss> {
-        self.freshen(session).await;
+        self.wait_for_survey(session).await;
         let (survey, part) = {
             let surveyed = self.surveyed.lock();
             let surveyed = surveyed.as_ref().filter(|s| s.term == session.term)?;
@@ -25,12 +25,12 @@ impl HealthMonitor {
         };
         let counted = tokio::task::spawn_blocking(move || survey.lock().loss_of(store)).await;
         let loss = counted.map_err(|error| warn!(%error, "a store's loss is not counted")).ok()?;
-        Some(reported(&loss, part.wall_ms(loss.at), part.health.heard.regions_permille))
+        Some(to_api(&loss, part.wall_ms(loss.at), part.health.heard.regions_permille))
     }
 }
 
 /// Converts the planner's numbers and adds a sentence.
-fn reported(loss: &scheduler::StoreLoss, as_of_ms: u64, heard_permille: u16) -> StoreLoss {
+fn to_api(loss: &scheduler::StoreLoss, as_of_ms: u64, heard_permille: u16) -> StoreLoss {
     StoreLoss {
         as_of_ms,
         heard_permille,
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn the_sentence_tells_the_worst_first_and_what_is_not_known() {
-        let reported = |numbers, heard| reported(&loss(numbers), 1_000, heard).summary;
+        let reported = |numbers, heard| to_api(&loss(numbers), 1_000, heard).summary;
         assert_eq!(reported([0; 4], 1_000), "if store 4 goes now, no region loses a replica");
         assert_eq!(
             reported([1_204, 0, 0, 0], 1_000),
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn the_numbers_are_the_survey_s() {
-        let reported = reported(&loss([9, 1, 2, 3]), 1_000, 1_000);
+        let reported = to_api(&loss([9, 1, 2, 3]), 1_000, 1_000);
         assert_eq!((reported.store, reported.as_of_ms, reported.named), (4, 1_000, vec![7]));
         assert_eq!(
             (reported.regions, reported.lost, reported.on_one_replica, reported.without_majority),

@@ -213,7 +213,7 @@ impl HealthMonitor {
     /// The leader's survey of the cluster, usually at most [`FRESH`] old. `None` before bootstrap, before the first
     /// survey of a term, or if the leader term ends meanwhile.
     async fn cluster(self: &Arc<Self>, session: &Arc<LeaderSession>) -> Option<ClusterPart> {
-        self.freshen(session).await;
+        self.wait_for_survey(session).await;
         self.surveyed.lock().as_ref().filter(|s| s.term == session.term).map(|s| s.part.clone())
     }
 
@@ -223,7 +223,7 @@ impl HealthMonitor {
         session: &Arc<LeaderSession>,
         request: MapRequest,
     ) -> Option<KeyMapAnswer> {
-        self.freshen(session).await;
+        self.wait_for_survey(session).await;
         let (survey, made, mapped) = {
             let surveyed = self.surveyed.lock();
             let surveyed = surveyed.as_ref().filter(|s| s.term == session.term)?;
@@ -252,7 +252,7 @@ impl HealthMonitor {
     }
 
     /// Waits up to [`WAIT_MAX`] for a recent survey.
-    async fn freshen(self: &Arc<Self>, session: &Arc<LeaderSession>) {
+    async fn wait_for_survey(self: &Arc<Self>, session: &Arc<LeaderSession>) {
         let made = match self.begin(session, FRESH) {
             Some(task) => timeout(WAIT_MAX, task).await.map(drop),
             // Another task makes a survey, or none is needed.

@@ -30,12 +30,12 @@ fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Malformed> {
     let is_json = |parsed| serde_json::from_slice::<serde_json::Value>(body).map(|_| parsed);
     serde_json::from_slice(body).and_then(is_json).map_err(|error| match Scanner::new(body).find_error() {
         Some((text, offset)) => Malformed { text, offset: Some(offset) },
-        None => Malformed { text: format!("json: {}", worded(&error)), offset: None },
+        None => Malformed { text: format!("json: {}", error_text(&error)), offset: None },
     })
 }
 
 /// The text of an error of serde_json. It quotes a string that has the wrong type or value, which can be a key.
-fn worded(error: &serde_json::Error) -> String {
+fn error_text(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let parts =
         text.split_once('"').and_then(|(what, rest)| Some((what, rest.rsplit_once("\", expected ")?)));

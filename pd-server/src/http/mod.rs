@@ -140,7 +140,7 @@ fn finished(app: &AppState, routes: Router<AppState>) -> Router {
 
 /// Accepts paths with double slashes, which some tools produce when they join parts of an address. Other unknown paths
 /// get a 404.
-pub fn forgive_slashes(router: Router) -> Router {
+pub fn accept_double_slashes(router: Router) -> Router {
     let inner = TowerToHyperService::new(router.clone().fallback(unknown));
     router.fallback(move |mut request: Request| {
         let inner = inner.clone();

@@ -99,7 +99,7 @@ async fn ready(
     State(sessions): State<LeaderSessions>,
     query: Query,
 ) -> Response<Body> {
-    if let Some(membership_end) = members.parted() {
+    if let Some(membership_end) = members.ended_membership() {
         return not_ready(&membership_end.text);
     }
     let cluster = sessions.current().and_then(|session| session.cluster().ok());
@@ -140,7 +140,7 @@ async fn alive() -> Response<Body> {
 async fn has_leader(State(members): State<Members>, State(leadership): State<Leadership>) -> Response<Body> {
     match unfit(&members, &leadership).await {
         None => words(StatusCode::OK, "ok\n"),
-        Some(Unfit::Parted(text)) => not_ready(&text),
+        Some(Unfit::LeftGroup(text)) => not_ready(&text),
         Some(Unfit::NoLeader) => {
             words(StatusCode::SERVICE_UNAVAILABLE, "[-]leader failed: no leader that can serve is known\n")
         }
@@ -156,8 +156,8 @@ struct ReadinessView<'a> {
 /// The same in the form of etcd, which tikv/pd embeds.
 async fn health(State(members): State<Members>, State(leadership): State<Leadership>) -> Response<Body> {
     match unfit(&members, &leadership).await {
-        None => reported(StatusCode::OK, &ReadinessView { health: "true", reason: "" }),
-        Some(Unfit::Parted(text)) => unhealthy(&text),
+        None => health_answer(StatusCode::OK, &ReadinessView { health: "true", reason: "" }),
+        Some(Unfit::LeftGroup(text)) => unhealthy(&text),
         Some(Unfit::NoLeader) => unhealthy("RAFT NO LEADER"),
     }
 }
@@ -171,14 +171,14 @@ async fn version() -> Response<Body> {
 /// Why clients should not use this member.
 enum Unfit {
     /// The member has left its group and will exit.
-    Parted(String),
+    LeftGroup(String),
     NoLeader,
 }
 
 async fn unfit(members: &Members, leadership: &Leadership) -> Option<Unfit> {
     // This comes first, because a member that left its group may still know the leader.
-    if let Some(membership_end) = members.parted() {
-        return Some(Unfit::Parted(membership_end.text));
+    if let Some(membership_end) = members.ended_membership() {
+        return Some(Unfit::LeftGroup(membership_end.text));
     }
     let leader = leadership.wait_for_leader().await;
     leader.is_none().then_some(Unfit::NoLeader)
@@ -189,10 +189,10 @@ fn not_ready(reason: &str) -> Response<Body> {
 }
 
 fn unhealthy(reason: &str) -> Response<Body> {
-    reported(StatusCode::SERVICE_UNAVAILABLE, &ReadinessView { health: "false", reason })
+    health_answer(StatusCode::SERVICE_UNAVAILABLE, &ReadinessView { health: "false", reason })
 }
 
-fn reported(status: StatusCode, health: &ReadinessView<'_>) -> Response<Body> {
+fn health_answer(status: StatusCode, health: &ReadinessView<'_>) -> Response<Body> {
     words(status, serde_json::to_string(health).unwrap_or_default())
 }
 

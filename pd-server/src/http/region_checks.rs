@@ -42,7 +42,7 @@ async fn replicated(State(sessions): State<LeaderSessions>, query: Query) -> Htt
     let Ok(placement) = cluster.placement().await else { return Err(not_leader(&sessions)) };
     let mut all = true;
     let mut pass = RegionScan::new(&start, &end);
-    pass.rest(cluster.regions().reported(), |region| {
+    pass.visit_remaining(cluster.regions().reported(), |region| {
         let kinds = region.kinds(&placement);
         all = !kinds.has(TroubleKinds::MISSING) && !kinds.has(TroubleKinds::UNPLACED);
         all

@@ -24,7 +24,7 @@ pub async fn select(routes: &Routes, limit: usize, select: RegionFilter) -> Resp
     let reader = routes.reported().clone();
     let (mut count, mut first) = (0, Vec::new());
     RegionScan::new(&[], &[])
-        .rest(&reader, |region| {
+        .visit_remaining(&reader, |region| {
             if select(region) {
                 count += 1;
                 if first.len() < AT_ONCE_MAX {

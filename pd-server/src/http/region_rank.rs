@@ -110,7 +110,7 @@ async fn largest(State(sessions): State<LeaderSessions>, query: Query, measure: 
     let mut kept: BinaryHeap<Reverse<(u64, Reverse<RegionId>)>> = BinaryHeap::new();
     if limit > 0 {
         let mut pass = RegionScan::new(&[], &[]);
-        pass.rest(routes.reported(), |region| {
+        pass.visit_remaining(routes.reported(), |region| {
             let score = (measure.of(region), Reverse(region.id()));
             if kept.len() < limit {
                 kept.push(Reverse(score));
@@ -158,7 +158,7 @@ async fn histogram(
     let (_, cluster) = bootstrapped(&sessions).await?;
     let mut bars: BTreeMap<u64, u64> = BTreeMap::new();
     let mut pass = RegionScan::new(&[], &[]);
-    pass.rest(cluster.regions().reported(), |region| {
+    pass.visit_remaining(cluster.regions().reported(), |region| {
         *bars.entry(measure.of(region) / bound).or_default() += 1;
         bars.len() <= BARS_MAX
     })

@@ -191,7 +191,7 @@ async fn holes(State(sessions): State<LeaderSessions>) -> HttpResult {
     let hex = |key: &[u8]| hex::encode_upper(key);
     let (mut holes, mut covered, mut to_the_end) = (Vec::new(), bytes::Bytes::new(), false);
     let mut pass = RegionScan::new(&[], &[]);
-    pass.rest(cluster.regions().reported(), |region| {
+    pass.visit_remaining(cluster.regions().reported(), |region| {
         let start = region.start_key();
         if start != covered {
             holes.push([hex(&covered), hex(&start)]);

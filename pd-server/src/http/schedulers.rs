@@ -251,14 +251,14 @@ fn status(
         (Some(SchedulerState::Runs), _) if !planner.is_prepared() => {
             ("pending", "it waits until the regions of all stores are known".to_owned())
         }
-        (Some(SchedulerState::Runs), 0) => ("normal", hindrance(planner, scheduler, stores, now)),
+        (Some(SchedulerState::Runs), 0) => ("normal", blocking_reason(planner, scheduler, stores, now)),
         (Some(SchedulerState::Runs), running) => ("scheduling", format!("{running} operators run")),
     }
 }
 
 /// The first store that refuses replicas, with the deciding number and its limit. Empty if no store refuses. Then
 /// everything is balanced, or the Regions have their own reasons (`pd-ctl why region`).
-fn hindrance(planner: &Planner, scheduler: SchedulerName, stores: &[u64], now: Time) -> String {
+fn blocking_reason(planner: &Planner, scheduler: SchedulerName, stores: &[u64], now: Time) -> String {
     if scheduler != SchedulerName::BalanceRegion {
         return String::new();
     }

@@ -58,7 +58,7 @@ async fn regions(State(sessions): State<LeaderSessions>, query: Query) -> HttpRe
     let mut stats = RegionStats::default();
     let mut shares: BTreeMap<u64, StoreShare> = BTreeMap::new();
     let mut pass = RegionScan::new(&start, &end);
-    pass.rest(cluster.regions().reported(), |region| {
+    pass.visit_remaining(cluster.regions().reported(), |region| {
         stats.count += 1;
         if !only_count {
             add(&mut stats, &mut shares, region);
@@ -67,7 +67,7 @@ async fn regions(State(sessions): State<LeaderSessions>, query: Query) -> HttpRe
     })
     .await;
     if !only_count {
-        spread(&mut stats, &shares);
+        fill_per_store(&mut stats, &shares);
     }
     Ok(json::ok(&stats))
 }
@@ -91,7 +91,7 @@ fn add(stats: &mut RegionStats, shares: &mut BTreeMap<u64, StoreShare>, region: 
     }
 }
 
-fn spread(stats: &mut RegionStats, shares: &BTreeMap<u64, StoreShare>) {
+fn fill_per_store(stats: &mut RegionStats, shares: &BTreeMap<u64, StoreShare>) {
     let of_those = |are_there: fn(&StoreShare) -> u64, of: fn(&StoreShare) -> u64| {
         let there = shares.iter().filter(|(_, share)| are_there(share) > 0);
         Some(there.map(|(store, share)| (store.to_string(), of(share))).collect())

@@ -17,7 +17,7 @@ impl<T> Confirmed<T> {
 }
 
 impl Leadership {
-    /// Lets an answer leave if this member still leads in `term`. Call it after the state was read. Waits for the lease
+    /// Confirms an answer if this member still leads in `term`. Call it after the state was read. Waits for the lease
     /// as [`Leadership::serve`] does.
     pub async fn confirm<T>(&self, term: Term, answer: T) -> Result<Confirmed<T>, NotLeader> {
         confirmed(self.serve().await, term, answer)

@@ -76,8 +76,11 @@ fn log_panics() {
     std::panic::set_hook(Box::new(move |panic| {
         let thread = std::thread::current();
         let place = panic.location().map(ToString::to_string).unwrap_or_default();
-        let said = panic.payload_as_str().unwrap_or("something that is no text");
-        error!(thread = thread.name().unwrap_or("unnamed"), place, "a task or thread has panicked: {said}");
+        let message = panic.payload_as_str().unwrap_or("something that is no text");
+        error!(
+            thread = thread.name().unwrap_or("unnamed"),
+            place, "a task or thread has panicked: {message}"
+        );
         usual(panic);
     }));
 }

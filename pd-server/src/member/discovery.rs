@@ -50,12 +50,12 @@ pub struct MemberRefused {
     /// The text from the other member. It says what to do.
     pub reason: String,
     /// The removal notice that came with the refusal, if there was one.
-    word: Option<Box<MemberIdentity>>,
+    removal_notice: Option<Box<MemberIdentity>>,
 }
 
 impl MemberRefused {
     pub(crate) fn new(member: String, address: String, reason: String) -> Self {
-        Self { member, address, reason, word: None }
+        Self { member, address, reason, removal_notice: None }
     }
 }
 
@@ -203,11 +203,11 @@ async fn handshake_with(directory: &MemberDirectory, other: &Member) -> bool {
         Err(HandshakeFailure::NotYet(reason)) => debug!(member = other.name, reason, "handshake failed"),
         Err(HandshakeFailure::Refused(refused)) => {
             debug!(member = other.name, reason = refused.reason, "handshake failed");
-            if let Some(word) = refused.word {
+            if let Some(removal_notice) = refused.removal_notice {
                 // If this member runs while it is removed, it learns of the removal within this time, from its own
                 // state or from the leader's notice.
                 sleep(BETTER_NOTICE_WITHIN).await;
-                directory.handle_removal_notice(&word, RemovalSource::ByRefusal);
+                directory.handle_removal_notice(&removal_notice, RemovalSource::ByRefusal);
             }
         }
     }
@@ -272,12 +272,12 @@ async fn handshake_at(directory: &MemberDirectory, name: &str, url: &str) -> Res
     let answer = match greeted.await {
         Ok(answer) => answer,
         Err(GreetError::Refused { address, reason, notice }) => {
-            let word = MemberIdentity::parse(&notice).ok().map(Box::new);
+            let removal_notice = MemberIdentity::parse(&notice).ok().map(Box::new);
             return Err(HandshakeFailure::Refused(MemberRefused {
                 member: name.to_owned(),
                 address,
                 reason,
-                word,
+                removal_notice,
             }));
         }
         Err(unreachable) => return Err(HandshakeFailure::NotYet(unreachable.to_string())),

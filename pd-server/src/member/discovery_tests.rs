@@ -140,12 +140,12 @@ async fn believes(leader: Option<u64>, refusal: impl Fn(&TestMember) -> (String,
     let status = GroupStatus { leader: leader.unwrap_or(0), ..GroupStatus::default() };
     let (_sender, status) = tokio::sync::watch::channel(status);
     here.directory.set_status(status);
-    let (reason, word) = refusal(&here);
+    let (reason, removal_notice) = refusal(&here);
     let (asked, _asked) = mpsc::channel();
     let (go, go_on) = mpsc::channel();
     let other = OtherMemberServer {
         answer: Bytes::new(),
-        refusal: Some((reason, word.to_bytes())),
+        refusal: Some((reason, removal_notice.to_bytes())),
         asked,
         go_on: Mutex::new(go_on),
     };
@@ -158,7 +158,7 @@ async fn believes(leader: Option<u64>, refusal: impl Fn(&TestMember) -> (String,
 }
 
 /// The removal notice for this member.
-fn word(here: &TestMember) -> MemberIdentity {
+fn removal_notice(here: &TestMember) -> MemberIdentity {
     identity_of(&here.other).removal_notice(here.directory.own().id)
 }
 
@@ -194,20 +194,23 @@ async fn a_member_that_applies_a_removal_during_a_handshake_is_not_removed_itsel
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn a_removal_is_believed_when_it_names_this_member_of_this_cluster() {
     let text = "member pd with id 1 was removed from this group for good".to_owned();
-    assert!(believes(None, |here| (text.clone(), word(here))).await);
+    assert!(believes(None, |here| (text.clone(), removal_notice(here))).await);
     assert!(!believes(None, |_| (text.clone(), MemberIdentity::default())).await, "a text says nothing");
-    let another = |here: &TestMember| MemberIdentity { removed_id: 9, ..word(here) };
+    let another = |here: &TestMember| MemberIdentity { removed_id: 9, ..removal_notice(here) };
     assert!(!believes(None, |here| (text.clone(), another(here))).await, "of somebody else");
-    let elsewhere = |here: &TestMember| MemberIdentity { cluster_id: 8, ..word(here) };
+    let elsewhere = |here: &TestMember| MemberIdentity { cluster_id: 8, ..removal_notice(here) };
     assert!(!believes(None, |here| (text.clone(), elsewhere(here))).await, "of another cluster");
-    assert!(!believes(Some(3), |here| (text.clone(), word(here))).await, "a leader is heard");
-    assert!(believes(Some(2), |here| (text.clone(), word(here))).await, "the leader itself says it");
+    assert!(!believes(Some(3), |here| (text.clone(), removal_notice(here))).await, "a leader is heard");
+    assert!(
+        believes(Some(2), |here| (text.clone(), removal_notice(here))).await,
+        "the leader itself says it"
+    );
 }
 
 #[test]
 fn a_removal_notice_is_accepted_from_any_member_of_the_cluster() {
     let here = TestMember::with_other("127.0.0.1:1");
-    let stranger = MemberIdentity { name: "pd-9".into(), member_id: 9, ..word(&here) };
+    let stranger = MemberIdentity { name: "pd-9".into(), member_id: 9, ..removal_notice(&here) };
     here.directory.meet(&MemberIdentity { cluster_id: 8, ..stranger.clone() }.to_bytes(), None).unwrap();
     assert!(!here.is_removed());
     here.directory.meet(&stranger.to_bytes(), None).unwrap();

@@ -34,7 +34,7 @@ pub struct OtherClusters(String);
 #[derive(Debug, Default)]
 struct MemberAnswers {
     /// Cluster ID and members by URL. The cluster ID is 0 if the member does not know it yet.
-    said: BTreeMap<String, (u64, Vec<etcd::Member>)>,
+    by_url: BTreeMap<String, (u64, Vec<etcd::Member>)>,
     /// One line for each URL that did not answer, with the reason.
     reasons: BTreeSet<String>,
 }
@@ -62,7 +62,7 @@ pub(crate) async fn look_before_joining(
 pub(super) async fn runs(tls: &Tls, urls: &BTreeSet<String>) -> Result<bool, OtherClusters> {
     let survey = MemberAnswers::of(tls, urls).await;
     survey.one_cluster()?;
-    Ok(!survey.said.is_empty())
+    Ok(!survey.by_url.is_empty())
 }
 
 /// Waits until a group is running at one of these URLs while this member has no agreement. With an agreement, the
@@ -95,7 +95,7 @@ pub(crate) async fn join(
     urls: &BTreeSet<String>,
     waiting: &Waiting,
 ) -> Result<Vec<AgreedMember>, StartError> {
-    let mut said = BTreeSet::new();
+    let mut logged = BTreeSet::new();
     waiting.set("joining: asks to be taken in", urls.iter().cloned());
     loop {
         let survey = MemberAnswers::of(directory.tls(), urls).await;
@@ -124,11 +124,11 @@ pub(crate) async fn join(
             }
         }
         waiting.set("joining: the group has not accepted this member yet", reasons.iter().cloned());
-        if reasons != said {
+        if reasons != logged {
             for reason in &reasons {
                 warn!(reason, "the group has not accepted this member yet");
             }
-            said = reasons;
+            logged = reasons;
         }
         sleep(ASK_PAUSE).await;
     }
@@ -141,8 +141,8 @@ impl MemberAnswers {
         let mut survey = Self::default();
         for (url, answer) in join_all(asked).await {
             match answer {
-                Ok(said) => {
-                    survey.said.insert(url.clone(), said);
+                Ok(answer) => {
+                    survey.by_url.insert(url.clone(), answer);
                 }
                 Err(MemberCallError::Refused(reason) | MemberCallError::Unanswered(reason)) => {
                     survey.reasons.insert(format!("{url}: {reason}"));
@@ -154,7 +154,7 @@ impl MemberAnswers {
 
     /// Ignores members that did not answer or do not know their cluster yet.
     fn one_cluster(&self) -> Result<(), OtherClusters> {
-        let known = self.said.iter().filter(|(_, (cluster, _))| *cluster != 0);
+        let known = self.by_url.iter().filter(|(_, (cluster, _))| *cluster != 0);
         let clusters: BTreeSet<u64> = known.clone().map(|(_, (cluster, _))| *cluster).collect();
         if clusters.len() <= 1 {
             return Ok(());
@@ -166,9 +166,9 @@ impl MemberAnswers {
 
     /// The URLs to ask: all that answered, and those of the members that they named.
     fn candidates(&self) -> BTreeSet<String> {
-        let named = self.said.values().flat_map(|(_, members)| members);
+        let named = self.by_url.values().flat_map(|(_, members)| members);
         let named = named.flat_map(|member| member.client_ur_ls.iter().cloned());
-        self.said.keys().cloned().chain(named).collect()
+        self.by_url.keys().cloned().chain(named).collect()
     }
 }
 
@@ -193,12 +193,12 @@ fn agreed(directory: &MemberDirectory, members: Vec<etcd::Member>) -> Vec<Agreed
 mod tests {
     use super::*;
 
-    fn survey(said: &[(&str, u64, &str)]) -> MemberAnswers {
-        let said = said.iter().map(|(url, cluster, client_url)| {
+    fn survey(answer: &[(&str, u64, &str)]) -> MemberAnswers {
+        let answer = answer.iter().map(|(url, cluster, client_url)| {
             let member = etcd::Member { client_ur_ls: vec![(*client_url).into()], ..etcd::Member::default() };
             ((*url).to_owned(), (*cluster, vec![member]))
         });
-        MemberAnswers { said: said.collect(), ..MemberAnswers::default() }
+        MemberAnswers { by_url: answer.collect(), ..MemberAnswers::default() }
     }
 
     #[test]

@@ -33,7 +33,7 @@ const READING_MAX: Duration = Duration::from_secs(60);
 
 /// Interval at which a member checks the membership. It logs a change of its own role, and updates which members'
 /// clocks count.
-const PART_PAUSE: Duration = Duration::from_secs(1);
+const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Most bytes of a problem with TLS in a handshake, which has a limit.
 const TLS_PROBLEM_BYTES_MAX: usize = 512;
@@ -198,7 +198,7 @@ impl MemberDirectory {
             if self.is_removed(self.own.id) {
                 self.note_removal(RemovalSource::ByState);
             }
-            while let Err(_elapsed) = timeout(PART_PAUSE, changes.changed()).await {
+            while let Err(_elapsed) = timeout(REMOVAL_CHECK_INTERVAL, changes.changed()).await {
                 self.log_own_role(&mut voted);
                 self.judge_clock(&self.met.lock());
             }
@@ -236,7 +236,7 @@ impl MemberDirectory {
 
     /// Handles a removal notice, if it is for this member and this cluster. While this member knows a leader, it
     /// believes only the leader, because a leader contacts only its members.
-    pub(crate) fn handle_removal_notice(&self, theirs: &MemberIdentity, reported: RemovalSource) {
+    pub(crate) fn handle_removal_notice(&self, theirs: &MemberIdentity, source: RemovalSource) {
         let cluster_id = self.view.cluster_id().unwrap_or(0);
         let is_meant = theirs.removed_id == self.own.id.0
             && theirs.member_id != self.own.id.0
@@ -246,7 +246,7 @@ impl MemberDirectory {
         }
         let leader = self.status.get().map_or(0, |status| status.borrow().leader);
         if leader == 0 || leader == theirs.member_id {
-            self.note_removal(reported);
+            self.note_removal(source);
         } else {
             warn!(
                 by = theirs.name,
@@ -275,7 +275,7 @@ impl MemberDirectory {
     }
 
     /// Saves permanently that this member was removed, and ends the process.
-    fn note_removal(&self, reported: RemovalSource) {
+    fn note_removal(&self, source: RemovalSource) {
         if self.membership_end.borrow().is_some() {
             return;
         }
@@ -283,13 +283,13 @@ impl MemberDirectory {
             // The other members refuse this one anyway.
             error!(%error, "the data folder cannot record that this member was removed");
         }
-        self.part(MembershipEnd::of_removed(&self.own, self.folder.path(), reported));
+        self.part(MembershipEnd::of_removed(&self.own, self.folder.path(), source));
     }
 
     /// Ends the process. Only the first reason is reported.
     fn part(&self, membership_end: MembershipEnd) {
-        self.membership_end.send_if_modified(|said| {
-            let is_first = said.is_none();
+        self.membership_end.send_if_modified(|known| {
+            let is_first = known.is_none();
             if is_first {
                 warn!(
                     name = self.own.name,
@@ -297,7 +297,7 @@ impl MemberDirectory {
                     reason = ?membership_end.reason,
                     "this member no longer takes part in its group"
                 );
-                *said = Some(membership_end);
+                *known = Some(membership_end);
             }
             is_first
         });
@@ -330,7 +330,7 @@ impl MemberDirectory {
         if theirs.removed_id != 0 {
             // The sender may be a member that this one does not know yet, because this one may have been away for long.
             // A removal notice has no other content.
-            self.handle_removal_notice(&theirs, RemovalSource::ByFarewell);
+            self.handle_removal_notice(&theirs, RemovalSource::ByLeader);
             return Ok(());
         }
         if self.folder.record().joins && self.agreement().is_none() {
@@ -494,8 +494,8 @@ impl MemberDirectory {
     fn refresh_addresses(&self) {
         let mut addresses = BTreeMap::new();
         let met = self.met.lock();
-        let said = met.values().map(|met| met.identity.member());
-        for member in self.members().into_values().chain(said) {
+        let announced = met.values().map(|met| met.identity.member());
+        for member in self.members().into_values().chain(announced) {
             if let Some(url) = member.peer_urls.first().filter(|url| !url.is_empty()) {
                 addresses.insert(member.id.0, tls::without_scheme(url).to_owned());
             }

@@ -57,7 +57,7 @@ impl Members {
     /// cannot know. A member considers itself healthy until it has left the group.
     pub fn healthy(&self, id: MemberId) -> Option<bool> {
         if id == self.directory.own().id {
-            return Some(self.parted().is_none());
+            return Some(self.ended_membership().is_none());
         }
         let status = self.directory.status()?.borrow();
         match status.role {
@@ -102,7 +102,7 @@ impl Members {
     }
 
     /// Why this member has left its group. `None` while it takes part.
-    pub fn parted(&self) -> Option<MembershipEnd> {
+    pub fn ended_membership(&self) -> Option<MembershipEnd> {
         self.directory.membership_end().borrow().clone()
     }
 

@@ -27,7 +27,7 @@ pub enum RemovalSource {
     /// From its own replicated state.
     ByState,
     /// From the leader that removed it.
-    ByFarewell,
+    ByLeader,
     /// From another member that refuses its handshake.
     ByRefusal,
 }

@@ -20,7 +20,7 @@ pub enum StartError {
     State(io::Error),
     /// The replicated state cannot be opened, but its files are not damaged.
     #[error("{error}; nothing is damaged: {remedy}, and start this member again on the same folder")]
-    StateBarred {
+    StateInaccessible {
         /// The error of the system.
         error: io::Error,
         /// The first step that the user should take.
@@ -80,7 +80,7 @@ impl StartError {
             Self::Folder(error) => error.is_final(),
             Self::OtherClusters(_) | Self::Lost(_) => true,
             Self::State(_)
-            | Self::StateBarred { .. }
+            | Self::StateInaccessible { .. }
             | Self::Io(_)
             | Self::Raft(_)
             | Self::Refused(_)
@@ -100,6 +100,6 @@ impl StartError {
             }
             _ => return Self::State(error),
         };
-        Self::StateBarred { error, remedy }
+        Self::StateInaccessible { error, remedy }
     }
 }

@@ -156,8 +156,8 @@ impl Membership {
         }
         let tls = self.members.directory().tls();
         let asked = others.values().map(|other| reaches_leader(tls, other, &own.name));
-        let said: Vec<bool> = join_all(asked).await.into_iter().flatten().collect();
-        if said.is_empty() || said.contains(&true) { UrlCheckResult::Right } else { place }
+        let answers: Vec<bool> = join_all(asked).await.into_iter().flatten().collect();
+        if answers.is_empty() || answers.contains(&true) { UrlCheckResult::Right } else { place }
     }
 
     async fn ask(&self, member: &Member, flag: &'static str, urls: &[String]) -> UrlCheckResult {

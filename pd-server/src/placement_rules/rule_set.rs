@@ -267,7 +267,7 @@ impl RuleSet {
     /// Returns why the set is too large. `None` if it is not, or if it has not grown since `before`: rules can always be
     /// deleted.
     #[must_use]
-    pub fn outgrown(&self, before: &RuleSet) -> Option<String> {
+    pub fn exceeded_limit(&self, before: &RuleSet) -> Option<String> {
         let count = self.count();
         if count > RULES_MAX && count > before.count() {
             return Some(format!("{count} placement rules and groups are too many: at most {RULES_MAX}"));
@@ -396,6 +396,6 @@ mod tests {
         assert!(set.compile().is_err(), "no rule asks for a voter");
         let repaired = set.compile_stored(&ClusterConfig::default()).unwrap();
         assert_ne!(repaired, PlacementRules::default(), "the learner stays");
-        assert!(set.outgrown(&RuleSet::default()).is_none());
+        assert!(set.exceeded_limit(&RuleSet::default()).is_none());
     }
 }

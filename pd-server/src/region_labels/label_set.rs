@@ -110,7 +110,7 @@ impl LabelSet {
     /// Returns why the set is too large. `None` if it is not, or if it has not grown since `before`: rules can always be
     /// deleted.
     #[must_use]
-    pub fn outgrown(&self, before: &LabelSet) -> Option<String> {
+    pub fn exceeded_limit(&self, before: &LabelSet) -> Option<String> {
         let counts =
             |set: &LabelSet| [("label rules", set.rules.len()), ("affinity groups", set.groups.len())];
         for ((what, count), (_, before)) in counts(self).into_iter().zip(counts(before)) {
@@ -164,7 +164,7 @@ mod tests {
         assert_eq!(ids(&set.at(u64::MAX)), ["a"]);
         assert_eq!(set.changed_since(&later).map(|rule| rule.id.as_str()).collect::<Vec<_>>(), ["c"]);
         assert!(set.delete("c") && !set.delete("c") && set == later);
-        assert!(set.outgrown(&LabelSet::default()).is_none());
+        assert!(set.exceeded_limit(&LabelSet::default()).is_none());
     }
 
     #[test]

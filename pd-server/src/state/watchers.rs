@@ -36,7 +36,7 @@ impl WatchTable {
 struct WatchedRange {
     range: KeyRange,
     unread: Mutex<Option<UnreadRevisions>>,
-    rung: Notify,
+    touched: Notify,
 }
 
 /// First and last revision that may have changed the range since the watch last read.
@@ -78,8 +78,11 @@ impl Watchers {
         let unread = (from <= last).then_some(UnreadRevisions { first: from, last });
         let id = registered.next_id;
         registered.next_id += 1;
-        let watched =
-            Arc::new(WatchedRange { range: range.clone(), unread: Mutex::new(unread), rung: Notify::new() });
+        let watched = Arc::new(WatchedRange {
+            range: range.clone(),
+            unread: Mutex::new(unread),
+            touched: Notify::new(),
+        });
         registered.of(&range).entry(range).or_default().insert(id, Arc::clone(&watched));
         Registration { watchers: Arc::clone(self), id, watched }
     }
@@ -117,7 +120,7 @@ impl WatchedRange {
         let before = unread.unwrap_or(new);
         // Several revisions are published together. A watch that has just registered already knows the last of them.
         *unread = Some(UnreadRevisions { first: before.first, last: before.last.max(new.last) });
-        self.rung.notify_one();
+        self.touched.notify_one();
     }
 }
 
@@ -136,7 +139,7 @@ impl Registration {
             if let Some(unread) = *self.watched.unread.lock() {
                 return unread.first;
             }
-            self.watched.rung.notified().await;
+            self.watched.touched.notified().await;
         }
     }
 

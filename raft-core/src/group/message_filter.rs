@@ -1,4 +1,4 @@
-//! Holds back messages that raft-rs must not see, each for its own reason.
+//! Drops messages that raft-rs must not see, each for its own reason.
 
 use raft::eraftpb::{Message, MessageType};
 use raft::{INVALID_ID, Raft, Storage};

@@ -94,7 +94,7 @@ impl Log {
             recovery_mode: RecoveryMode::AbsoluteConsistency,
             ..Config::default()
         };
-        tail::mend(dir)?;
+        tail::repair(dir)?;
         let files = Arc::new(LogFiles { space: space.clone() });
         let engine = Engine::open_with_file_system(config, files).map_err(|e| folder(e.to_string()))?;
         // The engine syncs the names of later files, but not that of the first one.

@@ -41,8 +41,8 @@ const NUMBER_DIGITS: usize = 16;
 
 /// Checks the files in `dir`, and cuts what an unfinished write left at the end of the newest file of each kind. Makes
 /// sure first that reads return what is on the disk.
-pub(super) fn mend(dir: &Path) -> Result<()> {
-    mend_files(dir).map_err(|error| match error {
+pub(super) fn repair(dir: &Path) -> Result<()> {
+    repair_files(dir).map_err(|error| match error {
         Error::Io(error) => Error::Folder { dir: dir.display().to_string(), reason: error.to_string() },
         error @ (Error::Folder { .. }
         | Error::Damaged { .. }
@@ -53,7 +53,7 @@ pub(super) fn mend(dir: &Path) -> Result<()> {
     })
 }
 
-fn mend_files(dir: &Path) -> Result<()> {
+fn repair_files(dir: &Path) -> Result<()> {
     // While another process has the folder open, its newest record may be half written. The engine reports that case.
     let lock = OpenOptions::new().write(true).create(true).truncate(false).open(dir.join("LOCK"))?;
     if lock.try_lock().is_err() {
@@ -66,7 +66,7 @@ fn mend_files(dir: &Path) -> Result<()> {
             // After a start, entries are acknowledged again without another sync. So they must be on the disk, not only
             // in the cache.
             disk::drop_page_cache(&File::open(path)?, path);
-            mend_file(path, *number, Some(*number) == newest)?;
+            repair_file(path, *number, Some(*number) == newest)?;
         }
     }
     Ok(())
@@ -86,7 +86,7 @@ fn files(dir: &Path, suffix: &str) -> Result<BTreeMap<u64, PathBuf>> {
     Ok(files)
 }
 
-fn mend_file(path: &Path, number: u64, is_newest: bool) -> Result<()> {
+fn repair_file(path: &Path, number: u64, is_newest: bool) -> Result<()> {
     let mut bytes = Vec::new();
     File::open(path)?.read_to_end(&mut bytes)?;
     match examine(&bytes, number) {

@@ -54,18 +54,18 @@ impl Line {
     /// reports, once it is known.
     pub async fn serve(self: &Arc<Self>, handshake: &dyn Handshake, reports: impl Fn() -> Option<Handle>) {
         let mut pause = self.shortest_pause;
-        let mut said = None;
+        let mut logged_error = None;
         while self.queue.filled(IDLE).await {
             let ended = tokio::select! {
-                ended = self.stream(handshake, &mut said) => ended,
+                ended = self.stream(handshake, &mut logged_error) => ended,
                 () = self.renewed.notified() => Ok(()),
             };
             match ended {
                 Ok(()) => pause = self.shortest_pause,
                 Err(error) => {
-                    if said.as_ref() != Some(&error) {
+                    if logged_error.as_ref() != Some(&error) {
                         tracing::warn!(address = self.address, %error, "no connection to a Raft peer");
-                        said = Some(error);
+                        logged_error = Some(error);
                     }
                     self.give_up_waiting(reports().as_ref());
                     tokio::select! {
@@ -81,10 +81,10 @@ impl Line {
     async fn stream(
         self: &Arc<Self>,
         handshake: &dyn Handshake,
-        said: &mut Option<GreetError>,
+        logged_error: &mut Option<GreetError>,
     ) -> Result<(), GreetError> {
         let mut client = connect_admitted(&self.address, handshake).await?;
-        if said.take().is_some() {
+        if logged_error.take().is_some() {
             tracing::info!(address = self.address, "the connection to a Raft peer works again");
         }
         let batches = futures::stream::unfold(self.clone(), |line| async move {

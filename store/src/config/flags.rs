@@ -42,7 +42,7 @@ pub struct Flags {
     /// Folder of the store's data, made when missing [default: ./store-data]
     #[arg(long, value_name = "DIR,..", value_delimiter = ',')]
     pub data_dir: Vec<PathBuf>,
-    /// What PD places by, e.g. zone=z1,host=h1; the same for all stores of the process
+    /// Labels by which PD places replicas, e.g. zone=z1,host=h1; the same for all stores of the process
     #[arg(long, value_name = "KEY=VALUE,..", value_delimiter = ',')]
     pub labels: Vec<String>,
     /// Most bytes a store may take, e.g. 100GiB [default: its disk]

@@ -54,7 +54,7 @@ pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client) {
                 Some(HeartbeatEvent::Lost(why)) => warn!(store = %core.id, why, "heartbeat stream lost"),
                 None => return,
             },
-            () = core.signals.changed.rung() => {
+            () = core.signals.changed.wait_for_added() => {
                 core.signals.changed.take();
                 report(&core, &sender, &mut led).await;
             }
@@ -127,7 +127,7 @@ fn view(core: &StoreCore, peer: &Peer, led: &mut LedRegions) -> Option<LeaderVie
 }
 
 fn successor(peer: &Peer, status: Option<&GroupStatus>) -> Option<LeaderView> {
-    peer.is_successor(status).then(|| LeaderView::successor(peer.region()))
+    peer.expects_leadership(status).then(|| LeaderView::successor(peer.region()))
 }
 
 fn heartbeat(peer: &Peer, view: LeaderView, since: u64, now: u64) -> RegionHeartbeatRequest {

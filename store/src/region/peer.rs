@@ -45,7 +45,7 @@ pub struct Peer {
     admin: AtomicBool,
     to_remove: AtomicBool,
     woken: AtomicBool,
-    successor_until: Mutex<Option<Instant>>,
+    leadership_expected_until: Mutex<Option<Instant>>,
     senders: Mutex<HashMap<PeerId, StoreId>>,
     // The epoch that each other peer has applied, as its last message says. A merge waits for peers that are missing here.
     applied: Mutex<Vec<(PeerId, RegionEpoch)>>,
@@ -74,7 +74,7 @@ impl Peer {
             admin: AtomicBool::new(false),
             to_remove: AtomicBool::new(false),
             woken: AtomicBool::new(false),
-            successor_until: Mutex::new(None),
+            leadership_expected_until: Mutex::new(None),
             senders: Mutex::new(HashMap::new()),
             applied: Mutex::new(Vec::new()),
             status: OnceLock::new(),
@@ -216,13 +216,13 @@ impl Peer {
     /// Marks a peer that a split has created on the leader's store. It campaigns at once and should lead in a moment,
     /// at the latest at `until`.
     pub fn expect_leadership(&self, until: Instant) {
-        *self.successor_until.lock() = Some(until);
+        *self.leadership_expected_until.lock() = Some(until);
     }
 
     /// Whether [`Peer::expect_leadership`] has marked this peer, no leader has been seen since, and its time is not
     /// over.
-    pub fn is_successor(&self, status: Option<&GroupStatus>) -> bool {
-        let mut until = self.successor_until.lock();
+    pub fn expects_leadership(&self, status: Option<&GroupStatus>) -> bool {
+        let mut until = self.leadership_expected_until.lock();
         if status.is_some_and(|status| status.leader != 0)
             || until.is_some_and(|until| until <= Instant::now())
         {

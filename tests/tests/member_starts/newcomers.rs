@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use hyper::{Method, StatusCode};
 use tests::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
-use tests::membership::{STAY_AWAY, ends, group_is, join, leader, leader_url, roles_at};
+use tests::membership::{EXIT_NO_RESTART, ends, group_is, join, leader, leader_url, roles_at};
 
 /// A member that learns that its log is incomplete ends long before this. If it does not learn this, it continues to
 /// run, and the test tries again.
@@ -54,7 +54,7 @@ async fn a_newcomer_waits_for_a_group_and_begins_none_of_its_own() -> Result<()>
         .collect();
     cluster.member(second).process_mut().start_mut().arguments = without;
     cluster.member(second).start()?;
-    ends(&mut cluster, second, STAY_AWAY, &["had begun to join a group"])?;
+    ends(&mut cluster, second, EXIT_NO_RESTART, &["had begun to join a group"])?;
     cluster.member(second).process_mut().start_mut().arguments = arguments;
     cluster.start_members()?;
     group_is(&cluster, &["pd-1"], &["pd-2"]).await?;
@@ -85,7 +85,7 @@ async fn members_of_two_clusters_are_not_joined() -> Result<()> {
         ends(
             &mut one,
             newcomer,
-            STAY_AWAY,
+            EXIT_NO_RESTART,
             &["--join names members of different clusters", &first, &second],
         )?;
         ensure!(!one.members()[newcomer].data().exists(), "it left a data folder behind");
@@ -177,13 +177,13 @@ async fn an_old_copy_of_a_data_folder_does_not_go_on() -> Result<()> {
         if let Ok(status) = cluster.member(copied).process_mut().wait_end(END_TIMEOUT) {
             let log = cluster.members()[copied].process().log_text()?;
             let is_reported = log.contains("its log does not hold them");
-            ensure!(status.code() == Some(STAY_AWAY) && is_reported, "{status}: {log}");
+            ensure!(status.code() == Some(EXIT_NO_RESTART) && is_reported, "{status}: {log}");
             let advice = format!("pd-ctl member delete name {name}");
             ensure!(log.contains(&advice), "{log}");
             // After every restart, the member reports the same error and does not take part in the group.
             cluster.member(copied).start()?;
             let words = ["its log does not hold them", &advice, "empty --data-dir and --join"];
-            ends(&mut cluster, copied, STAY_AWAY, &words)?;
+            ends(&mut cluster, copied, EXIT_NO_RESTART, &words)?;
             let record = std::fs::read_to_string(data.join("member.json"))?;
             ensure!(record.contains("\"entries_lost\": true"), "{record}");
             return cluster.passed();
@@ -231,7 +231,7 @@ async fn acknowledged_writes_survive_a_member_with_an_old_copy() -> Result<()> {
         cluster.member(leading).kill()?;
         cluster.member(third).start()?;
         cluster.member(copied).start()?;
-        ends(&mut cluster, copied, STAY_AWAY, &["its log does not hold them"])?;
+        ends(&mut cluster, copied, EXIT_NO_RESTART, &["its log does not hold them"])?;
         let alone = format!("{}/pd/api/v1/leader", cluster.members()[third].client_url());
         let (status, body) =
             eventually("the third answers", TIMEOUT, async || http::request(Method::GET, &alone).await)

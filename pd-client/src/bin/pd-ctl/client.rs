@@ -59,7 +59,7 @@ pub struct Reply {
     /// Whether the answer says that nothing was changed.
     is_undone: bool,
     /// Whether the server does not know the path. If only the requested object does not exist, the API answers in JSON.
-    is_astray: bool,
+    is_unknown_path: bool,
 }
 
 /// Parses a list of members such as `127.0.0.1:2379,pd://pd-2:2379`. An error names the part that is not a valid
@@ -162,7 +162,7 @@ impl Http {
                 Ok(reply) if reply.may_be_done(method) => return Ok(reply),
                 // The reason why a member cannot serve is more useful than the report of a wrong address.
                 Ok(reply) if reply.status == StatusCode::SERVICE_UNAVAILABLE => refused = Some(reply),
-                Ok(reply) if reply.is_astray => refused = refused.or(Some(reply)),
+                Ok(reply) if reply.is_unknown_path => refused = refused.or(Some(reply)),
                 Ok(reply) => return Ok(reply),
                 Err(silent) if silent.may_be_done && !method.is_safe() => {
                     return Err(Failure {
@@ -227,7 +227,7 @@ impl Http {
             // This may be a proxy that gave up waiting for a PD behind it.
             return Err(Silent { why, may_be_done: status.is_server_error() });
         }
-        let is_astray = status == StatusCode::NOT_FOUND && kind == "text/plain";
+        let is_unknown_path = status == StatusCode::NOT_FOUND && kind == "text/plain";
         let mut incoming = answer.into_body();
         let mut bytes = Vec::new();
         loop {
@@ -243,7 +243,7 @@ impl Http {
                 )));
             }
         }
-        Ok(Reply { status, body: text(bytes), is_undone, is_astray })
+        Ok(Reply { status, body: text(bytes), is_undone, is_unknown_path })
     }
 
     async fn head(

@@ -56,7 +56,7 @@ pub fn clap_of(root: &Command) -> clap::Command {
 pub fn parse(root: &'static Command, words: &[String]) -> Result<Typed, (Vec<&'static str>, Failure)> {
     let argv = std::iter::once(root.name.to_owned()).chain(words.iter().cloned());
     let matches = clap_of(root).try_get_matches_from(argv);
-    let matches = matches.map_err(|error| complaint(root, words, &error))?;
+    let matches = matches.map_err(|error| usage_error(root, words, &error))?;
     let mut typed = Typed { path: Vec::new(), args: Args::default(), help: false };
     let (mut command, mut at) = (root, &matches);
     loop {
@@ -122,7 +122,11 @@ fn take_flags(command: &Command, matches: &ArgMatches, typed: &mut Typed) {
 }
 
 /// Converts clap's error into the text of tikv/pd's tool.
-fn complaint(root: &'static Command, words: &[String], error: &clap::Error) -> (Vec<&'static str>, Failure) {
+fn usage_error(
+    root: &'static Command,
+    words: &[String],
+    error: &clap::Error,
+) -> (Vec<&'static str>, Failure) {
     let path = path_of(root, words);
     let full = std::iter::once(root.name).chain(path.iter().copied()).collect::<Vec<_>>().join(" ");
     let context = |kind| match error.get(kind) {

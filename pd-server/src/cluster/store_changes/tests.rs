@@ -107,10 +107,10 @@ fn weights_and_limit_go_with_a_store() {
     let keys = Keys::new(7);
     let mut gone = metapb::Store { id: 1, ..Default::default() };
     assert_eq!(RecordChange::Record(gone.clone()).ops(&keys).len(), 1);
-    assert_eq!(RecordChange::Record(gone.clone()).goes(), None);
+    assert_eq!(RecordChange::Record(gone.clone()).removed_store(), None);
     gone.set_node_state(metapb::NodeState::Removed);
     for change in [RecordChange::Record(gone.clone()), RecordChange::Gone(gone)] {
-        assert_eq!((change.ops(&keys).len(), change.goes()), (3, Some(1)));
+        assert_eq!((change.ops(&keys).len(), change.removed_store()), (3, Some(1)));
     }
     let mut config = object(json!({"schedule": {"store-limit": {"1": {}, "2": {}}, "max-merge": 1}}));
     assert!(forget_limit(&mut config, 1) && !forget_limit(&mut config, 1));

@@ -19,7 +19,7 @@ const REVISION_WAIT: Duration = Duration::from_secs(1);
 
 /// How the keys of an answer are selected and sorted.
 #[derive(Clone, Copy)]
-pub struct Choice {
+pub struct RangeOptions {
     order: SortOrder,
     target: SortTarget,
     /// First and last revision. 0 means no limit.
@@ -45,7 +45,7 @@ pub async fn read(
     if asked.key.is_empty() {
         return Err(errors::empty_key());
     }
-    let choice = Choice::of(&asked)?;
+    let choice = RangeOptions::of(&asked)?;
     let (limit, revision) = (ranges::limit(asked.limit), ranges::revision(asked.revision).or(newest));
     if let Some((asked, newest)) = revision.zip(newest).filter(|(asked, newest)| asked > newest) {
         return Err(errors::of_state(KvError::Future { asked, newest }));
@@ -73,7 +73,7 @@ pub async fn read(
     found.answer(head)
 }
 
-impl Choice {
+impl RangeOptions {
     pub fn of(asked: &RangeRequest) -> Result<Self, Status> {
         let unknown = |_| Status::invalid_argument("etcdserver: invalid sort option");
         Ok(Self {
@@ -177,7 +177,7 @@ mod tests {
 
     /// The keys of an answer, and whether there are more.
     fn answer(asked: RangeRequest) -> (String, bool) {
-        let choice = Choice::of(&asked).unwrap();
+        let choice = RangeOptions::of(&asked).unwrap();
         let all = [kv("a", "3", 1, 9, 5), kv("b", "1", 4, 4, 1), kv("c", "2", 2, 6, 2)];
         let mut kvs: Vec<KeyValue> = all.into_iter().filter(|kv| choice.has(kv)).collect();
         let more = choice.choose(&mut kvs, ranges::limit(asked.limit), asked.keys_only);

@@ -6,7 +6,7 @@ use proto::etcdserverpb::{self as wire, request_op, response_op};
 use tonic::Status;
 
 use super::errors;
-use super::range::{Choice, signed, to_wire};
+use super::range::{RangeOptions, signed, to_wire};
 use crate::etcd::{
     BranchResult, Condition, Operation, OperationResult, Put, RangeRead, Transaction, TransactionResult,
 };
@@ -61,7 +61,7 @@ fn range(asked: &wire::RangeRequest) -> Result<Operation, Status> {
         return Err(errors::empty_key());
     }
     // If the request sorts or filters, the limit applies afterwards. So all keys must be read.
-    let is_in_order = Choice::of(asked)?.is_everything_in_order();
+    let is_in_order = RangeOptions::of(asked)?.is_everything_in_order();
     Ok(Operation::Range(RangeRead {
         range: KeyRange::from_etcd(asked.key.clone(), asked.range_end.clone()),
         limit: if is_in_order { u64::try_from(asked.limit).unwrap_or_default() } else { 0 },
@@ -98,7 +98,7 @@ fn condition(asked: &wire::Compare) -> Result<Condition, Status> {
             }
         }
     };
-    // A negative number becomes greater than all stored ones, and is less than them.
+    // The cast makes a negative number greater than all stored ones. Swapping less and greater corrects that.
     let (less, greater) = match number {
         ..0 => (Relation::Greater, Relation::Less),
         0.. => (Relation::Less, Relation::Greater),
@@ -151,7 +151,7 @@ impl Responses {
                 response_op::Response::ResponseTxn(wire::TxnResponse { header, ..self.txn(asked, branch) })
             }
             (request_op::Request::RequestRange(asked), OperationResult::Plain(OpResult::Range(found))) => {
-                let answer = Choice::of(asked).ok()?.answer(asked, found);
+                let answer = RangeOptions::of(asked).ok()?.answer(asked, found);
                 response_op::Response::ResponseRange(wire::RangeResponse { header: self.header(), ..answer })
             }
             (_, OperationResult::Plain(OpResult::Put { previous })) => {

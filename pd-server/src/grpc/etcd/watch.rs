@@ -126,7 +126,7 @@ struct ReadyWatch {
     id: i64,
     watch: Box<Watch>,
     /// Size of the next revision with events, in bytes. `None` if the watch was cancelled.
-    first_bytes: Option<Result<usize, KvError>>,
+    next_revision_bytes: Option<Result<usize, KvError>>,
 }
 
 impl WatchStream {
@@ -158,7 +158,7 @@ impl WatchStream {
                 Some(()) = progress_pause => {}
             }
             if self.progress_asked
-                && let Some(revision) = self.returned_by_all()
+                && let Some(revision) = self.delivered_to_all()
             {
                 self.progress_asked = false;
                 let answer = self.answer(NO_WATCH, revision);
@@ -267,15 +267,19 @@ impl WatchStream {
     /// Waits for the next events of a watch.
     fn wait(&self, id: i64, mut watch: Box<Watch>, cancelled: CancellationToken) {
         self.waiting.push(Box::pin(async move {
-            let first_bytes = cancelled.run_until_cancelled(watch.ready()).await;
-            ReadyWatch { id, watch, first_bytes: first_bytes.filter(|_| !cancelled.is_cancelled()) }
+            let next_revision_bytes = cancelled.run_until_cancelled(watch.ready()).await;
+            ReadyWatch {
+                id,
+                watch,
+                next_revision_bytes: next_revision_bytes.filter(|_| !cancelled.is_cancelled()),
+            }
         }));
     }
 
     /// Reads the events of a watch when there is memory for them.
     async fn read(&mut self, ready: ReadyWatch) -> Result<(), Status> {
-        let ReadyWatch { id, mut watch, first_bytes } = ready;
-        let read = match first_bytes {
+        let ReadyWatch { id, mut watch, next_revision_bytes } = ready;
+        let read = match next_revision_bytes {
             None => return Ok(()),
             Some(Err(error)) => Err(error),
             // After `UNAVAILABLE`, a client opens the watch again and continues where it stopped.
@@ -339,7 +343,7 @@ impl WatchStream {
     }
 
     /// The newest revision whose events all watches have returned. `None` while one of them has unread events.
-    fn returned_by_all(&self) -> Option<Revision> {
+    fn delivered_to_all(&self) -> Option<Revision> {
         let revision = self.pd.kv.announced().borrow().revision;
         self.open.values().all(|open| open.position.has_returned(revision)).then_some(revision)
     }

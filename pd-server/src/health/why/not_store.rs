@@ -8,7 +8,7 @@ use super::super::reason::{reason, remedies};
 use super::unique;
 
 /// The answer about one store. It replaces the answer about the state of the Region.
-pub fn reported(region: Why, view: &RegionView, fit: &StoreFit) -> Why {
+pub fn explain(region: Why, view: &RegionView, fit: &StoreFit) -> Why {
     let of = format!("region {}", view.meta.id);
     let mut lines: Vec<Reason> = fit.refuses.iter().chain(&fit.waits).map(reason).collect();
     lines.extend(preference(fit));

@@ -64,7 +64,7 @@ pub(super) fn why(of: &PeerFit, fit: &RegionFit, now: Time) -> WhyPeer {
         state: word(of.health.state()).to_owned(),
         down_s: lost_s(of, now),
         place: place::word(of.place).to_owned(),
-        fit: place::reported(of, fit),
+        fit: place::explain(of, fit),
     }
 }
 

@@ -16,7 +16,7 @@ pub const fn word(place: Place) -> &'static str {
     }
 }
 
-pub fn reported(of: &PeerFit, fit: &RegionFit) -> String {
+pub fn explain(of: &PeerFit, fit: &RegionFit) -> String {
     let witness = match of.switch {
         Some(Cause::FixWitness) => "; it is to become a witness",
         Some(Cause::PromoteWitnessForDown) => {

@@ -391,7 +391,7 @@ fn a_drain_whose_operators_time_out_says_so_while_the_next_one_runs() {
 fn why_not(planner: &Planner, now: Time, store: u64) -> Why {
     let view = planner.reader().get_by_id(RegionId(7)).unwrap();
     let fit = planner.why_not_store(now, &view, StoreId(store)).unwrap().unwrap();
-    not_store::reported(region_why(planner, now), &view, &fit)
+    not_store::explain(region_why(planner, now), &view, &fit)
 }
 
 #[test]

@@ -18,7 +18,7 @@ use super::check_enabled;
 use crate::author::Author;
 use crate::cluster::{CallError, Cluster, ForecastError, LeaderSession, LeaderSessions, RuleChangeError};
 use crate::config::{Draft, Online};
-use crate::health::forecast::reported;
+use crate::health::forecast::to_api;
 use crate::http::path::Path;
 use crate::http::query::Query;
 use crate::http::{HttpResult, bootstrapped, json, json_body, not_leader, not_written};
@@ -93,7 +93,7 @@ impl RuleChange {
         let rules = rules.map_err(|error| refused(&self.sessions, &error, self.has_several))?;
         let change = ClusterChange { rules: rules.map(Arc::new), ..ClusterChange::default() };
         match self.cluster.forecast(change).await {
-            Ok(forecast) => Ok(json::ok(&reported(&forecast))),
+            Ok(forecast) => Ok(json::ok(&to_api(&forecast))),
             Err(ForecastError::Call(_)) => Err(not_leader(&self.sessions)),
             Err(busy @ ForecastError::Busy) => {
                 Err(json::error(StatusCode::SERVICE_UNAVAILABLE, &busy.to_string()))

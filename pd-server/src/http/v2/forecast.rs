@@ -15,7 +15,7 @@ use super::error_response::{Answer, ErrorResponse};
 use super::parameters::Parameters;
 use crate::cluster::{Cluster, ForecastError, LeaderSession, LeaderSessions};
 use crate::config::Draft;
-use crate::health::forecast::reported;
+use crate::health::forecast::to_api;
 
 /// Longest time for an answer. The planning ends earlier, but the copy of many Regions takes time, too.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
@@ -54,7 +54,7 @@ pub async fn forecast(State(sessions): State<LeaderSessions>, RawQuery(query): R
                 ErrorResponse::busy(error.to_string())
             }
         });
-        Ok(reported(&planned?))
+        Ok(to_api(&planned?))
     });
     Ok(answer::json(&forecast.await?))
 }

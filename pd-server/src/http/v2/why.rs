@@ -54,7 +54,7 @@ pub async fn region(
         let Some((fit, store)) = fit.zip(store) else { return Ok(adapted(why, &cluster)) };
         let fit = fit.map_err(|_| unknown())?;
         let fit = fit.ok_or_else(|| ErrorResponse::not_found("store", store.0, "pd-ctl store"))?;
-        Ok(adapted(why::not_store::reported(why, &view, &fit), &cluster))
+        Ok(adapted(why::not_store::explain(why, &view, &fit), &cluster))
     });
     Ok(answer::json(&why.await?))
 }

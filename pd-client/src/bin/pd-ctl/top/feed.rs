@@ -14,7 +14,7 @@ use crate::health;
 use crate::session::Session;
 
 /// Most events that wait for the screen. If the screen cannot take more, the stream waits.
-pub const NEWS_MAX: usize = 64;
+pub const QUEUED_EVENTS_MAX: usize = 64;
 
 /// Longest silence of a stream. The server sends something at least every 10 s.
 const SILENCE: Duration = Duration::from_secs(12);

@@ -236,7 +236,7 @@ fn overview(
     let for_stores = lines.saturating_sub(for_operators).min(cluster_data.live_stores().count() + 1);
     let mut body = tables::stores(cluster_data, screen, theme, width, for_stores);
     // In the overview, only the list of stores has a selected row.
-    let quiet = Screen::unattended();
+    let quiet = Screen::without_selection();
     body.extend(tables::operators(cluster_data, &quiet, now_ms, width, lines.saturating_sub(for_stores)));
     body
 }

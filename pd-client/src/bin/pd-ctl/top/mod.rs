@@ -101,7 +101,7 @@ fn plain_frame(
 ) -> Result<String, Failure> {
     let cannot = |error: std::convert::Infallible| Failure::here(format!("{error}\n"));
     let mut terminal = Terminal::new(TestBackend::new(width, height)).map_err(cannot)?;
-    let screen = Screen::unattended();
+    let screen = Screen::without_selection();
     terminal.draw(|frame| frame::draw(frame, cluster_data, &screen, theme, now_ms)).map_err(cannot)?;
     let lines = lines(&terminal);
     let body = lines.split_last().map_or(&[][..], |(_, body)| body);
@@ -123,7 +123,7 @@ async fn watch(session: Session) -> Result<Answer, Failure> {
     let mut terminate = signal(SignalKind::terminate()).map_err(broken)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(broken)?;
     let mut taken = RawTerminal::take().map_err(broken)?;
-    let (send, mut news) = mpsc::channel(feed::NEWS_MAX);
+    let (send, mut news) = mpsc::channel(feed::QUEUED_EVENTS_MAX);
     let (answer, mut answers) = mpsc::channel(1);
     let follower = tokio::spawn(feed::follow(session.clone(), send));
     let mut keys = terminal::keys();

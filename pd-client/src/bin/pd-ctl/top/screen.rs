@@ -77,7 +77,7 @@ const HELP: [&str; 10] = [
 
 impl Screen {
     /// The overview without a selected row.
-    pub fn unattended() -> Screen {
+    pub fn without_selection() -> Screen {
         Screen { row: usize::MAX, ..Screen::default() }
     }
 

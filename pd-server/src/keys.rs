@@ -3,6 +3,8 @@
 //! The paths are those of tikv/pd, so that tools can read them. Depending on the key, a number is stored as 8 bytes
 //! big-endian, as lower-case hexadecimal text without padding, or as decimal text.
 
+use std::ops::Range;
+
 use api::ClusterKeys;
 use bytes::Bytes;
 
@@ -20,6 +22,16 @@ pub const SERVICE_LIMITS: &[u8] = b"resource_group/keyspace/service_limits/";
 
 /// Configuration of the clients' resource control: JSON.
 pub const RESOURCE_GROUP_CONTROLLER: &[u8] = b"resource_group/controller";
+
+/// The keys that are reserved for PD itself. The end is exclusive.
+const OWN: Range<&[u8]> = b"/pd/"..b"/pd0";
+
+/// The first key from `start` to `end` (exclusive) that is reserved for PD itself, whether it exists or not. Clients may
+/// not write such keys. Without `end`, the range goes to the last key.
+pub fn own_in(start: &[u8], end: Option<&[u8]>) -> Option<Bytes> {
+    let first = start.max(OWN.start);
+    (first < OWN.end && end.is_none_or(|end| first < end)).then(|| Bytes::copy_from_slice(first))
+}
 
 /// Root of the global configuration, which TiDB shares with stores and tools. Each setting has one key, with any bytes
 /// as value.
@@ -114,16 +126,6 @@ impl Keys {
     /// Prefix of all keys of the cluster.
     pub fn root(&self) -> Bytes {
         self.under("")
-    }
-
-    /// The first key from `start` to `end` (exclusive) that is reserved for PD itself, whether it exists or not.
-    /// Clients may not write such keys. Without `end`, the range goes to the last key.
-    pub fn own_in(&self, start: &[u8], end: Option<&[u8]>) -> Option<Bytes> {
-        let (first, after) = (self.root(), Bytes::from(self.shared.end()));
-        let is_before_end = |key: &[u8]| end.is_none_or(|end| key < end);
-        let records = (start < after.as_ref()).then(|| Bytes::copy_from_slice(start).max(first));
-        let cluster_id = (start <= CLUSTER_ID).then_some(Bytes::from_static(CLUSTER_ID));
-        records.into_iter().chain(cluster_id).find(|key| is_before_end(key))
     }
 
     /// End of the reserved window of IDs, which is the last ID that may be allocated: 8 bytes big-endian.
@@ -590,20 +592,19 @@ mod tests {
     #[test]
     fn reserved_keys_are_recognized() {
         let keys = Keys::new(7);
-        let own_in = |start: &[u8], end: &[u8]| keys.own_in(start, Some(end));
-        let single = |key: &[u8]| own_in(key, &[key, &[0]].concat());
-        for own in [keys.timestamp(), keys.store(1), Bytes::from_static(CLUSTER_ID), "/pd/7/new".into()] {
+        let between = |start: &[u8], end: &[u8]| own_in(start, Some(end));
+        let single = |key: &[u8]| between(key, &[key, &[0]].concat());
+        for own in [keys.timestamp(), Bytes::from_static(CLUSTER_ID), "/pd/77/alloc_id".into(), "/pd/".into()]
+        {
             assert_eq!(single(&own), Some(own));
         }
-        for foreign in [&b"/pd/77/alloc_id"[..], b"/pd/7", RESOURCE_GROUP_CONTROLLER, TXN_SAFE_POINT, b"/a/1"]
-        {
+        for foreign in [&b"/pd"[..], b"/pd0", b"/pdf/1", RESOURCE_GROUP_CONTROLLER, TXN_SAFE_POINT, b"/a/1"] {
             assert_eq!(single(foreign), None, "{foreign:?}");
         }
-        assert_eq!(keys.own_in(b"", None).as_deref(), Some(&b"/pd/7/"[..]));
-        assert_eq!(own_in(b"/pd/7", b"/pd/7/a").as_deref(), Some(&b"/pd/7/"[..]));
-        assert_eq!(own_in(b"/pd/8", b"/pd/z").as_deref(), Some(CLUSTER_ID));
+        assert_eq!(own_in(b"", None).as_deref(), Some(&b"/pd/"[..]));
+        assert_eq!(between(b"/pd/8", b"/z").as_deref(), Some(&b"/pd/8"[..]));
         assert_eq!(
-            (own_in(b"/pd/8", b"/pd/c"), own_in(b"/pd/d", b"/z"), own_in(b"/pd/z", b"/")),
+            (between(b"/a", b"/pd/"), between(b"/pd0", b"/z"), between(b"/pd/z", b"/")),
             (None, None, None)
         );
     }

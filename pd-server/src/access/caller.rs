@@ -72,11 +72,11 @@ impl Caller {
             Need::Role(needed) if self.has(needed) => Ok(()),
             Need::Role(needed) => Err(self.refused(format!("the role {needed}"))),
             Need::Keys if roles.is_empty() && readable.is_empty() && writable.is_empty() => {
-                Err(self.refused("a role, or a permission for keys,".to_owned()))
+                Err(self.refused("a role or a permission for keys".to_owned()))
             }
             Need::Keys => Ok(()),
             Need::Writes if self.has(CallerRole::Operate) || !writable.is_empty() => Ok(()),
-            Need::Writes => Err(self.refused("the role operate, or a permission to write keys,".to_owned())),
+            Need::Writes => Err(self.refused("the role operate or a permission to write keys".to_owned())),
         }
     }
 
@@ -90,7 +90,7 @@ impl Caller {
         if self.has(needed) || needed != CallerRole::Admin && covers(permitted, range) {
             return Ok(());
         }
-        Err(self.refused(format!("the role {needed}, or a permission for these keys,")))
+        Err(self.refused(format!("the role {needed} or a permission for these keys")))
     }
 
     /// Whether the caller may only read. Such callers have lower limits, so that they leave room for all others.

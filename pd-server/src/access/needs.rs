@@ -3,7 +3,7 @@
 use http::{Method, Uri};
 
 use super::CallerRole;
-use crate::keys::Keys;
+use crate::keys::{Keys, own_in};
 use crate::state::KeyRange;
 
 /// The access that a request requires.
@@ -428,7 +428,7 @@ pub fn for_keys(keys: &Keys, range: &KeyRange, access: KeyAccess) -> CallerRole 
         // This key holds the password hashes.
         _ if range.contains(&keys.users()) => CallerRole::Admin,
         KeyAccess::Read => CallerRole::Read,
-        KeyAccess::Write if keys.own_in(&range.start, range.end.as_deref()).is_some() => CallerRole::Admin,
+        KeyAccess::Write if own_in(&range.start, range.end.as_deref()).is_some() => CallerRole::Admin,
         KeyAccess::Write => CallerRole::Operate,
     }
 }

@@ -96,9 +96,7 @@ impl Etcd {
         if written.is_empty() {
             return self.resolve(txn).await;
         }
-        if let Some(key) =
-            written.iter().find_map(|range| self.keys.own_in(&range.start, range.end.as_deref()))
-        {
+        if let Some(key) = written.iter().find_map(|range| keys::own_in(&range.start, range.end.as_deref())) {
             return Err(TransactionError::OwnRecord(key));
         }
         let memory = limits::TRANSACTIONS.take(txn.bytes()).await;

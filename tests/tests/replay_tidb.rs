@@ -11,9 +11,6 @@ use tests::replay::tidb::player::{TidbPlayer, TidbReport};
 /// How often the leader is killed.
 const KILLS: usize = 5;
 
-/// Lines of calls that are not supported yet, by reason.
-const LATER: [(&str, usize); 1] = [("there are no services beside this one", 12)];
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_recorded_tidb_starts_runs_and_ends() -> Result<()> {
     let cluster = Cluster::start(Setup::of_a_test(3, 3)).await?;
@@ -51,8 +48,7 @@ async fn a_recorded_tidb_runs_on_while_the_leader_is_killed() -> Result<()> {
 }
 
 fn check(report: &TidbReport) -> Result<()> {
-    println!("{} lines played, later: {:?}", report.played, report.later);
+    println!("{} lines played", report.played);
     ensure!(report.differences.is_empty(), "{}", report.differences.join("\n"));
-    ensure!(report.later.iter().map(|(why, count)| (*why, *count)).eq(LATER), "{:?}", report.later);
     Ok(())
 }

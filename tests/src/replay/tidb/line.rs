@@ -9,9 +9,6 @@ use serde_json::{Value, json};
 
 use crate::replay::record;
 
-/// Beginnings of recorded calls that are not supported yet, with the reason. They are not sent.
-const LATER: [(&str, &str); 1] = [("GET /pd/api/v2/ms", "there are no services beside this one")];
-
 /// A message between TiDB and PD.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Line {
@@ -55,12 +52,6 @@ fn empty() -> Value {
 }
 
 impl Line {
-    /// Why the call is not supported yet.
-    #[must_use]
-    pub fn why_later(&self) -> Option<&'static str> {
-        LATER.iter().find(|(begins, _)| self.rpc.starts_with(begins)).map(|(_, why)| *why)
-    }
-
     #[must_use]
     pub fn is_http(&self) -> bool {
         self.rpc.contains(' ')
@@ -92,14 +83,14 @@ pub fn lines() -> Result<Vec<Line>> {
 mod tests {
     use std::collections::HashMap;
 
-    use super::{LATER, TidbDirection, lines};
+    use super::{TidbDirection, lines};
 
     #[test]
     fn every_request_has_its_answers() {
         let mut waiting: HashMap<u32, i32> = HashMap::new();
         let lines = lines().unwrap();
         assert!(lines.is_sorted_by_key(|line| line.n));
-        for line in lines.iter().filter(|line| !line.is_watch() && line.why_later().is_none()) {
+        for line in lines.iter().filter(|line| !line.is_watch()) {
             let count = waiting.entry(line.call).or_default();
             match line.dir {
                 TidbDirection::ToPd => *count += 1,
@@ -111,13 +102,5 @@ mod tests {
             assert!(*count >= 0, "n {}", line.n);
         }
         assert!(waiting.values().all(|count| *count == 0));
-    }
-
-    #[test]
-    fn each_reason_is_about_a_recorded_call() {
-        let lines = lines().unwrap();
-        for (begins, _) in LATER {
-            assert!(lines.iter().any(|line| line.rpc.starts_with(begins)), "{begins}");
-        }
     }
 }

@@ -34,8 +34,6 @@ const SCATTER: [&str; 2] = ["pdpb.PD/ScatterRegion", "pdpb.PD/GetOperator"];
 pub struct TidbReport {
     /// Number of lines that were sent or received.
     pub played: usize,
-    /// Number of lines of calls that are not supported yet, by reason.
-    pub later: BTreeMap<&'static str, usize>,
     /// Differences from the shape of the recorded answers.
     pub differences: Vec<String>,
     /// Failures that made a client repeat a call.
@@ -80,9 +78,7 @@ impl TidbPlayer {
         let members = Members::new(urls)?;
         let lines = line::lines()?;
         let mut answers: HashMap<u32, VecDeque<Line>> = HashMap::new();
-        let is_compared = |line: &&Line| {
-            line.dir == TidbDirection::ToTidb && !line.is_watch() && line.why_later().is_none()
-        };
+        let is_compared = |line: &&Line| line.dir == TidbDirection::ToTidb && !line.is_watch();
         for line in lines.iter().filter(is_compared) {
             answers.entry(line.call).or_default().push_back(line.clone());
         }
@@ -133,15 +129,8 @@ impl TidbPlayer {
     pub async fn play(&mut self, until: usize) -> Result<()> {
         for index in self.progress.load(Ordering::SeqCst)..until.min(self.lines.len()) {
             let line = self.lines[index].clone();
-            match line.why_later() {
-                Some(why) => *self.report.later.entry(why).or_default() += 1,
-                None => {
-                    self.line(&line)
-                        .await
-                        .with_context(|| format!("n {} {} {:?}", line.n, line.rpc, line.dir))?;
-                    self.report.played += 1;
-                }
-            }
+            self.line(&line).await.with_context(|| format!("n {} {} {:?}", line.n, line.rpc, line.dir))?;
+            self.report.played += 1;
             self.rivals.values().flatten().try_for_each(Rival::ensure_waits)?;
             self.progress.store(index + 1, Ordering::SeqCst);
         }

@@ -21,7 +21,7 @@ pub const GLOBAL_FLAGS: [Flag; 6] = [
     Flag::text(
         "user",
         None,
-        "name:password of a user (PD_USER and PD_TOKEN keep secrets out of process lists)",
+        "name of a user, whose password is asked for (scripts set PD_USER=NAME:PASSWORD or PD_TOKEN)",
     ),
     Flag { short: Some('u'), ..Flag::text("pd", Some(DEFAULT_PD), "address of PD") },
 ];

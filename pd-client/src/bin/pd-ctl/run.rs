@@ -1,9 +1,10 @@
 //! Runs commands: from the typed words to the printed answer and the exit code.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use pd_client::Credentials;
 use tls::{Tls, TlsFile};
@@ -106,12 +107,27 @@ fn credentials(args: &Args) -> Result<Credentials, Failure> {
         }
         (None, None, None) => return Ok(Credentials::default()),
     };
-    let Some((user, password)) = user.split_once(':') else {
-        return Err(
-            Failure::typed(format!("{name}: the password is missing\n")).advise("write NAME:PASSWORD")
-        );
-    };
-    Ok(Credentials::user(user, password))
+    match user.split_once(':') {
+        Some((user, password)) => Ok(Credentials::user(user, password)),
+        None if std::io::stdin().is_terminal() => Ok(Credentials::user(&user, &ask_password(&user)?)),
+        None => {
+            let text = format!("{name}: the password is missing, and there is no terminal to ask for it\n");
+            Err(Failure::typed(text).advise("set PD_USER=NAME:PASSWORD"))
+        }
+    }
+}
+
+/// Asks for the password of a user without showing it. The shell asks once for all its lines.
+fn ask_password(user: &str) -> Result<String, Failure> {
+    static TYPED: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
+    let mut typed = TYPED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(password) = typed.get(user) {
+        return Ok(password.clone());
+    }
+    let password = rpassword::prompt_password("Password: ")
+        .map_err(|error| Failure::typed(format!("the password cannot be read: {error}\n")))?;
+    typed.insert(user.to_owned(), password.clone());
+    Ok(password)
 }
 
 /// Reads the certificates that the flags name. Without any, there is no TLS.

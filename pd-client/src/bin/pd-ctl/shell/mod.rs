@@ -9,11 +9,12 @@ use rustyline::history::DefaultHistory;
 use rustyline::{Config, Editor};
 use tokio::runtime::Runtime;
 
+use crate::answer::Form;
 use crate::catalog::ROOT;
 use crate::command::Args;
 use crate::failure::FAILED;
 use crate::parser;
-use crate::run::{execute, report};
+use crate::run::{execute, report, session};
 use complete::Completion;
 
 const PROMPT: &str = "\u{bb} ";
@@ -21,7 +22,13 @@ const PROMPT: &str = "\u{bb} ";
 /// Reads and runs lines until the end of the input or `exit`. The exit code is 0, unless the input is a script and a
 /// line of it has failed.
 pub fn run(runtime: &Runtime, outer: &Args) -> u8 {
-    let config = Config::builder().auto_add_history(true).max_history_size(history::LINES_MAX);
+    // This asks for the password, which must not happen later, while a line is being completed.
+    if outer.is_set("user")
+        && let Err(failure) = session(outer, Form::Usual)
+    {
+        return report(&[], &failure);
+    }
+    let config = Config::builder().max_history_size(history::LINES_MAX);
     let editor =
         config.and_then(|config| Editor::<Completion<'_>, DefaultHistory>::with_config(config.build()));
     let mut editor = match editor {
@@ -57,6 +64,11 @@ pub fn run(runtime: &Runtime, outer: &Args) -> u8 {
                 break;
             }
         };
+        // A line with a user can have a password.
+        if !line.contains("--user") {
+            // This cannot fail, because it only changes memory.
+            let _ = editor.add_history_entry(&line);
+        }
         // Each line is saved at once, because the terminal may be closed at any time.
         if let Some(file) = &history
             && let Err(error) = editor.append_history(file)

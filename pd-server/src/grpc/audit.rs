@@ -8,11 +8,13 @@ use crate::author::Author;
 use crate::logging::AuditLog;
 use crate::trail::Trail;
 
-/// Calls that change more than the replicated state. They get a line although they write no key.
-const BEYOND_THE_STATE: [&str; 6] = [
+/// Calls that get a line although they write no key. They change something else, or copy the whole state.
+const BEYOND_THE_STATE: [&str; 8] = [
     "/etcdserverpb.Cluster/MemberAdd",
     "/etcdserverpb.Cluster/MemberRemove",
+    "/etcdserverpb.KV/Compact",
     "/etcdserverpb.Maintenance/MoveLeader",
+    "/etcdserverpb.Maintenance/Snapshot",
     "/pdpb.PD/ScatterRegion",
     "/pdpb.PD/SplitAndScatterRegions",
     "/pdpb.PD/SplitRegions",

@@ -71,3 +71,16 @@ async fn check(sessions: &LeaderSessions, ranges: Vec<KeyRange>) -> Result<(), R
     let asked = cluster.plan(move |planner, now| planner.check_soon(now, ranges)).await;
     asked.map_err(|_| not_leader(sessions))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::RangeInput;
+    use crate::redaction::in_test;
+
+    #[test]
+    fn the_keys_in_the_answer_can_be_hidden() {
+        let input = RangeInput { start_key: "61".into(), end_key: "62".into() };
+        assert_eq!(input.text(), "[61,62)");
+        assert_eq!(in_test::hidden(|| input.text()), "[?,?)");
+    }
+}

@@ -230,10 +230,23 @@ mod tests {
     };
     use serde_json::{Value, json};
 
-    use super::{losses, read};
+    use super::{losses, read, text};
+    use crate::redaction::in_test;
 
     fn order(body: Value) -> Result<crate::cluster::RecoveryOrder, String> {
         read(body.as_object().unwrap())
+    }
+
+    #[test]
+    fn the_keys_of_a_region_can_be_hidden() {
+        let region = RegionMeta {
+            id: RegionId(7),
+            start_key: "a".into(),
+            end_key: "b".into(),
+            ..RegionMeta::default()
+        };
+        assert_eq!(text(&region), "region 7 with the keys 61..62");
+        assert_eq!(in_test::hidden(|| text(&region)), "region 7 with the keys ?..?");
     }
 
     #[test]

@@ -21,11 +21,26 @@ use crate::redaction::user_data;
 use crate::trail::{Change, cut};
 use crate::wall_clock::now_ms;
 
-/// Name of the file in the data folder.
-const FILE: &str = "audit.log";
+/// Names of the files in the data folder: for most requests, and for [`FREQUENT`] ones.
+const FILES: [&str; 2] = ["audit.log", "audit_keys.log"];
+/// Beginnings of the calls with which programs write their keys and safe points all the time. They have files of their own, so
+/// that they do not push the changes of people out of the log.
+const FREQUENT: [&str; 11] = [
+    "/etcdserverpb.KV/DeleteRange",
+    "/etcdserverpb.KV/Put",
+    "/etcdserverpb.KV/Txn",
+    "/etcdserverpb.Lease/",
+    "/meta_storagepb.MetaStorage/",
+    "/pdpb.PD/Advance",
+    "/pdpb.PD/StoreGlobalConfig",
+    "/pdpb.PD/UpdateGCSafePoint",
+    "/pdpb.PD/UpdateService",
+    "/v3electionpb.Election/",
+    "/v3lockpb.Lock/",
+];
 /// Size of a file, and number of older ones.
 const ROTATION: Rotation = Rotation { bytes_max: 8 << 20, age_max: None, files_max: Some(3) };
-/// Most bytes of the lines in an answer.
+/// Most bytes of the lines in an answer, for each of the two kinds of files.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
 /// Shortest time between two writes of the file. Clients of etcd's API can make thousands of changes per second, and a
@@ -42,10 +57,10 @@ struct AuditState {
     member: String,
     /// Whether users want this log.
     is_wanted: AtomicBool,
-    /// `None` if the file cannot be opened.
-    file: Option<RotatingFile>,
-    /// Lines that are not in the file yet.
-    waiting: Mutex<Vec<String>>,
+    /// In the order of [`FILES`]. Empty if they cannot be opened.
+    files: Vec<RotatingFile>,
+    /// Lines that are not in these files yet.
+    waiting: Mutex<[Vec<String>; FILES.len()]>,
     /// Held while lines are written, so that they stay in order. The value is the time of the last write.
     writing: Mutex<Instant>,
 }
@@ -53,16 +68,17 @@ struct AuditState {
 impl AuditLog {
     /// Opens the log in a data folder. If that fails, the member reports it and serves without an audit log.
     pub fn open(folder: &Path, member: &str) -> Self {
-        let file = RotatingFile::open(&folder.join(FILE), ROTATION);
-        let file = file.inspect_err(|error| warn!(%error, "there is no audit log")).ok();
+        let files: Result<Vec<_>, _> =
+            FILES.iter().map(|name| RotatingFile::open(&folder.join(name), ROTATION)).collect();
+        let files = files.inspect_err(|error| warn!(%error, "there is no audit log")).unwrap_or_default();
         let (waiting, writing) = (Mutex::default(), Mutex::new(Instant::now()));
         let is_wanted = AtomicBool::new(true);
-        Self(Arc::new(AuditState { member: member.to_owned(), is_wanted, file, waiting, writing }))
+        Self(Arc::new(AuditState { member: member.to_owned(), is_wanted, files, waiting, writing }))
     }
 
     /// Whether changes are written. Otherwise nobody needs to collect them.
     pub fn is_on(&self) -> bool {
-        self.0.file.is_some() && self.0.is_wanted.load(Relaxed)
+        !self.0.files.is_empty() && self.0.is_wanted.load(Relaxed)
     }
 
     /// Starts or stops to write changes.
@@ -85,9 +101,10 @@ impl AuditLog {
         };
         // An entry has only texts and numbers, so this cannot fail. JSON has no line breaks of its own.
         let Ok(line) = serde_json::to_string(&entry) else { return };
+        let is_frequent = FREQUENT.iter().any(|call| request.starts_with(call));
         let mut waiting = self.0.waiting.lock();
-        waiting.push(line + "\n");
-        let is_first = waiting.len() == 1;
+        let is_first = waiting.iter().all(Vec::is_empty);
+        waiting[usize::from(is_frequent)].push(line + "\n");
         drop(waiting);
         // The thread that was started for the first line writes the others, too.
         if is_first {
@@ -110,40 +127,50 @@ impl AuditLog {
         let mut written = self.0.writing.lock();
         *written = Instant::now();
         let lines = std::mem::take(&mut *self.0.waiting.lock());
-        let Some(mut file) = self.0.file.as_ref() else { return };
-        for lines in lines.chunks(WRITE_LINES_MAX) {
-            if let Err(error) = file.write_all(lines.concat().as_bytes()) {
-                for line in lines {
-                    warn!(%error, line = cut(line), "a change is missing in the audit log");
+        for (mut file, lines) in self.0.files.iter().zip(lines) {
+            for lines in lines.chunks(WRITE_LINES_MAX) {
+                if let Err(error) = file.write_all(lines.concat().as_bytes()) {
+                    for line in lines {
+                        warn!(%error, line = cut(line), "a change is missing in the audit log");
+                    }
                 }
             }
         }
     }
 
-    /// The entries since a time. Blocks on the disk.
+    /// The entries since a time, the oldest first. Blocks on the disk.
     pub fn read(&self, since_ms: u64) -> AuditList {
         self.flush();
-        let (mut lines, mut bytes, mut more) = (VecDeque::new(), 0, false);
-        for path in self.0.file.iter().flat_map(RotatingFile::paths) {
-            let Ok(file) = File::open(path) else { continue };
-            for line in BufReader::new(file).lines().map_while(Result::ok) {
-                let Ok(entry) = serde_json::from_str::<AuditEntry>(&line) else { continue };
-                if entry.at_ms < since_ms {
-                    continue;
-                }
-                bytes += line.len();
-                lines.push_back((line.len(), entry));
-                while bytes > ANSWER_BYTES_MAX
-                    && let Some((first, _)) = lines.pop_front()
-                {
-                    bytes -= first;
-                    more = true;
-                }
+        let mut list = AuditList { member: self.0.member.clone(), entries: Vec::new(), more: false };
+        for file in &self.0.files {
+            read_newest(file, since_ms, &mut list);
+        }
+        list.entries.sort_by_key(|entry| entry.at_ms);
+        list
+    }
+}
+
+/// Adds the newest entries since a time to `list`, from a file and its older ones.
+fn read_newest(file: &RotatingFile, since_ms: u64, list: &mut AuditList) {
+    let (mut lines, mut bytes) = (VecDeque::new(), 0);
+    for path in file.paths() {
+        let Ok(file) = File::open(path) else { continue };
+        for line in BufReader::new(file).lines().map_while(Result::ok) {
+            let Ok(entry) = serde_json::from_str::<AuditEntry>(&line) else { continue };
+            if entry.at_ms < since_ms {
+                continue;
+            }
+            bytes += line.len();
+            lines.push_back((line.len(), entry));
+            while bytes > ANSWER_BYTES_MAX
+                && let Some((first, _)) = lines.pop_front()
+            {
+                bytes -= first;
+                list.more = true;
             }
         }
-        let entries = lines.into_iter().map(|(_, entry)| entry).collect();
-        AuditList { member: self.0.member.clone(), entries, more }
     }
+    list.entries.extend(lines.into_iter().map(|(_, entry)| entry));
 }
 
 #[cfg(test)]
@@ -158,7 +185,7 @@ mod tests {
         let change = Change { name: "x".into(), before: "\u{1b}[2J".into(), after: "\r\n".into() };
         log.write(&author, "certificate \"ops\"", "POST /a", "{\n}", vec![change.clone()]);
         log.write(&author, "b", "POST /b", &"x".repeat(5_000), vec![change; 3]);
-        let text = std::fs::read_to_string(folder.path().join(FILE)).unwrap();
+        let text = std::fs::read_to_string(folder.path().join(FILES[0])).unwrap();
         assert_eq!(text.lines().count(), 2, "{text}");
         assert!(text.chars().all(|c| c == '\n' || !c.is_control()), "{text:?}");
         let found = log.read(0);
@@ -169,5 +196,19 @@ mod tests {
         );
         assert!(found.entries[1].body.len() < 1_100);
         assert!(log.read(u64::MAX).entries.is_empty());
+    }
+
+    #[test]
+    fn many_writes_of_keys_do_not_hide_the_change_of_a_person() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = AuditLog::open(folder.path(), "pd-1");
+        log.write(&Author::default(), "ops", "DELETE /pd/api/v1/store/4", "", Vec::new());
+        let change = Change { name: "/a".into(), before: String::new(), after: "x".repeat(1_000) };
+        for _ in 0..=ANSWER_BYTES_MAX / (64 * 1_000) {
+            log.write(&Author::default(), "tidb", "/etcdserverpb.KV/Txn", "", vec![change.clone(); 64]);
+        }
+        let found = log.read(0);
+        assert!(found.more && found.entries.iter().any(|entry| entry.by == "tidb"));
+        assert!(found.entries.iter().any(|entry| entry.by == "ops"));
     }
 }

@@ -19,6 +19,8 @@ use crate::trail::Trail;
 const NOT_NOTED: [&str; 4] = ["alloc_id", "config/record", "keyspaces/alloc_id", "timestamp"];
 /// Fields with secrets of users.
 const SECRETS: [&str; 3] = ["password", "token_key", "hash"];
+/// TiCDC and log backup keep the passwords of their destinations below these keys.
+const WITH_CREDENTIALS: [&[u8]; 2] = [b"/tidb/cdc/", b"/tidb/br-stream/info/"];
 /// Fields with keys of users. Settings of schedulers have key ranges.
 const USER_KEYS: [&str; 4] = ["start_key", "end_key", "data", "schedulers-v2"];
 /// The beginning of the names of records with settings of schedulers.
@@ -118,7 +120,11 @@ impl OwnClusters {
 
 fn note(trail: &Trail, own: &OwnClusters, key: &[u8], before: Option<&[u8]>, after: Option<&[u8]>) {
     let Some(name) = own.name(key) else {
-        let shown = |value: Option<&[u8]>| user_data(&value.map(text).unwrap_or_default()).into_owned();
+        let has_credentials = WITH_CREDENTIALS.iter().any(|prefix| key.starts_with(prefix));
+        let shown = |value: Option<&[u8]>| match value {
+            Some(value) if has_credentials => format!("({} bytes)", value.len()),
+            Some(_) | None => user_data(&value.map(text).unwrap_or_default()).into_owned(),
+        };
         return trail.note(&user_data(&text(key)), &shown(before), &shown(after));
     };
     if NOT_NOTED.contains(&name.as_str()) {
@@ -252,6 +258,13 @@ mod tests {
         found.extend(noted("/pd/7/scheduler_config/evict-leader-scheduler", None, Some(ranges)));
         let hidden: Vec<bool> = found.iter().map(|(name, ..)| has_user_keys(name)).collect();
         assert_eq!(hidden, [false, true, true, true], "{found:?}");
+    }
+
+    #[test]
+    fn values_with_passwords_of_other_programs_are_noted_by_their_size() {
+        for key in ["/tidb/cdc/default/default/changefeed/info/a", "/tidb/br-stream/info/a"] {
+            assert_eq!(noted(key, None, Some("mysql://root:SECRET@db")), [change(key, "", "(22 bytes)")]);
+        }
     }
 
     #[test]

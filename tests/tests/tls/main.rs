@@ -2,6 +2,7 @@
 //! text to TLS and back. Also what each role may do.
 
 mod each_call;
+mod kubernetes;
 mod priority;
 mod users;
 
@@ -143,6 +144,18 @@ async fn a_cluster_uses_tls_everywhere() -> Result<()> {
         let routes = client.scan_regions("", "", 0).await?;
         let is_whole = routes.iter().all(|it| it.region.peers.len() == 3 && it.pending_peers.is_empty());
         ensure!(up == 3 && !routes.is_empty() && is_whole, "{up} stores are Up: {routes:?}");
+        Ok(())
+    })
+    .await?;
+
+    // The published Rust client, with the files that its users know.
+    let config = tikv_client::Config::default().with_security(&files.ca, &files.cert, &files.key);
+    let addresses: Vec<String> =
+        cluster.endpoints().iter().map(|url| without_scheme(url).to_owned()).collect();
+    eventually("the published client writes and reads a key", TIMEOUT, async || {
+        let published = tikv_client::RawClient::new_with_config(addresses.clone(), config.clone()).await?;
+        published.put("key".to_owned(), "value".to_owned()).await?;
+        ensure!(published.get("key".to_owned()).await? == Some(b"value".to_vec()));
         Ok(())
     })
     .await?;
@@ -678,9 +691,12 @@ async fn each_role_is_refused_what_it_may_not_do() -> Result<()> {
     client.get_timestamp().await?;
     let files = authority.issue("somebody", "stranger", VALID)?;
     let [ca, cert, key] = [files.ca, files.cert, files.key].map(|path| path.display().to_string());
-    for (name, value, expected) in
-        [("PD_USER", "root:a secret", true), ("PD_TOKEN", TOKEN, true), ("PD_USER", "root:a guess", false)]
-    {
+    for (name, value, expected) in [
+        ("PD_USER", "root:a secret", true),
+        ("PD_TOKEN", TOKEN, true),
+        ("PD_USER", "root:a guess", false),
+        ("PD_USER", "root", false),
+    ] {
         let mut tool = Command::new(binaries::pd_ctl()?);
         tool.args(["--cacert", &ca, "--cert", &cert, "--key", &key, "-u", &urls[0], "store"]);
         let output = tool.env_remove("PD_ADDR").env(name, value).output()?;
@@ -699,8 +715,11 @@ async fn each_role_is_refused_what_it_may_not_do() -> Result<()> {
     let key = std::fs::read_to_string(&member_files.key)?;
     let secrets = [TOKEN, PASSWORD, key.lines().nth(2).context("a line of the private key")?];
     for member in cluster.members() {
-        let mut outputs =
-            vec![member.process().log_text()?, std::fs::read_to_string(member.data().join("audit.log"))?];
+        let mut outputs = vec![
+            member.process().log_text()?,
+            std::fs::read_to_string(member.data().join("audit.log"))?,
+            std::fs::read_to_string(member.data().join("audit_keys.log"))?,
+        ];
         for path in ["/pd/api/v1/config", "/pd/api/v2/config", "/metrics"] {
             outputs.push(get(&admin, &format!("{}{path}", member.client_url())).await?);
         }

@@ -72,7 +72,11 @@ async fn etcdctl_manages_users_and_roles() -> Result<()> {
         AuthClient::new(channel(&tls, &url).await?).auth_status(AuthStatusRequest::default()).await?;
     ensure!(!status.get_ref().enabled, "{status:?}");
     let member = &cluster.members()[0];
-    for log in [member.process().log_text()?, std::fs::read_to_string(member.data().join("audit.log"))?] {
+    for log in [
+        member.process().log_text()?,
+        std::fs::read_to_string(member.data().join("audit.log"))?,
+        std::fs::read_to_string(member.data().join("audit_keys.log"))?,
+    ] {
         ensure!(!log.contains("-secret") && !log.contains("argon"), "a password is in {log}");
     }
     cluster.passed()

@@ -21,6 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::range::{signed, to_wire};
 use super::{errors, header};
 use crate::grpc::call::Call;
+use crate::grpc::poll_on_wake::PollOnWake;
 use crate::grpc::watches::{self, EventReader, WatchPlace};
 use crate::leadership::LeadershipState;
 use crate::limits::{AnswerMemory, Memory, WATCHES_PER_CALL_MAX};
@@ -58,7 +59,7 @@ rpcs! { impl WatchRpc for WatchService;
         let stream = WatchStream {
             pd: Arc::clone(&self.pd),
             reader: EventReader::new(Call::current(), memory.clone()),
-            requests: request.into_inner(),
+            requests: PollOnWake::new(request.into_inner()),
             leaderless,
             progress: interval_at(Instant::now() + PROGRESS_INTERVAL, PROGRESS_INTERVAL),
             progress_asked: false,
@@ -75,7 +76,7 @@ rpcs! { impl WatchRpc for WatchService;
             let stream = answer.is_ok().then_some(stream);
             Some((answer, stream))
         });
-        let mut response: Response<BoxStream<WatchResponse>> = Response::new(Box::pin(answers));
+        let mut response: Response<BoxStream<WatchResponse>> = Response::new(Box::pin(PollOnWake::new(Box::pin(answers))));
         response.extensions_mut().insert(memory);
         Ok(response)
     }
@@ -94,7 +95,7 @@ async fn leaderless(mut leadership: watch::Receiver<LeadershipState>) {
 struct WatchStream {
     pd: Arc<Pd>,
     reader: EventReader,
-    requests: Streaming<WatchRequest>,
+    requests: PollOnWake<Streaming<WatchRequest>>,
     leaderless: BoxFuture<'static, ()>,
     progress: Interval,
     /// The client has asked for the progress of all watches, and has no answer yet.
@@ -138,9 +139,8 @@ impl WatchStream {
             }
             let progress_pause = OptionFuture::from(self.progress_asked.then(|| sleep(PROGRESS_PAUSE)));
             tokio::select! {
-                request = self.requests.message() => match request {
+                request = self.requests.next() => match request? {
                     Ok(request) => {
-                        let request = request?;
                         if let Err(status) = self.reader.call().turn(1).await {
                             return Some(Err(status));
                         }

@@ -27,6 +27,7 @@ use crate::member::{
     self, ClusterService, MemberDirectory, Members, Membership, PeerListeners, PeerRuntime, RaftDirectory,
     StartError, Waiting,
 };
+use crate::placement_rules::follow_config;
 use crate::regions::{self, Regions, RegionsService, RegionsThread};
 use crate::restore::RestoredSnapshot;
 use crate::state::{Kv, Machine, Revision, StateView};
@@ -164,7 +165,7 @@ impl Pd {
         directory.set_status(status.clone());
 
         let kv = Kv::new(view, raft.clone());
-        let online = Online::new(kv.clone(), &config.name, config.stated.clone());
+        let online = Online::new(kv.clone(), &config.name, config.stated.clone(), follow_config);
         let timestamps = Arc::clone(&lease);
         let (tso, tso_thread) = tso::start(
             Arc::clone(&clock),

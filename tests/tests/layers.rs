@@ -65,9 +65,7 @@ const MODULES: &[&[&str]] = &[
 ];
 
 /// The only folders and files that use a module of a higher layer, each with that module. So these are all cycles.
-const CYCLES: [(&str, &str); 2] = [
-    // One transaction changes `max-replicas` and the default placement rule, which is made from the configuration.
-    ("config/online.rs", "placement_rules"),
+const CYCLES: [(&str, &str); 1] = [
     // A leader that is to be removed transfers leadership first, and each leader term looks after the members.
     ("member/", "leadership"),
 ];

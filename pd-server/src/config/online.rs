@@ -17,13 +17,12 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::draft::Draft;
-use super::logged_item;
 use super::record::{ConfigRecord, ItemChange};
 use super::schedulers::records;
 use super::setting::SettingError;
 use super::settings::{Settings, Stated};
+use super::{ClusterConfig, logged_item};
 use crate::keys::Keys;
-use crate::placement_rules::follow_config;
 use crate::state::{Compare, KeyRange, KeyValue, Kv, KvError, Op, Relation, Revision, Target, Txn};
 use crate::term::Term;
 use crate::wall_clock::now_ms;
@@ -34,6 +33,10 @@ const ATTEMPTS_MAX: usize = 16;
 /// Pause after a failed read of the state.
 const RETRY: Duration = Duration::from_millis(200);
 
+/// Returns what else must be checked and written when the configuration changes from the first to the second one. Blocks on the
+/// disk.
+type FollowChange = fn(&Kv, &Keys, &ClusterConfig, &ClusterConfig) -> Result<Txn, ConfigChangeError>;
+
 /// Gives access to the replicated configuration. Cheap to clone.
 #[derive(Clone)]
 pub struct Online {
@@ -42,6 +45,8 @@ pub struct Online {
 
 struct OnlineState {
     kv: Kv,
+    /// Makes the default placement rule follow.
+    follow_change: FollowChange,
     /// The values of this member's file.
     stated: Stated,
     /// This member's name, which is recorded for values from its file.
@@ -85,11 +90,12 @@ struct Checked {
 
 impl Online {
     /// Reads the state that this member has applied.
-    pub(crate) fn new(kv: Kv, member: &str, stated: Stated) -> Self {
+    pub(crate) fn new(kv: Kv, member: &str, stated: Stated, follow_change: FollowChange) -> Self {
         let first = Settings::first(&stated);
         let online = Self {
             shared: Arc::new(OnlineState {
                 kv,
+                follow_change,
                 stated,
                 member: member.to_owned(),
                 current: ArcSwap::from_pointee(first),
@@ -290,8 +296,8 @@ impl Online {
         before: Settings,
         after: Settings,
     ) -> Result<Txn, ConfigChangeError> {
-        let keys = keys.clone();
-        self.shared.kv.off_thread(move |kv| Ok(follow_config(kv, &keys, &before, &after))).await?
+        let (keys, follow_change) = (keys.clone(), self.shared.follow_change);
+        self.shared.kv.off_thread(move |kv| Ok(follow_change(kv, &keys, &before, &after))).await?
     }
 
     /// Writes the configuration together with the conditions and operations of `txn`. Returns false if another change

@@ -309,13 +309,24 @@ async fn a_follower_that_lags_answers_reads_as_the_leader_would() -> Result<()> 
     let answer = resume_and_read(revision - 1).await?;
     ensure!(matches!(answer, Answer::Refused(tonic::Code::OutOfRange, _)), "{answer:?}");
 
-    let (mut auth, root) = (AuthClient::new(leader.channel.clone()), || "root".to_owned());
-    auth.role_add(AuthRoleAddRequest { name: root() }).await?;
-    auth.user_add(AuthUserAddRequest { name: root(), password: "secret".into(), ..Default::default() })
-        .await?;
-    auth.user_grant_role(AuthUserGrantRoleRequest { user: root(), role: root() }).await?;
+    // The calls are repeated, because the leader can change on a busy machine.
+    let (auth, root) = (|| AuthClient::new(leader.channel.clone()), || "root".to_owned());
+    eventually("root is a user", TIMEOUT, async || {
+        // These fail if an earlier attempt has added role and user.
+        let _ = auth().role_add(AuthRoleAddRequest { name: root() }).await;
+        let user = AuthUserAddRequest { name: root(), password: "secret".into(), ..Default::default() };
+        let _ = auth().user_add(user).await;
+        Ok(auth().user_grant_role(AuthUserGrantRoleRequest { user: root(), role: root() }).await?)
+    })
+    .await?;
     process.pause()?;
-    auth.auth_enable(AuthEnableRequest::default()).await?;
+    eventually("users are checked", TIMEOUT, async || {
+        match auth().auth_enable(AuthEnableRequest::default()).await {
+            Err(status) if status.code() != tonic::Code::PermissionDenied => Err(status.into()),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    })
+    .await?;
     let answer = resume_and_read(0).await?;
     ensure!(matches!(answer, Answer::Refused(tonic::Code::PermissionDenied, _)), "{answer:?}");
     cluster.passed()

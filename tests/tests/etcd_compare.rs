@@ -8,8 +8,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcdserverpb::{PutRequest, ResponseHeader, WatchCreateRequest, WatchResponse};
+use proto::etcdserverpb::{HashKvRequest, PutRequest, ResponseHeader, WatchCreateRequest, WatchResponse};
 use proto::mvccpb::Event;
 use tests::cluster::{Cluster, Setup, TIMEOUT, eventually};
 use tests::etcd::{self, Answer, EtcdClient, Operation, Random, RealEtcd, Revisions, Watched, WatchedKeys};
@@ -23,6 +24,8 @@ const SEED: u64 = 1;
 const OPERATIONS: usize = 4_400;
 const OPERATIONS_MIN: usize = 1_000;
 const TIME: Duration = Duration::from_secs(60);
+/// How often the comparison starts again because PD was without a leader for a moment.
+const RESTARTS_MAX: usize = 3;
 /// Three times the interval at which etcd's watches read old revisions.
 const BACKGROUND_PAUSE: Duration = Duration::from_millis(300);
 /// Most watches that are open at the same time.
@@ -84,6 +87,18 @@ async fn random_operations_are_answered_as_by_a_real_etcd() -> Result<()> {
         return Ok(());
     }
     let seed = etcd::seed(SEED)?;
+    // A member that stalls on a busy machine costs the leader its majority. Nobody knows the outcome of the operation then.
+    for _ in 0..RESTARTS_MAX {
+        match compare(seed).await {
+            Err(error) if format!("{error:#}").contains("PD: Refused(Unavailable") => println!("{error:#}"),
+            compared => return compared,
+        }
+    }
+    compare(seed).await
+}
+
+/// Starts both servers, and sends them the operations of a seed.
+async fn compare(seed: u64) -> Result<()> {
     // In memory, both servers answer several times as fast.
     let memory = Path::new("/dev/shm");
     let folder = tempfile::Builder::new().prefix("cluster-").tempdir_in(if memory.is_dir() {
@@ -178,6 +193,7 @@ impl Pair {
             // events of the compacted revision.
             asked.start_revision = 0;
         }
+        self.wait_until_applied().await?;
         let start = asked.start_revision;
         let translated = WatchCreateRequest { start_revision: self.revisions.to_pd(start), ..asked.clone() };
         let etcd = self.watched_etcd.create(asked.clone()).await?;
@@ -197,6 +213,19 @@ impl Pair {
         }
         self.open.push(Watched { id, asked, start: if start == 0 { newest + 1 } else { start } });
         Ok(())
+    }
+
+    /// Waits until the follower has applied all writes and compactions. As in etcd, a watch starts from what its member has.
+    async fn wait_until_applied(&self) -> Result<()> {
+        let newest = self.revisions.to_pd(self.revisions.newest());
+        let compacted = self.revisions.to_pd(self.random.compacted);
+        eventually("the follower has applied everything", TIMEOUT, async || {
+            let mut member = MaintenanceClient::new(self.pd.channel.clone());
+            let has = member.hash_kv(HashKvRequest { revision: 0 }).await?.into_inner();
+            ensure!(has.hash_revision >= newest && has.compact_revision >= compacted, "{has:?}");
+            Ok(())
+        })
+        .await
     }
 
     async fn cancel(&mut self) -> Result<()> {

@@ -103,7 +103,8 @@ async fn tidb_operator_upgrades_all_members_and_stores_while_pd_fails_over() -> 
         leads_nothing(&api, &address).await?;
 
         let one = format!("{api}/schedulers/{EVICT}-{id}");
-        expect(Method::DELETE, &one, &Value::Null, StatusCode::OK).await?;
+        // If the leader changes meanwhile, the repeated request finds nothing to delete. So only the result is checked.
+        http::by_leader(Method::DELETE, &one, "").await?;
         let schedulers = http::get_json(&format!("{api}/schedulers")).await?;
         ensure!(!schedulers.to_string().contains(EVICT), "{schedulers}");
         leads_again(&api, &address).await?;

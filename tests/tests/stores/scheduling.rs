@@ -95,10 +95,11 @@ async fn a_hot_range_is_split_and_spread() -> Result<()> {
         .await?;
     let records = loaded.ask(Method::GET, "v1/operators/records?from=0", Value::Null).await?.to_string();
     ensure!(records.contains("transfer-hot-read-leader"), "{records}");
-    eventually("each store reports reads of hot Regions", TIMEOUT, async || {
+    // Not each store has one, because further splits can leave all Regions of a store below the threshold.
+    eventually("reads of hot Regions are listed", TIMEOUT, async || {
         let hot = loaded.ask(Method::GET, "v1/hotspot/regions/read", Value::Null).await?;
         let count = |id: &u64| hot["as_leader"][id.to_string()]["regions_count"].as_u64();
-        ensure!(loaded.ids.iter().all(|id| count(id) > Some(0)), "{hot}");
+        ensure!(loaded.ids.iter().any(|id| count(id) > Some(0)), "{hot}");
         Ok(())
     })
     .await?;

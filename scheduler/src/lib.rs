@@ -39,6 +39,7 @@ mod refusal;
 mod region_index;
 mod rules;
 mod schedulers;
+mod store_map;
 mod survey;
 
 pub use cluster::{

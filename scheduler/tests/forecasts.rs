@@ -84,6 +84,48 @@ fn a_change_that_takes_several_plans_ends_close_to_the_targets() {
     assert!((2_070..=2_111).contains(&replicas), "{replicas} replicas");
 }
 
+/// The forecast makes one plan with all moves, and the live planner several small ones.
+#[test]
+fn a_large_join_ends_as_its_forecast_says() {
+    const STORES: u64 = 20;
+    let mut cluster = SimCluster::new(unlimited(), 7, STORES);
+    let stores =
+        |n: u64| [n, n + 1 + n / STORES % 9, n + 10 + n / STORES % 7].map(|at| at % STORES + 1).to_vec();
+    cluster.add_regions(&(0..6_000).map(|n| (stores(n), 64 + n * 31 % 65)).collect::<Vec<_>>());
+    cluster.run(10_000);
+    let join = ClusterChange { joined: vec![Vec::new(); 2], ..ClusterChange::default() };
+    let forecast = forecast(&cluster, &join);
+    assert!(forecast.moves > 2 * 512, "{forecast:?}");
+
+    (1..=2).for_each(|nth| cluster.add_store(STORES + nth));
+    cluster.run(300_000);
+    let is_close = |expected: u64, real: u64, percent: u64| expected.abs_diff(real) * 100 <= real * percent;
+    assert!(is_close(forecast.moved_bytes, cluster.moved_bytes, 1), "{}: {forecast:?}", cluster.moved_bytes);
+    assert!(
+        is_close(forecast.leader_transfers, cluster.transfers, 10),
+        "{}: {forecast:?}",
+        cluster.transfers
+    );
+    let leaders = cluster.leaders();
+    for store in &forecast.stores {
+        assert!(is_close(store.after.bytes, cluster.regions.held(store.store).bytes, 1), "{store:?}");
+        assert!(store.after.leaders.abs_diff(leaders[&store.store]) <= 1, "{store:?}");
+    }
+}
+
+#[test]
+fn a_join_moves_the_replicas_of_all_rules_unless_the_limit_is_zero() {
+    let mut cluster = cluster_of(unlimited(), 4, 60);
+    let rule = |id, role, count| PlacementRule::new("pd", id, role, count);
+    let rules = vec![rule("default", TargetRole::Voter, 3), rule("learner", TargetRole::Learner, 1)];
+    cluster.send(Input::Rules(PlacementRules::new(rules, Vec::new()).unwrap()));
+    cluster.run(60_000);
+    let join = ClusterChange { joined: vec![Vec::new()], ..ClusterChange::default() };
+    assert_eq!(replicas(&forecast(&cluster, &join)), [1, 2, 3, 4, 5].map(|store| (store, 48)));
+    let config = Some(Config { region_schedule_limit: 0, ..unlimited() });
+    assert_eq!(forecast(&cluster, &ClusterChange { config, ..join }).moves, 0);
+}
+
 #[test]
 fn hot_regions_stay_where_they_are() {
     let mut cluster = cluster_of(unlimited(), 3, 60);

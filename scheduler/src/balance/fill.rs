@@ -1,31 +1,36 @@
 //! Plans the moves that balance sizes. The first part is the fill: stores above their target give Regions to stores
 //! below theirs, and no move overshoots a target. So each move reduces the remaining work by its whole size.
 
-use std::cell::Cell;
-use std::cmp::Reverse;
-use std::collections::{BTreeSet, BinaryHeap};
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeSet;
+
+use smallvec::SmallVec;
 
 use super::Targets;
-use super::judge::{ENTER_PER_MILLE, SizeChange, beyond_band, is_worth};
+use super::bins::{Bin, Bins, Scales};
+use super::judge::{SizeChange, beyond_band, is_worth};
 use crate::cluster::{Cluster, check_move, comes_nearer, may_lead};
-use crate::index::{ListRole, Slot, StoreSlot, flag};
+use crate::index::{ListRole, RoleList, Slot, StoreSlot, flag};
 use crate::model::{RegionId, StoreId, Time};
 use crate::rules::{ResolvedList, ResolvedRule};
 
 /// Moves per plan. This limits the time to compute a plan. A larger change takes several plans.
 const PLAN_MOVES_MAX: usize = 512;
+/// Moves per plan with [`PlanSize::Large`].
+const LARGE_PLAN_MOVES_MAX: usize = 64 * PLAN_MOVES_MAX;
+/// A large plan takes about one in this many bytes from a store, at most. A plan moves each Region only once, so it would
+/// run out of Regions otherwise.
+const LARGE_PLAN_PART: i64 = 8;
 /// Candidates that are compared per role and size limit.
 const CANDIDATES: usize = 2;
 /// Regions that are examined to find these candidates.
 const LOOKED_AT: usize = 32;
 /// Regions that are examined per role when no candidate fits.
 pub(super) const CANDIDATES_MAX: usize = 512;
-/// Two stores that are both this close to their targets exchange nothing. In per mille of the target.
-const EXIT_PER_MILLE: i64 = 5;
 /// Weight of the number of Regions when it is compared with their bytes.
 const COUNT_WEIGHT: f64 = 0.3;
-/// Most moves that one plan checks against the rules. Without this limit, the search takes seconds if the rules refuse
-/// nearly all moves.
+/// Most moves that are checked against the rules for one plan, or for as many moves of a large one. Without this limit, the
+/// search takes seconds if the rules refuse nearly all moves.
 const CHECKED_MAX: usize = 2_000_000;
 /// Waiting repairs that are examined to find the stores that they relieve.
 const REPAIRS_LOOKED_AT: usize = 4_096;
@@ -39,26 +44,16 @@ pub(crate) struct Move {
     pub weight_kib: u64,
 }
 
-/// Numbers of a store while the plan grows. Sizes are in KiB.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Bin {
-    pub store: StoreId,
-    load: i64,
-    before: i64,
-    pub target: i64,
-    count: i64,
-    /// Leaders above the store's share. Negative when it has too few.
-    leaders: i64,
-}
+/// A move, with the slot of its Region.
+pub(super) type Chosen = (Slot, Move);
 
-impl Bin {
-    pub fn excess(&self) -> i64 {
-        self.load - self.target
-    }
-
-    fn is_close(&self) -> bool {
-        self.excess().abs() * 1000 <= self.target * EXIT_PER_MILLE
-    }
+/// How many moves a plan may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PlanSize {
+    /// The plan takes a few ms, because heartbeats wait meanwhile.
+    Small,
+    /// The plan stands for several small ones in a row. A forecast then carries out many moves together.
+    Large,
 }
 
 /// Plans moves that balance sizes. Empty when all stores are close enough to their targets, no allowed move helps, or
@@ -70,27 +65,26 @@ pub(crate) fn plan_sizes(
     cluster: &Cluster,
     targets: &Targets,
     moves_leaders: bool,
+    size: PlanSize,
     unfinished: &mut BTreeSet<StoreId>,
     now: Time,
 ) -> Vec<Move> {
     let bin = |(store, target): (StoreId, u64)| {
-        let load = signed(cluster.virtual_weight_kib(store));
-        let count = signed(cluster.virtual_count(store));
         let leaders = if moves_leaders { signed(cluster.virtual_leaders(store)) } else { 0 };
-        Bin { store, load, before: load, target: signed(target), count, leaders }
+        Bin { leaders, ..Bin::of(cluster, store, target) }
     };
     let pools = targets.by_pool(cluster, &relieved_stores(cluster), now).into_iter();
     let mut bins: Vec<Vec<Bin>> = pools.map(|pool| pool.into_iter().map(bin).collect()).collect();
     if moves_leaders {
         subtract_shares(&mut bins, cluster, targets, now);
     }
-    let mut fill = Fill { cluster, now, moved: BTreeSet::new(), checked: Cell::new(0) };
+    let mut fill = Fill { cluster, now, moved: Vec::new(), lists: RefCell::default(), checked: Cell::new(0) };
     let continued = std::mem::take(unfinished);
     let mut moves = Vec::new();
     for bins in bins {
         let Some(first) = bins.first().map(|bin| bin.store) else { continue };
-        let planned = plan_pool(&mut fill, bins, continued.contains(&first));
-        if planned.len() == PLAN_MOVES_MAX {
+        let (planned, is_full) = plan_pool(&mut fill, bins, size, continued.contains(&first));
+        if is_full {
             unfinished.insert(first);
         }
         moves.extend(planned);
@@ -117,45 +111,47 @@ fn relieved_stores(cluster: &Cluster) -> BTreeSet<StoreId> {
 }
 
 /// Plans the moves between stores that exchange replicas. `continues` is true if the last plan reached the limit of moves.
-fn plan_pool(fill: &mut Fill<'_>, mut bins: Vec<Bin>, continues: bool) -> Vec<Move> {
+/// Also returns whether this plan has reached it.
+fn plan_pool(fill: &mut Fill<'_>, bins: Vec<Bin>, size: PlanSize, continues: bool) -> (Vec<Move>, bool) {
     let cluster = fill.cluster;
     if bins.len() < 2 || !continues && bins.iter().all(|b| beyond_band(b.load, b.target) == 0) {
-        return Vec::new();
+        return (Vec::new(), false);
     }
+    let mut bins = Bins::new(bins);
     let mut moves = Vec::new();
-    while moves.len() < PLAN_MOVES_MAX {
+    let mut is_full = false;
+    while !is_full {
         let rotation = scattered(cluster.rotation + moves.len());
         let filled = fill.next_move(&bins, rotation);
-        let Some(next) = filled.or_else(|| fill.polish_move(&bins, rotation)) else { break };
+        let Some((slot, next)) = filled.or_else(|| fill.polish_move(bins.all(), rotation)) else { break };
         let weight = signed(next.weight_kib);
-        let leaders = i64::from(leads(cluster, &next));
-        for bin in &mut bins {
-            if bin.store == next.from {
-                (bin.load, bin.count) = (bin.load - weight, bin.count - 1);
-                bin.leaders -= leaders;
-                debug_assert!(filled.is_none() || bin.excess() >= 0, "the fill takes no more than there is");
-            } else if bin.store == next.to {
-                (bin.load, bin.count) = (bin.load + weight, bin.count + 1);
-                bin.leaders += leaders;
-                debug_assert!(
-                    filled.is_none() || bin.excess() <= 0,
-                    "the fill gives no more than is lacking"
-                );
+        let leaders = i64::from(cluster.index.role_on(slot, next.from) == Some(ListRole::Leader));
+        let left = bins.add(next.from, -weight, -1, -leaders).map_or(0, Bin::excess);
+        debug_assert!(filled.is_none() || left >= 0, "the fill takes no more than there is");
+        let over = bins.add(next.to, weight, 1, leaders).map_or(0, Bin::excess);
+        debug_assert!(filled.is_none() || over <= 0, "the fill gives no more than is lacking");
+        fill.note_moved(slot);
+        moves.push(next);
+        if moves.len().is_multiple_of(PLAN_MOVES_MAX) {
+            let gave_much = |b: &Bin| (b.before - b.load) * LARGE_PLAN_PART > b.before;
+            is_full = size == PlanSize::Small
+                || moves.len() == LARGE_PLAN_MOVES_MAX
+                || bins.all().iter().any(gave_much);
+            if !is_full {
+                fill.checked.set(0);
             }
         }
-        let is_new = fill.moved.insert(next.region);
-        debug_assert!(is_new, "no Region is moved twice in a plan");
-        moves.push(next);
     }
     let changes: Vec<SizeChange> = bins
+        .all()
         .iter()
         .map(|b| SizeChange { target_kib: b.target, before_kib: b.before, after_kib: b.load })
         .collect();
     let moved_kib = moves.iter().map(|m| signed(m.weight_kib)).sum();
     // A plan that reached the limit is part of a larger one, and so is the next plan. Their moves lead towards the targets,
     // so they are worth it.
-    let is_part = continues || moves.len() == PLAN_MOVES_MAX;
-    if is_part || is_worth(&changes, moved_kib) { moves } else { Vec::new() }
+    let is_part = continues || moves.len() >= PLAN_MOVES_MAX;
+    (if is_part || is_worth(&changes, moved_kib) { moves } else { Vec::new() }, is_full)
 }
 
 /// Start offset in the Region lists for the `nth` move. Neighbours often have replicas and leaders on the same stores,
@@ -190,57 +186,63 @@ fn subtract_shares(pools: &mut [Vec<Bin>], cluster: &Cluster, targets: &Targets,
 pub(super) struct Fill<'a> {
     pub cluster: &'a Cluster,
     now: Time,
-    moved: BTreeSet<RegionId>,
+    /// One bit per slot, for the Regions that the plan moves.
+    moved: Vec<u64>,
+    /// By page number, for the pages that were looked at: the rules of all its Regions, or none if they differ. Reading the key
+    /// of a Region costs more than the rest of its move.
+    lists: RefCell<Vec<OnceCell<Option<&'a ResolvedList>>>>,
     /// Number of moves that were checked.
     checked: Cell<usize>,
 }
 
 impl Fill<'_> {
-    fn next_move(&self, bins: &[Bin], rotation: usize) -> Option<Move> {
-        // Usually the first source gives a Region, so the other sources are not sorted.
-        let sources = bins.iter().enumerate().filter(|(_, b)| b.excess() > 0);
-        let mut sources: BinaryHeap<(i64, Reverse<StoreId>, usize)> =
-            sources.map(|(at, b)| (b.excess(), Reverse(b.store), at)).collect();
-        let mut sinks: Vec<&Bin> = bins.iter().filter(|b| b.excess() < 0).collect();
-        sinks.sort_by_key(|b| (b.excess(), b.store));
-        let deepest = -sinks.first()?.excess();
-        let lacking_leaders: Vec<&Bin> = sinks.iter().filter(|b| b.leaders < 0).copied().collect();
-        let scales = Scales::of(bins);
-        std::iter::from_fn(|| sources.pop()).find_map(|(excess, _, at)| {
-            let (source, bound) = (&bins[at], excess.min(deepest));
-            let best = |sinks: &[&Bin], role| self.best_from(source, sinks, &scales, role, bound, rotation);
+    fn next_move(&self, bins: &Bins, rotation: usize) -> Option<Chosen> {
+        let deepest = -bins.sinks().next()?.excess();
+        let lacking_leaders = bins.sinks().filter(|b| b.leaders < 0);
+        let (scales, lacks_leaders) = (&bins.scales, lacking_leaders.clone().next().is_some());
+        let are_sinks_close = bins.sinks().all(Bin::is_close);
+        bins.sources().filter(|source| !(are_sinks_close && source.is_close())).find_map(|source| {
+            let bound = source.excess().min(deepest);
+            let best = |role| self.best_from(source, &bins.sinks(), scales, role, bound, rotation);
             // A leader that moves takes its leadership along. First move leaders from stores that have too many to
             // stores that have too few. Otherwise, move a leader only when no follower fits.
-            let moves_leader = source.leaders > 0 && !lacking_leaders.is_empty();
-            let leader = moves_leader.then(|| best(&lacking_leaders, ListRole::Leader)).flatten();
-            let voter = leader
-                .or_else(|| best(&sinks, ListRole::Follower))
-                .or_else(|| best(&sinks, ListRole::Leader));
-            voter.or_else(|| best(&sinks, ListRole::Learner))
+            let leader = (source.leaders > 0 && lacks_leaders)
+                .then(|| self.best_from(source, &lacking_leaders, scales, ListRole::Leader, bound, rotation));
+            let voter =
+                leader.flatten().or_else(|| best(ListRole::Follower)).or_else(|| best(ListRole::Leader));
+            voter.or_else(|| best(ListRole::Learner))
         })
     }
 
-    fn best_from(
+    fn best_from<'b>(
         &self,
         source: &Bin,
-        sinks: &[&Bin],
+        sinks: &(impl Iterator<Item = &'b Bin> + Clone),
         scales: &Scales,
         role: ListRole,
         bound: i64,
         rotation: usize,
-    ) -> Option<Move> {
+    ) -> Option<Chosen> {
         let list = self.cluster.index.store(source.store)?.role(role);
         let surplus_count = (source.count * source.excess() / source.load.max(1)).max(1);
         let typical = source.excess() / surplus_count;
-        let mut few: Vec<Slot> = Vec::new();
+        let mut few: SmallVec<[Slot; 4 * CANDIDATES]> = SmallVec::new();
         for size in [bound, 3 * typical, typical, typical / 3].map(|s| s.min(bound)) {
-            let looked_at = list.up_to(unsigned(size), rotation).take(LOOKED_AT);
-            few.extend(looked_at.filter(|s| self.fits(*s, size)).take(CANDIDATES));
+            let looked_at = self.unmoved(list, size, rotation).take(LOOKED_AT);
+            let known = few.clone();
+            let fits = |s: &Slot| {
+                if known.contains(s) {
+                    signed(self.cluster.weight_kib(*s)) <= size
+                } else {
+                    self.fits(*s, size)
+                }
+            };
+            few.extend(looked_at.filter(fits).take(CANDIDATES).filter(|s| !known.contains(s)));
         }
         let best = |slots: &mut dyn Iterator<Item = Slot>, checks_rules: bool| {
             let scored = slots.filter_map(|slot| {
                 let rules = checks_rules.then(|| self.rules_of(slot));
-                Some((slot, self.score(slot, rules, source, sinks, scales)?))
+                Some((slot, self.score(slot, rules, source, sinks.clone(), scales)?))
             });
             scored.min_by(|(_, a), (_, b)| {
                 // Among equal candidates, choose the store that needs most. Stores that join together then fill up
@@ -255,10 +257,26 @@ impl Fill<'_> {
         };
         let found = best(&mut few.iter().copied(), false).filter(is_allowed);
         let found = found.or_else(|| best(&mut few.into_iter(), true)).or_else(|| {
-            let looked_at = list.up_to(unsigned(bound), rotation).take(CANDIDATES_MAX);
+            let looked_at = self.unmoved(list, bound, rotation).take(CANDIDATES_MAX);
             best(&mut looked_at.filter(|s| self.fits(*s, bound)), true)
         });
-        found.map(|(_, (.., chosen))| chosen)
+        found.map(|(slot, (.., chosen))| (slot, chosen))
+    }
+
+    /// The Regions of the list that may have up to `kib`, without those that the plan already moves.
+    pub(super) fn unmoved(&self, list: &RoleList, kib: i64, rotation: usize) -> impl Iterator<Item = Slot> {
+        list.up_to(unsigned(kib), rotation).filter(|slot| !self.is_moved(*slot))
+    }
+
+    fn note_moved(&mut self, slot: Slot) {
+        debug_assert!(!self.is_moved(slot), "no Region is moved twice in a plan");
+        let word = slot.0 as usize / 64;
+        self.moved.resize(self.moved.len().max(word + 1), 0);
+        self.moved[word] |= 1 << (slot.0 % 64);
+    }
+
+    fn is_moved(&self, slot: Slot) -> bool {
+        self.moved.get(slot.0 as usize / 64).is_some_and(|word| word & 1 << (slot.0 % 64) != 0)
     }
 
     /// True when the Region may move and is not larger than `bound`.
@@ -269,8 +287,7 @@ impl Fill<'_> {
         !busy && signed(index.weight_kib(slot)) <= bound && {
             let id = line.id();
             // An unhealthy Region is repaired first.
-            !self.moved.contains(&id)
-                && !self.cluster.awaits_repair(id)
+            !self.cluster.awaits_repair(id)
                 && !self.cluster.scattered.holds(id, self.now)
                 && self.cluster.check_balance(slot).is_ok()
                 && !self.cluster.is_placed_by_load(slot)
@@ -280,17 +297,17 @@ impl Fill<'_> {
 
     /// Moves the Region to the allowed store that is furthest below its target. Returns the cost of the move, how far
     /// the store is off its target, and the move. Without `rules`, they are not checked.
-    fn score(
+    fn score<'b>(
         &self,
         slot: Slot,
         rules: Option<&ResolvedList>,
         source: &Bin,
-        sinks: &[&Bin],
+        mut sinks: impl Iterator<Item = &'b Bin>,
         scales: &Scales,
     ) -> Option<(f64, i64, Move)> {
         let index = &self.cluster.index;
         let weight = signed(index.weight_kib(slot));
-        let sink = sinks.iter().find(|sink| {
+        let sink = sinks.find(|sink| {
             -sink.excess() >= weight
                 && !(source.is_close() && sink.is_close())
                 && index.role_on(slot, sink.store).is_none()
@@ -337,12 +354,19 @@ impl Fill<'_> {
 
     /// The rules of the Region.
     pub(super) fn rules_of(&self, slot: Slot) -> &ResolvedList {
-        let rules = &self.cluster.rules;
-        if rules.are_written() {
-            rules.list_at(&self.cluster.index.start_key(slot))
-        } else {
-            rules.configured()
+        let (index, rules) = (&self.cluster.index, &*self.cluster.rules);
+        if !rules.are_written() {
+            return rules.configured();
         }
+        let (no, mut lists) = (index.line(slot).page(), self.lists.borrow_mut());
+        if lists.len() <= no.0 as usize {
+            lists.resize(no.0 as usize + 1, OnceCell::new());
+        }
+        let of_page = lists[no.0 as usize].get_or_init(|| {
+            let (start_key, end_key) = (index.page(no).start_key(0), index.page(no).end_key());
+            (!rules.written().crosses(&start_key, end_key)).then(|| rules.list_at(&start_key))
+        });
+        of_page.unwrap_or_else(|| rules.list_at(&index.start_key(slot)))
     }
 
     /// True when some rule allows both stores, so that they can exchange replicas.
@@ -351,22 +375,6 @@ impl Fill<'_> {
         let (Some(one), Some(other)) = (index.slot_of(one), index.slot_of(other)) else { return false };
         let mut all = rules.in_use().iter().flat_map(|list| &list.rules);
         all.any(|rule| rule.allows(one) && rule.allows(other))
-    }
-}
-
-/// Averages over all stores. They make numbers of Regions and bytes comparable.
-struct Scales {
-    load: f64,
-    count: f64,
-}
-
-impl Scales {
-    fn of(bins: &[Bin]) -> Scales {
-        let mean = |sum: i64| (real(sum) / bins.len() as f64).max(1.0);
-        Scales {
-            load: mean(bins.iter().map(|b| b.target).sum()),
-            count: mean(bins.iter().map(|b| b.count).sum()),
-        }
     }
 }
 
@@ -388,6 +396,3 @@ pub(super) fn unsigned(kib: i64) -> u64 {
 pub(super) fn real(kib: i64) -> f64 {
     kib as f64
 }
-
-const _: () =
-    assert!(EXIT_PER_MILLE < ENTER_PER_MILLE, "what stops the fill must lie inside the band that starts it");

@@ -5,12 +5,14 @@
 //! While replicas are moving, a leadership only moves directly, from a store above its share to one below its share.
 //! Any other transfer would have to be undone when the replicas have arrived.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
 use super::Targets;
 use crate::cluster::{Cluster, Store, may_give_leader, may_lead};
 use crate::index::{ListRole, Slot, flag};
 use crate::model::{RegionId, RegionView, StoreId, Time, Weight};
+use crate::store_map::StoreMap;
 
 /// Regions of one store that are examined for a chain. The next search starts at other Regions.
 const LOOKED_AT_MAX: usize = 256;
@@ -40,34 +42,38 @@ pub(crate) struct Planned<'a> {
 /// exists.
 pub(crate) fn plan_leaders(cluster: &Cluster, planned: &Planned<'_>, now: Time) -> Option<Vec<Transfer>> {
     let takes_part = |s: &&Store| may_lead(cluster, s, now).is_ok() && may_give_leader(cluster, s).is_ok();
-    let stores: Vec<_> = cluster.stores.iter().filter(takes_part).collect();
-    let mut leads: BTreeMap<StoreId, LeaderLoad> = stores
-        .iter()
-        .map(|s| {
-            let leaving = planned.leaving.get(&s.meta.id).copied().unwrap_or(0);
-            let leaders = cluster.virtual_leaders(s.meta.id).saturating_sub(leaving);
-            (s.meta.id, LeaderLoad::of(leaders, s.weights.leader))
-        })
-        .collect();
-    let mean = mean_level(leads.values(), planned.leaving.values().sum());
-    for (store, lead) in &mut leads {
-        lead.share = planned.targets.leaders(*store).map_or(mean, |leaders| level(leaders, lead.weight));
-    }
-    let mut pools: BTreeMap<Option<usize>, LeaderPool> = BTreeMap::new();
-    for (store, lead) in &leads {
-        let pool = pools.entry(planned.targets.leader_pool(*store));
-        let pool = pool.or_insert(LeaderPool { stores: 0, least: u128::MAX });
-        *pool = LeaderPool { stores: pool.stores + 1, least: pool.least.min(lead.with_one_more) };
-    }
-    let pool_of = |store: StoreId| pools[&planned.targets.leader_pool(store)];
-    let has_too_many = |(store, lead): &(&StoreId, &LeaderLoad)| {
-        lead.now > pool_of(**store).least && (!planned.is_moving || lead.with_one_less() >= lead.share)
+    let lead = |store: &Store| {
+        let id = store.meta.id;
+        let leaders =
+            cluster.virtual_leaders(id).saturating_sub(planned.leaving.get(&id).copied().unwrap_or(0));
+        (id, LeaderLoad::of(leaders, store.weights.leader, planned.targets.leader_pool(id)))
     };
-    let mut sources: Vec<(u128, StoreId)> =
-        leads.iter().filter(has_too_many).map(|(s, lead)| (lead.now, *s)).collect();
-    sources.sort_by_key(|(now, s)| (std::cmp::Reverse(*now), *s));
+    let mut leads: StoreMap<LeaderLoad> = cluster.stores.iter().filter(takes_part).map(lead).collect();
+    let mean = mean_level(leads.values(), planned.leaving.values().sum());
+    let mut pools: BTreeMap<Option<usize>, LeaderPool> = BTreeMap::new();
+    for (store, lead) in leads.iter_mut() {
+        // Shares only count while replicas move.
+        if planned.is_moving {
+            lead.share = planned.targets.leaders(store).map_or(mean, |leaders| level(leaders, lead.weight));
+        }
+        let pool = pools.entry(lead.pool).or_insert(LeaderPool { stores: 0, least: u128::MAX, best: store });
+        pool.stores += 1;
+        if lead.with_one_more < pool.least {
+            (pool.least, pool.best) = (lead.with_one_more, store);
+        }
+    }
+    let has_too_many = |(_, lead): &(StoreId, &LeaderLoad)| {
+        lead.now > pools[&lead.pool].least && (!planned.is_moving || lead.with_one_less() >= lead.share)
+    };
+    // Usually the first source has a chain, so the others are not sorted.
+    let mut sources: BinaryHeap<_> = leads
+        .iter()
+        .filter(has_too_many)
+        .map(|(store, lead)| (lead.now, Reverse(store), lead.pool))
+        .collect();
     let mut search = Search { cluster, planned, leads: &leads, now, closed: BTreeSet::new() };
-    sources.into_iter().find_map(|(_, source)| search.chain_from(source, pool_of(source)))
+    std::iter::from_fn(|| sources.pop())
+        .find_map(|(level, Reverse(source), pool)| search.chain_from(source, level, pools[&pool]))
 }
 
 /// The stores between which leaderships can move. A search that visits all their Regions takes long, so it ends as soon as
@@ -77,6 +83,8 @@ struct LeaderPool {
     stores: usize,
     /// The lowest level that one of the stores has after one more transfer to it.
     least: u128,
+    /// The first store with this level. No chain has a better end.
+    best: StoreId,
 }
 
 /// Leaders of a store in relation to its weight, so that stores with different weights can be compared.
@@ -89,12 +97,14 @@ struct LeaderLoad {
     with_one_more: u128,
     /// The level that the store should have. It is the same for all stores, unless the rules limit the leaders.
     share: u128,
+    /// See [`Targets::leader_pool`].
+    pool: Option<usize>,
 }
 
 impl LeaderLoad {
-    fn of(leaders: u64, weight: Weight) -> LeaderLoad {
+    fn of(leaders: u64, weight: Weight, pool: Option<usize>) -> LeaderLoad {
         let (now, with_one_more) = (level(leaders, weight), level(leaders + 1, weight));
-        LeaderLoad { leaders, weight, now, with_one_more, share: now }
+        LeaderLoad { leaders, weight, now, with_one_more, share: now, pool }
     }
 
     fn with_one_less(&self) -> u128 {
@@ -123,7 +133,7 @@ fn level(leaders: u64, weight: Weight) -> u128 {
 struct Search<'a> {
     cluster: &'a Cluster,
     planned: &'a Planned<'a>,
-    leads: &'a BTreeMap<StoreId, LeaderLoad>,
+    leads: &'a StoreMap<LeaderLoad>,
     now: Time,
     /// Stores from which a search found nothing. They are not searched again: they reach no more stores than that
     /// search did, and later sources have no more leaders than its source.
@@ -131,17 +141,16 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Finds the shortest chain to a store that will have fewer leaders for its weight than `source`. Among chains of
-    /// equal length, it ends at the store with the lowest level.
-    fn chain_from(&mut self, source: StoreId, pool: LeaderPool) -> Option<Vec<Transfer>> {
+    /// Finds the shortest chain to a store that will have fewer leaders for its weight than `source`, whose level is
+    /// `bound`. Among chains of equal length, it ends at the store with the lowest level.
+    fn chain_from(&mut self, source: StoreId, bound: u128, pool: LeaderPool) -> Option<Vec<Transfer>> {
         if self.closed.contains(&source) {
             return None;
         }
-        let bound = self.leads[&source].now;
         let mut came_by: BTreeMap<StoreId, Transfer> = BTreeMap::new();
         let mut ring = VecDeque::from([source]);
         let is_moving = self.planned.is_moving;
-        let after = |s: &StoreId| self.leads[s].with_one_more;
+        let after = |s: &StoreId| self.leads.get(*s).map_or(u128::MAX, |lead| lead.with_one_more);
         for _ in 0..if is_moving { 1 } else { CHAIN_MAX } {
             let mut next_ring = VecDeque::new();
             let mut has_lowest = false;
@@ -155,8 +164,9 @@ impl Search<'_> {
                     }
                 }
             }
-            let lacks = |s: &StoreId| !is_moving || self.leads[s].now < self.leads[s].share;
-            let ends = next_ring.iter().filter(|s| after(s) < bound && lacks(s));
+            let ends = next_ring.iter().filter(|s| {
+                after(s) < bound && self.leads.get(**s).is_some_and(|lead| self.may_end_at(lead))
+            });
             let end = ends.min_by_key(|s| (after(s), **s));
             if let Some(end) = end {
                 return Some(chain_to(*end, source, &came_by));
@@ -170,13 +180,20 @@ impl Search<'_> {
         None
     }
 
-    /// For each store that can take a leadership from `from`, the first suitable Region.
+    /// While replicas move, only a store below its share gets leaders.
+    fn may_end_at(&self, lead: &LeaderLoad) -> bool {
+        !self.planned.is_moving || lead.now < lead.share
+    }
+
+    /// For each store that can take a leadership from `from`, the first suitable Region. The search ends early at the best store
+    /// of the pool.
     fn arcs(&self, from: StoreId, pool: LeaderPool) -> BTreeMap<StoreId, RegionId> {
         let mut found: BTreeMap<StoreId, RegionId> = BTreeMap::new();
         let index = &self.cluster.index;
         let Some(lists) = index.store(from) else { return found };
         let rules = &self.cluster.rules;
         let limits_leaders = rules.limit_leaders();
+        let mut has_best = false;
         for slot in lists.role(ListRole::Leader).all(self.cluster.rotation).take(LOOKED_AT_MAX) {
             if !self.is_free(slot) {
                 continue;
@@ -186,12 +203,15 @@ impl Search<'_> {
             let limited = is_limited.then(|| index.view(slot));
             for (store, role) in index.replicas(slot) {
                 let store = index.store_id(store);
-                let is_free = role == ListRole::Follower && self.leads.contains_key(&store);
-                if is_free && limited.as_ref().is_none_or(|region| self.fits(region, store)) {
+                let Some(lead) = self.leads.get(store).filter(|_| role == ListRole::Follower) else {
+                    continue;
+                };
+                if limited.as_ref().is_none_or(|region| self.fits(region, store)) {
                     found.entry(store).or_insert(region);
+                    has_best |= store == pool.best && self.may_end_at(lead);
                 }
             }
-            if found.len() + 1 >= pool.stores {
+            if has_best || found.len() + 1 >= pool.stores {
                 break;
             }
         }

@@ -3,13 +3,15 @@
 //! Sizes:
 //! 1. `targets` computes the target size of each store. `contents` sums up the data of each rule list, and `water_filling`
 //!    shares it out.
-//! 2. `fill` moves Regions from stores above their target to stores below it. No move overshoots a target.
+//! 2. `fill` moves Regions from stores above their target to stores below it. No move overshoots a target. `bins` has the
+//!    sizes of the stores meanwhile.
 //! 3. `polish` adds moves that overshoot a target but bring both stores closer to theirs.
 //! 4. `judge` drops the plan if it gains too little for the bytes that it moves.
 //!
 //! Leaders: `leaders` transfers one leadership at a time while two stores differ by two or more. If no Region has
 //! voters on both stores, it uses a chain of transfers over other stores.
 
+mod bins;
 mod contents;
 mod fill;
 mod judge;
@@ -18,6 +20,6 @@ mod polish;
 mod targets;
 mod water_filling;
 
-pub(crate) use fill::{Move, leads, plan_sizes};
+pub(crate) use fill::{Move, PlanSize, leads, plan_sizes};
 pub(crate) use leaders::{Planned, Transfer, plan_leaders};
 pub(crate) use targets::Targets;

@@ -1,7 +1,8 @@
 //! Plans moves that the fill cannot make without overshooting a target. A move may overshoot here if it brings both
 //! stores together closer to their targets.
 
-use super::fill::{Bin, CANDIDATES_MAX, Fill, Move, mean_region_kib, real, signed, unsigned};
+use super::bins::Bin;
+use super::fill::{CANDIDATES_MAX, Chosen, Fill, Move, mean_region_kib, real, signed, unsigned};
 use crate::index::ListRole;
 
 /// A store this close to its target needs no polish, in per mille of the target.
@@ -15,7 +16,7 @@ const MOVE_COST_KIB: f64 = 8.0 * 1024.0;
 
 impl Fill<'_> {
     /// Finds the best move for the most unequal pair of stores that has one.
-    pub(super) fn polish_move(&self, bins: &[Bin], rotation: usize) -> Option<Move> {
+    pub(super) fn polish_move(&self, bins: &[Bin], rotation: usize) -> Option<Chosen> {
         let region_kib = mean_region_kib(bins);
         let needs = |b: &Bin| {
             let off = b.excess().abs();
@@ -47,10 +48,10 @@ impl Fill<'_> {
         gap: i64,
         role: ListRole,
         rotation: usize,
-    ) -> Option<Move> {
+    ) -> Option<Chosen> {
         let index = &self.cluster.index;
         let list = index.store(source.store)?.role(role);
-        let looked_at = list.up_to(unsigned(gap), rotation).take(CANDIDATES_MAX);
+        let looked_at = self.unmoved(list, gap, rotation).take(CANDIDATES_MAX);
         let legal = looked_at.filter(|s| {
             self.fits(*s, gap - 1)
                 && index.role_on(*s, sink.store).is_none()
@@ -60,14 +61,11 @@ impl Fill<'_> {
             let weight = signed(index.weight_kib(slot));
             // How much the sum of the squared deviations falls, divided by the cost of the move.
             let fall = real(weight) * real(gap - weight);
-            (fall / (real(weight) + MOVE_COST_KIB), index.line(slot).id(), weight)
+            (fall / (real(weight) + MOVE_COST_KIB), index.line(slot).id(), weight, slot)
         });
         let best = scored.max_by(|a, b| a.0.total_cmp(&b.0).then_with(|| b.1.cmp(&a.1)));
-        best.map(|(_, region, weight)| Move {
-            region,
-            from: source.store,
-            to: sink.store,
-            weight_kib: unsigned(weight),
+        best.map(|(_, region, weight, slot)| {
+            (slot, Move { region, from: source.store, to: sink.store, weight_kib: unsigned(weight) })
         })
     }
 }

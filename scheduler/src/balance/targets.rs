@@ -17,6 +17,7 @@ use crate::index::{ListRole, StoreSlot};
 use crate::model::{OnRecord, StoreHealth, StoreId, StoreState, Time, Weight};
 use crate::operator::TargetRole;
 use crate::rules::{ResolvedList, ResolvedRule, ResolvedRules};
+use crate::store_map::StoreMap;
 
 /// Rule lists that count for the targets. This limits the time to compute them. Further lists are left out, those with the
 /// least data first.
@@ -29,8 +30,8 @@ pub(crate) struct Targets {
     basis: Basis,
     /// Ordered by store ID.
     goals: Vec<Goal>,
-    /// See [`Targets::leader_pool`]. In the order of the stores of the basis.
-    leader_pools: Vec<usize>,
+    /// See [`Targets::leader_pool`].
+    leader_pools: StoreMap<usize>,
 }
 
 /// What the targets were computed from.
@@ -132,8 +133,7 @@ impl Targets {
     /// The same number for all stores between which the rules let leaderships move, directly or over other stores. None for a
     /// store that has no target yet.
     pub fn leader_pool(&self, store: StoreId) -> Option<usize> {
-        let at = self.basis.stores.binary_search_by_key(&store, |known| known.id).ok()?;
-        self.leader_pools.get(at).copied()
+        self.leader_pools.get(store).copied()
     }
 }
 
@@ -259,7 +259,7 @@ fn goals(cluster: &Cluster, basis: &Basis) -> Vec<Goal> {
 }
 
 /// Joins the stores that can hold voters of the same Regions. Returns the pool of each store.
-fn leader_pools(basis: &Basis) -> Vec<usize> {
+fn leader_pools(basis: &Basis) -> StoreMap<usize> {
     let stores = &basis.stores;
     let mut pools: Vec<usize> = (0..stores.len()).collect();
     for list in basis.rules.in_use() {
@@ -267,7 +267,7 @@ fn leader_pools(basis: &Basis) -> Vec<usize> {
             |at: &usize| list.rules.iter().any(|rule| rule.votes() && rule.allows(stores[*at].slot));
         join(&mut pools, &(0..stores.len()).filter(holds_voters).collect::<Vec<_>>());
     }
-    (0..stores.len()).map(|at| root(&pools, at)).collect()
+    stores.iter().enumerate().map(|(at, store)| (store.id, root(&pools, at))).collect()
 }
 
 /// Shares out the demands, those with the fewest stores first.

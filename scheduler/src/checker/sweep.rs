@@ -11,6 +11,7 @@ use crate::config::KeyRange;
 use crate::index::{Slot, StoreSlot, flag};
 use crate::model::{StoreId, Time};
 use crate::placement::all_voters_stay;
+use crate::rules::ListNo;
 
 /// A slow sweep over all Regions takes this many calls.
 const SWEEP_CALLS: usize = 1_200;
@@ -86,13 +87,14 @@ impl Sweep {
 /// With `keeps_stuck`, Regions for which no store was found still have their turn after all others. After a change of the
 /// rules, a store may be found, so they are tried again soon.
 fn recheck_all(slots: &[Slot], cluster: &mut Cluster, keeps_voters: &[bool], now: Time, keeps_stuck: bool) {
+    let of_all = shared_list(cluster, slots);
     for slot in slots {
         let line = cluster.index.line(*slot);
         let (id, has_operator) = (line.id(), line.has(flag::OPERATOR));
         if has_operator {
             continue;
         }
-        if is_healthy(cluster, *slot, keeps_voters) {
+        if is_healthy(cluster, *slot, of_all, keeps_voters) {
             cluster.unhealthy.remove(id);
             continue;
         }
@@ -105,19 +107,26 @@ fn recheck_all(slots: &[Slot], cluster: &mut Cluster, keeps_voters: &[bool], now
     }
 }
 
+/// The rule list of these neighbours, if neither rules nor labels have a border among them or inside one of them.
+fn shared_list(cluster: &Cluster, slots: &[Slot]) -> Option<ListNo> {
+    let start_key = cluster.index.start_key(*slots.first()?);
+    let end_key = cluster.index.range(*slots.last()?).end_key;
+    let crosses =
+        cluster.rules.written().crosses(&start_key, &end_key) || cluster.labels.crosses(&start_key, &end_key);
+    (!crosses).then(|| cluster.rules.list_no(&start_key))
+}
+
 /// A quick check that finds most healthy Regions without a copy of what is known about them. False does not say that
-/// the Region needs a repair.
-fn is_healthy(cluster: &Cluster, slot: Slot, keeps_voters: &[bool]) -> bool {
+/// the Region needs a repair. `of_all` is the list that it shares with its neighbours, so that its keys are not needed.
+fn is_healthy(cluster: &Cluster, slot: Slot, of_all: Option<ListNo>, keeps_voters: &[bool]) -> bool {
     let index = &cluster.index;
     let Some(voters) = index.plain_voters(slot).filter(|_| !index.line(slot).has(flag::UNHEALTHY_PEERS))
     else {
         return false;
     };
-    let KeyRange { start_key, end_key } = index.range(slot);
     let keeps_voters = |store: StoreSlot| keeps_voters.get(usize::from(store.0)) == Some(&true);
-    all_voters_stay(voters, cluster.rules.list_at(&start_key), keeps_voters)
-        && !cluster.rules.written().crosses(&start_key, &end_key)
-        && !cluster.labels.crosses(&start_key, &end_key)
+    let list = of_all.or_else(|| shared_list(cluster, &[slot]));
+    list.is_some_and(|list| all_voters_stay(voters, cluster.rules.list(list), keeps_voters))
 }
 
 #[cfg(test)]

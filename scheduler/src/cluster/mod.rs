@@ -16,7 +16,7 @@ mod stores;
 mod substitutes;
 mod witness_switches;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -56,6 +56,7 @@ use crate::placement::{
 };
 use crate::refusal::Refusal;
 use crate::rules::{ConfiguredRule, PlacementRules, RegionLabels, ResolvedList, ResolvedRule, ResolvedRules};
+use crate::store_map::StoreMap;
 use limits::{Limits, mib};
 use pauses::Pauses;
 use witness_switches::WitnessSwitches;
@@ -127,7 +128,7 @@ pub(crate) struct Cluster {
     pub rotation: usize,
     /// [`Cluster::density`] at the last periodic work. Reading all stores for each new replica would take too long.
     pub recent_density: Density,
-    influence: BTreeMap<StoreId, Influence>,
+    influence: StoreMap<Influence>,
     limits: Limits,
 }
 
@@ -172,7 +173,7 @@ impl Cluster {
             witness_switches: WitnessSwitches::default(),
             rotation,
             recent_density: Density::UNKNOWN,
-            influence: BTreeMap::new(),
+            influence: StoreMap::default(),
             limits: Limits::default(),
         };
         cluster.configure(config);
@@ -439,16 +440,16 @@ impl Cluster {
     }
 
     pub fn influence_on(&self, store: StoreId) -> Influence {
-        self.influence.get(&store).copied().unwrap_or_default()
+        self.influence.get(store).copied().unwrap_or_default()
     }
 
     /// Replaces the influence of an operator.
     pub fn change_influence(&mut self, old: &[(StoreId, Influence)], new: &[(StoreId, Influence)]) {
         for (store, influence) in new {
-            self.influence.entry(*store).or_default().add(influence);
+            self.influence.get_or_insert_with(*store, Influence::default).add(influence);
         }
         for (store, influence) in old {
-            self.influence.entry(*store).or_default().take(influence);
+            self.influence.get_or_insert_with(*store, Influence::default).take(influence);
         }
     }
 

@@ -1,7 +1,5 @@
 //! The state of each store, and the checks that decide whether it may get replicas or leaders.
 
-use std::collections::BTreeMap;
-
 use crate::config::Config;
 use crate::model::{
     NodeState, OnRecord, StoreHealth, StoreId, StoreLabel, StoreMeta, StoreState, StoreStats, StoreWeights,
@@ -9,6 +7,7 @@ use crate::model::{
 };
 use crate::refusal::Refusal;
 use crate::rules::{Location, exclusive_label};
+use crate::store_map::StoreMap;
 
 /// A store without a heartbeat for more than this is disconnected and gets no new replicas or leaders. In ms: two lost
 /// heartbeats.
@@ -227,17 +226,17 @@ impl Store {
 /// All stores, ordered by ID.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stores {
-    by_id: BTreeMap<StoreId, Store>,
+    by_id: StoreMap<Store>,
     location_labels: Vec<String>,
 }
 
 impl Stores {
     pub fn get(&self, id: StoreId) -> Option<&Store> {
-        self.by_id.get(&id)
+        self.by_id.get(id)
     }
 
     pub fn get_mut(&mut self, id: StoreId) -> Option<&mut Store> {
-        self.by_id.get_mut(&id)
+        self.by_id.get_mut(id)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Store> + '_ {
@@ -261,7 +260,7 @@ impl Stores {
     /// Adds or changes a store. Returns its previous state.
     pub fn put(&mut self, meta: StoreMeta, now: Time) -> Option<NodeState> {
         let location = Location::of(&meta.labels, &self.location_labels);
-        match self.by_id.get_mut(&meta.id) {
+        match self.by_id.get_mut(meta.id) {
             Some(store) => {
                 let before = store.meta.node_state;
                 (store.meta, store.location) = (meta, location);
@@ -282,7 +281,7 @@ impl Stores {
                     is_unreached: false,
                     meta,
                 };
-                self.by_id.insert(store.meta.id, store);
+                self.by_id.get_or_insert_with(store.meta.id, || store);
                 None
             }
         }

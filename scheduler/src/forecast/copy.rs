@@ -33,6 +33,7 @@ pub(super) fn planner_after(input: &ForecastInput, change: &ClusterChange) -> Re
     let ids = IdRange { first: last_id.saturating_add(1), count: u64::MAX - last_id };
     planner.handle_ids(Time(0), ids);
     planner.control.notes.skips_ends = true;
+    planner.schedulers.keep_moves();
     let cluster = &mut planner.control.cluster;
     for store in stores.iter() {
         cluster.index.store_slot(store.meta.id)?;

@@ -1,10 +1,9 @@
 //! Estimates how long moves take: as long as the store that is ready last.
 
-use std::collections::BTreeMap;
-
 use crate::cluster::Cluster;
-use crate::model::{LimitKind, StoreId, Time};
+use crate::model::{LimitKind, Time};
 use crate::planner::StoreProgress;
+use crate::store_map::StoreMap;
 
 /// A store must have been filled or drained for this long before its speed counts, in ms.
 const MEASURED_MS_MIN: u64 = 60_000;
@@ -61,7 +60,7 @@ pub(super) fn measured_bytes_per_s(progress: impl Iterator<Item = StoreProgress>
 /// The duration of this work. None if there is none, or if nothing limits its speed.
 pub(super) fn of(
     cluster: &Cluster,
-    work: &BTreeMap<StoreId, StoreWork>,
+    work: &StoreMap<StoreWork>,
     measured_bytes_per_s: Option<u64>,
 ) -> Option<ForecastDuration> {
     let (ms, basis) = match measured_bytes_per_s {
@@ -70,8 +69,7 @@ pub(super) fn of(
             (bytes.saturating_mul(1_000).checked_div(speed)?, DurationBasis::Measured)
         }
         None => {
-            let limits =
-                work.iter().flat_map(|(store, work)| LimitKind::ALL.map(|kind| (*store, work, kind)));
+            let limits = work.iter().flat_map(|(store, work)| LimitKind::ALL.map(|kind| (store, work, kind)));
             let times = limits.filter_map(|(store, work, kind)| {
                 let (rate, _) = cluster.limit(store, kind, Time(0));
                 work.units(kind).saturating_mul(60_000).checked_div(rate.0)
@@ -86,15 +84,15 @@ pub(super) fn of(
 mod tests {
     use super::*;
     use crate::cluster::test_cluster;
-    use crate::model::NodeState;
+    use crate::model::{NodeState, StoreId};
 
     #[test]
     fn the_store_that_is_ready_last_decides() {
         let cluster = test_cluster(&[1, 2], &[]);
-        let mut work: BTreeMap<StoreId, StoreWork> = BTreeMap::new();
+        let mut work: StoreMap<StoreWork> = StoreMap::default();
         assert_eq!(of(&cluster, &work, Some(10)), None);
         for (store, replicas) in [(1, 1), (2, 30)] {
-            let work = work.entry(StoreId(store)).or_default();
+            let work = work.get_or_insert_with(StoreId(store), StoreWork::default);
             work.received_bytes = replicas * 100;
             work.add_units(LimitKind::AddPeer, replicas * 1_000);
         }

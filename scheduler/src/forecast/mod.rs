@@ -1,5 +1,6 @@
 //! Predicts what the planner does after a change, such as the removal of a store. A copy of the planner gets the change and
-//! plans until nothing is left to do. Each of its operators is carried out at once.
+//! plans until nothing is left to do. Each of its operators is carried out at once. The balance of sizes can plan
+//! millions of moves, so these are carried out in large batches, without operators.
 //!
 //! The planner's thread only copies stores, settings and the list of hot Regions ([`ForecastInput`]). The Regions themselves
 //! are read like by any other reader (`copy`), and the rest is computed on the caller's thread (`trial`).
@@ -124,7 +125,7 @@ impl ForecastInput {
     }
 
     /// Tries out the change. This takes as much memory as the Region index, and seconds for a million Regions, so do not
-    /// call it on the planner's thread. `may_go_on` is called before each operator. Once it returns false, the planning
+    /// call it on the planner's thread. `may_go_on` is called before each operator and move. Once it returns false, the planning
     /// ends.
     ///
     /// # Errors

@@ -1,19 +1,23 @@
 //! Lets a copy of the planner plan to the end.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 
 use super::UnplacedRegion;
 use super::copy::report_of;
 use super::duration::StoreWork;
+use crate::balance::Move;
 use crate::cluster::{Cluster, Density};
 use crate::config::Config;
 use crate::effect::{Effect, OperatorChange, OperatorEvent};
-use crate::model::{Peer, RegionId, RegionReport, RegionView, StoreId, Time};
-use crate::operator::{OperatorView, Step, outcome};
+use crate::index::{PeerEdits, Slot};
+use crate::model::{Peer, PeerId, RegionId, RegionReport, RegionView, StoreId, Time};
+use crate::operator::{OperatorKind, OperatorView, Step, outcome};
 use crate::planner::Planner;
 use crate::refusal::Refusal;
+use crate::schedulers::{MoveOutcome, move_outcome};
+use crate::store_map::StoreMap;
 
 /// Age of the copy at its start in ms. A planner of this age waits for nothing that an earlier one may have begun.
 const AGE_MS: u64 = 60 * 60 * 1_000;
@@ -31,7 +35,7 @@ pub(super) struct Trial {
     /// Replicas that are removed without a new one on another store.
     pub removed: u64,
     pub leader_transfers: u64,
-    pub work: BTreeMap<StoreId, StoreWork>,
+    pub work: StoreMap<StoreWork>,
 }
 
 impl Trial {
@@ -47,7 +51,7 @@ impl Trial {
             moved_bytes: 0,
             removed: 0,
             leader_transfers: 0,
-            work: BTreeMap::new(),
+            work: StoreMap::default(),
         };
         trial.pass(AGE_MS.max(config.max_store_down_time_ms));
         for id in lost {
@@ -69,6 +73,13 @@ impl Trial {
 
     /// Plans until no operator starts any more. Returns false if `may_go_on` has ended it before.
     pub fn run(&mut self, may_go_on: &mut impl FnMut() -> bool) -> bool {
+        // A live planner has checked all Regions long before their replicas have moved.
+        while self.planner.is_checking_regions() {
+            if !may_go_on() {
+                return false;
+            }
+            self.planner.sweep.advance(&mut self.planner.control.cluster, self.now);
+        }
         let mut quiet_ticks = 0;
         while !self.planner.has_tried_all(quiet_ticks) {
             if !may_go_on() {
@@ -76,7 +87,11 @@ impl Trial {
             }
             self.pass(self.planner.next_wakeup().ms_since(self.now));
             self.planner.tick(self.now);
-            quiet_ticks += 1;
+            let moves = self.moves;
+            if !self.carry_out_plan(may_go_on) {
+                return false;
+            }
+            quiet_ticks = if self.moves > moves { 0 } else { quiet_ticks + 1 };
             while let Some(operator) = self.next_started() {
                 if !may_go_on() {
                     return false;
@@ -132,6 +147,44 @@ impl Trial {
         self.started.pop_front()
     }
 
+    /// Carries out the moves that the balance of sizes has planned. Returns false if `may_go_on` has ended it before.
+    fn carry_out_plan(&mut self, may_go_on: &mut impl FnMut() -> bool) -> bool {
+        if self.planner.control.may_start(OperatorKind::Region).is_err() {
+            return true;
+        }
+        let moves = self.planner.schedulers.take_moves();
+        let index = &self.cluster().index;
+        let mut moves: Vec<(Slot, &Move)> =
+            moves.iter().filter_map(|wanted| Some((index.find(wanted.region)?, wanted))).collect();
+        // The copy has its slots in key order, so that each page changes only once.
+        moves.sort_unstable_by_key(|(slot, _)| *slot);
+        let mut edits = PeerEdits::default();
+        let is_complete = moves.into_iter().all(|(slot, wanted)| {
+            let goes_on = may_go_on();
+            if goes_on {
+                self.carry_out_move(&mut edits, slot, wanted);
+            }
+            goes_on
+        });
+        self.planner.control.cluster.index.publish_edits(&mut edits);
+        is_complete
+    }
+
+    /// Skips a move that is refused, like the live planner. The next plan takes this into account.
+    fn carry_out_move(&mut self, edits: &mut PeerEdits, slot: Slot, wanted: &Move) {
+        let Ok(outcome) = move_outcome(self.cluster(), self.now, slot, wanted) else { return };
+        let MoveOutcome { before, mut peers, leader } = outcome;
+        let Some(old) = before.meta.peer_on(wanted.from) else { return };
+        let Some(new) = peers.iter_mut().find(|peer| peer.store == wanted.to) else { return };
+        let Some(id) = self.planner.control.ids.take() else { return };
+        new.id = PeerId(id);
+        self.count_units(&[Step::AddLearner(*new), Step::RemovePeer(*old)], wanted.weight_kib);
+        self.count_moves(&before, &peers, wanted.weight_kib);
+        self.leader_transfers += u64::from(leader != before.leader.store);
+        let leader = peers.iter().find(|peer| peer.store == leader).unwrap_or(&before.leader).id;
+        self.planner.control.cluster.index.replace_peers(edits, slot, &peers, leader);
+    }
+
     /// Reports the Region as it is after all steps. This ends the operator, and the planner starts the next ones. Returns
     /// false if the operator has already ended.
     fn carry_out(&mut self, operator: &OperatorView) -> bool {
@@ -139,11 +192,7 @@ impl Trial {
         let is_running = self.planner.control.kind(operator.region).is_some();
         let Some(slot) = cluster.index.find(operator.region).filter(|_| is_running) else { return false };
         let (view, weight_kib) = (cluster.index.view(slot), cluster.weight_kib(slot));
-        for step in &operator.steps {
-            if let Some((store, kind, units)) = cluster.load_of(step, weight_kib, self.now) {
-                self.work.entry(store).or_default().add_units(kind, units);
-            }
-        }
+        self.count_units(&operator.steps, weight_kib);
         if let Some(Step::SplitRegion { keys, .. }) = operator.steps.first() {
             self.split(view, keys);
             return true;
@@ -159,6 +208,16 @@ impl Trial {
         true
     }
 
+    /// Counts what the steps cost of the store limits.
+    fn count_units(&mut self, steps: &[Step], weight_kib: u64) {
+        let cluster = &self.planner.control.cluster;
+        for (store, kind, units) in
+            steps.iter().filter_map(|step| cluster.load_of(step, weight_kib, self.now))
+        {
+            self.work.get_or_insert_with(store, StoreWork::default).add_units(kind, units);
+        }
+    }
+
     /// Counts the replicas that come and go, and the space that they take on the disks.
     fn count_moves(&mut self, before: &RegionView, after: &[Peer], weight_kib: u64) {
         let disk_bytes = self.density.disk_bytes(weight_kib);
@@ -172,7 +231,7 @@ impl Trial {
         for peer in after.iter().filter(|peer| is_only_in(after, &before.meta.peers, peer.store)) {
             self.moves += 1;
             self.moved_bytes += before.size_bytes;
-            self.work.entry(peer.store).or_default().received_bytes += before.size_bytes;
+            self.work.get_or_insert_with(peer.store, StoreWork::default).received_bytes += before.size_bytes;
             if let Some(store) = stores.get_mut(peer.store) {
                 store.stats.used_bytes = store.stats.used_bytes.saturating_add(disk_bytes);
                 store.stats.available_bytes = store.stats.available_bytes.saturating_sub(disk_bytes);
@@ -185,7 +244,7 @@ impl Trial {
             store.stats.available_bytes = store.stats.available_bytes.saturating_add(disk_bytes);
             // A lost store has no work.
             if !store.health(self.now, config).is_dead() {
-                self.work.entry(peer.store).or_default().given_bytes += before.size_bytes;
+                self.work.get_or_insert_with(peer.store, StoreWork::default).given_bytes += before.size_bytes;
             }
         }
     }

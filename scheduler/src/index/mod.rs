@@ -21,6 +21,7 @@ mod ids;
 mod lists;
 mod load;
 mod page;
+mod peer_edits;
 mod peer_ids;
 mod placement;
 mod reader;
@@ -31,7 +32,7 @@ mod splice;
 mod tests;
 mod walk;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -40,9 +41,10 @@ use smallvec::SmallVec;
 
 pub(crate) use columns::{Line, Lines, Slot, UnhealthyPeers, flag};
 pub(crate) use fingerprint::fingerprint;
-pub(crate) use lists::StoreLists;
+pub(crate) use lists::{RoleList, StoreLists};
 pub(crate) use load::Loading;
 pub(crate) use page::{Page, PageNo, REGION_PEERS_MAX};
+pub(crate) use peer_edits::PeerEdits;
 pub(crate) use placement::{ListRole, Replicas, StoreSlot};
 pub use reader::RegionReader;
 pub use region_ref::RegionRef;
@@ -62,6 +64,7 @@ use splice::RangePlace;
 use crate::config::KeyRange;
 use crate::model::{RegionId, RegionReport, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
+use crate::store_map::StoreMap;
 
 /// Minimum weight of a Region in KiB, because the Raft group of an empty Region has a cost too. tikv/pd counts the
 /// same.
@@ -88,7 +91,7 @@ pub(crate) struct Index {
     columns: Columns,
     ids: Ids,
     store_ids: Vec<StoreId>,
-    store_slots: BTreeMap<StoreId, StoreSlot>,
+    store_slots: StoreMap<StoreSlot>,
     lists: Vec<StoreLists>,
     /// True when witnesses have the role [`ListRole::Witness`].
     lists_witnesses: bool,
@@ -127,7 +130,7 @@ impl Index {
             columns: Columns::new(columns),
             ids: Ids::new(ids),
             store_ids: Vec::new(),
-            store_slots: BTreeMap::new(),
+            store_slots: StoreMap::default(),
             lists: Vec::new(),
             lists_witnesses: false,
             holes: 1,
@@ -158,7 +161,7 @@ impl Index {
     /// The number of the store in the index. A new store gets the next number. The error is `Refusal::Full` when no
     /// number is left.
     pub fn store_slot(&mut self, store: StoreId) -> Result<StoreSlot, Refusal> {
-        if let Some(slot) = self.store_slots.get(&store) {
+        if let Some(slot) = self.store_slots.get(store) {
             return Ok(*slot);
         }
         if self.store_ids.len() >= STORES_MAX {
@@ -171,13 +174,13 @@ impl Index {
         self.lists.push(StoreLists::default());
         // Publish the ID before any page uses the number.
         self.shared.store_ids.store(Arc::new(self.store_ids.clone()));
-        self.store_slots.insert(store, slot);
+        self.store_slots.get_or_insert_with(store, || slot);
         Ok(slot)
     }
 
     /// The number of the store in the index. None for an unknown store.
     pub fn slot_of(&self, store: StoreId) -> Option<StoreSlot> {
-        self.store_slots.get(&store).copied()
+        self.store_slots.get(store).copied()
     }
 
     /// Adds stores that were removed for good. Reports are not stale compared with Regions that had most voters there.
@@ -211,7 +214,7 @@ impl Index {
 
     /// The Regions of a store. None for an unknown store.
     pub fn store(&self, store: StoreId) -> Option<&StoreLists> {
-        self.store_slots.get(&store).map(|slot| &self.lists[slot.0 as usize])
+        self.store_slots.get(store).map(|slot| &self.lists[slot.0 as usize])
     }
 
     /// The IDs of the stores, indexed by their numbers.
@@ -237,7 +240,7 @@ impl Index {
 
     /// Role of the Region's replica on this store. None when the store has no replica.
     pub fn role_on(&self, slot: Slot, store: StoreId) -> Option<ListRole> {
-        let wanted = *self.store_slots.get(&store)?;
+        let wanted = *self.store_slots.get(store)?;
         match placement::unpack(self.line(slot).placement.load(Relaxed)) {
             Some(mut replicas) => replicas.find(|(s, _)| *s == wanted).map(|(_, role)| role),
             None => self.replicas(slot).into_iter().find(|(s, _)| *s == wanted).map(|(_, role)| role),
@@ -282,6 +285,11 @@ impl Index {
     /// All pages in key order. Each has at least one entry.
     pub fn pages(&self) -> impl Iterator<Item = &Page> {
         self.fences.pages().map(move |no| self.directory.page(no).as_ref())
+    }
+
+    /// The page with this number. A line has the number of its Region's page.
+    pub fn page(&self, no: PageNo) -> &Page {
+        self.directory.page(no)
     }
 
     /// Slots of the Regions of one page in key order, from `key` on. Also returns the key at which to continue, or none
@@ -428,15 +436,19 @@ impl Index {
         let (page, at) = self.page_of(slot);
         let page = page.with_region(at, &report.meta, stores, report.leader.id);
         self.directory.publish(no, Arc::new(page));
-        let after = self.replicas(slot);
-        let (id, weight) = (report.meta.id, self.weight_kib(slot));
+        self.relist(slot, &before, &self.replicas(slot));
+        self.count_pending(slot, true);
+    }
+
+    /// Moves the Region between the lists of its stores, after its replicas have changed.
+    fn relist(&mut self, slot: Slot, before: &Replicas, after: &Replicas) {
+        let (id, weight) = (self.line(slot).id(), self.weight_kib(slot));
         for (store, role) in before.iter().filter(|r| !after.contains(r)) {
             self.lists[store.0 as usize].remove(*role, id, weight);
         }
         for (store, role) in after.iter().filter(|r| !before.contains(r)) {
             self.lists[store.0 as usize].insert(*role, id, slot, weight);
         }
-        self.count_pending(slot, true);
     }
 
     /// Returns the Regions that were removed since the last call because others took over their range.

@@ -50,7 +50,7 @@ pub(super) struct Keys {
     pub end: Arc<[u8]>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Page {
     pub(super) keys: Arc<Keys>,
     pub(super) entries: Box<[Entry]>,
@@ -245,18 +245,27 @@ impl Page {
                 next: self.next,
                 forward: None,
             };
-            let start = old.peers_start as usize;
-            for (i, peer) in meta.peers.iter().enumerate() {
-                page.stores[start + i] = stores[i];
-                page.roles[start + i] = pack_role(peer);
-            }
+            page.set_places(at, &meta.peers, stores, leader);
             page.entries[at].epoch = meta.epoch;
-            page.entries[at].leader = leader_place(&meta.peers, leader);
             return page;
         }
         let mut draft = Draft::default();
         draft.push_region(meta, stores, leader, old.slot);
         self.spliced(at..at + 1, &draft).expect("its start key is the one that is there")
+    }
+
+    /// Replaces the peers of a Region by as many others, in a copy that is not published yet.
+    pub(super) fn set_peers(&mut self, at: usize, peers: &[Peer], stores: &[StoreSlot], leader: PeerId) {
+        self.peers = self.peers.spliced(self.peer_range(at), peers.iter().map(|peer| peer.id));
+        self.set_places(at, peers, stores, leader);
+    }
+
+    /// Sets the stores and roles of a Region's peers, and its leader.
+    fn set_places(&mut self, at: usize, peers: &[Peer], stores: &[StoreSlot], leader: PeerId) {
+        for ((i, peer), store) in self.peer_range(at).zip(peers).zip(stores) {
+            (self.stores[i], self.roles[i]) = (*store, pack_role(peer));
+        }
+        self.entries[at].leader = leader_place(peers, leader);
     }
 
     /// A copy of the page with the drafted entries in place of `range`. Both must cover the same keys. None when a

@@ -34,8 +34,8 @@ const QUIET_TICKS_MIN: usize = 12;
 #[derive(Debug)]
 pub struct Planner {
     pub(crate) control: OperatorController,
-    sweep: Sweep,
-    schedulers: Schedulers,
+    pub(crate) sweep: Sweep,
+    pub(crate) schedulers: Schedulers,
     drains: DrainProgress,
     /// When the periodic work is due.
     upkeep_at: Time,

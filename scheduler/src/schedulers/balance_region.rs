@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::start::start_move;
-use crate::balance::{Move, Targets, leads, plan_sizes};
+use crate::balance::{Move, PlanSize, Targets, leads, plan_sizes};
 use crate::cluster::{Cluster, SchedulerName};
 use crate::explain::Subject;
 use crate::model::{RegionId, StoreId, Time};
@@ -33,6 +33,8 @@ pub(super) struct BalanceRegion {
     plan_at: Time,
     /// See [`plan_sizes`].
     unfinished: BTreeSet<StoreId>,
+    /// True in a forecast, which takes the moves and carries them out without operators.
+    is_forecast: bool,
 }
 
 impl BalanceRegion {
@@ -44,11 +46,26 @@ impl BalanceRegion {
             progress_at: now,
             plan_at: now,
             unfinished: BTreeSet::new(),
+            is_forecast: false,
         }
+    }
+
+    /// From now on, moves wait for [`BalanceRegion::take_moves`] instead of starting.
+    pub fn keep_moves(&mut self) {
+        self.is_forecast = true;
+    }
+
+    /// Returns the moves of the current plan, which ends.
+    pub fn take_moves(&mut self) -> VecDeque<Move> {
+        self.planned.clear();
+        std::mem::take(&mut self.moves)
     }
 
     /// Makes a new plan if one is due, and starts moves.
     pub fn run(&mut self, control: &mut OperatorController, now: Time, targets: &Targets) {
+        // Repairs change the sizes of the stores, so plans stay small until they have ended.
+        let is_large = self.is_forecast && control.count(OperatorKind::Replica) == 0;
+        let size = if is_large { PlanSize::Large } else { PlanSize::Small };
         let cluster = &mut control.cluster;
         let may_plan = cluster.check_scheduler(SchedulerName::BalanceRegion, now).is_ok();
         if !may_plan || now.ms_since(self.planned_at) >= PLAN_AGE_MS {
@@ -58,7 +75,7 @@ impl BalanceRegion {
         }
         if may_plan && self.moves.is_empty() && now >= self.plan_at {
             let moves_leaders = cluster.check_scheduler(SchedulerName::BalanceLeader, now).is_ok();
-            let moves = plan_sizes(cluster, targets, moves_leaders, &mut self.unfinished, now);
+            let moves = plan_sizes(cluster, targets, moves_leaders, size, &mut self.unfinished, now);
             self.plan_at = now.after_ms(if moves.is_empty() { PLAN_IDLE_MS } else { PLAN_MS });
             cluster.rotation = cluster.rotation.wrapping_add(moves.len());
             (self.planned_at, self.progress_at) = (now, now);
@@ -82,8 +99,10 @@ impl BalanceRegion {
 
     /// True while replicas are moving. Moves that wait for limits do not count for long.
     pub fn is_moving(&self, control: &OperatorController, now: Time) -> bool {
+        // In a forecast, no operator runs between two plans.
+        let continues = self.is_forecast && !self.unfinished.is_empty();
         now.ms_since(self.progress_at) < MOVING_MS
-            && (!self.moves.is_empty() || control.count(OperatorKind::Region) > 0)
+            && (continues || !self.moves.is_empty() || control.count(OperatorKind::Region) > 0)
     }
 
     /// How many leaderships will leave each store, because the plan moves their replicas away.
@@ -98,7 +117,10 @@ impl BalanceRegion {
     /// Starts the moves for which both stores have capacity.
     pub fn start_moves(&mut self, control: &mut OperatorController, now: Time) {
         let scheduler = SchedulerName::BalanceRegion;
-        if self.moves.is_empty() || control.cluster.check_scheduler(scheduler, now).is_err() {
+        if self.is_forecast
+            || self.moves.is_empty()
+            || control.cluster.check_scheduler(scheduler, now).is_err()
+        {
             return;
         }
         let mut kept = VecDeque::new();

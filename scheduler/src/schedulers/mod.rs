@@ -32,9 +32,10 @@ use preparation::Preparation;
 use shuffle::Shuffle;
 use spread_range::SpreadRange;
 use spread_replicas::SpreadReplicas;
+pub(crate) use start::{MoveOutcome, move_outcome};
 use transfer_witness_leader::TransferWitnessLeader;
 
-use crate::balance::Targets;
+use crate::balance::{Move, Targets};
 use crate::cluster::Cluster;
 use crate::model::{StoreId, Time};
 use crate::operator::{OperatorController, OperatorKind};
@@ -129,6 +130,16 @@ impl Schedulers {
             self.leaders.run(control, now, &self.regions, &self.targets);
             self.shuffle.run(control, now);
         }
+    }
+
+    /// From now on, the balance of sizes starts no operators. A forecast calls [`Schedulers::take_moves`] after each run.
+    pub fn keep_moves(&mut self) {
+        self.regions.keep_moves();
+    }
+
+    /// Returns the planned moves of the balance of sizes, and ends their plan.
+    pub fn take_moves(&mut self) -> Vec<Move> {
+        self.regions.take_moves().into()
     }
 
     /// A new store has sent its first heartbeat, and others may follow.

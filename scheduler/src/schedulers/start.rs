@@ -1,15 +1,18 @@
 //! Starts single leader transfers and moves of replicas that a scheduler has planned, if both stores allow them now.
 
+use smallvec::SmallVec;
+
 use crate::balance::{Move, Transfer};
 use crate::checker::replace_steps;
 use crate::cluster::{
-    check_move, choose_next_leader, leaders_after_one_more, may_give_leader, may_give_replica, may_lead,
-    may_take,
+    Cluster, check_move, choose_next_leader, comes_nearer, leaders_after_one_more, may_give_leader,
+    may_give_replica, may_lead, may_take,
 };
-use crate::index::{ListRole, flag};
-use crate::model::{Peer, PeerId, Time};
+use crate::index::{ListRole, Slot, flag};
+use crate::model::{Peer, PeerId, PeerRole, RegionView, StoreId, Time};
 use crate::operator::build::Newcomer;
-use crate::operator::{Cause, Gain, Measure, OperatorController, OperatorPlan, Step};
+use crate::operator::{Cause, Gain, Measure, OperatorController, OperatorPlan, Step, check_outcome, outcome};
+use crate::placement::all_voters_stay;
 use crate::refusal::Refusal;
 
 /// Transfers a leadership. The caller has checked that the target store may lead.
@@ -45,18 +48,110 @@ pub(super) fn start_move(
     cause: Cause,
 ) -> Result<(), Refusal> {
     let cluster = &control.cluster;
+    let slot = cluster.index.find(wanted.region).ok_or(Refusal::UnknownRegion(wanted.region))?;
+    let new = new_peer(cluster, slot, wanted, cause);
+    let (view, old) = movable(cluster, now, slot, wanted, &new)?;
+    let steps = move_steps(cluster, now, &view, old, new)?;
+    let score = |store| (store, cluster.virtual_weight_kib(store) << 10);
+    let bytes = cluster.peer_kib(&new, cluster.weight_kib(slot)) << 10;
+    let gain = (cause == Cause::BalanceSize)
+        .then(|| Gain::of(Measure::Bytes, score(wanted.from), score(wanted.to), bytes));
+    control.start(now, slot, &view, OperatorPlan { cause, steps, gain })?;
+    Ok(())
+}
+
+/// A Region before and after a move.
+pub(crate) struct MoveOutcome {
+    pub before: RegionView,
+    /// The new peer has no valid ID yet.
+    pub peers: Vec<Peer>,
+    pub leader: StoreId,
+}
+
+/// The result of a move that the balance of sizes has planned. The error says why its operator would not start. The limits
+/// of operators and of sending stores are not checked, because they only delay it.
+pub(crate) fn move_outcome(
+    cluster: &Cluster,
+    now: Time,
+    slot: Slot,
+    wanted: &Move,
+) -> Result<MoveOutcome, Refusal> {
+    let new = new_peer(cluster, slot, wanted, Cause::BalanceSize);
+    let (before, old) = movable(cluster, now, slot, wanted, &new)?;
+    cluster.check_balance(slot)?;
+    let by_steps = || {
+        let steps = move_steps(cluster, now, &before, old, new)?;
+        check_outcome(Cause::BalanceSize, &steps, &before, cluster, now)?;
+        let (peers, leader) = outcome(&before, &steps);
+        let leader = peers.iter().find(|peer| peer.id == leader).map_or(wanted.to, |peer| peer.store);
+        Ok::<_, Refusal>((peers, leader))
+    };
+    let (peers, leader) = match plain_outcome(cluster, now, &before, old, wanted.to) {
+        Some(plain) => {
+            debug_assert_eq!(by_steps().as_ref(), Ok(&plain), "the shortcut agrees with the steps");
+            plain
+        }
+        None => by_steps()?,
+    };
+    Ok(MoveOutcome { before, peers, leader })
+}
+
+/// The peers and the leader after the usual move, at a small part of the cost of its steps and fits: the only rule of the
+/// Region asks for voters, and allows all stores. None does not say that the move is refused.
+fn plain_outcome(
+    cluster: &Cluster,
+    now: Time,
+    view: &RegionView,
+    old: Peer,
+    to: StoreId,
+) -> Option<(Vec<Peer>, StoreId)> {
+    let (index, list) = (&cluster.index, cluster.rules_of(view));
+    let (rule, ends) = (list.plain_rule()?, (index.slot_of(old.store)?, index.slot_of(to)?));
+    let voters = view.meta.peers.iter().filter(|peer| peer.role == PeerRole::Voter && !peer.is_witness);
+    let voters: SmallVec<[_; 4]> = voters.filter_map(|peer| index.slot_of(peer.store)).collect();
+    let is_plain = voters.len() == view.meta.peers.len()
+        && all_voters_stay(&voters, list, |store| cluster.keeps_voters(index.store_id(store), now))
+        && rule.allows(ends.1)
+        && comes_nearer(rule, voters.iter().copied(), ends).is_none();
+    if !is_plain {
+        return None;
+    }
+    let leader = match next_leader(cluster, now, view, old, to) {
+        Some(next) => next.store,
+        None if view.leader.id == old.id => {
+            may_lead(cluster, cluster.stores.get(to)?, now).ok().map(|()| to)?
+        }
+        None => view.leader.store,
+    };
+    let mut peers = view.meta.peers.clone();
+    peers.retain(|peer| peer.id != old.id);
+    peers.push(Peer::voter(PeerId(u64::MAX - to.0), to));
+    Some((peers, leader))
+}
+
+/// The peer that a move adds, still without an ID. A witness stays a witness.
+fn new_peer(cluster: &Cluster, slot: Slot, wanted: &Move, cause: Cause) -> Peer {
+    let is_witness = cause == Cause::BalanceWitness
+        || cluster.config.enable_witness
+            && cluster.index.role_on(slot, wanted.from) == Some(ListRole::Witness);
+    Peer { is_witness, ..Peer::learner(PeerId(0), wanted.to) }
+}
+
+/// Checks that the Region and both stores allow a move now. Returns the Region and the peer that moves.
+fn movable(
+    cluster: &Cluster,
+    now: Time,
+    slot: Slot,
+    wanted: &Move,
+    new: &Peer,
+) -> Result<(RegionView, Peer), Refusal> {
     let region = wanted.region;
-    let slot = cluster.index.find(region).ok_or(Refusal::UnknownRegion(region))?;
     if cluster.index.line(slot).has(flag::OPERATOR) {
         return Err(Refusal::OperatorRuns(region));
     }
     // Check the most frequent refusal first, because it is cheap.
     let store = cluster.stores.get(wanted.to).ok_or(Refusal::UnknownStore(wanted.to))?;
-    let is_witness = cause == Cause::BalanceWitness
-        || cluster.config.enable_witness
-            && cluster.index.role_on(slot, wanted.from) == Some(ListRole::Witness);
-    let new = Peer { is_witness, ..Peer::learner(PeerId(0), wanted.to) };
-    let weight = cluster.peer_kib(&new, cluster.weight_kib(slot));
+    let weight = cluster.peer_kib(new, cluster.weight_kib(slot));
     may_take(cluster, store, weight, now)?;
     let from = cluster.stores.get(wanted.from).ok_or(Refusal::UnknownStore(wanted.from))?;
     may_give_replica(cluster, from, weight, now)?;
@@ -71,21 +166,39 @@ pub(super) fn start_move(
     if view.meta.is_joint() {
         return Err(Refusal::Joint(region));
     }
-    check_move(cluster, &view, wanted.from, wanted.to, now)?;
-    let next = choose_next_leader(cluster, &view, old.id, now).unwrap_or_default();
+    Ok((view, old))
+}
+
+/// The steps of a move. The error says which rule forbids it, or why no store can take the leadership.
+fn move_steps(
+    cluster: &Cluster,
+    now: Time,
+    view: &RegionView,
+    old: Peer,
+    new: Peer,
+) -> Result<Vec<Step>, Refusal> {
+    check_move(cluster, view, old.store, new.store, now)?;
+    replace_steps(
+        cluster,
+        now,
+        view,
+        old,
+        Newcomer::New(new),
+        next_leader(cluster, now, view, old, new.store),
+    )
+}
+
+/// The remaining replica that leads after `old` has moved to the store `to`. None if `old` does not lead, or if the new
+/// replica is the better leader.
+fn next_leader(cluster: &Cluster, now: Time, view: &RegionView, old: Peer, to: StoreId) -> Option<Peer> {
+    let next = choose_next_leader(cluster, view, old.id, now).unwrap_or_default();
     // Skip this transfer if the target store will have fewer leaders than `next`: the leadership would soon move there
     // anyway.
-    let next = next.filter(|next| {
-        may_lead(cluster, store, now).is_err()
-            || cluster.leader_fits(&view, next.id, now)
-                && leaders_after_one_more(cluster, next.store) <= leaders_after_one_more(cluster, wanted.to)
-    });
-    let steps = replace_steps(cluster, now, &view, old, Newcomer::New(new), next)?;
-    let score = |store| (store, cluster.virtual_weight_kib(store) << 10);
-    let gain = (cause == Cause::BalanceSize)
-        .then(|| Gain::of(Measure::Bytes, score(wanted.from), score(wanted.to), weight << 10));
-    control.start(now, slot, &view, OperatorPlan { cause, steps, gain })?;
-    Ok(())
+    next.filter(|next| {
+        cluster.stores.get(to).is_none_or(|store| may_lead(cluster, store, now).is_err())
+            || cluster.leader_fits(view, next.id, now)
+                && leaders_after_one_more(cluster, next.store) <= leaders_after_one_more(cluster, to)
+    })
 }
 
 #[cfg(test)]

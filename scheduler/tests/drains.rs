@@ -4,7 +4,9 @@
 
 mod simulated;
 
-use scheduler::{Config, NodeState, Peer, PeerId, PeerRole, RegionId, StoreId, Time};
+use scheduler::{
+    Config, NodeState, Peer, PeerId, PeerRole, Rate, RegionId, SchedulerName, StoreId, StoreLimit, Time,
+};
 use simulated::SimCluster;
 
 /// How long a new planner waits for learners that the previous one may have added, in ms.
@@ -40,6 +42,33 @@ fn add_learner(cluster: &mut SimCluster, store: u64) {
 fn ends(mut cluster: SimCluster) {
     cluster.run_until(60_000, "store 2 is a tombstone", |c| c.tombstones.contains(&StoreId(2)));
     cluster.run_until(60_000, "three voters", SimCluster::all_replicated);
+}
+
+/// Store 1 is removed. Store 2 leads all its 120 Regions, and store 3 follows. Six empty stores receive the replicas, and each
+/// snapshot takes 4 s. Returns the seconds until store 1 is empty.
+fn seconds_of_drain_with_one_leader(config: Config) -> u64 {
+    let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
+    let mut config = Config { default_store_limit, ..config };
+    config.schedulers.retain(|scheduler| *scheduler != SchedulerName::BalanceRegion);
+    let mut cluster = SimCluster::new(config, 1, 9);
+    cluster.bandwidth_mib = Some(24);
+    cluster.set_state(1, NodeState::Removing);
+    cluster.add_regions(&vec![(vec![2, 1, 3], 96); 120]);
+    let began = cluster.now;
+    cluster.run_until(600_000, "store 1 is empty", |c| !c.holds_any(1));
+    cluster.now.ms_since(began) / 1_000
+}
+
+#[test]
+fn an_idle_follower_sends_half_of_the_snapshots_of_a_drain() {
+    let seconds = seconds_of_drain_with_one_leader(Config::default());
+    assert!((240..=252).contains(&seconds), "{seconds} s");
+}
+
+#[test]
+fn no_leader_moves_for_a_snapshot_while_leaders_are_not_balanced() {
+    let seconds = seconds_of_drain_with_one_leader(Config { leader_schedule_limit: 0, ..Config::default() });
+    assert!(seconds >= 480, "{seconds} s");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod fixes;
 mod repair;
+mod sender;
 mod sweep;
 
 pub(crate) use repair::{check_region, repair_next, replace_steps, replacement, steps_of};

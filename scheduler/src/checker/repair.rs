@@ -2,6 +2,7 @@
 
 use smallvec::SmallVec;
 
+use super::sender::relieve_sender;
 use super::{PlacementFix, recheck};
 use crate::cluster::{
     Cluster, Opening, choose_any_leader, choose_fitting_leader, choose_next_leader, choose_store, may_lead,
@@ -230,8 +231,10 @@ pub(crate) fn replacement(
 ) -> Result<Vec<Step>, Refusal> {
     let next = choose_next_leader(cluster, view, old.id, now).unwrap_or_default();
     let fitting = next.filter(|next| cluster.leader_fits(view, next.id, now));
-    replace_steps(cluster, now, view, old, new, fitting)
-        .or_else(|_| replace_steps(cluster, now, view, old, new, next))
+    let mut steps = replace_steps(cluster, now, view, old, new, fitting)
+        .or_else(|_| replace_steps(cluster, now, view, old, new, next))?;
+    relieve_sender(cluster, now, view, old, &mut steps);
+    Ok(steps)
 }
 
 /// The steps that replace `old` by `new`. If `old` is the leader, `next_leader` takes over, or `new` when `next_leader`

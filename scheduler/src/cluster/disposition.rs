@@ -147,6 +147,13 @@ pub(crate) fn check_senders(
     Ok(())
 }
 
+/// True while the store sends so few snapshots, or such small ones, that a part of its bandwidth may be unused. A store
+/// that has enough to send lacks at most one snapshot, until the next one starts.
+pub(crate) fn sends_little(cluster: &Cluster, store: StoreId) -> bool {
+    let influence = cluster.influence_on(store);
+    influence.outgoing < MOVES_MIN - 1 || influence.outgoing_kib <= SMALL_MOVES_KIB
+}
+
 /// Checks the number and the weight of the replicas that a store sends or receives.
 fn check_in_flight(
     cluster: &Cluster,

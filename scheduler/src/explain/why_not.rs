@@ -76,7 +76,7 @@ mod tests {
     use crate::model::{NodeState, RegionId, StoreMeta};
     use crate::operator::IdRange;
 
-    /// Store 1 leads the Region and is being removed, so store 2 leads it before the snapshot is sent.
+    /// Store 1 leads the Region and is being removed, so any of the three stores can send the snapshot.
     #[test]
     fn a_repair_waits_for_the_store_that_sends_the_snapshot() {
         let mut cluster = test_cluster(&[1, 2, 3, 4], &[report(1, "", "", (5, 5), &[1, 2, 3])]);
@@ -88,13 +88,13 @@ mod tests {
         let view = control.cluster.index.view(slot);
         let sends = Influence { outgoing: 4, outgoing_kib: 1 << 20, ..Influence::default() };
 
-        control.cluster.change_influence(&[], &[(StoreId(2), sends)]);
+        control.cluster.change_influence(&[], &[1, 2, 3].map(|id| (StoreId(id), sends)));
         let fit = why_not_store(&control, Time(0), &view, StoreId(4), None).unwrap().unwrap();
-        assert!(matches!(fit.waits[..], [Refusal::MovesInFlight { store: StoreId(2), .. }]), "{fit:?}");
+        assert!(matches!(fit.waits[..], [Refusal::MovesInFlight { store: StoreId(1), .. }]), "{fit:?}");
         checker::check_region(&mut control, Time(0), slot);
         assert_eq!(control.operator(RegionId(1)), None);
 
-        control.cluster.change_influence(&[(StoreId(2), sends)], &[(StoreId(1), sends)]);
+        control.cluster.change_influence(&[(StoreId(3), sends)], &[]);
         let fit = why_not_store(&control, Time(0), &view, StoreId(4), None).unwrap().unwrap();
         assert_eq!(fit.waits, []);
         checker::check_region(&mut control, Time(0), slot);

@@ -49,6 +49,8 @@ pub struct SimStore {
     pub slow_trend: Option<SlowTrend>,
     /// When the store will have received all its snapshots, if the bandwidth is limited.
     receives_until: Time,
+    /// The same for the snapshots that it sends.
+    sends_until: Time,
 }
 
 pub struct SimCluster {
@@ -70,7 +72,7 @@ pub struct SimCluster {
     pub splits: bool,
     /// The size estimates of Regions divided by the space that their data takes on disk.
     pub compression: u64,
-    /// MiB per second that each store can receive. None: snapshots do not delay each other.
+    /// MiB per second that each store can send, and also receive. None: snapshots do not delay each other.
     pub bandwidth_mib: Option<u64>,
     /// The load of Regions. Without any, stores report no traffic.
     pub loads: BTreeMap<RegionId, SimLoad>,
@@ -164,6 +166,7 @@ impl SimCluster {
             slow_score: 1,
             slow_trend: None,
             receives_until: Time(0),
+            sends_until: Time(0),
         };
         self.stores.insert(StoreId(id), store);
         self.send_store_meta(id);

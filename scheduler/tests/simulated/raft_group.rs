@@ -107,9 +107,12 @@ impl SimCluster {
             self.moved_bytes += bytes;
             let arrived = match self.bandwidth_mib {
                 Some(per_s) => {
-                    let until = &mut self.stores.get_mut(&peer.store).unwrap().receives_until;
-                    *until = now.max(*until).after_ms((bytes >> 20) * 1_000 / per_s);
-                    *until
+                    let queue = |until: &mut Time| {
+                        *until = now.max(*until).after_ms((bytes >> 20) * 1_000 / per_s);
+                        *until
+                    };
+                    let sent = queue(&mut self.stores.get_mut(&command.store).unwrap().sends_until);
+                    sent.max(queue(&mut self.stores.get_mut(&peer.store).unwrap().receives_until))
                 }
                 None => now.after_ms((bytes >> 20) * SNAPSHOT_MS_PER_MIB),
             };

@@ -78,7 +78,7 @@ pub struct ClusterPlan {
     pub compression: u64,
     /// Reported loads vary by up to this many percent.
     pub noise_percent: u64,
-    /// MiB per second that each store can receive. By default, snapshots do not delay each other.
+    /// MiB per second that each store can send, and also receive. By default, snapshots do not delay each other.
     pub bandwidth_mib: Option<NonZeroU64>,
     /// What differs from the other stores.
     pub store: Vec<StoreScenario>,

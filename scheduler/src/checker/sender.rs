@@ -1,0 +1,64 @@
+//! Shares the snapshots of a drain out over the stores. The leader of a Region sends its snapshot, and a few stores may lead
+//! most Regions of the leaving store. Their bandwidth would then limit the drain, while other stores send nothing.
+
+use crate::cluster::{
+    Cluster, SchedulerName, check_has_leaders, check_senders, may_give_leader, may_lead, sends_little,
+};
+use crate::model::{Peer, PeerRole, RegionView, StoreHealth, StoreState, Time};
+use crate::operator::Step;
+
+/// Changes the steps that replace `old` if its store is leaving, and the store that would send the snapshot is loaded.
+pub(super) fn relieve_sender(
+    cluster: &Cluster,
+    now: Time,
+    view: &RegionView,
+    old: Peer,
+    steps: &mut Vec<Step>,
+) {
+    let (sender, add_at) = match steps[..] {
+        [Step::AddLearner(_), ..] if view.leader.id != old.id => (view.leader.store, 0),
+        [Step::TransferLeader { to, .. }, Step::AddLearner(_), ..] => (to.store, 1),
+        _ => return,
+    };
+    let leaving = cluster.stores.get(old.store).filter(|store| store.state() == StoreState::Offline);
+    let (Some(leaving), Some(slot)) = (leaving, cluster.index.find(view.meta.id)) else { return };
+    if sends_little(cluster, sender) || !view.down.is_empty() || !view.pending.is_empty() {
+        return;
+    }
+    let can_send = leaving.health(now, &cluster.config) == StoreHealth::Connected
+        && !leaving.stats.is_busy
+        && !leaving.stats.is_stopping
+        && check_has_leaders(cluster, leaving).is_ok();
+    if add_at == 1 && can_send {
+        // The leaving store sends the snapshot itself, and transfers its leadership afterwards.
+        steps.swap(0, 1);
+    }
+    if check_senders(cluster, view, steps, cluster.weight_kib(slot)).is_ok() {
+        return;
+    }
+    // An additional transfer has to be undone by the balance of leaders, and must not move a leader that was placed on purpose.
+    let may_transfer = add_at == 1
+        || cluster.check_scheduler(SchedulerName::BalanceLeader, now).is_ok()
+            && cluster.config.leader_schedule_limit > 0
+            && cluster.stores.get(sender).is_some_and(|store| may_give_leader(cluster, store).is_ok())
+            && cluster.check_balance(slot).is_ok()
+            && !cluster.is_placed_by_load(slot);
+    if let Some(to) = idle_voter(cluster, now, view).filter(|_| may_transfer) {
+        steps.retain(|step| !matches!(step, Step::TransferLeader { .. }));
+        steps.insert(0, Step::TransferLeader { from: view.leader.store, to });
+    }
+}
+
+/// The follower that may lead and sends least, if it sends little.
+fn idle_voter(cluster: &Cluster, now: Time, view: &RegionView) -> Option<Peer> {
+    let is_idle = |peer: &&Peer| {
+        peer.id != view.leader.id
+            && peer.role == PeerRole::Voter
+            && !peer.is_witness
+            && sends_little(cluster, peer.store)
+            && cluster.stores.get(peer.store).is_some_and(|store| may_lead(cluster, store, now).is_ok())
+            && cluster.leader_fits(view, peer.id, now)
+    };
+    let idle = view.meta.peers.iter().filter(is_idle);
+    idle.min_by_key(|peer| (cluster.influence_on(peer.store).outgoing_kib, peer.store)).copied()
+}

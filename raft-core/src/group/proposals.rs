@@ -31,9 +31,10 @@ impl Group {
         self.collecting(env)
     }
 
-    /// Only a leader with a lease collects proposals. The groups of a store already share their syncs with each other.
+    /// Only a leader with a lease collects proposals. The groups of a store already share their syncs with each other. A
+    /// sole voter commits within the round, and the proposals that arrive during its sync form the next batch.
     fn collecting(&mut self, env: &Env) -> Option<Collecting> {
-        if self.lease.is_none() || !self.leads() {
+        if self.lease.is_none() || !self.leads() || self.membership.is_sole_voter() {
             return None;
         }
         self.group_commit.collecting(self.raw.raft.raft_log.committed, self.proposals.waiting(), env.now)

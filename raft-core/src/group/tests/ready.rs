@@ -134,11 +134,15 @@ fn proposals_during_a_commit_share_the_next_sync_and_wait_one_tick_at_most() {
         rig.settle();
     }
     assert_eq!((rig.on_disk().last, rig.syncs()), (3, syncs + 1), "the first one does not wait");
+    rig.env.now = rig.env.now + rig.env.tick / 10;
     rig.respond(MessageType::MsgAppendResponse, 3);
-    assert_eq!((rig.on_disk().last, rig.syncs()), (5, syncs + 2));
+    assert_eq!(rig.on_disk().last, 3, "the first writer may come back");
     rig.propose("d");
     rig.settle();
-    assert_eq!(rig.on_disk().last, 5);
-    rig.tick();
+    assert_eq!((rig.on_disk().last, rig.syncs()), (6, syncs + 2));
+    rig.propose("e");
+    rig.settle();
     assert_eq!(rig.on_disk().last, 6);
+    rig.tick();
+    assert_eq!(rig.on_disk().last, 7);
 }

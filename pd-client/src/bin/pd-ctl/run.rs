@@ -92,7 +92,7 @@ pub fn session(args: &Args, form: Form) -> Result<Session, Failure> {
 }
 
 /// The user or the token of the flags or the environment. Others on this machine can read flags, but not the environment.
-fn credentials(args: &Args) -> Result<Credentials, Failure> {
+pub fn credentials(args: &Args) -> Result<Credentials, Failure> {
     let given = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let (flag, user, token) = (args.flag("user").map(str::to_owned), given("PD_USER"), given("PD_TOKEN"));
     let (name, user) = match (flag, user, token) {

@@ -9,12 +9,11 @@ use rustyline::history::DefaultHistory;
 use rustyline::{Config, Editor};
 use tokio::runtime::Runtime;
 
-use crate::answer::Form;
 use crate::catalog::ROOT;
 use crate::command::Args;
 use crate::failure::FAILED;
 use crate::parser;
-use crate::run::{execute, report, session};
+use crate::run::{credentials, execute, report};
 use complete::Completion;
 
 const PROMPT: &str = "\u{bb} ";
@@ -23,9 +22,7 @@ const PROMPT: &str = "\u{bb} ";
 /// line of it has failed.
 pub fn run(runtime: &Runtime, outer: &Args) -> u8 {
     // This asks for the password, which must not happen later, while a line is being completed.
-    if outer.is_set("user")
-        && let Err(failure) = session(outer, Form::Usual)
-    {
+    if let Err(failure) = credentials(outer) {
         return report(&[], &failure);
     }
     let config = Config::builder().max_history_size(history::LINES_MAX);
@@ -65,7 +62,7 @@ pub fn run(runtime: &Runtime, outer: &Args) -> u8 {
             }
         };
         // A line with a user can have a password.
-        if !line.contains("--user") {
+        if by_hand && !line.contains("--user") {
             // This cannot fail, because it only changes memory.
             let _ = editor.add_history_entry(&line);
         }

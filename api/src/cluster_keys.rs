@@ -49,10 +49,4 @@ impl ClusterKeys {
     pub fn under(&self, path: &str) -> String {
         format!("{}/{path}", self.root)
     }
-
-    /// End (exclusive) of all keys under the root.
-    #[must_use]
-    pub fn end(&self) -> String {
-        format!("{}0", self.root)
-    }
 }

@@ -41,10 +41,10 @@ fn main() -> ExitCode {
     allocator::set_up();
     let flags = Flags::of_process();
     if flags.version {
-        return print_and_exit(&format!("pd-server {OWN_VERSION}\nspeaks as {COMPATIBLE_VERSION}"));
+        return print_answer(&format!("pd-server {OWN_VERSION}\nspeaks as {COMPATIBLE_VERSION}"));
     }
     if let Some(kind) = flags.generate {
-        return print_and_exit(&kind.text(Flags::command().version(OWN_VERSION)));
+        return print_answer(&kind.text(Flags::command().version(OWN_VERSION)));
     }
     let config = match Config::load(&flags) {
         Ok(config) => config,
@@ -55,9 +55,7 @@ fn main() -> ExitCode {
     };
     if flags.config_check {
         let without_effect = named(&config.without_effect);
-        return print_and_exit(&format!(
-            "the configuration is good; known, without effect: {without_effect}"
-        ));
+        return print_answer(&format!("the configuration is good; known, without effect: {without_effect}"));
     }
     redaction::choose(config.redaction);
     match logging::start(&config.log).map_err(anyhow::Error::from).and_then(|()| run(config)) {
@@ -78,7 +76,7 @@ fn main() -> ExitCode {
 }
 
 /// Prints the requested text.
-fn print_and_exit(text: &str) -> ExitCode {
+fn print_answer(text: &str) -> ExitCode {
     match writeln!(std::io::stdout(), "{text}") {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -89,6 +89,9 @@ impl AuditLog {
     /// Adds a line. `by` is the sender as far as it is known, and `request` says what it asked for. Another thread writes the
     /// line, because this one also serves timestamps, and the disk can hang.
     pub fn write(&self, author: &Author, by: &str, request: &str, body: &str, changes: Vec<Change>) {
+        // `pd-recover` gives the group its ID with an ordinary transaction.
+        let is_frequent = FREQUENT.iter().any(|call| request.starts_with(call))
+            && changes.iter().all(|change| change.name != "cluster_id");
         let change = |Change { name, before, after }| AuditChange { name, before, after };
         let entry = AuditEntry {
             at_ms: now_ms(),
@@ -101,7 +104,6 @@ impl AuditLog {
         };
         // An entry has only texts and numbers, so this cannot fail. JSON has no line breaks of its own.
         let Ok(line) = serde_json::to_string(&entry) else { return };
-        let is_frequent = FREQUENT.iter().any(|call| request.starts_with(call));
         let mut waiting = self.0.waiting.lock();
         let is_first = waiting.iter().all(Vec::is_empty);
         waiting[usize::from(is_frequent)].push(line + "\n");

@@ -193,12 +193,12 @@ fn agreed(directory: &MemberDirectory, members: Vec<etcd::Member>) -> Vec<Agreed
 mod tests {
     use super::*;
 
-    fn survey(answer: &[(&str, u64, &str)]) -> MemberAnswers {
-        let answer = answer.iter().map(|(url, cluster, client_url)| {
+    fn survey(answers: &[(&str, u64, &str)]) -> MemberAnswers {
+        let answers = answers.iter().map(|(url, cluster, client_url)| {
             let member = etcd::Member { client_ur_ls: vec![(*client_url).into()], ..etcd::Member::default() };
             ((*url).to_owned(), (*cluster, vec![member]))
         });
-        MemberAnswers { by_url: answer.collect(), ..MemberAnswers::default() }
+        MemberAnswers { by_url: answers.collect(), ..MemberAnswers::default() }
     }
 
     #[test]

@@ -33,7 +33,7 @@ const READING_MAX: Duration = Duration::from_secs(60);
 
 /// Interval at which a member checks the membership. It logs a change of its own role, and updates which members'
 /// clocks count.
-const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const ROLE_AND_CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Most bytes of a problem with TLS in a handshake, which has a limit.
 const TLS_PROBLEM_BYTES_MAX: usize = 512;
@@ -198,7 +198,7 @@ impl MemberDirectory {
             if self.is_removed(self.own.id) {
                 self.note_removal(RemovalSource::ByState);
             }
-            while let Err(_elapsed) = timeout(REMOVAL_CHECK_INTERVAL, changes.changed()).await {
+            while let Err(_elapsed) = timeout(ROLE_AND_CLOCK_INTERVAL, changes.changed()).await {
                 self.log_own_role(&mut voted);
                 self.judge_clock(&self.met.lock());
             }

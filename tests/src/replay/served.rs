@@ -136,7 +136,7 @@ impl Row {
     }
 }
 
-/// Whether this is the answer for an unknown route. It has the text of tikv/pd, or below `/pd/api/v2` an error of this
+/// Whether this is the answer for an unknown route. It has a text of tikv/pd, or below `/pd/api/v2` an error of this
 /// project.
 #[must_use]
 pub fn leads_nowhere(status: u16, body: &[u8]) -> bool {
@@ -146,7 +146,8 @@ pub fn leads_nowhere(status: u16, body: &[u8]) -> bool {
             error["message"].as_str().is_some_and(|text| text.contains("there is no route"))
         })
     };
-    status == 405 || status == 404 && (body == b"404 page not found\n" || is_reported())
+    let is_of_tikv_pd = body == b"404 page not found\n" || body == br#""not support microservice""#;
+    status == 405 || status == 404 && (is_of_tikv_pd || is_reported())
 }
 
 /// Returns the rows of `http.jsonl` whose route is supported.

@@ -1,6 +1,6 @@
 //! Replays the recording line by line. A request is sent when the recording has it, and its answer is compared at once.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -5,7 +5,8 @@
 mod simulated;
 
 use scheduler::{
-    Config, NodeState, Peer, PeerId, PeerRole, Rate, RegionId, SchedulerName, StoreId, StoreLimit, Time,
+    Config, Input, KeyRange, NodeState, Peer, PeerId, PeerRole, Rate, RegionId, SchedulerName, StoreId,
+    StoreLimit, Time,
 };
 use simulated::SimCluster;
 
@@ -63,6 +64,34 @@ fn seconds_of_drain_with_one_leader(config: Config) -> u64 {
 fn an_idle_follower_sends_half_of_the_snapshots_of_a_drain() {
     let seconds = seconds_of_drain_with_one_leader(Config::default());
     assert!((240..=252).contains(&seconds), "{seconds} s");
+}
+
+#[test]
+fn a_store_that_is_evicted_during_a_snapshot_does_not_get_the_leader_afterwards() {
+    let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
+    let config = Config { default_store_limit, ..Config::default() };
+    let mut cluster = SimCluster::new(config.clone(), 1, 9);
+    cluster.bandwidth_mib = Some(24);
+    cluster.set_state(1, NodeState::Removing);
+    cluster.add_regions(&vec![(vec![1, 2, 3], 96); 40]);
+    cluster.run(3_000);
+    let is_sent_by_1 =
+        |region: &&scheduler::RegionReport| region.leader.store == StoreId(1) && region.meta.peers.len() == 4;
+    let sent: Vec<u64> = cluster
+        .regions
+        .values()
+        .map(|region| &region.report)
+        .filter(is_sent_by_1)
+        .map(|region| region.meta.id.0)
+        .collect();
+    assert!(!sent.is_empty(), "the leaving store sends snapshots");
+    let evict_leaders = [2, 3].map(|store| (StoreId(store), vec![KeyRange::default()])).into();
+    cluster.send(Input::Config(Config { evict_leaders, ..config }));
+    cluster.run_until(600_000, "store 1 has given these Regions away", |cluster| {
+        let leaders: Vec<u64> = sent.iter().map(|id| cluster.region(*id).leader.store.0).collect();
+        assert!(!leaders.contains(&2) && !leaders.contains(&3), "{leaders:?}");
+        !leaders.contains(&1)
+    });
 }
 
 #[test]

@@ -136,6 +136,7 @@ fn plan_pool(fill: &mut Fill<'_>, bins: Vec<Bin>, size: PlanSize, continues: boo
             let gave_much = |b: &Bin| (b.before - b.load) * LARGE_PLAN_PART > b.before;
             is_full = size == PlanSize::Small
                 || moves.len() == LARGE_PLAN_MOVES_MAX
+                || fill.checked.get() > CHECKED_MAX / 2
                 || bins.all().iter().any(gave_much);
             if !is_full {
                 fill.checked.set(0);

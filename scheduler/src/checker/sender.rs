@@ -22,10 +22,20 @@ pub(super) fn relieve_sender(
     };
     let leaving = cluster.stores.get(old.store).filter(|store| store.state() == StoreState::Offline);
     let (Some(leaving), Some(slot)) = (leaving, cluster.index.find(view.meta.id)) else { return };
-    if sends_little(cluster, sender) || !view.down.is_empty() || !view.pending.is_empty() {
+    // The leader of an idle Region reports late that a store has failed.
+    let is_connected = |peer: &Peer| {
+        cluster
+            .stores
+            .get(peer.store)
+            .is_some_and(|store| store.health(now, &cluster.config) == StoreHealth::Connected)
+    };
+    let is_healthy =
+        || view.down.is_empty() && view.pending.is_empty() && view.meta.peers.iter().all(is_connected);
+    if sends_little(cluster, sender) || !is_healthy() {
         return;
     }
-    let can_send = leaving.health(now, &cluster.config) == StoreHealth::Connected
+    let can_send = !leaving.is_unreached
+        && leaving.check_space(&cluster.config).is_ok()
         && !leaving.stats.is_busy
         && !leaving.stats.is_stopping
         && check_has_leaders(cluster, leaving).is_ok();
@@ -42,7 +52,9 @@ pub(super) fn relieve_sender(
             && cluster.config.leader_schedule_limit > 0
             && cluster.stores.get(sender).is_some_and(|store| may_give_leader(cluster, store).is_ok())
             && cluster.check_balance(slot).is_ok()
-            && !cluster.is_placed_by_load(slot);
+            && !cluster.is_placed_by_load(slot)
+            && !cluster.is_in_spread_range(slot)
+            && !cluster.scattered.holds(view.meta.id, now);
     if let Some(to) = idle_voter(cluster, now, view).filter(|_| may_transfer) {
         steps.retain(|step| !matches!(step, Step::TransferLeader { .. }));
         steps.insert(0, Step::TransferLeader { from: view.leader.store, to });
@@ -55,6 +67,7 @@ fn idle_voter(cluster: &Cluster, now: Time, view: &RegionView) -> Option<Peer> {
         peer.id != view.leader.id
             && peer.role == PeerRole::Voter
             && !peer.is_witness
+            && cluster.leader_weight(peer.store).0 > 0
             && sends_little(cluster, peer.store)
             && cluster.stores.get(peer.store).is_some_and(|store| may_lead(cluster, store, now).is_ok())
             && cluster.leader_fits(view, peer.id, now)

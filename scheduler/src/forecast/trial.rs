@@ -170,7 +170,7 @@ impl Trial {
         is_complete
     }
 
-    /// Skips a move that is refused, like the live planner. The next plan takes this into account.
+    /// Skips a move that is refused. The next plan takes this into account.
     fn carry_out_move(&mut self, edits: &mut PeerEdits, slot: Slot, wanted: &Move) {
         let Ok(outcome) = move_outcome(self.cluster(), self.now, slot, wanted) else { return };
         let MoveOutcome { before, mut peers, leader } = outcome;

@@ -21,7 +21,7 @@ pub(crate) fn replace(region: &RegionView, old: Peer, new: Newcomer, next_leader
     }
     let leads = region.leader.id == old.id;
     let mut steps = Vec::with_capacity(6);
-    // Transfer first. The snapshot then comes from a store that stays.
+    // Transfer first, so that the snapshot comes from a store that stays. `checker/sender.rs` may change that in a drain.
     if let (true, Some(to)) = (leads, next_leader) {
         steps.push(Step::TransferLeader { from: old.store, to });
     }

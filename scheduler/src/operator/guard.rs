@@ -2,13 +2,14 @@
 //! must remain. The checks run again before each command, because stores can fail in between.
 
 use super::{Step, StepBlock, merge};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, check_has_leaders};
 use crate::model::{Peer, PeerId, PeerRole, RegionId, RegionView, StoreHealth, StoreState, Time};
 use crate::placement::{PeerFit, RegionFit};
 use crate::refusal::Refusal;
 
 /// Checks the stores that a step relies on. They must be Up, and connected or perhaps restarting. The store of a new
-/// leader must be connected, but may be leaving.
+/// leader must be connected, but may be leaving. If the transfer comes directly after a snapshot, that store was chosen long
+/// ago. It must then still be fit for leaders.
 ///
 /// A step that removes a peer also relies on the new replicas from the steps in `before`, the operator's earlier steps.
 /// The error is `StoreLost`, and it ends the operator.
@@ -22,7 +23,13 @@ pub(super) fn check_stores(
     let is_there = |peer: &&Peer| {
         cluster.stores.get(peer.store).is_some_and(|store| {
             if needs_heartbeats {
+                let is_fit = || {
+                    store.state() == StoreState::Up
+                        && !store.stats.is_stopping
+                        && check_has_leaders(cluster, store).is_ok()
+                };
                 store.health(now, &cluster.config).sends_heartbeats()
+                    && (!matches!(before, [Step::AddLearner(_)]) || is_fit())
             } else {
                 store.state() == StoreState::Up && store.may_be_restarting(now)
             }

@@ -97,7 +97,7 @@ pub(crate) fn move_outcome(
 }
 
 /// The peers and the leader after the usual move, at a small part of the cost of its steps and fits: the only rule of the
-/// Region asks for voters, and allows all stores. None does not say that the move is refused.
+/// Region asks for voters, and allows its stores and the target. None does not say that the move is refused.
 fn plain_outcome(
     cluster: &Cluster,
     now: Time,

@@ -73,28 +73,28 @@ mod tests {
     #[tokio::test]
     async fn long_answers_that_nobody_reads_are_bounded_in_number() {
         let places: &'static Budget = Box::leak(Box::new(Budget::of_places("test", 2)));
-        let admit = |answer| admit(State(places), answer);
-        let first = admit(whole()).await;
+        let admit = |answer| admit(places, answer);
+        let first = admit(whole());
         assert_eq!((first.status(), first.body().size_hint().exact()), (StatusCode::OK, Some(600 << 10)));
         let parts = stream::iter([Ok::<_, std::io::Error>("a"), Ok("b")]);
-        let second = admit(Response::new(Body::from_stream(parts))).await;
-        let refused = admit(whole()).await;
+        let second = admit(Response::new(Body::from_stream(parts)));
+        let refused = admit(whole());
         assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(refused.headers()[RETRY_AFTER], "5");
         let text = refused.into_body().collect().await.unwrap().to_bytes();
         assert!(text.starts_with(b"\"2 long answers are on their way"), "{text:?}");
-        assert_eq!(admit(Response::new(Body::from("small"))).await.status(), StatusCode::OK);
+        assert_eq!(admit(Response::new(Body::from("small"))).status(), StatusCode::OK);
         let mut events = Response::new(Body::from_stream(stream::pending::<Result<Bytes, axum::Error>>()));
         events
             .headers_mut()
             .insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream; charset=utf-8"));
-        assert_eq!(admit(events).await.status(), StatusCode::OK);
+        assert_eq!(admit(events).status(), StatusCode::OK);
 
         let bytes = first.into_body().collect().await.unwrap().to_bytes();
         assert_eq!(bytes, vec![7_u8; 600 << 10]);
-        assert_eq!(admit(whole()).await.status(), StatusCode::SERVICE_UNAVAILABLE, "they are not taken yet");
+        assert_eq!(admit(whole()).status(), StatusCode::SERVICE_UNAVAILABLE, "they are not taken yet");
         drop(bytes);
-        assert_eq!(admit(whole()).await.status(), StatusCode::OK, "what was read has made room");
+        assert_eq!(admit(whole()).status(), StatusCode::OK, "what was read has made room");
         assert_eq!(second.into_body().collect().await.unwrap().to_bytes(), "ab");
     }
 }

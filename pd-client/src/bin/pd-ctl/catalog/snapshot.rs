@@ -102,12 +102,16 @@ async fn dump(session: Session, args: Args) -> Result<Answer, Failure> {
     for (name, route) in DUMPED {
         files.push((folder.join(name), ApiRequest::get(route).send(&session).await?.text));
     }
-    fs::create_dir_all(&folder).map_err(|error| failed(&folder, &error))?;
-    for (path, text) in files {
+    // Only a new folder is used, so no file is replaced.
+    let created = folder.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::create_dir(&folder));
+    created.map_err(|error| failed(&folder, &error))?;
+    let written = files.into_iter().try_for_each(|(path, text)| {
         let mut draft = Draft::new(&path)?;
         let written = draft.file.write_all(text.as_bytes()).and_then(|()| draft.keep(&path));
-        written.map_err(|error| failed(&path, &error))?;
-    }
+        written.map_err(|error| failed(&path, &error))
+    });
+    // Half a dump would block the next attempt.
+    written.inspect_err(|_| drop(fs::remove_dir_all(&folder)))?;
     let folder = folder.display();
     Ok(Answer::words(format!(
         "{folder}: dumped\nnext: make simulate CASE=live ARGS=\"--cluster {folder}\"\n"

@@ -110,6 +110,23 @@ fn replicas_become_witnesses_only_with_the_setting_and_weigh_as_empty_regions() 
 }
 
 #[test]
+fn the_last_full_replica_stays_also_without_the_setting() {
+    let mut cluster = settled(3, 6);
+    cluster.send(Input::Config(Config { enable_witness: false, leader_schedule_limit: 0, ..config() }));
+    for region in cluster.regions.values_mut() {
+        region.report.leader = *region.report.meta.peers.iter().find(|peer| peer.is_witness).unwrap();
+        region.report.term += 1;
+    }
+    cluster.run(70_000);
+    set(&mut cluster, vec![voters(1)]);
+    cluster.run(300_000);
+    for region in cluster.regions.values() {
+        let peers = &region.report.meta.peers;
+        assert!(peers.len() < 3 && peers.iter().any(|peer| !peer.is_witness), "{peers:?}");
+    }
+}
+
+#[test]
 fn a_missing_witness_costs_no_data_and_no_store_limit() {
     let limit = StoreLimit { add_peer: Rate::per_minute(0.001), remove_peer: Rate::per_minute(0.001) };
     let mut cluster = cluster_of(Config { default_store_limit: limit, ..config() }, 4, 20, 2);

@@ -34,7 +34,8 @@ pub(super) fn relieve_sender(
     if sends_little(cluster, sender) || !is_healthy() {
         return;
     }
-    let can_send = !leaving.is_unreached
+    let can_send = !old.is_witness
+        && !leaving.is_unreached
         && leaving.check_space(&cluster.config).is_ok()
         && !leaving.stats.is_busy
         && !leaving.stats.is_stopping

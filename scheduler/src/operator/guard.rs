@@ -123,7 +123,7 @@ fn check_exchange(coming: usize, demote: &[Peer], region: RegionId, fit: &Region
 /// Checks a change in which the voters in `going` lose their vote or their data. As many healthy voters with data must remain
 /// as there are now, or as the rules require if that is less.
 fn check_copies(coming: &[Peer], going: &[Peer], region: RegionId, fit: &RegionFit) -> Result<(), Refusal> {
-    let Some(wanted) = fit.copies else { return Ok(()) };
+    let Some(wanted) = fit.copies else { return check_last_copy(coming, going, region, fit) };
     let stays = |p: &&PeerFit| going.iter().all(|old| old.id != p.peer.id);
     let is_sure =
         |p: &&PeerFit| p.health.works() == Some(true) && p.health.store.health != StoreHealth::StreamClosed;
@@ -134,6 +134,25 @@ fn check_copies(coming: &[Peer], going: &[Peer], region: RegionId, fit: &RegionF
     let healthy = coming + fit.working_copies().filter(stays).filter(is_sure).count();
     let needed = fit.working_copies().count().min(wanted);
     if healthy >= needed { Ok(()) } else { Err(Refusal::TooFewHealthy { region, healthy, needed }) }
+}
+
+/// Without `enable-witness`, witnesses count as replicas. They have no data all the same, so one full replica must remain.
+fn check_last_copy(
+    coming: &[Peer],
+    going: &[Peer],
+    region: RegionId,
+    fit: &RegionFit,
+) -> Result<(), Refusal> {
+    let has_data = |peer: &Peer| !peer.is_witness;
+    let keeps_data = |p: &PeerFit| {
+        let stays = going.iter().all(|old| old.id != p.peer.id);
+        stays && has_data(&p.peer) && p.peer.role == PeerRole::Voter && p.health.works() == Some(true)
+    };
+    let is_safe = fit.peers().iter().all(|p| has_data(&p.peer))
+        || !going.iter().any(has_data)
+        || coming.iter().any(has_data)
+        || fit.peers().iter().any(keeps_data);
+    if is_safe { Ok(()) } else { Err(Refusal::TooFewHealthy { region, healthy: 0, needed: 1 }) }
 }
 
 /// Checks whether a peer may get the witness flag that it has here. It must work. Before it drops its data, no peer may be

@@ -29,6 +29,12 @@ impl RegionFit {
         self.copies.map_or(0, |wanted| wanted.saturating_sub(living.count()))
     }
 
+    /// Whether the rules ask for more copies, and at most one is left beside the witnesses.
+    pub(crate) fn has_last_copy(&self) -> bool {
+        let lacking = self.lacking_copies();
+        lacking > 0 && self.copies.is_some_and(|wanted| wanted - lacking <= 1)
+    }
+
     fn is_copy(&self, of: &PeerFit) -> bool {
         of.peer.role == PeerRole::Voter && !self.is_witness(&of.peer)
     }

@@ -44,13 +44,16 @@ impl<'a> Newest<'a> {
         self.regions.values().copied()
     }
 
-    /// The replica with the newest log. Among equal ones, a voter comes first. A replica that the Region has removed does
+    /// The replica with the newest log. Among equal ones, a voter comes first, and a witness last. A replica that the Region has removed does
     /// not count. Its term can be the highest, because it campaigns in vain.
     pub fn best_of(&self, region: &RegionMeta) -> Option<(StoreId, &'a ReplicaReport)> {
         let of_region = self.replicas.get(&region.id)?.iter().copied();
         let members = of_region
             .filter(|(store, replica)| !replica.is_incomplete && replica.is_member_of(region, *store));
-        members.max_by_key(|(store, replica)| (replica.log, replica.votes(*store), Reverse(*store)))
+        let has_data = |store: StoreId| region.peer_on(store).is_none_or(|peer| !peer.is_witness);
+        members.max_by_key(|(store, replica)| {
+            (replica.log, replica.votes(*store), has_data(*store), Reverse(*store))
+        })
     }
 
     /// The store among these whose replica has the newest log. `None` if no replica on them can vote.

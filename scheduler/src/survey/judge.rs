@@ -68,7 +68,7 @@ pub(super) fn judge(fit: &RegionFit, conf_ver: u64, lacks_stores: impl Fn() -> b
     } else if is_new && wanted > 1 {
         // No replica was lost: every new Raft group starts with one voter.
         (Some(RegionTrouble::Short), None, too_few(None).or(Some(RegionCause::FirstReplicas)))
-    } else if voters.living <= 1 && wanted > 1 {
+    } else if voters.living <= 1 && wanted > 1 || fit.has_last_copy() {
         (Some(RegionTrouble::LastReplica), last, too_few(last))
     } else if voters.living < wanted {
         (Some(RegionTrouble::Short), first, too_few(first))

@@ -17,5 +17,5 @@ pub use failure::end_process;
 pub use file::{
     create_folder, drop_page_cache, make_private, replace, sync, sync_existing_folder, sync_folder,
 };
-pub use map::{Batch, Check, Entry, Map, View};
+pub use map::{Batch, Check, Entries, Entry, Map, View};
 pub use space::{Free, Full, Space};

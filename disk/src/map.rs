@@ -9,6 +9,10 @@
 //!
 //! A write is atomic, and visible at once. It is durable after the next [`Map::sync`]. After a power cut, the map has
 //! the state of one moment at or after the last sync. Callers can repeat the lost writes from a Raft log.
+//!
+//! Recent writes stay in memory, and go into the table together. A commit of redb costs as much as dozens of small writes.
+
+mod view;
 
 use std::fs::{self, File};
 use std::io;
@@ -18,12 +22,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
 use redb::backends::FileBackend;
-use redb::{
-    BackendError, Builder, Database, Durability, OwnedAccessGuard, OwnedRange, ReadOnlyTable,
-    ReadableDatabase, ReadableTable, StorageBackend, TableDefinition,
-};
+use redb::{BackendError, Builder, Database, Durability, ReadableDatabase, StorageBackend, TableDefinition};
 
+pub use view::{Entries, Entry, View};
+
+use self::view::RecentWrites;
 use crate::{Space, create_folder, drop_page_cache, end_process, format_1, sync_folder};
 
 const TABLE: TableDefinition<'_, &'static [u8], &'static [u8]> = TableDefinition::new("map");
@@ -33,6 +38,11 @@ const DRAFT: &str = "map.redb.draft";
 /// After this many written bytes, a write is synced even if the caller has not asked for it. redb reuses the space of
 /// old pages only after a sync. Until then, it keeps them in memory or writes them to the disk.
 const UNSYNCED_BYTES_MAX: u64 = 64 << 20;
+
+/// Most bytes of the recent writes. With more, their commit would delay the next write by more than a few ms.
+const RECENT_BYTES_MAX: u64 = 256 << 10;
+/// Memory of a recent write besides its key and value, in bytes.
+const RECENT_WRITE_BYTES: u64 = 96;
 
 const CRC_BYTES: usize = 4;
 
@@ -50,6 +60,10 @@ pub enum Check {
 pub struct Map {
     db: Database,
     path: PathBuf,
+    /// Writes that are not in the table of `db` yet.
+    recent: RwLock<Arc<RecentWrites>>,
+    /// The memory of `recent`. Its lock allows one writer at a time.
+    recent_bytes: Mutex<u64>,
     unsynced_bytes: AtomicU64,
 }
 
@@ -57,17 +71,6 @@ pub struct Map {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Batch {
     writes: Vec<(Vec<u8>, Option<Bytes>)>,
-}
-
-/// The map at one moment.
-pub struct View {
-    table: ReadOnlyTable<&'static [u8], &'static [u8]>,
-}
-
-/// A key and its value, read in place.
-pub struct Entry {
-    key: OwnedAccessGuard<&'static [u8]>,
-    value: OwnedAccessGuard<&'static [u8]>,
 }
 
 impl Batch {
@@ -156,44 +159,80 @@ impl Map {
         let mut builder = Builder::new();
         builder.set_cache_size(cache_bytes).set_check_integrity_on_open(check == Check::AtOpen);
         let db = builder.create_with_backend(backend).map_err(failed)?;
-        let map = Self { db, path, unsynced_bytes: AtomicU64::new(0) };
+        let (recent, recent_bytes) = (RwLock::default(), Mutex::default());
+        let map = Self { db, path, recent, recent_bytes, unsynced_bytes: AtomicU64::new(0) };
         // This creates the table, so that every view finds it.
-        map.write(Batch::default())?;
+        map.commit([], false)?;
         Ok(map)
     }
 
     /// Writes a batch. It is durable after the next [`Map::sync`].
     pub fn write(&self, batch: Batch) -> io::Result<()> {
+        let mut recent_bytes = self.recent_bytes.lock();
         let bytes = batch.bytes();
-        let unsynced_bytes = self.unsynced_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        self.commit(batch, unsynced_bytes >= UNSYNCED_BYTES_MAX)
+        let needed = bytes + batch.len() as u64 * RECENT_WRITE_BYTES;
+        if *recent_bytes + needed > RECENT_BYTES_MAX {
+            self.commit_recent(&mut recent_bytes)?;
+        }
+        if needed > RECENT_BYTES_MAX {
+            self.commit(batch.writes.iter().map(|(key, value)| (&key[..], value.as_deref())), false)?;
+        } else {
+            // Copies, because a value may be a small part of a large message, which would stay in memory as a whole.
+            let copy = |(key, value): (Vec<u8>, Option<Bytes>)| {
+                (Bytes::from(key), value.as_deref().map(Bytes::copy_from_slice))
+            };
+            let writes: Vec<_> = batch.writes.into_iter().map(copy).collect();
+            // This copies the recent writes if a view still uses them.
+            Arc::make_mut(&mut self.recent.write()).extend(writes);
+            *recent_bytes += needed;
+        }
+        drop(recent_bytes);
+        match self.unsynced_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes >= UNSYNCED_BYTES_MAX {
+            true => self.sync(),
+            false => Ok(()),
+        }
     }
 
     /// Makes all earlier writes durable. A failed sync ends the process.
     pub fn sync(&self) -> io::Result<()> {
-        self.commit(Batch::default(), true)
+        let mut recent_bytes = self.recent_bytes.lock();
+        self.commit_recent(&mut recent_bytes)?;
+        self.unsynced_bytes.store(0, Ordering::Relaxed);
+        self.commit([], true)
     }
 
-    fn commit(&self, batch: Batch, is_durable: bool) -> io::Result<()> {
+    /// Moves the recent writes into the table. For a moment both have them, which a view does not notice.
+    fn commit_recent(&self, recent_bytes: &mut u64) -> io::Result<()> {
+        let recent = Arc::clone(&self.recent.read());
+        if !recent.is_empty() {
+            self.commit(recent.iter().map(|(key, value)| (&key[..], value.as_deref())), false)?;
+            (*self.recent.write(), *recent_bytes) = (Arc::default(), 0);
+        }
+        Ok(())
+    }
+
+    fn commit<'a>(
+        &self,
+        writes: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+        is_durable: bool,
+    ) -> io::Result<()> {
         let mut transaction = self.db.begin_write().map_err(failed)?;
         if is_durable {
             // Without this, a start after a crash would read the whole file.
             transaction.set_quick_repair(true);
-            self.unsynced_bytes.store(0, Ordering::Relaxed);
         } else {
             transaction.set_durability(Durability::None).map_err(failed)?;
         }
         let mut table = transaction.open_table(TABLE).map_err(failed)?;
-        for (key, value) in batch.writes {
+        for (key, value) in writes {
             match value {
                 Some(value) => {
-                    let mut place =
-                        table.insert_reserve(key.as_slice(), value.len() + CRC_BYTES).map_err(failed)?;
+                    let mut place = table.insert_reserve(key, value.len() + CRC_BYTES).map_err(failed)?;
                     let (data, crc) = place.as_mut().split_at_mut(value.len());
-                    data.copy_from_slice(&value);
-                    crc.copy_from_slice(&checksum(&key, &value).to_le_bytes());
+                    data.copy_from_slice(value);
+                    crc.copy_from_slice(&checksum(key, value).to_le_bytes());
                 }
-                None => drop(table.remove(key.as_slice()).map_err(failed)?),
+                None => drop(table.remove(key).map_err(failed)?),
             }
         }
         drop(table);
@@ -206,8 +245,11 @@ impl Map {
 
     /// The map as it is now. Later writes do not change the view.
     pub fn view(&self) -> io::Result<View> {
-        let transaction = self.db.begin_read().map_err(failed)?;
-        Ok(View { table: transaction.open_table(TABLE).map_err(failed)? })
+        // While the lock is held, the table can gain only these recent writes. Without any, it can gain whole batches.
+        let locked = self.recent.read();
+        let (transaction, recent) = (self.db.begin_read().map_err(failed)?, Arc::clone(&locked));
+        drop(locked);
+        Ok(View { table: transaction.open_table(TABLE).map_err(failed)?, recent })
     }
 
     pub fn bytes_on_disk(&self) -> io::Result<u64> {
@@ -215,38 +257,12 @@ impl Map {
     }
 }
 
-impl View {
-    pub fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
-        let Some(stored) = self.table.get(key).map_err(failed)? else { return Ok(None) };
-        Ok(Some(Bytes::copy_from_slice(checked(key, stored.value())?)))
-    }
-
-    /// Entries from `start` (inclusive) to `end` (exclusive). They can be read from both ends. Empty if `end` is not
-    /// above `start`.
-    pub fn range(
-        &self,
-        start: &[u8],
-        end: &[u8],
-    ) -> io::Result<impl DoubleEndedIterator<Item = io::Result<Entry>> + use<>> {
-        let end = end.max(start);
-        let bounds = (Bound::Included(start), Bound::Excluded(end));
-        let range: OwnedRange<_, _> = self.table.range_owned(bounds).map_err(failed)?;
-        Ok(range.map(|entry| {
-            let (key, value) = entry.map_err(failed)?;
-            checked(key.value(), value.value())?;
-            Ok(Entry { key, value })
-        }))
-    }
-}
-
-impl Entry {
-    pub fn key(&self) -> &[u8] {
-        self.key.value()
-    }
-
-    pub fn value(&self) -> &[u8] {
-        let stored = self.value.value();
-        &stored[..stored.len().saturating_sub(CRC_BYTES)]
+impl Drop for Map {
+    fn drop(&mut self) {
+        // redb makes all its commits durable when it is closed.
+        if let Err(error) = self.commit_recent(&mut self.recent_bytes.lock()) {
+            tracing::warn!(%error, path = %self.path.display(), "the last writes are not stored");
+        }
     }
 }
 

@@ -53,7 +53,7 @@ fn ranges_go_both_ways_and_keep_their_bounds() {
     }
     assert_eq!(keys(&map, b"b", b"d"), [b"b", b"c"]);
     assert!(keys(&map, b"d", b"b").is_empty());
-    let last = map.view().unwrap().range(b"a", b"d").unwrap().next_back().unwrap().unwrap();
+    let last = map.view().unwrap().range_backwards(b"a", b"d").unwrap().next().unwrap().unwrap();
     assert_eq!(last.key(), b"c");
 }
 
@@ -66,6 +66,37 @@ fn a_view_does_not_change() {
     put(&map, "a", "new");
     assert_eq!(view.get(b"a").unwrap().unwrap(), "old");
     assert_eq!(map.get(b"a").unwrap().unwrap(), "new");
+}
+
+#[test]
+fn a_map_that_is_closed_keeps_its_recent_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    put(&open(dir.path()), "a", "1");
+    assert_eq!(open(dir.path()).get(b"a").unwrap().unwrap(), "1");
+}
+
+#[test]
+fn a_reader_sees_whole_batches_while_they_move_into_the_table() {
+    let dir = tempfile::tempdir().unwrap();
+    let map = open(dir.path());
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for round in 0..400_u32 {
+                // Each seventh batch is too large for the recent writes.
+                let bytes = if round % 7 == 0 { RECENT_BYTES_MAX } else { RECENT_BYTES_MAX / 4 };
+                let mut batch = Batch::default();
+                batch.put("filler", vec![0; bytes as usize].into());
+                batch.put("last", round.to_be_bytes().to_vec().into());
+                batch.put(round.to_be_bytes(), Bytes::new());
+                map.write(batch).unwrap();
+            }
+        });
+        while !writer.is_finished() {
+            let view = map.view().unwrap();
+            let newest = view.range_backwards(b"", b"a").unwrap().next().transpose().unwrap();
+            assert_eq!(view.get(b"last").unwrap().as_deref(), newest.as_ref().map(Entry::key));
+        }
+    });
 }
 
 #[test]
@@ -152,16 +183,17 @@ fn a_map_of_format_1_needs_room_for_its_copy() {
 proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(16))]
 
-    /// Compares the map with one of the standard library, with a restart after each batch.
+    /// Compares the map with one of the standard library. After a batch, it may be synced or opened again, so that the table
+    /// and the recent writes have the same keys.
     #[test]
     fn it_holds_what_was_written(
         batches in collection::vec(
-            collection::vec((prop::array::uniform2(0..4_u8), option::of(any::<u8>())), 0..20), 0..6)
+            (collection::vec((prop::array::uniform2(0..4_u8), option::of(any::<u8>())), 0..20), 0..4_u8), 0..8),
+        bounds in prop::array::uniform2(prop::array::uniform2(0..5_u8)),
     ) {
         let dir = tempfile::tempdir().unwrap();
-        let mut expected = BTreeMap::new();
-        for batch in batches {
-            let map = open(dir.path());
+        let (mut map, mut expected) = (open(dir.path()), BTreeMap::new());
+        for (batch, afterwards) in batches {
             let mut writes = Batch::default();
             for (key, value) in batch {
                 match value {
@@ -176,11 +208,27 @@ proptest! {
                 }
             }
             map.write(writes).unwrap();
-            map.sync().unwrap();
             let view = map.view().unwrap();
-            let found = view.range(b"", b"\xff").unwrap().map(|entry| entry.unwrap());
-            let found: Vec<_> = found.map(|entry| (entry.key().to_vec(), entry.value().to_vec())).collect();
-            assert_eq!(found, expected.clone().into_iter().collect::<Vec<_>>());
+            let read = |entries: io::Result<Entries>| -> Vec<_> {
+                let entries = entries.unwrap().map(|entry| entry.unwrap());
+                entries.map(|entry| (entry.key().to_vec(), entry.value().to_vec())).collect()
+            };
+            for (start, end) in [(&b""[..], &b"\xff"[..]), (&bounds[0], &bounds[1])] {
+                let within = expected.clone().into_iter().filter(|(key, _)| (start..end).contains(&&key[..]));
+                let mut within: Vec<_> = within.collect();
+                assert_eq!(read(view.range(start, end)), within);
+                within.reverse();
+                assert_eq!(read(view.range_backwards(start, end)), within);
+                assert_eq!(view.get(start).unwrap().as_deref(), expected.get(start).map(Vec::as_slice));
+            }
+            drop(view);
+            if afterwards < 2 {
+                map.sync().unwrap();
+            }
+            if afterwards == 0 {
+                drop(map);
+                map = open(dir.path());
+            }
         }
     }
 }

@@ -324,8 +324,8 @@ fn last_at(view: &View, key: &Bytes, revision: Revision) -> Result<Option<Entry>
 
 /// The newest version of a key before a write.
 fn last_before(view: &View, key: &Bytes, at: Position) -> Result<Option<Entry>, KvError> {
-    let mut versions = view.range(&layout::data_start(key), &layout::data_key(key, at))?;
-    Ok(versions.next_back().transpose()?)
+    let mut versions = view.range_backwards(&layout::data_start(key), &layout::data_key(key, at))?;
+    Ok(versions.next().transpose()?)
 }
 
 fn decode(entry: &Entry) -> Result<(Position, KeyVersion), KvError> {

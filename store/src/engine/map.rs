@@ -40,17 +40,17 @@ impl Engine for MapEngine {
     }
 
     fn scan(&self, start: &[u8], end: &[u8], order: Order, visit: &mut Visit<'_>) -> io::Result<()> {
-        let mut range = self.0.view()?.range(start, end)?;
-        loop {
-            let next = match order {
-                Order::Ascending => range.next(),
-                Order::Descending => range.next_back(),
-            };
-            let Some(entry) = next.transpose()? else { return Ok(()) };
+        let entries = match order {
+            Order::Ascending => self.0.view()?.range(start, end)?,
+            Order::Descending => self.0.view()?.range_backwards(start, end)?,
+        };
+        for entry in entries {
+            let entry = entry?;
             if visit(entry.key(), entry.value()).is_break() {
-                return Ok(());
+                break;
             }
         }
+        Ok(())
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -68,8 +68,14 @@ impl Group {
         }
         let (kind, term) = (message.get_msg_type(), message.term);
         let before = self.raw.snap().map(|snapshot| snapshot.get_metadata().index);
+        let is_without_entries = kind == MessageType::MsgAppend && message.entries.is_empty();
+        let unsent = self.raw.raft.msgs.len();
         // raft-rs returns an error for responses of unknown members. It can be ignored.
         let _ = self.raw.step(message);
+        if is_without_entries && self.raw.raft.msgs.len() > unsent {
+            // After each commit, the leader sends an append without entries. Its answer would cost a quarter of all messages.
+            self.raw.raft.msgs.pop_if(|answer| is_known(answer, term, envelope.counts_on));
+        }
         if let Some(snapshot) = self.raw.snap()
             && before != Some(snapshot.get_metadata().index)
         {
@@ -184,6 +190,14 @@ impl Group {
             _ => {}
         }
     }
+}
+
+/// Whether an answer only acknowledges entries that the leader of `term` already `counts_on`.
+fn is_known(answer: &Message, term: u64, counts_on: u64) -> bool {
+    answer.get_msg_type() == MessageType::MsgAppendResponse
+        && !answer.reject
+        && answer.term == term
+        && (1..=counts_on).contains(&answer.index)
 }
 
 /// The data of an accepted message that is recorded about its sender.

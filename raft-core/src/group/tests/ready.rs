@@ -1,6 +1,7 @@
 //! The order of the seven steps: what is on disk when a message is sent.
 
 use proto::eraftpb::{ConfChangeType, Entry, Message, MessageType};
+use proto::raftcore::Envelope;
 
 use super::Rig;
 use crate::apply::Job;
@@ -26,6 +27,36 @@ fn a_followers_entries_are_on_disk_before_it_acknowledges_them() {
     rig.settle();
     let found = rig.on_disk_at(MessageType::MsgAppendResponse).unwrap();
     assert_eq!((found.last, found.hard_state.term, found.hard_state.commit), (4, 5, 3));
+}
+
+#[test]
+fn a_follower_acknowledges_a_commit_only_if_the_leader_lacks_its_last_answer() {
+    let mut rig = Rig::new(&[1, 2, 3], GroupConfig::pd(1));
+    let entries = vec![Entry { term: 5, index: 2, ..Entry::default() }];
+    rig.receive(
+        MessageType::MsgAppend,
+        2,
+        5,
+        Message { log_term: 1, index: 1, entries, ..Message::default() },
+    );
+    rig.settle();
+    for (counts_on, answers) in [(2, 0), (1, 1)] {
+        let before = rig.sent_kinds().len();
+        let msg_type = MessageType::MsgAppend.into();
+        let commit = Message {
+            msg_type,
+            from: 2,
+            to: 1,
+            term: 5,
+            log_term: 5,
+            index: 2,
+            commit: 2,
+            ..Message::default()
+        };
+        rig.receive_envelope(commit, Envelope { counts_on, ..Envelope::default() }, None);
+        rig.settle();
+        assert_eq!((rig.applied(), rig.sent_kinds().len() - before), (2, answers));
+    }
 }
 
 #[test]

@@ -4,13 +4,14 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use rustls::server::{Acceptor, ServerConnection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
 use tracing::{debug, warn};
 
-use crate::configs::REFUSED_NAME;
+use crate::configs::{REFUSED_NAME, ServerConfigs};
 use crate::{Stream, Tls};
 
 /// The first byte of each TLS connection. No request of HTTP starts with it.
@@ -84,24 +85,8 @@ impl Tls {
         }
         let uses_tls = first[0] == TLS_FIRST;
         match self.configs().and_then(|configs| configs.server.clone()) {
-            Some(config) if uses_tls => {
-                let limited = |connection: &mut rustls::ServerConnection| {
-                    connection.set_buffer_limit(Some(UNSENT_BYTES_MAX));
-                };
-                // Boxed, so that connections without TLS need no memory for it.
-                let accepting = TlsAcceptor::from(config).accept_with(stream, limited).into_fallible();
-                let refused = Arc::new(OnceLock::new());
-                match Box::pin(REFUSED_NAME.scope(refused.clone(), accepting)).await {
-                    Ok(stream) => Ok(Stream::Tls(Box::new(stream.into()))),
-                    Err((error, stream)) => {
-                        close(stream).await;
-                        Err(match refused.get() {
-                            Some(name) => Refusal::UnknownName(name.clone()),
-                            None => Refusal::Handshake(error),
-                        })
-                    }
-                }
-            }
+            // Boxed, so that connections without TLS need no memory for it.
+            Some(configs) if uses_tls => Box::pin(handshake(stream, configs)).await,
             None if uses_tls => {
                 answer_plain_text(stream, NEEDS_PLAIN_TEXT).await?;
                 Err(Refusal::TlsToPlainText)
@@ -113,6 +98,28 @@ impl Tls {
             Some(_) | None => Ok(Stream::Plain(stream)),
         }
     }
+}
+
+async fn handshake(stream: TcpStream, configs: ServerConfigs) -> Result<Stream, Refusal> {
+    let mut hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
+    let refused = Arc::new(OnceLock::new());
+    let (error, stream) = match (&mut hello).await {
+        Ok(started) => {
+            let config = configs.for_client(&started.client_hello());
+            let limit =
+                |connection: &mut ServerConnection| connection.set_buffer_limit(Some(UNSENT_BYTES_MAX));
+            let accepting = started.into_stream_with(config, limit).into_fallible();
+            match REFUSED_NAME.scope(refused.clone(), accepting).await {
+                Ok(stream) => return Ok(Stream::Tls(Box::new(stream.into()))),
+                Err((error, stream)) => (error, Some(stream)),
+            }
+        }
+        Err(error) => (error, hello.take_io()),
+    };
+    if let Some(stream) = stream {
+        close(stream).await;
+    }
+    Err(refused.get().map_or(Refusal::Handshake(error), |name| Refusal::UnknownName(name.clone())))
 }
 
 /// Answers in HTTP/1. Clients of gRPC show this text or a part of it, too.

@@ -13,7 +13,7 @@ use rustls::crypto::ring::{self, kx_group};
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::{ClientHello, NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS12;
 use rustls::{
@@ -39,12 +39,29 @@ pub enum Protocol {
 /// What new connections use.
 pub struct Configs {
     /// `None` if this program has no certificate.
-    pub server: Option<Arc<ServerConfig>>,
+    pub server: Option<ServerConfigs>,
     grpc: Arc<ClientConfig>,
     http1: Arc<ClientConfig>,
     clients: Arc<AllowedClients>,
     /// The program's own certificate with its chain, and its key.
     identity: Option<Arc<CertifiedKey>>,
+}
+
+/// What a server uses, depending on the key exchanges that a client offers.
+#[derive(Clone)]
+pub struct ServerConfigs {
+    /// Without P-384. `rustls` prefers it to all others, but it costs three times as much as the rest of a handshake, and
+    /// most clients need a second round trip for it.
+    usual: Arc<ServerConfig>,
+    with_p384: Arc<ServerConfig>,
+}
+
+impl ServerConfigs {
+    pub fn for_client(&self, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
+        let offered = hello.named_groups().unwrap_or_default();
+        let is_usual = self.usual.crypto_provider().kx_groups.iter().any(|own| offered.contains(&own.name()));
+        Arc::clone(if is_usual { &self.usual } else { &self.with_p384 })
+    }
 }
 
 impl Configs {
@@ -75,10 +92,10 @@ impl Configs {
             }
             None => client.with_no_client_auth(),
         };
-        let server = identity.clone().map(|identity| server(provider, clients.clone(), identity));
+        let server = identity.as_ref().map(|identity| servers(&provider, &clients, identity));
         let server = server.transpose().map_err(|error| unusable(&error))?;
         let configs = Self {
-            server: server.map(Arc::new),
+            server,
             grpc: Arc::new(for_protocol(client.clone(), b"h2")),
             http1: Arc::new(for_protocol(client, b"http/1.1")),
             clients,
@@ -146,6 +163,16 @@ fn for_protocol(mut client: ClientConfig, protocol: &[u8]) -> ClientConfig {
     client.resumption = Resumption::disabled();
     client.alpn_protocols = vec![protocol.to_vec()];
     client
+}
+
+fn servers(
+    provider: &CryptoProvider,
+    clients: &Arc<AllowedClients>,
+    identity: &Arc<CertifiedKey>,
+) -> Result<ServerConfigs, Error> {
+    let with = |provider| server(Arc::new(provider), Arc::clone(clients), Arc::clone(identity)).map(Arc::new);
+    let usual = CryptoProvider { kx_groups: vec![kx_group::X25519, kx_group::SECP256R1], ..provider.clone() };
+    Ok(ServerConfigs { usual: with(usual)?, with_p384: with(provider.clone())? })
 }
 
 fn server(

@@ -13,7 +13,7 @@ use tracing::{info, warn};
 
 use crate::State;
 use crate::configs::Configs;
-use crate::settings::Settings;
+use crate::settings::{Settings, SettingsError, TlsFile};
 
 /// Pause between two looks at the files.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -73,10 +73,20 @@ pub fn start(state: &Arc<State>, used: FileStamps) -> io::Result<()> {
 }
 
 impl State {
+    fn check_own_name(&self, read: Configs) -> Result<Configs, SettingsError> {
+        let own = read.own_name().unwrap_or_default();
+        match self.own_names.get() {
+            Some((setting, names)) if !names.contains(&own) => Err(self
+                .settings
+                .unusable(TlsFile::Cert, format!("its common name {own:?} is not in {setting}"))),
+            Some(_) | None => Ok(read),
+        }
+    }
+
     /// Files that cannot be used are reported, and the former ones stay in use.
     fn read_again(&self) {
         let Some(configs) = &self.configs else { return };
-        let read = Configs::read(&self.settings, self.is_server);
+        let read = Configs::read(&self.settings, self.is_server).and_then(|read| self.check_own_name(read));
         let mut former = self.problem.lock();
         *former = match read {
             Ok(read) => {

@@ -19,7 +19,7 @@ mod settings;
 mod stream;
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -27,12 +27,12 @@ use parking_lot::Mutex;
 pub use configs::Protocol;
 pub use connect::{Connector, without_scheme};
 pub use follow_files::FileStamp;
+pub use log_throttle::LogThrottle;
 pub use settings::{Settings, SettingsError, TlsFile};
 pub use stream::Stream;
 
 use configs::Configs;
 use follow_files::FileStamps;
-use log_throttle::LogThrottle;
 
 /// How a process protects its connections. Cheap to clone. The default is plain text.
 #[derive(Clone, Default)]
@@ -44,6 +44,8 @@ struct State {
     is_server: bool,
     /// `None` without TLS.
     configs: Option<ArcSwap<Configs>>,
+    /// The setting with the common names that the own certificate may have, and these names.
+    own_names: OnceLock<(&'static str, Vec<String>)>,
     /// Why the newest files are not used.
     problem: Mutex<Option<String>>,
     throttle: LogThrottle,
@@ -85,6 +87,11 @@ impl Tls {
         Ok(Self(state))
     }
 
+    /// The paths of the files, which are empty without TLS, and the other settings.
+    pub fn settings(&self) -> &Settings {
+        &self.0.settings
+    }
+
     /// Whether connections use TLS.
     pub fn is_on(&self) -> bool {
         self.0.configs.is_some()
@@ -99,6 +106,12 @@ impl Tls {
     pub fn problem(&self) -> Option<String> {
         let problem = self.0.problem.lock().clone();
         problem.or_else(|| self.configs()?.expiry(&self.0.settings))
+    }
+
+    /// From now on, a new certificate is used only if it has one of these common names, which the user has listed in
+    /// `setting`. Other servers would refuse this program otherwise. Only the first call counts.
+    pub fn keep_own_name_within(&self, setting: &'static str, names: &[String]) {
+        self.0.own_names.get_or_init(|| (setting, names.to_vec()));
     }
 
     /// The common name of this program's certificate.

@@ -62,6 +62,7 @@ pub(super) fn rules(given: &Roles, tls: &Tls) -> Result<Option<Arc<Rules>>, Conf
         );
         return Err(wrong("security.roles.member", reason));
     }
+    tls.keep_own_name_within("security.roles.member", given.member.as_deref().unwrap_or_default());
     Ok(Some(Arc::new(rules)))
 }
 

@@ -168,6 +168,9 @@ impl Security {
                  is missing"
             )));
         }
+        if self.roles.is_given() {
+            tls.keep_own_name_within("security.roles.store", &self.roles.store);
+        }
         Ok(Arc::new(self.roles.clone()))
     }
 }

@@ -126,6 +126,7 @@ async fn a_cluster_under_load_moves_from_tikv_pd() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn everything_goes_along_and_only_once() -> Result<()> {
     let old = TikvPd::start()?;
+    old.fail_reads_after_its_stop(2);
     old.know_recorded_cluster()?;
     // More records than one answer has.
     for n in 0..250 {
@@ -267,6 +268,12 @@ async fn before_the_fence_nothing_changes_and_after_it_one_can_go_back() -> Resu
     let said = refusal(cluster.member(0).process_mut())?;
     ensure!(said.contains("/tidb/large has 1048587 bytes") && !old.is_fenced(), "{said}");
     old.delete("/tidb/large");
+    // A refused connection would look like a stopped leader.
+    old.advertise(Some(&format!("http://127.0.0.1:{}", ports::free()?)));
+    let said = refusal(cluster.member(0).process_mut())?;
+    ensure!(said.contains("no member gives this machine a timestamp") && !old.is_fenced(), "{said}");
+    ensure!(!check(&old)?.1, "pd-ctl has not noticed it");
+    old.advertise(None);
 
     cluster.start_members()?;
     eventually("the fence", TIMEOUT, async || {

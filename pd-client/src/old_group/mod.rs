@@ -67,6 +67,7 @@ pub struct OldGroup {
     channel: Channel,
     cluster_id: u64,
     members: Vec<Member>,
+    leader_url: Option<String>,
 }
 
 /// The owner of the leader record in the old group.
@@ -110,7 +111,23 @@ impl OldGroup {
         if answer.members.is_empty() {
             return Err(malformed("it names no members"));
         }
-        Ok(OldGroup { tls, address, channel, cluster_id, members: answer.members })
+        let leader_url = answer.leader.and_then(|leader| leader.client_urls.into_iter().next());
+        Ok(OldGroup { tls, address, channel, cluster_id, members: answer.members, leader_url })
+    }
+
+    /// The same group, whose records are read and written at the member with this index, modulo their number.
+    #[must_use]
+    pub fn at_member(&self, index: usize) -> OldGroup {
+        let urls = &self.members[index % self.members.len()].client_urls;
+        match urls.iter().find_map(|url| Address::parse(url, &self.tls).ok()) {
+            Some(address) => OldGroup { channel: dial(&address, &self.tls), address, ..self.clone() },
+            None => self.clone(),
+        }
+    }
+
+    /// The client URL of the member that led when the group was connected.
+    pub fn leader_url(&self) -> Option<&str> {
+        self.leader_url.as_deref()
     }
 
     /// The ID of the cluster.
@@ -185,6 +202,21 @@ impl OldGroup {
             "separate services give out its timestamps or schedule, and they would go on; let PD do it all first"
                 .to_owned()
         })
+    }
+
+    /// Why the end of the old leader could not be seen from here. [`OldGroup::timestamps`] takes a refused connection for a
+    /// stopped member, which is only right if the leader can be reached while it runs.
+    pub async fn unreachable_leader(&self) -> Option<String> {
+        if let Timestamps::Given(_) = self.timestamps().await {
+            return None;
+        }
+        let urls: Vec<&str> =
+            self.members.iter().flat_map(|member| &member.client_urls).map(String::as_str).collect();
+        Some(format!(
+            "no member gives this machine a timestamp at the URLs that they advertise ({}); the group needs a leader that \
+             can be reached there",
+            urls.join(", ")
+        ))
     }
 
     /// Returns the owner of the leader record.

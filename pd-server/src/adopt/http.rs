@@ -64,8 +64,8 @@ struct OldPeer {
     is_witness: bool,
 }
 
-/// Asks the leader of the old group to resign.
-pub(super) async fn resign(tls: &Tls, url: &ServerUrl) -> Result<(), String> {
+/// Asks the leader of the old group, which has this client URL, to resign.
+pub(super) async fn resign(tls: &Tls, url: &str) -> Result<(), String> {
     ask(tls, url, Method::POST, "/pd/api/v1/leader/resign").await.map(drop)
 }
 
@@ -126,7 +126,7 @@ fn peer(peer: &OldPeer) -> Peer {
     Peer { id: PeerId(peer.id), store: StoreId(peer.store_id), role, is_witness: peer.is_witness }
 }
 
-async fn ask(tls: &Tls, url: &ServerUrl, method: Method, path: &str) -> Result<Bytes, String> {
+async fn ask(tls: &Tls, url: impl Display, method: Method, path: &str) -> Result<Bytes, String> {
     let connector = tls.connector(Protocol::Http1, ANSWER_MAX);
     let client = Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector);
     let exchange = async {

@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use pd_client::old_group::{Holder, OldGroup, Timestamps};
 use proto::mvccpb::KeyValue;
-use tls::Tls;
-use tokio::time::{Instant, sleep};
+use proto::pdpb::Member;
+use tls::{Settings, Tls};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use crate::config::ServerUrl;
@@ -26,6 +27,14 @@ const LOOK_PAUSE: Duration = Duration::from_millis(100);
 /// A member of the old group that neither refuses timestamps nor gives them out counts as stopped after this time.
 /// tikv/pd reserves timestamps for 5 s, and its leader has a lease of 5 s.
 const SILENT_MAX: Duration = Duration::from_secs(30);
+
+/// Attempts to fence the old group and to read its records, at one member after the other. The cluster has no PD meanwhile,
+/// so one failed call must not end the start.
+const TRIES: usize = 8;
+/// Pause between two of them. The old etcd elects a leader within 3 s.
+const TRY_PAUSE: Duration = Duration::from_millis(500);
+/// Longest wait until the old leader has resigned. Its lease ends soon afterwards anyway.
+const RESIGN_MAX: Duration = Duration::from_secs(2);
 
 /// Checks that the cluster can be taken over by a member with a new data folder. Changes nothing.
 pub(crate) async fn check(url: &ServerUrl, tls: &Tls) -> Result<(), StartError> {
@@ -56,18 +65,39 @@ pub(crate) async fn adopt(
         regions.written().await;
         info!(regions = known, "Regions of the old group read");
     }
-    let go_back = format!("stop this member and run `etcdctl --endpoints {url} del {}`", old.leader_key());
-    let interrupted = |reason: String| {
-        failed(format!(
-            "{reason}. The old group may be without a leader now. Start this member again to continue. To go back, {go_back}"
-        ))
-    };
-    let holder = old.fence(&own).await.map_err(|error| interrupted(error.to_string()))?;
-    if holder.member_id != own.member_id {
-        return Err(failed(has_moved(&old, &holder.name, &holder.client_urls)));
+    let go_back = go_back(&old, url, tls);
+    let (mut asked, mut tries) = (old.clone(), 1);
+    loop {
+        let reason = match stop_and_read(&asked, &own, tls, &go_back, waiting).await {
+            Ok(inheritance) => return Ok(inheritance),
+            Err(Interruption::OtherOwner(holder)) => {
+                return Err(failed(has_moved(&old, &holder.name, &holder.client_urls)));
+            }
+            Err(Interruption::Failed(reason)) => reason,
+        };
+        if tries == TRIES {
+            return Err(failed(format!(
+                "{reason}. The old group may be without a leader now. Start this member again to continue. To go back, \
+                 {go_back}"
+            )));
+        }
+        warn!(reason, "the take-over is tried again at the next member of the old group");
+        sleep(TRY_PAUSE).await;
+        (asked, tries) = (old.at_member(tries), tries + 1);
     }
-    info!(go_back, "the old group is fenced: it reserves no more IDs and timestamps, and elects no leader");
-    stop_and_read(&old, tls, url, waiting).await.map_err(interrupted)
+}
+
+/// Why an attempt to stop the old group has ended early.
+enum Interruption {
+    /// A member of another new group has fenced it.
+    OtherOwner(Box<Member>),
+    Failed(String),
+}
+
+impl From<pd_client::Error> for Interruption {
+    fn from(error: pd_client::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
 }
 
 async fn check_group(old: &OldGroup) -> Result<(), String> {
@@ -75,17 +105,37 @@ async fn check_group(old: &OldGroup) -> Result<(), String> {
         return Err(has_moved(old, &holder.name, &holder.client_urls));
     }
     let records = old.records().await.map_err(|error| error.to_string())?;
-    old.obstacle(&records).map_or(Ok(()), Err)
+    old.obstacle(&records).map_or(Ok(()), Err)?;
+    old.unreachable_leader().await.map_or(Ok(()), Err)
 }
 
-/// Waits until the fenced group has stopped, and reads its last records.
+/// How an operator removes the fence.
+fn go_back(old: &OldGroup, url: &ServerUrl, tls: &Tls) -> String {
+    let Settings { ca, cert, key, .. } = tls.settings();
+    let files = match tls.is_on() {
+        true => format!(" --cacert {} --cert {} --key {}", ca.display(), cert.display(), key.display()),
+        false => String::new(),
+    };
+    format!("stop this member and run `etcdctl --endpoints {url}{files} del {}`", old.leader_key())
+}
+
+/// Fences the old group for the member `own`, waits until it has stopped, and reads its last records.
 async fn stop_and_read(
     old: &OldGroup,
+    own: &Member,
     tls: &Tls,
-    url: &ServerUrl,
+    go_back: &str,
     waiting: &Waiting,
-) -> Result<Inheritance, String> {
-    if let Err(reason) = http::resign(tls, url).await {
+) -> Result<Inheritance, Interruption> {
+    let holder = old.fence(own).await?;
+    if holder.member_id != own.member_id {
+        return Err(Interruption::OtherOwner(Box::new(holder)));
+    }
+    info!(go_back, "the old group is fenced: it reserves no more IDs and timestamps, and elects no leader");
+    // Other members would forward the request to the owner of the fence.
+    if let Some(leader) = old.leader_url()
+        && let Ok(Err(reason)) = timeout(RESIGN_MAX, http::resign(tls, leader)).await
+    {
         // The old leader stops anyway once it has used up its reserved timestamps.
         info!(reason, "the old leader was not asked to resign");
     }
@@ -104,13 +154,13 @@ async fn stop_and_read(
         sleep(LOOK_PAUSE).await;
     }
     // The old group has stopped, so its PD records no longer change.
-    let records = old.records().await.map_err(|error| error.to_string())?;
+    let records = old.records().await?;
     // In older versions, a member that has just lost leadership can remove the record of its successor.
     let is_fence = |record: &KeyValue| record.key == old.leader_key() && record.lease == 0;
     if !records.iter().any(is_fence) {
-        return Err("the old group has elected a leader again".to_owned());
+        return Err(Interruption::Failed("the old group has elected a leader again".to_owned()));
     }
-    let inheritance = Inheritance::of(records.into_iter())?;
+    let inheritance = Inheritance::of(records.into_iter()).map_err(Interruption::Failed)?;
     info!(records = inheritance.records.len(), "the old group has stopped, and its records are read");
     Ok(inheritance)
 }

@@ -112,7 +112,11 @@ fn between<'a>(records: &'a Records, start: &Bytes, end: &Bytes) -> impl Iterato
 impl Kv for Shared {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         let request = request.into_inner();
-        let state = self.state();
+        let mut state = self.state();
+        if !state.leads && state.failing_reads > 0 {
+            state.failing_reads -= 1;
+            return Err(Status::unavailable("etcdserver: leader changed"));
+        }
         let records = state.etcd.at(request.revision)?;
         let found: Vec<KeyValue> = match request.range_end.is_empty() {
             true => records.get(&request.key).cloned().into_iter().collect(),

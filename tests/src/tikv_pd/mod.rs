@@ -69,6 +69,10 @@ struct PdState {
     /// By start key.
     regions: BTreeMap<Bytes, pdpb::RegionHeartbeatRequest>,
     stats: BTreeMap<u64, pdpb::StoreStats>,
+    /// The client URL in the list of members, if it is not the true one.
+    advertised_url: Option<String>,
+    /// Reads of its etcd that will fail after the leader has stopped.
+    failing_reads: usize,
 }
 
 impl TikvPd {
@@ -119,6 +123,16 @@ impl TikvPd {
     /// Removes a record as a client of etcd does.
     pub fn delete(&self, key: &str) {
         self.shared.state().etcd.delete(key.as_bytes());
+    }
+
+    /// Lists itself with another client URL, or with the true one again.
+    pub fn advertise(&self, url: Option<&str>) {
+        self.shared.state().advertised_url = url.map(str::to_owned);
+    }
+
+    /// Lets so many reads of its etcd fail once the leader has stopped, as during an election of etcd.
+    pub fn fail_reads_after_its_stop(&self, reads: usize) {
+        self.shared.state().failing_reads = reads;
     }
 
     /// Whether another group has the record of the leader.

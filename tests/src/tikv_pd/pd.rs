@@ -92,10 +92,14 @@ impl Shared {
 #[tonic::async_trait]
 impl Pd for Shared {
     async fn get_members(&self, _: Request<pdpb::GetMembersRequest>) -> GrpcResult<pdpb::GetMembersResponse> {
-        let leader = self.state().leads.then(|| self.own.clone());
+        let (state, mut own) = (self.state(), self.own.clone());
+        if let Some(url) = &state.advertised_url {
+            own.client_urls = vec![url.clone()];
+        }
+        let leader = state.leads.then(|| own.clone());
         Ok(Response::new(pdpb::GetMembersResponse {
             header: self.header(),
-            members: vec![self.own.clone()],
+            members: vec![own],
             leader,
             etcd_leader: Some(self.own.clone()),
             ..Default::default()

@@ -47,7 +47,10 @@ async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
             member.name,
             member.client_urls.join(",")
         )),
-        Holder::Elected => old.obstacle(&records),
+        Holder::Elected => match old.obstacle(&records) {
+            None => old.unreachable_leader().await,
+            obstacle => obstacle,
+        },
     };
     let mut rows = vec![Row { name: "Regions", count: regions(&http).await?, left_out: None }];
     rows.extend(KINDS.iter().map(|kind| {

@@ -23,14 +23,16 @@ pub const SERVICE_LIMITS: &[u8] = b"resource_group/keyspace/service_limits/";
 /// Configuration of the clients' resource control: JSON.
 pub const RESOURCE_GROUP_CONTROLLER: &[u8] = b"resource_group/controller";
 
-/// The keys that are reserved for PD itself. The end is exclusive.
-const OWN: Range<&[u8]> = b"/pd/"..b"/pd0";
+/// The keys that are reserved for PD itself, in order. Each end is exclusive.
+const OWN: [Range<&[u8]>; 2] = [b"/pd/"..b"/pd0", b"resource_group/"..b"resource_group0"];
 
 /// The first key from `start` to `end` (exclusive) that is reserved for PD itself, whether it exists or not. Clients may
 /// not write such keys. Without `end`, the range goes to the last key.
 pub fn own_in(start: &[u8], end: Option<&[u8]>) -> Option<Bytes> {
-    let first = start.max(OWN.start);
-    (first < OWN.end && end.is_none_or(|end| first < end)).then(|| Bytes::copy_from_slice(first))
+    OWN.iter().find_map(|own| {
+        let first = start.max(own.start);
+        (first < own.end && end.is_none_or(|end| first < end)).then(|| Bytes::copy_from_slice(first))
+    })
 }
 
 /// Root of the global configuration, which TiDB shares with stores and tools. Each setting has one key, with any bytes
@@ -598,9 +600,11 @@ mod tests {
         {
             assert_eq!(single(&own), Some(own));
         }
-        for foreign in [&b"/pd"[..], b"/pd0", b"/pdf/1", RESOURCE_GROUP_CONTROLLER, TXN_SAFE_POINT, b"/a/1"] {
+        for foreign in [&b"/pd"[..], b"/pd0", b"/pdf/1", b"resource_groups", TXN_SAFE_POINT, b"/a/1"] {
             assert_eq!(single(foreign), None, "{foreign:?}");
         }
+        assert_eq!(between(b"/z", b"z").as_deref(), Some(&b"resource_group/"[..]));
+        assert_eq!(single(RESOURCE_GROUP_CONTROLLER).as_deref(), Some(RESOURCE_GROUP_CONTROLLER));
         assert_eq!(own_in(b"", None).as_deref(), Some(&b"/pd/"[..]));
         assert_eq!(between(b"/pd/8", b"/z").as_deref(), Some(&b"/pd/8"[..]));
         assert_eq!(

@@ -101,7 +101,7 @@ pub enum TransactionError {
     #[error("the keys of this lease are too long together: attach others to another lease")]
     LeaseIsFull,
     #[error(
-        "{} cannot be written: the keys below /pd/ are reserved for the placement driver",
+        "{} cannot be written: the keys below /pd/ and resource_group/ are reserved for the placement driver",
         String::from_utf8_lossy(.0)
     )]
     OwnRecord(Bytes),

@@ -1,11 +1,11 @@
-//! The check for a service or transaction that holds garbage collection back for long.
+//! The check for a service or transaction that holds garbage collection back for long, or a broken record that stops it.
 
 use api::number_text::duration;
 use api::{Check, Code};
 
 use super::WAIT_MAX;
 use super::status::bare;
-use crate::gc::{self, Blocker};
+use crate::gc::{self, Blocker, GcError};
 use crate::keys::Keys;
 use crate::state::Kv;
 use crate::tso::LOGICAL_BITS;
@@ -14,15 +14,33 @@ use crate::tso::LOGICAL_BITS;
 /// need less, and TiDB keeps 10 min by default.
 const HELD_MS_MIN: u64 = 24 * 60 * 60 * 1_000;
 
-/// The service or transaction that needs the oldest snapshots. `None` also if the disk does not answer in time.
-pub async fn oldest_need(kv: &Kv, cluster_id: u64, now_ms: u64) -> Option<Blocker> {
+/// The service or transaction that needs the oldest snapshots, or the error that names a broken record.
+pub type GcNeed = Result<Blocker, String>;
+
+/// `None` if nothing needs old snapshots, or if the disk does not answer in time.
+pub async fn oldest_need(kv: &Kv, cluster_id: u64, now_ms: u64) -> Option<GcNeed> {
     let now_s = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
     let read =
         kv.read_for_display(WAIT_MAX, move |kv| Ok(gc::oldest_need(kv, &Keys::new(cluster_id), now_s)));
-    read.await.ok()?.ok()?
+    match read.await.ok()? {
+        Ok(need) => need.map(Ok),
+        Err(broken @ GcError::Broken { .. }) => Some(Err(broken.to_string())),
+        Err(_) => None,
+    }
 }
 
-pub fn check(need: &Blocker, now_ms: u64) -> Option<Check> {
+pub fn check(need: &GcNeed, now_ms: u64) -> Option<Check> {
+    match need {
+        Ok(blocker) => held_back(blocker, now_ms),
+        Err(error) => {
+            let summary = format!("garbage collection cannot go on, because a record is broken: {error}");
+            let next = vec!["pd-ctl gc-state all".to_owned()];
+            Some(Check { count: 1, next, ..bare(Code::GcHeldBack, summary) })
+        }
+    }
+}
+
+fn held_back(need: &Blocker, now_ms: u64) -> Option<Check> {
     let since_ms = need.ts() >> LOGICAL_BITS;
     let age_ms = now_ms.saturating_sub(since_ms);
     if age_ms < HELD_MS_MIN {
@@ -63,7 +81,7 @@ mod tests {
         let barrier = |age_ms| {
             let ts = (NOW_MS - age_ms) << LOGICAL_BITS;
             let barrier = GcBarrier { id: "ticdc-1".into(), ts, expires_at_s: None };
-            check(&Blocker::Barrier { barrier, is_global: false }, NOW_MS)
+            held_back(&Blocker::Barrier { barrier, is_global: false }, NOW_MS)
         };
         assert_eq!(barrier(HELD_MS_MIN - 1), None);
         let found = barrier(HELD_MS_MIN + 3 * 3_600_000).unwrap();
@@ -73,7 +91,10 @@ mod tests {
         assert_eq!(found.since_ms, Some(NOW_MS - 27 * 3_600_000));
         let transaction = Blocker::Transaction { server: "a".into(), start_ts: 1 };
         assert!(
-            check(&transaction, NOW_MS).unwrap().summary.starts_with("a transaction of TiDB server a holds")
+            held_back(&transaction, NOW_MS)
+                .unwrap()
+                .summary
+                .starts_with("a transaction of TiDB server a holds")
         );
     }
 }

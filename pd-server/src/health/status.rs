@@ -17,7 +17,6 @@ use super::security::{self, MemberSecurity};
 use super::{dr_auto_sync, schedule_denied, unreached_stores};
 use crate::cluster::{DrStatus, UnreachedStore};
 use crate::config::Unapplied;
-use crate::gc::Blocker;
 use crate::member::{MemberState, WrongUrl};
 
 #[cfg(test)]
@@ -102,7 +101,7 @@ pub struct MemberPart {
     /// Settings of the group that have no effect.
     pub unapplied: Vec<Unapplied>,
     /// The barrier or transaction that needs the oldest snapshots. Only the leader looks for it.
-    pub gc_need: Option<Blocker>,
+    pub gc_need: Option<garbage::GcNeed>,
     /// Set if this member leads and announces a URL that does not work.
     pub wrong_url: Option<WrongUrl>,
 }

@@ -62,6 +62,27 @@ async fn services_hold_garbage_collection_back_until_they_expire() {
     }
 }
 
+#[tokio::test]
+async fn the_health_status_names_what_holds_garbage_collection_back() {
+    let server = Server::start();
+    let mut pd = server.connect().await;
+    bootstrap(&mut pd).await;
+    let reports = async |text: &str| {
+        let until = Instant::now() + TIMEOUT;
+        while !server.http("GET", "/pd/api/v2/health").await.1.contains(text) {
+            assert!(Instant::now() < until, "the health status does not say {text:?}");
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    };
+    ask(&mut pd, "br", 3_600, 10).await.unwrap();
+    reports("service br holds garbage collection back").await;
+    let mut meta = MetaStorageClient::connect(format!("http://{}", server.client)).await.unwrap();
+    meta.put(PutRequest { key: TXN_SAFE_POINT.into(), value: "junk".into(), ..Default::default() })
+        .await
+        .unwrap();
+    reports(&format!("a record is broken: {TXN_SAFE_POINT}")).await;
+}
+
 /// A TiDB from v9 on moves the transaction safe point first. Barriers of any kind hold it back.
 #[tokio::test]
 async fn barriers_and_transactions_hold_the_transaction_safe_point_back() {

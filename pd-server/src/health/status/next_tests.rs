@@ -100,12 +100,12 @@ fn statuses() -> [Health; 7] {
         clock_ahead_ms: 40,
         timestamps_ahead_ms: 20_000,
         unapplied: vec![Unapplied { name: "a.b", value: "[]".into(), undo: Vec::new() }],
-        gc_need: Some(Blocker::Barrier { barrier, is_global: false }),
+        gc_need: Some(Ok(Blocker::Barrier { barrier, is_global: false })),
         ..leader()
     };
     let alone = MemberPart {
         others: Vec::new(),
-        gc_need: Some(Blocker::Transaction { server: "tidb-1".into(), start_ts: 1 }),
+        gc_need: Some(Ok(Blocker::Transaction { server: "tidb-1".into(), start_ts: 1 })),
         disk: Some(disk::Full {
             folder: "/var/lib/pd".into(),
             free: disk::Free { bytes: 0, files: 64 },

@@ -153,7 +153,7 @@ fn each_check_counts() {
         ..leader()
     };
     let unapplied = vec![unapplied("a", &[])];
-    let gc_need = Some(Blocker::Transaction { server: "tidb".into(), start_ts: 1 });
+    let gc_need = Some(Ok(Blocker::Transaction { server: "tidb".into(), start_ts: 1 }));
     let as_of_ms = 1_700_000_000_000;
     let odd = MemberPart { timestamps_ahead_ms: 20_000, unapplied, gc_need, as_of_ms, ..leader() };
     let empty = MemberPart { bootstrapped: Some(false), ..leader() };

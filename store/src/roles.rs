@@ -31,6 +31,11 @@ impl Roles {
     pub fn is_given(&self) -> bool {
         *self != Self::default()
     }
+
+    /// Whether the sender of a request may read stored data.
+    pub fn may_read(&self, request: &Request) -> bool {
+        !self.is_given() || is_named(&self.read, request)
+    }
 }
 
 /// Refuses Raft messages of clients that are no stores.
@@ -45,7 +50,7 @@ pub async fn check_store(State(roles): State<Arc<Roles>>, request: Request, next
 
 /// Refuses clients that may not read stored data.
 pub async fn check_reader(State(roles): State<Arc<Roles>>, request: Request, next: Next) -> Response {
-    if !is_named(&roles.read, &request) {
+    if !roles.may_read(&request) {
         let text =
             "this needs the role read: security.roles.read of this store does not name the certificate\n";
         return (StatusCode::FORBIDDEN, text).into_response();

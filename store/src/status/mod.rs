@@ -10,7 +10,8 @@
 //! | `/kv?key=HEX` | for debugging: a key in this store's engine; a local read that may be outdated |
 //! | `/kv?start=HEX&end=HEX&limit=N` | for debugging: the keys in this store's engine, of all peers |
 //!
-//! `/kv` exists only with the flag `--status-data`. If the configuration gives roles, it needs the role `read`.
+//! `/kv` exists only with the flag `--status-data`. If the configuration gives roles, it needs the role `read`. Clients that
+//! may not read it get `?` for the keys in `/regions`.
 
 mod kv;
 pub mod metrics;
@@ -44,11 +45,8 @@ pub fn router(pages: Pages) -> Router {
         .route("/regions", get(regions::page))
         .route("/config", get(config));
     if pages.core.tuning.shows_data {
-        let (mut page, roles) = (get(kv::page), &pages.core.tuning.roles);
-        if roles.is_given() {
-            page = page.layer(middleware::from_fn_with_state(Arc::clone(roles), check_reader));
-        }
-        router = router.route("/kv", page);
+        let for_readers = middleware::from_fn_with_state(Arc::clone(&pages.core.tuning.roles), check_reader);
+        router = router.route("/kv", get(kv::page).layer(for_readers));
     }
     router.with_state(pages)
 }

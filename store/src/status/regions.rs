@@ -1,7 +1,7 @@
 //! One JSON object for each peer here.
 
 use axum::Json;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use proto::metapb::PeerRole;
 use raft_core::Role;
 use serde_json::{Value, json};
@@ -10,13 +10,17 @@ use super::Pages;
 use crate::StoreCore;
 use crate::region::{Peer, epoch_of};
 
-pub async fn page(State(pages): State<Pages>) -> Json<Vec<Value>> {
+/// The first and last keys of Regions are keys of users. So only clients that may read `/kv` get them.
+pub async fn page(State(pages): State<Pages>, request: Request) -> Json<Vec<Value>> {
+    let tuning = &pages.core.tuning;
+    let shows_keys = tuning.shows_data && tuning.roles.may_read(&request);
     let mut peers = pages.core.regions.all();
     peers.sort_by_key(|peer| peer.region_id());
-    Json(peers.iter().map(|peer| describe(&pages.core, peer)).collect())
+    Json(peers.iter().map(|peer| describe(&pages.core, peer, shows_keys)).collect())
 }
 
-fn describe(core: &StoreCore, peer: &Peer) -> Value {
+fn describe(core: &StoreCore, peer: &Peer, shows_keys: bool) -> Value {
+    let key = |key: &[u8]| if shows_keys || key.is_empty() { hex::encode_upper(key) } else { "?".to_owned() };
     let region = peer.region();
     let epoch = epoch_of(&region);
     let stage = peer.stage_now();
@@ -30,8 +34,8 @@ fn describe(core: &StoreCore, peer: &Peer) -> Value {
     json!({
         "id": region.id,
         "peer_id": peer.id().0,
-        "start_key": hex::encode_upper(&region.start_key),
-        "end_key": hex::encode_upper(&region.end_key),
+        "start_key": key(&region.start_key),
+        "end_key": key(&region.end_key),
         "conf_ver": epoch.conf_ver,
         "version": epoch.version,
         "stage": format!("{stage:?}"),

@@ -8,6 +8,7 @@ use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock};
 use std::task::Poll;
+use std::thread::available_parallelism;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -30,15 +31,22 @@ thread_local! {
     static IS_LOW_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
-/// One thread per CPU. `None` if they cannot be started. Then all connections have the normal priority.
+/// One thread less than there are CPUs, so that a thread of normal priority never waits until the kernel takes a CPU from
+/// one of them. `None` if they cannot be started. Then all connections have the normal priority.
 static LOW_THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
     let lower = || {
         IS_LOW_THREAD.set(true);
         // On Linux, this changes only the calling thread. If the system refuses it, the threads still have their own queues.
         let _ = rustix::process::setpriority_process(None, NICE);
     };
-    let built =
-        Builder::new_multi_thread().thread_name("low-priority").on_thread_start(lower).enable_all().build();
+    let threads = available_parallelism().map_or(1, |cpus| (cpus.get() - 1).max(1));
+    let mut builder = Builder::new_multi_thread();
+    let built = builder
+        .worker_threads(threads)
+        .thread_name("low-priority")
+        .on_thread_start(lower)
+        .enable_all()
+        .build();
     built.inspect_err(|error| warn!(%error, "threads of low priority cannot be started")).ok()
 });
 

@@ -29,7 +29,7 @@ const RETRY: Duration = Duration::from_millis(200);
 /// Calls of this service are named without it, as in tikv/pd.
 const PD_SERVICE: &str = "/pdpb.PD/";
 /// Routes that cannot be limited, so that a wrong limit can always be taken back.
-const OWN_ROUTES: &str = "/pd/api/v1/service-middleware/";
+pub const OWN_ROUTES: &str = "/pd/api/v1/service-middleware/";
 /// The methods of routes.
 static METHODS: [Method; 5] = [Method::GET, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
 

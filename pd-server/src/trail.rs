@@ -21,15 +21,37 @@ const TEXT_BYTES_MAX: usize = 1_024;
 pub struct Trail(Option<Arc<Collected>>);
 
 struct Collected {
-    changes: Mutex<Vec<Change>>,
+    changes: Mutex<Changes>,
     write: Box<dyn Fn(Vec<Change>) + Send + Sync>,
+}
+
+#[derive(Default)]
+struct Changes {
+    listed: Vec<Change>,
+    /// Number of changes beyond [`CHANGES_MAX`].
+    further: usize,
+}
+
+impl Changes {
+    /// The listed changes. If there were more, a last one has their number.
+    fn take(&mut self) -> Vec<Change> {
+        let Self { mut listed, further } = std::mem::take(self);
+        if further > 0 {
+            listed.push(Change {
+                name: "further changes".to_owned(),
+                before: String::new(),
+                after: further.to_string(),
+            });
+        }
+        listed
+    }
 }
 
 /// A change can go on after its client has disconnected, and then there is no answer. It is written when the last task of the
 /// request ends.
 impl Drop for Collected {
     fn drop(&mut self) {
-        let changes = std::mem::take(self.changes.get_mut());
+        let changes = self.changes.get_mut().take();
         if !changes.is_empty() {
             (self.write)(changes);
         }
@@ -64,18 +86,20 @@ impl Trail {
         TRAIL.scope(self, work)
     }
 
-    /// Adds a change. Long texts are cut, and changes beyond the limit are left out.
+    /// Adds a change. Long texts are cut, and changes beyond the limit are only counted.
     pub fn note(&self, name: &str, before: &str, after: &str) {
         let Some(collected) = &self.0 else { return };
         let mut changes = collected.changes.lock();
-        if changes.len() < CHANGES_MAX {
-            changes.push(Change { name: cut(name), before: cut(before), after: cut(after) });
+        if changes.listed.len() < CHANGES_MAX {
+            changes.listed.push(Change { name: cut(name), before: cut(before), after: cut(after) });
+        } else {
+            changes.further += 1;
         }
     }
 
     /// Takes the changes so far.
     pub fn take(&self) -> Vec<Change> {
-        self.0.as_ref().map(|it| std::mem::take(&mut *it.changes.lock())).unwrap_or_default()
+        self.0.as_ref().map(|it| it.changes.lock().take()).unwrap_or_default()
     }
 
     /// Writes the changes once there is an answer. With `always`, there is a line even if none is known.
@@ -128,7 +152,8 @@ mod tests {
         assert_eq!(names, ["a", "b"]);
         assert!(changes[1].after.ends_with("x... (2000 bytes)"), "{changes:?}");
         (0..100).for_each(|_| trail.note("c", "", ""));
-        assert_eq!(trail.take().len(), CHANGES_MAX);
+        let changes = trail.take();
+        assert_eq!((changes.len(), changes[CHANGES_MAX].after.as_str()), (CHANGES_MAX + 1, "36"));
     }
 
     #[test]

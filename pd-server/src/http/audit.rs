@@ -10,6 +10,7 @@ use crate::access::{self, Caller, ClientCertificate};
 use crate::author::Author;
 use crate::logging::AuditLog;
 use crate::redaction::user_data;
+use crate::service_middleware::OWN_ROUTES;
 use crate::trail::Trail;
 
 /// Waits for the answer to a request. If it has changed something, or was accepted, it gets a line in the log.
@@ -18,7 +19,9 @@ pub async fn follow(
     request: &Request<Bytes>,
     answer: impl Future<Output = Response<Body>>,
 ) -> Response<Body> {
-    if access::only_reads(request.method(), request.uri()) || !log.is_on() {
+    // The request that switches the log on again shows where the gap ends.
+    let is_logged = || log.is_on() || request.uri().path().starts_with(OWN_ROUTES);
+    if access::only_reads(request.method(), request.uri()) || !is_logged() {
         return answer.await;
     }
     let trail = begin(log, request);

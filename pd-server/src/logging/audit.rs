@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -140,26 +141,26 @@ impl AuditLog {
         }
     }
 
-    /// The entries since a time, the oldest first. Blocks on the disk.
-    pub fn read(&self, since_ms: u64) -> AuditList {
+    /// The entries of a period, the oldest first. Blocks on the disk.
+    pub fn read(&self, period_ms: &RangeInclusive<u64>) -> AuditList {
         self.flush();
         let mut list = AuditList { member: self.0.member.clone(), entries: Vec::new(), more: false };
         for file in &self.0.files {
-            read_newest(file, since_ms, &mut list);
+            read_newest(file, period_ms, &mut list);
         }
         list.entries.sort_by_key(|entry| entry.at_ms);
         list
     }
 }
 
-/// Adds the newest entries since a time to `list`, from a file and its older ones.
-fn read_newest(file: &RotatingFile, since_ms: u64, list: &mut AuditList) {
+/// Adds the newest entries of a period to `list`, from a file and its older ones.
+fn read_newest(file: &RotatingFile, period_ms: &RangeInclusive<u64>, list: &mut AuditList) {
     let (mut lines, mut bytes) = (VecDeque::new(), 0);
     for path in file.paths() {
         let Ok(file) = File::open(path) else { continue };
         for line in BufReader::new(file).lines().map_while(Result::ok) {
             let Ok(entry) = serde_json::from_str::<AuditEntry>(&line) else { continue };
-            if entry.at_ms < since_ms {
+            if !period_ms.contains(&entry.at_ms) {
                 continue;
             }
             bytes += line.len();
@@ -190,14 +191,14 @@ mod tests {
         let text = std::fs::read_to_string(folder.path().join(FILES[0])).unwrap();
         assert_eq!(text.lines().count(), 2, "{text}");
         assert!(text.chars().all(|c| c == '\n' || !c.is_control()), "{text:?}");
-        let found = log.read(0);
+        let found = log.read(&(0..=u64::MAX));
         assert_eq!((found.member.as_str(), found.entries.len(), found.more), ("pd-1", 2, false));
         assert_eq!(
             (found.entries[0].caller.as_str(), found.entries[0].changes[0].after.as_str()),
             ("a\nb", "\r\n")
         );
         assert!(found.entries[1].body.len() < 1_100);
-        assert!(log.read(u64::MAX).entries.is_empty());
+        assert!(log.read(&(u64::MAX..=u64::MAX)).entries.is_empty() && log.read(&(0..=1)).entries.is_empty());
     }
 
     #[test]
@@ -209,7 +210,7 @@ mod tests {
         for _ in 0..=ANSWER_BYTES_MAX / (64 * 1_000) {
             log.write(&Author::default(), "tidb", "/etcdserverpb.KV/Txn", "", vec![change.clone(); 64]);
         }
-        let found = log.read(0);
+        let found = log.read(&(0..=u64::MAX));
         assert!(found.more && found.entries.iter().any(|entry| entry.by == "tidb"));
         assert!(found.entries.iter().any(|entry| entry.by == "ops"));
     }

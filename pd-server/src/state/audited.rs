@@ -23,8 +23,8 @@ const SECRETS: [&str; 3] = ["password", "token_key", "hash"];
 const WITH_CREDENTIALS: [&[u8]; 2] = [b"/tidb/cdc/", b"/tidb/br-stream/info/"];
 /// Fields with keys of users. Settings of schedulers have key ranges.
 const USER_KEYS: [&str; 4] = ["start_key", "end_key", "data", "schedulers-v2"];
-/// The beginning of the names of records with settings of schedulers.
-const SCHEDULER_RECORDS: &str = "scheduler_config/";
+/// The beginnings of the names of other records and fields with key ranges: settings of schedulers, and permissions.
+const WITH_RANGES: [&str; 2] = ["scheduler_config/", "users.roles."];
 
 /// The writes in both branches of a transaction, with the values before it. Other operations are `None`.
 pub struct AuditedWrites {
@@ -84,7 +84,10 @@ impl AuditedWrites {
             match result {
                 OpResult::Delete { deleted: 0, .. } => {}
                 OpResult::Delete { deleted, .. } if !range.is_single() => {
-                    let name = format!("{} and the keys after it", user_data(&text(&range.start)));
+                    let shown = |key: &[u8]| user_data(&text(key)).into_owned();
+                    let end = range.end.as_ref().map(|end| format!(", before {}", shown(end)));
+                    let name =
+                        format!("{} and the keys after it{}", shown(&range.start), end.unwrap_or_default());
                     trail.note(&name, &format!("{deleted} keys"), "");
                 }
                 _ if before == after => {}
@@ -122,6 +125,7 @@ fn note(trail: &Trail, own: &OwnClusters, key: &[u8], before: Option<&[u8]>, aft
     let Some(name) = own.name(key) else {
         let has_credentials = WITH_CREDENTIALS.iter().any(|prefix| key.starts_with(prefix));
         let shown = |value: Option<&[u8]>| match value {
+            Some([]) => "(empty)".to_owned(),
             Some(value) if has_credentials => format!("({} bytes)", value.len()),
             Some(_) | None => user_data(&value.map(text).unwrap_or_default()).into_owned(),
         };
@@ -177,7 +181,7 @@ fn redacted(name: &str, value: String) -> String {
 /// Whether a record or field with this name can have keys of users.
 fn has_user_keys(name: &str) -> bool {
     let field = name.rsplit('.').next().unwrap_or(name);
-    USER_KEYS.contains(&field) || name.starts_with(SCHEDULER_RECORDS)
+    USER_KEYS.contains(&field) || WITH_RANGES.iter().any(|start| name.starts_with(start))
 }
 
 /// The fields of an object. A missing one has none.
@@ -250,14 +254,15 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_schedulers_count_as_user_data() {
+    fn settings_of_schedulers_and_permissions_count_as_user_data() {
         let before = r#"{"schedule":{"schedulers-v2":[],"a":1}}"#;
         let after = r#"{"schedule":{"schedulers-v2":[{"args-payload":"7480"}],"a":2}}"#;
         let mut found = noted("/pd/7/config", Some(before), Some(after));
         let ranges = r#"{"batch":3,"store-id-ranges":{"2":[{"start-key":"7480"}]}}"#;
         found.extend(noted("/pd/7/scheduler_config/evict-leader-scheduler", None, Some(ranges)));
+        found.extend(noted("/pd/7/users", None, Some(r#"{"roles":{"app":[{"key":"61"}]}}"#)));
         let hidden: Vec<bool> = found.iter().map(|(name, ..)| has_user_keys(name)).collect();
-        assert_eq!(hidden, [false, true, true, true], "{found:?}");
+        assert_eq!(hidden, [false, true, true, true, true], "{found:?}");
     }
 
     #[test]
@@ -271,6 +276,7 @@ mod tests {
     fn keys_of_clients_are_noted_as_text() {
         assert_eq!(noted("/tidb/a", None, Some("1")), [change("/tidb/a", "", "1")]);
         assert_eq!(noted("/tidb/a", Some("\n"), None), [change("/tidb/a", "0a", "")]);
+        assert_eq!(noted("/tidb/a", None, Some("")), [change("/tidb/a", "", "(empty)")]);
         // They are redacted like all others, although PD has such keys, too.
         for key in ["/pd/8/config", "/pd/77/a", "/pd/a"] {
             assert_eq!(noted(key, None, Some("{\"a\":1}")), [change(key, "", "{\"a\":1}")]);

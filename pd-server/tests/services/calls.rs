@@ -58,6 +58,10 @@ async fn calls_are_refused_beyond_the_limits_that_users_set() {
     let (_, shown) = server.http("GET", route).await;
     assert!(shown.contains("\"IsBootstrapped\"") && shown.contains("\"enable-audit\": \"false\""), "{shown}");
 
+    server.http_json("POST", route, &json!({"enable-audit": true})).await;
+    let (_, audit) = server.http("GET", "/pd/api/v2/audit").await;
+    assert!(audit.contains(r#"{\"enable-audit\":true}"#), "the end of the gap has a line: {audit}");
+
     let ask = pdpb::IsBootstrappedRequest { header: pd.header() };
     pd.client.is_bootstrapped(ask.clone()).await.unwrap();
     let refused = pd.client.is_bootstrapped(ask.clone()).await.unwrap_err();

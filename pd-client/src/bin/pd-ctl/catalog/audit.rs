@@ -16,16 +16,21 @@ pub fn command() -> Command {
     let about = "show who changed what, from the audit logs of all members";
     Command::new("audit", "", about, Work::Flow(|session, args| Box::pin(show(session, args))))
         .flag(Flag::text("since", Some("1h"), "how far to look back, such as 30m or 2d"))
+        .flag(Flag::text("until", None, "leave out the changes of this last time, such as 10m"))
 }
 
 async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
     args.exactly::<0>()?;
-    let since = args.flag("since").unwrap_or_default();
-    let back = humantime::parse_duration(since).map_err(|error| {
-        Failure::typed(format!("--since is {since:?}: {error}\n")).advise("such as --since 30m, 1h or 2d")
-    })?;
-    let begin = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(back);
-    let path = format!("/pd/api/v2/audit?since_ms={}", begin.as_millis());
+    let since_ms = ago_ms("since", args.flag("since").unwrap_or_default())?;
+    let mut path = format!("/pd/api/v2/audit?since_ms={since_ms}");
+    if let Some(until) = args.flag("until") {
+        let until_ms = ago_ms("until", until)?;
+        if until_ms <= since_ms {
+            return Err(Failure::typed("--until must be shorter than --since\n")
+                .advise("such as --since 2d --until 1d"));
+        }
+        let _ = write!(path, "&until_ms={until_ms}");
+    }
     let (lists, missing) = ask_members::<AuditList>(&session, &path, None).await?;
     if lists.is_empty() {
         return Err(Failure::here(format!("no member has returned its audit log: {}\n", missing.join("; "))));
@@ -33,6 +38,15 @@ async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
     let json = serde_json::to_string(&lists).unwrap_or_default();
     let answer = Answer::with_json(text(&lists, &missing), json);
     Ok(Answer { code: if missing.is_empty() { 0 } else { FAILED }, ..answer })
+}
+
+/// The time that the value of a flag points back to, in ms since 1970.
+fn ago_ms(flag: &str, value: &str) -> Result<u128, Failure> {
+    let back = humantime::parse_duration(value).map_err(|error| {
+        Failure::typed(format!("--{flag} is {value:?}: {error}\n"))
+            .advise(format!("such as --{flag} 30m, 1h or 2d"))
+    })?;
+    Ok(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(back).as_millis())
 }
 
 /// One line for each change, the oldest first. The members whose log is missing follow.
@@ -44,8 +58,11 @@ fn text(lists: &[AuditList], missing: &[String]) -> String {
     lines.sort();
     let mut text: String = lines.into_iter().map(|(_, line)| line + "\n").collect();
     for list in lists.iter().filter(|list| list.more) {
-        let _ =
-            writeln!(text, "older changes of {} are left out: choose a shorter --since", plain(&list.member));
+        let member = plain(&list.member);
+        let _ = writeln!(
+            text,
+            "older changes of {member} are left out: --until 10m shows those before the last 10 min"
+        );
     }
     for reason in missing {
         let _ = writeln!(text, "the changes of one member are missing: {}", plain(reason));

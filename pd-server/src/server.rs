@@ -37,6 +37,7 @@ use crate::member::Waiting;
 use crate::metrics::Metrics;
 use crate::pd::Pd;
 use crate::service_middleware::ServiceMiddleware;
+use crate::trail::cut;
 use crate::{access, grpc, hot_history, http, lease_log, limits, member, page};
 
 /// Interval of pings to a silent client. Without an answer within [`PING_TIMEOUT`], the connection is closed.
@@ -99,8 +100,13 @@ impl Front {
                         request.extensions_mut().insert(Arc::clone(&caller));
                         admitted_caller = Some(caller);
                     }
-                    Err(refused) if is_grpc => return grpc::refuse(&refused),
-                    Err(refused) => return http::refuse(request.uri(), &refused),
+                    Err(refused) => {
+                        access::log_refusal(Some(client.address()), &cut(request.uri().path()), &refused);
+                        return match is_grpc {
+                            true => grpc::refuse(&refused),
+                            false => http::refuse(&request, &refused, access.users().enabled),
+                        };
+                    }
                 }
             }
         }

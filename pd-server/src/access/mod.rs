@@ -12,6 +12,7 @@ mod caller;
 mod lasting_answer;
 mod needs;
 mod password;
+mod refusal_log;
 mod role;
 mod rules;
 mod token_file;
@@ -35,6 +36,7 @@ pub use lasting_answer::while_permitted;
 pub use needs::{
     KeyAccess, Need, call_only_reads, is_change, is_served, only_reads, returns_timestamps, route_of,
 };
+pub use refusal_log::log_refusal;
 pub use role::CallerRole;
 pub use rules::Rules;
 pub use token_file::TokenFile;
@@ -240,6 +242,7 @@ impl AccessControl {
             return Err(UsersError::NotEnabled);
         }
         if !self.is_right(&users, user, password, client).await {
+            log_refusal(client.map(ClientConnection::address), "a login", &AccessError::WrongPassword);
             return Err(UsersError::WrongPassword);
         }
         users.issue_token(user, now_ms() / 1_000).ok_or(UsersError::WrongPassword)
@@ -252,10 +255,9 @@ impl AccessControl {
         password: &str,
         client: Option<&ClientConnection>,
     ) -> bool {
-        match users.password_of(user) {
-            Some(stored) => self.0.passwords.is_right(stored, password, client).await,
-            None => false,
-        }
+        // An unknown user takes as long as a known one, so that the time does not show which users exist.
+        let of_nobody = PasswordHash::of_nobody();
+        self.0.passwords.is_right(users.password_of(user).unwrap_or(&of_nobody), password, client).await
     }
 
     /// Hashes a new password.

@@ -25,6 +25,13 @@ pub struct PasswordHash {
     hash: String,
 }
 
+impl PasswordHash {
+    /// No password has this hash, but a check takes the usual time.
+    pub fn of_nobody() -> Self {
+        Self { salt: hex::encode([0; 16]), hash: String::new() }
+    }
+}
+
 /// Checks passwords.
 pub struct Passwords {
     /// Signs what is remembered, so that the memory has no passwords.
@@ -154,6 +161,7 @@ mod tests {
             assert!(!passwords.is_right(&stored, "Secret", None).await);
         }
         assert!(!passwords.is_right(&PasswordHash::default(), "", None).await);
+        assert!(!passwords.is_right(&PasswordHash::of_nobody(), "", None).await);
         assert!(hash(&"x".repeat(PASSWORD_BYTES_MAX + 1)).await.is_none());
     }
 

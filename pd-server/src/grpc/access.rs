@@ -6,7 +6,7 @@ use http::Response;
 use tonic::Status;
 
 use super::call::Call;
-use crate::access::{AccessError, KeyAccess};
+use crate::access::{AccessError, KeyAccess, log_refusal};
 use crate::etcd::Transaction;
 use crate::state::KeyRange;
 
@@ -39,7 +39,10 @@ pub fn check_lease(keys: &[Bytes], access: KeyAccess) -> Result<(), Status> {
 
 fn check(call: &Call, range: &KeyRange, access: KeyAccess) -> Result<(), Status> {
     match call.caller() {
-        Some(caller) => caller.check_keys(range, access).map_err(|error| status(&error)),
+        Some(caller) => caller.check_keys(range, access).map_err(|error| {
+            log_refusal(call.remote().map(|remote| remote.ip()), "an access to keys", &error);
+            status(&error)
+        }),
         // Everybody may do it.
         None => Ok(()),
     }

@@ -102,6 +102,10 @@ impl ClientConnection {
         Some(Self { address, usage, is_paced: true, identified: OnceLock::new(), closing })
     }
 
+    pub fn address(&self) -> IpAddr {
+        self.address
+    }
+
     /// The token that is cancelled when the server must close this connection. Each one has its own, because it is checked with
     /// each request, and all connections would compete for the lock of a shared one.
     pub fn closing(&self) -> CancellationToken {

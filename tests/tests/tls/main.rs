@@ -4,6 +4,7 @@
 mod each_call;
 mod kubernetes;
 mod priority;
+mod settings;
 mod users;
 
 use std::os::unix::fs::PermissionsExt;
@@ -28,13 +29,16 @@ use proto::etcdserverpb::{
     AuthUserGrantRoleRequest, AuthUserListRequest, AuthenticateRequest, PutRequest, RangeRequest,
 };
 use proto::pdpb::pd_client::PdClient;
-use proto::pdpb::{GetMembersRequest, ScatterRegionRequest, StoreHeartbeatRequest};
+use proto::pdpb::{
+    GetMembersRequest, RequestHeader, ScatterRegionRequest, SplitRegionsRequest, StoreHeartbeatRequest,
+};
 use proto::raftcore::Greeting;
 use proto::raftcore::raft_client::RaftClient;
 use tests::certificates::{Authority, VALID, cluster_with, sections};
 use tests::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually, http, ports, stores_up};
 use tests::tools;
 use tls::{Protocol, Settings, Tls, without_scheme};
+use tokio::io::AsyncReadExt;
 use tokio::process::Child;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -279,8 +283,9 @@ async fn certificates_that_do_not_fit_are_refused() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (ours, theirs) = (Authority::new(folder.path(), "ours")?, Authority::new(folder.path(), "theirs")?);
     let files = ours.issue("pd", "pd", EXPIRES_SOON)?;
-    let mut cluster = prepare(1, 0, &files, "cert-allowed-cn = ['pd', 'client']")?;
+    let mut cluster = prepare(1, 1, &files, "cert-allowed-cn = ['pd', 'client']")?;
     cluster.start_members()?;
+    cluster.start_stores()?;
     let client = ours.issue("client", "client", VALID)?;
     let accepted = Tls::client(client.clone())?;
     all_answer(&cluster, &accepted).await?;
@@ -297,15 +302,28 @@ async fn certificates_that_do_not_fit_are_refused() -> Result<()> {
     let not_valid_yet = ours.issue("not-valid-yet", "client", NOT_VALID_YET)?;
     let foreign = Settings { ca: files.ca.clone(), ..theirs.issue("client", "client", VALID)? };
     let none = Settings { ca: files.ca.clone(), ..Settings::default() };
-    for (what, refused) in [
-        ("expired", expired.clone()),
-        ("not valid yet", not_valid_yet.clone()),
-        ("of another authority", foreign.clone()),
-        ("with another name", ours.issue("stranger", "stranger", VALID)?),
-        ("missing", none),
-    ] {
-        let answer = get(&Tls::client(refused)?, &url).await;
-        ensure!(answer.is_err(), "the member accepts a certificate that is {what}");
+    let store = &cluster.stores()[0];
+    let ports = [
+        cluster.members()[0].client_url(),
+        cluster.members()[0].peer_url(),
+        store.address(),
+        store.status_url(),
+    ];
+    for port in ports.map(|port| without_scheme(&port).to_owned()) {
+        eventually("the port is open", TIMEOUT, async || Ok(accepted.connect(&port, Protocol::Grpc).await?))
+            .await?;
+        for (alert, refused) in [
+            ("CertificateExpired", expired.clone()),
+            ("CertificateExpired", not_valid_yet.clone()),
+            ("UnknownCA", foreign.clone()),
+            ("AccessDenied", ours.issue("stranger", "stranger", VALID)?),
+            ("CertificateRequired", none.clone()),
+        ] {
+            // With TLS 1.3, the client learns of the refusal when it reads.
+            let mut stream = Tls::client(refused)?.connect(&port, Protocol::Grpc).await?;
+            let read = timeout(REQUEST_MAX, stream.read_u8()).await?;
+            ensure!(format!("{read:?}").contains(alert), "{port} answers {read:?} instead of {alert}");
+        }
     }
     eventually("the log names the certificate with another name", TIMEOUT, async || {
         let log = cluster.members()[0].process().log_text()?;
@@ -653,6 +671,25 @@ async fn each_role_is_refused_what_it_may_not_do() -> Result<()> {
         ensure!(greeted.as_ref().is_err_and(|refused| refused.code() == code), "{name}: {greeted:?}");
     }
 
+    // The keys at which Regions begin are data, too.
+    let regions = format!("{}/regions", cluster.stores()[0].status_url());
+    let header = Some(RequestHeader { cluster_id: client.cluster_id(), ..RequestHeader::default() });
+    let split_keys = vec![Bytes::from_static(b"zz\0\0\0\0\0\0\xf9")];
+    let split = SplitRegionsRequest { header, split_keys, ..SplitRegionsRequest::default() };
+    eventually("a store hides the keys of its Regions", TIMEOUT, async || {
+        for url in cluster.endpoints() {
+            // Followers refuse it.
+            let _ = PdClient::new(channel(&admin, &url).await?).split_regions(split.clone()).await;
+        }
+        let (shown, hidden) = (get(&admin, &regions).await?, get(&stranger, &regions).await?);
+        ensure!(
+            shown.contains("7A7A") && !hidden.contains("7A7A") && hidden.contains(r#""start_key":"?""#),
+            "{shown} {hidden}"
+        );
+        Ok(())
+    })
+    .await?;
+
     let urls = cluster.endpoints();
     add_users(channel(&admin, &urls[0]).await?).await?;
     // "root:a secret" and "root:a guess".
@@ -712,6 +749,13 @@ async fn each_role_is_refused_what_it_may_not_do() -> Result<()> {
     ensure!(audit.contains("certificate \"admin\"") && audit.contains(change), "{output:?}");
     ensure!(audit.contains("user \"app\"") && audit.contains("/app/1"), "{audit}");
     ensure!(!audit.contains(PASSWORD), "{audit}");
+    let log = cluster.members()[0].process().log_text()?;
+    for reason in ["invalid user ID or password", "has no role"] {
+        ensure!(
+            log.lines().any(|line| line.contains("a request is refused") && line.contains(reason)),
+            "{reason}: {log}"
+        );
+    }
     let key = std::fs::read_to_string(&member_files.key)?;
     let secrets = [TOKEN, PASSWORD, key.lines().nth(2).context("a line of the private key")?];
     for member in cluster.members() {

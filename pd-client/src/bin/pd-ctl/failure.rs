@@ -99,6 +99,11 @@ impl Failure {
                 "the cluster is empty until its first store has started: start one with this PD as its endpoint"
                     .to_owned()
             }
+            FailureKind::Refused(_) | FailureKind::Nobody
+                if self.says(&["serves TLS only", "CertificateRequired"]) =>
+            {
+                "this member needs TLS: name the files by --cacert, --cert and --key".to_owned()
+            }
             FailureKind::Refused(_) if self.says(&["server not started"]) => {
                 "start what it waits for, or see whether the URLs that are named lead there".to_owned()
             }

@@ -287,7 +287,9 @@ impl Leadership {
     /// other.
     fn transferee(&self) -> Option<u64> {
         let status = self.status.borrow().clone();
-        transferee(&self.members.reached(status.clone())).or_else(|| transferee(&status))
+        let full_disks = self.members.directory().full_disks();
+        transferee(&self.members.reached(status.clone()), &full_disks)
+            .or_else(|| transferee(&status, &full_disks))
     }
 
     fn in_names(&self, error: TransferError) -> TransferError {
@@ -413,7 +415,7 @@ fn next_step(status: &GroupStatus, to: Option<MemberId>, tried: bool) -> Result<
 
 /// Chooses the member to which leadership is transferred. The criteria are, in this order: its disk is not full, it is
 /// not listening after a start, it has the most entries, and its last message is the latest.
-fn transferee(status: &GroupStatus) -> Option<u64> {
+fn transferee(status: &GroupStatus, full_disks: &[u64]) -> Option<u64> {
     if status.role != Role::Leader {
         return None;
     }
@@ -423,7 +425,13 @@ fn transferee(status: &GroupStatus) -> Option<u64> {
     let others = others.filter(|other| !other.lost_entries);
     others
         .max_by_key(|other| {
-            (!other.disk_full, !other.listens, other.matched, Reverse(other.heard_ms), other.id)
+            (
+                !full_disks.contains(&other.id),
+                !other.listens,
+                other.matched,
+                Reverse(other.heard_ms),
+                other.id,
+            )
         })
         .map(|transferee| transferee.id)
 }
@@ -438,23 +446,24 @@ mod tests {
     #[test]
     fn the_transferee_can_lead_has_the_most_entries_and_responded_last() {
         let of = |id, matched, heard_ms| Progress { id, matched, heard_ms, ..Progress::default() };
-        let transferee = |progress: Vec<Progress>| {
+        let with_full_disks = |progress: Vec<Progress>, full_disks: &[u64]| {
             let conf_state = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
-            transferee(&GroupStatus {
-                id: 1,
-                role: Role::Leader,
-                conf_state,
-                progress,
-                ..GroupStatus::default()
-            })
+            transferee(
+                &GroupStatus { id: 1, role: Role::Leader, conf_state, progress, ..GroupStatus::default() },
+                full_disks,
+            )
         };
+        let transferee = |progress| with_full_disks(progress, &[]);
         assert_eq!(transferee(vec![of(2, 9, 10), of(3, 8, 0)]), Some(2));
         assert_eq!(transferee(vec![of(2, 9, 10), of(3, 9, 0)]), Some(3));
         let listens = Progress { listens: true, ..of(2, 9, 0) };
         assert_eq!(transferee(vec![listens, of(3, 8, 50)]), Some(3), "the other one would drop the order");
         assert_eq!(transferee(vec![listens]), Some(2), "soon");
-        let full = Progress { disk_full: true, ..of(2, 9, 0) };
-        assert_eq!(transferee(vec![full, of(3, 8, 50)]), Some(3), "the other one has no room");
+        assert_eq!(
+            with_full_disks(vec![of(2, 9, 0), of(3, 8, 50)], &[2]),
+            Some(3),
+            "the other one has no room"
+        );
         let lost = Progress { lost_entries: true, ..of(2, 9, 0) };
         assert_eq!(transferee(vec![lost, of(4, 9, 0)]), None, "no entries, no vote");
     }

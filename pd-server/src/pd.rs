@@ -208,7 +208,7 @@ impl Pd {
             let followed = async {
                 let handshakes = member::keep_up(Arc::clone(&directory));
                 tokio::join!(
-                    Arc::clone(&directory).follow_register(directory_raft),
+                    Arc::clone(&directory).follow_records(directory_raft),
                     directory.follow_losses(),
                     handshakes
                 )

@@ -82,14 +82,14 @@ impl Default for GrpcRateLimitSection {
 
 /// Something that can have a limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Limited {
+pub enum LimitTarget {
     /// The name of a gRPC call, such as `GetRegion`. Calls of other services have their path.
     Call(String),
     /// The method and the route of an HTTP request, such as `GET /pd/api/v1/store/{id}`.
     Route(String),
 }
 
-impl Limited {
+impl LimitTarget {
     /// The gRPC call with this name. `None` if it is not served.
     pub fn call(name: &str) -> Option<Self> {
         let path = if name.starts_with('/') { name.to_owned() } else { format!("{PD_SERVICE}{name}") };
@@ -128,10 +128,10 @@ impl MiddlewareConfig {
     }
 
     /// Changes a limit. One without any number is removed.
-    pub fn set_limit(&mut self, limited: &Limited, edit: impl FnOnce(&mut CallLimit)) {
-        let (limits, name) = match limited {
-            Limited::Call(name) => (&mut self.grpc_rate_limit.grpc_limiter_config, name),
-            Limited::Route(name) => (&mut self.rate_limit.limiter_config, name),
+    pub fn set_limit(&mut self, target: &LimitTarget, edit: impl FnOnce(&mut CallLimit)) {
+        let (limits, name) = match target {
+            LimitTarget::Call(name) => (&mut self.grpc_rate_limit.grpc_limiter_config, name),
+            LimitTarget::Route(name) => (&mut self.rate_limit.limiter_config, name),
         };
         let mut limit = limits.get(name).copied().unwrap_or_default();
         edit(&mut limit);
@@ -142,7 +142,7 @@ impl MiddlewareConfig {
         }
     }
 
-    /// The limits that are switched on. No call has the name of a route.
+    /// The limits that are switched on. Names of calls and routes never collide, so one map holds both.
     fn limits(&self) -> CallLimits {
         let (http, grpc) = (&self.rate_limit, &self.grpc_rate_limit);
         let of_http = http.enable_rate_limit.0.then_some(&http.limiter_config);
@@ -305,7 +305,7 @@ mod tests {
     fn the_record_has_the_form_of_tikv_pd() {
         let mut config = MiddlewareConfig::default();
         *config.switch("enable-audit").unwrap() = Flag(false);
-        let call = Limited::call("GetRegion").unwrap();
+        let call = LimitTarget::call("GetRegion").unwrap();
         config.set_limit(&call, |limit| *limit = CallLimit { qps: 100.0, burst: 100, concurrency: 0 });
         let record = json!({
             "audit": {"enable-audit": "false"},
@@ -324,11 +324,14 @@ mod tests {
 
     #[test]
     fn only_what_is_served_can_be_limited() {
-        let route = |name: &str| Some(Limited::Route(name.to_owned()));
-        assert_eq!(Limited::route("get", "/pd/api/v1/store/4"), route("GET /pd/api/v1/store/{id}"));
-        assert_eq!(Limited::route("GET", "/pd/api/v1/service-middleware/config"), None);
-        assert_eq!([Limited::route("GET", "/none"), Limited::route("EAT", "/metrics")], [None, None]);
-        assert_eq!(Limited::call("/etcdserverpb.KV/Put"), Some(Limited::Call("/etcdserverpb.KV/Put".into())));
-        assert_eq!([Limited::call("Put"), Limited::call("")], [None, None]);
+        let route = |name: &str| Some(LimitTarget::Route(name.to_owned()));
+        assert_eq!(LimitTarget::route("get", "/pd/api/v1/store/4"), route("GET /pd/api/v1/store/{id}"));
+        assert_eq!(LimitTarget::route("GET", "/pd/api/v1/service-middleware/config"), None);
+        assert_eq!([LimitTarget::route("GET", "/none"), LimitTarget::route("EAT", "/metrics")], [None, None]);
+        assert_eq!(
+            LimitTarget::call("/etcdserverpb.KV/Put"),
+            Some(LimitTarget::Call("/etcdserverpb.KV/Put".into()))
+        );
+        assert_eq!([LimitTarget::call("Put"), LimitTarget::call("")], [None, None]);
     }
 }

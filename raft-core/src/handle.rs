@@ -318,6 +318,12 @@ impl Handle {
         self.shared.groups.read().get(&group).map(|group| group.status.subscribe())
     }
 
+    /// The other members of a group whose disk is full, so that they should not lead. Only a leader knows them. `None` if
+    /// the group does not exist here.
+    pub fn full_disks(&self, group: u64) -> Option<watch::Receiver<Vec<u64>>> {
+        self.shared.groups.read().get(&group).map(|group| group.full_disks.subscribe())
+    }
+
     /// The lease of a group. `None` if the group does not exist here or keeps no lease.
     pub fn lease(&self, group: u64) -> Option<Arc<Lease>> {
         self.shared.groups.read().get(&group).and_then(|group| group.lease.clone())

@@ -76,8 +76,6 @@ pub struct Progress {
     /// The member has rejected entries that it had acknowledged to this leader. So it has lost entries and must be
     /// replaced (rule 3).
     pub lost_entries: bool,
-    /// The member's disk is full, so it should not lead.
-    pub disk_full: bool,
 }
 
 /// The state of a member's log, for the choice of the next leader after a majority was lost for good. The member with

@@ -1,7 +1,6 @@
 //! A program written for the first release. It must compile and run unchanged: do not adapt it to a change of the crate.
 //!
-//! It uses all public items, and matches all cases of the errors. One thing of the first release does not compile any
-//! more: a `Progress` that is made or matched without `..`, because it has a new field.
+//! It uses all public items, and matches all cases of the errors.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test ends where something is not as it set it up")]
 
@@ -204,7 +203,17 @@ async fn a_group_of_one_serves_a_program_of_the_first_release() {
     } = status;
     assert_eq!((id, role, leader, conf_state.voters), (1, Role::Leader, 1, vec![1]));
     assert!(first <= last + 1 && applied <= committed && applied_term <= leader_term && !lost_entries);
-    assert!(!progress.contains(&Progress { id: 2, ..Progress::default() }));
+    let other = Progress {
+        id: 2,
+        matched: 0,
+        heard_ms: 0,
+        answered: raft_core::BootTime(0),
+        snapshot: false,
+        stuck_ms: 0,
+        listens: false,
+        lost_entries: false,
+    };
+    assert!(!progress.contains(&other));
 
     let Applied { index, term, output } = handle.propose(GROUP, None, "four".into()).await.unwrap();
     assert_eq!((output, term), (Bytes::from_static(b"4"), leader_term));

@@ -81,6 +81,21 @@ const SEE_ALL_OWNERS: [&str; 5] = [
     "page/",
 ];
 
+/// Folders and files in `grpc/` and `http/` that may take `Pd`, which has all parts of a member. They describe the member
+/// itself, or answer on followers, too. All others get their owners from `AppState` or from the leader session.
+const SEE_THE_MEMBER: [&str; 10] = [
+    "grpc/etcd/",
+    "grpc/forward.rs",
+    "grpc/members.rs",
+    "grpc/pd.rs",
+    "grpc/safe_points.rs",
+    "http/config.rs",
+    "http/members.rs",
+    "http/metrics/",
+    "http/proxy.rs",
+    "http/v2/config.rs",
+];
+
 /// Names that only the edge of pd-server may use, each after its crate: messages of the gRPC API, and the statuses of
 /// answers. All other modules have types and errors of their own.
 const OF_THE_EDGE: [(&str, &str); 4] =
@@ -96,7 +111,7 @@ const EDGE: [&str; 7] = [
     // The client of `member/service.rs`. It compares the lists of members that it receives.
     "member/joining.rs",
     // A member is stored as a `pdpb::Member` (docs/data-format.md).
-    "member/register.rs",
+    "member/member_records.rs",
     // The last heartbeat of a store is kept as it was received, because `GetStore` returns all of it.
     "cluster/stores.rs",
 ];
@@ -228,6 +243,21 @@ fn handlers_take_only_parts_of_the_app_state() -> Result<()> {
         }
     }
     ensure!(needed == BTreeSet::from(SEE_ALL_OWNERS), "only these take all of AppState: {needed:?}");
+    Ok(())
+}
+
+#[test]
+fn few_handlers_take_all_parts_of_the_member() -> Result<()> {
+    let source = root().join("pd-server/src");
+    let mut needed = BTreeSet::new();
+    for file in [rust_files(&source.join("grpc"))?, rust_files(&source.join("http"))?].concat() {
+        let path = file.strip_prefix(&source)?.to_string_lossy().into_owned();
+        if code_of(&fs::read_to_string(&file)?).contains("crate::pd::") && !path.contains("tests") {
+            let place = SEE_THE_MEMBER.into_iter().find(|place| path.starts_with(*place));
+            needed.insert(place.with_context(|| format!("{path} takes all of Pd: name the owners"))?);
+        }
+    }
+    ensure!(needed == BTreeSet::from(SEE_THE_MEMBER), "only these take all of Pd: {needed:?}");
     Ok(())
 }
 

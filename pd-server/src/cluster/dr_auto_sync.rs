@@ -161,9 +161,8 @@ impl StoredState {
 impl DrLeader {
     /// Runs as long as it is polled.
     pub async fn run(self) {
-        let began_ns = self.cluster.now_ns();
         loop {
-            let pause = match self.decide(began_ns).await {
+            let pause = match self.decide().await {
                 Ok(()) => PAUSE,
                 Err(error) => {
                     warn!(%error, "the state of DR Auto-Sync cannot be followed; trying again");
@@ -175,7 +174,7 @@ impl DrLeader {
     }
 
     /// Looks at the cluster and changes the state if necessary.
-    async fn decide(&self, began_ns: i64) -> Result<(), CallError> {
+    async fn decide(&self) -> Result<(), CallError> {
         let (dr, settings) = (&self.cluster.dr_auto_sync, self.cluster.online.now());
         if !settings.replication_mode.is_dr_auto_sync() {
             if dr.status.swap(None).is_some() {
@@ -187,7 +186,7 @@ impl DrLeader {
         let text = self.kv.off_thread(move |kv| kv.get(&key)).await?.map(|found| found.value);
         let stored = text.as_deref().and_then(StoredState::read);
         let regions = self.cluster.regions().reported().len();
-        let view = self.view(began_ns, &settings, stored.as_ref()).await?;
+        let view = self.view(&settings, stored.as_ref()).await?;
         let next = match &stored {
             Some((state, stored)) if dr.has_confirmations(*state, stored.state_id, regions) => {
                 state.next(&view)
@@ -218,13 +217,11 @@ impl DrLeader {
 
     async fn view(
         &self,
-        began_ns: i64,
         settings: &Settings,
         stored: Option<&(DrState, StoredState)>,
     ) -> Result<DrView, CallError> {
         let config = &settings.replication_mode.dr_auto_sync;
         let (summaries, stores) = (self.cluster.summaries().await?, self.cluster.stores());
-        let now_ns = self.cluster.now_ns();
         let centre = |name: &str, replicas: i64| {
             let replicas = usize::try_from(replicas).unwrap_or(0);
             let mut centre = DataCentre { replicas, ..DataCentre::default() };
@@ -235,11 +232,8 @@ impl DrLeader {
                 if label(&record.meta.labels, &config.label_key) != Some(name) {
                     continue;
                 }
-                // Silence counts from the start of this leader term at the earliest, so each store gets the full
-                // timeout.
-                let silent_ns = now_ns.saturating_sub(record.meta.last_heartbeat.max(began_ns));
-                let silent = Duration::from_nanos(u64::try_from(silent_ns).unwrap_or(0));
-                if silent < config.wait_store_timeout.0 {
+                // Each store gets the full timeout after a change of the leader.
+                if Duration::from_millis(summary.awaited_ms) < config.wait_store_timeout.0 {
                     centre.up.insert(summary.store);
                 } else {
                     centre.down += 1;

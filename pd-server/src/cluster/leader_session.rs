@@ -14,18 +14,19 @@ use tracing::{error, info, warn};
 
 use super::dr_auto_sync::DrLeader;
 use super::{BadBootstrap, Buckets, CallError, Cluster, bootstrap};
-use crate::config::{ConfigChangeError, Draft, SettingError, Settings};
+use crate::config::{ConfigChangeError, Draft, Online, SettingError, Settings};
 use crate::etcd::Etcd;
-use crate::gc::GcLeader;
-use crate::ids::IdError;
+use crate::gc::{GcLeader, SafePoints};
+use crate::ids::{IdError, Ids};
 use crate::keys::Keys;
 use crate::leadership::{Confirmed, HOLD_MAX, NotLeader};
-use crate::member::Member;
+use crate::member::{Member, Members};
 use crate::metrics::Metrics;
 use crate::pd::Pd;
 use crate::resource_control::{ResourceGroups, StoredGroups};
 use crate::state::{Compare, Kv, TxnResult};
 use crate::term::Term;
+use crate::tso::TsoHandle;
 
 /// Pause before another attempt to start a leader term.
 const RETRY: Duration = Duration::from_millis(100);
@@ -66,7 +67,8 @@ pub struct LeaderSession {
     pub term: Term,
     pub cluster_id: u64,
     pub keys: Keys,
-    pub pd: Arc<Pd>,
+    /// Handlers get only the owners that a leader needs, by the methods below.
+    pub(super) pd: Arc<Pd>,
     /// Writes and leases of clients.
     pub etcd: Arc<Etcd>,
     /// Buckets that Region leaders reported.
@@ -82,6 +84,30 @@ pub struct LeaderSession {
 }
 
 impl LeaderSession {
+    pub fn kv(&self) -> &Kv {
+        &self.pd.kv
+    }
+
+    pub fn online(&self) -> &Online {
+        &self.pd.online
+    }
+
+    pub fn safe_points(&self) -> &SafePoints {
+        &self.pd.safe_points
+    }
+
+    pub fn tso(&self) -> &TsoHandle {
+        &self.pd.tso
+    }
+
+    pub fn ids(&self) -> &Ids {
+        &self.pd.ids
+    }
+
+    pub fn members(&self) -> &Members {
+        &self.pd.members
+    }
+
     /// Call it on a thread of a runtime that may block, because it reads the disk.
     fn begin(pd: Arc<Pd>, term: Term, metrics: Arc<Metrics>) -> Result<Self, crate::state::KvError> {
         let cluster_id = pd.cluster_id();

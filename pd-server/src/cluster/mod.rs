@@ -73,7 +73,7 @@ pub use region_kinds::{EMPTY_MIB, RegionKind, count_kinds};
 pub use region_labels::PresentLabels;
 pub use region_scan::{PAGES_PER_TURN, RegionFilter, RegionScan};
 pub use requests::{
-    AskOperator, AskSplit, CallError, HEARTBEATS_PER_BATCH_MAX, HeartbeatBatch, ReplySender, Request,
+    AddOperatorCall, AskSplit, CallError, HEARTBEATS_PER_BATCH_MAX, HeartbeatBatch, ReplySender, Request,
     StoreAnswer,
 };
 pub use routes::Routes;

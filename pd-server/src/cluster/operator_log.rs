@@ -11,7 +11,7 @@ use tracing::info;
 use super::operators::{ClockOrigin, OperatorRecord, OperatorStatus};
 
 /// Most lines in memory. An operator has about 8 lines, so this covers some hundred operators.
-const KEPT: usize = 1_024;
+const LINES_MAX: usize = 1_024;
 /// Time for which an operator is kept after its end.
 const RECORD_MS: u64 = 10 * 60 * 1_000;
 /// Most ended operators in memory. The oldest one is dropped for a new one. A busy cluster ends some thousands of
@@ -97,7 +97,7 @@ impl OperatorLog {
                 self.end(event.region, OperatorStatus::Ended(reason.clone()), event.at);
             }
         }
-        if self.kept.len() == KEPT {
+        if self.kept.len() == LINES_MAX {
             self.kept.pop_front();
         }
         self.kept.push_back(event);

@@ -3,7 +3,7 @@
 use scheduler::{EndReason, OperatorId, OperatorKind, OperatorRequest, OperatorView, RegionId, Step, Time};
 
 use super::Cluster;
-use super::requests::{AskOperator, CallError, Request};
+use super::requests::{AddOperatorCall, CallError, Request};
 
 /// Kinds of operators with their bits in tikv/pd, lowest first.
 pub const KINDS: [(&str, u32); 8] = [
@@ -100,7 +100,7 @@ impl OperatorRecord {
 impl Cluster {
     /// Starts an operator that a person requested. Returns once it has started.
     pub async fn add_operator(&self, request: OperatorRequest) -> Result<OperatorId, CallError> {
-        self.call(|reply| Request::AddOperator(AskOperator { request, reply })).await
+        self.call(|reply| Request::AddOperator(AddOperatorCall { request, reply })).await
     }
 
     /// The running operators, by Region.

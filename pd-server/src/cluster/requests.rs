@@ -99,7 +99,7 @@ pub enum Request {
     /// A Region leader needs IDs for a split.
     AskSplit(AskSplit),
     /// A person requests an operator.
-    AddOperator(AskOperator),
+    AddOperator(AddOperatorCall),
     /// The running operators, by Region.
     Operators(oneshot::Sender<Vec<OperatorRecord>>),
     /// The running operator of a Region, or else the last one that ended recently.
@@ -152,7 +152,7 @@ pub async fn plan<T: Send + 'static>(
     .await
 }
 
-pub struct AskOperator {
+pub struct AddOperatorCall {
     pub request: OperatorRequest,
     /// Answered once the operator has started.
     pub reply: ReplySender<OperatorId>,

@@ -370,15 +370,15 @@ impl Cluster {
 }
 
 /// Answers the caller. It is no error if nobody waits any more.
-fn answer(asker: Option<Requester>, answer: Result<(), CallError>) {
-    if let Some(asker) = asker {
-        let _ = asker.reply.send(answer);
+fn answer(caller: Option<Requester>, answer: Result<(), CallError>) {
+    if let Some(caller) = caller {
+        let _ = caller.reply.send(answer);
     }
 }
 
 /// Changes without a caller come from the leader itself.
-fn author(asker: Option<&Requester>) -> Author {
-    asker.map_or_else(Author::leader, |asker| asker.author.clone())
+fn author(caller: Option<&Requester>) -> Author {
+    caller.map_or_else(Author::leader, |caller| caller.author.clone())
 }
 
 /// Checks a request against the durable data. The result is a change, nothing, or a refusal. The second value is the

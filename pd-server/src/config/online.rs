@@ -177,7 +177,7 @@ impl Online {
                 return Ok(self.now());
             }
             let (old, new) = (&before.schedule.schedulers_v2, &settings.schedule.schedulers_v2);
-            let mut records = records::follow(&keys, old, new);
+            let mut records = records::record_writes(&keys, old, new);
             if !settings.replication_mode.has_same_centres(&before.replication_mode) {
                 // Deletes the DR Auto-Sync state, because it says nothing about the new data centres. The leader starts
                 // a new one.
@@ -246,12 +246,12 @@ impl Online {
         let read = |kv: &Kv| kv.cluster_id().map_or(Ok(Vec::new()), |id| records::read(kv, &Keys::new(id)));
         let recorded = self.shared.kv.off_thread(read).await?;
         let mut entries = self.now().schedule.schedulers_v2.clone();
-        if !records::take_over(&mut entries, &recorded) {
+        if !records::copy_into_list(&mut entries, &recorded) {
             return Ok(());
         }
         let edit = |draft: &mut Draft| {
             let mut entries = draft.schedule.schedulers_v2.clone();
-            records::take_over(&mut entries, &recorded);
+            records::copy_into_list(&mut entries, &recorded);
             draft.set_schedulers(&entries)
         };
         match self.change(term, "scheduler_config", edit).await {

@@ -28,7 +28,7 @@ use crate::state::{Compare, Kv, KvError, Op, TXN_OPERATIONS_MAX, Txn, run_to_com
 
 pub use barrier::{BarrierScope, GcBarrier, ServiceSafePoint};
 pub use blocker::Blocker;
-pub use scope::{Asker, GcScope, GcState};
+pub use scope::{GcCaller, GcScope, GcState};
 
 use barrier::NEVER;
 
@@ -142,8 +142,8 @@ impl SafePoints {
     }
 
     /// The scope of a keyspace. IDs above the highest one mean no keyspace.
-    pub async fn scope(&self, keys: &Keys, keyspace_id: u32, asker: Asker) -> Result<GcScope, GcError> {
-        self.read(keys, move |kv, keys| GcScope::of(kv, keys, keyspace_id, asker)).await
+    pub async fn scope(&self, keys: &Keys, keyspace_id: u32, caller: GcCaller) -> Result<GcScope, GcError> {
+        self.read(keys, move |kv, keys| GcScope::of(kv, keys, keyspace_id, caller)).await
     }
 
     /// The GC safe point. 0 if it was never set.

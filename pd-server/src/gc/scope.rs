@@ -21,7 +21,7 @@ pub enum GcScope {
 
 /// The kind of client that looks up the scope of a keyspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asker {
+pub enum GcCaller {
     /// A service or reader. For a keyspace without garbage collection of its own, it gets the unified one.
     Service,
     /// A garbage collector. It may only work for a keyspace that collects its own garbage.
@@ -53,15 +53,15 @@ struct KeyspaceSafePoint {
 
 impl GcScope {
     /// The scope of a keyspace. IDs above the highest one mean no keyspace.
-    pub fn of(kv: &Kv, keys: &Keys, keyspace_id: u32, asker: Asker) -> Result<Self, GcError> {
+    pub fn of(kv: &Kv, keys: &Keys, keyspace_id: u32, caller: GcCaller) -> Result<Self, GcError> {
         if keyspace_id > KEYSPACE_ID_MAX {
             return Ok(Self::Unified);
         }
         let keyspace = keyspaces::by_id(kv, keys, keyspace_id)?;
-        match asker {
+        match caller {
             _ if keyspace.collects_own_garbage() => Ok(Self::Keyspace(keyspace_id)),
-            Asker::Service => Ok(Self::Unified),
-            Asker::Collector => Err(GcError::NotByItself { name: keyspace.name, id: keyspace_id }),
+            GcCaller::Service => Ok(Self::Unified),
+            GcCaller::Collector => Err(GcError::NotByItself { name: keyspace.name, id: keyspace_id }),
         }
     }
 

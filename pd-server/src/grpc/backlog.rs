@@ -10,7 +10,7 @@ use scheduler::{RegionId, RegionReport};
 pub struct Backlog {
     reports: Vec<RegionReport>,
     // Index of each Region in `reports`. Empty while the owner keeps up.
-    places: HashMap<RegionId, usize>,
+    index_by_region: HashMap<RegionId, usize>,
     /// Length of the last batch. The next one is often as long, so its memory is reserved at once.
     last_len: usize,
 }
@@ -20,7 +20,7 @@ impl Backlog {
         if self.reports.is_empty() {
             self.reports.reserve(self.last_len);
         }
-        if self.places.is_empty() {
+        if self.index_by_region.is_empty() {
             self.reports.push(report);
         } else {
             self.put_newest(report);
@@ -29,7 +29,7 @@ impl Backlog {
 
     /// Call it when the owner is busy. From now on, a newer heartbeat replaces the older one of the same Region.
     pub fn keep_newest(&mut self) {
-        if self.places.is_empty() {
+        if self.index_by_region.is_empty() {
             let reports = std::mem::take(&mut self.reports);
             self.reports.reserve(reports.len());
             for report in reports {
@@ -40,7 +40,7 @@ impl Backlog {
 
     /// Adds the heartbeat in place of the older one of its Region, if there is one.
     fn put_newest(&mut self, report: RegionReport) {
-        match self.places.entry(report.meta.id) {
+        match self.index_by_region.entry(report.meta.id) {
             Entry::Occupied(place) => self.reports[*place.get()] = report,
             Entry::Vacant(place) => {
                 place.insert(self.reports.len());
@@ -51,7 +51,7 @@ impl Backlog {
 
     /// Removes and returns all heartbeats, as the next batch.
     pub fn take(&mut self) -> Vec<RegionReport> {
-        self.places.clear();
+        self.index_by_region.clear();
         self.last_len = self.reports.len();
         std::mem::take(&mut self.reports)
     }

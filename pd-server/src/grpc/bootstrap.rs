@@ -36,7 +36,7 @@ pub async fn get_cluster_config(
 ) -> Result<wire::GetClusterConfigResponse, CallRefusal> {
     session.cluster()?;
     let key = session.keys.cluster();
-    let record = session.pd.kv.off_thread(move |kv| kv.get(&key)).await?;
+    let record = session.kv().off_thread(move |kv| kv.get(&key)).await?;
     let record = record.ok_or_else(CallRefusal::not_bootstrapped)?;
     let cluster = metapb::Cluster::decode(record.value);
     let cluster = cluster.map_err(|error| CallRefusal::unknown(format!("record of the cluster: {error}")))?;
@@ -55,7 +55,7 @@ pub async fn put_cluster_config(
         return Err(CallRefusal::unknown(text));
     }
     let record = Op::put(session.keys.cluster(), Bytes::from(cluster.encode_to_vec()));
-    session.pd.kv.txn(session.term, Txn::of(vec![record])).await?;
+    session.kv().txn(session.term, Txn::of(vec![record])).await?;
     Ok(wire::PutClusterConfigResponse::default())
 }
 
@@ -64,7 +64,7 @@ pub async fn alloc_id(
     session: Arc<LeaderSession>,
     request: wire::AllocIdRequest,
 ) -> Result<wire::AllocIdResponse, CallRefusal> {
-    let id = session.pd.ids.alloc(session.term, request.count).await?;
+    let id = session.ids().alloc(session.term, request.count).await?;
     let count = if request.count > 1 { request.count } else { 0 };
     Ok(wire::AllocIdResponse { id, count, ..Default::default() })
 }

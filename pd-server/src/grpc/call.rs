@@ -77,14 +77,14 @@ impl Calls {
         client: Option<Arc<ClientConnection>>,
         priority: Option<Priority>,
     ) -> Self {
-        let room = |bytes| Arc::new(Semaphore::new(bytes));
+        let semaphore = |bytes| Arc::new(Semaphore::new(bytes));
         Self(Arc::new(Connection {
             remote,
             certificate,
             client,
             priority,
-            unread: room(limits::UNREAD_BYTES_MAX),
-            incomplete: room(limits::INCOMPLETE_BYTES_MAX),
+            unread: semaphore(limits::UNREAD_BYTES_MAX),
+            incomplete: semaphore(limits::INCOMPLETE_BYTES_MAX),
             leader_channel: OnceLock::new(),
             store: watch::Sender::default(),
         }))

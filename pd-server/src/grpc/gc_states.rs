@@ -8,7 +8,7 @@ use proto::pdpb::{self as wire, keyspace_scope::Keyspace};
 use super::header::{self, CallRefusal, CallResult};
 use super::safe_points::service_id;
 use crate::cluster::LeaderSession;
-use crate::gc::{Asker, BarrierRequest, BarrierScope, GcBarrier, GcError, GcScope, GcState};
+use crate::gc::{BarrierRequest, BarrierScope, GcBarrier, GcCaller, GcError, GcScope, GcState};
 use crate::keyspaces::NO_KEYSPACE_ID;
 
 /// The safe points and barriers of a keyspace.
@@ -16,36 +16,42 @@ pub async fn get_gc_state(
     session: Arc<LeaderSession>,
     request: wire::GetGcStateRequest,
 ) -> CallResult<wire::GetGcStateResponse> {
-    let scope = scope(&session, request.keyspace_scope, Asker::Service).await?;
+    let scope = resolve_scope(&session, request.keyspace_scope, GcCaller::Service).await?;
     let now_s = session.gc_leader().now_s;
-    let state = session.pd.safe_points.state(&session.keys, scope).await.map_err(in_header)?;
+    let state = session.safe_points().state(&session.keys, scope).await.map_err(in_header)?;
     let global_gc_barriers = request.include_global_gc_barriers.then(|| wire::GlobalGcBarriersInfo {
-        barriers: state.global_barriers.iter().map(|barrier| global(barrier, now_s)).collect(),
+        barriers: state
+            .global_barriers
+            .iter()
+            .map(|barrier| global_barrier_to_wire(barrier, now_s))
+            .collect(),
     });
-    let gc_state = Some(shown(scope, &state, !request.exclude_gc_barriers, now_s));
+    let gc_state = Some(state_to_wire(scope, &state, !request.exclude_gc_barriers, now_s));
     Ok(wire::GetGcStateResponse { header: None, gc_state, global_gc_barriers })
 }
 
-/// The safe points and barriers of all enabled keyspaces. First comes the state that most of them share. For those, only
-/// the ID is returned.
+/// The safe points and barriers of all enabled keyspaces. The unified state comes first. Keyspaces that use it are
+/// listed by their ID only.
 pub async fn get_all_keyspaces_gc_states(
     session: Arc<LeaderSession>,
     request: wire::GetAllKeyspacesGcStatesRequest,
 ) -> CallResult<wire::GetAllKeyspacesGcStatesResponse> {
     session.cluster()?;
     let now_s = session.gc_leader().now_s;
-    let safe_points = &session.pd.safe_points;
+    let safe_points = session.safe_points();
     let unified = safe_points.state(&session.keys, GcScope::Unified).await.map_err(in_header)?;
     let keyspaces = safe_points.keyspace_states(&session.keys).await.map_err(in_header)?;
     let with_barriers = !request.exclude_gc_barriers;
-    let mut gc_states = vec![shown(GcScope::Unified, &unified, with_barriers, now_s)];
+    let mut gc_states = vec![state_to_wire(GcScope::Unified, &unified, with_barriers, now_s)];
     gc_states.extend(keyspaces.into_iter().map(|(id, state)| match state {
-        Some(state) => shown(GcScope::Keyspace(id), &state, with_barriers, now_s),
-        None => wire::GcState { keyspace_scope: Some(scope_of(id)), ..Default::default() },
+        Some(state) => state_to_wire(GcScope::Keyspace(id), &state, with_barriers, now_s),
+        None => wire::GcState { keyspace_scope: Some(scope_to_wire(id)), ..Default::default() },
     }));
     let global_gc_barriers = match request.exclude_global_gc_barriers {
         true => Vec::new(),
-        false => unified.global_barriers.iter().map(|barrier| global(barrier, now_s)).collect(),
+        false => {
+            unified.global_barriers.iter().map(|barrier| global_barrier_to_wire(barrier, now_s)).collect()
+        }
     };
     Ok(wire::GetAllKeyspacesGcStatesResponse { header: None, gc_states, global_gc_barriers })
 }
@@ -55,10 +61,10 @@ pub async fn advance_txn_safe_point(
     session: Arc<LeaderSession>,
     request: wire::AdvanceTxnSafePointRequest,
 ) -> CallResult<wire::AdvanceTxnSafePointResponse> {
-    let scope = scope(&session, request.keyspace_scope, Asker::Collector).await?;
+    let scope = resolve_scope(&session, request.keyspace_scope, GcCaller::Collector).await?;
     let leader = session.gc_leader();
     let advance =
-        session.pd.safe_points.advance_txn(leader, scope, request.target).await.map_err(in_header)?;
+        session.safe_points().advance_txn(leader, scope, request.target).await.map_err(in_header)?;
     Ok(wire::AdvanceTxnSafePointResponse {
         header: None,
         old_txn_safe_point: advance.old,
@@ -72,10 +78,10 @@ pub async fn advance_gc_safe_point(
     session: Arc<LeaderSession>,
     request: wire::AdvanceGcSafePointRequest,
 ) -> CallResult<wire::AdvanceGcSafePointResponse> {
-    let scope = scope(&session, request.keyspace_scope, Asker::Collector).await?;
+    let scope = resolve_scope(&session, request.keyspace_scope, GcCaller::Collector).await?;
     let leader = session.gc_leader();
     let (old_gc_safe_point, new_gc_safe_point) =
-        session.pd.safe_points.advance_gc(leader, scope, request.target).await.map_err(in_header)?;
+        session.safe_points().advance_gc(leader, scope, request.target).await.map_err(in_header)?;
     Ok(wire::AdvanceGcSafePointResponse { header: None, old_gc_safe_point, new_gc_safe_point })
 }
 
@@ -83,19 +89,19 @@ pub async fn set_gc_barrier(
     session: Arc<LeaderSession>,
     request: wire::SetGcBarrierRequest,
 ) -> CallResult<wire::SetGcBarrierResponse> {
-    let scope = BarrierScope::One(scope(&session, request.keyspace_scope, Asker::Service).await?);
+    let scope = BarrierScope::One(resolve_scope(&session, request.keyspace_scope, GcCaller::Service).await?);
     let asked = BarrierRequest { id: request.barrier_id, ts: request.barrier_ts, ttl_s: request.ttl_seconds };
     let (barrier, now_s) = set(&session, scope, &asked).await?;
-    Ok(wire::SetGcBarrierResponse { header: None, new_barrier_info: Some(own(&barrier, now_s)) })
+    Ok(wire::SetGcBarrierResponse { header: None, new_barrier_info: Some(barrier_to_wire(&barrier, now_s)) })
 }
 
 pub async fn delete_gc_barrier(
     session: Arc<LeaderSession>,
     request: wire::DeleteGcBarrierRequest,
 ) -> CallResult<wire::DeleteGcBarrierResponse> {
-    let scope = BarrierScope::One(scope(&session, request.keyspace_scope, Asker::Service).await?);
+    let scope = BarrierScope::One(resolve_scope(&session, request.keyspace_scope, GcCaller::Service).await?);
     let (deleted, now_s) = delete(&session, scope, &request.barrier_id).await?;
-    let deleted_barrier_info = deleted.map(|barrier| own(&barrier, now_s));
+    let deleted_barrier_info = deleted.map(|barrier| barrier_to_wire(&barrier, now_s));
     Ok(wire::DeleteGcBarrierResponse { header: None, deleted_barrier_info })
 }
 
@@ -105,7 +111,10 @@ pub async fn set_global_gc_barrier(
 ) -> CallResult<wire::SetGlobalGcBarrierResponse> {
     let asked = BarrierRequest { id: request.barrier_id, ts: request.barrier_ts, ttl_s: request.ttl_seconds };
     let (barrier, now_s) = set(&session, BarrierScope::All, &asked).await?;
-    Ok(wire::SetGlobalGcBarrierResponse { header: None, new_barrier_info: Some(global(&barrier, now_s)) })
+    Ok(wire::SetGlobalGcBarrierResponse {
+        header: None,
+        new_barrier_info: Some(global_barrier_to_wire(&barrier, now_s)),
+    })
 }
 
 pub async fn delete_global_gc_barrier(
@@ -113,7 +122,7 @@ pub async fn delete_global_gc_barrier(
     request: wire::DeleteGlobalGcBarrierRequest,
 ) -> CallResult<wire::DeleteGlobalGcBarrierResponse> {
     let (deleted, now_s) = delete(&session, BarrierScope::All, &request.barrier_id).await?;
-    let deleted_barrier_info = deleted.map(|barrier| global(&barrier, now_s));
+    let deleted_barrier_info = deleted.map(|barrier| global_barrier_to_wire(&barrier, now_s));
     Ok(wire::DeleteGlobalGcBarrierResponse { header: None, deleted_barrier_info })
 }
 
@@ -128,8 +137,8 @@ pub async fn get_gc_safe_point_v2(
         Some(KeyspaceIdentity(identity)) => return Err(header::unknown_identity(identity)),
         None => 0,
     };
-    let scope = keyspace(&session, id, Asker::Service).await?;
-    let safe_point = session.pd.safe_points.gc_safe_point(&session.keys, scope).await?;
+    let scope = resolve_scope_v2(&session, id, GcCaller::Service).await?;
+    let safe_point = session.safe_points().gc_safe_point(&session.keys, scope).await?;
     Ok(wire::GetGcSafePointV2Response { header: None, safe_point })
 }
 
@@ -144,9 +153,9 @@ pub async fn update_gc_safe_point_v2(
         Some(KeyspaceIdentity(identity)) => return Err(header::unknown_identity(identity)),
         None => 0,
     };
-    let scope = keyspace(&session, id, Asker::Collector).await?;
+    let scope = resolve_scope_v2(&session, id, GcCaller::Collector).await?;
     let leader = session.gc_leader();
-    let new_safe_point = session.pd.safe_points.collect(leader, scope, request.safe_point).await?;
+    let new_safe_point = session.safe_points().collect(leader, scope, request.safe_point).await?;
     Ok(wire::UpdateGcSafePointV2Response { header: None, new_safe_point })
 }
 
@@ -161,11 +170,11 @@ pub async fn update_service_safe_point_v2(
         Some(KeyspaceIdentity(identity)) => return Err(header::unknown_identity(identity)),
         None => 0,
     };
-    let scope = keyspace(&session, id, Asker::Service).await?;
+    let scope = resolve_scope_v2(&session, id, GcCaller::Service).await?;
     let asked =
         BarrierRequest { id: service_id(request.service_id)?, ts: request.safe_point, ttl_s: request.ttl };
     let leader = session.gc_leader();
-    let smallest = session.pd.safe_points.update_service(leader, scope, &asked).await?;
+    let smallest = session.safe_points().update_service(leader, scope, &asked).await?;
     Ok(wire::UpdateServiceSafePointV2Response {
         header: None,
         service_id: smallest.service_id.into(),
@@ -181,13 +190,13 @@ pub async fn get_all_gc_safe_point_v2(
 ) -> CallResult<wire::GetAllGcSafePointV2Response> {
     use wire::gc_safe_point_v2::Keyspace::KeyspaceId;
     session.cluster()?;
-    let keyspaces = session.pd.safe_points.keyspace_states(&session.keys).await?;
+    let keyspaces = session.safe_points().keyspace_states(&session.keys).await?;
     let safe_point = |(id, state): (u32, Option<GcState>)| {
         let gc_safe_point = state?.gc_safe_point;
         Some(wire::GcSafePointV2 { gc_safe_point, keyspace: Some(KeyspaceId(id)) })
     };
     let gc_safe_points = keyspaces.into_iter().filter_map(safe_point).collect();
-    let revision = i64::try_from(session.pd.kv.revision().0).unwrap_or(i64::MAX);
+    let revision = i64::try_from(session.kv().revision().0).unwrap_or(i64::MAX);
     Ok(wire::GetAllGcSafePointV2Response { header: None, gc_safe_points, revision })
 }
 
@@ -198,7 +207,7 @@ async fn set(
 ) -> CallResult<(GcBarrier, i64)> {
     session.cluster()?;
     let leader = session.gc_leader();
-    let barrier = session.pd.safe_points.set_barrier(leader, scope, asked).await.map_err(in_header)?;
+    let barrier = session.safe_points().set_barrier(leader, scope, asked).await.map_err(in_header)?;
     Ok((barrier, leader.now_s))
 }
 
@@ -209,16 +218,15 @@ async fn delete(
 ) -> CallResult<(Option<GcBarrier>, i64)> {
     session.cluster()?;
     let leader = session.gc_leader();
-    let deleted =
-        session.pd.safe_points.delete_barrier(leader, scope, barrier_id).await.map_err(in_header)?;
+    let deleted = session.safe_points().delete_barrier(leader, scope, barrier_id).await.map_err(in_header)?;
     Ok((deleted, leader.now_s))
 }
 
 /// The scope that a request names. Clients without a keyspace name none.
-async fn scope(
+async fn resolve_scope(
     session: &LeaderSession,
     asked: Option<wire::KeyspaceScope>,
-    asker: Asker,
+    caller: GcCaller,
 ) -> CallResult<GcScope> {
     session.cluster()?;
     let id = match asked.map(|scope| scope.keyspace) {
@@ -228,13 +236,13 @@ async fn scope(
         // Older clients omit a keyspace ID of 0.
         Some(None) => 0,
     };
-    session.pd.safe_points.scope(&session.keys, id, asker).await.map_err(in_header)
+    session.safe_points().scope(&session.keys, id, caller).await.map_err(in_header)
 }
 
 /// The scope of a keyspace, for the older calls.
-async fn keyspace(session: &LeaderSession, id: u32, asker: Asker) -> CallResult<GcScope> {
+async fn resolve_scope_v2(session: &LeaderSession, id: u32, caller: GcCaller) -> CallResult<GcScope> {
     session.cluster()?;
-    Ok(session.pd.safe_points.scope(&session.keys, id, asker).await?)
+    Ok(session.safe_points().scope(&session.keys, id, caller).await?)
 }
 
 /// Puts an error of the request into the header.
@@ -245,27 +253,27 @@ fn in_header(error: GcError) -> CallRefusal {
     }
 }
 
-fn shown(scope: GcScope, state: &GcState, with_barriers: bool, now_s: i64) -> wire::GcState {
+fn state_to_wire(scope: GcScope, state: &GcState, with_barriers: bool, now_s: i64) -> wire::GcState {
     let barriers = if with_barriers { state.barriers.as_slice() } else { &[] };
     wire::GcState {
-        keyspace_scope: Some(scope_of(scope.keyspace_id())),
+        keyspace_scope: Some(scope_to_wire(scope.keyspace_id())),
         is_keyspace_level_gc: scope != GcScope::Unified,
         txn_safe_point: state.txn_safe_point,
         gc_safe_point: state.gc_safe_point,
-        gc_barriers: barriers.iter().map(|barrier| own(barrier, now_s)).collect(),
+        gc_barriers: barriers.iter().map(|barrier| barrier_to_wire(barrier, now_s)).collect(),
     }
 }
 
-fn scope_of(keyspace_id: u32) -> wire::KeyspaceScope {
+fn scope_to_wire(keyspace_id: u32) -> wire::KeyspaceScope {
     wire::KeyspaceScope { keyspace: Some(Keyspace::KeyspaceId(keyspace_id)) }
 }
 
-fn own(barrier: &GcBarrier, now_s: i64) -> wire::GcBarrierInfo {
+fn barrier_to_wire(barrier: &GcBarrier, now_s: i64) -> wire::GcBarrierInfo {
     let (barrier_id, barrier_ts) = (barrier.id.clone(), barrier.ts);
     wire::GcBarrierInfo { barrier_id, barrier_ts, ttl_seconds: barrier.ttl_s(now_s) }
 }
 
-fn global(barrier: &GcBarrier, now_s: i64) -> wire::GlobalGcBarrierInfo {
+fn global_barrier_to_wire(barrier: &GcBarrier, now_s: i64) -> wire::GlobalGcBarrierInfo {
     let (barrier_id, barrier_ts) = (barrier.id.clone(), barrier.ts);
     wire::GlobalGcBarrierInfo { barrier_id, barrier_ts, ttl_seconds: barrier.ttl_s(now_s) }
 }

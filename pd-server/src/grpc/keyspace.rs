@@ -67,7 +67,7 @@ async fn watch(
 ) -> Result<Response<BoxStream<wire::WatchKeyspacesResponse>>, Status> {
     session.check_cluster_id(request.cluster_id())?;
     // The list can be newer than this revision. The watch then repeats changes that the list already has.
-    let seen = session.pd.kv.revision();
+    let seen = session.kv().revision();
     let found = session.keyspaces().list(0, KEYSPACES_MAX).await.map_err(CallRefusal::from);
     let found = session.confirm(found).await?.into_inner()?;
     let keyspaces = found.into_iter().map(wire::KeyspaceMeta::from).collect();

@@ -18,7 +18,7 @@ pub async fn get_gc_safe_point(
     _: wire::GetGcSafePointRequest,
 ) -> Result<wire::GetGcSafePointResponse, CallRefusal> {
     session.cluster()?;
-    let safe_point = session.pd.safe_points.gc_safe_point(&session.keys, GcScope::Unified).await?;
+    let safe_point = session.safe_points().gc_safe_point(&session.keys, GcScope::Unified).await?;
     Ok(wire::GetGcSafePointResponse { header: None, safe_point })
 }
 
@@ -29,7 +29,7 @@ pub async fn update_gc_safe_point(
 ) -> Result<wire::UpdateGcSafePointResponse, CallRefusal> {
     session.cluster()?;
     let leader = session.gc_leader();
-    let new_safe_point = session.pd.safe_points.collect(leader, GcScope::Unified, request.safe_point).await?;
+    let new_safe_point = session.safe_points().collect(leader, GcScope::Unified, request.safe_point).await?;
     Ok(wire::UpdateGcSafePointResponse { header: None, new_safe_point })
 }
 
@@ -42,7 +42,7 @@ pub async fn update_service_gc_safe_point(
     let request =
         BarrierRequest { id: service_id(request.service_id)?, ts: request.safe_point, ttl_s: request.ttl };
     let leader = session.gc_leader();
-    let smallest = session.pd.safe_points.update_service(leader, GcScope::Unified, &request).await?;
+    let smallest = session.safe_points().update_service(leader, GcScope::Unified, &request).await?;
     Ok(wire::UpdateServiceGcSafePointResponse {
         header: None,
         service_id: smallest.service_id.into(),

@@ -95,7 +95,7 @@ async fn grant(
         for piece in &mut pieces {
             piece.peers.truncate(region.peers.len());
             while piece.peers.len() < region.peers.len() {
-                piece.peers.push(PeerId(session.pd.ids.alloc(session.term, 1).await?));
+                piece.peers.push(PeerId(session.ids().alloc(session.term, 1).await?));
             }
         }
     }

@@ -14,7 +14,7 @@ pub async fn get_min_ts(
     session: Arc<LeaderSession>,
     _: wire::GetMinTsRequest,
 ) -> CallResult<wire::GetMinTsResponse> {
-    let reply = session.pd.tso.request(1).await.map_err(|error| failure(&error))?;
+    let reply = session.tso().request(1).await.map_err(|error| failure(&error))?;
     Ok(wire::GetMinTsResponse { header: None, timestamp: Some(wire_timestamp(&reply)) })
 }
 
@@ -22,7 +22,7 @@ pub async fn get_external_timestamp(
     session: Arc<LeaderSession>,
     _: wire::GetExternalTimestampRequest,
 ) -> CallResult<wire::GetExternalTimestampResponse> {
-    let timestamp = tso::external(&session.pd.kv, &session.keys).await?;
+    let timestamp = tso::external(session.kv(), &session.keys).await?;
     Ok(wire::GetExternalTimestampResponse { header: None, timestamp })
 }
 
@@ -31,8 +31,8 @@ pub async fn set_external_timestamp(
     request: wire::SetExternalTimestampRequest,
 ) -> CallResult<wire::SetExternalTimestampResponse> {
     session.cluster().map_err(|error| CallRefusal::Header(ErrorType::InvalidValue, error.to_string()))?;
-    let newest = session.pd.tso.request(1).await.map_err(|error| failure(&error))?.timestamp.composed();
-    tso::set_external(&session.pd.kv, &session.keys, session.term, request.timestamp, newest).await?;
+    let newest = session.tso().request(1).await.map_err(|error| failure(&error))?.timestamp.composed();
+    tso::set_external(session.kv(), &session.keys, session.term, request.timestamp, newest).await?;
     Ok(wire::SetExternalTimestampResponse::default())
 }
 

@@ -75,7 +75,7 @@ fn answers<M: TsoMessages>(
     });
     let asking = TsoStream::<_, M> {
         requests: PollOnWake::new(requests),
-        tso: session.pd.tso.clone(),
+        tso: session.tso().clone(),
         session,
         taken: BootTime::now(),
         counts: Vec::new(),

@@ -47,8 +47,8 @@ async fn find_group(
     request: wire::FindGroupByKeyspaceIdRequest,
 ) -> Result<Response<wire::FindGroupByKeyspaceIdResponse>, Status> {
     check(&session, request.header.as_ref())?;
-    let leader = session.pd.members.own().id;
-    let members = session.pd.members.list();
+    let leader = session.members().own().id;
+    let members = session.members().list();
     let members = members.iter().filter_map(|member| {
         let address = member.client_urls.first()?.clone();
         Some(wire::KeyspaceGroupMember { address, is_primary: member.id == leader })
@@ -66,7 +66,7 @@ async fn get_min_ts(
     request: wire::GetMinTsRequest,
 ) -> Result<Response<wire::GetMinTsResponse>, Status> {
     check(&session, request.header.as_ref())?;
-    let reply = session.pd.tso.request(1).await.map_err(|error| failure(&error))?;
+    let reply = session.tso().request(1).await.map_err(|error| failure(&error))?;
     Ok(Response::new(wire::GetMinTsResponse {
         header: Some(answer_header(session.cluster_id)),
         timestamp: Some(wire_timestamp(&reply)),

@@ -39,7 +39,7 @@ pub fn open<A: WatchAnswer>(
 ) -> Result<Response<BoxStream<A>>, Status> {
     let place = place(&Call::current(), &range)?;
     let memory = AnswerMemory::default();
-    let state = match session.pd.kv.watch(range, from) {
+    let state = match session.kv().watch(range, from) {
         Ok(watch) => {
             let reader = EventReader::new(Call::current(), memory.clone());
             let watch = watch.with_prev_kv(prev_kv);
@@ -148,7 +148,7 @@ impl EventReader {
         if self.call.caller().is_some_and(Caller::is_outdated) {
             return Err(Status::unavailable("users or tokens have changed: open the watch again"));
         }
-        let batch = watch.look(memory.bytes()).await;
+        let batch = watch.read_batch(memory.bytes()).await;
         let with_memory = |batch: WatchBatch| {
             let bytes = batch.events.iter().map(Event::bytes).sum();
             (batch, memory.shrink_to(bytes))

@@ -36,7 +36,7 @@ fn address(client_urls: &[String]) -> String {
 }
 
 /// Collects the current state.
-pub async fn look(monitor: &HealthMonitor) -> MemberPart {
+pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
     let pd = &monitor.pd;
     let state = pd.leadership.state();
     let has_leader = has_leader(pd);
@@ -61,7 +61,8 @@ pub async fn look(monitor: &HealthMonitor) -> MemberPart {
     let counters = pd.tso.counters();
     let newest_ms = counters.physical_ms.load(Relaxed).max(counters.first_ms.load(Relaxed));
     let directory = pd.members.directory();
-    let identities = directory.met().into_values().map(|met| met.identity).chain([directory.identity()]);
+    let identities =
+        directory.handshakes().into_values().map(|met| met.identity).chain([directory.identity()]);
     let security = identities.map(|it| {
         let security = MemberSecurity::new(it.allows_plain_text, &it.tls_problem);
         (it.name, security.with_open_access(it.open_access))

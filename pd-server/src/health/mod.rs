@@ -142,7 +142,8 @@ impl HealthMonitor {
             }
         };
         let muted = self.mutes();
-        let ((cluster, planner_stuck_ms), member, muted) = tokio::join!(cluster, member::look(self), muted);
+        let ((cluster, planner_stuck_ms), member, muted) =
+            tokio::join!(cluster, member::collect(self), muted);
         mutes::apply(
             status::health_status(cluster.as_ref(), &MemberPart { planner_stuck_ms, ..member }),
             &muted,

@@ -41,9 +41,9 @@ async fn reset_ts(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpRe
     let forced = input.get("force-use-larger").map_or(Some(false), Value::as_bool);
     let forced = forced.ok_or_else(|| json::bad_request("invalid force-use-larger value"))?;
     let session = leading(&sessions).await?;
-    let gap_max = session.pd.online.now().pd_server.max_gap_reset_ts.0;
+    let gap_max = session.online().now().pd_server.max_gap_reset_ts.0;
     let reset = TimestampReset { target: Timestamp::of_composed(ts), gap_max, forced };
-    match session.pd.tso.reset(&session.pd.kv, &session.keys, session.term, reset).await {
+    match session.tso().reset(session.kv(), &session.keys, session.term, reset).await {
         Ok(()) => Ok(json::ok(&"Reset ts successfully.")),
         Err(ResetError::Kv(error)) => Err(not_written(&error, &error.to_string())),
         Err(ResetError::Tso(error)) => Err(json::error(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())),

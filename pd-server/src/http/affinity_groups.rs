@@ -138,7 +138,7 @@ async fn create(
     if query.has("delete") {
         let DeleteBody { ids, force } = read(&body).map_err(malformed)?;
         let (ids, force) = (ids.unwrap_or_default(), force.unwrap_or_default());
-        let deleted = json::newer(StatusCode::OK, &DeletedView { deleted: &ids });
+        let deleted = json::v2_style(StatusCode::OK, &DeletedView { deleted: &ids });
         change(&sessions, author, move |set, _| set.delete_groups(&ids, force)).await?;
         return Ok(deleted);
     }
@@ -191,20 +191,20 @@ async fn delete(
 ) -> HttpResult {
     let force = boolean(&query, "force").map_err(malformed)?;
     change(&sessions, author, move |set, _| set.delete_groups(std::slice::from_ref(&id), force)).await?;
-    Ok(json::newer(StatusCode::OK, &"Affinity group deleted successfully."))
+    Ok(json::v2_style(StatusCode::OK, &"Affinity group deleted successfully."))
 }
 
 async fn several(sessions: &LeaderSessions, cluster: &Cluster, ids: Option<&BTreeSet<String>>) -> HttpResult {
     let states = cluster.affinity_groups(ids).await.map_err(|_| not_leader(sessions))?;
     let affinity_groups = states.into_iter().map(|state| (state.group.id.clone(), state.into())).collect();
-    Ok(json::newer(StatusCode::OK, &AffinityGroupsView { affinity_groups }))
+    Ok(json::v2_style(StatusCode::OK, &AffinityGroupsView { affinity_groups }))
 }
 
 async fn single(sessions: &LeaderSessions, cluster: &Cluster, id: &str) -> HttpResult {
     let ids = BTreeSet::from([id.to_owned()]);
     let states = cluster.affinity_groups(Some(&ids)).await.map_err(|_| not_leader(sessions))?;
     match states.into_iter().next() {
-        Some(state) => Ok(json::newer(StatusCode::OK, &AffinityGroupView::from(state))),
+        Some(state) => Ok(json::v2_style(StatusCode::OK, &AffinityGroupView::from(state))),
         None => Err(wrong(&AffinityError::NotFound(id.to_owned()))),
     }
 }
@@ -233,11 +233,11 @@ fn wrong(error: &AffinityError) -> Response<Body> {
         AffinityError::Exists(_) => StatusCode::CONFLICT,
         AffinityError::NotFound(_) | AffinityError::NoRange(_) => StatusCode::NOT_FOUND,
     };
-    json::newer(status, &error.to_string())
+    json::v2_style(status, &error.to_string())
 }
 
 fn malformed(text: String) -> Response<Body> {
-    json::newer(StatusCode::BAD_REQUEST, &text)
+    json::v2_style(StatusCode::BAD_REQUEST, &text)
 }
 
 fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {

@@ -239,7 +239,7 @@ pub(super) fn log_level(config: &Config) -> LogLevel {
 /// Shows a part of the shared configuration, from the leader.
 async fn show<T: Serialize>(sessions: &LeaderSessions, part: impl FnOnce(&Settings) -> T) -> HttpResult {
     let Ok(session) = sessions.serve().await else { return Err(not_leader(sessions)) };
-    let shown = part(&session.pd.online.now());
+    let shown = part(&session.online().now());
     let shown = session.confirm(shown).await.map_err(|_| not_leader(sessions))?;
     Ok(json::ok(&shown.into_inner()))
 }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::path::Path;
 use super::{AppRoutes, HttpResult, bootstrapped, json, not_written, query};
 use crate::cluster::LeaderSessions;
-use crate::gc::{Asker, BarrierScope, GcError, GcScope, ServiceSafePoint};
+use crate::gc::{BarrierScope, GcCaller, GcError, GcScope, ServiceSafePoint};
 use crate::keyspaces::KeyspaceError;
 
 pub fn routes() -> AppRoutes {
@@ -36,7 +36,7 @@ async fn safe_points(State(sessions): State<LeaderSessions>) -> HttpResult {
     let (session, _) = bootstrapped(&sessions).await?;
     let leader = session.gc_leader();
     let scope = GcScope::Unified;
-    let state = session.pd.safe_points.state(&session.keys, scope).await.map_err(json::failed)?;
+    let state = session.safe_points().state(&session.keys, scope).await.map_err(json::failed)?;
     let mut barriers = state.barriers.clone();
     barriers.push(state.worker());
     barriers.sort_by_key(|barrier| barrier.ts);
@@ -53,7 +53,7 @@ async fn remove(State(sessions): State<LeaderSessions>, Path(service_id): Path<S
     let (session, _) = bootstrapped(&sessions).await?;
     let leader = session.gc_leader();
     let scope = BarrierScope::One(GcScope::Unified);
-    let removed = session.pd.safe_points.delete_barrier(leader, scope, &service_id).await;
+    let removed = session.safe_points().delete_barrier(leader, scope, &service_id).await;
     removed.map_err(|error| match &error {
         GcError::State(state) => not_written(state, &error.to_string()),
         GcError::ReservedId => json::bad_request(error.to_string()),
@@ -71,7 +71,7 @@ struct KeyspaceSafePointView {
 /// The GC safe point of a keyspace.
 async fn of_keyspace(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> HttpResult {
     let Some(keyspace_id) = query::id(&id).ok().and_then(|id| u32::try_from(id).ok()) else {
-        return Err(json::newer(StatusCode::BAD_REQUEST, &format!("invalid keyspace ID: {id}")));
+        return Err(json::v2_style(StatusCode::BAD_REQUEST, &format!("invalid keyspace ID: {id}")));
     };
     let (session, _) = bootstrapped(&sessions).await?;
     let failed = |error: GcError| {
@@ -79,10 +79,10 @@ async fn of_keyspace(State(sessions): State<LeaderSessions>, Path(id): Path<Stri
             GcError::Keyspace(KeyspaceError::NotFound) => StatusCode::NOT_FOUND,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        json::newer(status, &error.to_string())
+        json::v2_style(status, &error.to_string())
     };
-    let safe_points = &session.pd.safe_points;
-    let scope = safe_points.scope(&session.keys, keyspace_id, Asker::Service).await.map_err(failed)?;
+    let safe_points = session.safe_points();
+    let scope = safe_points.scope(&session.keys, keyspace_id, GcCaller::Service).await.map_err(failed)?;
     let safe_point = safe_points.gc_safe_point(&session.keys, scope).await.map_err(failed)?;
-    Ok(json::newer(StatusCode::OK, &KeyspaceSafePointView { keyspace_id, safe_point }))
+    Ok(json::v2_style(StatusCode::OK, &KeyspaceSafePointView { keyspace_id, safe_point }))
 }

@@ -11,7 +11,7 @@ use serde_json::ser::{PrettyFormatter, Serializer};
 use super::json_body::Malformed;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json; charset=UTF-8");
-const NEWER_JSON: HeaderValue = HeaderValue::from_static("application/json; charset=utf-8");
+const V2_STYLE_JSON: HeaderValue = HeaderValue::from_static("application/json; charset=utf-8");
 /// The content type of plain text.
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=UTF-8");
 /// The content type of Region lists, as in tikv/pd.
@@ -75,11 +75,11 @@ pub fn answer<T: Serialize>(status: StatusCode, value: &T) -> Response<Body> {
 }
 
 /// The form of tikv/pd's newer routes: an indent of four spaces, and no newline at the end.
-pub fn newer<T: Serialize>(status: StatusCode, value: &T) -> Response<Body> {
+pub fn v2_style<T: Serialize>(status: StatusCode, value: &T) -> Response<Body> {
     let mut text = Vec::new();
     let mut writer = Serializer::with_formatter(&mut text, PrettyFormatter::with_indent(b"    "));
     match value.serialize(&mut writer) {
-        Ok(()) => with_type(status, NEWER_JSON, Body::from(text)),
+        Ok(()) => with_type(status, V2_STYLE_JSON, Body::from(text)),
         Err(error) => not_encoded(&error),
     }
 }

@@ -82,7 +82,7 @@ async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResul
     let mut found =
         session.keyspaces().list(start, limit + 1).await.map_err(|error| refused(&sessions, &error))?;
     let next = if found.len() > limit { found.pop() } else { None };
-    Ok(json::newer(
+    Ok(json::v2_style(
         StatusCode::OK,
         &Page {
             keyspaces: found.into_iter().map(KeyspaceView::from).collect(),
@@ -148,9 +148,9 @@ async fn created(sessions: &LeaderSessions, id: Option<u32>, body: CreateBody) -
         Err(KeyspaceCreationError::Keyspace(error)) => Err(refused(sessions, &error)),
         Err(KeyspaceCreationError::Call(CallError::Over)) => Err(not_leader(sessions)),
         Err(error @ (KeyspaceCreationError::Halted | KeyspaceCreationError::Recovering)) => {
-            Err(json::newer(StatusCode::CONFLICT, &error.to_string()))
+            Err(json::v2_style(StatusCode::CONFLICT, &error.to_string()))
         }
-        Err(error) => Err(json::newer(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string())),
+        Err(error) => Err(json::v2_style(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string())),
     }
 }
 
@@ -198,12 +198,12 @@ async fn move_to(
 }
 
 fn wrong(text: String) -> Response<Body> {
-    json::newer(StatusCode::BAD_REQUEST, &text)
+    json::v2_style(StatusCode::BAD_REQUEST, &text)
 }
 
 fn shown(sessions: &LeaderSessions, keyspace: Result<Keyspace, KeyspaceError>) -> Response<Body> {
     match keyspace {
-        Ok(keyspace) => json::newer(StatusCode::OK, &KeyspaceView::from(keyspace)),
+        Ok(keyspace) => json::v2_style(StatusCode::OK, &KeyspaceView::from(keyspace)),
         Err(error) => refused(sessions, &error),
     }
 }
@@ -229,5 +229,5 @@ fn refused(sessions: &LeaderSessions, error: &KeyspaceError) -> Response<Body> {
         | KeyspaceError::TooMany
         | KeyspaceError::NoIds => StatusCode::BAD_REQUEST,
     };
-    json::newer(status, &error.to_string())
+    json::v2_style(status, &error.to_string())
 }

@@ -54,7 +54,7 @@ struct Conflict {
 async fn running(State(sessions): State<LeaderSessions>) -> HttpResult {
     let session = sessions.serve().await.map_err(|_| not_leader(&sessions))?;
     match running_task(&session).await? {
-        Some(task) => Ok(json::newer(StatusCode::OK, &[task])),
+        Some(task) => Ok(json::v2_style(StatusCode::OK, &[task])),
         None => Err(none()),
     }
 }
@@ -62,7 +62,7 @@ async fn running(State(sessions): State<LeaderSessions>) -> HttpResult {
 async fn of_type(State(sessions): State<LeaderSessions>, Path(kind): Path<String>) -> HttpResult {
     let session = sessions.serve().await.map_err(|_| not_leader(&sessions))?;
     match running_task(&session).await?.filter(|task| task.kind == kind) {
-        Some(task) => Ok(json::newer(StatusCode::OK, &task)),
+        Some(task) => Ok(json::v2_style(StatusCode::OK, &task)),
         None => Err(none()),
     }
 }
@@ -96,7 +96,7 @@ async fn start(
     let stored = serde_json::to_string(&task).map_err(json::failed)?;
     let txn = Txn::of(vec![Op::put(lock.clone(), task.lock()), Op::put(record, stored)]);
     if write(&session, txn.when(Compare::absent(lock))).await? {
-        return Ok(json::newer(StatusCode::OK, &format!("Maintenance task {} started.", task.lock())));
+        return Ok(json::v2_style(StatusCode::OK, &format!("Maintenance task {} started.", task.lock())));
     }
     conflict(&session).await
 }
@@ -107,7 +107,7 @@ async fn end(State(sessions): State<LeaderSessions>, Path((kind, id)): Path<(Str
     let name = format!("{kind}/{id}");
     let txn = Txn::of(vec![Op::delete(lock.clone()), Op::delete(record)]);
     if write(&session, txn.when(Compare::unchanged(lock, Some(name.clone().into())))).await? {
-        return Ok(json::newer(StatusCode::OK, &format!("Maintenance task {name} ended.")));
+        return Ok(json::v2_style(StatusCode::OK, &format!("Maintenance task {name} ended.")));
     }
     conflict(&session).await
 }
@@ -118,7 +118,7 @@ fn keys_of(keys: &Keys, kind: &str) -> (Bytes, Bytes) {
 }
 
 async fn write(session: &LeaderSession, txn: Txn) -> Result<bool, Response<Body>> {
-    let written = session.pd.kv.txn(session.term, txn).await;
+    let written = session.kv().txn(session.term, txn).await;
     Ok(written.map_err(|error| not_written(&error, &error.to_string()))?.succeeded)
 }
 
@@ -127,7 +127,7 @@ async fn conflict(session: &LeaderSession) -> HttpResult {
     match running_task(session).await? {
         Some(existing_task) => {
             let error = "another maintenance task is running";
-            Err(json::newer(StatusCode::CONFLICT, &Conflict { error, existing_task }))
+            Err(json::v2_style(StatusCode::CONFLICT, &Conflict { error, existing_task }))
         }
         None => Err(none()),
     }
@@ -142,13 +142,13 @@ async fn running_task(session: &LeaderSession) -> Result<Option<Task>, Response<
         let record = kv.get(&keys.maintenance_task(kind))?;
         Ok(record.and_then(|record| serde_json::from_slice(&record.value).ok()))
     };
-    session.pd.kv.off_thread(read).await.map_err(json::failed)
+    session.kv().off_thread(read).await.map_err(json::failed)
 }
 
 fn none() -> Response<Body> {
-    json::newer(StatusCode::NOT_FOUND, &"No maintenance task is running")
+    json::v2_style(StatusCode::NOT_FOUND, &"No maintenance task is running")
 }
 
 fn wrong(text: &str) -> Response<Body> {
-    json::newer(StatusCode::BAD_REQUEST, &text)
+    json::v2_style(StatusCode::BAD_REQUEST, &text)
 }

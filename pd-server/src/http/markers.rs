@@ -31,7 +31,7 @@ pub async fn is_snapshot_recovering(session: &LeaderSession) -> Result<bool, KvE
 }
 
 async fn is_set(session: &LeaderSession, key: Bytes) -> Result<bool, KvError> {
-    session.pd.kv.off_thread(move |kv| Ok(kv.get(&key)?.is_some())).await
+    session.kv().off_thread(move |kv| Ok(kv.get(&key)?.is_some())).await
 }
 
 #[derive(Serialize)]
@@ -56,7 +56,7 @@ async fn clear(State(sessions): State<LeaderSessions>, Path(name): Path<String>)
 async fn change(sessions: &LeaderSessions, name: &str, op: impl FnOnce(Bytes) -> Op) -> HttpResult {
     let session = leading(sessions).await?;
     let key = key(&session.keys, name).ok_or_else(not_found)?;
-    let written = session.pd.kv.txn(session.term, Txn::of(vec![op(key)])).await;
+    let written = session.kv().txn(session.term, Txn::of(vec![op(key)])).await;
     written.map_err(|error| not_written(&error, &error.to_string()))?;
     Ok(json::text(""))
 }

@@ -160,7 +160,7 @@ pub fn accept_double_slashes(router: Router) -> Router {
 async fn unknown(request: Request) -> Response<Body> {
     // TiDB asks for the separate services of tikv/pd. This is the answer of a tikv/pd that runs without them.
     if request.uri().path().starts_with("/pd/api/v2/ms/") {
-        return json::newer(StatusCode::NOT_FOUND, &"not support microservice");
+        return json::v2_style(StatusCode::NOT_FOUND, &"not support microservice");
     }
     if !request.uri().path().starts_with("/pd/api/v2/") {
         return not_found();

@@ -32,14 +32,14 @@ async fn groups(State(sessions): State<LeaderSessions>, query: Query) -> HttpRes
     let groups = session.resource_groups.list(keyspace_id).await.map_err(refused)?;
     let with_stats = query.flag("with_stats").map_err(wrong)?;
     let shown: Vec<GroupJson> = groups.into_iter().map(|group| GroupJson::of(group, with_stats)).collect();
-    Ok(json::newer(StatusCode::OK, &shown))
+    Ok(json::v2_style(StatusCode::OK, &shown))
 }
 
 async fn group(State(sessions): State<LeaderSessions>, Path(name): Path<String>, query: Query) -> HttpResult {
     let session = sessions.serve().await.map_err(|_| not_leader(&sessions))?;
     let id = GroupId { keyspace_id: keyspace_id(&session, &query).await?, name };
     let group = session.resource_groups.get(&id).await.map_err(refused)?;
-    Ok(json::newer(StatusCode::OK, &GroupJson::of(group, query.flag("with_stats").map_err(wrong)?)))
+    Ok(json::v2_style(StatusCode::OK, &GroupJson::of(group, query.flag("with_stats").map_err(wrong)?)))
 }
 
 async fn add(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
@@ -70,7 +70,7 @@ async fn delete(
 async fn controller(State(sessions): State<LeaderSessions>) -> HttpResult {
     let session = sessions.serve().await.map_err(|_| not_leader(&sessions))?;
     let controller = session.resource_groups.controller().await.map_err(refused)?;
-    Ok(json::newer(StatusCode::OK, &controller))
+    Ok(json::v2_style(StatusCode::OK, &controller))
 }
 
 async fn change_controller(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
@@ -96,7 +96,7 @@ pub async fn keyspace_named(session: &LeaderSession, name: &str) -> Result<u32, 
         return Ok(NO_KEYSPACE_ID);
     }
     let (keys, name) = (session.keys.clone(), name.to_owned());
-    let found = session.pd.kv.off_thread(move |kv| Ok(keyspaces::by_name(kv, &keys, &name))).await;
+    let found = session.kv().off_thread(move |kv| Ok(keyspaces::by_name(kv, &keys, &name))).await;
     let keyspace = found.map_err(|error| refused(error.into()))?;
     keyspace.map(|keyspace| keyspace.id).map_err(|error| refused(error.into()))
 }

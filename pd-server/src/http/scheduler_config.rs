@@ -56,7 +56,7 @@ async fn views(
 ) -> Result<Vec<(SchedulerName, String, Value)>, Response<Body>> {
     let evicted = cluster.plan(|planner, _| planner.evicted_stores().collect::<Vec<_>>()).await;
     let evicted = evicted.map_err(|_| not_leader(sessions))?;
-    let settings = session.pd.online.now();
+    let settings = session.online().now();
     let entries = &settings.schedule.schedulers_v2;
     let mut all = Vec::new();
     for scheduler in settings.planner_config().schedulers {
@@ -156,6 +156,6 @@ async fn apply(
 
 /// The scheduler with this name, if it is enabled.
 fn present(session: &LeaderSession, name: &str) -> Option<SchedulerName> {
-    let here = session.pd.online.now().planner_config().schedulers;
+    let here = session.online().now().planner_config().schedulers;
     SchedulerName::of_name(name).filter(|scheduler| here.contains(scheduler))
 }

@@ -53,7 +53,7 @@ async fn limit_of(sessions: &LeaderSessions, keyspace: &str) -> HttpResult {
     let session = sessions.serve().await.map_err(|_| not_leader(sessions))?;
     let keyspace_id = keyspace_named(&session, keyspace).await?;
     let service_limit = session.resource_groups.service_limit(keyspace_id);
-    Ok(json::newer(StatusCode::OK, &ServiceLimitJson { service_limit }))
+    Ok(json::v2_style(StatusCode::OK, &ServiceLimitJson { service_limit }))
 }
 
 async fn change(sessions: &LeaderSessions, keyspace: &str, body: &[u8]) -> HttpResult {

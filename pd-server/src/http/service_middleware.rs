@@ -13,7 +13,7 @@ use super::{AppRoutes, HttpResult, json, json_body, leading, not_written};
 use crate::cluster::LeaderSessions;
 use crate::config::Flag;
 use crate::limits::CallLimit;
-use crate::service_middleware::{Limited, MiddlewareConfig, MiddlewareError, ServiceMiddleware};
+use crate::service_middleware::{LimitTarget, MiddlewareConfig, MiddlewareError, ServiceMiddleware};
 
 pub fn routes() -> AppRoutes {
     Router::new()
@@ -86,10 +86,10 @@ async fn limit_route(
         other => return Err(json::bad_request(format!("type: {other:?} is none of path and label"))),
     };
     let method = if method.is_empty() { "GET" } else { method };
-    let limited = Limited::route(method, path).ok_or_else(|| {
+    let target = LimitTarget::route(method, path).ok_or_else(|| {
         json::bad_request(format!("path: {method} {path} is no route that can have a limit"))
     })?;
-    limit(&middleware, &sessions, limited, &asked, "Rate limiter is updated.").await
+    limit(&middleware, &sessions, target, &asked, "Rate limiter is updated.").await
 }
 
 async fn limit_call(
@@ -98,9 +98,9 @@ async fn limit_call(
     body: Bytes,
 ) -> HttpResult {
     let asked = read(&body).map_err(json::bad_request)?;
-    let limited = Limited::call(&asked.label)
+    let target = LimitTarget::call(&asked.label)
         .ok_or_else(|| json::bad_request(format!("label: there is no gRPC call {:?}", asked.label)))?;
-    limit(&middleware, &sessions, limited, &asked, "gRPC limiter is updated.").await
+    limit(&middleware, &sessions, target, &asked, "gRPC limiter is updated.").await
 }
 
 /// Reads a change of a limit, and checks its numbers.
@@ -116,13 +116,13 @@ fn read(body: &[u8]) -> Result<LimitChange, String> {
 async fn limit(
     middleware: &ServiceMiddleware,
     sessions: &LeaderSessions,
-    limited: Limited,
+    target: LimitTarget,
     asked: &LimitChange,
     done: &'static str,
 ) -> HttpResult {
     let (qps, concurrency) = (asked.qps, asked.concurrency);
     let edit = move |config: &mut MiddlewareConfig| {
-        config.set_limit(&limited, |limit: &mut CallLimit| {
+        config.set_limit(&target, |limit: &mut CallLimit| {
             if let Some(qps) = qps {
                 // As in tikv/pd, the requests of one second may come at once.
                 let burst = if qps > 0.0 { (qps as u64).max(1) } else { 0 };

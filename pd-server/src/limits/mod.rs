@@ -1,4 +1,4 @@
-//! All limits of connections, requests and answers, in one table ([`TABLE`]). `docs/limits.md` shows it.
+//! The common limits of connections, requests and answers, in one table ([`TABLE`]). `docs/limits.md` shows it.
 //!
 //! A limit for all clients together is a [`Budget`]. `GET /metrics` shows how much of each is in use. With roles, clients that
 //! may only read get a part of each budget (`readers.rs`).

@@ -53,10 +53,10 @@ impl RotatingFile {
     fn rotate(&self, open: &mut OpenLogFile) {
         // Another program, such as logrotate, may have truncated or moved the file.
         let bytes = open.file.metadata().map_or(open.bytes, |meta| meta.len());
-        let is_cut = bytes < open.bytes;
+        let was_truncated = bytes < open.bytes;
         open.bytes = bytes;
         let path = &self.files.path;
-        if is_cut && path.exists() {
+        if was_truncated && path.exists() {
             return;
         }
         let mut now = SystemTime::now();

@@ -1,6 +1,6 @@
 use super::changes::CHANGE_MAX;
+use super::member_records::MemberRecords;
 use super::policy::NotRemovable;
-use super::register::Register;
 use super::{Member, MemberId};
 use crate::leadership::NotLeader;
 use crate::state::KvError;
@@ -49,13 +49,20 @@ pub enum MemberChangeError {
 }
 
 /// The error for a member that a person wanted to remove.
-pub(super) fn not_removable(why: NotRemovable, member: &Member, register: &Register) -> MemberChangeError {
+pub(super) fn not_removable(
+    why: NotRemovable,
+    member: &Member,
+    member_records: &MemberRecords,
+) -> MemberChangeError {
     let name = member.name.clone();
     match why {
         NotRemovable::LastVoter => MemberChangeError::LastVoter { name },
         NotRemovable::NoQuorum { left, needed, silent } => {
             let named = |id: MemberId| {
-                register.members.get(&id).map_or_else(|| id.0.to_string(), |known| known.member.name.clone())
+                member_records
+                    .members
+                    .get(&id)
+                    .map_or_else(|| id.0.to_string(), |known| known.member.name.clone())
             };
             MemberChangeError::NoQuorum {
                 name,
@@ -81,13 +88,13 @@ mod tests {
             peer_urls: Vec::new(),
             client_urls: Vec::new(),
         };
-        let register = Register::default().with_agreed((1..=3).map(agreed).collect());
+        let member_records = MemberRecords::default().with_agreed((1..=3).map(agreed).collect());
         let silent = NotRemovable::NoQuorum { left: 2, needed: 2, silent: vec![MemberId(3)] };
-        let member = register.by_name("pd2").unwrap().member.clone();
-        let text = not_removable(silent, &member, &register).to_string();
+        let member = member_records.by_name("pd2").unwrap().member.clone();
+        let text = not_removable(silent, &member, &member_records).to_string();
         assert!(text.contains("without pd2 2 voting members are left, of which 2 must answer"), "{text}");
         assert!(text.contains("pd-ctl member delete name pd3"), "{text}");
-        let text = not_removable(NotRemovable::LastVoter, &member, &register).to_string();
+        let text = not_removable(NotRemovable::LastVoter, &member, &member_records).to_string();
         assert!(text.contains("pd2 is the only voting member") && text.contains("--join"), "{text}");
     }
 }

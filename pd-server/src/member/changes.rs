@@ -14,9 +14,9 @@ use tracing::{debug, info};
 use super::change_error::{MemberChangeError, not_removable};
 use super::discovery::notify_removed;
 use super::identity::{HandshakeRefusal, MemberIdentity};
-use super::newcomer::{has_forgotten, judge_newcomer};
+use super::newcomer::{check_newcomer, has_forgotten};
 use super::policy::{self, NotRemovable};
-use super::{Member, MemberId, Members, register, service};
+use super::{Member, MemberId, Members, member_records, service};
 use crate::keys::Keys;
 use crate::leadership::{Leadership, NotLeader, TransferError};
 use crate::state::{Kv, KvError, Txn};
@@ -77,15 +77,16 @@ impl Membership {
         let newcomer = MemberIdentity::parse(handshake).map_err(unwanted)?;
         let _one = self.one.lock().await;
         let (term, keys) = self.lead().await?;
-        let register = self.members.directory().register();
-        if let Some(known) = judge_newcomer(&self.members.directory().identity(), &register, &newcomer)? {
+        let member_records = self.members.directory().member_records();
+        if let Some(known) = check_newcomer(&self.members.directory().identity(), &member_records, &newcomer)?
+        {
             // The member has lost its votes or its log. It could vote twice in one term, or lack entries that it has
             // acknowledged (rule 3).
             let forgot = policy::has_part(&self.status(), known.id);
             return if forgot { Err(has_forgotten(&known)) } else { Ok(known) };
         }
         let member = newcomer.member();
-        let records = register::add(&keys, &member, newcomer.incarnation.clone());
+        let records = member_records::add(&keys, &member, newcomer.incarnation.clone());
         self.change(term, &[(ConfChangeType::AddLearnerNode, member.id)], Some(records)).await?;
         self.members.directory().reload_off_thread().await;
         info!(name = member.name, member_id = member.id.0, peer_urls = ?member.peer_urls, "member added as a learner");
@@ -107,17 +108,17 @@ impl Membership {
     async fn remove_now(&self, id: MemberId) -> Result<String, MemberChangeError> {
         let one = self.one.lock().await;
         let (term, keys) = self.lead().await?;
-        let register = self.members.directory().register();
-        let Some(known) = register.members.get(&id) else {
-            return register.removed.get(&id).cloned().ok_or(MemberChangeError::NotFound);
+        let member_records = self.members.directory().member_records();
+        let Some(known) = member_records.members.get(&id) else {
+            return member_records.removed.get(&id).cloned().ok_or(MemberChangeError::NotFound);
         };
         let member = known.member.clone();
-        self.judge_removal(id).await.map_err(|why| not_removable(why, &member, &register))?;
+        self.check_removal(id).await.map_err(|why| not_removable(why, &member, &member_records))?;
         if id == self.members.own().id {
             drop(one);
             return self.remove_own(member).await;
         }
-        let records = register::remove(&keys, &member);
+        let records = member_records::remove(&keys, &member);
         self.change(term, &[(ConfChangeType::RemoveNode, id)], Some(records)).await?;
         self.members.directory().reload_off_thread().await;
         info!(name = member.name, member_id = id.0, "member removed");
@@ -132,9 +133,9 @@ impl Membership {
     /// This member is not the leader, or no member has this ID.
     pub async fn set_priority(&self, id: MemberId, priority: i32) -> Result<(), MemberChangeError> {
         let (term, keys) = self.lead().await?;
-        let register = self.members.directory().register();
-        let known = register.members.get(&id).ok_or(MemberChangeError::NotFound)?;
-        let done = self.kv.txn(term, register::set_priority(&keys, id, priority)).await?;
+        let member_records = self.members.directory().member_records();
+        let known = member_records.members.get(&id).ok_or(MemberChangeError::NotFound)?;
+        let done = self.kv.txn(term, member_records::set_priority(&keys, id, priority)).await?;
         if !done.succeeded {
             return Err(MemberChangeError::NotFound);
         }
@@ -144,7 +145,7 @@ impl Membership {
     }
 
     /// Counts only members that answer messages sent from now on, because one that has just died still looks alive.
-    async fn judge_removal(&self, id: MemberId) -> Result<(), NotRemovable> {
+    async fn check_removal(&self, id: MemberId) -> Result<(), NotRemovable> {
         let (begun, since) = (Instant::now(), BootTime::now());
         loop {
             let judged = policy::may_remove(&self.status(), id, since);

@@ -290,13 +290,13 @@ async fn handshake_at(directory: &MemberDirectory, name: &str, url: &str) -> Res
     }
     let at = BootTime(sent.0.midpoint(received.0));
     directory
-        .meet(&answer, Some(ClockReading { wall_ms: theirs.wall_ms, at }))
+        .handle_handshake(&answer, Some(ClockReading { wall_ms: theirs.wall_ms, at }))
         .map_err(HandshakeFailure::NotYet)
 }
 
 /// The members sorted by name, or `None` while a handshake with a member of `initial-cluster` is missing.
 fn all_met(directory: &MemberDirectory) -> Option<Vec<AgreedMember>> {
-    let met = directory.met();
+    let met = directory.handshakes();
     let mut members = vec![directory.identity().agreed_member()];
     for other in directory.others_configured() {
         members.push(met.get(&other.name)?.identity.agreed_member());
@@ -309,7 +309,7 @@ fn all_met(directory: &MemberDirectory) -> Option<Vec<AgreedMember>> {
 /// set, the result is empty, because that member knows that all have agreed.
 fn not_agreed(directory: &MemberDirectory, members: &[AgreedMember]) -> Vec<String> {
     let ours: Vec<Agreed> = members.iter().map(Agreed::from).collect();
-    let met = directory.met();
+    let met = directory.handshakes();
     let same = |name: &String| met.get(name).is_some_and(|met| met.identity.agreed == ours);
     let begun = |name: &String| same(name) && met.get(name).is_some_and(|met| met.identity.started);
     let others: Vec<String> = members

@@ -11,7 +11,7 @@ use tls::Tls;
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 
-use super::super::{listen, register};
+use super::super::{listen, member_records};
 use super::*;
 use crate::config::{Config, Flags};
 use crate::data_folder::DataFolder;
@@ -66,9 +66,9 @@ impl TestMember {
 fn another_build_is_recorded_by_its_handshake() {
     let mut here = TestMember::with_other("127.0.0.1:1");
     let theirs = MemberIdentity { program_version: "0.2.0+abc".into(), ..identity_of(&here.other) };
-    here.directory.meet(&theirs.to_bytes(), None).unwrap();
+    here.directory.handle_handshake(&theirs.to_bytes(), None).unwrap();
     let unrecorded = here.directory.unrecorded();
-    let txn = register::put(&Keys::new(CLUSTER_ID), &unrecorded);
+    let txn = member_records::put(&Keys::new(CLUSTER_ID), &unrecorded);
     let data = testing::txn(1, txn);
     here.machine.apply(vec![Committed::Normal { index: 2, term: 1, data }]).unwrap();
     here.directory.reload();
@@ -180,7 +180,7 @@ async fn a_member_that_applies_a_removal_during_a_handshake_is_not_removed_itsel
     tokio::task::spawn_blocking(move || is_asked.recv().unwrap()).await.unwrap();
 
     // The other member's successful answer arrives after this member has applied the removal of that member.
-    let context = testing::txn(1, register::remove(&Keys::new(CLUSTER_ID), &other));
+    let context = testing::txn(1, member_records::remove(&Keys::new(CLUSTER_ID), &other));
     let change = ConfChangeV2 { context, ..ConfChangeV2::default() };
     let next = ConfState::default();
     machine.apply(vec![Committed::ConfChange { index: 2, term: 1, change, next }]).unwrap();
@@ -211,9 +211,11 @@ async fn a_removal_is_believed_when_it_names_this_member_of_this_cluster() {
 fn a_removal_notice_is_accepted_from_any_member_of_the_cluster() {
     let here = TestMember::with_other("127.0.0.1:1");
     let stranger = MemberIdentity { name: "pd-9".into(), member_id: 9, ..removal_notice(&here) };
-    here.directory.meet(&MemberIdentity { cluster_id: 8, ..stranger.clone() }.to_bytes(), None).unwrap();
+    here.directory
+        .handle_handshake(&MemberIdentity { cluster_id: 8, ..stranger.clone() }.to_bytes(), None)
+        .unwrap();
     assert!(!here.is_removed());
-    here.directory.meet(&stranger.to_bytes(), None).unwrap();
+    here.directory.handle_handshake(&stranger.to_bytes(), None).unwrap();
     assert!(here.is_removed());
 }
 
@@ -226,7 +228,7 @@ fn only_a_voters_clock_holds_back_and_not_for_ever() {
     let greet = |reading: ClockReading, voters: &[u64]| {
         let conf_state = ConfState { voters: voters.to_vec(), learners: vec![2], ..ConfState::default() };
         group.send_replace(GroupStatus { conf_state, ..GroupStatus::default() });
-        here.directory.meet(&identity_of(&here.other).to_bytes(), Some(reading)).unwrap();
+        here.directory.handle_handshake(&identity_of(&here.other).to_bytes(), Some(reading)).unwrap();
         here.clock.now_ms() < here.clock.unguarded_ms()
     };
     // A clock that is one hour behind.

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-use super::register::Register;
+use super::member_records::MemberRecords;
 use super::{Member, MemberId};
 use crate::data_folder::AgreedMember;
 
@@ -166,16 +166,16 @@ impl From<&AgreedMember> for Agreed {
 }
 
 /// Decides whether to accept a handshake, from this member's own identity and the member records.
-pub(crate) fn judge(
+pub(crate) fn check_handshake(
     ours: &MemberIdentity,
-    register: &Register,
+    member_records: &MemberRecords,
     theirs: &MemberIdentity,
 ) -> Result<(), HandshakeRefusal> {
     let name = || theirs.name.clone();
     let is_other_cluster =
         ours.cluster_id != 0 && theirs.cluster_id != 0 && ours.cluster_id != theirs.cluster_id;
     // A new group can get the ID of a lost one. A member that was down meanwhile must catch up to learn it.
-    if is_other_cluster && !register.has_folder_of(theirs) {
+    if is_other_cluster && !member_records.has_folder_of(theirs) {
         return Err(HandshakeRefusal::OtherCluster {
             theirs: name(),
             their_cluster: theirs.cluster_id,
@@ -183,14 +183,14 @@ pub(crate) fn judge(
             our_cluster: ours.cluster_id,
         });
     }
-    if register.removed.contains_key(&MemberId(theirs.member_id)) {
+    if member_records.removed.contains_key(&MemberId(theirs.member_id)) {
         return Err(HandshakeRefusal::Removed { name: name(), id: theirs.member_id });
     }
     if ours.agreed.is_empty() {
         return judge_first(ours, theirs);
     }
-    let Some(known) = register.by_name(&theirs.name) else {
-        return Err(HandshakeRefusal::Unknown { name: name(), members: register.names() });
+    let Some(known) = member_records.by_name(&theirs.name) else {
+        return Err(HandshakeRefusal::Unknown { name: name(), members: member_records.names() });
     };
     let other_folder = !known.incarnation.is_empty() && known.incarnation != theirs.incarnation;
     if known.member.id.0 != theirs.member_id || other_folder {
@@ -237,11 +237,11 @@ mod tests {
     }
 
     /// Uses the member records that follow from the agreement.
-    fn judge(ours: &MemberIdentity, theirs: &MemberIdentity) -> Result<(), HandshakeRefusal> {
-        super::judge(ours, &register(ours), theirs)
+    fn check_handshake(ours: &MemberIdentity, theirs: &MemberIdentity) -> Result<(), HandshakeRefusal> {
+        super::check_handshake(ours, &member_records(ours), theirs)
     }
 
-    fn register(ours: &MemberIdentity) -> Register {
+    fn member_records(ours: &MemberIdentity) -> MemberRecords {
         let agreed = ours.agreed.iter().map(|member| AgreedMember {
             name: member.name.clone(),
             member_id: MemberId(member.member_id),
@@ -249,7 +249,7 @@ mod tests {
             peer_urls: Vec::new(),
             client_urls: Vec::new(),
         });
-        Register::default().with_agreed(agreed.collect())
+        MemberRecords::default().with_agreed(agreed.collect())
     }
 
     fn agreed(mut identity: MemberIdentity) -> MemberIdentity {
@@ -261,13 +261,13 @@ mod tests {
 
     #[test]
     fn members_of_one_group_talk() {
-        assert_eq!(judge(&identity("pd1", 1), &identity("pd2", 2)), Ok(()));
-        assert_eq!(judge(&agreed(identity("pd1", 1)), &identity("pd2", 2)), Ok(()));
-        assert_eq!(judge(&identity("pd1", 1), &agreed(identity("pd2", 2))), Ok(()));
+        assert_eq!(check_handshake(&identity("pd1", 1), &identity("pd2", 2)), Ok(()));
+        assert_eq!(check_handshake(&agreed(identity("pd1", 1)), &identity("pd2", 2)), Ok(()));
+        assert_eq!(check_handshake(&identity("pd1", 1), &agreed(identity("pd2", 2))), Ok(()));
         let mut restarted = agreed(identity("pd2", 2));
         restarted.initial = vec!["pd2".into()];
         assert_eq!(
-            judge(&identity("pd1", 1), &restarted),
+            check_handshake(&identity("pd1", 1), &restarted),
             Ok(()),
             "initial-cluster only counts at the first start"
         );
@@ -276,52 +276,59 @@ mod tests {
     #[test]
     fn a_refusal_says_why_and_what_to_do() {
         let ours = agreed(identity("pd1", 1));
-        let wiped = judge(&ours, &identity("pd2", 7)).unwrap_err();
+        let wiped = check_handshake(&ours, &identity("pd2", 7)).unwrap_err();
         assert_eq!(wiped, HandshakeRefusal::OtherIncarnation { name: "pd2".into(), known: 2, found: 7 });
         let text = wiped.to_string();
         assert!(text.contains("pd-ctl member delete name pd2") && text.contains("--join"), "{text}");
         let mut copied = identity("pd2", 2);
         copied.incarnation = "ff".into();
-        assert!(judge(&ours, &copied).is_err(), "the same id from another folder");
+        assert!(check_handshake(&ours, &copied).is_err(), "the same id from another folder");
 
-        let stranger = judge(&ours, &identity("pd9", 9)).unwrap_err().to_string();
+        let stranger = check_handshake(&ours, &identity("pd9", 9)).unwrap_err().to_string();
         assert_eq!(stranger, "pd9 is no member of this group, which consists of pd1, pd2");
         let fresh = identity("pd1", 1);
-        assert!(matches!(judge(&fresh, &identity("pd9", 9)), Err(HandshakeRefusal::Unknown { .. })));
-        assert_eq!(judge(&fresh, &identity("pd1", 3)), Err(HandshakeRefusal::SameName("pd1".into())));
+        assert!(matches!(
+            check_handshake(&fresh, &identity("pd9", 9)),
+            Err(HandshakeRefusal::Unknown { .. })
+        ));
+        assert_eq!(
+            check_handshake(&fresh, &identity("pd1", 3)),
+            Err(HandshakeRefusal::SameName("pd1".into()))
+        );
         let mut larger = identity("pd2", 2);
         larger.initial.push("pd3".into());
-        let text = judge(&fresh, &larger).unwrap_err().to_string();
+        let text = check_handshake(&fresh, &larger).unwrap_err().to_string();
         assert!(text.contains("initial-cluster pd1, pd2, pd3, this one with pd1, pd2"), "{text}");
 
         let (mut here, mut there) = (ours.clone(), agreed(identity("pd2", 2)));
         (here.cluster_id, there.cluster_id) = (10, 11);
-        assert_eq!(judge(&here, &there), Ok(()), "it has not applied the new cluster ID yet");
+        assert_eq!(check_handshake(&here, &there), Ok(()), "it has not applied the new cluster ID yet");
         there.incarnation = "other".into();
-        let text = judge(&here, &there).unwrap_err().to_string();
+        let text = check_handshake(&here, &there).unwrap_err().to_string();
         assert!(text.contains("cluster 11") && text.contains("cluster 10"), "{text}");
         there.incarnation = "2".into();
         there.cluster_id = 0;
-        assert_eq!(judge(&here, &there), Ok(()));
+        assert_eq!(check_handshake(&here, &there), Ok(()));
     }
 
     #[test]
-    fn the_register_decides_once_there_is_one() {
+    fn the_records_decide_once_there_are_any() {
         let ours = agreed(identity("pd1", 1));
-        let mut register = register(&ours);
-        register.members.remove(&MemberId(2));
-        register.removed.insert(MemberId(2), "pd2".into());
-        let gone = super::judge(&ours, &register, &identity("pd2", 2)).unwrap_err();
+        let mut member_records = member_records(&ours);
+        member_records.members.remove(&MemberId(2));
+        member_records.removed.insert(MemberId(2), "pd2".into());
+        let gone = super::check_handshake(&ours, &member_records, &identity("pd2", 2)).unwrap_err();
         assert_eq!(gone, HandshakeRefusal::Removed { name: "pd2".into(), id: 2 });
         assert!(gone.to_string().contains("--join"), "{gone}");
         let joined = identity("pd3", 3).agreed_member();
-        register = register.with_agreed(vec![AgreedMember { incarnation: String::new(), ..joined }]);
+        member_records =
+            member_records.with_agreed(vec![AgreedMember { incarnation: String::new(), ..joined }]);
         assert_eq!(
-            super::judge(&ours, &register, &identity("pd3", 3)),
+            super::check_handshake(&ours, &member_records, &identity("pd3", 3)),
             Ok(()),
             "its folder is not known yet"
         );
-        let other = super::judge(&ours, &register, &identity("pd3", 4)).unwrap_err();
+        let other = super::check_handshake(&ours, &member_records, &identity("pd3", 4)).unwrap_err();
         assert!(other.to_string().contains("pd-ctl member delete name pd3"), "{other}");
     }
 

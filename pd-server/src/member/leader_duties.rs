@@ -51,7 +51,9 @@ impl Membership {
     /// Transfers leadership if clients cannot reach this member but can reach another one that is able to lead.
     async fn leave_wrong_url(&self) {
         let Some(url) = self.members.wrong_url(self.members.own().id) else { return };
-        if policy::able_to_lead(&self.members.reached(self.status())).next().is_none() {
+        let (status, full_disks) =
+            (self.members.reached(self.status()), self.members.directory().full_disks());
+        if policy::able_to_lead(&status, &full_disks).next().is_none() {
             return;
         }
         if let Err(error) = self.leadership.transfer(None).await {
@@ -86,12 +88,13 @@ impl Membership {
 
     /// Returns false if leadership should have moved but did not.
     async fn follow_priorities(&self) -> bool {
-        let register = self.members.directory().register();
+        let member_records = self.members.directory().member_records();
         let priorities: BTreeMap<MemberId, i32> =
-            register.members.iter().map(|(id, known)| (*id, known.leader_priority)).collect();
+            member_records.members.iter().map(|(id, known)| (*id, known.leader_priority)).collect();
         let status = self.members.reached(self.status());
-        let Some(to) = policy::wanted_leader(&status, &priorities) else { return true };
-        let name = register.members.get(&to).map_or("", |known| known.member.name.as_str());
+        let full_disks = self.members.directory().full_disks();
+        let Some(to) = policy::wanted_leader(&status, &full_disks, &priorities) else { return true };
+        let name = member_records.members.get(&to).map_or("", |known| known.member.name.as_str());
         info!(to = name, "transferring leadership to a member with a higher priority");
         match self.leadership.transfer(Some(to)).await {
             Ok(_) => true,

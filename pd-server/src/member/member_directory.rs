@@ -16,9 +16,9 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
-use super::identity::{Agreed, HandshakeRefusal, MemberIdentity, judge};
+use super::identity::{Agreed, HandshakeRefusal, MemberIdentity, check_handshake};
+use super::member_records::MemberRecords;
 use super::membership_end::{MembershipEnd, RemovalSource};
-use super::register::Register;
 use super::url_check::WrongUrl;
 use super::{Member, MemberId};
 use crate::config::{Config, InitialMember};
@@ -29,13 +29,13 @@ use crate::{COMPATIBLE_VERSION, PD_GROUP, program_version};
 
 /// How long the clock reading of another member counts. Several handshakes happen in this time. The clock of a member
 /// that is gone says nothing.
-const READING_MAX: Duration = Duration::from_secs(60);
+const CLOCK_READING_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// Interval at which a member checks the membership. It logs a change of its own role, and updates which members'
 /// clocks count.
 const ROLE_AND_CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Most bytes of a problem with TLS in a handshake, which has a limit.
+/// Most bytes of the text of a TLS error in a handshake.
 const TLS_PROBLEM_BYTES_MAX: usize = 512;
 
 /// The members as this process knows them. Behind a [`RaftDirectory`](super::raft_directory::RaftDirectory) it gives
@@ -51,18 +51,20 @@ pub(crate) struct MemberDirectory {
     view: StateView,
     /// The member records as last read. They are cached because they are needed often, and a read of the state may have
     /// to wait for writes.
-    recorded: ArcSwap<Register>,
+    recorded: ArcSwap<MemberRecords>,
     reloading: Mutex<()>,
     /// Receives the clock readings of the other members.
     clock: Arc<WallClock>,
     /// The last handshake of each other member, by name. Members that are not in the group are refused, so there are
     /// never more entries than members.
-    met: Mutex<BTreeMap<String, HandshakeRecord>>,
+    handshakes: Mutex<BTreeMap<String, HandshakeRecord>>,
     /// Counts handshakes and changes of the records that brought something new.
     changed: watch::Sender<u64>,
     addresses: ArcSwap<BTreeMap<u64, String>>,
     /// Set when the group runs on this member.
     status: OnceLock<watch::Receiver<GroupStatus>>,
+    /// Set once the group runs.
+    full_disks: OnceLock<watch::Receiver<Vec<u64>>>,
     /// Set when this member has left its group.
     membership_end: watch::Sender<Option<MembershipEnd>>,
     /// Members that cannot be reached at a URL that they announce. Filled only while this member leads.
@@ -103,14 +105,15 @@ impl MemberDirectory {
             tls: config.tls.clone(),
             is_open: config.is_open(),
             folder,
-            recorded: ArcSwap::from_pointee(Register::read(&view)),
+            recorded: ArcSwap::from_pointee(MemberRecords::read(&view)),
             reloading: Mutex::default(),
             view,
             clock,
-            met: Mutex::default(),
+            handshakes: Mutex::default(),
             changed: watch::Sender::default(),
             addresses: ArcSwap::default(),
             status: OnceLock::new(),
+            full_disks: OnceLock::new(),
             membership_end: watch::Sender::default(),
             wrong_urls: ArcSwap::default(),
             serves_stores: AtomicBool::new(false),
@@ -180,16 +183,19 @@ impl MemberDirectory {
     }
 
     /// The members that this one knows: the replicated records, or the agreement for members without a record.
-    pub(crate) fn register(&self) -> Register {
+    pub(crate) fn member_records(&self) -> MemberRecords {
         let agreed = self.agreement().map_or_else(Vec::new, |group| group.members);
-        Register::clone(&self.recorded.load()).with_agreed(agreed)
+        MemberRecords::clone(&self.recorded.load()).with_agreed(agreed)
     }
 
     /// Follows the member records while the group runs. The Raft core then ignores removed members, and finds added
     /// ones.
-    pub(crate) async fn follow_register(self: Arc<Self>, raft: raft_core::Handle) {
+    pub(crate) async fn follow_records(self: Arc<Self>, raft: raft_core::Handle) {
         let mut changes = self.view.members_changed();
-        let mut voted = None;
+        let mut was_voter = None;
+        if let Some(full_disks) = raft.full_disks(PD_GROUP) {
+            self.full_disks.get_or_init(|| full_disks);
+        }
         loop {
             changes.borrow_and_update();
             self.reload_off_thread().await;
@@ -199,8 +205,8 @@ impl MemberDirectory {
                 self.note_removal(RemovalSource::ByState);
             }
             while let Err(_elapsed) = timeout(ROLE_AND_CLOCK_INTERVAL, changes.changed()).await {
-                self.log_own_role(&mut voted);
-                self.judge_clock(&self.met.lock());
+                self.log_own_role(&mut was_voter);
+                self.update_clock_readings(&self.handshakes.lock());
             }
         }
     }
@@ -217,19 +223,20 @@ impl MemberDirectory {
     pub(crate) fn reload(&self) {
         // Prevents an older read from overwriting a newer one.
         let _reloading = self.reloading.lock();
-        let recorded = Register::read(&self.view);
+        let recorded = MemberRecords::read(&self.view);
         if **self.recorded.load() == recorded {
             return;
         }
         self.recorded.store(Arc::new(recorded));
-        let register = self.register();
-        let mut met = self.met.lock();
-        let had = met.len();
-        met.retain(|_, met| register.members.contains_key(&MemberId(met.identity.member_id)));
-        if met.len() < had {
-            self.judge_clock(&met);
+        let member_records = self.member_records();
+        let mut handshakes = self.handshakes.lock();
+        let had = handshakes.len();
+        handshakes
+            .retain(|_, record| member_records.members.contains_key(&MemberId(record.identity.member_id)));
+        if handshakes.len() < had {
+            self.update_clock_readings(&handshakes);
         }
-        drop(met);
+        drop(handshakes);
         self.refresh_addresses();
         self.notify_changed();
     }
@@ -265,7 +272,7 @@ impl MemberDirectory {
                 // way.
                 error!(%error, "the data folder cannot record that entries were lost");
             }
-            self.part(MembershipEnd::of_entries_lost(&self.own, self.folder.path()));
+            self.end_membership(MembershipEnd::of_entries_lost(&self.own, self.folder.path()));
         }
     }
 
@@ -283,11 +290,11 @@ impl MemberDirectory {
             // The other members refuse this one anyway.
             error!(%error, "the data folder cannot record that this member was removed");
         }
-        self.part(MembershipEnd::of_removed(&self.own, self.folder.path(), source));
+        self.end_membership(MembershipEnd::of_removed(&self.own, self.folder.path(), source));
     }
 
     /// Ends the process. Only the first reason is reported.
-    fn part(&self, membership_end: MembershipEnd) {
+    fn end_membership(&self, membership_end: MembershipEnd) {
         self.membership_end.send_if_modified(|known| {
             let is_first = known.is_none();
             if is_first {
@@ -304,28 +311,32 @@ impl MemberDirectory {
     }
 
     /// Logs each time when this member becomes a voter or a learner.
-    fn log_own_role(&self, voted: &mut Option<bool>) {
+    fn log_own_role(&self, was_voter: &mut Option<bool>) {
         let Some(status) = self.status.get() else { return };
         let (votes, learns) = {
             let status = status.borrow();
             (status.conf_state.voters.contains(&status.id), status.conf_state.learners.contains(&status.id))
         };
-        if votes == learns || *voted == Some(votes) {
+        if votes == learns || *was_voter == Some(votes) {
             return;
         }
-        if voted.replace(votes).is_some() || learns {
-            let part = if votes {
+        if was_voter.replace(votes).is_some() || learns {
+            let role = if votes {
                 "this member votes from now on"
             } else {
                 "this member learns and does not vote yet"
             };
-            info!(name = self.own.name, part, "role in the group");
+            info!(name = self.own.name, part = role, "role in the group");
         }
     }
 
     /// Handles the handshake of another member, and refuses it if the sender is not in the group. `reading` is the
     /// sender's clock if this member started the handshake.
-    pub(crate) fn meet(&self, handshake: &[u8], reading: Option<ClockReading>) -> Result<(), String> {
+    pub(crate) fn handle_handshake(
+        &self,
+        handshake: &[u8],
+        reading: Option<ClockReading>,
+    ) -> Result<(), String> {
         let theirs = MemberIdentity::parse(handshake).map_err(|refusal| refusal.to_string())?;
         if theirs.removed_id != 0 {
             // The sender may be a member that this one does not know yet, because this one may have been away for long.
@@ -336,22 +347,23 @@ impl MemberDirectory {
         if self.folder.record().joins && self.agreement().is_none() {
             return Err(HandshakeRefusal::Joining.to_string());
         }
-        judge(&self.identity(), &self.register(), &theirs).map_err(|refusal| refusal.to_string())?;
+        check_handshake(&self.identity(), &self.member_records(), &theirs)
+            .map_err(|refusal| refusal.to_string())?;
         if theirs.member_id == self.own.id.0 {
             return Ok(());
         }
-        let mut met = self.met.lock();
-        let former = met.get(&theirs.name);
+        let mut handshakes = self.handshakes.lock();
+        let former = handshakes.get(&theirs.name);
         let reading = reading.or(former.and_then(|former| former.reading));
-        let news = former.is_none_or(|former| {
+        let has_changed = former.is_none_or(|former| {
             let (a, b) = (&former.identity, &theirs);
             (a.member(), &a.agreed, a.started) != (b.member(), &b.agreed, b.started)
         });
-        met.insert(theirs.name.clone(), HandshakeRecord { identity: theirs, reading });
+        handshakes.insert(theirs.name.clone(), HandshakeRecord { identity: theirs, reading });
         // Do this now and not after all members have answered, because a new leader waits for the clocks of a majority.
-        self.judge_clock(&met);
-        drop(met);
-        if news {
+        self.update_clock_readings(&handshakes);
+        drop(handshakes);
+        if has_changed {
             self.refresh_addresses();
             self.notify_changed();
         }
@@ -360,19 +372,21 @@ impl MemberDirectory {
 
     /// Whether enough clocks are known to detect that this member's clock is wrong.
     pub(crate) fn is_clock_compared(&self) -> bool {
-        self.clock
-            .is_compared(self.voters().map_or_else(|| self.register().members.len(), |voters| voters.len()))
+        self.clock.is_compared(
+            self.voters().map_or_else(|| self.member_records().members.len(), |voters| voters.len()),
+        )
     }
 
     /// Limits this member's clock by those of the other voters (rule 6). The clocks of learners do not count, because
     /// learners decide nothing.
-    fn judge_clock(&self, met: &BTreeMap<String, HandshakeRecord>) {
+    fn update_clock_readings(&self, handshakes: &BTreeMap<String, HandshakeRecord>) {
         let (voters, now) = (self.voters(), BootTime::now());
-        let counted = met
-            .values()
-            .filter(|met| voters.as_ref().is_none_or(|voters| voters.contains(&met.identity.member_id)));
-        let readings =
-            counted.filter_map(|met| met.reading).filter(|reading| now <= reading.at + READING_MAX);
+        let counted = handshakes.values().filter(|record| {
+            voters.as_ref().is_none_or(|voters| voters.contains(&record.identity.member_id))
+        });
+        let readings = counted
+            .filter_map(|record| record.reading)
+            .filter(|reading| now <= reading.at + CLOCK_READING_AGE_MAX);
         self.clock.set_readings(&readings.collect::<Vec<_>>());
     }
 
@@ -382,8 +396,8 @@ impl MemberDirectory {
         (!voters.is_empty()).then_some(voters)
     }
 
-    pub(crate) fn met(&self) -> BTreeMap<String, HandshakeRecord> {
-        self.met.lock().clone()
+    pub(crate) fn handshakes(&self) -> BTreeMap<String, HandshakeRecord> {
+        self.handshakes.lock().clone()
     }
 
     /// Changes with each handshake or change of the records that brought something new.
@@ -406,11 +420,15 @@ impl MemberDirectory {
     /// incarnation of its data folder.
     pub(crate) fn unrecorded(&self) -> Vec<(Member, String)> {
         let recorded = self.recorded.load();
-        let known = self.register();
-        let met = self.met();
+        let known = self.member_records();
+        let handshakes = self.handshakes();
         let own = (self.own.clone(), self.folder.record().incarnation);
         std::iter::once(own)
-            .chain(met.into_values().map(|met| (met.identity.member(), met.identity.incarnation)))
+            .chain(
+                handshakes
+                    .into_values()
+                    .map(|record| (record.identity.member(), record.identity.incarnation)),
+            )
             .filter(|(member, _)| known.members.contains_key(&member.id))
             .filter(|(member, incarnation)| {
                 recorded
@@ -424,7 +442,7 @@ impl MemberDirectory {
     /// All members by ID, or only this one while no others are known.
     pub(crate) fn members(&self) -> BTreeMap<MemberId, Member> {
         let mut members: BTreeMap<MemberId, Member> =
-            self.register().members.into_iter().map(|(id, known)| (id, known.member)).collect();
+            self.member_records().members.into_iter().map(|(id, known)| (id, known.member)).collect();
         if members.is_empty() {
             members.insert(self.own.id, self.own.clone());
         }
@@ -435,10 +453,10 @@ impl MemberDirectory {
     pub(crate) fn others(&self) -> BTreeMap<MemberId, Member> {
         let mut others = self.members();
         others.remove(&self.own.id);
-        for met in self.met().into_values() {
-            if let Some(other) = others.get_mut(&MemberId(met.identity.member_id)) {
-                other.peer_urls = met.identity.peer_urls;
-                other.client_urls = met.identity.client_urls;
+        for record in self.handshakes().into_values() {
+            if let Some(other) = others.get_mut(&MemberId(record.identity.member_id)) {
+                other.peer_urls = record.identity.peer_urls;
+                other.client_urls = record.identity.client_urls;
             }
         }
         others
@@ -455,7 +473,7 @@ impl MemberDirectory {
         let members = self.members();
         let name = |id: &MemberId| members.get(id).map_or_else(String::new, |member| member.name.clone());
         for (id, url) in wrong.iter().filter(|(id, url)| before.get(id) != Some(url)) {
-            warn!(member = name(id), "this member {url}");
+            warn!(member = name(id), "a member {url}");
         }
         for id in before.keys().filter(|id| !wrong.contains_key(id)) {
             info!(member = name(id), "this member is reached at its URLs");
@@ -470,6 +488,11 @@ impl MemberDirectory {
     /// A store has sent a heartbeat.
     pub(super) fn set_serves_stores(&self) {
         self.serves_stores.store(true, Relaxed);
+    }
+
+    /// The IDs of the other members whose disk is full. Only the leader knows them.
+    pub(crate) fn full_disks(&self) -> Vec<u64> {
+        self.full_disks.get().map(|full_disks| full_disks.borrow().clone()).unwrap_or_default()
     }
 
     /// The group's status, or `None` before the group runs on this member.
@@ -493,8 +516,8 @@ impl MemberDirectory {
 
     fn refresh_addresses(&self) {
         let mut addresses = BTreeMap::new();
-        let met = self.met.lock();
-        let announced = met.values().map(|met| met.identity.member());
+        let handshakes = self.handshakes.lock();
+        let announced = handshakes.values().map(|record| record.identity.member());
         for member in self.members().into_values().chain(announced) {
             if let Some(url) = member.peer_urls.first().filter(|url| !url.is_empty()) {
                 addresses.insert(member.id.0, tls::without_scheme(url).to_owned());

@@ -38,16 +38,16 @@ impl Members {
 
     /// The ID of a former member with this name that was removed permanently.
     pub fn removed_id(&self, name: &str) -> Option<MemberId> {
-        let removed = self.directory.register().removed;
+        let removed = self.directory.member_records().removed;
         removed.into_iter().find(|(_, former)| former == name).map(|(id, _)| id)
     }
 
     /// The states of all members, sorted by ID.
     pub fn states(&self) -> Vec<MemberState> {
-        let register = self.directory.register();
+        let member_records = self.directory.member_records();
         let status = self.directory.status().map(|status| status.borrow().clone()).unwrap_or_default();
         let state = |member: Member| MemberState {
-            leader_priority: register.members.get(&member.id).map_or(0, |known| known.leader_priority),
+            leader_priority: member_records.members.get(&member.id).map_or(0, |known| known.leader_priority),
             ..self.state(member, &status)
         };
         self.list().into_iter().map(state).collect()
@@ -144,7 +144,7 @@ impl Members {
             lag_entries: index.map(|index| status.last.saturating_sub(index)),
             stuck_ms: seen.map(|seen| seen.stuck_ms),
             lost_entries: seen.is_some_and(|seen| seen.lost_entries),
-            disk_full: seen.is_some_and(|seen| seen.disk_full),
+            disk_full: self.directory.full_disks().contains(&id),
             wrong_url: self.wrong_url(member.id),
             member,
         }

@@ -1,21 +1,21 @@
 //! Decides whether a new member may join the group. Each refusal says what to do.
 
 use super::change_error::MemberChangeError;
-use super::identity::{HandshakeRefusal, MemberIdentity, judge};
-use super::register::Register;
+use super::identity::{HandshakeRefusal, MemberIdentity, check_handshake};
+use super::member_records::MemberRecords;
 use super::{Member, MemberId};
 use crate::address;
 use crate::config::{MEMBERS_MAX, ServerUrl, check_name};
 
 /// Returns `None` if the new member may be added, and the member itself if it already belongs to the group.
-pub(super) fn judge_newcomer(
+pub(super) fn check_newcomer(
     ours: &MemberIdentity,
-    register: &Register,
+    member_records: &MemberRecords,
     newcomer: &MemberIdentity,
 ) -> Result<Option<Member>, MemberChangeError> {
     let unwanted = |text: String| Err(MemberChangeError::Unwanted(text));
-    match judge(ours, register, newcomer) {
-        Ok(()) => return Ok(register.by_name(&newcomer.name).map(|known| known.member.clone())),
+    match check_handshake(ours, member_records, newcomer) {
+        Ok(()) => return Ok(member_records.by_name(&newcomer.name).map(|known| known.member.clone())),
         Err(HandshakeRefusal::Unknown { .. }) => {}
         Err(
             refusal @ (HandshakeRefusal::NotAMember(_)
@@ -27,7 +27,7 @@ pub(super) fn judge_newcomer(
             | HandshakeRefusal::OtherInitialCluster { .. }),
         ) => return unwanted(refusal.to_string()),
     }
-    if let Some(known) = register.members.get(&MemberId(newcomer.member_id)) {
+    if let Some(known) = member_records.members.get(&MemberId(newcomer.member_id)) {
         return unwanted(format!(
             "member {} comes with id {}, which is that of member {}: its data folder is a copy; start it with an empty \
              --data-dir",
@@ -54,7 +54,7 @@ pub(super) fn judge_newcomer(
             Err(reason) => return unwanted(format!("member {} advertises {reason}", newcomer.name)),
         }
     }
-    for known in register.members.values() {
+    for known in member_records.members.values() {
         if let Some(url) = newcomer.client_urls.iter().find(|url| is_among(&known.member.client_urls, url)) {
             let name = &known.member.name;
             return unwanted(format!(
@@ -70,10 +70,10 @@ pub(super) fn judge_newcomer(
             ));
         }
     }
-    if register.members.len() >= MEMBERS_MAX {
+    if member_records.members.len() >= MEMBERS_MAX {
         return unwanted(format!(
             "the group has {} members, at most {MEMBERS_MAX} make sense",
-            register.members.len()
+            member_records.members.len()
         ));
     }
     Ok(None)
@@ -110,63 +110,64 @@ mod tests {
         }
     }
 
-    fn group(size: u64) -> (MemberIdentity, Register) {
+    fn group(size: u64) -> (MemberIdentity, MemberRecords) {
         let agreed: Vec<AgreedMember> =
             (1..=size).map(|id| identity(&format!("pd{id}"), id).agreed_member()).collect();
         let ours = MemberIdentity { agreed: agreed.iter().map(Into::into).collect(), ..identity("pd1", 1) };
-        (ours, Register::default().with_agreed(agreed))
+        (ours, MemberRecords::default().with_agreed(agreed))
     }
 
     #[test]
     fn a_newcomer_is_wanted_once() {
-        let (ours, register) = group(3);
-        let judged = |newcomer: &MemberIdentity| judge_newcomer(&ours, &register, newcomer);
+        let (ours, member_records) = group(3);
+        let judged = |newcomer: &MemberIdentity| check_newcomer(&ours, &member_records, newcomer);
         assert_eq!(judged(&identity("pd4", 4)).unwrap(), None);
         assert_eq!(judged(&identity("pd3", 3)).unwrap().unwrap().id, MemberId(3), "it is there already");
     }
 
     #[test]
     fn a_refused_newcomer_gets_advice() {
-        let (ours, mut register) = group(3);
-        register.removed.insert(MemberId(9), "pd9".into());
-        let refused = |newcomer: &MemberIdentity, register: &Register| {
-            judge_newcomer(&ours, register, newcomer).unwrap_err().to_string()
+        let (ours, mut member_records) = group(3);
+        member_records.removed.insert(MemberId(9), "pd9".into());
+        let refused = |newcomer: &MemberIdentity, member_records: &MemberRecords| {
+            check_newcomer(&ours, member_records, newcomer).unwrap_err().to_string()
         };
-        let text = refused(&identity("pd3", 4), &register);
+        let text = refused(&identity("pd3", 4), &member_records);
         assert!(text.contains("pd-ctl member delete name pd3") && text.contains("--join"), "{text}");
-        let text = refused(&identity("pd9", 9), &register);
+        let text = refused(&identity("pd9", 9), &member_records);
         assert!(
             text.contains("was removed from this group for good") && text.contains("empty --data-dir"),
             "{text}"
         );
         let text = refused(
             &MemberIdentity { peer_urls: vec!["http://pd2:2380".into()], ..identity("pd4", 4) },
-            &register,
+            &member_records,
         );
         assert!(text.contains("http://pd2:2380 is that of member pd2"), "{text}");
         let other_form = MemberIdentity { peer_urls: vec!["http://PD2.:2380/".into()], ..identity("pd4", 4) };
-        let text = refused(&other_form, &register);
+        let text = refused(&other_form, &member_records);
         assert!(text.contains("http://PD2.:2380/ is that of member pd2"), "{text}");
-        let text = refused(&MemberIdentity { client_urls: Vec::new(), ..identity("pd4", 4) }, &register);
+        let text =
+            refused(&MemberIdentity { client_urls: Vec::new(), ..identity("pd4", 4) }, &member_records);
         assert!(text.contains("names no peer URL or no client URL"), "{text}");
         let text = refused(
             &MemberIdentity { client_urls: vec!["http://pd2:2379".into()], ..identity("pd4", 4) },
-            &register,
+            &member_records,
         );
         assert!(text.contains("http://pd2:2379 is that of member pd2"), "{text}");
         let text = refused(
             &MemberIdentity { client_urls: vec!["nonsense".into()], ..identity("pd4", 4) },
-            &register,
+            &member_records,
         );
         assert!(text.contains("member pd4 advertises") && text.contains("nonsense"), "{text}");
         for any in ["http://0.0.0.0:2379", "http://[::]:2379"] {
             let nowhere = MemberIdentity { client_urls: vec![any.into()], ..identity("pd4", 4) };
-            let text = refused(&nowhere, &register);
+            let text = refused(&nowhere, &member_records);
             assert!(text.contains(any) && text.contains("--advertise-client-urls"), "{text}");
         }
-        let text = refused(&identity("x/../\n<b>", 4), &register);
+        let text = refused(&identity("x/../\n<b>", 4), &member_records);
         assert!(text.contains("is no name"), "{text}");
-        let text = refused(&identity("pd4", 2), &register);
+        let text = refused(&identity("pd4", 2), &member_records);
         assert!(text.contains("id 2, which is that of member pd2"), "{text}");
         let (_, full) = group(9);
         assert!(refused(&identity("pd10", 10), &full).contains("at most 9"));

@@ -83,20 +83,24 @@ pub(crate) fn may_remove(status: &GroupStatus, id: MemberId, since: BootTime) ->
 }
 
 /// The voter with the highest priority above the leader's own that could take over at once.
-pub(crate) fn wanted_leader(status: &GroupStatus, priorities: &BTreeMap<MemberId, i32>) -> Option<MemberId> {
+pub(crate) fn wanted_leader(
+    status: &GroupStatus,
+    full_disks: &[u64],
+    priorities: &BTreeMap<MemberId, i32>,
+) -> Option<MemberId> {
     let priority = |id: u64| priorities.get(&MemberId(id)).copied().unwrap_or_default();
     let own = priority(status.id);
-    let wanted = able_to_lead(status).filter(|id| priority(*id) > own);
+    let wanted = able_to_lead(status, full_disks).filter(|id| priority(*id) > own);
     wanted.max_by_key(|id| (priority(*id), *id)).map(MemberId)
 }
 
 /// The other voters that could take over leadership at once.
-pub(crate) fn able_to_lead(status: &GroupStatus) -> impl Iterator<Item = u64> {
+pub(crate) fn able_to_lead(status: &GroupStatus, full_disks: &[u64]) -> impl Iterator<Item = u64> {
     let able = status.progress.iter().filter(|p| {
         status.conf_state.voters.contains(&p.id)
             && p.heard_ms <= SILENCE_MAX_MS
             && is_caught_up(p, status)
-            && !p.disk_full
+            && !full_disks.contains(&p.id)
             && !p.lost_entries
     });
     able.map(|p| p.id)
@@ -221,17 +225,15 @@ mod tests {
         let group = status(&[1, 2, 3], &[4], &[(2, 1_000, 10), (3, 1_000, 10), (4, 1_000, 10)]);
         let wanted = |priorities: &[(u64, i32)]| {
             let priorities = priorities.iter().map(|(id, n)| (MemberId(*id), *n)).collect();
-            wanted_leader(&group, &priorities).map(|id| id.0)
+            wanted_leader(&group, &[], &priorities).map(|id| id.0)
         };
         assert_eq!(wanted(&[]), None);
         assert_eq!(wanted(&[(1, 3), (2, 3)]), None, "as much is not more");
         assert_eq!(wanted(&[(2, 1), (3, 2)]), Some(3));
         assert_eq!(wanted(&[(1, -1)]), Some(3), "below nothing");
         assert_eq!(wanted(&[(4, 9)]), None, "a learner does not lead");
-        let mut full = group.clone();
-        full.progress.iter_mut().for_each(|p| p.disk_full = true);
-        assert_eq!(wanted_leader(&full, &BTreeMap::from([(MemberId(2), 9)])), None);
+        assert_eq!(wanted_leader(&group, &[2], &BTreeMap::from([(MemberId(2), 9)])), None);
         let far = status(&[1, 2], &[], &[(2, 1_000, 201)]);
-        assert_eq!(wanted_leader(&far, &BTreeMap::from([(MemberId(2), 9)])), None);
+        assert_eq!(wanted_leader(&far, &[], &BTreeMap::from([(MemberId(2), 9)])), None);
     }
 }

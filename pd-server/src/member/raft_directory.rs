@@ -40,7 +40,7 @@ impl Handshake for RaftDirectory {
 
     fn admit(&self, theirs: &[u8]) -> Result<(), String> {
         let directory = self.directory.upgrade().ok_or("this member is stopping")?;
-        directory.meet(theirs, None)
+        directory.handle_handshake(theirs, None)
     }
 
     fn notice(&self, theirs: &[u8]) -> Bytes {

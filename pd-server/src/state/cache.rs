@@ -13,9 +13,9 @@ use super::model::{Event, EventKind, KeyValue, Revision};
 use crate::limits::UNCOUNTED_ANSWER_BYTES;
 
 /// Most bytes of a cached key with its value. An answer with one such key needs no reserved memory.
-const KEY_BYTES_MAX: usize = UNCOUNTED_ANSWER_BYTES / 2;
+const ENTRY_BYTES_MAX: usize = UNCOUNTED_ANSWER_BYTES / 2;
 /// Most bytes of all cached keys. Above it, the cache forgets all of them, and reads bring back those that are in use.
-const KEYS_BYTES_MAX: usize = 8 << 20;
+const ALL_ENTRIES_BYTES_MAX: usize = 8 << 20;
 /// Most bytes of events. Above it, the cache forgets the oldest ones.
 const EVENTS_BYTES_MAX: usize = 2 << 20;
 /// Memory that a key or an event needs besides its keys and values, in bytes.
@@ -174,7 +174,7 @@ impl Cached {
 
     /// The caller frees the keys after it has released the lock.
     fn take_keys_if_full(&mut self) -> Option<HashMap<Bytes, CachedKey>> {
-        (self.keys_bytes > KEYS_BYTES_MAX).then(|| {
+        (self.keys_bytes > ALL_ENTRIES_BYTES_MAX).then(|| {
             self.keys_bytes = 0;
             std::mem::take(&mut self.keys)
         })
@@ -182,7 +182,7 @@ impl Cached {
 }
 
 fn is_small(key: &[u8], kv: Option<&KeyValue>) -> bool {
-    kv.map_or(key.len(), KeyValue::bytes) <= KEY_BYTES_MAX
+    kv.map_or(key.len(), KeyValue::bytes) <= ENTRY_BYTES_MAX
 }
 
 #[cfg(test)]
@@ -207,7 +207,7 @@ mod tests {
             (cache.get(b"a", Revision(1)), cache.get(b"a", Revision(2))),
             (None, Some(Some(small.clone())))
         );
-        put(&cache, 3, "a", KEY_BYTES_MAX);
+        put(&cache, 3, "a", ENTRY_BYTES_MAX);
         assert_eq!(cache.get(b"a", Revision(3)), None, "a large value replaces the small one");
         cache.fill(b"a", Revision(2), Some(&small));
         assert_eq!(cache.get(b"a", Revision(3)), None, "a write has overtaken the read");
@@ -248,6 +248,9 @@ mod tests {
         let count = |from| cache.read_events(from, |events| events.count() as u64);
         assert_eq!((count(Revision(from.0 - 1)), count(from)), (None, Some(last + 1 - from.0)));
         let cached = cache.0.read();
-        assert!(cached.events.len() * 1_000 < EVENTS_BYTES_MAX && cached.keys.len() * 1_000 < KEYS_BYTES_MAX);
+        assert!(
+            cached.events.len() * 1_000 < EVENTS_BYTES_MAX
+                && cached.keys.len() * 1_000 < ALL_ENTRIES_BYTES_MAX
+        );
     }
 }

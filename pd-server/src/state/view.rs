@@ -329,14 +329,14 @@ impl Watch {
         self.next
     }
 
-    /// Waits for the next events, up to the limits of [`Self::look`]. Dropping the future loses no events.
+    /// Waits for the next events, up to the limits of [`Self::read_batch`]. Dropping the future loses no events.
     ///
     /// # Errors
-    /// As [`Self::look`].
+    /// As [`Self::read_batch`].
     pub async fn next(&mut self) -> Result<WatchBatch, KvError> {
         loop {
             self.ready().await?;
-            if let Some(batch) = self.look(WATCH_BYTES_MAX).await? {
+            if let Some(batch) = self.read_batch(WATCH_BYTES_MAX).await? {
                 return Ok(batch);
             }
         }
@@ -346,7 +346,7 @@ impl Watch {
     /// is never too low. Dropping the future loses no events.
     ///
     /// # Errors
-    /// As [`Self::look`]. Also [`KvError::Compacted`] if the previous values of this revision are too large. Its reader
+    /// As [`Self::read_batch`]. Also [`KvError::Compacted`] if the previous values of this revision are too large. Its reader
     /// must read the keys again in both cases.
     pub async fn ready(&mut self) -> Result<usize, KvError> {
         loop {
@@ -375,7 +375,7 @@ impl Watch {
     /// # Errors
     /// [`KvError::Compacted`] if compaction has overtaken the watch, which is then over. [`KvError::Storage`] if the
     /// files failed.
-    pub async fn look(&mut self, bytes_max: usize) -> Result<Option<WatchBatch>, KvError> {
+    pub async fn read_batch(&mut self, bytes_max: usize) -> Result<Option<WatchBatch>, KvError> {
         let (query, tables) = (self.query(self.next), self.view.shared.tables.load_full());
         let look = match query.read_cached(&tables, bytes_max) {
             Some(look) => look,

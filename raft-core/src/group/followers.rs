@@ -89,12 +89,16 @@ impl Followers {
                     stuck_ms: follower.map_or(0, |f| f.stuck_ms(now)),
                     listens: starts.listens(*id, now),
                     lost_entries: self.has_lost_entries(*id),
-                    disk_full: follower.is_some_and(|f| f.disk_full),
                 }
             })
             .collect();
         status.sort_unstable_by_key(|p| p.id);
         status
+    }
+
+    /// The members that have reported a full disk.
+    pub fn full_disks(&self) -> Vec<u64> {
+        self.0.iter().filter(|follower| follower.disk_full).map(|follower| follower.id).collect()
     }
 
     /// Whether this leader has found that a member lost entries. The member's responses do not count any more.

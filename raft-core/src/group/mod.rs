@@ -83,6 +83,7 @@ const MAX_COMMITTED_BYTES_PER_READY: u64 = 16 << 20;
 /// The state of a group that any thread can read without asking the Raft thread.
 pub(crate) struct Published {
     pub status: watch::Sender<GroupStatus>,
+    pub full_disks: watch::Sender<Vec<u64>>,
     pub lease: Option<Arc<Lease>>,
     /// When this member last received a message from its leader (CLOCK_BOOTTIME in ns). 0 if never.
     pub leader_message_ns: AtomicU64,
@@ -158,6 +159,7 @@ impl Group {
         let lease: Option<Arc<Lease>> = config.lease.then(Arc::default);
         let published = Published {
             status: watch::Sender::new(GroupStatus::default()),
+            full_disks: watch::Sender::default(),
             lease: lease.clone(),
             leader_message_ns: AtomicU64::new(0),
         };
@@ -250,11 +252,15 @@ impl Group {
         self.reads.applied(self.apply_queue.applied().0);
     }
 
-    /// Publishes the status. Watchers do not wake up if only times or `disk_full` have changed.
+    /// Publishes the status. Watchers do not wake up if only times have changed.
     fn publish(&mut self, env: &Env) {
         if self.leads() {
             let raft = &self.raw.raft;
             self.followers.note_progress(raft.prs(), raft.raft_log.last_index(), env.now);
+        }
+        let full_disks = if self.leads() { self.followers.full_disks() } else { Vec::new() };
+        if *self.published.full_disks.borrow() != full_disks {
+            self.published.full_disks.send_replace(full_disks);
         }
         let status = self.status(env);
         self.published.status.send_if_modified(|old| {

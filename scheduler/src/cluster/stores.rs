@@ -107,6 +107,12 @@ impl Store {
         }
     }
 
+    /// For how long this planner has waited for the next heartbeat. Unlike [`Store::silent_ms`], it leaves out the time
+    /// before the planner began.
+    pub fn awaited_ms(&self, now: Time) -> u64 {
+        now.ms_since(self.last_heartbeat.unwrap_or(self.awaited_since))
+    }
+
     /// True while the last heartbeat is so recent that the store may just be restarting. Operators wait for such a store
     /// and give up on others. Otherwise, their Regions would wait until a step times out.
     pub fn may_be_restarting(&self, now: Time) -> bool {

@@ -97,7 +97,7 @@ fn endpoint(part: &str) -> Result<String, Failure> {
 /// The error if no member answered, with the reason for each.
 pub fn nobody(reasons: &[String]) -> Failure {
     let words = format!("no member answered: {}\n", reasons.join("; "));
-    Failure { kind: FailureKind::Nobody, ..Failure::here(words) }
+    Failure { kind: FailureKind::NoEndpoint, ..Failure::local(words) }
 }
 
 impl Http {
@@ -166,8 +166,8 @@ impl Http {
                 Ok(reply) => return Ok(reply),
                 Err(silent) if silent.may_be_done && !method.is_safe() => {
                     return Err(Failure {
-                        kind: FailureKind::Nobody,
-                        ..Failure::here(format!("{method} {endpoint}{path}: {}\n", silent.why))
+                        kind: FailureKind::NoEndpoint,
+                        ..Failure::local(format!("{method} {endpoint}{path}: {}\n", silent.why))
                             .advise(LOOK_FIRST)
                     });
                 }
@@ -188,8 +188,8 @@ impl Http {
     ) -> Result<Reply, Failure> {
         let asked = self.one(endpoint, method, path, body, own).await;
         asked.map_err(|silent| Failure {
-            kind: FailureKind::Nobody,
-            ..Failure::here(format!("{endpoint}: {}\n", silent.why))
+            kind: FailureKind::NoEndpoint,
+            ..Failure::local(format!("{endpoint}: {}\n", silent.why))
         })
     }
 
@@ -201,8 +201,8 @@ impl Http {
     ) -> Result<http::Response<hyper::body::Incoming>, Failure> {
         let opened = self.head(endpoint, &Method::GET, path, None, false).await;
         opened.map_err(|silent| Failure {
-            kind: FailureKind::Nobody,
-            ..Failure::here(format!("{endpoint}: {}\n", silent.why))
+            kind: FailureKind::NoEndpoint,
+            ..Failure::local(format!("{endpoint}: {}\n", silent.why))
         })
     }
 

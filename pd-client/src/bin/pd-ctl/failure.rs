@@ -35,9 +35,9 @@ pub enum FailureKind {
     /// A member refused the request.
     Refused(StatusCode),
     /// No member answered.
-    Nobody,
+    NoEndpoint,
     /// The answer could not be read, or something failed on this machine.
-    Here,
+    Local,
 }
 
 impl Failure {
@@ -63,8 +63,8 @@ impl Failure {
     }
 
     /// For example, an answer that cannot be read or a file that cannot be written.
-    pub fn here(words: impl Into<String>) -> Failure {
-        Failure { kind: FailureKind::Here, ..Failure::typed(words) }
+    pub fn local(words: impl Into<String>) -> Failure {
+        Failure { kind: FailureKind::Local, ..Failure::typed(words) }
     }
 
     #[must_use]
@@ -99,7 +99,7 @@ impl Failure {
                 "the cluster is empty until its first store has started: start one with this PD as its endpoint"
                     .to_owned()
             }
-            FailureKind::Refused(_) | FailureKind::Nobody
+            FailureKind::Refused(_) | FailureKind::NoEndpoint
                 if self.says(&["serves TLS only", "CertificateRequired"]) =>
             {
                 "this member needs TLS: name the files by --cacert, --cert and --key".to_owned()
@@ -126,14 +126,14 @@ impl Failure {
                 format!("nothing was changed; {}", list(root))
             }
             FailureKind::Refused(_) => list(root).to_owned(),
-            FailureKind::Nobody if self.says(&["AccessDenied"]) => {
+            FailureKind::NoEndpoint if self.says(&["AccessDenied"]) => {
                 "a member runs there, but refuses the common name of your certificate: add it to `cert-allowed-cn` in the member's file, or name another certificate by --cert and --key"
                     .to_owned()
             }
-            FailureKind::Nobody => {
+            FailureKind::NoEndpoint => {
                 "is a member running there? Name others by -u URL,URL or in PD_ADDR".to_owned()
             }
-            FailureKind::Here => "`pd-ctl -V` and the server's version may be too far apart".to_owned(),
+            FailureKind::Local => "`pd-ctl -V` and the server's version may be too far apart".to_owned(),
         }
     }
 
@@ -199,11 +199,11 @@ mod tests {
     #[test]
     fn a_refused_caller_is_told_what_it_lacks() {
         let words = "no member answered: https://a:1: received fatal alert: AccessDenied\n";
-        let advice = Failure { kind: FailureKind::Nobody, ..Failure::here(words) }.advice_for("status");
+        let advice = Failure { kind: FailureKind::NoEndpoint, ..Failure::local(words) }.advice_for("status");
         assert!(advice.contains("cert-allowed-cn"), "{advice}");
         let words =
             "pd-1: [403] permission denied: this needs the role admin, but user \"a\" has the role read\n";
-        for failure in [Failure::here(words), Failure::refused(StatusCode::FORBIDDEN, words)] {
+        for failure in [Failure::local(words), Failure::refused(StatusCode::FORBIDDEN, words)] {
             let advice = failure.advice_for("audit");
             assert!(advice.contains("--user") && !advice.contains("version"), "{advice}");
         }

@@ -75,7 +75,7 @@ async fn ask_one(session: &Session, endpoint: &str) -> Result<Option<Reported>, 
 }
 
 async fn ask_any(session: &Session) -> Result<Reported, Failure> {
-    let asked = ApiRequest::get(PATH).or_say("no health status: ").send(session).await;
+    let asked = ApiRequest::get(PATH).with_error_prefix("no health status: ").send(session).await;
     let answer = asked.map_err(|failure| match failure.kind {
         FailureKind::Refused(status) if status.as_u16() == 404 => {
             failure.advise("this server reports no health status; `pd-ctl health` shows its members")
@@ -87,7 +87,7 @@ async fn ask_any(session: &Session) -> Result<Reported, Failure> {
         Ok(health) => Ok(Reported { health, json: answer.text, endpoint: None }),
         Err(error) => Err(Failure {
             code: NO_HEALTH_STATUS,
-            ..Failure::here(format!("no health status: the answer cannot be read: {error}\n"))
+            ..Failure::local(format!("no health status: the answer cannot be read: {error}\n"))
         }),
     }
 }

@@ -25,7 +25,7 @@ def @tsv: table_row(split("\\") | join("\\\\") | split("\t") | join("\\t") | spl
 /// Filters JSON. The result has one compact value per line, as `jq -c` prints it.
 pub fn filter(code: &str, json: &str) -> Result<String, Failure> {
     let input = read::parse_single(json.as_bytes())
-        .map_err(|error| Failure::here(format!("the answer is no JSON: {error}\n")))?;
+        .map_err(|error| Failure::local(format!("the answer is no JSON: {error}\n")))?;
     let own = load::parse(DEFINITIONS, |parser| parser.defs()).unwrap_or_default();
     let defs = jaq_core::defs().chain(jaq_std::defs()).chain(jaq_json::defs()).chain(own);
     // The library's `env` ends the process if a variable is not valid UTF-8.

@@ -90,7 +90,7 @@ impl ApiRequest {
 
     /// Sets the text before the server's error. White space in the server's error is kept.
     #[must_use]
-    pub fn or_say(self, failed: impl Into<String>) -> ApiRequest {
+    pub fn with_error_prefix(self, failed: impl Into<String>) -> ApiRequest {
         ApiRequest { failed: failed.into(), trims: false, ..self }
     }
 

@@ -189,7 +189,7 @@ pub fn print(text: &str) -> Result<bool, Failure> {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
         Err(error) => Err(Failure {
             on_stderr: true,
-            ..Failure::here(format!("the answer could not be written whole: {error}\n"))
+            ..Failure::local(format!("the answer could not be written whole: {error}\n"))
                 .advise("free space for the output; if this was a change, it was done")
         }),
     }

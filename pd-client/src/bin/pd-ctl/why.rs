@@ -27,7 +27,7 @@ pub async fn read_answer<T: DeserializeOwned>(
     let answer = request.send(session).await?;
     match serde_json::from_str(&answer.text) {
         Ok(read) => Ok((answer.text, read)),
-        Err(error) => Err(Failure::here(format!("the answer cannot be read: {error}\n"))),
+        Err(error) => Err(Failure::local(format!("the answer cannot be read: {error}\n"))),
     }
 }
 

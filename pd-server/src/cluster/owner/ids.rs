@@ -7,9 +7,10 @@ use scheduler::{IdRange, OperatorId, Refusal, SplitGrant, Time};
 use tracing::warn;
 
 use super::Owner;
-use crate::cluster::requests::{AskOperator, AskSplit, CallError, Request};
+use crate::cluster::requests::{AddOperatorCall, AskSplit, CallError, Request};
 use crate::ids::IdError;
 
+/// Most requests that wait for IDs. Further ones are refused.
 const WAITING_MAX: usize = 1_024;
 /// Pause after a failed reservation of IDs.
 const IDS_RETRY: Duration = Duration::from_millis(200);
@@ -17,11 +18,11 @@ const IDS_RETRY: Duration = Duration::from_millis(200);
 /// A request that waits for IDs.
 pub(super) enum WaitingForIds {
     Split(AskSplit),
-    Operator(AskOperator),
+    Operator(AddOperatorCall),
 }
 
 impl Owner {
-    pub(super) fn add_operator(&mut self, ask: AskOperator) {
+    pub(super) fn add_operator(&mut self, ask: AddOperatorCall) {
         let now = self.now();
         match self.planner.add_operator(now, ask.request.clone()) {
             Err(Refusal::IdsLacking { needed, .. }) if self.waiting.len() < WAITING_MAX => {

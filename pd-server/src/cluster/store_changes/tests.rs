@@ -9,7 +9,7 @@ fn object(value: Value) -> Map<String, Value> {
     map
 }
 
-fn asker(reply: ReplySender<()>) -> Requester {
+fn caller(reply: ReplySender<()>) -> Requester {
     Requester { author: Author::default(), reply }
 }
 
@@ -24,13 +24,13 @@ fn a_version_set_by_hand_outlives_a_record_under_way() {
     let (mut records, mut writes) = (records(), StoreChanges::default());
     let (reply, mut reported) = tokio::sync::oneshot::channel();
     let change = LabelChange::Delete("none".to_owned());
-    writes.push(StoreChange::Relabel { id: 1, change, strict: None, by: asker(reply) });
+    writes.push(StoreChange::Relabel { id: 1, change, strict: None, by: caller(reply) });
     assert!(writes.next(&records, &Keys::new(7), ENOUGH).is_none(), "refused");
     assert!(matches!(reported.try_recv(), Ok(Err(CallError::Store(StoreRefusal::NoLabel { .. })))));
     let (reply, mut reported) = tokio::sync::oneshot::channel();
     let label = metapb::StoreLabel { key: "zone".to_owned(), value: "z1".to_owned() };
     let change = LabelChange::Merge(vec![label]);
-    writes.push(StoreChange::Relabel { id: 1, change, strict: None, by: asker(reply) });
+    writes.push(StoreChange::Relabel { id: 1, change, strict: None, by: caller(reply) });
     let proposal = writes.next(&records, &Keys::new(7), ENOUGH).unwrap();
     assert!(proposal.raise.is_none() && proposal.gone.is_none());
     records.set_cluster_version(Version::new(8, 6, 0));
@@ -80,7 +80,7 @@ fn weights_are_reported_whoever_still_waits_and_none_are_kept_for_a_store_that_i
     let (mut records, mut writes, keys) = (records(), StoreChanges::default(), Keys::new(7));
     let wanted = WeightChange { leader: 3.0, region: 0.5 };
     let (reply, reported) = tokio::sync::oneshot::channel();
-    writes.push(StoreChange::Weigh { id: 1, wanted, by: asker(reply) });
+    writes.push(StoreChange::Weigh { id: 1, wanted, by: caller(reply) });
     drop(reported);
     let proposal = writes.next(&records, &keys, ENOUGH).unwrap();
     assert_eq!(proposal.ops[1], Op::put(keys.store_region_weight(1), "0.5"));
@@ -95,7 +95,7 @@ fn weights_are_reported_whoever_still_waits_and_none_are_kept_for_a_store_that_i
     records.install(gone);
     for (id, refusal) in [(1, StoreRefusal::Removed(1)), (2, StoreRefusal::NotFound(2))] {
         let (reply, mut reported) = tokio::sync::oneshot::channel();
-        writes.push(StoreChange::Weigh { id, wanted, by: asker(reply) });
+        writes.push(StoreChange::Weigh { id, wanted, by: caller(reply) });
         assert!(writes.next(&records, &keys, ENOUGH).is_none());
         let Ok(Err(CallError::Store(refused))) = reported.try_recv() else { panic!("refused") };
         assert_eq!(refused, refusal);

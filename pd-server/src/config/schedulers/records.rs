@@ -1,7 +1,7 @@
-//! The settings of schedulers in tikv/pd's records, one per scheduler (`scheduler_config/{name}`). The list of schedulers in the
-//! configuration has them, too. Each change writes both, so that programs that know only the records see it.
+//! The settings of a scheduler are stored twice: in the configuration's list of schedulers, and in a record of its own, as in
+//! tikv/pd (`scheduler_config/{name}`). Each change writes both, so that programs that read only the records see it.
 //!
-//! The first release changed only the records. So a new leader takes over what they say.
+//! The first release wrote only the records. So a new leader copies them into the list.
 
 use scheduler::SchedulerName;
 use serde_json::{Map, Value};
@@ -14,8 +14,8 @@ use crate::state::{Kv, KvError, Op};
 /// A scheduler and the settings in its record.
 pub type Recorded = (SchedulerName, Map<String, Value>);
 
-/// Reads the records of all schedulers whose settings are in the table. The first release kept the others in the list, and did
-/// not change the records that tikv/pd had left.
+/// Reads the records of all schedulers that have plain settings ([`table`]). The first release kept stores and key ranges in
+/// the list only. Their records may be outdated ones of tikv/pd.
 pub fn read(kv: &Kv, keys: &Keys) -> Result<Vec<Recorded>, KvError> {
     let mut recorded = Vec::new();
     for scheduler in SchedulerName::ALL.into_iter().filter(|scheduler| !table(*scheduler).is_empty()) {
@@ -29,7 +29,7 @@ pub fn read(kv: &Kv, keys: &Keys) -> Result<Vec<Recorded>, KvError> {
 }
 
 /// Puts the settings of the records into the list. Returns false if it has them already.
-pub fn take_over(entries: &mut [SchedulerEntry], recorded: &[Recorded]) -> bool {
+pub fn copy_into_list(entries: &mut [SchedulerEntry], recorded: &[Recorded]) -> bool {
     let mut has_changed = false;
     for (scheduler, settings) in recorded {
         for entry in entries.iter_mut().filter(|entry| entry.kind == scheduler.kind()) {
@@ -46,7 +46,7 @@ pub fn take_over(entries: &mut [SchedulerEntry], recorded: &[Recorded]) -> bool 
 }
 
 /// The writes that make the records follow a change of the list.
-pub fn follow(keys: &Keys, before: &[SchedulerEntry], after: &[SchedulerEntry]) -> Vec<Op> {
+pub fn record_writes(keys: &Keys, before: &[SchedulerEntry], after: &[SchedulerEntry]) -> Vec<Op> {
     let write = |scheduler: SchedulerName| {
         let record = record(after, scheduler);
         if record == self::record(before, scheduler) {
@@ -89,9 +89,9 @@ mod tests {
         let record = json!({"ranges": [{"start-key": "", "end-key": ""}], "batch": 9});
         let recorded = vec![(SchedulerName::BalanceLeader, record.as_object().unwrap().clone())];
         let mut entries = vec![listed("balance-region", ""), listed("balance-leader", "")];
-        assert!(take_over(&mut entries, &recorded));
+        assert!(copy_into_list(&mut entries, &recorded));
         assert_eq!(shown(&entries, SchedulerName::BalanceLeader, &[])["batch"], 9);
-        assert!(!take_over(&mut entries, &recorded));
+        assert!(!copy_into_list(&mut entries, &recorded));
         assert_eq!(entries[0], listed("balance-region", ""));
     }
 
@@ -111,7 +111,7 @@ mod tests {
             Op::put(key("evict-leader-scheduler"), after[2].args_payload.clone()),
             Op::delete(key("shuffle-leader-scheduler")),
         ];
-        assert_eq!(follow(&keys, &before, &after), writes);
-        assert!(follow(&keys, &after, &after).is_empty());
+        assert_eq!(record_writes(&keys, &before, &after), writes);
+        assert!(record_writes(&keys, &after, &after).is_empty());
     }
 }

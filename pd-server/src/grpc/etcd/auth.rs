@@ -42,7 +42,7 @@ impl AuthService {
     ) -> Result<Response<A>, Status> {
         let change = |session: Arc<LeaderSession>| async move {
             self.access.change(session.term, edit).await.map_err(errors::of_users)?;
-            Ok(Response::new(answer(Some(header_of(&session, session.pd.kv.revision())))))
+            Ok(Response::new(answer(Some(header_of(&session, session.kv().revision())))))
         };
         self.sessions.answer(change).await
     }
@@ -53,7 +53,7 @@ impl AuthService {
         find: impl FnOnce(&Users, Option<ResponseHeader>) -> Result<A, UsersError> + Send,
     ) -> Result<Response<A>, Status> {
         let read = |session: Arc<LeaderSession>| {
-            let header = Some(header_of(&session, session.pd.kv.revision()));
+            let header = Some(header_of(&session, session.kv().revision()));
             ready(find(&self.access.users(), header).map(Response::new).map_err(errors::of_users))
         };
         self.sessions.answer(read).await
@@ -97,7 +97,7 @@ rpcs! { impl Auth for AuthService;
         let log_in = |session: Arc<LeaderSession>| async move {
             let token = self.access.log_in(&asked.name, &asked.password, call.client()).await;
             let token = token.map_err(errors::of_users)?;
-            let header = Some(header_of(&session, session.pd.kv.revision()));
+            let header = Some(header_of(&session, session.kv().revision()));
             Ok(Response::new(AuthenticateResponse { header, token }))
         };
         self.sessions.answer(log_in).await

@@ -46,7 +46,7 @@ rpcs! { impl Election for ElectionService;
         let asked = request.into_inner();
         let campaign = |session: Arc<LeaderSession>| async move {
             let place = queue::lead(&session, &asked.name, asked.lease, asked.value).await?;
-            let header = Some(header_of(&session, session.pd.kv.revision()));
+            let header = Some(header_of(&session, session.kv().revision()));
             let rev = range::signed(place.revision.0);
             let leader = Some(LeaderKey { name: asked.name, key: place.key, rev, lease: place.lease });
             Ok(Response::new(CampaignResponse { header, leader }))
@@ -64,7 +64,7 @@ rpcs! { impl Election for ElectionService;
             if !queue::rewrite(&session, &place, asked.value).await? {
                 return Err(Status::unknown("election: not leader"));
             }
-            let header = Some(header_of(&session, session.pd.kv.revision()));
+            let header = Some(header_of(&session, session.kv().revision()));
             Ok(Response::new(ProclaimResponse { header }))
         };
         self.0.answer(proclaim).await
@@ -74,9 +74,9 @@ rpcs! { impl Election for ElectionService;
         let keys = queue::keys(&request.into_inner().name);
         check_read(&Call::current(), &keys)?;
         let leader = |session: Arc<LeaderSession>| async move {
-            let head = queue::head(&session, &keys, session.pd.kv.revision()).await?;
+            let head = queue::head(&session, &keys, session.kv().revision()).await?;
             let head = head.ok_or_else(|| Status::unknown("election: no leader"))?;
-            let header = Some(header_of(&session, session.pd.kv.revision()));
+            let header = Some(header_of(&session, session.kv().revision()));
             Ok(Response::new(LeaderResponse { header, kv: Some(range::to_wire(head)) }))
         };
         self.0.answer(leader).await
@@ -96,7 +96,7 @@ rpcs! { impl Election for ElectionService;
         let place = place(request.into_inner().leader)?;
         let resign = |session: Arc<LeaderSession>| async move {
             queue::leave(&session, &place).await?;
-            let header = Some(header_of(&session, session.pd.kv.revision()));
+            let header = Some(header_of(&session, session.kv().revision()));
             Ok(Response::new(ResignResponse { header }))
         };
         self.0.answer(resign).await
@@ -138,7 +138,7 @@ impl Observer {
                 continue;
             };
             watch.ready().await.map_err(errors::of_state)?;
-            let batch = watch.look(OBSERVED_BYTES_MAX).await.map_err(errors::of_state)?;
+            let batch = watch.read_batch(OBSERVED_BYTES_MAX).await.map_err(errors::of_state)?;
             for event in batch.into_iter().flat_map(|batch| batch.events) {
                 if event.kind == EventKind::Delete {
                     self.watch = None;
@@ -151,7 +151,7 @@ impl Observer {
 
     /// Waits until a client is elected.
     async fn find(&mut self) -> Result<(), Status> {
-        let kv = &self.session.pd.kv;
+        let kv = &self.session.kv();
         let at = kv.revision();
         let range = match queue::head(&self.session, &self.keys, at).await? {
             Some(head) => {

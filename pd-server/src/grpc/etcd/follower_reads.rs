@@ -49,7 +49,7 @@ impl FollowerReads {
     /// Starts the task that asks the leader. It ends with the last clone.
     pub fn start(pd: Arc<Pd>, access: AccessControl) -> Self {
         let (waiting, reads) = mpsc::channel(WAITING_MAX);
-        tokio::spawn(LeaderConnection { pd: Arc::clone(&pd), connected: None }.serve(reads));
+        tokio::spawn(ReadRevisionClient { pd: Arc::clone(&pd), connected: None }.serve(reads));
         Self { pd, access, waiting }
     }
 
@@ -83,13 +83,13 @@ impl FollowerReads {
     }
 }
 
-struct LeaderConnection {
+struct ReadRevisionClient {
     pd: Arc<Pd>,
     /// The peer address of the last leader, and a client for it.
     connected: Option<(String, ReadsClient<Channel>)>,
 }
 
-impl LeaderConnection {
+impl ReadRevisionClient {
     /// A read that arrives during a request waits for the next one, because the response may be older than the read.
     async fn serve(mut self, mut waiting: mpsc::Receiver<WaitingRead>) {
         let mut reads = Vec::new();

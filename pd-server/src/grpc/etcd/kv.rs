@@ -165,7 +165,7 @@ async fn compact(
     session: Arc<LeaderSession>,
     asked: CompactionRequest,
 ) -> Result<Response<CompactionResponse>, Status> {
-    let kv = &session.pd.kv;
+    let kv = session.kv();
     let revision = Revision(u64::try_from(asked.revision).unwrap_or_default());
     let (compacted, newest) = (kv.compacted(), kv.revision());
     if revision <= compacted {

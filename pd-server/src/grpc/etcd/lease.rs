@@ -27,7 +27,7 @@ rpcs! { impl Lease for LeaseService;
         let asked = request.into_inner();
         let grant = |session: Arc<LeaderSession>| async move {
             let granted = session.etcd.grant(asked.id, asked.ttl).await.map_err(errors::of_lease)?;
-            let header = Some(header_of(&session, session.pd.kv.revision()));
+            let header = Some(header_of(&session, session.kv().revision()));
             let (id, ttl) = (granted.id, granted.ttl_s);
             Ok(Response::new(LeaseGrantResponse { header, id, ttl, error: String::new() }))
         };
@@ -53,7 +53,7 @@ rpcs! { impl Lease for LeaseService;
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<BoxStream<LeaseKeepAliveResponse>>, Status> {
         let renew = |session: Arc<LeaderSession>, asked: LeaseKeepAliveRequest| async move {
-            let header = Some(header_of(&session, session.pd.kv.revision()));
+            let header = Some(header_of(&session, session.kv().revision()));
             let ttl = session.etcd.keep_alive(asked.id).unwrap_or_default();
             Ok(LeaseKeepAliveResponse { header, id: asked.id, ttl })
         };
@@ -66,7 +66,7 @@ rpcs! { impl Lease for LeaseService;
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let asked = request.into_inner();
         let look = |session: Arc<LeaderSession>| async move {
-            let header = Some(header_of(&session, session.pd.kv.revision()));
+            let header = Some(header_of(&session, session.kv().revision()));
             let keys = if asked.keys { session.etcd.attached(asked.id) } else { Vec::new() };
             check_lease(&keys, KeyAccess::Read)?;
             let lease = match session.etcd.remaining(asked.id) {
@@ -89,7 +89,7 @@ rpcs! { impl Lease for LeaseService;
         _: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let list = |session: Arc<LeaderSession>| async move {
-            let header = Some(header_of(&session, session.pd.kv.revision()));
+            let header = Some(header_of(&session, session.kv().revision()));
             let leases = session.etcd.leases().into_iter().map(|id| LeaseStatus { id }).collect();
             Ok(Response::new(LeaseLeasesResponse { header, leases }))
         };

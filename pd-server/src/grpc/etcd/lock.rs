@@ -20,7 +20,7 @@ rpcs! { impl Lock for LockService;
         let asked = request.into_inner();
         let lock = |session: Arc<LeaderSession>| async move {
             let place = queue::lead(&session, &asked.name, asked.lease, Bytes::new()).await?;
-            let header = Some(header_of(&session, session.pd.kv.revision()));
+            let header = Some(header_of(&session, session.kv().revision()));
             Ok(Response::new(LockResponse { header, key: place.key }))
         };
         self.0.answer(lock).await

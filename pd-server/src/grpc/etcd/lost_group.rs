@@ -65,7 +65,7 @@ impl LostGroup {
     async fn take_id(&self, session: &LeaderSession) -> Result<TransactionResult, Status> {
         let refused = |reason: String| Status::failed_precondition(format!("etcdserver: {reason}"));
         ids::check_last_id(self.last_id).map_err(|error| refused(error.to_string()))?;
-        let kv = &session.pd.kv;
+        let kv = session.kv();
         for _ in 0..ATTEMPTS_MAX {
             let (own, lost) = (session.keys.clone(), self.keys.clone());
             let read = move |kv: &Kv| {
@@ -130,7 +130,7 @@ impl LostGroup {
 /// Raises the revision, because otherwise clients that watch from a revision of the lost group would miss changes. Then
 /// removes the records below the former cluster ID. The group works without both.
 async fn finish(session: &LeaderSession, written: Revision) {
-    let (kv, term) = (&session.pd.kv, session.term);
+    let (kv, term) = (session.kv(), session.term);
     let first = Revision(written.0.saturating_add(REVISIONS_SKIPPED));
     if let Err(error) = kv.raise_revision(term, first).await {
         warn!(%error, "the revision was not raised: restart clients that watch keys");

@@ -28,24 +28,25 @@ pub use watch::WatchService;
 use proto::etcdserverpb as wire;
 
 use crate::cluster::LeaderSession;
+use crate::member::Members;
 use crate::pd::Pd;
 use crate::state::Revision;
 use crate::term::Term;
 
 /// The header of an answer that any member may give.
 fn header(pd: &Pd, revision: Revision) -> wire::ResponseHeader {
-    header_in(pd, pd.leadership.term(), revision)
+    header_in(pd.cluster_id(), &pd.members, pd.leadership.term(), revision)
 }
 
 /// The header of an answer of the leader.
 fn header_of(session: &LeaderSession, revision: Revision) -> wire::ResponseHeader {
-    header_in(&session.pd, session.term, revision)
+    header_in(session.cluster_id, session.members(), session.term, revision)
 }
 
-fn header_in(pd: &Pd, term: Term, revision: Revision) -> wire::ResponseHeader {
+fn header_in(cluster_id: u64, members: &Members, term: Term, revision: Revision) -> wire::ResponseHeader {
     wire::ResponseHeader {
-        cluster_id: pd.cluster_id(),
-        member_id: pd.members.own().id.0,
+        cluster_id,
+        member_id: members.own().id.0,
         revision: range::signed(revision.0),
         raft_term: term.0,
     }

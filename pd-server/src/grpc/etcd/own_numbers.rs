@@ -95,16 +95,17 @@ impl Raise {
         let physical_ms = i64::try_from(to_ns.div_ceil(1_000_000)).unwrap_or(i64::MAX);
         let target = Timestamp { physical_ms, logical: 0 };
         let reset = TimestampReset { target, gap_max: TIMESTAMP_JUMP_MAX, forced: false };
-        let pd = &session.pd;
-        pd.tso.reset(&pd.kv, &session.keys, session.term, reset).await.map_err(|error| match error {
-            ResetError::Kv(error) => errors::of_state(error),
-            ResetError::Tso(error) => errors::leader_changed(error),
-            refused => Status::failed_precondition(format!("etcdserver: {refused}")),
+        session.tso().reset(session.kv(), &session.keys, session.term, reset).await.map_err(|error| {
+            match error {
+                ResetError::Kv(error) => errors::of_state(error),
+                ResetError::Tso(error) => errors::leader_changed(error),
+                refused => Status::failed_precondition(format!("etcdserver: {refused}")),
+            }
         })?;
         info!(bound_ns = to_ns, "a tool has raised the bound of timestamps");
         let results = vec![OperationResult::Plain(OpResult::Put { previous: None })];
         Ok(TransactionResult {
-            revision: pd.kv.revision(),
+            revision: session.kv().revision(),
             branch: BranchResult { succeeded: true, results },
         })
     }

@@ -65,7 +65,7 @@ pub async fn lead(
     waiting.is_over = true;
     let place = waiting.place.clone();
     // The lease may have ended in the meantime.
-    match head(session, &keys(name), session.pd.kv.revision()).await? {
+    match head(session, &keys(name), session.kv().revision()).await? {
         Some(head) if head.key == place.key && head.create_revision == place.revision => Ok(place),
         Some(_) | None => Err(Status::unknown("mutex: session is expired")),
     }
@@ -90,7 +90,7 @@ impl Drop for WaitingClient<'_> {
 
 /// Waits until all keys that were created before `revision` are gone.
 async fn wait(session: &Arc<LeaderSession>, keys: &KeyRange, revision: Revision) -> Result<(), Status> {
-    let kv = &session.pd.kv;
+    let kv = session.kv();
     loop {
         let at = kv.revision();
         let before = Revision(revision.0.saturating_sub(1));
@@ -124,7 +124,7 @@ async fn choose(
     is_better: impl Fn(&KeyValue, &KeyValue) -> bool + Send + 'static,
 ) -> Result<Option<KeyValue>, Status> {
     let keys = keys.clone();
-    let chosen = session.pd.kv.off_thread(move |kv| {
+    let chosen = session.kv().off_thread(move |kv| {
         let mut chosen = KeyValue::default();
         kv.visit(&keys, at, |kv| {
             if is_better(&kv, &chosen) {

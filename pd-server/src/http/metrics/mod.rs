@@ -72,7 +72,7 @@ async fn of_leader(
 ) -> Result<Confirmed<Families>, NotLeader> {
     // Checks the lease first, because the result would be dropped without one.
     session.confirm_now(())?;
-    let (mut out, online) = (Families::default(), &session.pd.online);
+    let (mut out, online) = (Families::default(), session.online());
     resource_groups::write(&mut out, &session.resource_groups.all());
     if let Ok(cluster) = session.cluster() {
         let planned = planned::ask(&shared.asking, &cluster).await;

@@ -142,7 +142,7 @@ async fn known(sessions: &LeaderSessions, subject: &Subject) -> Result<(), Error
             (is, format!("region {id}"), "pd-ctl region")
         }
         Subject::Member(name) => {
-            let is = session.pd.members.list().iter().any(|member| member.name == *name);
+            let is = session.members().list().iter().any(|member| member.name == *name);
             (is, format!("member {name}"), "pd-ctl member")
         }
         Subject::Rule(_) | Subject::Range(_) => return Ok(()),
@@ -185,7 +185,7 @@ async fn change(
             None => Op::delete(key.clone()),
         };
         let txn = Txn::of(vec![write]).when(Compare::unchanged(key, seen));
-        let written = session.pd.kv.txn(session.term, txn).await;
+        let written = session.kv().txn(session.term, txn).await;
         let written = written.map_err(|error| match error.is_leadership_lost() {
             true => ErrorResponse::no_leader(sessions),
             false => ErrorResponse::busy(format!("the mutes are not written: {error}")),
@@ -199,7 +199,7 @@ async fn change(
 
 async fn read(session: &LeaderSession) -> Result<Option<Bytes>, ErrorResponse> {
     let key = session.keys.health_mutes();
-    let found = session.pd.kv.off_thread(move |kv| kv.get(&key)).await;
+    let found = session.kv().off_thread(move |kv| kv.get(&key)).await;
     let found = found.map_err(|error| ErrorResponse::busy(format!("the mutes are not read: {error}")))?;
     Ok(found.map(|found| found.value))
 }

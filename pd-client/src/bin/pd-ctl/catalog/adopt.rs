@@ -37,7 +37,7 @@ async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
     let tls = session.http.tls();
     let http = Http::new(client::endpoints(url)?).over(tls.clone())?;
     let failed = |error: pd_client::Error| {
-        Failure::here(format!("{error}\n")).advise("name a client URL of a running member of tikv/pd")
+        Failure::local(format!("{error}\n")).advise("name a client URL of a running member of tikv/pd")
     };
     let old = OldGroup::connect_with_tls(url, tls.clone()).await.map_err(failed)?;
     let records = old.records().await.map_err(failed)?;

@@ -56,16 +56,17 @@ async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
     if args.is_set("table-id") || args.is_set("partition-id") {
         let group = group(&args)?;
         let get = ApiRequest::get(format!("{PATH}/{group}"));
-        return shown(&get.or_say(format!("Failed to show affinity group {group}: ")), &session).await;
+        return shown(&get.with_error_prefix(format!("Failed to show affinity group {group}: ")), &session)
+            .await;
     }
-    shown(&ApiRequest::get(PATH).or_say("Failed to get affinity groups: "), &session).await
+    shown(&ApiRequest::get(PATH).with_error_prefix("Failed to get affinity groups: "), &session).await
 }
 
 fn delete(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
     let force = if args.is_set("force") { "?force=true" } else { "" };
     let delete = ApiRequest::delete(format!("{PATH}/{}{force}", group(args)?));
-    Ok(delete.show(Show::ServerText).or_say("Failed to delete affinity group: "))
+    Ok(delete.show(Show::ServerText).with_error_prefix("Failed to delete affinity group: "))
 }
 
 async fn update(session: Session, args: Args) -> Result<Answer, Failure> {
@@ -80,14 +81,14 @@ async fn update(session: Session, args: Args) -> Result<Answer, Failure> {
     }
     let body = json!({ "leader_store_id": leader, "voter_store_ids": voters });
     let put = ApiRequest { method: http::Method::PUT, ..ApiRequest::post(format!("{PATH}/{group}"), body) };
-    shown(&put.show(Show::Body).or_say("Failed to update affinity group peers: "), &session).await
+    shown(&put.show(Show::Body).with_error_prefix("Failed to update affinity group peers: "), &session).await
 }
 
 /// The answer with an indent of two spaces. A list of groups is shown without the name of the list.
 async fn shown(request: &ApiRequest, session: &Session) -> Result<Answer, Failure> {
     let found = request.send(session).await?;
     let mut answer: Value =
-        serde_json::from_str(&found.text).map_err(|error| Failure::here(format!("{PATH}: {error}\n")))?;
+        serde_json::from_str(&found.text).map_err(|error| Failure::local(format!("{PATH}: {error}\n")))?;
     let shown = answer.get_mut("affinity_groups").map(Value::take).unwrap_or(answer);
     Ok(Answer::json_trimmed(format!("{shown:#}"), None))
 }

@@ -33,7 +33,10 @@ async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
     }
     let (lists, missing) = ask_members::<AuditList>(&session, &path, None).await?;
     if lists.is_empty() {
-        return Err(Failure::here(format!("no member has returned its audit log: {}\n", missing.join("; "))));
+        return Err(Failure::local(format!(
+            "no member has returned its audit log: {}\n",
+            missing.join("; ")
+        )));
     }
     let json = serde_json::to_string(&lists).unwrap_or_default();
     let answer = Answer::with_json(text(&lists, &missing), json);

@@ -53,31 +53,33 @@ pub fn ping() -> Command {
 
 fn cluster(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    let ask = ApiRequest::get("/pd/api/v1/cluster").or_say("Failed to get the cluster information: ");
+    let ask =
+        ApiRequest::get("/pd/api/v1/cluster").with_error_prefix("Failed to get the cluster information: ");
     Ok(ask.show(Show::Trimmed))
 }
 
 fn status(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    let ask = ApiRequest::get("/pd/api/v1/cluster/status").or_say("Failed to get the cluster status: ");
+    let ask =
+        ApiRequest::get("/pd/api/v1/cluster/status").with_error_prefix("Failed to get the cluster status: ");
     Ok(ask.show(Show::Trimmed))
 }
 
 fn members_health(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    let ask = ApiRequest::get("/pd/api/v1/health").or_say("Failed to get health: ");
+    let ask = ApiRequest::get("/pd/api/v1/health").with_error_prefix("Failed to get health: ");
     Ok(ask.show(Show::Trimmed).columns(&HEALTH))
 }
 
 fn resolved(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    Ok(ApiRequest::get("/pd/api/v1/min-resolved-ts").or_say("Failed to get min resolved ts: "))
+    Ok(ApiRequest::get("/pd/api/v1/min-resolved-ts").with_error_prefix("Failed to get min resolved ts: "))
 }
 
 async fn round_trip(session: Session, args: Args) -> Result<Answer, Failure> {
     args.exactly::<0>()?;
     let begun = Instant::now();
-    let ask = ApiRequest::get("/pd/api/v1/ping").or_say("Failed to ping: ");
+    let ask = ApiRequest::get("/pd/api/v1/ping").with_error_prefix("Failed to ping: ");
     ask.send(&session).await?;
     Ok(Answer::words(format!("time: {:?}\n", begun.elapsed())))
 }
@@ -127,9 +129,12 @@ async fn level_of(session: &Session, member: &str, level: &Value) -> Result<(), 
 
 /// One client address of each member. Any member can answer this, even without a leader.
 async fn members(session: &Session) -> Result<Vec<String>, Failure> {
-    let answer = ApiRequest::get("/pd/api/v1/health").or_say("Failed to get members: ").send(session).await?;
+    let answer = ApiRequest::get("/pd/api/v1/health")
+        .with_error_prefix("Failed to get members: ")
+        .send(session)
+        .await?;
     let members: Value = serde_json::from_str(&answer.text)
-        .map_err(|error| Failure::here(format!("the members have an unexpected format: {error}\n")))?;
+        .map_err(|error| Failure::local(format!("the members have an unexpected format: {error}\n")))?;
     let listed = members.as_array().into_iter().flatten();
     listed.filter_map(|member| member["client_urls"][0].as_str()).map(endpoint).collect()
 }
@@ -167,5 +172,5 @@ async fn ask_member<T: DeserializeOwned>(
 
 fn endpoint(url: &str) -> Result<String, Failure> {
     let mut found = client::endpoints(url)?;
-    found.pop().ok_or_else(|| Failure::here(format!("a member without an address: {url:?}\n")))
+    found.pop().ok_or_else(|| Failure::local(format!("a member without an address: {url:?}\n")))
 }

@@ -65,7 +65,7 @@ fn show() -> Command {
         part("server", "show PD server config", |args| section(args, "/pd-server")),
         part("service-middleware", "show service middleware config", |args| {
             args.exactly::<0>()?;
-            Ok(ApiRequest::get(SERVICE_MIDDLEWARE).or_say("Failed to get config: "))
+            Ok(ApiRequest::get(SERVICE_MIDDLEWARE).with_error_prefix("Failed to get config: "))
         }),
     ])
 }
@@ -111,20 +111,20 @@ fn delete() -> Command {
 
 fn section(args: &Args, section: &str) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    Ok(ApiRequest::get(format!("/pd/api/v1/config{section}")).or_say("Failed to get config: "))
+    Ok(ApiRequest::get(format!("/pd/api/v1/config{section}")).with_error_prefix("Failed to get config: "))
 }
 
 /// The sections that people change, sorted by name.
 async fn main_items(session: Session, args: Args) -> Result<Answer, Failure> {
     let whole = section(&args, "")?.send(&session).await?;
     let mut config: Value = serde_json::from_str(&whole.text)
-        .map_err(|error| Failure::here(format!("Failed to unmarshal config: {error}\n")))?;
+        .map_err(|error| Failure::local(format!("Failed to unmarshal config: {error}\n")))?;
     let mut shown = Map::new();
     for name in ["replication", "schedule"] {
         shown.insert(name.to_owned(), without_noise(config[name].take()));
     }
     let text = serde_json::to_string_pretty(&shown)
-        .map_err(|error| Failure::here(format!("Failed to marshal config: {error}\n")))?;
+        .map_err(|error| Failure::local(format!("Failed to marshal config: {error}\n")))?;
     Ok(Answer::json_trimmed(text, None))
 }
 
@@ -193,7 +193,7 @@ pub fn change(name: &str, value: &str) -> ApiRequest {
         },
     };
     let ask = ApiRequest::post("/pd/api/v1/config", json!({ name: value }));
-    ask.or_say("Failed to set config: ").show(Show::Done)
+    ask.with_error_prefix("Failed to set config: ").show(Show::Done)
 }
 
 fn label_property(args: &Args, action: &str) -> Result<ApiRequest, Failure> {
@@ -228,7 +228,7 @@ fn service_middleware(args: &Args) -> Result<ApiRequest, Failure> {
         }
         _ => return Err(Failure::usage()),
     };
-    Ok(asked.or_say("Failed to set service-middleware config: ").show(Show::ServerText))
+    Ok(asked.with_error_prefix("Failed to set service-middleware config: ").show(Show::ServerText))
 }
 
 fn replication_mode(args: &Args) -> Result<ApiRequest, Failure> {

@@ -17,7 +17,7 @@ pub fn refuse_existing(path: &Path) -> Result<(), Failure> {
 
 /// Converts an I/O error into a failure that names the path.
 pub fn failed(path: &Path, error: &io::Error) -> Failure {
-    Failure::here(format!("{}: {error}\n", path.display())).advise("nothing was changed")
+    Failure::local(format!("{}: {error}\n", path.display())).advise("nothing was changed")
 }
 
 /// A file that is not complete yet. It is removed unless it is kept.

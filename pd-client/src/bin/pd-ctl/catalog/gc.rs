@@ -46,13 +46,13 @@ pub fn states() -> Command {
 fn show(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
     let get = ApiRequest::get("/pd/api/v1/gc/safepoint").show(Show::Trimmed);
-    Ok(get.or_say("Failed to get service GC safepoint: "))
+    Ok(get.with_error_prefix("Failed to get service GC safepoint: "))
 }
 
 fn delete(args: &Args) -> Result<ApiRequest, Failure> {
     let [service] = args.exactly()?;
     let delete = ApiRequest::delete(format!("/pd/api/v1/gc/safepoint/{}", escaped(service)));
-    Ok(delete.show(Show::Trimmed).or_say("Failed to delete service GC safepoint: "))
+    Ok(delete.show(Show::Trimmed).with_error_prefix("Failed to delete service GC safepoint: "))
 }
 
 #[derive(Debug, Serialize)]
@@ -144,12 +144,12 @@ async fn connect(session: &Session, args: &Args) -> Result<Client, Failure> {
 }
 
 fn failed(error: &pd_client::Error) -> Failure {
-    Failure::here(format!("Failed to get the GC state: {error}\n"))
+    Failure::local(format!("Failed to get the GC state: {error}\n"))
         .advise("`pd-ctl health` shows the members")
 }
 
 fn shown(view: &impl Serialize) -> Result<Answer, Failure> {
-    let text = serde_json::to_string_pretty(view).map_err(|error| Failure::here(format!("{error}\n")))?;
+    let text = serde_json::to_string_pretty(view).map_err(|error| Failure::local(format!("{error}\n")))?;
     Ok(Answer::json_trimmed(text, None))
 }
 

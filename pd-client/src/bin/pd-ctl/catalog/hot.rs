@@ -38,20 +38,22 @@ pub fn command() -> Command {
 }
 
 fn write(args: &Args) -> Result<ApiRequest, Failure> {
-    Ok(ApiRequest::get(path(args, "regions/write", "store_id")?).or_say("Failed to get write hotspot: "))
+    Ok(ApiRequest::get(path(args, "regions/write", "store_id")?)
+        .with_error_prefix("Failed to get write hotspot: "))
 }
 
 fn read(args: &Args) -> Result<ApiRequest, Failure> {
-    Ok(ApiRequest::get(path(args, "regions/read", "store_id")?).or_say("Failed to get read hotspot: "))
+    Ok(ApiRequest::get(path(args, "regions/read", "store_id")?)
+        .with_error_prefix("Failed to get read hotspot: "))
 }
 
 fn stores(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    Ok(ApiRequest::get("/pd/api/v1/hotspot/stores").or_say("Failed to get store hotspot: "))
+    Ok(ApiRequest::get("/pd/api/v1/hotspot/stores").with_error_prefix("Failed to get store hotspot: "))
 }
 
 fn buckets(args: &Args) -> Result<ApiRequest, Failure> {
-    Ok(ApiRequest::get(path(args, "buckets", "region_id")?).or_say("Failed to get buckets: "))
+    Ok(ApiRequest::get(path(args, "buckets", "region_id")?).with_error_prefix("Failed to get buckets: "))
 }
 
 #[derive(Deserialize)]
@@ -65,7 +67,7 @@ async fn history(session: Session, args: Args) -> Result<Answer, Failure> {
     let path = "/pd/api/v1/hotspot/regions/history";
     let (found, missing) = ask_members::<History>(&session, path, Some(&filter)).await?;
     if found.is_empty() {
-        return Err(Failure::here(format!("{NO_HISTORY}{}\n", missing.join("; "))));
+        return Err(Failure::local(format!("{NO_HISTORY}{}\n", missing.join("; "))));
     }
     let mut records: Vec<Value> =
         found.into_iter().filter_map(|history| history.history_hot_region).flatten().collect();

@@ -105,12 +105,12 @@ fn place_as_others() -> Command {
 fn show_id(args: &Args) -> Result<ApiRequest, Failure> {
     let [id] = args.exactly()?;
     let get = ApiRequest::get(format!("{PATH}/id/{}", escaped(id))).show(Show::Trimmed);
-    Ok(get.or_say("Failed to get the keyspace information:  ").on_stderr())
+    Ok(get.with_error_prefix("Failed to get the keyspace information:  ").on_stderr())
 }
 
 fn show_name(args: &Args) -> Result<ApiRequest, Failure> {
     let [name] = args.exactly()?;
-    Ok(named(name).or_say("Failed to get the keyspace information:  ").on_stderr())
+    Ok(named(name).with_error_prefix("Failed to get the keyspace information:  ").on_stderr())
 }
 
 fn named(name: &str) -> ApiRequest {
@@ -127,7 +127,7 @@ fn ask_create(args: &Args) -> Result<ApiRequest, Failure> {
     };
     let body = json!({ "name": name, "config": config });
     let post = ApiRequest::post(PATH, body).show(Show::Trimmed);
-    let post = post.or_say("Failed to create the keyspace:  ").on_stderr();
+    let post = post.with_error_prefix("Failed to create the keyspace:  ").on_stderr();
     Ok(ApiRequest { timeout: Some(CREATION_TIMEOUT), ..post })
 }
 
@@ -139,14 +139,14 @@ fn ask_configure(args: &Args) -> Result<ApiRequest, Failure> {
     });
     let patch = ApiRequest::post(format!("{PATH}/{}/config", escaped(name)), body).show(Show::Trimmed);
     let patch = ApiRequest { method: http::Method::PATCH, ..patch };
-    Ok(patch.or_say("Failed to update the keyspace config:  ").on_stderr())
+    Ok(patch.with_error_prefix("Failed to update the keyspace config:  ").on_stderr())
 }
 
 fn ask_state(args: &Args) -> Result<ApiRequest, Failure> {
     let [name, state] = args.exactly()?;
     let put = ApiRequest::post(format!("{PATH}/{}/state", escaped(name)), json!({ "state": state }));
     let put = ApiRequest { method: http::Method::PUT, ..put.show(Show::Trimmed) };
-    Ok(put.or_say("Failed to update the keyspace state:  ").on_stderr())
+    Ok(put.with_error_prefix("Failed to update the keyspace state:  ").on_stderr())
 }
 
 fn ask_list(args: &Args) -> Result<ApiRequest, Failure> {
@@ -154,7 +154,7 @@ fn ask_list(args: &Args) -> Result<ApiRequest, Failure> {
     let given = ["limit", "page_token"].into_iter().filter_map(|name| Some((name, args.flag(name)?)));
     let query: Vec<String> = given.map(|(name, value)| format!("{name}={}", escaped(value))).collect();
     let path = if query.is_empty() { PATH.to_owned() } else { format!("{PATH}?{}", query.join("&")) };
-    Ok(ApiRequest::get(path).show(Show::Trimmed).or_say("Failed to list keyspace:  ").on_stderr())
+    Ok(ApiRequest::get(path).show(Show::Trimmed).with_error_prefix("Failed to list keyspace:  ").on_stderr())
 }
 
 fn range_of_id(args: &Args) -> Result<Answer, Failure> {
@@ -164,11 +164,12 @@ fn range_of_id(args: &Args) -> Result<Answer, Failure> {
 
 async fn range_of_name(session: Session, args: Args) -> Result<Answer, Failure> {
     let [name] = args.exactly()?;
-    let found = named(name).or_say("Failed to get the keyspace:  ").on_stderr().send(&session).await?;
+    let found =
+        named(name).with_error_prefix("Failed to get the keyspace:  ").on_stderr().send(&session).await?;
     let keyspace: Value =
-        serde_json::from_str(&found.text).map_err(|error| Failure::here(format!("{PATH}: {error}\n")))?;
+        serde_json::from_str(&found.text).map_err(|error| Failure::local(format!("{PATH}: {error}\n")))?;
     let id =
-        keyspace["id"].as_u64().ok_or_else(|| Failure::here(format!("{PATH}: the answer has no id\n")))?;
+        keyspace["id"].as_u64().ok_or_else(|| Failure::local(format!("{PATH}: the answer has no id\n")))?;
     Ok(shown(&args, checked(id)?))
 }
 

@@ -25,7 +25,7 @@ pub fn command() -> Command {
 
 fn labels(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    Ok(ApiRequest::get("/pd/api/v1/labels").or_say("Failed to get labels: "))
+    Ok(ApiRequest::get("/pd/api/v1/labels").with_error_prefix("Failed to get labels: "))
 }
 
 fn stores(args: &Args) -> Result<ApiRequest, Failure> {
@@ -33,7 +33,7 @@ fn stores(args: &Args) -> Result<ApiRequest, Failure> {
     let name = args.word(0).ok_or_else(Failure::usage)?;
     let value = args.word(1).unwrap_or_default();
     let path = format!("/pd/api/v1/labels/stores?name={}&value={}", escaped(name), escaped(value));
-    Ok(ApiRequest::get(path).or_say("Failed to get stores through label: ").columns(&STORES))
+    Ok(ApiRequest::get(path).with_error_prefix("Failed to get stores through label: ").columns(&STORES))
 }
 
 /// Number of Regions per isolation level, and the level of each Region. If a level is given, only its Regions.
@@ -90,8 +90,9 @@ fn isolated_by<'a>(places: &[&Value], levels: &[&'a str]) -> &'a str {
 }
 
 async fn read(session: &Session, path: &str) -> Result<Value, Failure> {
-    let answer = ApiRequest::get(path).or_say("Failed to get label isolation: ").send(session).await?;
-    serde_json::from_str(&answer.text).map_err(|error| Failure::here(format!("{path}: {error}\n")))
+    let answer =
+        ApiRequest::get(path).with_error_prefix("Failed to get label isolation: ").send(session).await?;
+    serde_json::from_str(&answer.text).map_err(|error| Failure::local(format!("{path}: {error}\n")))
 }
 
 fn list<'a>(value: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {

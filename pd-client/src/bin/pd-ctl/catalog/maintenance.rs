@@ -24,18 +24,18 @@ pub fn command() -> Command {
 
 fn set(args: &Args) -> Result<ApiRequest, Failure> {
     let post = ApiRequest::post(task(args)?, Value::from(args.flag("desc").unwrap_or_default()));
-    Ok(ApiRequest { method: Method::PUT, ..post }.or_say("Failed to set maintenance task: "))
+    Ok(ApiRequest { method: Method::PUT, ..post }.with_error_prefix("Failed to set maintenance task: "))
 }
 
 fn show(args: &Args) -> Result<ApiRequest, Failure> {
     args.at_most(1)?;
     let path = args.word(0).map_or_else(|| PATH.to_owned(), |kind| format!("{PATH}/{}", escaped(kind)));
-    Ok(ApiRequest::get(path).show(Show::Trimmed).or_say("Failed to get maintenance task: "))
+    Ok(ApiRequest::get(path).show(Show::Trimmed).with_error_prefix("Failed to get maintenance task: "))
 }
 
 fn delete(args: &Args) -> Result<ApiRequest, Failure> {
     let delete = ApiRequest::delete(task(args)?).show(Show::ServerText);
-    Ok(delete.or_say("Failed to delete maintenance task: "))
+    Ok(delete.with_error_prefix("Failed to delete maintenance task: "))
 }
 
 /// The path of the task that the arguments name.

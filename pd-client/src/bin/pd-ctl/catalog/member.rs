@@ -53,7 +53,9 @@ pub fn command() -> Command {
 /// all. The table also has the role and the program version of each member.
 async fn members(session: Session, args: Args) -> Result<Answer, Failure> {
     args.exactly::<0>()?;
-    let ask = ApiRequest::get("/pd/api/v1/members").or_say("Failed to get pd members: ").columns(&MEMBERS);
+    let ask = ApiRequest::get("/pd/api/v1/members")
+        .with_error_prefix("Failed to get pd members: ")
+        .columns(&MEMBERS);
     let mut answer = ask.send(&session).await?;
     if session.form == Form::Table {
         // A server without this route still shows its members.
@@ -82,7 +84,7 @@ fn with_roles(members: &str, rows: &str) -> Option<String> {
 
 fn leader(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    Ok(ApiRequest::get("/pd/api/v1/leader").or_say("Failed to get the leader of pd members: "))
+    Ok(ApiRequest::get("/pd/api/v1/leader").with_error_prefix("Failed to get the leader of pd members: "))
 }
 
 fn resign(args: &Args) -> Result<ApiRequest, Failure> {
@@ -97,7 +99,7 @@ fn transfer(args: &Args) -> Result<ApiRequest, Failure> {
 }
 
 fn post_without_body(path: &str, failed: &str) -> ApiRequest {
-    let ask = ApiRequest::post(path, json!(null)).or_say(failed).show(Show::Done);
+    let ask = ApiRequest::post(path, json!(null)).with_error_prefix(failed).show(Show::Done);
     ApiRequest { body: None, ..ask }
 }
 
@@ -110,7 +112,7 @@ fn priority(args: &Args) -> Result<ApiRequest, Failure> {
     };
     let body = json!({ "leader-priority": priority });
     let path = format!("/pd/api/v1/members/name/{}", escaped(name));
-    Ok(ApiRequest::post(path, body).or_say("failed to set leader priority: ").show(Show::Done))
+    Ok(ApiRequest::post(path, body).with_error_prefix("failed to set leader priority: ").show(Show::Done))
 }
 
 fn delete_by_id(args: &Args) -> Result<ApiRequest, Failure> {
@@ -122,7 +124,8 @@ fn delete_by_id(args: &Args) -> Result<ApiRequest, Failure> {
 /// later, the name may already belong to a replacement.
 async fn delete_by_name(session: Session, args: Args) -> Result<Answer, Failure> {
     let [name] = args.exactly()?;
-    let members = ApiRequest::get("/pd/api/v1/members").or_say(format!("Failed to delete member {name}: "));
+    let members =
+        ApiRequest::get("/pd/api/v1/members").with_error_prefix(format!("Failed to delete member {name}: "));
     match id_of(name, &members.send(&session).await?.text) {
         Some(id) => {
             eprintln!(
@@ -137,7 +140,7 @@ async fn delete_by_name(session: Session, args: Args) -> Result<Answer, Failure>
 
 fn delete(by: &str, which: &str, named: &str) -> ApiRequest {
     let path = format!("/pd/api/v1/members/{by}/{}", escaped(which));
-    ApiRequest::delete(path).or_say(format!("Failed to delete member {named}: "))
+    ApiRequest::delete(path).with_error_prefix(format!("Failed to delete member {named}: "))
 }
 
 /// Finds the ID of a member by its name in a list of members.

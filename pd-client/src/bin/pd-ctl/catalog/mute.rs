@@ -44,14 +44,14 @@ fn ask_mute(args: &Args) -> Result<ApiRequest, Failure> {
     if let Some(subject) = subject(args)? {
         body["subject"] = json!(subject);
     }
-    Ok(ApiRequest::post(PATH, body).or_say(format!("Failed to mute {code}: ")).show(Show::Done))
+    Ok(ApiRequest::post(PATH, body).with_error_prefix(format!("Failed to mute {code}: ")).show(Show::Done))
 }
 
 fn ask_unmute(args: &Args) -> Result<ApiRequest, Failure> {
     let [code] = args.exactly()?;
     let subject = subject(args)?.map(|subject| format!("&subject={}", escaped(&subject.to_string())));
     let path = format!("{PATH}?code={}{}", escaped(code), subject.unwrap_or_default());
-    Ok(ApiRequest::delete(path).or_say(format!("Failed to unmute {code}: ")))
+    Ok(ApiRequest::delete(path).with_error_prefix(format!("Failed to unmute {code}: ")))
 }
 
 /// The subject of the mute, if one is given.

@@ -122,7 +122,7 @@ fn history(args: &Args) -> Result<ApiRequest, Failure> {
 
 fn remove(args: &Args) -> Result<ApiRequest, Failure> {
     let [region] = args.exactly()?;
-    Ok(ApiRequest::delete(format!("/pd/api/v1/operators/{}", escaped(region))).or_say(""))
+    Ok(ApiRequest::delete(format!("/pd/api/v1/operators/{}", escaped(region))).with_error_prefix(""))
 }
 
 fn on_store(args: &Args, name: &str) -> Result<ApiRequest, Failure> {

@@ -130,7 +130,9 @@ pub fn command() -> Command {
 fn switch(args: &Args, on: bool) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
     let body = json!({ "enable-placement-rules": if on { "true" } else { "false" } });
-    Ok(ApiRequest::post("/pd/api/v1/config", body).or_say("Failed to set config: ").show(Show::Done))
+    Ok(ApiRequest::post("/pd/api/v1/config", body)
+        .with_error_prefix("Failed to set config: ")
+        .show(Show::Done))
 }
 
 fn show(args: &Args) -> Result<ApiRequest, Failure> {
@@ -187,11 +189,11 @@ fn save_rules(args: &Args) -> Result<ApiRequest, Failure> {
 /// The steps that set the rules of a file. A rule with count 0 is deleted, as in tikv/pd.
 pub fn steps(file: &str, rules: Value) -> Result<Value, Failure> {
     let Value::Array(mut rules) = rules else {
-        return Err(Failure::here(format!("{file} has no list of rules\n")));
+        return Err(Failure::local(format!("{file} has no list of rules\n")));
     };
     for rule in &mut rules {
         let Some(fields) = rule.as_object_mut() else {
-            return Err(Failure::here(format!("{file}: {rule} is no rule\n")));
+            return Err(Failure::local(format!("{file}: {rule} is no rule\n")));
         };
         let is_deleted = fields.get("count").is_none_or(|count| *count == 0);
         fields.insert("action".to_owned(), json!(if is_deleted { "del" } else { "add" }));
@@ -214,7 +216,7 @@ fn set_bundle(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
     let (file, bundle) = read(args, "group.json")?;
     let Some(id) = bundle["group_id"].as_str().filter(|id| !id.is_empty()) else {
-        return Err(Failure::here(format!("{file} has no group_id\n")));
+        return Err(Failure::local(format!("{file} has no group_id\n")));
     };
     let path = format!("/pd/api/v1/config/placement-rule/{}", escaped(id));
     Ok(ApiRequest::post(path, bundle))
@@ -243,7 +245,7 @@ fn read(args: &Args, default: &str) -> Result<(String, Value), Failure> {
 
 /// Reads JSON from a file.
 pub fn parsed(file: &str) -> Result<Value, Failure> {
-    let wrong = |why: String| Failure::here(format!("{file}: {why}\n"));
+    let wrong = |why: String| Failure::local(format!("{file}: {why}\n"));
     let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
     let text = input::decode(&bytes).map_err(|error| wrong(error.to_string()))?;
     serde_json::from_str(&text).map_err(|error| wrong(error.to_string()))
@@ -253,7 +255,7 @@ fn save(answer: Answer, args: &Args) -> Result<Answer, Failure> {
     let file = Path::new(args.flag("out").unwrap_or("rules.json"));
     let text = answer.text.trim_end();
     std::fs::write(file, text).map_err(|error| {
-        Failure::here(format!("{}: {error}\n", file.display())).advise("choose another file by --out FILE")
+        Failure::local(format!("{}: {error}\n", file.display())).advise("choose another file by --out FILE")
     })?;
     Ok(Answer::words(format!("rules saved to file {}\n", file.display())))
 }

@@ -167,7 +167,7 @@ fn of_store(args: &Args) -> Result<ApiRequest, Failure> {
 
 fn holes(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    Ok(ApiRequest::get("/pd/api/v1/regions/range-holes").or_say("Failed to get range holes: "))
+    Ok(ApiRequest::get("/pd/api/v1/regions/range-holes").with_error_prefix("Failed to get range holes: "))
 }
 
 fn of_keyspace(args: &Args) -> Result<ApiRequest, Failure> {
@@ -219,7 +219,7 @@ async fn scan(session: Session, args: Args) -> Result<Answer, Failure> {
     let (mut listed, mut shown) = (Vec::new(), String::new());
     loop {
         let path = format!("/pd/api/v1/regions/key?key={start}&format=hex&limit={PAGE}");
-        let page = ApiRequest::get(path).or_say("Failed to scan regions: ").send(&session).await?;
+        let page = ApiRequest::get(path).with_error_prefix("Failed to scan regions: ").send(&session).await?;
         let filtered = args.flag("jq").map(|filter| jq::filter(filter, &page.text)).transpose()?;
         let mut is_read = true;
         if session.form == Form::Usual {
@@ -228,7 +228,7 @@ async fn scan(session: Session, args: Args) -> Result<Answer, Failure> {
             shown.push_str(&filtered);
         }
         let mut regions: Value = serde_json::from_str(&page.text)
-            .map_err(|error| Failure::here(format!("Failed to scan regions: {error}\n")))?;
+            .map_err(|error| Failure::local(format!("Failed to scan regions: {error}\n")))?;
         let last = regions["regions"].as_array().and_then(|regions| regions.last());
         let end = last.and_then(|region| region["end_key"].as_str()).unwrap_or_default();
         // If the end key does not rise, the loop would never stop.
@@ -249,7 +249,7 @@ async fn scan(session: Session, args: Args) -> Result<Answer, Failure> {
 }
 
 fn list(path: String, failed: &str) -> ApiRequest {
-    ApiRequest::get(path).or_say(failed).columns(&REGIONS)
+    ApiRequest::get(path).with_error_prefix(failed).columns(&REGIONS)
 }
 
 #[cfg(test)]

@@ -24,12 +24,12 @@ pub fn command() -> Command {
 fn show(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
     let get = ApiRequest::get(CONTROLLER).show(Show::Trimmed);
-    Ok(get.or_say("Failed to get the controller config: "))
+    Ok(get.with_error_prefix("Failed to get the controller config: "))
 }
 
 fn set(args: &Args) -> Result<ApiRequest, Failure> {
     let [item, value] = args.exactly()?;
     let change = Map::from_iter([(item.to_owned(), Value::from(value))]);
     let post = ApiRequest::post(CONTROLLER, Value::Object(change)).show(Show::Done);
-    Ok(post.or_say("Failed to set the controller config: "))
+    Ok(post.with_error_prefix("Failed to set the controller config: "))
 }

@@ -111,7 +111,8 @@ fn stores(args: &Args) -> Result<ApiRequest, Failure> {
             format!("/pd/api/v1/stores?{}", states.join("&"))
         }
     };
-    let ask = ApiRequest::get(path).or_say("Failed to get store: ").show(Show::Stores).columns(&STORES);
+    let ask =
+        ApiRequest::get(path).with_error_prefix("Failed to get store: ").show(Show::Stores).columns(&STORES);
     Ok(ask.filtered(args.flag("jq")))
 }
 
@@ -139,10 +140,11 @@ async fn delete_address(session: Session, args: Args) -> Result<Answer, Failure>
 async fn remove_store(session: &Session, id: &str, args: &Args) -> Result<Answer, Failure> {
     let (path, failed) = (format!("/pd/api/v1/store/{id}"), format!("Failed to delete store {id}: "));
     if !args.is_set("lost") {
-        return ApiRequest::delete(path).or_say(failed).send(session).await;
+        return ApiRequest::delete(path).with_error_prefix(failed).send(session).await;
     }
     // PD creates new replicas for everything that a lost store held, and never accepts the store again.
-    let store: Value = parsed(&ApiRequest::get(path.clone()).or_say(failed.clone()).send(session).await?)?;
+    let store: Value =
+        parsed(&ApiRequest::get(path.clone()).with_error_prefix(failed.clone()).send(session).await?)?;
     // The leader checks this, too. Before version 0.2 it did not.
     if store["store"]["state_name"] == "Up" {
         return Err(Failure::typed(format!("{failed}it is not lost: it sent a heartbeat within the last 20 s\n"))
@@ -150,14 +152,18 @@ async fn remove_store(session: &Session, id: &str, args: &Args) -> Result<Answer
                 "if its process has just ended, repeat this command in 20 s; if the store still has its data: `pd-ctl store delete {id}`"
             )));
     }
-    ApiRequest::delete(format!("{path}?force=true&if-silent=true")).or_say(failed).send(session).await
+    ApiRequest::delete(format!("{path}?force=true&if-silent=true"))
+        .with_error_prefix(failed)
+        .send(session)
+        .await
 }
 
 async fn cancel(session: Session, args: Args) -> Result<Answer, Failure> {
     let [id] = args.exactly()?;
     let id = number_or(id, NO_NUMBER)?;
     let failed = format!("Failed to cancel delete store {id}: ");
-    let store = ApiRequest::get(format!("/pd/api/v1/store/{id}")).or_say(failed).send(&session).await?;
+    let store =
+        ApiRequest::get(format!("/pd/api/v1/store/{id}")).with_error_prefix(failed).send(&session).await?;
     let store: Value = parsed(&store)?;
     bring_back(&session, &store["store"]).await
 }
@@ -176,13 +182,18 @@ async fn bring_back(session: &Session, store: &Value) -> Result<Answer, Failure>
             .advise("only a store that is being deleted can be called back"));
     }
     let path = format!("/pd/api/v1/store/{id}/state?state=Up");
-    let ask = ApiRequest::post(path, Value::Null).or_say(format!("Failed to cancel delete store {id}: "));
+    let ask = ApiRequest::post(path, Value::Null)
+        .with_error_prefix(format!("Failed to cancel delete store {id}: "));
     ApiRequest { body: None, ..ask.show(Show::Done) }.send(session).await
 }
 
 async fn at_address(session: &Session, address: &str) -> Result<Value, Failure> {
-    let stores: Value =
-        parsed(&ApiRequest::get("/pd/api/v1/stores").or_say("Failed to get store: ").send(session).await?)?;
+    let stores: Value = parsed(
+        &ApiRequest::get("/pd/api/v1/stores")
+            .with_error_prefix("Failed to get store: ")
+            .send(session)
+            .await?,
+    )?;
     let mut listed = stores["stores"].as_array().into_iter().flatten().map(|store| &store["store"]);
     let found = listed.find(|store| store["address"] == address);
     found.cloned().ok_or_else(|| Failure::typed(format!("address not found: {address}\n")))
@@ -190,7 +201,7 @@ async fn at_address(session: &Session, address: &str) -> Result<Value, Failure> 
 
 fn parsed(answer: &Answer) -> Result<Value, Failure> {
     serde_json::from_str(&answer.text)
-        .map_err(|error| Failure::here(format!("the stores have an unexpected format: {error}\n")))
+        .map_err(|error| Failure::local(format!("the stores have an unexpected format: {error}\n")))
 }
 
 fn label(args: &Args) -> Result<ApiRequest, Failure> {
@@ -245,12 +256,13 @@ fn check(args: &Args) -> Result<ApiRequest, Failure> {
     let mut letters = lower.chars();
     let title: String = letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect();
     let path = format!("/pd/api/v1/stores/check?state={}", escaped(&title));
-    Ok(ApiRequest::get(path).or_say("Failed to get store: ").columns(&STORES))
+    Ok(ApiRequest::get(path).with_error_prefix("Failed to get store: ").columns(&STORES))
 }
 
 fn remove_tombstone(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    Ok(ApiRequest::delete("/pd/api/v1/stores/remove-tombstone").or_say("Failed to remove tombstone store "))
+    Ok(ApiRequest::delete("/pd/api/v1/stores/remove-tombstone")
+        .with_error_prefix("Failed to remove tombstone store "))
 }
 
 #[cfg(test)]

@@ -46,7 +46,8 @@ fn limit(args: &Args) -> Result<ApiRequest, Failure> {
 fn show(args: &Args) -> Result<ApiRequest, Failure> {
     args.at_most(1)?;
     let kind = args.word(0).map(|kind| format!("?type={}", escaped(kind))).unwrap_or_default();
-    Ok(ApiRequest::get(format!("/pd/api/v1/stores/limit{kind}")).or_say("Failed to get store limit: "))
+    Ok(ApiRequest::get(format!("/pd/api/v1/stores/limit{kind}"))
+        .with_error_prefix("Failed to get store limit: "))
 }
 
 fn set_all(args: &Args) -> Result<ApiRequest, Failure> {

@@ -69,9 +69,9 @@ async fn find(session: Session, args: Args) -> Result<Answer, Failure> {
 }
 
 async fn json_of(session: &Session, path: String) -> Result<Value, Failure> {
-    let answer = ApiRequest::get(path).or_say("Error during region scan: ").send(session).await?;
+    let answer = ApiRequest::get(path).with_error_prefix("Error during region scan: ").send(session).await?;
     serde_json::from_str(&answer.text)
-        .map_err(|error| Failure::here(format!("Error during region scan: {error}\n")))
+        .map_err(|error| Failure::local(format!("Error during region scan: {error}\n")))
 }
 
 /// Requests the merge of a Region into the next one, which begins at `end`. Returns the status and its description.

@@ -48,7 +48,7 @@ pub fn run(runtime: &Runtime, outer: &Args) -> u8 {
     {
         eprintln!("hint: {}: {error}", file.display());
     }
-    let by_hand = rustix::termios::isatty(rustix::stdio::stdin());
+    let is_interactive = rustix::termios::isatty(rustix::stdio::stdin());
     let mut code = 0;
     loop {
         let line = match editor.readline(PROMPT) {
@@ -62,7 +62,7 @@ pub fn run(runtime: &Runtime, outer: &Args) -> u8 {
             }
         };
         // A line with a user can have a password.
-        if by_hand && !line.contains("--user") {
+        if is_interactive && !line.contains("--user") {
             // This cannot fail, because it only changes memory.
             let _ = editor.add_history_entry(&line);
         }
@@ -75,14 +75,14 @@ pub fn run(runtime: &Runtime, outer: &Args) -> u8 {
         match words::split(&line).map(without_program) {
             Ok(words) if words.is_empty() => {}
             Ok(words) if words == ["exit"] || words == ["quit"] => break,
-            Ok(words) => code = code.max(one(runtime, outer, &words)),
+            Ok(words) => code = code.max(run_line(runtime, outer, &words)),
             Err(open) => {
                 eprintln!("{open}");
                 code = FAILED;
             }
         }
     }
-    if by_hand { 0 } else { code }
+    if is_interactive { 0 } else { code }
 }
 
 /// Removes the program's name. People copy lines from texts in which they start with it.
@@ -94,7 +94,7 @@ fn without_program(mut words: Vec<String>) -> Vec<String> {
 }
 
 /// Runs one line. The flags of the shell apply, unless the line has its own.
-fn one(runtime: &Runtime, outer: &Args, words: &[String]) -> u8 {
+fn run_line(runtime: &Runtime, outer: &Args, words: &[String]) -> u8 {
     match parser::parse(&ROOT, words) {
         Ok(mut typed) => {
             for name in ["pd", "output", "cacert", "cert", "key", "user"] {

@@ -20,7 +20,7 @@ pub struct ClusterData {
     /// When a leader last reported the rows, in ms since 1970 by the members' clocks.
     pub rows_ms: Option<u64>,
     /// When the last event arrived, in ms since 1970.
-    pub heard_ms: u64,
+    pub received_ms: u64,
     /// Why no events arrive at the moment.
     pub broken: Option<String>,
     /// A description of the last change of the leader.
@@ -48,7 +48,7 @@ fn yes() -> bool {
 impl ClusterData {
     /// Applies an event. Rows that cannot be read are left out, because one bad row must not empty the screen.
     pub fn take(&mut self, event: &Event, now_ms: u64) {
-        self.heard_ms = now_ms;
+        self.received_ms = now_ms;
         self.broken = None;
         match event.topic.as_str() {
             "health" => {
@@ -114,7 +114,7 @@ impl ClusterData {
     /// The age of the rows. `None` if none have arrived.
     pub fn rows_age_ms(&self, now_ms: u64) -> Option<u64> {
         let by_members = self.health.as_of_ms.saturating_sub(self.rows_ms?);
-        Some(by_members + now_ms.saturating_sub(self.heard_ms))
+        Some(by_members + now_ms.saturating_sub(self.received_ms))
     }
 
     /// Stores that are not removed.

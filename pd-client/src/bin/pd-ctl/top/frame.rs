@@ -55,7 +55,7 @@ pub fn draw(frame: &mut Frame<'_>, cluster_data: &ClusterData, screen: &Screen, 
         Page::Keys => key_space(cluster_data, screen, theme, width, lines),
         Page::Members => tables::members(cluster_data, screen, theme, width, lines),
     });
-    if is_of_last_leader || now_ms.saturating_sub(cluster_data.heard_ms) > STALE_MS {
+    if is_of_last_leader || now_ms.saturating_sub(cluster_data.received_ms) > STALE_MS {
         let old = theme.style(Tone::Unknown);
         body.iter_mut().flat_map(|line| &mut line.spans).for_each(|span| span.style = old);
     }
@@ -96,18 +96,18 @@ fn age_of_rows(cluster_data: &ClusterData, now_ms: u64) -> String {
 /// end.
 fn first_line(cluster_data: &ClusterData, screen: &Screen, theme: Theme, now_ms: u64) -> Line<'static> {
     let health = &cluster_data.health;
-    let age = now_ms.saturating_sub(cluster_data.heard_ms);
+    let age = now_ms.saturating_sub(cluster_data.received_ms);
     let (shape, tone) = theme.severity(cluster_data.health_status());
     let word = cluster_data.health_status().map_or("no status yet", Severity::word);
     let fresh = if age > STALE_MS { theme.style(Tone::Unknown) } else { theme.style(tone) };
     let pulse = match (&cluster_data.broken, screen.paused) {
         (_, true) => "paused",
         (Some(_), _) if age > STALE_MS => "reconnecting",
-        _ if cluster_data.heard_ms == 0 => "connecting",
+        _ if cluster_data.received_ms == 0 => "connecting",
         _ if age > STALE_MS => "no news",
         _ => "live",
     };
-    let is_old = age > STALE_MS && cluster_data.heard_ms > 0;
+    let is_old = age > STALE_MS && cluster_data.received_ms > 0;
     let mut facts =
         vec![if is_old { format!("{pulse}, {} old", units::duration(age)) } else { pulse.to_owned() }];
     facts.push(match (&health.leader, health.no_leader_since_ms) {

@@ -99,7 +99,7 @@ fn plain_frame(
     width: u16,
     height: u16,
 ) -> Result<String, Failure> {
-    let cannot = |error: std::convert::Infallible| Failure::here(format!("{error}\n"));
+    let cannot = |error: std::convert::Infallible| Failure::local(format!("{error}\n"));
     let mut terminal = Terminal::new(TestBackend::new(width, height)).map_err(cannot)?;
     let screen = Screen::without_selection();
     terminal.draw(|frame| frame::draw(frame, cluster_data, &screen, theme, now_ms)).map_err(cannot)?;
@@ -118,7 +118,7 @@ fn lines(terminal: &Terminal<TestBackend>) -> Vec<String> {
 /// Shows the live screen until `q` or a signal.
 async fn watch(session: Session) -> Result<Answer, Failure> {
     let theme = Theme::of_environment();
-    let broken = |error: std::io::Error| Failure::here(format!("the terminal: {error}\n"));
+    let broken = |error: std::io::Error| Failure::local(format!("the terminal: {error}\n"));
     let mut hangup = signal(SignalKind::hangup()).map_err(broken)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(broken)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(broken)?;

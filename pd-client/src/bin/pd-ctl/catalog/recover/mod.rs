@@ -144,7 +144,7 @@ async fn ask_all(tls: &Tls, addresses: Vec<String>) -> Result<ClusterFacts, Fail
         return Ok(cluster);
     }
     let advice = "nothing was written; name all stores of one cluster. Leave out those that cannot answer (--without ID). If all of them were restarted and wait for PD, name their cluster instead (--cluster-id ID)";
-    Err(Failure::here(format!("{}\n", problems.join("\n"))).advise(advice))
+    Err(Failure::local(format!("{}\n", problems.join("\n"))).advise(advice))
 }
 
 /// Fails if a store has replicas, but was neither asked nor left out on purpose.

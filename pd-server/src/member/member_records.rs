@@ -14,7 +14,7 @@ use crate::state::{Compare, KeyRange, KeyValue, Op, StateView, Txn};
 
 /// The members of the group, and those that were removed permanently.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Register {
+pub(crate) struct MemberRecords {
     /// Includes learners.
     pub members: BTreeMap<MemberId, RegisteredMember>,
     /// Names of removed members. Their IDs are never used again. The map grows by one with each removal by an
@@ -31,15 +31,15 @@ pub(crate) struct RegisteredMember {
     pub leader_priority: i32,
 }
 
-impl Register {
+impl MemberRecords {
     /// Reads the records that this member has applied.
     pub(crate) fn read(view: &StateView) -> Self {
-        let mut register = Self::default();
-        let Some(cluster_id) = view.cluster_id() else { return register };
+        let mut member_records = Self::default();
+        let Some(cluster_id) = view.cluster_id() else { return member_records };
         let keys = Keys::new(cluster_id);
         for kv in records(view, &KeyRange::between(keys.removed_members(), keys.removed_members_end())) {
             if let Some(record) = decode(kv) {
-                register.removed.insert(MemberId(record.member_id), record.name);
+                member_records.removed.insert(MemberId(record.member_id), record.name);
             }
         }
         let mut facts = Vec::new();
@@ -51,7 +51,7 @@ impl Register {
                     if let Some(record) = decode(kv) {
                         let id = MemberId(record.member_id);
                         let member = from_record(record);
-                        register
+                        member_records
                             .members
                             .insert(id, RegisteredMember { member, ..RegisteredMember::default() });
                     }
@@ -59,7 +59,7 @@ impl Register {
             }
         }
         for (id, fact, value) in facts {
-            let Some(member) = id.ok().and_then(|id| register.members.get_mut(&id)) else { continue };
+            let Some(member) = id.ok().and_then(|id| member_records.members.get_mut(&id)) else { continue };
             let text = String::from_utf8_lossy(&value).into_owned();
             match fact.as_str() {
                 "incarnation" => member.incarnation = text,
@@ -69,7 +69,7 @@ impl Register {
                 _ => {}
             }
         }
-        register
+        member_records
     }
 
     /// Adds members from the agreement that have no record yet. Records take precedence, and removed members stay out.
@@ -250,9 +250,9 @@ mod tests {
         let done = machine
             .apply(vec![change(2, &put(&keys, &two)), change(3, &set_priority(&keys, MemberId(2), -3))]);
         assert!(done.unwrap().iter().all(|outcome| !outcome.refused));
-        let register = Register::read(&view);
-        assert_eq!(register.names(), ["a", "b"]);
-        let b = register.by_name("b").unwrap();
+        let member_records = MemberRecords::read(&view);
+        assert_eq!(member_records.names(), ["a", "b"]);
+        let b = member_records.by_name("b").unwrap();
         assert_eq!((b.member.id, b.incarnation.as_str(), b.leader_priority), (MemberId(2), "y", -3));
         assert_eq!(b.member.program_version, "0.2.0");
 
@@ -261,8 +261,11 @@ mod tests {
             .apply(vec![change(4, &removal), change(5, &removal), change(6, &put(&keys, &two))])
             .unwrap();
         assert_eq!(done.iter().map(|outcome| outcome.refused).collect::<Vec<_>>(), [false, true, true]);
-        let register = Register::read(&view);
-        assert_eq!((register.names(), register.removed[&MemberId(2)].as_str()), (vec!["a".to_owned()], "b"));
+        let member_records = MemberRecords::read(&view);
+        assert_eq!(
+            (member_records.names(), member_records.removed[&MemberId(2)].as_str()),
+            (vec!["a".to_owned()], "b")
+        );
         let keys_left = view.range(&KeyRange::prefix(keys.member_facts(2)), 0, None).unwrap();
         assert_eq!(keys_left.count, 0, "no fact outlives its member");
     }
@@ -285,17 +288,17 @@ mod tests {
         let done = machine.apply(both).unwrap();
         let refused: Vec<bool> = done.iter().map(|outcome| outcome.refused).collect();
         assert_eq!(refused, [false, true, false, false]);
-        assert_eq!(Register::read(&view).by_name("a").unwrap().member.id, MemberId(2));
+        assert_eq!(MemberRecords::read(&view).by_name("a").unwrap().member.id, MemberId(2));
     }
 
     #[test]
     fn agreed_members_are_used_until_their_records_exist() {
-        let mut register = Register::default();
+        let mut member_records = MemberRecords::default();
         let renamed = RegisteredMember { member: member("b2", 2), ..RegisteredMember::default() };
-        register.members.insert(MemberId(2), renamed);
-        register.removed.insert(MemberId(3), "c".into());
-        let register = register.with_agreed(vec![agreed("a", 1), agreed("b", 2), agreed("c", 3)]);
-        assert_eq!(register.names(), ["a", "b2"]);
-        assert_eq!(register.by_name("b2").unwrap().incarnation, "folder 2");
+        member_records.members.insert(MemberId(2), renamed);
+        member_records.removed.insert(MemberId(3), "c".into());
+        let member_records = member_records.with_agreed(vec![agreed("a", 1), agreed("b", 2), agreed("c", 3)]);
+        assert_eq!(member_records.names(), ["a", "b2"]);
+        assert_eq!(member_records.by_name("b2").unwrap().incarnation, "folder 2");
     }
 }

@@ -19,7 +19,7 @@ pub struct Config {
     /// True: the planner creates no operators by itself and grants no splits. Running operators continue, and users may
     /// still request operators.
     pub halt_scheduling: bool,
-    /// At most this many operators that only move leaders run at a time.
+    /// At most this many operators that only move leaders run at a time. The batch of an eviction can be higher.
     pub leader_schedule_limit: usize,
     /// At most this many operators that balance sizes run at a time.
     pub region_schedule_limit: usize,
@@ -95,6 +95,12 @@ pub struct SchedulerSettings {
     /// The balance of leaders starts this many transfers at a time, or a few more if the last ones depend on each other. It
     /// starts the next ones when a transfer has ended, or after half a second.
     pub leader_batch: usize,
+    /// `evict-leader-scheduler` moves this many leaders at a time, even if `leader_schedule_limit` is lower but not 0.
+    pub evict_leader_batch: usize,
+    /// The same for `evict-slow-store-scheduler`.
+    pub evict_slow_store_batch: usize,
+    /// The same for `evict-stopping-store-scheduler`.
+    pub evict_stopping_store_batch: usize,
     /// Stores that get the leaders of these key ranges, and keep all leaders that they have.
     pub grant_leaders: BTreeMap<StoreId, Vec<KeyRange>>,
     /// A store with one of these labels gets no leaders, also without a scheduler.
@@ -129,6 +135,9 @@ impl Default for SchedulerSettings {
     fn default() -> Self {
         SchedulerSettings {
             leader_batch: 4,
+            evict_leader_batch: 3,
+            evict_slow_store_batch: 3,
+            evict_stopping_store_batch: 3,
             grant_leaders: BTreeMap::new(),
             reject_leaders: Vec::new(),
             slow_stores_per_mille: 300,

@@ -6,9 +6,9 @@
 mod simulated;
 
 use scheduler::{
-    Cause, Config, Input, KeyRange, OperatorChange, OperatorRequest, Peer, PeerId, PeerRole, Rate, Refusal,
-    RefusalKind, RegionId, SchedulerName, SchedulerSettings, SlowTrend, StoreId, StoreLabel, StoreLimit,
-    TroubleKinds,
+    Cause, Config, Input, KeyRange, OperatorChange, OperatorKind, OperatorRequest, Peer, PeerId, PeerRole,
+    Rate, Refusal, RefusalKind, RegionId, SchedulerName, SchedulerSettings, SlowTrend, StoreId, StoreLabel,
+    StoreLimit, TroubleKinds,
 };
 use simulated::SimCluster;
 
@@ -147,6 +147,35 @@ fn slow_stores_lose_their_leaders_up_to_the_ratio_and_get_them_back() {
     cluster.run(40_000);
     assert_eq!(led_by(&cluster, 1) + led_by(&cluster, 3), 0, "they may become slow again");
     cluster.run_until(120_000, "leaders within one", SimCluster::leaders_within_one);
+}
+
+#[test]
+fn an_eviction_moves_as_many_leaders_as_its_batch_or_the_limit_says() {
+    use SchedulerName::{EvictLeader, EvictSlowStore, EvictStoppingStore};
+    for scheduler in [EvictLeader, EvictSlowStore, EvictStoppingStore] {
+        for (leader_schedule_limit, batch, expected) in [(4, 9, 9), (4, 3, 4), (12, 1, 12), (0, 9, 0)] {
+            let mut cluster = even(80);
+            // No transfer ends.
+            cluster.deaf = true;
+            let mut config =
+                Config { leader_schedule_limit, ..with(scheduler, SchedulerSettings::default()) };
+            let settings = &mut config.scheduler_settings;
+            match scheduler {
+                EvictLeader => {
+                    settings.evict_leader_batch = batch;
+                    config.evict_leaders.insert(StoreId(1), vec![KeyRange::default()]);
+                }
+                EvictSlowStore => settings.evict_slow_store_batch = batch,
+                _ => settings.evict_stopping_store_batch = batch,
+            }
+            cluster.send(Input::Config(config));
+            cluster.stores.get_mut(&StoreId(1)).unwrap().is_stopping = scheduler == EvictStoppingStore;
+            set_slow(&mut cluster, 1, if scheduler == EvictSlowStore { 100 } else { 1 }, None);
+            cluster.run(2_000);
+            let running = cluster.planner.operator_count(OperatorKind::Leader);
+            assert_eq!(running, expected, "{scheduler}: limit {leader_schedule_limit}, batch {batch}");
+        }
+    }
 }
 
 /// Only one of four stores may lose its leaders because it is slow.

@@ -227,7 +227,7 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
         (&["scheduler", "remove", shuffled], 0, "Success!"),
         (&["scheduler", "add", "grant-leader-scheduler", "2"], 0, "The scheduler is created."),
         (&["scheduler", "config", "grant-leader-scheduler"], 0, "\"2\": ["),
-        (&["scheduler", "config", stopping, "set", "batch", "5"], 0, "batch has no effect"),
+        (&["scheduler", "config", stopping, "set", "batch", "5"], 0, "Config is updated."),
         (&["scheduler", "config", stopping, "show"], 0, "{\n  \"evicted-stores\": [],\n  \"batch\": 5\n}"),
         (&["scheduler", "add", evict], 1, "Usage:"),
         (&["scheduler", "add", evict, "2"], 0, "The scheduler is created."),

@@ -17,7 +17,7 @@ use super::stores::refused;
 use super::{AppRoutes, HttpResult, bootstrapped, json, not_found, query};
 use crate::cluster::{CallError, LeaderSessions, StoreRefusal};
 use crate::config::Draft;
-use crate::config::schedulers::{self, HexRange, LeaderStores};
+use crate::config::schedulers::{HexRange, LeaderStores};
 
 /// Most transfers per batch, as in tikv/pd.
 const BATCH_MAX: u64 = 10;
@@ -123,7 +123,7 @@ pub async fn apply(
     };
     let changed = configure(sessions, headers, edit).await;
     let done = if *is_new.lock() { CREATED } else { APPLIED };
-    Ok(answer(changed, &format!("{done}{}", schedulers::without_effect(scheduler, input))))
+    Ok(answer(changed, done))
 }
 
 /// Removes a store from the scheduler. The scheduler ends with its last store.

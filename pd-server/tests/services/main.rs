@@ -19,6 +19,7 @@ mod ports;
 mod resource_groups;
 mod safe_points;
 mod scatter;
+mod schedulers;
 mod server;
 mod timestamps;
 mod witnesses;

@@ -21,11 +21,13 @@ pub(crate) struct Eviction {
     cause: Cause,
 }
 
-/// Moves leaders away. `leader-schedule-limit` limits how many move at a time.
+/// Moves leaders away.
 pub(super) fn evict_leaders(control: &mut OperatorController, now: Time) {
-    for eviction in evictions(&control.cluster) {
+    'stores: for eviction in evictions(&control.cluster) {
         let cluster = &control.cluster;
-        if cluster.check_scheduler(eviction.scheduler, now).is_err() {
+        if cluster.check_scheduler(eviction.scheduler, now).is_err()
+            || !has_place(control, eviction.scheduler)
+        {
             continue;
         }
         let ranges = if eviction.scheduler == SchedulerName::EvictLeader {
@@ -41,8 +43,8 @@ pub(super) fn evict_leaders(control: &mut OperatorController, now: Time) {
         let leaders = lists.role(ListRole::Leader).all(cluster.rotation).filter(is_free);
         let looked_at: Vec<Slot> = leaders.take(LOOKED_AT_MAX).collect();
         for slot in &looked_at {
-            if control.may_start(OperatorKind::Leader).is_err() {
-                return;
+            if !has_place(control, eviction.scheduler) {
+                continue 'stores;
             }
             let view = control.cluster.index.view(*slot);
             if ranges.iter().any(|range| range.holds(&view.meta))
@@ -54,6 +56,23 @@ pub(super) fn evict_leaders(control: &mut OperatorController, now: Time) {
         if looked_at.len() == LOOKED_AT_MAX {
             control.cluster.rotation = control.cluster.rotation.wrapping_add(LOOKED_AT_MAX);
         }
+    }
+}
+
+/// True when the scheduler may start one more transfer. As many leaders move at a time as `leader-schedule-limit` or the
+/// scheduler's batch says, whichever is higher. tikv/pd checks the limit only before each batch, so people raise the batch
+/// to speed up an eviction alone.
+fn has_place(control: &OperatorController, scheduler: SchedulerName) -> bool {
+    let settings = &control.cluster.config.scheduler_settings;
+    let batch = match scheduler {
+        SchedulerName::EvictLeader => settings.evict_leader_batch,
+        SchedulerName::EvictSlowStore => settings.evict_slow_store_batch,
+        SchedulerName::EvictStoppingStore => settings.evict_stopping_store_batch,
+        _ => 0,
+    };
+    match control.may_start(OperatorKind::Leader) {
+        Err(Refusal::OperatorLimit { running, limit, .. }) => limit > 0 && running < batch,
+        other => other.is_ok(),
     }
 }
 

@@ -5,11 +5,8 @@ use std::collections::BTreeMap;
 use scheduler::{KeyRange, SchedulerName, StoreId};
 use serde::{Deserialize, Serialize};
 
-use super::HexRange;
+use super::{EVICTION_BATCH, HexRange};
 use crate::config::SchedulerEntry;
-
-/// Transfers per batch in tikv/pd. The value is stored and shown, but has no effect here (`without_effect.rs`).
-const BATCH: u64 = 3;
 
 /// The stores whose leaders must move away, or which get leaders.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +21,7 @@ pub struct LeaderStores {
 
 impl LeaderStores {
     fn none(scheduler: SchedulerName) -> Self {
-        let batch = (scheduler == SchedulerName::EvictLeader).then_some(BATCH);
+        let batch = (scheduler == SchedulerName::EvictLeader).then_some(EVICTION_BATCH);
         Self { store_id_ranges: BTreeMap::new(), batch }
     }
 

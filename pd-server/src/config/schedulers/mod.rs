@@ -67,8 +67,8 @@ enum Form {
     Nothing,
 }
 
-/// Leaders that move away at a time in tikv/pd. Only the balance of leaders has batches here.
-const BATCH: Form = Form::Whole { default: 3, min: 1, max: 10 };
+/// Leaders that an eviction moves at a time, unless `leader-schedule-limit` allows more.
+const EVICTION_BATCH: u64 = 3;
 /// Transfers that the balance of leaders starts at a time.
 const LEADER_BATCH: u64 = 4;
 /// Highest number of hot Regions that are shuffled at a time.
@@ -128,15 +128,16 @@ const fn table(scheduler: SchedulerName) -> &'static [(&'static str, Form)] {
             ("enable-network-slow-store", Form::Off(NETWORK)),
             ("paused-network-slow-stores", Form::Nothing),
             ("evicted-network-slow-stores", Form::Nothing),
-            ("batch", BATCH),
+            ("batch", Form::Whole { default: EVICTION_BATCH, min: 1, max: 10 }),
         ],
         SchedulerName::EvictSlowTrend => {
             &[("recovery-duration", RECOVERY), ("evict-by-trend-stores", Form::Found)]
         }
         // The first release accepted up to 100.
-        SchedulerName::EvictStoppingStore => {
-            &[("evicted-stores", Form::Found), ("batch", Form::Whole { default: 3, min: 1, max: 100 })]
-        }
+        SchedulerName::EvictStoppingStore => &[
+            ("evicted-stores", Form::Found),
+            ("batch", Form::Whole { default: EVICTION_BATCH, min: 1, max: 100 }),
+        ],
         SchedulerName::GrantHotRegion => &[("store-id", Form::Stores), ("store-leader-id", Form::Store)],
         SchedulerName::ShuffleHotRegion => {
             &[("limit", Form::Whole { default: 1, min: 0, max: SHUFFLED_MAX })]
@@ -336,13 +337,17 @@ pub(super) fn planned(
     let hot = shown(entries, SchedulerName::BalanceHotRegion, &[]);
     let rate = |name: &str| hot.get(name).and_then(Value::as_f64).map_or(0, |rate| rate.ceil() as u64);
     let part = hot.get("split-thresholds").and_then(Value::as_f64).unwrap_or(1.0);
-    let leader = shown(entries, SchedulerName::BalanceLeader, &[]);
-    let leader_batch = leader.get("batch").and_then(Value::as_u64).unwrap_or(LEADER_BATCH);
-    let shuffle_hot = shown(entries, SchedulerName::ShuffleHotRegion, &[]);
-    let shuffled = shuffle_hot.get("limit").and_then(Value::as_u64).unwrap_or_default();
+    let whole = |scheduler, name: &str| {
+        shown(entries, scheduler, &[]).get(name).and_then(Value::as_u64).unwrap_or_default()
+    };
+    let count = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+    let evict_leader = LeaderStores::of(entries, SchedulerName::EvictLeader);
     let scatter_ranges = ScatterRange::read(entries).unwrap_or_default().into_iter();
     scheduler::SchedulerSettings {
-        leader_batch: usize::try_from(leader_batch).unwrap_or(usize::MAX),
+        leader_batch: count(whole(SchedulerName::BalanceLeader, "batch")),
+        evict_leader_batch: count(evict_leader.batch.unwrap_or(EVICTION_BATCH)),
+        evict_slow_store_batch: count(whole(SchedulerName::EvictSlowStore, "batch")),
+        evict_stopping_store_batch: count(whole(SchedulerName::EvictStoppingStore, "batch")),
         grant_leaders: LeaderStores::of(entries, SchedulerName::GrantLeader).planned(),
         reject_leaders: rejecting
             .map(|label| StoreLabel { key: label.key.clone(), value: label.value.clone() })
@@ -365,7 +370,7 @@ pub(super) fn planned(
         split_hot_per_mille: (part * 1_000.0).round() as u64,
         hot_balance: hot_balance::planned(&hot),
         hot_region_stores: hot_region_stores(entries),
-        shuffled_hot_regions: usize::try_from(shuffled).unwrap_or(usize::MAX),
+        shuffled_hot_regions: count(whole(SchedulerName::ShuffleHotRegion, "limit")),
     }
 }
 

@@ -7,11 +7,10 @@ use serde_json::{Map, Value};
 const EXACT: &str = "PD compares the exact loads";
 const FIRST_FORMULA: &str = "only the formula v1 of tikv/pd uses it";
 const HISTORY: &str = "PD judges a load by its last three reports, and by how much they differ";
-const LEADER_LIMIT: &str = "leader-schedule-limit says how many leaders move at the same time";
 const WITNESS_LIMIT: &str = "witness-schedule-limit says how many witnesses move at the same time";
 
 /// The scheduler, the setting, and why it has no effect.
-const WITHOUT_EFFECT: [(SchedulerName, &str, &str); 16] = [
+const WITHOUT_EFFECT: [(SchedulerName, &str, &str); 13] = [
     (
         SchedulerName::BalanceHotRegion,
         "pending-weight",
@@ -33,9 +32,6 @@ const WITHOUT_EFFECT: [(SchedulerName, &str, &str); 16] = [
     (SchedulerName::BalanceHotRegion, "history-sample-duration", HISTORY),
     (SchedulerName::BalanceHotRegion, "history-sample-interval", HISTORY),
     (SchedulerName::BalanceWitness, "batch", WITNESS_LIMIT),
-    (SchedulerName::EvictLeader, "batch", LEADER_LIMIT),
-    (SchedulerName::EvictSlowStore, "batch", LEADER_LIMIT),
-    (SchedulerName::EvictStoppingStore, "batch", LEADER_LIMIT),
 ];
 
 /// Names the settings in a request that have no effect, with the reasons. Empty if there are none.
@@ -65,9 +61,7 @@ mod tests {
     fn the_docs_have_each_setting_with_its_reason() {
         let page = include_str!("../../../../docs/compatibility.md").replace('`', "");
         for (scheduler, setting, why) in WITHOUT_EFFECT {
-            // The settings of this scheduler have a type of their own.
-            let is_known = scheduler == SchedulerName::EvictLeader
-                || table(scheduler).iter().any(|(known, _)| *known == setting);
+            let is_known = table(scheduler).iter().any(|(known, _)| *known == setting);
             assert!(is_known, "{scheduler} has no {setting}");
             let has_reason = page.lines().any(|row| row.contains(setting) && row.contains(why));
             assert!(has_reason, "docs/compatibility.md does not say why {setting} has no effect: {why}");

@@ -233,6 +233,9 @@ impl Fields<'_> {
     fn scheduler_settings(&mut self) -> Result<SchedulerSettings, BadEvent> {
         let mut settings = SchedulerSettings {
             leader_batch: self.count("leader-batch")?,
+            evict_leader_batch: self.count("evict-leader-batch")?,
+            evict_slow_store_batch: self.count("evict-slow-store-batch")?,
+            evict_stopping_store_batch: self.count("evict-stopping-store-batch")?,
             grant_leaders: BTreeMap::new(),
             reject_leaders: self.list("reject-leaders", label)?,
             slow_stores_per_mille: self.number("slow-stores")?,

@@ -126,6 +126,9 @@ fn every_input_comes_back_as_it_was_written() {
         scheduler_settings: Box::new(SchedulerSettings {
             grant_leaders: [(StoreId(4), vec![range.clone(), KeyRange::default()])].into(),
             reject_leaders: vec![StoreLabel { key: "zone".into(), value: "z=1, x".into() }],
+            evict_leader_batch: 5,
+            evict_slow_store_batch: 6,
+            evict_stopping_store_batch: 7,
             slow_stores_per_mille: 0,
             shuffled_roles: [TargetRole::Learner].into(),
             scatter_ranges: [("a b".to_owned(), range.clone())].into(),

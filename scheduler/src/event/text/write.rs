@@ -198,6 +198,9 @@ impl LineWriter<'_, '_> {
 
     fn scheduler_settings(&mut self, settings: &SchedulerSettings) -> fmt::Result {
         self.number("leader-batch", settings.leader_batch as u64)?;
+        self.number("evict-leader-batch", settings.evict_leader_batch as u64)?;
+        self.number("evict-slow-store-batch", settings.evict_slow_store_batch as u64)?;
+        self.number("evict-stopping-store-batch", settings.evict_stopping_store_batch as u64)?;
         let granted = settings.grant_leaders.iter();
         let ranges =
             granted.flat_map(|(store, ranges)| ranges.iter().map(|range| evicted_text(*store, range)));

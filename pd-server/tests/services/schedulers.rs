@@ -1,0 +1,107 @@
+//! Tests that settings of schedulers and reports of stores reach the planner. The mock stores carry out no command.
+
+use std::time::Duration;
+
+use proto::{metapb, pdpb};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use crate::boot::{bootstrap, first_store};
+use crate::heartbeats::{Heartbeats, region, wait_for_region};
+use crate::server::{PdConnection, Server, TIMEOUT};
+
+const STORES: [u64; 4] = [1, 2, 3, 4];
+/// Time after which the mock stores report again.
+const HEARTBEAT: Duration = Duration::from_millis(50);
+/// The start and end keys of the Regions.
+const KEYS: [&str; 13] = ["", "b", "d", "f", "h", "j", "l", "n", "p", "r", "t", "v", ""];
+/// The ID of the first Region. PD does not give out such IDs during the test.
+const FIRST_REGION: u64 = 900_000;
+
+/// Four stores. The first three have the replicas of 12 Regions of 5 MiB, and store 1 leads these.
+struct MockStores {
+    server: Server,
+    pd: PdConnection,
+    /// The stream stays open, because a store without one gets no leaders.
+    _heartbeats: Heartbeats,
+    /// The next heartbeat of each store.
+    stats: [pdpb::StoreStats; 4],
+}
+
+impl MockStores {
+    async fn start() -> MockStores {
+        let server = Server::start();
+        let mut pd = server.connect().await;
+        bootstrap(&mut pd).await;
+        for id in &STORES[1..] {
+            let address = format!("127.0.0.1:2016{id}");
+            let store =
+                metapb::Store { id: *id, address: address.clone(), peer_address: address, ..first_store().0 };
+            let request = pdpb::PutStoreRequest { header: pd.header(), store: Some(store) };
+            assert_eq!(pd.client.put_store(request).await.unwrap().into_inner().header.unwrap().error, None);
+        }
+        let heartbeats = Heartbeats::open(&mut pd).await;
+        for (id, keys) in (FIRST_REGION..).zip(KEYS.windows(2)) {
+            let peer = |store_id: &u64| metapb::Peer {
+                id: id * 10 + store_id,
+                store_id: *store_id,
+                ..Default::default()
+            };
+            let peers = STORES[..3].iter().map(peer).collect();
+            heartbeats.send(&metapb::Region { peers, ..region(id, keys[0], keys[1], 5) }).await;
+            wait_for_region(&mut pd, id, 5).await;
+        }
+        let stats = STORES.map(|store_id| pdpb::StoreStats {
+            store_id,
+            capacity: 1 << 40,
+            available: 1 << 40,
+            ..Default::default()
+        });
+        let stores = MockStores { server, pd, _heartbeats: heartbeats, stats };
+        for balance in ["leader", "region", "hot-region"] {
+            let path = format!("/pd/api/v1/schedulers/balance-{balance}-scheduler");
+            assert_eq!(stores.server.http("DELETE", &path).await.0, 200);
+        }
+        stores
+    }
+
+    async fn post(&self, path: &str, body: Value) {
+        let (status, text) = self.server.http_json("POST", &format!("/pd/api/v1/{path}"), &body).await;
+        assert_eq!(status, 200, "{path}: {text}");
+    }
+
+    async fn report(&mut self) {
+        for stats in &self.stats {
+            let (header, stats) = (self.pd.header(), Some(stats.clone()));
+            let request = pdpb::StoreHeartbeatRequest { header, stats, ..Default::default() };
+            self.pd.client.store_heartbeat(request).await.unwrap();
+        }
+    }
+
+    /// Sends heartbeats until the answer of this route contains the text at least `count` times. Returns the answer.
+    async fn report_until(&mut self, path: &str, text: &str, count: usize) -> String {
+        let until = Instant::now() + TIMEOUT;
+        loop {
+            self.report().await;
+            let (_, answer) = self.server.http("GET", &format!("/pd/api/{path}")).await;
+            if answer.matches(text).count() >= count {
+                return answer;
+            }
+            assert!(Instant::now() < until, "{path} does not have {text} {count} times: {answer}");
+            sleep(HEARTBEAT).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_batch_of_an_eviction_starts_more_transfers_than_the_limit() {
+    let mut stores = MockStores::start().await;
+    stores.post("scheduler-config/evict-stopping-store-scheduler/config", json!({"batch": 6})).await;
+    stores.stats[0].is_stopping = true;
+    stores.report_until("v1/operators", "evict-stopping-store {", 6).await;
+
+    stores.stats[0].is_stopping = false;
+    stores.report().await;
+    stores.post("schedulers", json!({"name": "evict-leader-scheduler", "store_id": 1, "batch": 10})).await;
+    stores.report_until("v1/operators", "transfer leader: store 1", 10).await;
+}

@@ -109,6 +109,8 @@ pub struct SchedulerSettings {
     pub slow_stores_per_mille: u64,
     /// A store must have a low slow score for this long before it gets leaders again, in ms.
     pub slow_store_recovery_ms: u64,
+    /// True: `evict-slow-store-scheduler` also keeps leaders off a store whose network is slow.
+    pub enable_network_slow_store: bool,
     /// A store that is slow by its trend gets no leaders for at least this long, in ms.
     pub slow_trend_recovery_ms: u64,
     /// The replicas that `shuffle-region-scheduler` moves: leaders, followers or learners.
@@ -142,6 +144,7 @@ impl Default for SchedulerSettings {
             reject_leaders: Vec::new(),
             slow_stores_per_mille: 300,
             slow_store_recovery_ms: 30 * 60 * 1000,
+            enable_network_slow_store: false,
             slow_trend_recovery_ms: 30 * 60 * 1000,
             shuffled_roles: [TargetRole::Leader, TargetRole::Follower, TargetRole::Learner].into(),
             scatter_ranges: BTreeMap::new(),

@@ -43,8 +43,8 @@ mod store_map;
 mod survey;
 
 pub use cluster::{
-    CheckerName, DISCONNECTED_MS, GroupStores, LimitState, Pause, RECORD_MS_MAX, SchedulerName,
-    SchedulerState,
+    CheckerName, DISCONNECTED_MS, GroupStores, LimitState, NetworkSlowStore, Pause, RECORD_MS_MAX,
+    SchedulerName, SchedulerState,
 };
 pub use config::{Config, HotBalance, KeyRange, RangeJob, SchedulerSettings, Spread};
 pub use dr_auto_sync::{DataCentre, DrState, DrView};

@@ -134,6 +134,9 @@ pub enum Refusal {
         /// The scheduler that has found it.
         scheduler: SchedulerName,
     },
+    /// The connections of the store to other stores are slow, so it gets no leaders.
+    #[error("store {0} has a slow network, and evict-slow-store-scheduler keeps leaders off it")]
+    NetworkSlow(StoreId),
     /// The label property `reject-leader` names a label of the store.
     #[error("store {store} has the label {label}, which rejects leaders (label-property reject-leader)")]
     LeadersRejected {
@@ -334,6 +337,7 @@ pub enum RefusalKind {
     StoreStopping,
     LeadersEvicted,
     StoreSlow,
+    NetworkSlow,
     LeadersRejected,
     LeadersGranted,
     Exclusive,
@@ -390,6 +394,7 @@ impl Refusal {
             Refusal::StoreStopping(_) => RefusalKind::StoreStopping,
             Refusal::LeadersEvicted(_) => RefusalKind::LeadersEvicted,
             Refusal::StoreSlow { .. } => RefusalKind::StoreSlow,
+            Refusal::NetworkSlow(_) => RefusalKind::NetworkSlow,
             Refusal::LeadersRejected { .. } => RefusalKind::LeadersRejected,
             Refusal::LeadersGranted(_) => RefusalKind::LeadersGranted,
             Refusal::Exclusive { .. } => RefusalKind::Exclusive,

@@ -226,6 +226,103 @@ fn a_store_whose_latency_rises_alone_loses_its_leaders() {
     cluster.run_until(120_000, "leaders within one", SimCluster::leaders_within_one);
 }
 
+/// Four stores whose networks are judged. A store recovers after a minute.
+fn judging_networks() -> SimCluster {
+    let mut cluster = even(80);
+    let settings = SchedulerSettings {
+        enable_network_slow_store: true,
+        slow_store_recovery_ms: 60_000,
+        ..SchedulerSettings::default()
+    };
+    cluster.send(Input::Config(with(SchedulerName::EvictSlowStore, settings)));
+    cluster
+}
+
+fn report_network(cluster: &mut SimCluster, store: u64, scores: &[(u64, u64)]) {
+    let scores = scores.iter().map(|(other, score)| (StoreId(*other), *score)).collect();
+    cluster.send(Input::NetworkScores { store: StoreId(store), scores });
+}
+
+/// Store 1 reports these scores several times, with 10 s after each report.
+fn keep_reporting(cluster: &mut SimCluster, times: usize, scores: &[(u64, u64)]) {
+    for _ in 0..times {
+        report_network(cluster, 1, scores);
+        cluster.run(10_000);
+    }
+}
+
+fn network_slow_store(cluster: &SimCluster) -> Option<u64> {
+    cluster.planner.network_slow_store().map(|slow| slow.store.0)
+}
+
+const CUT_OFF: [(u64, u64); 3] = [(2, 100), (3, 100), (4, 100)];
+
+#[test]
+fn a_store_with_a_slow_network_gets_no_leaders_then_loses_them_and_recovers() {
+    let mut cluster = judging_networks();
+    keep_reporting(&mut cluster, 5, &CUT_OFF);
+    let why = cluster.planner.explain_store(cluster.now, StoreId(1)).unwrap();
+    assert_eq!(why.refuses_leaders, [Refusal::NetworkSlow(StoreId(1))]);
+    keep_reporting(&mut cluster, 1, &[]);
+    keep_reporting(&mut cluster, 5, &CUT_OFF);
+    keep_reporting(&mut cluster, 3, &[(2, 100), (3, 100), (4, 90)]);
+    assert_eq!(led_by(&cluster, 1), 20, "five of the worst reports since the last good one move no leader");
+    keep_reporting(&mut cluster, 1, &CUT_OFF);
+    assert_eq!((led_by(&cluster, 1), cluster.planner.evicted_stores().count()), (0, 0));
+
+    keep_reporting(&mut cluster, 5, &[]);
+    keep_reporting(&mut cluster, 1, &[(2, 5)]);
+    keep_reporting(&mut cluster, 6, &[(2, 1)]);
+    assert_eq!(led_by(&cluster, 1), 0, "the time of the recovery began again");
+    keep_reporting(&mut cluster, 1, &[]);
+    cluster.run_until(60_000, "leaders within one", SimCluster::leaders_within_one);
+}
+
+#[test]
+fn a_slow_connection_is_blamed_on_the_end_with_more_delays() {
+    let blamed = |of_second: &[(u64, u64)], of_first: &[(u64, u64)]| {
+        let mut cluster = judging_networks();
+        report_network(&mut cluster, 2, of_second);
+        report_network(&mut cluster, 1, of_first);
+        network_slow_store(&cluster)
+    };
+    assert_eq!(blamed(&[(1, 100)], &[(2, 100)]), None, "either end may be slow");
+    assert_eq!(blamed(&[(1, 100)], &[(2, 100), (3, 10), (4, 9)]), None);
+    assert_eq!(blamed(&[(1, 100)], &[(2, 100), (3, 10), (4, 10)]), Some(1));
+    assert_eq!(blamed(&[(1, 95)], &[(2, 50), (3, 10), (4, 10)]), Some(1), "one end is enough");
+    assert_eq!(blamed(&[(1, 94)], &[(2, 94), (3, 94), (4, 94)]), None, "no connection is slow");
+    assert_eq!(blamed(&[(1, 100), (3, 100), (4, 100)], &CUT_OFF), Some(2), "only one store");
+    assert_eq!(blamed(&[], &[(1, 100), (2, u64::MAX), (3, 100), (77, 100)]), None, "two other stores");
+    assert_eq!(blamed(&[], &[(2, u64::MAX), (3, u64::MAX), (4, u64::MAX)]), Some(1));
+}
+
+#[test]
+fn a_connection_to_a_stopped_store_does_not_count() {
+    let mut cluster = judging_networks();
+    cluster.kill(2);
+    cluster.run(30_000);
+    report_network(&mut cluster, 1, &[(2, 100), (3, 10), (4, 10)]);
+    assert_eq!(network_slow_store(&cluster), None);
+}
+
+#[test]
+fn networks_are_judged_only_while_the_setting_and_the_scheduler_are_on() {
+    let mut cluster = judging_networks();
+    let scheduler = SchedulerName::EvictSlowStore;
+    cluster.send(Input::PauseScheduler { scheduler, for_ms: 10_000 });
+    keep_reporting(&mut cluster, 1, &CUT_OFF);
+    assert_eq!(network_slow_store(&cluster), None);
+    let on = cluster.planner.config().clone();
+    for off in [unlimited(), Config { schedulers: [].into(), ..on.clone() }] {
+        cluster.send(Input::Config(on.clone()));
+        keep_reporting(&mut cluster, 1, &CUT_OFF);
+        assert_eq!(network_slow_store(&cluster), Some(1));
+        cluster.send(Input::Config(off));
+        keep_reporting(&mut cluster, 2, &CUT_OFF);
+        assert_eq!(network_slow_store(&cluster), None);
+    }
+}
+
 #[test]
 fn a_label_rejects_leaders_and_its_scheduler_moves_the_present_ones_away() {
     let mut cluster = even(80);

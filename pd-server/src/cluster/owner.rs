@@ -330,9 +330,14 @@ impl Owner {
     fn store_heartbeat(&mut self, now: Time, stats: StoreHeartbeat) -> Result<StoreAnswer, CallError> {
         let (id, began) = (stats.store_id, Instant::now());
         let (reported, traffic) = (records::store_stats(&stats), records::store_traffic(&stats));
+        let scores = records::network_scores(&stats);
         let state = self.records.heartbeat(guarded_ns(&self.wall), stats)?.meta.node_state();
-        let taken = self.planner.handle_store_heartbeat(now, reported);
-        if let Err(refusal) = taken.and_then(|()| self.planner.handle_store_traffic(now, &traffic)) {
+        let taken = self
+            .planner
+            .handle_store_heartbeat(now, reported)
+            .and_then(|()| self.planner.handle_store_traffic(now, &traffic))
+            .and_then(|()| self.planner.handle_network_scores(now, reported.store, &scores));
+        if let Err(refusal) = taken {
             warn!(store = id, %refusal, "the planner and the store records disagree about a store");
         }
         if self.records.heartbeat_is_due(id) {

@@ -81,6 +81,11 @@ pub fn store_stats(stats: &StoreHeartbeat) -> StoreStats {
     }
 }
 
+/// The scores of a store for its connections to other stores.
+pub fn network_scores(stats: &StoreHeartbeat) -> Vec<(StoreId, u64)> {
+    stats.network_slow_scores.iter().map(|(store, score)| (StoreId(*store), *score)).collect()
+}
+
 /// The traffic in a store heartbeat.
 pub fn store_traffic(stats: &StoreHeartbeat) -> StoreTraffic {
     let queries = queries(stats.query_stats.as_ref());

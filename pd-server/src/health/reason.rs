@@ -68,6 +68,7 @@ fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
         | Refusal::StoreStopping(_)
         | Refusal::LeadersEvicted(_)
         | Refusal::StoreSlow { .. }
+        | Refusal::NetworkSlow(_)
         | Refusal::LeadersRejected { .. }
         | Refusal::LeadersGranted(_)
         | Refusal::Exclusive { .. }
@@ -96,6 +97,7 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::StoreStopping(store)
         | Refusal::LeadersEvicted(store)
         | Refusal::StoreSlow { store, .. }
+        | Refusal::NetworkSlow(store)
         | Refusal::LeadersRejected { store, .. }
         | Refusal::LeadersGranted(store)
         | Refusal::Exclusive { store, .. }

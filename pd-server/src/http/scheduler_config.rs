@@ -54,8 +54,10 @@ async fn views(
     session: &LeaderSession,
     cluster: &Cluster,
 ) -> Result<Vec<(SchedulerName, String, Value)>, Response<Body>> {
-    let evicted = cluster.plan(|planner, _| planner.evicted_stores().collect::<Vec<_>>()).await;
-    let evicted = evicted.map_err(|_| not_leader(sessions))?;
+    let found = cluster
+        .plan(|planner, _| (planner.evicted_stores().collect::<Vec<_>>(), planner.network_slow_store()))
+        .await;
+    let (evicted, slow_network) = found.map_err(|_| not_leader(sessions))?;
     let settings = session.pd.online.now();
     let entries = &settings.schedule.schedulers_v2;
     let mut all = Vec::new();
@@ -73,7 +75,11 @@ async fn views(
             }
             _ => {
                 let found = evicted.iter().filter(|(by, _)| *by == scheduler).map(|(_, store)| store.0);
-                vec![Ok(Value::Object(schedulers::shown(entries, scheduler, &found.collect::<Vec<_>>())))]
+                let mut view = schedulers::shown(entries, scheduler, &found.collect::<Vec<_>>());
+                if let (SchedulerName::EvictSlowStore, Some(slow)) = (scheduler, slow_network) {
+                    schedulers::show_slow_network(&mut view, slow);
+                }
+                vec![Ok(Value::Object(view))]
             }
         };
         for (name, view) in listed(scheduler, entries).into_iter().zip(shown) {

@@ -105,3 +105,28 @@ async fn the_batch_of_an_eviction_starts_more_transfers_than_the_limit() {
     stores.post("schedulers", json!({"name": "evict-leader-scheduler", "store_id": 1, "batch": 10})).await;
     stores.report_until("v1/operators", "transfer leader: store 1", 10).await;
 }
+
+#[tokio::test]
+async fn a_store_with_a_slow_network_is_listed_and_loses_its_leaders() {
+    const SETTINGS: &str = "scheduler-config/evict-slow-store-scheduler";
+    let mut stores = MockStores::start().await;
+    stores.post(&format!("{SETTINGS}/config"), json!({"enable-network-slow-store": true, "batch": 7})).await;
+    let lists = async |stores: &MockStores| {
+        let (_, text) = stores.server.http("GET", &format!("/pd/api/v1/{SETTINGS}/list")).await;
+        let shown: Value = serde_json::from_str(&text).unwrap();
+        let names = ["evict-stores", "paused-network-slow-stores", "evicted-network-slow-stores"];
+        json!(names.map(|name| &shown[name]))
+    };
+    stores.stats[0].network_slow_scores = [(2, 100), (3, 20), (4, 20)].into();
+    stores.report_until("v2/why/store/1", "store 1 has a slow network", 1).await;
+    assert_eq!(lists(&stores).await, json!([[], [1], []]));
+
+    stores.stats[0].network_slow_scores = [(2, 100), (3, 100), (4, 100)].into();
+    stores.report_until("v1/operators", "evict-slow-store {", 7).await;
+    assert_eq!(lists(&stores).await, json!([[], [1], [1]]));
+
+    stores.stats[0].network_slow_scores.clear();
+    stores.post(&format!("{SETTINGS}/config"), json!({"recovery-duration": 0})).await;
+    stores.report().await;
+    assert_eq!(lists(&stores).await, json!([[], [], []]));
+}

@@ -52,6 +52,9 @@ pub(crate) fn check_has_leaders(cluster: &Cluster, store: &Store) -> Result<(), 
     if let Some(scheduler) = cluster.slow.found_by(id) {
         return Err(Refusal::StoreSlow { store: id, scheduler });
     }
+    if cluster.slow.network.slow_store().is_some_and(|slow| slow.store == id) {
+        return Err(Refusal::NetworkSlow(id));
+    }
     match cluster.config.scheduler_settings.reject_leaders.iter().find(|l| store.meta.labels.contains(l)) {
         Some(label) => {
             Err(Refusal::LeadersRejected { store: id, label: format!("{}={}", label.key, label.value) })

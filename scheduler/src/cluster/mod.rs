@@ -11,6 +11,7 @@ mod pauses;
 mod repair_queue;
 mod scatter_groups;
 mod scheduler_name;
+mod slow_network;
 mod slow_stores;
 mod stores;
 mod substitutes;
@@ -38,6 +39,7 @@ pub use pauses::{CheckerName, Pause, SchedulerState};
 pub(crate) use repair_queue::RepairQueue;
 pub(crate) use scatter_groups::{GroupShare, ScatterGroups};
 pub use scheduler_name::SchedulerName;
+pub use slow_network::NetworkSlowStore;
 pub(crate) use slow_stores::SlowStores;
 pub use stores::{DISCONNECTED_MS, RECORD_MS_MAX};
 pub(crate) use stores::{LEARNING_MS_MAX, Store, Stores, Stream};
@@ -394,6 +396,13 @@ impl Cluster {
         let mut slow = std::mem::take(&mut self.slow);
         slow.update(self, now);
         self.slow = slow;
+    }
+
+    /// Judges the network of a store by the scores in its heartbeat.
+    pub fn judge_network(&mut self, store: StoreId, scores: &[(StoreId, u64)], now: Time) {
+        let mut network = std::mem::take(&mut self.slow.network);
+        network.store_reported(self, store, scores, now);
+        self.slow.network = network;
     }
 
     /// Queues all Regions of this store for a check.

@@ -1,8 +1,9 @@
 //! Decides which stores lose their leaders because they are slow. A store judges its own disk with a slow score, and
-//! reports how its latency and its throughput change.
+//! reports how its latency and its throughput change. `slow_network.rs` judges the connections between stores.
 
 use std::collections::BTreeMap;
 
+use super::slow_network::SlowNetwork;
 use super::{Cluster, SchedulerName, Store};
 use crate::model::{SlowTrend, StoreHealth, StoreId, StoreState, Time};
 use crate::refusal::Refusal;
@@ -28,6 +29,7 @@ pub(crate) struct SlowStores {
     all: BTreeMap<StoreId, SlowStore>,
     /// A store whose trend looks slow, and since when. The other stores must confirm it with their next heartbeats.
     suspect: Option<(StoreId, Time)>,
+    pub network: SlowNetwork,
 }
 
 impl SlowStores {
@@ -44,6 +46,7 @@ impl SlowStores {
     /// Adds stores that have become slow, and drops those that have recovered or are down. While a scheduler is paused,
     /// its other stores stay as they are.
     pub fn update(&mut self, cluster: &Cluster, now: Time) {
+        self.network.update(cluster, now);
         self.all.retain(|id, slow| {
             let known = cluster.stores.get(*id).filter(|store| !store.health(now, &cluster.config).is_dead());
             known.is_some_and(|store| match cluster.check_scheduler(slow.by, now) {

@@ -39,6 +39,8 @@ pub enum Input {
     StoreHeartbeat(StoreStats),
     /// See `handle_store_traffic`.
     StoreTraffic(StoreTraffic),
+    /// See `handle_network_scores`.
+    NetworkScores { store: StoreId, scores: Vec<(StoreId, u64)> },
     /// See `handle_split_key`.
     SplitKey { region: RegionId, key: Bytes },
     /// See `handle_stream_opened`.
@@ -112,6 +114,9 @@ impl Planner {
             }
             Input::StoreTraffic(traffic) => {
                 answer = self.handle_store_traffic(at, &traffic).map(|()| String::new());
+            }
+            Input::NetworkScores { store, scores } => {
+                answer = self.handle_network_scores(at, store, &scores).map(|()| String::new());
             }
             Input::SplitKey { region, key } => self.handle_split_key(at, region, key),
             Input::StreamOpened(store) => self.handle_stream_opened(at, store),

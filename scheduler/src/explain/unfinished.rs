@@ -199,6 +199,7 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::StoreStopping(_)
         | Refusal::LeadersEvicted(_)
         | Refusal::StoreSlow { .. }
+        | Refusal::NetworkSlow(_)
         | Refusal::LeadersRejected { .. }
         | Refusal::LeadersGranted(_)
         // Even with a limit of 0, one is allowed at a time.

@@ -1,7 +1,9 @@
 //! Queries. They change nothing.
 
 use super::{Planner, StoreProgress};
-use crate::cluster::{CheckerName, GroupStores, LimitState, Pause, SchedulerName, SchedulerState};
+use crate::cluster::{
+    CheckerName, GroupStores, LimitState, NetworkSlowStore, Pause, SchedulerName, SchedulerState,
+};
 use crate::config::Config;
 use crate::explain::{self, RegionExplanation, StoreExplanation, StoreFit, StoreSummary};
 use crate::forecast::ForecastInput;
@@ -11,7 +13,7 @@ use crate::operator::{OperatorKind, OperatorView};
 use crate::placement::{Placement, RegionFit};
 use crate::refusal::{Refusal, RefusalKind};
 use crate::rules::Location;
-use crate::schedulers::evictions;
+use crate::schedulers::evictions_by_own_state;
 use crate::survey::{Drain, SurveyInput, SurveyStore};
 
 impl Planner {
@@ -66,9 +68,18 @@ impl Planner {
         all.filter(|(name, state)| name.is_default() || *state != SchedulerState::Removed)
     }
 
-    /// The stores that must lose their leaders, with the schedulers that move them away.
+    /// The stores that must lose their leaders, with the schedulers that move them away. A store with a slow network is
+    /// in [`Planner::network_slow_store`] instead.
     pub fn evicted_stores(&self) -> impl Iterator<Item = (SchedulerName, StoreId)> {
-        evictions(&self.control.cluster).into_iter().map(|eviction| (eviction.scheduler, eviction.store))
+        evictions_by_own_state(&self.control.cluster)
+            .into_iter()
+            .map(|eviction| (eviction.scheduler, eviction.store))
+    }
+
+    /// The store that gets no leaders because its network is slow.
+    #[must_use]
+    pub fn network_slow_store(&self) -> Option<NetworkSlowStore> {
+        self.control.cluster.slow.network.slow_store()
     }
 
     /// The stores that can have the Regions of affinity groups. None while `affinity-schedule-limit` is 0.

@@ -138,6 +138,20 @@ impl Planner {
         Ok(())
     }
 
+    /// Handles the scores that a store reports with each heartbeat for its connections to other stores, from 1 to 100. A missing
+    /// score counts as 1, the best one. The error is `Refusal::UnknownStore`.
+    pub fn handle_network_scores(
+        &mut self,
+        now: Time,
+        store: StoreId,
+        scores: &[(StoreId, u64)],
+    ) -> Result<(), Refusal> {
+        let cluster = &mut self.control.cluster;
+        cluster.stores.get(store).ok_or(Refusal::UnknownStore(store))?;
+        cluster.judge_network(store, scores, now);
+        Ok(())
+    }
+
     /// Handles a boundary between the buckets of a Region that halves its load. The planner keeps it only for hot Regions,
     /// and splits them there if they have too much load to be placed well.
     pub fn handle_split_key(&mut self, _now: Time, region: RegionId, key: Bytes) {

@@ -6,7 +6,7 @@ use super::*;
 use crate::operator::EndReason;
 
 /// All kinds in the order of their declaration.
-const ALL: [RefusalKind; 50] = [
+const ALL: [RefusalKind; 51] = [
     RefusalKind::UnknownRegion,
     RefusalKind::UnknownStore,
     RefusalKind::BadReport,
@@ -35,6 +35,7 @@ const ALL: [RefusalKind; 50] = [
     RefusalKind::StoreStopping,
     RefusalKind::LeadersEvicted,
     RefusalKind::StoreSlow,
+    RefusalKind::NetworkSlow,
     RefusalKind::LeadersRejected,
     RefusalKind::LeadersGranted,
     RefusalKind::Exclusive,
@@ -103,6 +104,7 @@ fn example(kind: RefusalKind) -> Refusal {
         RefusalKind::StoreBusy => Refusal::StoreBusy(store),
         RefusalKind::StoreStopping => Refusal::StoreStopping(store),
         RefusalKind::LeadersEvicted => Refusal::LeadersEvicted(store),
+        RefusalKind::NetworkSlow => Refusal::NetworkSlow(store),
         RefusalKind::StoreSlow => Refusal::StoreSlow { store, scheduler: SchedulerName::EvictSlowStore },
         RefusalKind::LeadersRejected => Refusal::LeadersRejected { store, label: "zone=z1".to_owned() },
         RefusalKind::LeadersGranted => Refusal::LeadersGranted(store),

@@ -1,7 +1,7 @@
 //! Moves leaders off stores that must not have any: those that users name, those with a label that rejects leaders, those
 //! that are slow, and those that are about to stop.
 
-use crate::cluster::{Cluster, SchedulerName, choose_leader};
+use crate::cluster::{Cluster, NetworkSlowStore, SchedulerName, choose_leader};
 use crate::config::KeyRange;
 use crate::explain::Subject;
 use crate::index::{ListRole, Slot, flag};
@@ -94,7 +94,19 @@ pub(super) fn evict(
 }
 
 /// All stores that must lose their leaders. Their schedulers may be paused or removed.
-pub(crate) fn evictions(cluster: &Cluster) -> Vec<Eviction> {
+pub(super) fn evictions(cluster: &Cluster) -> Vec<Eviction> {
+    let mut all = evictions_by_own_state(cluster);
+    let by_network = cluster.slow.network.slow_store().filter(NetworkSlowStore::is_evicted);
+    all.extend(by_network.map(|slow| Eviction {
+        store: slow.store,
+        scheduler: SchedulerName::EvictSlowStore,
+        cause: Cause::EvictSlowStore,
+    }));
+    all
+}
+
+/// Like [`evictions`], without a store that only has a slow network.
+pub(crate) fn evictions_by_own_state(cluster: &Cluster) -> Vec<Eviction> {
     let named = cluster.config.evict_leaders.keys().map(|store| Eviction {
         store: *store,
         scheduler: SchedulerName::EvictLeader,

@@ -12,7 +12,9 @@ mod without_effect;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use scheduler::{HOT_RATES_MIN, LoadMeasure, SchedulerName, StoreId, StoreLabel, TargetRole, Traffic};
+use scheduler::{
+    HOT_RATES_MIN, LoadMeasure, NetworkSlowStore, SchedulerName, StoreId, StoreLabel, TargetRole, Traffic,
+};
 use serde_json::{Map, Value};
 
 pub use self::hex_range::HexRange;
@@ -29,6 +31,10 @@ pub const REJECT_LEADER: &str = "reject-leader";
 const RECOVERY_S_MAX: u64 = 7 * 24 * 3_600;
 const RECOVERY_S: u64 = 1_800;
 
+/// The lists with the store whose network is slow: it gets no new leaders, and it loses its leaders.
+const NETWORK_PAUSED: &str = "paused-network-slow-stores";
+const NETWORK_EVICTED: &str = "evicted-network-slow-stores";
+
 /// Most stores in a list, which is the number of replicas that a Region can have.
 const STORES_MAX: usize = 64;
 
@@ -43,6 +49,8 @@ enum Form {
     Part(f64),
     /// True or false as text, by default true.
     Flag,
+    /// True or false, by default false.
+    Switch,
     /// One of these words. The first one is the default.
     Word(&'static [&'static str]),
     /// A duration as text, with its default.
@@ -63,8 +71,8 @@ enum Form {
     Off(&'static str),
     /// The stores that the scheduler has found. They are only shown.
     Found,
-    /// An empty list. It is only shown.
-    Nothing,
+    /// An empty list, until [`show_slow_network`] puts a store into it. It is only shown.
+    SlowNetwork,
 }
 
 /// Leaders that an eviction moves at a time, unless `leader-schedule-limit` allows more.
@@ -108,7 +116,6 @@ const HOT_REGION: &[(&str, Form)] = &[
 
 /// The settings of each scheduler, in the order in which they are shown.
 const fn table(scheduler: SchedulerName) -> &'static [(&'static str, Form)] {
-    const NETWORK: &str = "the network scores of stores are not judged here";
     match scheduler {
         SchedulerName::BalanceHotRegion => HOT_REGION,
         SchedulerName::BalanceLeader => {
@@ -125,9 +132,9 @@ const fn table(scheduler: SchedulerName) -> &'static [(&'static str, Form)] {
             ("disabled", Form::Off("DELETE /pd/api/v1/schedulers/evict-slow-store-scheduler disables it")),
             ("recovery-duration", RECOVERY),
             ("evict-stores", Form::Found),
-            ("enable-network-slow-store", Form::Off(NETWORK)),
-            ("paused-network-slow-stores", Form::Nothing),
-            ("evicted-network-slow-stores", Form::Nothing),
+            ("enable-network-slow-store", Form::Switch),
+            (NETWORK_PAUSED, Form::SlowNetwork),
+            (NETWORK_EVICTED, Form::SlowNetwork),
             ("batch", Form::Whole { default: EVICTION_BATCH, min: 1, max: 10 }),
         ],
         SchedulerName::EvictSlowTrend => {
@@ -168,8 +175,8 @@ impl Form {
             Form::Store => 0_u64.into(),
             Form::Roles => vec!["leader", "follower", "learner"].into(),
             Form::AllKeys => Value::Array(vec![serde_json::json!({"end-key": "", "start-key": ""})]),
-            Form::Off(_) => false.into(),
-            Form::Stores | Form::Found | Form::Nothing => Value::Array(Vec::new()),
+            Form::Switch | Form::Off(_) => false.into(),
+            Form::Stores | Form::Found | Form::SlowNetwork => Value::Array(Vec::new()),
         }
     }
 
@@ -193,6 +200,9 @@ impl Form {
             Form::Flag => {
                 let flag = value.as_bool().or_else(|| input::boolean(text));
                 (flag.map(|flag| flag.to_string().into()), "true or false")
+            }
+            Form::Switch => {
+                (value.as_bool().or_else(|| input::boolean(text)).map(Value::from), "true or false")
             }
             Form::Word(words) => {
                 let word = words.iter().find(|word| input::same(word, text));
@@ -221,7 +231,7 @@ impl Form {
             Form::Roles => return roles_in(value).map(|_| value.clone()),
             Form::Off(_) if *value == Value::Bool(false) => return Ok(value.clone()),
             Form::Off(why) => return Err(format!("{name} can only be false: {why}")),
-            Form::AllKeys | Form::Found | Form::Nothing => return Err(format!("{name} cannot be set")),
+            Form::AllKeys | Form::Found | Form::SlowNetwork => return Err(format!("{name} cannot be set")),
         };
         accepted.ok_or_else(|| format!("{name}: {expected} is expected, not {value}"))
     }
@@ -283,6 +293,14 @@ pub fn shown(entries: &[SchedulerEntry], scheduler: SchedulerName, found: &[u64]
     table(scheduler).iter().map(setting).filter(|(_, shown)| !shown.is_null()).collect()
 }
 
+/// Adds the store with a slow network to the shown settings of `evict-slow-store-scheduler`.
+pub fn show_slow_network(shown: &mut Map<String, Value>, slow: NetworkSlowStore) {
+    shown.insert(NETWORK_PAUSED.to_owned(), vec![slow.store.0].into());
+    if slow.is_evicted() {
+        shown.insert(NETWORK_EVICTED.to_owned(), vec![slow.store.0].into());
+    }
+}
+
 /// Changes settings. Returns false if they had these values before. The error names the first wrong setting.
 pub fn change(
     entries: &mut [SchedulerEntry],
@@ -341,6 +359,7 @@ pub(super) fn planned(
         shown(entries, scheduler, &[]).get(name).and_then(Value::as_u64).unwrap_or_default()
     };
     let count = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+    let slow = shown(entries, SchedulerName::EvictSlowStore, &[]);
     let evict_leader = LeaderStores::of(entries, SchedulerName::EvictLeader);
     let scatter_ranges = ScatterRange::read(entries).unwrap_or_default().into_iter();
     scheduler::SchedulerSettings {
@@ -355,6 +374,7 @@ pub(super) fn planned(
         // The ratio is between 0 and 1, so the cast is safe.
         slow_stores_per_mille: (slow_store_ratio * 1_000.0).round() as u64,
         slow_store_recovery_ms: recovery_ms(SchedulerName::EvictSlowStore),
+        enable_network_slow_store: slow.get("enable-network-slow-store") == Some(&Value::Bool(true)),
         slow_trend_recovery_ms: recovery_ms(SchedulerName::EvictSlowTrend),
         shuffled_roles: roles.and_then(Result::ok).unwrap_or_default(),
         scatter_ranges: scatter_ranges
@@ -426,7 +446,7 @@ mod tests {
             (json!({"batch": 11}), "batch should be an integer between 1 and 10, not 11"),
             (json!({"batch": "3"}), "between 1 and 10"),
             (json!({"recovery-duration": 1.5}), "recovery-duration should be an integer"),
-            (json!({"enable-network-slow-store": true}), "enable-network-slow-store can only be false"),
+            (json!({"enable-network-slow-store": "maybe"}), "enable-network-slow-store: true or false"),
             (json!({"evict-stores": [1]}), "evict-stores cannot be set"),
             (json!({"bogus": 1}), "Config item is not found: bogus"),
         ] {

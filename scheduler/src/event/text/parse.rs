@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::BadEvent;
 use super::labels::label_rule;
 use super::rules::{group, rule};
-use super::settings::{hot_balance, named_range, range_job, role, slow_trend};
+use super::settings::{hot_balance, named_range, network_score, range_job, role, slow_trend};
 use super::words::{
     checker, down_peer, epoch, evicted, label, limit, node_state, number, peer, policy, region_traffic,
     scheduler, store_limit, switch_off, target, traffic, unhex, utf8,
@@ -52,6 +52,10 @@ impl FromStr for Event {
                 written: traffic(fields.text("written"))?,
                 regions: fields.list("regions", region_traffic)?,
             }),
+            "network-scores" => Input::NetworkScores {
+                store: StoreId(fields.number("store")?),
+                scores: fields.list("scores", network_score)?,
+            },
             "split-key" => {
                 Input::SplitKey { region: RegionId(fields.number("region")?), key: fields.bytes("key")? }
             }
@@ -240,6 +244,7 @@ impl Fields<'_> {
             reject_leaders: self.list("reject-leaders", label)?,
             slow_stores_per_mille: self.number("slow-stores")?,
             slow_store_recovery_ms: self.number("slow-store-recovery")?,
+            enable_network_slow_store: self.number("network-slow-store")? != 0,
             slow_trend_recovery_ms: self.number("slow-trend-recovery")?,
             shuffled_roles: self.list("shuffled-roles", role)?.into_iter().collect(),
             scatter_ranges: self.list("scatter-ranges", named_range)?.into_iter().collect(),

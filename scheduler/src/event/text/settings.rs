@@ -4,7 +4,7 @@
 use super::BadEvent;
 use super::words::{hex, number, unhex, utf8};
 use crate::config::{HotBalance, KeyRange, RangeJob, Spread};
-use crate::model::{LoadKind, LoadMeasure, SlowTrend};
+use crate::model::{LoadKind, LoadMeasure, SlowTrend, StoreId};
 use crate::operator::TargetRole;
 
 const SPREADS: [(&str, Spread); 6] = [
@@ -30,6 +30,12 @@ pub(super) fn slow_trend(text: &str) -> Result<SlowTrend, BadEvent> {
         latency_rises: number(rises)? != 0,
         throughput_falls: number(falls)? != 0,
     })
+}
+
+pub(super) fn network_score(text: &str) -> Result<(StoreId, u64), BadEvent> {
+    let (store, score) =
+        text.split_once(':').ok_or_else(|| BadEvent::new("a network score is store:score"))?;
+    Ok((StoreId(number(store)?), number(score)?))
 }
 
 pub(super) fn role(text: &str) -> Result<TargetRole, BadEvent> {

@@ -73,6 +73,7 @@ fn every_input_comes_back_as_it_was_written() {
         written: Traffic::default(),
         regions: vec![(RegionId(4), read), (RegionId(5), Traffic::default())],
     }));
+    comes_back(Input::NetworkScores { store: StoreId(3), scores: vec![(StoreId(4), 100), (StoreId(5), 0)] });
     comes_back(Input::SplitKey { region: RegionId(4), key: Bytes::from_static(b"k") });
     comes_back(Input::RecordedHeartbeat { store: StoreId(3), heard: Time(1_000) });
     comes_back(Input::StoreReach { store: StoreId(3), is_reached: false });
@@ -130,6 +131,7 @@ fn every_input_comes_back_as_it_was_written() {
             evict_slow_store_batch: 6,
             evict_stopping_store_batch: 7,
             slow_stores_per_mille: 0,
+            enable_network_slow_store: true,
             shuffled_roles: [TargetRole::Learner].into(),
             scatter_ranges: [("a b".to_owned(), range.clone())].into(),
             range_jobs: vec![RangeJob {

@@ -61,6 +61,10 @@ impl fmt::Display for Event {
                 line.of_id("store-heard-before", "store", store.0)?;
                 line.number("heard", heard.0)
             }
+            Input::NetworkScores { store, scores } => {
+                line.of_id("network-scores", "store", store.0)?;
+                line.list("scores", scores.iter().map(|(other, score)| format!("{other}:{score}")))
+            }
             Input::SplitKey { region, key } => {
                 line.of_id("split-key", "region", region.0)?;
                 line.text("key", &hex(key))
@@ -208,6 +212,7 @@ impl LineWriter<'_, '_> {
         self.list("reject-leaders", settings.reject_leaders.iter().map(label_text))?;
         self.number("slow-stores", settings.slow_stores_per_mille)?;
         self.number("slow-store-recovery", settings.slow_store_recovery_ms)?;
+        self.number("network-slow-store", u64::from(settings.enable_network_slow_store))?;
         self.number("slow-trend-recovery", settings.slow_trend_recovery_ms)?;
         self.list("shuffled-roles", settings.shuffled_roles.iter().map(|role| role.name().to_owned()))?;
         let ranges = settings.scatter_ranges.iter().map(|(name, range)| named_range_text(name, range));

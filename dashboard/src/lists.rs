@@ -60,8 +60,8 @@ pub fn operators(snapshot: &Snapshot, query: Option<&str>, headers: &HeaderMap) 
 }
 
 /// The kinds of operators.
-const KINDS: [&str; 8] =
-    ["admin", "replica", "region", "leader", "merge", "hot-region", "affinity", "witness"];
+const KINDS: [&str; 9] =
+    ["admin", "replica", "region", "leader", "merge", "hot-region", "affinity", "witness", "split"];
 
 /// Running operators come first, then waiting ones, then finished ones with the newest first.
 fn place(row: &OperatorRow) -> RowPosition {

@@ -47,7 +47,7 @@ pub struct Config {
     pub switch_witness_interval_ms: u64,
     /// At most this many operators for hot Regions run at a time.
     pub hot_region_schedule_limit: usize,
-    /// The replicas of a larger hot Region do not move. In MiB.
+    /// The replicas of a larger hot Region do not move, and `split-bucket-scheduler` splits it. In MiB.
     pub max_movable_hot_peer_mib: u64,
     /// A store with more snapshots than this gets no new replicas. Counts the snapshots that it sends, or those that it
     /// receives and applies.
@@ -131,6 +131,10 @@ pub struct SchedulerSettings {
     pub hot_region_stores: Vec<StoreId>,
     /// `shuffle-hot-region-scheduler` moves a hot Region while fewer than this many are moving.
     pub shuffled_hot_regions: usize,
+    /// `split-bucket-scheduler` splits a Region that was hot in at least this many reports in a row.
+    pub split_bucket_degree: u64,
+    /// At most this many of its operators run at a time.
+    pub split_bucket_limit: usize,
 }
 
 impl Default for SchedulerSettings {
@@ -154,6 +158,8 @@ impl Default for SchedulerSettings {
             hot_balance: HotBalance::default(),
             hot_region_stores: Vec::new(),
             shuffled_hot_regions: 1,
+            split_bucket_degree: 3,
+            split_bucket_limit: 10,
         }
     }
 }

@@ -6,8 +6,8 @@ mod simulated;
 
 use scheduler::{
     Config, HotBalance, Input, KeyRange, LabelConstraint, LabelRule, LoadKind, LoadMeasure, OperatorChange,
-    OperatorKind, PlacementRule, PlacementRules, Rate, RegionId, RegionLabel, RegionLabels, SchedulerName,
-    StoreId, StoreLimit, TargetRole,
+    OperatorKind, PlacementRule, PlacementRules, Rate, Refusal, RegionId, RegionLabel, RegionLabels,
+    SchedulerName, SchedulerSettings, StoreId, StoreLimit, TargetRole,
 };
 use simulated::{SimCluster, SimLoad, key};
 
@@ -357,4 +357,96 @@ fn even_load_that_a_rule_keeps_on_some_stores_moves_nothing() {
     cluster.loads.extend((1..=150).map(|id| (RegionId(id), SimLoad { read: MIB, written: 0 })));
     cluster.run(900_000);
     assert_eq!(hot_operators(&cluster), 0, "{:?}", cluster.store_loads(LoadKind::Read));
+}
+
+/// Only `split-bucket-scheduler` runs, and the Regions of 20 MiB are too large to move.
+fn splitting_buckets(settings: SchedulerSettings) -> Config {
+    Config {
+        schedulers: [SchedulerName::SplitBucket].into(),
+        scheduler_settings: Box::new(settings),
+        max_movable_hot_peer_mib: 19,
+        max_merge_region_kib: 0,
+        ..Config::default()
+    }
+}
+
+/// These Regions have been hot for two reports.
+fn with_hot_regions(config: Config, hot: &[u64]) -> SimCluster {
+    let mut cluster = cluster(config, 60);
+    cluster.splits = true;
+    cluster.run(20_000);
+    cluster.loads.extend(hot.iter().map(|id| (RegionId(*id), SimLoad { read: MIB, written: 0 })));
+    cluster.run(10_000);
+    cluster
+}
+
+fn report_hot_bucket(cluster: &mut SimCluster, region: u64, start_key: &str, end_key: &str) {
+    let bucket = KeyRange { start_key: start_key.to_owned().into(), end_key: end_key.to_owned().into() };
+    cluster.send(Input::HotBucket { region: RegionId(region), bucket: Some(bucket) });
+}
+
+fn has_range(cluster: &SimCluster, start_key: &str, end_key: &str) -> bool {
+    let mut all = cluster.regions.values().map(|region| &region.report.meta);
+    all.any(|meta| meta.start_key == start_key && meta.end_key == end_key)
+}
+
+#[test]
+fn the_hottest_bucket_is_split_off_after_enough_reports() {
+    let settings = SchedulerSettings { split_bucket_degree: 8, ..SchedulerSettings::default() };
+    let mut cluster = with_hot_regions(splitting_buckets(settings), &[1, 7, 60]);
+    let buckets = [(1, "", "a"), (7, "k000006a", "k000006b"), (60, "x", "")];
+    buckets.iter().for_each(|(region, start, end)| report_hot_bucket(&mut cluster, *region, start, end));
+    cluster.run(20_000);
+    assert_eq!(cluster.operators_created(), 0);
+    cluster.run(120_000);
+    assert!(buckets.iter().all(|(_, start, end)| has_range(&cluster, start, end)));
+    assert_eq!((cluster.regions.len(), cluster.operators_created()), (64, 3));
+}
+
+#[test]
+fn a_bucket_is_split_off_only_a_large_hot_region_that_contains_it() {
+    let splits = |config: &Config, hot: u64, start_key: &str, end_key: &str| {
+        let mut cluster = with_hot_regions(config.clone(), &[hot]);
+        report_hot_bucket(&mut cluster, 7, start_key, end_key);
+        cluster.run(20_000);
+        cluster.operators_created() > 0
+    };
+    let config = splitting_buckets(SchedulerSettings::default());
+    let (start, end) = ("k000006a", "k000006b");
+    assert!(splits(&config, 7, start, end));
+    assert!(!splits(&config, 8, start, end), "it is cold");
+    assert!(!splits(&Config { max_movable_hot_peer_mib: 20, ..config.clone() }, 7, start, end));
+    assert!(!splits(&Config { schedulers: [].into(), ..config.clone() }, 7, start, end));
+    for (start, end) in [("k000006", "k000007"), ("k000005", end), (start, ""), (end, start), (start, start)]
+    {
+        assert!(!splits(&config, 7, start, end), "{start} to {end}");
+    }
+}
+
+#[test]
+fn splits_of_buckets_keep_their_limit_and_are_tried_once() {
+    let settings = SchedulerSettings { split_bucket_limit: 2, ..SchedulerSettings::default() };
+    let mut cluster = with_hot_regions(splitting_buckets(settings), &[2, 3, 4]);
+    cluster.splits = false;
+    for _ in 0..60 {
+        for region in 2..=4 {
+            let start = format!("k00000{}", region - 1);
+            report_hot_bucket(&mut cluster, region, &start, &format!("{start}a"));
+        }
+        cluster.run(10_000);
+        assert!(cluster.planner.operator_count(OperatorKind::Split) <= 2);
+    }
+    assert_eq!(cluster.operators_created(), 3);
+}
+
+#[test]
+fn the_reason_against_the_split_of_a_bucket_is_kept() {
+    let config =
+        Config { enable_tikv_split_region: false, ..splitting_buckets(SchedulerSettings::default()) };
+    let mut cluster = with_hot_regions(config, &[7]);
+    report_hot_bucket(&mut cluster, 7, "k000006a", "k000006b");
+    cluster.run(20_000);
+    let why = cluster.planner.explain_region(cluster.now, RegionId(7)).unwrap();
+    let kept: Vec<Refusal> = why.kept.into_iter().map(|noted| noted.refusal).collect();
+    assert_eq!(kept, [Refusal::SwitchedOff("enable-tikv-split-region")]);
 }

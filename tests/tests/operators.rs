@@ -220,7 +220,12 @@ async fn refusals_have_the_words_of_the_tools_and_change_nothing() -> Result<()>
             "at most 65536 together",
         ),
         (operators, json!([1]), 400, "json"),
-        ("/pd/api/v1/schedulers", json!({"name": "split-bucket-scheduler"}), 400, "balance-leader-scheduler"),
+        (
+            "/pd/api/v1/schedulers",
+            json!({"name": "adjacent-region-scheduler"}),
+            400,
+            "balance-leader-scheduler",
+        ),
         ("/pd/api/v1/schedulers", json!({"name": "evict-leader-scheduler"}), 400, "missing store id"),
         (
             "/pd/api/v1/schedulers",
@@ -501,6 +506,7 @@ async fn schedulers_are_added_configured_and_removed_online() -> Result<()> {
         json!({"name": "shuffle-hot-region-scheduler", "limit": 2}),
         json!({"name": "shuffle-leader-scheduler"}),
         json!({"name": "shuffle-region-scheduler"}),
+        json!({"name": "split-bucket-scheduler", "degree": 5}),
         range,
         job("one"),
     ] {
@@ -544,12 +550,13 @@ async fn schedulers_are_added_configured_and_removed_online() -> Result<()> {
 async fn check_set(url: &str, store: u64) -> Result<()> {
     let get = async |path: &str| http::get_json(&format!("{url}/pd/api/v1/{path}")).await;
     let names = get("schedulers").await?;
-    ensure!(names.as_array().context("names")?.len() == DEFAULT_SCHEDULERS.len() + 11, "{names}");
+    ensure!(names.as_array().context("names")?.len() == DEFAULT_SCHEDULERS.len() + 12, "{names}");
     let settings = get("scheduler-config").await?;
     let expected = [
         ("/scatter-range-scheduler-t1", json!({"range-name": "t1", "start-key": "61", "end-key": "62FF"})),
         ("/shuffle-region-scheduler/roles", json!(["follower"])),
         ("/shuffle-hot-region-scheduler/limit", json!(2)),
+        ("/split-bucket-scheduler", json!({"degree": 5, "split-limit": 10})),
         ("/grant-hot-region-scheduler/store-leader-id", json!(store)),
         ("/evict-slow-trend-scheduler/recovery-duration", json!(60)),
         ("/balance-range-scheduler/1/alias", json!("two")),

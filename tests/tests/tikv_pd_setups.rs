@@ -104,7 +104,7 @@ internal-proxy = true
 location-labels = [\"topology.kubernetes.io/zone\", \"kubernetes.io/hostname\"]
 isolation-level = \"topology.kubernetes.io/zone\"
 [[schedule.schedulers]]
-type = \"split-bucket\"
+type = \"adjacent-region\"
 args = [\"1\"]
 [[label-property.prefer-leader]]
 key = \"zone\"
@@ -115,7 +115,7 @@ value = \"z1\"
 async fn settings_without_effect_are_reported_until_they_are_reset() -> Result<()> {
     let mut pd = Pd::new(&["--data-dir", "data", "--config", "pd.toml"])?;
     pd.write("pd.toml", ZONES)?;
-    let settings = ["split-bucket 1", "prefer-leader"];
+    let settings = ["adjacent-region 1", "prefer-leader"];
     let names = |text: &str| settings.iter().all(|setting| text.contains(setting));
     let mut check = Command::new(binaries::pd_server()?);
     let check = check.args(["--config", "pd.toml", "--config-check"]).current_dir(&pd.folder).output()?;

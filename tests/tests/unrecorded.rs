@@ -156,6 +156,7 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
     let saved = "Success! Update rules and groups successfully.";
     let hot = "balance-hot-region-scheduler";
     let witnesses = "balance-witness-scheduler";
+    let buckets = "split-bucket-scheduler";
     let (granted, shuffled) = ("grant-hot-region-scheduler", "shuffle-hot-region-scheduler");
     let keys = json!({"start_key": "dDAAAAAAAAD5", "end_key": "dDEAAAAAAAD5"});
     let group = json!({"affinity_groups": {"_tidb_t_7": {"ranges": [keys]}}}).to_string();
@@ -164,7 +165,7 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
     ensure!(status == 200, "{status} {}", String::from_utf8_lossy(&text));
     let placed = ["affinity", "update", "--table-id=7", "--leader=2", "--voters=1,2,3"];
     let misplaced = ["affinity", "update", "--table-id=7", "--leader=2", "--voters=2,77"];
-    let cases: [(&[&str], i32, &str); 100] = [
+    let cases: [(&[&str], i32, &str); 103] = [
         (&["--version"], 0, "Release Version: "),
         (&["ping"], 0, "time: "),
         (&["config", "placement-rules", "load", "--out", &rules], 0, "rules saved to file"),
@@ -215,6 +216,9 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
         (&["scheduler", "config", witnesses], 0, "\"batch\": 4"),
         (&["scheduler", "pause", witnesses, "60"], 0, "Success!"),
         (&["scheduler", "remove", witnesses], 0, "Success!"),
+        (&["scheduler", "add", buckets], 0, "Success!"),
+        (&["scheduler", "config", buckets, "set", "split-limit", "2"], 0, "Success!"),
+        (&["scheduler", "config", buckets], 0, "{\n  \"degree\": 3,\n  \"split-limit\": 2\n}"),
         (&["scheduler", "add", trend], 0, "Success!"),
         (&["scheduler", "config", trend, "set", "recovery-duration", "60"], 0, "Config updated."),
         (&["scheduler", "config", trend, "show"], 0, "\"recovery-duration\": 60"),

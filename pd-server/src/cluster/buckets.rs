@@ -8,7 +8,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
 use proto::metapb;
-use scheduler::RegionId;
+use scheduler::{KeyRange, RegionId};
 
 use super::routes::Routes;
 use crate::limits::BUCKETS_BYTES_MAX;
@@ -79,20 +79,39 @@ impl Buckets {
     pub fn split_key(&self, region: RegionId) -> Option<Bytes> {
         halving_key(&*self.get(region)?)
     }
+
+    /// The keys of the bucket with the most traffic. None if all buckets of the Region have the same.
+    pub fn hottest(&self, region: RegionId) -> Option<KeyRange> {
+        hottest_bucket(&*self.get(region)?)
+    }
 }
 
-fn halving_key(buckets: &metapb::Buckets) -> Option<Bytes> {
-    let stats = buckets.stats.as_ref()?;
+/// The bytes that were read from each bucket and written to it.
+fn traffic(buckets: &metapb::Buckets) -> Vec<u128> {
+    let Some(stats) = &buckets.stats else { return Vec::new() };
     let bytes = |at: usize| {
         let count = |counts: &[u64]| counts.get(at).copied().map_or(0, u128::from);
         count(&stats.read_bytes) + count(&stats.write_bytes)
     };
     // A Region with n buckets has n + 1 keys.
-    let count = buckets.keys.len().saturating_sub(1);
-    let total: u128 = (0..count).map(bytes).sum();
+    (0..buckets.keys.len().saturating_sub(1)).map(bytes).collect()
+}
+
+fn hottest_bucket(buckets: &metapb::Buckets) -> Option<KeyRange> {
+    let traffic = traffic(buckets);
+    let (at, most) = traffic.iter().enumerate().max_by_key(|(_, bytes)| **bytes)?;
+    traffic.iter().find(|bytes| *bytes < most)?;
+    // Copies, because the keys would keep the memory of the whole message.
+    let key = |at: usize| buckets.keys.get(at).map(|key| Bytes::copy_from_slice(key));
+    Some(KeyRange { start_key: key(at)?, end_key: key(at + 1)? })
+}
+
+fn halving_key(buckets: &metapb::Buckets) -> Option<Bytes> {
+    let traffic = traffic(buckets);
+    let total: u128 = traffic.iter().sum();
     let mut before = 0_u128;
-    let boundaries = (1..count).map(|at| {
-        before += bytes(at - 1);
+    let boundaries = (1..traffic.len()).zip(&traffic).map(|(at, bytes)| {
+        before += bytes;
         (before.min(total - before), at)
     });
     let (smaller, at) = boundaries.max_by_key(|(smaller, _)| *smaller)?;
@@ -115,6 +134,24 @@ fn cost(buckets: &metapb::Buckets) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_hottest_bucket_has_more_traffic_than_another_one() {
+        let hottest = |read_bytes: &[u64], write_bytes: &[u64]| {
+            let keys = [&b"a"[..], b"b", b"c", b""].map(Bytes::from_static).to_vec();
+            let stats = metapb::BucketStats {
+                read_bytes: read_bytes.to_vec(),
+                write_bytes: write_bytes.to_vec(),
+                ..Default::default()
+            };
+            let bucket = hottest_bucket(&metapb::Buckets { keys, stats: Some(stats), ..Default::default() });
+            bucket.map(|bucket| [bucket.start_key, bucket.end_key])
+        };
+        assert_eq!(hottest(&[5, 9, 5], &[]).unwrap(), ["b", "c"]);
+        assert_eq!(hottest(&[5, 9, 5], &[0, 0, u64::MAX, 7]).unwrap(), ["c", ""]);
+        assert_eq!((hottest(&[5, 5, 5], &[]), hottest(&[], &[])), (None, None));
+        assert_eq!(hottest_bucket(&metapb::Buckets::default()), None);
+    }
 
     #[test]
     fn a_region_is_split_where_its_traffic_is_halved() {

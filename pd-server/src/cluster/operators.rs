@@ -6,11 +6,12 @@ use super::Cluster;
 use super::requests::{AskOperator, CallError, Request};
 
 /// Kinds of operators with their bits in tikv/pd, lowest first.
-pub const KINDS: [(&str, u32); 8] = [
+pub const KINDS: [(&str, u32); 9] = [
     ("admin", 1),
     ("affinity", 1 << 1),
     ("merge", 1 << 2),
     ("replica", 1 << 4),
+    ("split", 1 << 5),
     ("hot-region", 1 << 6),
     ("region", 1 << 7),
     ("leader", 1 << 8),
@@ -29,6 +30,7 @@ pub fn kind_bits(view: &OperatorView) -> u32 {
         OperatorKind::HotRegion => bit("hot-region"),
         OperatorKind::Affinity => bit("affinity"),
         OperatorKind::Witness => bit("witness"),
+        OperatorKind::Split => bit("split"),
     };
     let content = view.steps.iter().map(|step| match step {
         Step::AddLearner(_)

@@ -344,7 +344,7 @@ fn old_names_say_what_they_said() {
 #[test]
 fn settings_without_effect_are_listed_with_their_values() {
     let file = r"
-        schedule.schedulers = [{ type = 'Split-Bucket', args = ['1'] }]
+        schedule.schedulers = [{ type = 'Adjacent-Region', args = ['1'] }]
         schedule.split-scatter-schedule-limit = 16
         schedule.flexible-score = 1
         replication.location-labels = ['zone', 'host']
@@ -366,8 +366,8 @@ fn settings_without_effect_are_listed_with_their_values() {
         ),
         line(
             "schedule.schedulers-v2",
-            "[\"split-bucket 1\"]",
-            "pd-ctl scheduler remove split-bucket-scheduler",
+            "[\"adjacent-region 1\"]",
+            "pd-ctl scheduler remove adjacent-region-scheduler",
         ),
         line(
             "schedule.split-scatter-schedule-limit",

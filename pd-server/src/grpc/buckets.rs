@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use futures::StreamExt;
 use proto::pdpb as wire;
-use scheduler::RegionId;
+use scheduler::{Planner, RegionId};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::debug;
 
@@ -48,13 +48,17 @@ async fn read(
                 BucketReportResult::Kept | BucketReportResult::Stale => {
                     counts.buckets_taken.fetch_add(1, Relaxed);
                     let region = RegionId(region);
-                    if cluster.regions().reported().is_hot(region)
-                        && let Some(key) = session.buckets.split_key(region)
-                    {
+                    if cluster.regions().reported().is_hot(region) {
+                        let (key, hottest) =
+                            (session.buckets.split_key(region), session.buckets.hottest(region));
+                        let report = move |planner: &mut Planner, now| {
+                            if let Some(key) = key {
+                                planner.handle_split_key(now, region, key);
+                            }
+                            planner.handle_hot_bucket(now, region, hottest);
+                        };
                         // This fails only at the end of the leader term, which ends the stream, too.
-                        let _ = cluster
-                            .plan(move |planner, now| planner.handle_split_key(now, region, key))
-                            .await;
+                        let _ = cluster.plan(report).await;
                     }
                 }
                 reported @ (BucketReportResult::UnknownRegion | BucketReportResult::Full) => {

@@ -5,11 +5,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{delete, get};
 use bytes::Bytes;
-use http::{HeaderMap, Response, StatusCode};
+use http::{HeaderMap, StatusCode};
 use scheduler::{Pause, Planner, SchedulerName, SchedulerState, StoreId, Time};
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -153,7 +152,7 @@ async fn remove(
         };
         let changed = configure(&sessions, &headers, forget).await;
         if matches!(changed, Ok(Some(()))) && !was_listed.load(Relaxed) {
-            return Err(not_found(StatusCode::NOT_FOUND, &name));
+            return Err(json::error(StatusCode::NOT_FOUND, NOT_FOUND));
         }
         return Ok(answer(changed, REMOVED));
     };
@@ -165,7 +164,7 @@ async fn remove(
         (_, store) => return leader_stores::remove(&sessions, &headers, scheduler, store).await,
     }
     Ok(match switch(&sessions, &headers, scheduler, None).await {
-        (Ok(Some(())), false) => not_found(StatusCode::NOT_FOUND, &name),
+        (Ok(Some(())), false) => json::error(StatusCode::NOT_FOUND, NOT_FOUND),
         (changed, _) => answer(changed, REMOVED),
     })
 }
@@ -206,7 +205,7 @@ async fn pause(State(sessions): State<LeaderSessions>, Path(name): Path<String>,
     };
     Ok(match cluster.plan(work).await {
         Ok(true) => json::ok(&"Pause or resume the scheduler successfully."),
-        Ok(false) => not_found(StatusCode::INTERNAL_SERVER_ERROR, &name),
+        Ok(false) => json::error(StatusCode::INTERNAL_SERVER_ERROR, NOT_FOUND),
         Err(_) => not_leader(&sessions),
     })
 }
@@ -224,7 +223,7 @@ struct Diagnosis {
 async fn diagnose(State(sessions): State<LeaderSessions>, Path(name): Path<String>) -> HttpResult {
     let (_, cluster) = bootstrapped(&sessions).await?;
     let Some(scheduler) = SchedulerName::of_name(&name) else {
-        return Err(not_found(StatusCode::NOT_FOUND, &name));
+        return Err(json::error(StatusCode::NOT_FOUND, NOT_FOUND));
     };
     let timestamp = wall_clock::now_ns() / 1_000_000_000;
     let stores = cluster.stores().present();
@@ -299,14 +298,6 @@ fn put(
         schedulers::change(&mut entries, scheduler, settings)?;
     }
     draft.set_schedulers(&entries)
-}
-
-/// The text that tools know. For a scheduler that only tikv/pd has, it also lists the ones that exist.
-fn not_found(status: StatusCode, name: &str) -> Response<Body> {
-    match unsupported::scheduler(name) {
-        Some(why) => json::error(status, &format!("{NOT_FOUND}: {why}")),
-        None => json::error(status, NOT_FOUND),
-    }
 }
 
 #[cfg(test)]

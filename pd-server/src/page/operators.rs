@@ -131,6 +131,7 @@ const fn kind(kind: OperatorKind) -> &'static str {
         OperatorKind::HotRegion => "hot-region",
         OperatorKind::Affinity => "affinity",
         OperatorKind::Witness => "witness",
+        OperatorKind::Split => "split",
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proto::{metapb, pdpb};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::boot::{bootstrap, first_store};
 use crate::heartbeats::{Heartbeats, region, wait_for_region};
@@ -22,8 +22,7 @@ const FIRST_REGION: u64 = 900_000;
 struct MockStores {
     server: Server,
     pd: PdConnection,
-    /// The stream stays open, because a store without one gets no leaders.
-    _heartbeats: Heartbeats,
+    heartbeats: Heartbeats,
     /// The next heartbeat of each store.
     stats: [pdpb::StoreStats; 4],
 }
@@ -57,7 +56,7 @@ impl MockStores {
             available: 1 << 40,
             ..Default::default()
         });
-        let stores = MockStores { server, pd, _heartbeats: heartbeats, stats };
+        let stores = MockStores { server, pd, heartbeats, stats };
         for balance in ["leader", "region", "hot-region"] {
             let path = format!("/pd/api/v1/schedulers/balance-{balance}-scheduler");
             assert_eq!(stores.server.http("DELETE", &path).await.0, 200);
@@ -129,4 +128,34 @@ async fn a_store_with_a_slow_network_is_listed_and_loses_its_leaders() {
     stores.post(&format!("{SETTINGS}/config"), json!({"recovery-duration": 0})).await;
     stores.report().await;
     assert_eq!(lists(&stores).await, json!([[], [], []]));
+}
+
+#[tokio::test]
+async fn the_hottest_bucket_of_a_large_hot_region_is_split_off() {
+    let mut stores = MockStores::start().await;
+    stores.post("config", json!({"max-movable-hot-peer-size": 4})).await;
+    stores.post("schedulers", json!({"name": "split-bucket-scheduler"})).await;
+    let region_id = FIRST_REGION + 1;
+    let first = &mut stores.stats[0];
+    first.interval = Some(pdpb::TimeInterval { start_timestamp: 0, end_timestamp: 10 });
+    first.bytes_read = 1 << 30;
+    first.peer_stats = vec![pdpb::PeerStat { region_id, read_bytes: 1 << 30, ..Default::default() }];
+    let stats = metapb::BucketStats { read_bytes: vec![10, 900, 10], ..Default::default() };
+    let keys = ["b", "c1", "c2", "d"].map(Into::into).to_vec();
+    let buckets = Some(metapb::Buckets { region_id, keys, stats: Some(stats), ..Default::default() });
+    let report = pdpb::ReportBucketsRequest { header: stores.pd.header(), buckets, ..Default::default() };
+    let split = timeout(TIMEOUT, async {
+        loop {
+            stores.report().await;
+            let end = stores.pd.client.report_buckets(tokio_stream::iter([report.clone()])).await;
+            assert_eq!(end.unwrap_err().message(), "EOF");
+            if let Ok(answer) = timeout(HEARTBEAT, stores.heartbeats.answers.message()).await
+                && let Some(split) = answer.unwrap().unwrap().split_region
+            {
+                return split;
+            }
+        }
+    });
+    assert_eq!(split.await.unwrap().keys, ["c1", "c2"]);
+    stores.report_until("v1/operators?kind=split", "split-bucket-scheduler {", 1).await;
 }

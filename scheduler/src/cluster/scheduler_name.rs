@@ -89,6 +89,8 @@ schedulers! {
     ShuffleLeader: "shuffle-leader-scheduler", "shuffle-leader", Leader, false;
     /// Moves one replica after another, for tests.
     ShuffleRegion: "shuffle-region-scheduler", "shuffle-region", Region, false;
+    /// Splits the hottest bucket off hot Regions that are too large to move.
+    SplitBucket: "split-bucket-scheduler", "split-bucket", Split, false;
     /// Moves leaders from witnesses to full replicas.
     TransferWitnessLeader: "transfer-witness-leader-scheduler", "transfer-witness-leader", Leader, false;
 }

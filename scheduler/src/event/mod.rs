@@ -10,7 +10,7 @@ use bytes::Bytes;
 pub use text::BadEvent;
 
 use crate::cluster::{CheckerName, SchedulerName};
-use crate::config::Config;
+use crate::config::{Config, KeyRange};
 use crate::effect::Effect;
 use crate::model::{
     RegionEpoch, RegionId, RegionReport, StoreId, StoreMeta, StoreStats, StoreTraffic, StoreWeights, Time,
@@ -43,6 +43,8 @@ pub enum Input {
     NetworkScores { store: StoreId, scores: Vec<(StoreId, u64)> },
     /// See `handle_split_key`.
     SplitKey { region: RegionId, key: Bytes },
+    /// See `handle_hot_bucket`.
+    HotBucket { region: RegionId, bucket: Option<KeyRange> },
     /// See `handle_stream_opened`.
     StreamOpened(StoreId),
     /// See `handle_stream_closed`.
@@ -119,6 +121,7 @@ impl Planner {
                 answer = self.handle_network_scores(at, store, &scores).map(|()| String::new());
             }
             Input::SplitKey { region, key } => self.handle_split_key(at, region, key),
+            Input::HotBucket { region, bucket } => self.handle_hot_bucket(at, region, bucket),
             Input::StreamOpened(store) => self.handle_stream_opened(at, store),
             Input::StreamClosed(store) => self.handle_stream_closed(at, store),
             Input::Config(config) => self.handle_config(at, config),

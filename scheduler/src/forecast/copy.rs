@@ -53,9 +53,11 @@ pub(super) fn planner_after(input: &ForecastInput, change: &ClusterChange) -> Re
 /// Merges and schedulers that never end are left out, because they would hide the effect of the change. Hot Regions stay
 /// where they are, unless the change concerns them: their load after it is not known.
 fn unhindered(config: &Config) -> Config {
-    let is_endless = |scheduler: &SchedulerName| SchedulerName::ENDLESS.contains(scheduler);
+    let is_left_out = |scheduler: &SchedulerName| {
+        SchedulerName::ENDLESS.contains(scheduler) || *scheduler == SchedulerName::SplitBucket
+    };
     Config {
-        schedulers: config.schedulers.iter().copied().filter(|scheduler| !is_endless(scheduler)).collect(),
+        schedulers: config.schedulers.iter().copied().filter(|scheduler| !is_left_out(scheduler)).collect(),
         hot_region_schedule_limit: 0,
         leader_schedule_limit: config.leader_schedule_limit.min(OPERATORS_MAX),
         region_schedule_limit: config.region_schedule_limit.min(OPERATORS_MAX),

@@ -12,6 +12,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
+use crate::config::KeyRange;
 use crate::index::{Index, ListRole, Slot, StoreLists, flag};
 use crate::model::{
     Load, LoadKind, RegionId, RegionMeta, RegionReport, StoreId, StoreTraffic, Time, Traffic,
@@ -56,6 +57,8 @@ pub(crate) struct Heat {
     /// Keys at which hot Regions can be split. `None` after an attempt: if the store refuses the split, other changes get
     /// their turn. An entry lasts while the Region is hot and keeps its range.
     split_keys: BTreeMap<RegionId, Option<Bytes>>,
+    /// The same for the keys of the bucket with the most traffic.
+    hot_buckets: BTreeMap<RegionId, Option<KeyRange>>,
     /// Regions that were moved for their load, with the last time at which they had an operator.
     moved: BTreeMap<RegionId, Time>,
 }
@@ -98,6 +101,7 @@ impl Default for Heat {
             least_stays_for: 0,
             changed: Time(0),
             split_keys: BTreeMap::new(),
+            hot_buckets: BTreeMap::new(),
             moved: BTreeMap::new(),
         }
     }
@@ -250,9 +254,32 @@ impl Heat {
         self.split_keys.insert(region, None);
     }
 
+    /// Notes the bucket with the most traffic in a hot Region. None: no bucket has more traffic than the others.
+    pub fn set_hot_bucket(&mut self, region: RegionId, bucket: Option<KeyRange>, index: &Index) {
+        let is_hot = index.find(region).is_some_and(|slot| index.line(slot).has(flag::HOT));
+        if self.hot_buckets.get(&region) == Some(&None) {
+            return;
+        }
+        match bucket.filter(|_| is_hot) {
+            Some(bucket) => self.hot_buckets.insert(region, Some(bucket)),
+            None => self.hot_buckets.remove(&region),
+        };
+    }
+
+    /// The hottest buckets of hot Regions, without those that were tried already.
+    pub fn hot_buckets(&self) -> impl Iterator<Item = (RegionId, &KeyRange)> + '_ {
+        self.hot_buckets.iter().filter_map(|(region, bucket)| Some((*region, bucket.as_ref()?)))
+    }
+
+    /// The planner has asked a store to split the hottest bucket off the Region.
+    pub fn set_hot_bucket_tried(&mut self, region: RegionId) {
+        self.hot_buckets.insert(region, None);
+    }
+
     /// The Region was split or merged, so its load is unknown until two more reports.
     pub fn range_changed(&mut self, region: &RegionMeta) {
         self.split_keys.remove(&region.id);
+        self.hot_buckets.remove(&region.id);
         for peer in &region.peers {
             if let Some(heat) = self.stores.get_mut(&peer.store) {
                 heat.reads.restart(region.id);
@@ -268,6 +295,13 @@ impl Heat {
             let tables = [&heat.reads, &heat.writes].into_iter();
             tables.filter_map(|table| table.get(region)).any(|hot| hot.load.reports >= REPORTS_MIN)
         })
+    }
+
+    /// The number of reports in a row in which the Region was hot, on the store where this number is highest.
+    pub fn hot_degree(&self, slot: Slot, index: &Index) -> u64 {
+        let region = index.line(slot).id();
+        let tables = self.holders(slot, index).flat_map(|heat| [&heat.reads, &heat.writes]);
+        tables.filter_map(|table| table.get(region)).map(|hot| hot.load.reports).max().unwrap_or(0)
     }
 
     /// The total load of a store. None until two reports show it as it is after the last changes.
@@ -371,6 +405,7 @@ impl Heat {
     fn update_flag(&mut self, region: RegionId, index: &Index) {
         if !self.set_flag(region, index) {
             self.split_keys.remove(&region);
+            self.hot_buckets.remove(&region);
         }
     }
 

@@ -129,6 +129,7 @@ impl OperatorController {
             OperatorKind::HotRegion => ("hot-region-schedule-limit", config.hot_region_schedule_limit),
             OperatorKind::Affinity => ("affinity-schedule-limit", config.affinity_schedule_limit),
             OperatorKind::Witness => ("witness-schedule-limit", config.witness_schedule_limit),
+            OperatorKind::Split => ("split-limit", config.scheduler_settings.split_bucket_limit),
         };
         if config.halt_scheduling {
             return Err(Refusal::Halted);

@@ -48,6 +48,8 @@ pub enum OperatorKind {
     Affinity,
     /// The balance of witnesses.
     Witness,
+    /// The splits of `split-bucket-scheduler`.
+    Split,
 }
 
 /// Why an operator was created.
@@ -97,6 +99,8 @@ pub enum Cause {
     MoveHotWriteRegion,
     /// A store has too many writes, and one of its hot Regions has too many of them to be placed well.
     SplitHotWriteRegion,
+    /// A hot Region is too large to move, and one of its buckets has more traffic than the others.
+    SplitBucket,
     /// A user moves all leaders off a store.
     EvictLeader,
     /// A store is about to stop.
@@ -199,6 +203,7 @@ impl Cause {
             Cause::MergeRegion | Cause::RandomMerge => OperatorKind::Merge,
             Cause::AffinityMoveRegion => OperatorKind::Affinity,
             Cause::BalanceWitness => OperatorKind::Witness,
+            Cause::SplitBucket => OperatorKind::Split,
             Cause::TransferHotReadLeader
             | Cause::MoveHotReadRegion
             | Cause::SplitHotReadRegion
@@ -223,7 +228,11 @@ impl Cause {
     pub(crate) const fn is_balance(self) -> bool {
         let is_balanced = matches!(
             self.kind(),
-            OperatorKind::Region | OperatorKind::Leader | OperatorKind::HotRegion | OperatorKind::Witness
+            OperatorKind::Region
+                | OperatorKind::Leader
+                | OperatorKind::HotRegion
+                | OperatorKind::Witness
+                | OperatorKind::Split
         );
         is_balanced && !self.evicts() && !matches!(self, Cause::ImproveLocation)
     }
@@ -255,6 +264,7 @@ impl fmt::Display for Cause {
             Cause::TransferHotWriteLeader => "transfer-hot-write-leader",
             Cause::MoveHotWriteRegion => "move-hot-write-region",
             Cause::SplitHotWriteRegion => "split-hot-write-region",
+            Cause::SplitBucket => "split-bucket-scheduler",
             Cause::EvictLeader => "evict-leader",
             Cause::EvictStoppingStore => "evict-stopping-store",
             Cause::EvictSlowStore => "evict-slow-store",

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::Planner;
 use crate::cluster::{Cluster, Store, Stream};
+use crate::config::KeyRange;
 use crate::effect::{Effect, StoreEvent};
 use crate::index::StoreLists;
 use crate::model::{
@@ -157,6 +158,13 @@ impl Planner {
     pub fn handle_split_key(&mut self, _now: Time, region: RegionId, key: Bytes) {
         let cluster = &mut self.control.cluster;
         cluster.heat.set_split_key(region, key, &cluster.index);
+    }
+
+    /// Handles the keys of the bucket with the most traffic in a Region. None: no bucket has more traffic than the others. The
+    /// planner keeps them only for hot Regions, where `split-bucket-scheduler` splits the bucket off.
+    pub fn handle_hot_bucket(&mut self, _now: Time, region: RegionId, bucket: Option<KeyRange>) {
+        let cluster = &mut self.control.cluster;
+        cluster.heat.set_hot_bucket(region, bucket, &cluster.index);
     }
 
     /// The store has opened its stream for Region heartbeats, so commands can reach it.

@@ -1,6 +1,6 @@
-//! Schedulers balance stores, move leaders off them, gather the Regions of a group, or merge Regions. Each one reads the
-//! cluster and starts operators within the limits. A new scheduler needs a row in `cluster/scheduler_name.rs` and a call in
-//! [`Schedulers::run`].
+//! Schedulers balance stores, move leaders off them, gather the Regions of a group, or merge and split Regions. Each one
+//! reads the cluster and starts operators within the limits. A new scheduler needs a row in `cluster/scheduler_name.rs` and a
+//! call in [`Schedulers::run`].
 
 mod balance_hot_region;
 mod balance_leader;
@@ -13,6 +13,7 @@ mod grant_leader;
 mod merge_regions;
 mod preparation;
 mod shuffle;
+mod split_bucket;
 mod spread_range;
 mod spread_replicas;
 mod start;
@@ -30,6 +31,7 @@ use grant_leader::grant_leaders;
 use merge_regions::MergeRegions;
 use preparation::Preparation;
 use shuffle::Shuffle;
+use split_bucket::split_buckets;
 use spread_range::SpreadRange;
 use spread_replicas::SpreadReplicas;
 pub(crate) use start::{MoveOutcome, move_outcome};
@@ -112,6 +114,7 @@ impl Schedulers {
             self.regions.run(control, now, &self.targets);
             self.leaders.run(control, now, &self.regions, &self.targets);
             self.merges.run(control, now);
+            split_buckets(control, now);
             self.hot.run(control, now);
             grant_hot_regions(control, now);
             self.shuffle.run(control, now);

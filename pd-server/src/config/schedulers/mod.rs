@@ -81,6 +81,10 @@ const EVICTION_BATCH: u64 = 3;
 const LEADER_BATCH: u64 = 4;
 /// Highest number of hot Regions that are shuffled at a time.
 const SHUFFLED_MAX: u64 = 1_000;
+/// Highest number of reports for which a Region must be hot before a bucket is split off, as in tikv/pd.
+const DEGREE_MAX: u64 = 20;
+/// Highest number of Regions that are split at their buckets at a time.
+const SPLITS_MAX: u64 = 1_000;
 /// Seconds in which a slow store recovers.
 const RECOVERY: Form = Form::Whole { default: RECOVERY_S, min: 0, max: RECOVERY_S_MAX };
 
@@ -150,6 +154,10 @@ const fn table(scheduler: SchedulerName) -> &'static [(&'static str, Form)] {
             &[("limit", Form::Whole { default: 1, min: 0, max: SHUFFLED_MAX })]
         }
         SchedulerName::ShuffleRegion => &[("ranges", Form::AllKeys), ("roles", Form::Roles)],
+        SchedulerName::SplitBucket => &[
+            ("degree", Form::Whole { default: 3, min: 0, max: DEGREE_MAX }),
+            ("split-limit", Form::Whole { default: 10, min: 0, max: SPLITS_MAX }),
+        ],
         SchedulerName::TransferWitnessLeader => &[],
         // The settings of these schedulers have their own types.
         SchedulerName::BalanceRange
@@ -391,6 +399,8 @@ pub(super) fn planned(
         hot_balance: hot_balance::planned(&hot),
         hot_region_stores: hot_region_stores(entries),
         shuffled_hot_regions: count(whole(SchedulerName::ShuffleHotRegion, "limit")),
+        split_bucket_degree: whole(SchedulerName::SplitBucket, "degree"),
+        split_bucket_limit: count(whole(SchedulerName::SplitBucket, "split-limit")),
     }
 }
 

@@ -22,7 +22,7 @@ pub struct PlannerMetrics {
     refusals: Vec<(RefusalKind, u64)>,
     /// The hot Regions of each store.
     pub hot_regions: HotRegionSums,
-    running: [(OperatorKind, usize); 8],
+    running: [(OperatorKind, usize); 9],
     schedulers: Vec<(SchedulerName, SchedulerState)>,
     checkers: Vec<(&'static str, Option<Pause>)>,
     prepared: bool,
@@ -45,6 +45,7 @@ impl PlannerMetrics {
             OperatorKind::HotRegion,
             OperatorKind::Affinity,
             OperatorKind::Witness,
+            OperatorKind::Split,
         ];
         Self {
             hot_regions: HotRegionSums::of(planner, &ids),
@@ -76,6 +77,7 @@ impl PlannerMetrics {
                 OperatorKind::HotRegion => "hot-region",
                 OperatorKind::Affinity => "affinity",
                 OperatorKind::Witness => "witness",
+                OperatorKind::Split => "split",
             };
             family.put(&[("kind", kind)], count as f64);
         }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::BadEvent;
 use super::labels::label_rule;
 use super::rules::{group, rule};
-use super::settings::{hot_balance, named_range, network_score, range_job, role, slow_trend};
+use super::settings::{hot_balance, key_range, named_range, network_score, range_job, role, slow_trend};
 use super::words::{
     checker, down_peer, epoch, evicted, label, limit, node_state, number, peer, policy, region_traffic,
     scheduler, store_limit, switch_off, target, traffic, unhex, utf8,
@@ -59,6 +59,10 @@ impl FromStr for Event {
             "split-key" => {
                 Input::SplitKey { region: RegionId(fields.number("region")?), key: fields.bytes("key")? }
             }
+            "hot-bucket" => Input::HotBucket {
+                region: RegionId(fields.number("region")?),
+                bucket: fields.list("bucket", key_range)?.into_iter().next(),
+            },
             "stream-opened" => Input::StreamOpened(StoreId(fields.number("store")?)),
             "stream-closed" => Input::StreamClosed(StoreId(fields.number("store")?)),
             "config" => Input::Config(fields.config()?),
@@ -254,6 +258,8 @@ impl Fields<'_> {
             hot_balance: hot_balance(self.text("hot-balance"))?,
             hot_region_stores: self.list("hot-region-stores", |text| number(text).map(StoreId))?,
             shuffled_hot_regions: self.count("shuffled-hot-regions")?,
+            split_bucket_degree: self.number("split-bucket-degree")?,
+            split_bucket_limit: self.count("split-bucket-limit")?,
         };
         for (store, range) in self.list("grant-leaders", evicted)? {
             settings.grant_leaders.entry(store).or_default().push(range);

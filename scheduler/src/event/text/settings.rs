@@ -99,6 +99,15 @@ pub(super) fn hot_balance(text: &str) -> Result<HotBalance, BadEvent> {
     })
 }
 
+pub(super) fn key_range_text(range: &KeyRange) -> String {
+    format!("{}/{}", hex(&range.start_key), hex(&range.end_key))
+}
+
+pub(super) fn key_range(text: &str) -> Result<KeyRange, BadEvent> {
+    let (start, end) = text.split_once('/').ok_or_else(|| BadEvent::new("a range is start-key/end-key"))?;
+    Ok(KeyRange { start_key: unhex(start)?, end_key: unhex(end)? })
+}
+
 pub(super) fn named_range_text(name: &str, range: &KeyRange) -> String {
     format!("{}:{}:{}", hex(name.as_bytes()), hex(&range.start_key), hex(&range.end_key))
 }
@@ -112,7 +121,7 @@ pub(super) fn named_range(text: &str) -> Result<(String, KeyRange), BadEvent> {
 }
 
 pub(super) fn range_job_text(job: &RangeJob) -> String {
-    let range = |range: &KeyRange| format!("+{}/{}", hex(&range.start_key), hex(&range.end_key));
+    let range = |range: &KeyRange| format!("+{}", key_range_text(range));
     let spread = SPREADS.iter().find(|(_, spread)| *spread == job.spread).map_or("", |(name, _)| *name);
     let ranges: String = job.ranges.iter().map(range).collect();
     format!("{}:{spread}:{}:{ranges}", job.id, job.timeout_ms)
@@ -123,16 +132,11 @@ pub(super) fn range_job(text: &str) -> Result<RangeJob, BadEvent> {
     let [id, spread, timeout, ranges] = fields[..] else {
         return Err(BadEvent::new("a job is id:spread:timeout:+start-key/end-key"));
     };
-    let range = |range: &str| -> Result<KeyRange, BadEvent> {
-        let (start, end) =
-            range.split_once('/').ok_or_else(|| BadEvent::new("a range of a job is start-key/end-key"))?;
-        Ok(KeyRange { start_key: unhex(start)?, end_key: unhex(end)? })
-    };
     let found = SPREADS.iter().find(|(name, _)| *name == spread);
     let (_, spread) = found.ok_or_else(|| BadEvent::new(format!("`{spread}` is nothing to spread")))?;
     Ok(RangeJob {
         id: number(id)?,
-        ranges: ranges.split('+').skip(1).map(range).collect::<Result<_, _>>()?,
+        ranges: ranges.split('+').skip(1).map(key_range).collect::<Result<_, _>>()?,
         spread: *spread,
         timeout_ms: number(timeout)?,
     })

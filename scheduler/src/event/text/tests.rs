@@ -75,6 +75,10 @@ fn every_input_comes_back_as_it_was_written() {
     }));
     comes_back(Input::NetworkScores { store: StoreId(3), scores: vec![(StoreId(4), 100), (StoreId(5), 0)] });
     comes_back(Input::SplitKey { region: RegionId(4), key: Bytes::from_static(b"k") });
+    let last = KeyRange { start_key: Bytes::from_static(b"k/,"), end_key: Bytes::new() };
+    for bucket in [None, Some(KeyRange::default()), Some(last)] {
+        comes_back(Input::HotBucket { region: RegionId(4), bucket });
+    }
     comes_back(Input::RecordedHeartbeat { store: StoreId(3), heard: Time(1_000) });
     comes_back(Input::StoreReach { store: StoreId(3), is_reached: false });
     comes_back(Input::StreamOpened(StoreId(1)));
@@ -153,6 +157,8 @@ fn every_input_comes_back_as_it_was_written() {
             },
             hot_region_stores: vec![StoreId(9), StoreId(2)],
             shuffled_hot_regions: 0,
+            split_bucket_degree: 8,
+            split_bucket_limit: 9,
             ..SchedulerSettings::default()
         }),
         enable_location_replacement: false,

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::labels::label_rule_text;
 use super::rules::{group_text, rule_text};
-use super::settings::{hot_balance_text, named_range_text, range_job_text, slow_trend_text};
+use super::settings::{hot_balance_text, key_range_text, named_range_text, range_job_text, slow_trend_text};
 use super::words::{
     epoch_text, evicted_text, hex, limit_text, node_state_name, off_names, peer_text, policy_name,
     traffic_text,
@@ -68,6 +68,10 @@ impl fmt::Display for Event {
             Input::SplitKey { region, key } => {
                 line.of_id("split-key", "region", region.0)?;
                 line.text("key", &hex(key))
+            }
+            Input::HotBucket { region, bucket } => {
+                line.of_id("hot-bucket", "region", region.0)?;
+                line.list("bucket", bucket.iter().map(key_range_text))
             }
             Input::StoreReach { store, is_reached } => {
                 line.of_id("store-reach", "store", store.0)?;
@@ -222,7 +226,9 @@ impl LineWriter<'_, '_> {
         self.number("split-hot", settings.split_hot_per_mille)?;
         self.text("hot-balance", &hot_balance_text(&settings.hot_balance))?;
         self.list("hot-region-stores", settings.hot_region_stores.iter().map(|store| store.0.to_string()))?;
-        self.number("shuffled-hot-regions", settings.shuffled_hot_regions as u64)
+        self.number("shuffled-hot-regions", settings.shuffled_hot_regions as u64)?;
+        self.number("split-bucket-degree", settings.split_bucket_degree)?;
+        self.number("split-bucket-limit", settings.split_bucket_limit as u64)
     }
 
     fn add_operator(&mut self, request: &OperatorRequest) -> fmt::Result {

@@ -51,6 +51,7 @@ pub fn command() -> Command {
         "random-merge-scheduler": "add a scheduler to merge regions randomly";
         "shuffle-leader-scheduler": "add a scheduler to shuffle leaders between stores";
         "shuffle-region-scheduler": "add a scheduler to shuffle regions between stores";
+        "split-bucket-scheduler": "add a scheduler to split the hottest bucket off large hot regions";
         "transfer-witness-leader-scheduler": "add a scheduler to transfer witness leader";
     };
     schedulers.extend([
@@ -121,6 +122,7 @@ fn config() -> Command {
         "evict-slow-trend-scheduler";
         "evict-stopping-store-scheduler";
         "shuffle-hot-region-scheduler";
+        "split-bucket-scheduler";
     };
     schedulers.extend([
         Command::new(

@@ -1,12 +1,13 @@
 //! Tests that settings of schedulers and reports of stores reach the planner. The mock stores carry out no command.
 
+use std::net::TcpListener;
 use std::time::Duration;
 
 use proto::{metapb, pdpb};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::boot::{bootstrap, first_store};
+use crate::boot::first_store;
 use crate::heartbeats::{Heartbeats, region, wait_for_region};
 use crate::server::{PdConnection, Server, TIMEOUT};
 
@@ -25,18 +26,30 @@ struct MockStores {
     heartbeats: Heartbeats,
     /// The next heartbeat of each store.
     stats: [pdpb::StoreStats; 4],
+    /// The leader connects to the address of each store. A store that it cannot reach gets no leaders.
+    _listeners: [TcpListener; 4],
 }
 
 impl MockStores {
     async fn start() -> MockStores {
         let server = Server::start();
         let mut pd = server.connect().await;
-        bootstrap(&mut pd).await;
-        for id in &STORES[1..] {
-            let address = format!("127.0.0.1:2016{id}");
-            let store =
-                metapb::Store { id: *id, address: address.clone(), peer_address: address, ..first_store().0 };
-            let request = pdpb::PutStoreRequest { header: pd.header(), store: Some(store) };
+        let listeners = STORES.map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
+        for (id, listener) in STORES.into_iter().zip(&listeners) {
+            let (address, (first, region)) = (listener.local_addr().unwrap().to_string(), first_store());
+            let store = Some(metapb::Store { id, address: address.clone(), peer_address: address, ..first });
+            if id == STORES[0] {
+                let request = pdpb::BootstrapRequest {
+                    header: pd.header(),
+                    store: store.clone(),
+                    region: Some(region),
+                };
+                assert_eq!(
+                    pd.client.bootstrap(request).await.unwrap().into_inner().header.unwrap().error,
+                    None
+                );
+            }
+            let request = pdpb::PutStoreRequest { header: pd.header(), store };
             assert_eq!(pd.client.put_store(request).await.unwrap().into_inner().header.unwrap().error, None);
         }
         let heartbeats = Heartbeats::open(&mut pd).await;
@@ -56,7 +69,7 @@ impl MockStores {
             available: 1 << 40,
             ..Default::default()
         });
-        let stores = MockStores { server, pd, heartbeats, stats };
+        let stores = MockStores { server, pd, heartbeats, stats, _listeners: listeners };
         for balance in ["leader", "region", "hot-region"] {
             let path = format!("/pd/api/v1/schedulers/balance-{balance}-scheduler");
             assert_eq!(stores.server.http("DELETE", &path).await.0, 200);

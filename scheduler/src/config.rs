@@ -19,7 +19,7 @@ pub struct Config {
     /// True: the planner creates no operators by itself and grants no splits. Running operators continue, and users may
     /// still request operators.
     pub halt_scheduling: bool,
-    /// At most this many operators that only move leaders run at a time.
+    /// At most this many operators that only move leaders run at a time. The batch of an eviction can be higher.
     pub leader_schedule_limit: usize,
     /// At most this many operators that balance sizes run at a time.
     pub region_schedule_limit: usize,
@@ -47,7 +47,7 @@ pub struct Config {
     pub switch_witness_interval_ms: u64,
     /// At most this many operators for hot Regions run at a time.
     pub hot_region_schedule_limit: usize,
-    /// The replicas of a larger hot Region do not move. In MiB.
+    /// The replicas of a larger hot Region do not move, and `split-bucket-scheduler` splits it. In MiB.
     pub max_movable_hot_peer_mib: u64,
     /// A store with more snapshots than this gets no new replicas. Counts the snapshots that it sends, or those that it
     /// receives and applies.
@@ -95,6 +95,12 @@ pub struct SchedulerSettings {
     /// The balance of leaders starts this many transfers at a time, or a few more if the last ones depend on each other. It
     /// starts the next ones when a transfer has ended, or after half a second.
     pub leader_batch: usize,
+    /// `evict-leader-scheduler` moves this many leaders at a time, even if `leader_schedule_limit` is lower but not 0.
+    pub evict_leader_batch: usize,
+    /// The same for `evict-slow-store-scheduler`.
+    pub evict_slow_store_batch: usize,
+    /// The same for `evict-stopping-store-scheduler`.
+    pub evict_stopping_store_batch: usize,
     /// Stores that get the leaders of these key ranges, and keep all leaders that they have.
     pub grant_leaders: BTreeMap<StoreId, Vec<KeyRange>>,
     /// A store with one of these labels gets no leaders, also without a scheduler.
@@ -103,6 +109,8 @@ pub struct SchedulerSettings {
     pub slow_stores_per_mille: u64,
     /// A store must have a low slow score for this long before it gets leaders again, in ms.
     pub slow_store_recovery_ms: u64,
+    /// True: `evict-slow-store-scheduler` also keeps leaders off a store whose network is slow.
+    pub enable_network_slow_store: bool,
     /// A store that is slow by its trend gets no leaders for at least this long, in ms.
     pub slow_trend_recovery_ms: u64,
     /// The replicas that `shuffle-region-scheduler` moves: leaders, followers or learners.
@@ -123,16 +131,24 @@ pub struct SchedulerSettings {
     pub hot_region_stores: Vec<StoreId>,
     /// `shuffle-hot-region-scheduler` moves a hot Region while fewer than this many are moving.
     pub shuffled_hot_regions: usize,
+    /// `split-bucket-scheduler` splits a Region that was hot in at least this many reports in a row.
+    pub split_bucket_degree: u64,
+    /// At most this many of its operators run at a time.
+    pub split_bucket_limit: usize,
 }
 
 impl Default for SchedulerSettings {
     fn default() -> Self {
         SchedulerSettings {
             leader_batch: 4,
+            evict_leader_batch: 3,
+            evict_slow_store_batch: 3,
+            evict_stopping_store_batch: 3,
             grant_leaders: BTreeMap::new(),
             reject_leaders: Vec::new(),
             slow_stores_per_mille: 300,
             slow_store_recovery_ms: 30 * 60 * 1000,
+            enable_network_slow_store: false,
             slow_trend_recovery_ms: 30 * 60 * 1000,
             shuffled_roles: [TargetRole::Leader, TargetRole::Follower, TargetRole::Learner].into(),
             scatter_ranges: BTreeMap::new(),
@@ -142,6 +158,8 @@ impl Default for SchedulerSettings {
             hot_balance: HotBalance::default(),
             hot_region_stores: Vec::new(),
             shuffled_hot_regions: 1,
+            split_bucket_degree: 3,
+            split_bucket_limit: 10,
         }
     }
 }

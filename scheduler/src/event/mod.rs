@@ -10,7 +10,7 @@ use bytes::Bytes;
 pub use text::BadEvent;
 
 use crate::cluster::{CheckerName, SchedulerName};
-use crate::config::Config;
+use crate::config::{Config, KeyRange};
 use crate::effect::Effect;
 use crate::model::{
     RegionEpoch, RegionId, RegionReport, StoreId, StoreMeta, StoreStats, StoreTraffic, StoreWeights, Time,
@@ -39,8 +39,12 @@ pub enum Input {
     StoreHeartbeat(StoreStats),
     /// See `handle_store_traffic`.
     StoreTraffic(StoreTraffic),
+    /// See `handle_network_scores`.
+    NetworkScores { store: StoreId, scores: Vec<(StoreId, u64)> },
     /// See `handle_split_key`.
     SplitKey { region: RegionId, key: Bytes },
+    /// See `handle_hot_bucket`.
+    HotBucket { region: RegionId, bucket: Option<KeyRange> },
     /// See `handle_stream_opened`.
     StreamOpened(StoreId),
     /// See `handle_stream_closed`.
@@ -113,7 +117,11 @@ impl Planner {
             Input::StoreTraffic(traffic) => {
                 answer = self.handle_store_traffic(at, &traffic).map(|()| String::new());
             }
+            Input::NetworkScores { store, scores } => {
+                answer = self.handle_network_scores(at, store, &scores).map(|()| String::new());
+            }
             Input::SplitKey { region, key } => self.handle_split_key(at, region, key),
+            Input::HotBucket { region, bucket } => self.handle_hot_bucket(at, region, bucket),
             Input::StreamOpened(store) => self.handle_stream_opened(at, store),
             Input::StreamClosed(store) => self.handle_stream_closed(at, store),
             Input::Config(config) => self.handle_config(at, config),

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::Planner;
 use crate::cluster::{Cluster, Store, Stream};
+use crate::config::KeyRange;
 use crate::effect::{Effect, StoreEvent};
 use crate::index::StoreLists;
 use crate::model::{
@@ -138,11 +139,32 @@ impl Planner {
         Ok(())
     }
 
+    /// Handles the scores that a store reports with each heartbeat for its connections to other stores, from 1 to 100. A missing
+    /// score counts as 1, the best one. The error is `Refusal::UnknownStore`.
+    pub fn handle_network_scores(
+        &mut self,
+        now: Time,
+        store: StoreId,
+        scores: &[(StoreId, u64)],
+    ) -> Result<(), Refusal> {
+        let cluster = &mut self.control.cluster;
+        cluster.stores.get(store).ok_or(Refusal::UnknownStore(store))?;
+        cluster.judge_network(store, scores, now);
+        Ok(())
+    }
+
     /// Handles a boundary between the buckets of a Region that halves its load. The planner keeps it only for hot Regions,
     /// and splits them there if they have too much load to be placed well.
     pub fn handle_split_key(&mut self, _now: Time, region: RegionId, key: Bytes) {
         let cluster = &mut self.control.cluster;
         cluster.heat.set_split_key(region, key, &cluster.index);
+    }
+
+    /// Handles the keys of the bucket with the most traffic in a Region. None: no bucket has more traffic than the others. The
+    /// planner keeps them only for hot Regions, where `split-bucket-scheduler` splits the bucket off.
+    pub fn handle_hot_bucket(&mut self, _now: Time, region: RegionId, bucket: Option<KeyRange>) {
+        let cluster = &mut self.control.cluster;
+        cluster.heat.set_hot_bucket(region, bucket, &cluster.index);
     }
 
     /// The store has opened its stream for Region heartbeats, so commands can reach it.

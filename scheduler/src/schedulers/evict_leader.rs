@@ -1,7 +1,7 @@
 //! Moves leaders off stores that must not have any: those that users name, those with a label that rejects leaders, those
 //! that are slow, and those that are about to stop.
 
-use crate::cluster::{Cluster, SchedulerName, choose_leader};
+use crate::cluster::{Cluster, NetworkSlowStore, SchedulerName, choose_leader};
 use crate::config::KeyRange;
 use crate::explain::Subject;
 use crate::index::{ListRole, Slot, flag};
@@ -21,11 +21,13 @@ pub(crate) struct Eviction {
     cause: Cause,
 }
 
-/// Moves leaders away. `leader-schedule-limit` limits how many move at a time.
+/// Moves leaders away.
 pub(super) fn evict_leaders(control: &mut OperatorController, now: Time) {
-    for eviction in evictions(&control.cluster) {
+    'stores: for eviction in evictions(&control.cluster) {
         let cluster = &control.cluster;
-        if cluster.check_scheduler(eviction.scheduler, now).is_err() {
+        if cluster.check_scheduler(eviction.scheduler, now).is_err()
+            || !has_place(control, eviction.scheduler)
+        {
             continue;
         }
         let ranges = if eviction.scheduler == SchedulerName::EvictLeader {
@@ -41,8 +43,8 @@ pub(super) fn evict_leaders(control: &mut OperatorController, now: Time) {
         let leaders = lists.role(ListRole::Leader).all(cluster.rotation).filter(is_free);
         let looked_at: Vec<Slot> = leaders.take(LOOKED_AT_MAX).collect();
         for slot in &looked_at {
-            if control.may_start(OperatorKind::Leader).is_err() {
-                return;
+            if !has_place(control, eviction.scheduler) {
+                continue 'stores;
             }
             let view = control.cluster.index.view(*slot);
             if ranges.iter().any(|range| range.holds(&view.meta))
@@ -54,6 +56,23 @@ pub(super) fn evict_leaders(control: &mut OperatorController, now: Time) {
         if looked_at.len() == LOOKED_AT_MAX {
             control.cluster.rotation = control.cluster.rotation.wrapping_add(LOOKED_AT_MAX);
         }
+    }
+}
+
+/// True when the scheduler may start one more transfer. As many leaders move at a time as `leader-schedule-limit` or the
+/// scheduler's batch says, whichever is higher. tikv/pd checks the limit only before each batch, so people raise the batch
+/// to speed up an eviction alone.
+fn has_place(control: &OperatorController, scheduler: SchedulerName) -> bool {
+    let settings = &control.cluster.config.scheduler_settings;
+    let batch = match scheduler {
+        SchedulerName::EvictLeader => settings.evict_leader_batch,
+        SchedulerName::EvictSlowStore => settings.evict_slow_store_batch,
+        SchedulerName::EvictStoppingStore => settings.evict_stopping_store_batch,
+        _ => 0,
+    };
+    match control.may_start(OperatorKind::Leader) {
+        Err(Refusal::OperatorLimit { running, limit, .. }) => limit > 0 && running < batch,
+        other => other.is_ok(),
     }
 }
 
@@ -75,7 +94,19 @@ pub(super) fn evict(
 }
 
 /// All stores that must lose their leaders. Their schedulers may be paused or removed.
-pub(crate) fn evictions(cluster: &Cluster) -> Vec<Eviction> {
+pub(super) fn evictions(cluster: &Cluster) -> Vec<Eviction> {
+    let mut all = evictions_by_own_state(cluster);
+    let by_network = cluster.slow.network.slow_store().filter(NetworkSlowStore::is_evicted);
+    all.extend(by_network.map(|slow| Eviction {
+        store: slow.store,
+        scheduler: SchedulerName::EvictSlowStore,
+        cause: Cause::EvictSlowStore,
+    }));
+    all
+}
+
+/// Like [`evictions`], without a store that only has a slow network.
+pub(crate) fn evictions_by_own_state(cluster: &Cluster) -> Vec<Eviction> {
     let named = cluster.config.evict_leaders.keys().map(|store| Eviction {
         store: *store,
         scheduler: SchedulerName::EvictLeader,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::BadEvent;
 use super::labels::label_rule;
 use super::rules::{group, rule};
-use super::settings::{hot_balance, named_range, range_job, role, slow_trend};
+use super::settings::{hot_balance, key_range, named_range, network_score, range_job, role, slow_trend};
 use super::words::{
     checker, down_peer, epoch, evicted, label, limit, node_state, number, peer, policy, region_traffic,
     scheduler, store_limit, switch_off, target, traffic, unhex, utf8,
@@ -52,9 +52,17 @@ impl FromStr for Event {
                 written: traffic(fields.text("written"))?,
                 regions: fields.list("regions", region_traffic)?,
             }),
+            "network-scores" => Input::NetworkScores {
+                store: StoreId(fields.number("store")?),
+                scores: fields.list("scores", network_score)?,
+            },
             "split-key" => {
                 Input::SplitKey { region: RegionId(fields.number("region")?), key: fields.bytes("key")? }
             }
+            "hot-bucket" => Input::HotBucket {
+                region: RegionId(fields.number("region")?),
+                bucket: fields.list("bucket", key_range)?.into_iter().next(),
+            },
             "stream-opened" => Input::StreamOpened(StoreId(fields.number("store")?)),
             "stream-closed" => Input::StreamClosed(StoreId(fields.number("store")?)),
             "config" => Input::Config(fields.config()?),
@@ -233,10 +241,14 @@ impl Fields<'_> {
     fn scheduler_settings(&mut self) -> Result<SchedulerSettings, BadEvent> {
         let mut settings = SchedulerSettings {
             leader_batch: self.count("leader-batch")?,
+            evict_leader_batch: self.count("evict-leader-batch")?,
+            evict_slow_store_batch: self.count("evict-slow-store-batch")?,
+            evict_stopping_store_batch: self.count("evict-stopping-store-batch")?,
             grant_leaders: BTreeMap::new(),
             reject_leaders: self.list("reject-leaders", label)?,
             slow_stores_per_mille: self.number("slow-stores")?,
             slow_store_recovery_ms: self.number("slow-store-recovery")?,
+            enable_network_slow_store: self.number("network-slow-store")? != 0,
             slow_trend_recovery_ms: self.number("slow-trend-recovery")?,
             shuffled_roles: self.list("shuffled-roles", role)?.into_iter().collect(),
             scatter_ranges: self.list("scatter-ranges", named_range)?.into_iter().collect(),
@@ -246,6 +258,8 @@ impl Fields<'_> {
             hot_balance: hot_balance(self.text("hot-balance"))?,
             hot_region_stores: self.list("hot-region-stores", |text| number(text).map(StoreId))?,
             shuffled_hot_regions: self.count("shuffled-hot-regions")?,
+            split_bucket_degree: self.number("split-bucket-degree")?,
+            split_bucket_limit: self.count("split-bucket-limit")?,
         };
         for (store, range) in self.list("grant-leaders", evicted)? {
             settings.grant_leaders.entry(store).or_default().push(range);

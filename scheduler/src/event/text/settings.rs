@@ -4,7 +4,7 @@
 use super::BadEvent;
 use super::words::{hex, number, unhex, utf8};
 use crate::config::{HotBalance, KeyRange, RangeJob, Spread};
-use crate::model::{LoadKind, LoadMeasure, SlowTrend};
+use crate::model::{LoadKind, LoadMeasure, SlowTrend, StoreId};
 use crate::operator::TargetRole;
 
 const SPREADS: [(&str, Spread); 6] = [
@@ -30,6 +30,12 @@ pub(super) fn slow_trend(text: &str) -> Result<SlowTrend, BadEvent> {
         latency_rises: number(rises)? != 0,
         throughput_falls: number(falls)? != 0,
     })
+}
+
+pub(super) fn network_score(text: &str) -> Result<(StoreId, u64), BadEvent> {
+    let (store, score) =
+        text.split_once(':').ok_or_else(|| BadEvent::new("a network score is store:score"))?;
+    Ok((StoreId(number(store)?), number(score)?))
 }
 
 pub(super) fn role(text: &str) -> Result<TargetRole, BadEvent> {
@@ -93,6 +99,15 @@ pub(super) fn hot_balance(text: &str) -> Result<HotBalance, BadEvent> {
     })
 }
 
+pub(super) fn key_range_text(range: &KeyRange) -> String {
+    format!("{}/{}", hex(&range.start_key), hex(&range.end_key))
+}
+
+pub(super) fn key_range(text: &str) -> Result<KeyRange, BadEvent> {
+    let (start, end) = text.split_once('/').ok_or_else(|| BadEvent::new("a range is start-key/end-key"))?;
+    Ok(KeyRange { start_key: unhex(start)?, end_key: unhex(end)? })
+}
+
 pub(super) fn named_range_text(name: &str, range: &KeyRange) -> String {
     format!("{}:{}:{}", hex(name.as_bytes()), hex(&range.start_key), hex(&range.end_key))
 }
@@ -106,7 +121,7 @@ pub(super) fn named_range(text: &str) -> Result<(String, KeyRange), BadEvent> {
 }
 
 pub(super) fn range_job_text(job: &RangeJob) -> String {
-    let range = |range: &KeyRange| format!("+{}/{}", hex(&range.start_key), hex(&range.end_key));
+    let range = |range: &KeyRange| format!("+{}", key_range_text(range));
     let spread = SPREADS.iter().find(|(_, spread)| *spread == job.spread).map_or("", |(name, _)| *name);
     let ranges: String = job.ranges.iter().map(range).collect();
     format!("{}:{spread}:{}:{ranges}", job.id, job.timeout_ms)
@@ -117,16 +132,11 @@ pub(super) fn range_job(text: &str) -> Result<RangeJob, BadEvent> {
     let [id, spread, timeout, ranges] = fields[..] else {
         return Err(BadEvent::new("a job is id:spread:timeout:+start-key/end-key"));
     };
-    let range = |range: &str| -> Result<KeyRange, BadEvent> {
-        let (start, end) =
-            range.split_once('/').ok_or_else(|| BadEvent::new("a range of a job is start-key/end-key"))?;
-        Ok(KeyRange { start_key: unhex(start)?, end_key: unhex(end)? })
-    };
     let found = SPREADS.iter().find(|(name, _)| *name == spread);
     let (_, spread) = found.ok_or_else(|| BadEvent::new(format!("`{spread}` is nothing to spread")))?;
     Ok(RangeJob {
         id: number(id)?,
-        ranges: ranges.split('+').skip(1).map(range).collect::<Result<_, _>>()?,
+        ranges: ranges.split('+').skip(1).map(key_range).collect::<Result<_, _>>()?,
         spread: *spread,
         timeout_ms: number(timeout)?,
     })

@@ -73,7 +73,12 @@ fn every_input_comes_back_as_it_was_written() {
         written: Traffic::default(),
         regions: vec![(RegionId(4), read), (RegionId(5), Traffic::default())],
     }));
+    comes_back(Input::NetworkScores { store: StoreId(3), scores: vec![(StoreId(4), 100), (StoreId(5), 0)] });
     comes_back(Input::SplitKey { region: RegionId(4), key: Bytes::from_static(b"k") });
+    let last = KeyRange { start_key: Bytes::from_static(b"k/,"), end_key: Bytes::new() };
+    for bucket in [None, Some(KeyRange::default()), Some(last)] {
+        comes_back(Input::HotBucket { region: RegionId(4), bucket });
+    }
     comes_back(Input::RecordedHeartbeat { store: StoreId(3), heard: Time(1_000) });
     comes_back(Input::StoreReach { store: StoreId(3), is_reached: false });
     comes_back(Input::StreamOpened(StoreId(1)));
@@ -126,7 +131,11 @@ fn every_input_comes_back_as_it_was_written() {
         scheduler_settings: Box::new(SchedulerSettings {
             grant_leaders: [(StoreId(4), vec![range.clone(), KeyRange::default()])].into(),
             reject_leaders: vec![StoreLabel { key: "zone".into(), value: "z=1, x".into() }],
+            evict_leader_batch: 5,
+            evict_slow_store_batch: 6,
+            evict_stopping_store_batch: 7,
             slow_stores_per_mille: 0,
+            enable_network_slow_store: true,
             shuffled_roles: [TargetRole::Learner].into(),
             scatter_ranges: [("a b".to_owned(), range.clone())].into(),
             range_jobs: vec![RangeJob {
@@ -148,6 +157,8 @@ fn every_input_comes_back_as_it_was_written() {
             },
             hot_region_stores: vec![StoreId(9), StoreId(2)],
             shuffled_hot_regions: 0,
+            split_bucket_degree: 8,
+            split_bucket_limit: 9,
             ..SchedulerSettings::default()
         }),
         enable_location_replacement: false,

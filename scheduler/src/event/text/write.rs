@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::labels::label_rule_text;
 use super::rules::{group_text, rule_text};
-use super::settings::{hot_balance_text, named_range_text, range_job_text, slow_trend_text};
+use super::settings::{hot_balance_text, key_range_text, named_range_text, range_job_text, slow_trend_text};
 use super::words::{
     epoch_text, evicted_text, hex, limit_text, node_state_name, off_names, peer_text, policy_name,
     traffic_text,
@@ -61,9 +61,17 @@ impl fmt::Display for Event {
                 line.of_id("store-heard-before", "store", store.0)?;
                 line.number("heard", heard.0)
             }
+            Input::NetworkScores { store, scores } => {
+                line.of_id("network-scores", "store", store.0)?;
+                line.list("scores", scores.iter().map(|(other, score)| format!("{other}:{score}")))
+            }
             Input::SplitKey { region, key } => {
                 line.of_id("split-key", "region", region.0)?;
                 line.text("key", &hex(key))
+            }
+            Input::HotBucket { region, bucket } => {
+                line.of_id("hot-bucket", "region", region.0)?;
+                line.list("bucket", bucket.iter().map(key_range_text))
             }
             Input::StoreReach { store, is_reached } => {
                 line.of_id("store-reach", "store", store.0)?;
@@ -198,6 +206,9 @@ impl LineWriter<'_, '_> {
 
     fn scheduler_settings(&mut self, settings: &SchedulerSettings) -> fmt::Result {
         self.number("leader-batch", settings.leader_batch as u64)?;
+        self.number("evict-leader-batch", settings.evict_leader_batch as u64)?;
+        self.number("evict-slow-store-batch", settings.evict_slow_store_batch as u64)?;
+        self.number("evict-stopping-store-batch", settings.evict_stopping_store_batch as u64)?;
         let granted = settings.grant_leaders.iter();
         let ranges =
             granted.flat_map(|(store, ranges)| ranges.iter().map(|range| evicted_text(*store, range)));
@@ -205,6 +216,7 @@ impl LineWriter<'_, '_> {
         self.list("reject-leaders", settings.reject_leaders.iter().map(label_text))?;
         self.number("slow-stores", settings.slow_stores_per_mille)?;
         self.number("slow-store-recovery", settings.slow_store_recovery_ms)?;
+        self.number("network-slow-store", u64::from(settings.enable_network_slow_store))?;
         self.number("slow-trend-recovery", settings.slow_trend_recovery_ms)?;
         self.list("shuffled-roles", settings.shuffled_roles.iter().map(|role| role.name().to_owned()))?;
         let ranges = settings.scatter_ranges.iter().map(|(name, range)| named_range_text(name, range));
@@ -214,7 +226,9 @@ impl LineWriter<'_, '_> {
         self.number("split-hot", settings.split_hot_per_mille)?;
         self.text("hot-balance", &hot_balance_text(&settings.hot_balance))?;
         self.list("hot-region-stores", settings.hot_region_stores.iter().map(|store| store.0.to_string()))?;
-        self.number("shuffled-hot-regions", settings.shuffled_hot_regions as u64)
+        self.number("shuffled-hot-regions", settings.shuffled_hot_regions as u64)?;
+        self.number("split-bucket-degree", settings.split_bucket_degree)?;
+        self.number("split-bucket-limit", settings.split_bucket_limit as u64)
     }
 
     fn add_operator(&mut self, request: &OperatorRequest) -> fmt::Result {

@@ -1,0 +1,174 @@
+//! Tests that settings of schedulers and reports of stores reach the planner. The mock stores carry out no command.
+
+use std::net::TcpListener;
+use std::time::Duration;
+
+use proto::{metapb, pdpb};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::boot::first_store;
+use crate::heartbeats::{Heartbeats, region, wait_for_region};
+use crate::server::{PdConnection, Server, TIMEOUT};
+
+const STORES: [u64; 4] = [1, 2, 3, 4];
+/// Time after which the mock stores report again.
+const HEARTBEAT: Duration = Duration::from_millis(50);
+/// The start and end keys of the Regions.
+const KEYS: [&str; 13] = ["", "b", "d", "f", "h", "j", "l", "n", "p", "r", "t", "v", ""];
+/// The ID of the first Region. PD does not give out such IDs during the test.
+const FIRST_REGION: u64 = 900_000;
+
+/// Four stores. The first three have the replicas of 12 Regions of 5 MiB, and store 1 leads these.
+struct MockStores {
+    server: Server,
+    pd: PdConnection,
+    heartbeats: Heartbeats,
+    /// The next heartbeat of each store.
+    stats: [pdpb::StoreStats; 4],
+    /// The leader connects to the address of each store. A store that it cannot reach gets no leaders.
+    _listeners: [TcpListener; 4],
+}
+
+impl MockStores {
+    async fn start() -> MockStores {
+        let server = Server::start();
+        let mut pd = server.connect().await;
+        let listeners = STORES.map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
+        for (id, listener) in STORES.into_iter().zip(&listeners) {
+            let (address, (first, region)) = (listener.local_addr().unwrap().to_string(), first_store());
+            let store = Some(metapb::Store { id, address: address.clone(), peer_address: address, ..first });
+            if id == STORES[0] {
+                let request = pdpb::BootstrapRequest {
+                    header: pd.header(),
+                    store: store.clone(),
+                    region: Some(region),
+                };
+                assert_eq!(
+                    pd.client.bootstrap(request).await.unwrap().into_inner().header.unwrap().error,
+                    None
+                );
+            }
+            let request = pdpb::PutStoreRequest { header: pd.header(), store };
+            assert_eq!(pd.client.put_store(request).await.unwrap().into_inner().header.unwrap().error, None);
+        }
+        let heartbeats = Heartbeats::open(&mut pd).await;
+        for (id, keys) in (FIRST_REGION..).zip(KEYS.windows(2)) {
+            let peer = |store_id: &u64| metapb::Peer {
+                id: id * 10 + store_id,
+                store_id: *store_id,
+                ..Default::default()
+            };
+            let peers = STORES[..3].iter().map(peer).collect();
+            heartbeats.send(&metapb::Region { peers, ..region(id, keys[0], keys[1], 5) }).await;
+            wait_for_region(&mut pd, id, 5).await;
+        }
+        let stats = STORES.map(|store_id| pdpb::StoreStats {
+            store_id,
+            capacity: 1 << 40,
+            available: 1 << 40,
+            ..Default::default()
+        });
+        let stores = MockStores { server, pd, heartbeats, stats, _listeners: listeners };
+        for balance in ["leader", "region", "hot-region"] {
+            let path = format!("/pd/api/v1/schedulers/balance-{balance}-scheduler");
+            assert_eq!(stores.server.http("DELETE", &path).await.0, 200);
+        }
+        stores
+    }
+
+    async fn post(&self, path: &str, body: Value) {
+        let (status, text) = self.server.http_json("POST", &format!("/pd/api/v1/{path}"), &body).await;
+        assert_eq!(status, 200, "{path}: {text}");
+    }
+
+    async fn report(&mut self) {
+        for stats in &self.stats {
+            let (header, stats) = (self.pd.header(), Some(stats.clone()));
+            let request = pdpb::StoreHeartbeatRequest { header, stats, ..Default::default() };
+            self.pd.client.store_heartbeat(request).await.unwrap();
+        }
+    }
+
+    /// Sends heartbeats until the answer of this route contains the text at least `count` times. Returns the answer.
+    async fn report_until(&mut self, path: &str, text: &str, count: usize) -> String {
+        let until = Instant::now() + TIMEOUT;
+        loop {
+            self.report().await;
+            let (_, answer) = self.server.http("GET", &format!("/pd/api/{path}")).await;
+            if answer.matches(text).count() >= count {
+                return answer;
+            }
+            assert!(Instant::now() < until, "{path} does not have {text} {count} times: {answer}");
+            sleep(HEARTBEAT).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_batch_of_an_eviction_starts_more_transfers_than_the_limit() {
+    let mut stores = MockStores::start().await;
+    stores.post("scheduler-config/evict-stopping-store-scheduler/config", json!({"batch": 6})).await;
+    stores.stats[0].is_stopping = true;
+    stores.report_until("v1/operators", "evict-stopping-store {", 6).await;
+
+    stores.stats[0].is_stopping = false;
+    stores.report().await;
+    stores.post("schedulers", json!({"name": "evict-leader-scheduler", "store_id": 1, "batch": 10})).await;
+    stores.report_until("v1/operators", "transfer leader: store 1", 10).await;
+}
+
+#[tokio::test]
+async fn a_store_with_a_slow_network_is_listed_and_loses_its_leaders() {
+    const SETTINGS: &str = "scheduler-config/evict-slow-store-scheduler";
+    let mut stores = MockStores::start().await;
+    stores.post(&format!("{SETTINGS}/config"), json!({"enable-network-slow-store": true, "batch": 7})).await;
+    let lists = async |stores: &MockStores| {
+        let (_, text) = stores.server.http("GET", &format!("/pd/api/v1/{SETTINGS}/list")).await;
+        let shown: Value = serde_json::from_str(&text).unwrap();
+        let names = ["evict-stores", "paused-network-slow-stores", "evicted-network-slow-stores"];
+        json!(names.map(|name| &shown[name]))
+    };
+    stores.stats[0].network_slow_scores = [(2, 100), (3, 20), (4, 20)].into();
+    stores.report_until("v2/why/store/1", "store 1 has a slow network", 1).await;
+    assert_eq!(lists(&stores).await, json!([[], [1], []]));
+
+    stores.stats[0].network_slow_scores = [(2, 100), (3, 100), (4, 100)].into();
+    stores.report_until("v1/operators", "evict-slow-store {", 7).await;
+    assert_eq!(lists(&stores).await, json!([[], [1], [1]]));
+
+    stores.stats[0].network_slow_scores.clear();
+    stores.post(&format!("{SETTINGS}/config"), json!({"recovery-duration": 0})).await;
+    stores.report().await;
+    assert_eq!(lists(&stores).await, json!([[], [], []]));
+}
+
+#[tokio::test]
+async fn the_hottest_bucket_of_a_large_hot_region_is_split_off() {
+    let mut stores = MockStores::start().await;
+    stores.post("config", json!({"max-movable-hot-peer-size": 4})).await;
+    stores.post("schedulers", json!({"name": "split-bucket-scheduler"})).await;
+    let region_id = FIRST_REGION + 1;
+    let first = &mut stores.stats[0];
+    first.interval = Some(pdpb::TimeInterval { start_timestamp: 0, end_timestamp: 10 });
+    first.bytes_read = 1 << 30;
+    first.peer_stats = vec![pdpb::PeerStat { region_id, read_bytes: 1 << 30, ..Default::default() }];
+    let stats = metapb::BucketStats { read_bytes: vec![10, 900, 10], ..Default::default() };
+    let keys = ["b", "c1", "c2", "d"].map(Into::into).to_vec();
+    let buckets = Some(metapb::Buckets { region_id, keys, stats: Some(stats), ..Default::default() });
+    let report = pdpb::ReportBucketsRequest { header: stores.pd.header(), buckets, ..Default::default() };
+    let split = timeout(TIMEOUT, async {
+        loop {
+            stores.report().await;
+            let end = stores.pd.client.report_buckets(tokio_stream::iter([report.clone()])).await;
+            assert_eq!(end.unwrap_err().message(), "EOF");
+            if let Ok(answer) = timeout(HEARTBEAT, stores.heartbeats.answers.message()).await
+                && let Some(split) = answer.unwrap().unwrap().split_region
+            {
+                return split;
+            }
+        }
+    });
+    assert_eq!(split.await.unwrap().keys, ["c1", "c2"]);
+    stores.report_until("v1/operators?kind=split", "split-bucket-scheduler {", 1).await;
+}

@@ -19,7 +19,7 @@ pub(super) enum Decision {
 impl Recovery {
     /// Leaders that were just forced demote the lost voters first, because the next plan ends their leadership.
     pub(super) fn decide(&self) -> Result<Decision, RecoveryError> {
-        let newest = Newest::of(&self.reports);
+        let newest = Newest::of(&self.reports).without(|region| self.has_only_witnesses(region));
         let demotes = self.demote(&newest);
         if !demotes.is_empty() {
             return Ok(Decision::Plan(RecoveryStage::DemoteFailedVoter, demotes));
@@ -45,6 +45,12 @@ impl Recovery {
 
     fn can_lead(&self, store: StoreId) -> bool {
         self.request.stores.get(&store).is_some_and(|can_lead| *can_lead)
+    }
+
+    /// Whether only witnesses are left to lead the Region. They could never serve it or send its data, so its keys are lost.
+    fn has_only_witnesses(&self, region: &RegionMeta) -> bool {
+        let mut left = region.peers.iter().filter(|peer| self.can_lead(peer.store)).peekable();
+        left.peek().is_some() && left.all(|peer| peer.is_witness)
     }
 
     /// The voters on stores that are lost.
@@ -164,7 +170,8 @@ impl Recovery {
             if is_late && !replica.is_incomplete {
                 return Err(RecoveryError::LateReplica { store, region });
             }
-            if self.request.keeps_old_replicas {
+            let is_witness = replica.region.peer_on(store).is_some_and(|peer| peer.is_witness);
+            if self.request.keeps_old_replicas && !is_witness {
                 return Err(RecoveryError::OldReplica { store, region });
             }
             plans.entry(store).or_default().tombstones.push(region);

@@ -39,13 +39,21 @@ impl<'a> Newest<'a> {
         Newest { replicas, regions }
     }
 
+    /// Leaves these Regions out, so that their keys are holes.
+    pub fn without(mut self, is_lost: impl Fn(&RegionMeta) -> bool) -> Newest<'a> {
+        self.regions.retain(|_, region| !is_lost(region));
+        self
+    }
+
     /// The Regions in the order of their keys.
     pub fn regions(&self) -> impl Iterator<Item = &'a RegionMeta> {
         self.regions.values().copied()
     }
 
-    /// The replica with the newest log. Among equal ones, a voter comes first, and a witness last. A replica that the Region has removed does
-    /// not count. Its term can be the highest, because it campaigns in vain.
+    /// The replica with the newest log. Among equal ones, a voter comes first, and a witness last. A witness with a newer log must
+    /// lead, because it would not vote for the others.
+    ///
+    /// A replica that the Region has removed does not count. Its term can be the highest, because it campaigns in vain.
     pub fn best_of(&self, region: &RegionMeta) -> Option<(StoreId, &'a ReplicaReport)> {
         let of_region = self.replicas.get(&region.id)?.iter().copied();
         let members = of_region
@@ -97,7 +105,8 @@ impl<'a> Newest<'a> {
         holes
     }
 
-    /// The replicas that have keys of these holes. They are older than the Regions around the holes, or incomplete.
+    /// The replicas that have keys of these holes. They are older than the Regions around the holes, are incomplete, or
+    /// belong to a Region without a full replica.
     pub fn old_replicas(&self, holes: &[KeyRange]) -> Vec<(StoreId, &'a ReplicaReport)> {
         let is_old = |region: &RegionMeta| {
             let is_before = |hole: &KeyRange| !hole.end_key.is_empty() && hole.end_key <= region.start_key;

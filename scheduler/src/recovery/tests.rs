@@ -323,3 +323,45 @@ fn an_aborted_recovery_ends_forced_leadership_first() {
     assert_eq!(stages, [CollectReport, ForceLeader, RecoveryStage::ExitForceLeader, Failed]);
     assert_eq!(recovery.records()[3].error, Some(RecoveryError::Aborted));
 }
+
+/// The Region with a witness on this store.
+fn with_witness(mut region: RegionMeta, store: u64) -> RegionMeta {
+    region.peers.iter_mut().for_each(|peer| peer.is_witness = peer.store == StoreId(store));
+    region
+}
+
+/// The witness would not vote for the older replica. Its log has the writes that the other one lacks.
+#[test]
+fn a_witness_leads_only_if_its_log_is_newer_than_that_of_the_full_replica() {
+    let stopped = with_witness(region(2, ["", ""], 3, &[1, 2, 3, 4, 5]), 1);
+    for (last, leader) in [(7, 2), (8, 1)] {
+        let mut stores = Stores::default().with(1, &stopped, last).with(2, &stopped, 7);
+        let mut recovery = Recovery::start(Time(0), stores.request());
+        assert_eq!(stores.recover(&mut recovery), [CollectReport, ForceLeader, DemoteFailedVoter, Finished]);
+        assert_eq!(recovery.records()[1].plans.keys().collect::<Vec<_>>(), [&StoreId(leader)]);
+    }
+}
+
+#[test]
+fn a_region_with_only_a_witness_left_is_replaced_by_an_empty_one() {
+    let lost = with_witness(region(2, ["", ""], 3, &[1, 2, 3]), 1);
+    let mut stores = Stores::default().with(1, &lost, 7);
+    let mut recovery = Recovery::start(Time(0), stores.request());
+    assert_eq!(stores.recover(&mut recovery), [CollectReport, CreateEmptyRegion, Finished]);
+    let [new] = &stores.0[&StoreId(1)][..] else { panic!("{:?}", stores.0) };
+    assert_eq!((new.region.id, new.region.epoch.version), (RegionId(FRESH_ID), 4));
+    assert!(!new.region.peers[0].is_witness);
+}
+
+#[test]
+fn the_data_of_a_tiflash_stops_the_recovery_of_a_region_with_only_a_witness_left() {
+    let mut lost = with_witness(region(2, ["", ""], 3, &[1, 2, 3, 4]), 1);
+    lost.peers[3].role = PeerRole::Learner;
+    let mut stores = Stores::default().with(1, &lost, 7).with(4, &lost, 7);
+    let mut request = stores.request();
+    request.stores.insert(StoreId(4), false);
+    let mut recovery = Recovery::start(Time(0), request);
+    stores.recover(&mut recovery);
+    let error = RecoveryError::OldReplica { store: StoreId(4), region: RegionId(2) };
+    assert_eq!(recovery.records().last().unwrap().error, Some(error));
+}

@@ -269,3 +269,79 @@ fn a_rule_list_with_only_witnesses_keeps_the_data() {
     cluster.run(60_000);
     assert!(all_have(&cluster, 2, 0) && why(&cluster).is_empty());
 }
+
+/// Changes the peer of a Region on a store before the planner knows the Region.
+fn change_peer(cluster: &mut SimCluster, region: u64, store: u64, role: PeerRole, is_witness: bool) {
+    let peers = &mut cluster.regions.get_mut(&RegionId(region)).unwrap().report.meta.peers;
+    let peer = peers.iter_mut().find(|peer| peer.store == StoreId(store)).unwrap();
+    *peer = Peer { role, is_witness, ..*peer };
+}
+
+/// Stores 3 and 4 each have the learner of one Region and the witness of the other.
+#[test]
+fn a_merge_changes_both_the_role_and_the_witness_flag_of_a_peer() {
+    let mut cluster = SimCluster::new(config(), 7, 4);
+    set(
+        &mut cluster,
+        vec![voters(2), witness(), PlacementRule::new("pd", "learner", TargetRole::Learner, 1)],
+    );
+    cluster.add_regions(&vec![(vec![1, 2, 3, 4], REGION_MIB); 2]);
+    for (region, learner, witness) in [(1, 3, 4), (2, 4, 3)] {
+        change_peer(&mut cluster, region, learner, PeerRole::Learner, false);
+        change_peer(&mut cluster, region, witness, PeerRole::Voter, true);
+    }
+    cluster.run(5_000);
+    let merge = OperatorRequest::Merge { region: RegionId(1), target: RegionId(2) };
+    cluster.planner.add_operator(cluster.now, merge).unwrap();
+    cluster.run_until(30_000, "one Region is left", |c| c.regions.len() == 1);
+}
+
+/// The full replica of Region 3 leaves store 1 for the new store. Store 1 would then be the best store for the witness, but it
+/// keeps the peer that it has.
+#[test]
+fn a_scatter_does_not_plan_a_witness_for_the_store_of_a_full_replica() {
+    let mut cluster =
+        SimCluster::new(Config { region_schedule_limit: 0, leader_schedule_limit: 0, ..config() }, 7, 4);
+    set(&mut cluster, vec![voters(2), witness()]);
+    cluster.add_regions(&[[1, 2, 3], [2, 3, 4], [1, 3, 4]].map(|stores| (stores.to_vec(), REGION_MIB)));
+    (1..=3).for_each(|region| change_peer(&mut cluster, region, 3, PeerRole::Voter, true));
+    for region in (1..=3).map(RegionId) {
+        if region == RegionId(3) {
+            cluster.add_store(5);
+        }
+        cluster.run(5_000);
+        let scatter = OperatorRequest::Scatter { region, group: "table".to_owned() };
+        let started = cluster.planner.add_operator(cluster.now, scatter);
+        assert!(matches!(started, Ok(_) | Err(Refusal::NothingToDo(_))), "{started:?}");
+    }
+    cluster.run_until(30_000, "store 5 has a replica", |c| c.holds_any(5) && all_have(c, 2, 1));
+    assert_eq!(started(&cluster, Cause::FixWitness), 0);
+}
+
+#[test]
+fn a_forecast_elects_a_full_replica_when_the_leader_is_lost() {
+    for enable_witness in [true, false] {
+        let mut cluster =
+            SimCluster::new(Config { enable_witness, leader_schedule_limit: 0, ..config() }, 7, 4);
+        set(&mut cluster, vec![voters(2), witness()]);
+        cluster.add_regions(&[(vec![1, 2, 3], REGION_MIB)]);
+        change_peer(&mut cluster, 1, 2, PeerRole::Voter, true);
+        cluster.run(5_000);
+        let change = ClusterChange { lost: vec![StoreId(1)], ..ClusterChange::default() };
+        let forecast = cluster.planner.forecast_input(cluster.now).forecast(&change, || true).unwrap();
+        let leaders: Vec<u64> = forecast.stores.iter().map(|store| store.after.leaders).collect();
+        assert_eq!((leaders, forecast.leader_transfers), (vec![0, 0, 1, 0], 0));
+    }
+}
+
+/// Unsafe recovery leaves this state if the witness has a newer log than the learner, and no other peer is left.
+#[test]
+fn a_witness_that_is_the_only_voter_passes_the_leadership_to_a_learner() {
+    let mut cluster = SimCluster::new(config(), 7, 3);
+    set(&mut cluster, vec![voters(2), witness()]);
+    cluster.add_regions(&[(vec![1, 2], REGION_MIB)]);
+    change_peer(&mut cluster, 1, 1, PeerRole::Voter, true);
+    change_peer(&mut cluster, 1, 2, PeerRole::Learner, false);
+    cluster.regions.get_mut(&RegionId(1)).unwrap().report.leader.is_witness = true;
+    cluster.run_until(60_000, "the Region is whole", |c| all_have(c, 2, 1));
+}

@@ -31,6 +31,10 @@ pub(super) fn fixes(fit: &RegionFit, config: &Config) -> Fixes {
     if fit.is_led_by_witness() {
         // It could send no snapshot for another repair.
         fixes.push(PlacementFix::TransferLeader);
+        // After an unsafe recovery, only a learner may have the data.
+        let learners = rules_for(fit, true).filter_map(|rule| Some((ready(fit, rule)?, rule)));
+        let learners = learners.filter(|(learner, _)| !learner.is_witness);
+        fixes.extend(learners.map(|(learner, rule)| PlacementFix::Promote { learner, rule }));
         return fixes;
     }
     if fit.crosses {

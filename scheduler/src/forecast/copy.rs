@@ -146,7 +146,9 @@ fn settled(view: RegionView, lost: &[StoreId]) -> RegionReport {
     let has_majority = report.meta.has_majority(lives);
     let leader_stays = voters.iter().any(|peer| peer.id == report.leader.id && lives(peer));
     if has_majority && !leader_stays {
-        report.leader = voters.iter().find(|peer| lives(peer)).copied().unwrap_or(report.leader);
+        // A witness that wins the election passes the leadership on to a full replica.
+        let elected = voters.iter().filter(|peer| lives(peer)).min_by_key(|peer| peer.is_witness);
+        report.leader = elected.copied().unwrap_or(report.leader);
     }
     report
 }

@@ -93,10 +93,16 @@ pub(crate) fn rearrange(region: &RegionView, targets: &[Peer], next_leader: Opti
         |peer: &Peer| targets.iter().any(|t| t.store == peer.store && t.role == PeerRole::Voter);
     let new = targets.iter().filter(|t| region.meta.peer(t.id).is_none());
     let mut steps: Vec<Step> = new.map(|t| Step::AddLearner(as_learner(*t))).collect();
+    // TiKV refuses a change of role that names another witness flag than the peer has. Between the two kinds of switches, a
+    // peer is a witness only if it is one both before and after the operator.
+    let between_switches = |peer: &Peer| {
+        let mut versions = region.meta.peers.iter().chain(targets).filter(|p| p.store == peer.store);
+        Peer { is_witness: versions.all(|p| p.is_witness), ..*peer }
+    };
     let promote: Vec<Peer> =
-        targets.iter().filter(|t| t.role == PeerRole::Voter && !is_voter(t)).copied().collect();
-    let demote: Vec<Peer> =
-        region.meta.peers.iter().filter(|p| is_voter(p) && !stays_voter(p)).map(|p| as_learner(*p)).collect();
+        targets.iter().filter(|t| t.role == PeerRole::Voter && !is_voter(t)).map(between_switches).collect();
+    let demote = region.meta.peers.iter().filter(|p| is_voter(p) && !stays_voter(p));
+    let demote: Vec<Peer> = demote.map(between_switches).map(as_learner).collect();
     let transfer = next_leader.filter(|to| to.store != region.leader.store);
     let transfer = transfer.map(|to| Step::TransferLeader { from: region.leader.store, to: as_voter(to) });
     let leads_from_now = next_leader.is_some_and(|to| is_voter(&to));

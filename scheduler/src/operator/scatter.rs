@@ -115,7 +115,11 @@ impl Plan<'_> {
         let (cluster, now) = (self.cluster, self.now);
         let Some(store) = cluster.stores.get(to) else { return false };
         let after = cluster.virtual_weight_kib(to).saturating_add(self.view.size_bytes >> 10);
-        store.check_serves(now, &cluster.config).is_ok()
+        // A store keeps the peer that it has, so that peer must be of the same kind as the one whose place it takes.
+        let is_witness =
+            |region: &RegionView, on| region.meta.peer_on(on).map(|p| cluster.config.is_witness(p));
+        is_witness(self.view, to).is_none_or(|kind| Some(kind) == is_witness(&self.planned, from))
+            && store.check_serves(now, &cluster.config).is_ok()
             && store.check_space(&cluster.config).is_ok()
             && cluster.disk_cap_kib(store, self.density).is_none_or(|cap| after <= cap)
             && check_move(cluster, &self.planned, from, to, now).is_ok()

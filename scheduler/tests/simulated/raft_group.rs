@@ -225,6 +225,10 @@ fn change_peers(report: &mut RegionReport, changes: &[PeerChange], dead: &BTreeS
     let peers = &mut report.meta.peers;
     let epoch = &mut report.meta.epoch;
     let is_joint = peers.iter().any(|p| p.role.is_joint());
+    for change in changes.iter().filter(|change| change.kind != PeerChangeKind::RemoveNode) {
+        let switches = |p: &Peer| p.id == change.peer.id && p.is_witness != change.peer.is_witness;
+        assert!(!peers.iter().any(switches), "TiKV refuses a change of role with another witness flag");
+    }
     match changes {
         [] => {
             assert!(is_joint, "only a joint state can be left");

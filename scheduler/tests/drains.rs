@@ -4,6 +4,8 @@
 
 mod simulated;
 
+use std::collections::BTreeMap;
+
 use scheduler::{
     Config, Input, KeyRange, NodeState, Peer, PeerId, PeerRole, Rate, RegionId, SchedulerName, StoreId,
     StoreLimit, Time,
@@ -61,9 +63,9 @@ fn seconds_of_drain_with_one_leader(config: Config) -> u64 {
 }
 
 #[test]
-fn an_idle_follower_sends_half_of_the_snapshots_of_a_drain() {
+fn an_idle_follower_and_the_leaving_store_each_send_a_third_of_the_snapshots_of_a_drain() {
     let seconds = seconds_of_drain_with_one_leader(Config::default());
-    assert!((240..=252).contains(&seconds), "{seconds} s");
+    assert!((160..=168).contains(&seconds), "{seconds} s");
 }
 
 #[test]
@@ -214,4 +216,87 @@ fn a_learner_on_its_way_outlives_the_planner_that_brought_it() {
     cluster.fail_over(2);
     cluster.run_until(600_000, "three voters", SimCluster::all_replicated);
     assert!(cluster.region(1).meta.peer(brought).is_some(), "another one came");
+}
+
+/// The MiB per second that each store can send, and also receive.
+const BANDWIDTH_MIB: u64 = 24;
+
+/// The stores of each Region, the leader's first, and its size in MiB.
+type Layout = Vec<(Vec<u64>, u64)>;
+
+/// Each Region is on three neighbouring stores. So only five stores hold the Regions of store 1.
+fn ring(stores: u64, regions: u64) -> Layout {
+    (0..regions).map(|nth| ((0..3).map(|replica| (nth + replica) % stores + 1).collect(), 96)).collect()
+}
+
+/// Each Region is on three random stores, and has 48 to 144 MiB.
+fn random(stores: u64, regions: u64, mut seed: u64) -> Layout {
+    let mut below = move |end: u64| {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (seed >> 33) % end
+    };
+    let region = |_| {
+        let mut free: Vec<u64> = (1..=stores).collect();
+        ((0..3).map(|_| free.remove(below(free.len() as u64) as usize)).collect(), 48 + below(97))
+    };
+    (0..regions).map(region).collect()
+}
+
+/// No planner can empty store 1 in less time, in ms.
+///
+/// Only the stores that hold a Region can send it, and only the others can receive it. So each set of stores has to send the
+/// Regions that no other store holds, and to receive those that all other stores hold already. The slowest set gives the bound.
+/// By the max-flow min-cut theorem, the stores could reach it if snapshots could be divided at will.
+fn least_drain_ms(cluster: &SimCluster) -> u64 {
+    let all = (1_u64 << cluster.stores.len()) - 1;
+    let mut mib_by_holders: BTreeMap<u64, u64> = BTreeMap::new();
+    for report in cluster.regions.values().map(|region| &region.report) {
+        let holders: u64 = report.meta.peers.iter().map(|peer| 1 << (peer.store.0 - 1)).sum();
+        if holders & 1 == 1 {
+            *mib_by_holders.entry(holders).or_default() += report.size_bytes >> 20;
+        }
+    }
+    let ms_of_set = |set: u64| {
+        let (mut sent, mut received) = (0, 0);
+        for (holders, mib) in &mib_by_holders {
+            sent += if holders & !set == 0 { *mib } else { 0 };
+            received += if holders | set == all { *mib } else { 0 };
+        }
+        sent.max(received) * 1_000 / (BANDWIDTH_MIB * u64::from(set.count_ones()))
+    };
+    (1..=all).map(ms_of_set).max().unwrap()
+}
+
+/// Removes store 1 from a balanced cluster, with all default schedulers.
+fn drains_within_five_percent_of_the_bound(stores: u64, layout: &Layout) {
+    let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
+    let mut cluster = SimCluster::new(Config { default_store_limit, ..Config::default() }, 1, stores);
+    cluster.keeps_log = false;
+    cluster.add_regions(layout);
+    cluster.run(60_000);
+    cluster.bandwidth_mib = Some(BANDWIDTH_MIB);
+    let (began, least_ms) = (cluster.now, least_drain_ms(&cluster));
+    cluster.set_state(1, NodeState::Removing);
+    while cluster.regions.held(StoreId(1)).replicas > 0 && cluster.now.ms_since(began) < 2 * least_ms {
+        cluster.step();
+    }
+    let ms = cluster.now.ms_since(began);
+    assert!(
+        (least_ms..=least_ms * 105 / 100).contains(&ms),
+        "{stores} stores: {ms} ms, at least {least_ms} ms"
+    );
+}
+
+#[test]
+fn a_drain_of_a_ring_takes_at_most_five_percent_more_than_bandwidth_allows() {
+    for stores in [5, 6, 9] {
+        drains_within_five_percent_of_the_bound(stores, &ring(stores, stores * 100));
+    }
+}
+
+#[test]
+fn a_drain_of_random_regions_takes_at_most_five_percent_more_than_bandwidth_allows() {
+    for stores in [5, 6, 9] {
+        drains_within_five_percent_of_the_bound(stores, &random(stores, stores * 100, stores));
+    }
 }

@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::sender::relieve_sender;
+use super::sender::{order_for_senders, relieve_sender};
 use super::{PlacementFix, recheck};
 use crate::cluster::{
     Cluster, Opening, choose_any_leader, choose_fitting_leader, choose_next_leader, choose_store, may_lead,
@@ -30,7 +30,10 @@ pub(crate) fn check_region(control: &mut OperatorController, now: Time, slot: Sl
 /// Tries to repair the next `count` unhealthy Regions.
 pub(crate) fn repair_next(control: &mut OperatorController, now: Time, count: usize) {
     let turn: Vec<RegionId> = control.cluster.unhealthy.turn().take(count).collect();
-    for region in turn {
+    let mut ordered = turn.clone();
+    order_for_senders(&control.cluster, &mut ordered);
+    // The queue moves on by its own order, so that no Region is left out for good.
+    for (position, region) in turn.into_iter().zip(ordered) {
         let Some(slot) = control.cluster.index.find(region) else {
             control.cluster.unhealthy.remove(region);
             continue;
@@ -39,11 +42,11 @@ pub(crate) fn repair_next(control: &mut OperatorController, now: Time, count: us
             continue;
         }
         if let Err(refusal) = control.may_start(OperatorKind::Replica) {
-            control.cluster.unhealthy.continue_with(region);
+            control.cluster.unhealthy.continue_with(position);
             control.notes.refused(Subject::Region(region), refusal, now);
             return;
         }
-        control.cluster.unhealthy.continue_after(region);
+        control.cluster.unhealthy.continue_after(position);
         check_region(control, now, slot);
     }
 }

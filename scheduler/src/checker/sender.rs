@@ -1,11 +1,40 @@
 //! Shares the snapshots of a drain out over the stores. The leader of a Region sends its snapshot, and a few stores may lead
 //! most Regions of the leaving store. Their bandwidth would then limit the drain, while other stores send nothing.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use crate::cluster::{
     Cluster, SchedulerName, check_has_leaders, check_senders, may_give_leader, may_lead, sends_little,
 };
-use crate::model::{Peer, PeerRole, RegionView, StoreHealth, StoreState, Time};
+use crate::index::flag;
+use crate::model::{Peer, PeerRole, RegionId, RegionView, StoreHealth, StoreState, Time};
 use crate::operator::Step;
+
+/// Orders the Regions at the start of a turn that only wait for a drain. Regions whose stores all hold many of the others
+/// come first. A store that holds few of them can send no others, so it would be idle at the end if its Regions went first.
+pub(super) fn order_for_senders(cluster: &Cluster, turn: &mut [RegionId]) {
+    let index = &cluster.index;
+    let stores = |slot| index.replicas(slot).into_iter().map(|(store, _)| index.store_id(store));
+    let is_leaving = |id| cluster.stores.get(id).is_some_and(|store| store.state() == StoreState::Offline);
+    let drained = |region: &RegionId| {
+        let slot = index.find(*region).filter(|_| !cluster.unhealthy.is_stuck(*region))?;
+        let line = index.line(slot);
+        let is_urgent = line.has(flag::UNHEALTHY_PEERS) && !line.has(flag::OPERATOR);
+        (!is_urgent && stores(slot).any(is_leaving)).then_some(slot)
+    };
+    let mut slots: Vec<_> = turn.iter().map_while(drained).collect();
+    let mut held: BTreeMap<_, usize> = BTreeMap::new();
+    for store in slots.iter().flat_map(|slot| stores(*slot)) {
+        *held.entry(store).or_default() += 1;
+    }
+    slots.sort_by_cached_key(|slot| {
+        Reverse(stores(*slot).filter_map(|store| held.get(&store)).min().copied())
+    });
+    for (region, slot) in turn.iter_mut().zip(slots) {
+        *region = index.line(slot).id();
+    }
+}
 
 /// Changes the steps that replace `old` if its store is leaving, and the store that would send the snapshot is loaded.
 pub(super) fn relieve_sender(
@@ -44,7 +73,8 @@ pub(super) fn relieve_sender(
         // The leaving store sends the snapshot itself, and transfers its leadership afterwards.
         steps.swap(0, 1);
     }
-    if check_senders(cluster, view, steps, cluster.weight_kib(slot)).is_ok() {
+    let weight_kib = cluster.weight_kib(slot);
+    if check_senders(cluster, view, steps, weight_kib).is_ok() {
         return;
     }
     // An additional transfer has to be undone by the balance of leaders, and must not move a leader that was placed on purpose.
@@ -56,9 +86,24 @@ pub(super) fn relieve_sender(
             && !cluster.is_placed_by_load(slot)
             && !cluster.is_in_spread_range(slot)
             && !cluster.scattered.holds(view.meta.id, now);
-    if let Some(to) = idle_voter(cluster, now, view).filter(|_| may_transfer) {
+    if !may_transfer {
+        return;
+    }
+    let from = view.leader.store;
+    let to_leaving = Step::TransferLeader { from, to: old };
+    if let Some(to) = idle_voter(cluster, now, view) {
         steps.retain(|step| !matches!(step, Step::TransferLeader { .. }));
-        steps.insert(0, Step::TransferLeader { from: view.leader.store, to });
+        steps.insert(0, Step::TransferLeader { from, to });
+    } else if add_at == 0
+        && can_send
+        && old.role == PeerRole::Voter
+        && cluster.leader_weight(old.store).0 > 0
+        && check_senders(cluster, view, &[to_leaving.clone(), steps[0].clone()], weight_kib).is_ok()
+        && cluster.leader_fits(view, old.id, now)
+    {
+        // Only the leaving store has bandwidth left. It leads while it sends the snapshot.
+        steps.insert(0, to_leaving);
+        steps.insert(2, Step::TransferLeader { from: old.store, to: view.leader });
     }
 }
 

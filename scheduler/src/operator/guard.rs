@@ -29,7 +29,10 @@ pub(super) fn check_stores(
                         && check_has_leaders(cluster, store).is_ok()
                 };
                 store.health(now, &cluster.config).sends_heartbeats()
-                    && (!matches!(before, [Step::AddLearner(_)]) || is_fit())
+                    && (!matches!(
+                        before,
+                        [Step::AddLearner(_)] | [Step::TransferLeader { .. }, Step::AddLearner(_)]
+                    ) || is_fit())
             } else {
                 store.state() == StoreState::Up && store.may_be_restarting(now)
             }

@@ -1,20 +1,25 @@
-//! Properties of every cluster with placement rules: no operator removes a replica that a rule needs or brings replicas
-//! closer together than their isolation level allows, and the planning ends.
+//! Properties of random clusters with random placement rules:
+//!
+//! 1. A quiet cluster yields no operator.
+//! 2. A plan on a plan's result yields nothing.
+//! 3. No step lowers the healthy replicas below what the rules ask for, lowers isolation, or breaks a rule that held.
+//!    `step_check/mod.rs` defines these terms.
+//! 4. Each Region that does not fit its rules has an operator or a reason.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod simulated;
-
-use std::collections::BTreeMap;
+mod step_check;
 
 use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use scheduler::{
-    Config, ConstraintOp, LabelConstraint, NodeState, Peer, PeerRole, PlacementRule, PlacementRules, Rate,
-    Refusal, RegionEpoch, RegionId, RuleGroup, StoreLabel, StoreLimit, TargetRole,
+    Config, ConstraintOp, LabelConstraint, NodeState, OperatorChange, PlacementRule, PlacementRules, Rate,
+    Refusal, RegionId, RuleGroup, StoreLimit, TargetRole,
 };
 use simulated::SimCluster;
+use step_check::{check_step, fits_exactly, votes};
 
 /// The number of cases. With `PROPTEST_CASES=25600`, a hundred times as many run.
 fn seeded(cases: u32) -> ProptestConfig {
@@ -33,6 +38,10 @@ struct RuleCase {
     turns: Vec<RuleEvent>,
     seed: u64,
     uses_witnesses: bool,
+    /// With little bandwidth, events meet running operators.
+    bandwidth_mib: Option<u64>,
+    /// If this is set, all rules and the configuration keep replicas in different zones, with this isolation level.
+    isolation_level: Option<&'static str>,
 }
 
 /// An event while the cluster runs.
@@ -121,16 +130,24 @@ fn start() -> impl Strategy<Value = RuleCase> {
             turns,
             seed,
             uses_witnesses: false,
+            bandwidth_mib: (seed % 3 > 0).then_some(4),
+            isolation_level: None,
         })
     })
 }
 
 /// The rules with a default one before them. None if tikv/pd would refuse them.
-fn compiled(rules: &[PlacementRule]) -> Option<PlacementRules> {
+fn compiled(rules: &[PlacementRule], isolation_level: Option<&str>) -> Option<PlacementRules> {
     let named = (0..).zip(rules).map(|(n, rule)| PlacementRule { id: format!("r{n}"), ..rule.clone() });
     let default = PlacementRule::new("a", "default", TargetRole::Voter, 3);
     let group = RuleGroup { id: "g2".to_owned(), index: 5, is_override: true };
-    PlacementRules::new(named.chain([default]).collect(), vec![group]).ok()
+    let mut rules: Vec<PlacementRule> = named.chain([default]).collect();
+    if let Some(level) = isolation_level {
+        for rule in &mut rules {
+            (rule.location_labels, rule.isolation_level) = (vec!["zone".to_owned()], level.to_owned());
+        }
+    }
+    PlacementRules::new(rules, vec![group]).ok()
 }
 
 fn label(cluster: &mut SimCluster, store: u64, (zone, disk, engine): LabelValues) {
@@ -140,90 +157,9 @@ fn label(cluster: &mut SimCluster, store: u64, (zone, disk, engine): LabelValues
     cluster.label(store, &labels);
 }
 
-/// How well a Region satisfies its rules, computed without the planner.
-#[derive(Clone, Copy, Debug)]
-struct Score {
-    /// Most places that its peers can fill at the same time.
-    filled: usize,
-    /// Number of peers.
-    peers: usize,
-    /// Each place has a peer on a store in service, and no peer is left over.
-    is_whole: bool,
-    /// Pairs of peers in the same zone with the same engine. None unless all rules keep replicas apart in the same way.
-    pairs: Option<usize>,
-}
-
-fn votes(role: TargetRole) -> bool {
-    role != TargetRole::Learner
-}
-
-/// Tries all ways to assign peers to rules.
-fn most_filled(peers: &[(Peer, &[StoreLabel])], rules: &[&PlacementRule], free: &mut [i64]) -> usize {
-    let Some(((peer, labels), rest)) = peers.split_first() else { return 0 };
-    let mut best = most_filled(rest, rules, free);
-    for (at, rule) in rules.iter().enumerate() {
-        if free[at] > 0 && votes(rule.role) == (peer.role == PeerRole::Voter) && rule.matches(labels) {
-            free[at] -= 1;
-            best = best.max(1 + most_filled(rest, rules, free));
-            free[at] += 1;
-        }
-    }
-    best
-}
-
-fn score(cluster: &SimCluster, region: RegionId) -> Option<Score> {
-    let meta = &cluster.regions[&region].report.meta;
-    let rules = cluster.planner.rules().applied_to(&meta.start_key, &meta.end_key)?;
-    if rules.is_empty() {
-        return None;
-    }
-    let labels = |peer: &Peer| (*peer, &cluster.stores[&peer.store].labels[..]);
-    let peers: Vec<_> = meta.peers.iter().map(labels).collect();
-    let mut free: Vec<i64> = rules.iter().map(|rule| rule.count).collect();
-    let filled = most_filled(&peers, &rules, &mut free);
-    let is_whole = filled == peers.len()
-        && i64::try_from(filled) == Ok(free.iter().sum())
-        && peers.iter().all(|(peer, _)| cluster.up_stores().any(|store| store == peer.store));
-    let locations = &rules[0].location_labels;
-    let by_zone = locations.first().is_some_and(|label| label == "zone")
-        && rules.iter().all(|rule| rule.location_labels == *locations);
-    Some(Score { filled, peers: peers.len(), is_whole, pairs: by_zone.then(|| pairs_in_a_zone(&peers)) })
-}
-
-fn pairs_in_a_zone(peers: &[(Peer, &[StoreLabel])]) -> usize {
-    let is_place = |label: &&StoreLabel| label.key == "zone" || label.key == "engine";
-    let places: Vec<Vec<_>> =
-        peers.iter().map(|(_, labels)| labels.iter().filter(is_place).collect()).collect();
-    (0..places.len()).map(|nth| places[..nth].iter().filter(|other| **other == places[nth]).count()).sum()
-}
-
-/// Runs, and checks that no Region loses a replica that its rules need. Only a repair may bring replicas closer together.
-fn run(cluster: &mut SimCluster, ms: u64) {
-    let mut before: BTreeMap<RegionId, (RegionEpoch, Score)> = BTreeMap::new();
-    for _ in 0..ms / 100 {
-        for (region, state) in &cluster.regions {
-            let meta = &state.report.meta;
-            let is_known = before.get(region).is_some_and(|(epoch, _)| *epoch == meta.epoch);
-            if is_known || cluster.planner.operator(*region).is_some() || meta.is_joint() {
-                continue;
-            }
-            let Some(now) = score(cluster, *region) else { continue };
-            if let Some((_, before)) = before.insert(*region, (meta.epoch, now)) {
-                let stays_apart = !before.is_whole || now.pairs <= before.pairs;
-                assert!(
-                    now.filled >= before.filled && stays_apart,
-                    "region {region}: {before:?}, then {now:?}"
-                );
-            }
-        }
-        cluster.step();
-    }
-}
-
-fn fail_over(cluster: &mut SimCluster, seed: u64) {
-    let rules = cluster.planner.rules().as_ref().clone();
-    cluster.fail_over(seed);
-    cluster.planner.handle_rules(cluster.now, rules);
+/// The same case, in which all rules keep replicas in different zones. Half of these cases have an isolation level.
+fn with_zones(case: RuleCase) -> RuleCase {
+    RuleCase { isolation_level: Some(if case.seed.is_multiple_of(2) { "zone" } else { "" }), ..case }
 }
 
 /// The same case, in which about half of the rules ask for witnesses. All turns with rules get one for a witness in addition.
@@ -258,10 +194,14 @@ fn play(start: &RuleCase) -> SimCluster {
         max_store_down_time_ms: 40_000,
         enable_witness: start.uses_witnesses,
         switch_witness_interval_ms: 30_000,
+        location_labels: start.isolation_level.iter().map(|_| "zone".to_owned()).collect(),
+        isolation_levels: usize::from(start.isolation_level == Some("zone")),
         ..Config::default()
     };
     let mut cluster = SimCluster::new(config, start.seed, start.stores.len() as u64);
     cluster.splits = true;
+    cluster.bandwidth_mib = start.bandwidth_mib;
+    cluster.check_step = Some(check_step);
     for (store, labels) in (1..).zip(&start.stores) {
         label(&mut cluster, store, *labels);
     }
@@ -273,7 +213,7 @@ fn play(start: &RuleCase) -> SimCluster {
         let enough = up.len() > 4;
         match turn {
             RuleEvent::Rules(rules) => {
-                if let Some(rules) = compiled(rules) {
+                if let Some(rules) = compiled(rules, start.isolation_level) {
                     cluster.planner.handle_rules(cluster.now, rules);
                 }
             }
@@ -288,12 +228,29 @@ fn play(start: &RuleCase) -> SimCluster {
                 cluster.kill(up[n % up.len()]);
             }
             RuleEvent::Drain(_) | RuleEvent::Kill(_) => {}
-            RuleEvent::FailOver(seed) => fail_over(&mut cluster, *seed),
-            RuleEvent::Wait(ms) => run(&mut cluster, *ms),
+            RuleEvent::FailOver(seed) => cluster.fail_over(*seed),
+            RuleEvent::Wait(ms) => cluster.run(*ms),
         }
         cluster.drain();
+        // The check takes time. After each event, it would keep events from following each other at once.
+        if matches!(turn, RuleEvent::Wait(_)) {
+            cluster.check_explained();
+        }
     }
+    cluster.check_explained();
     cluster
+}
+
+/// The operators that started last, the newest first.
+fn last_operators(cluster: &SimCluster) -> Vec<String> {
+    let created = cluster.operator_log().filter_map(|event| match &event.what {
+        OperatorChange::Created(view) => {
+            let steps: Vec<String> = view.steps.iter().map(ToString::to_string).collect();
+            Some(format!("{:?}, Region {}, {}: {}", event.at, event.region, view.cause, steps.join(", ")))
+        }
+        _ => None,
+    });
+    created.collect::<Vec<_>>().into_iter().rev().take(6).collect()
 }
 
 /// True if the refusal says that the stores do not allow more.
@@ -312,20 +269,19 @@ fn follows_its_rules_and_then_stays_quiet(start: &RuleCase) -> Result<(), TestCa
     let mut before = usize::MAX;
     // A pass that looks for crowded replicas starts every 60 s.
     for _ in 0..15 {
-        run(&mut cluster, 90_000);
+        cluster.run(90_000);
         if cluster.operators_created() == before {
             break;
         }
         before = cluster.operators_created();
     }
-    run(&mut cluster, 120_000);
-    prop_assert_eq!(cluster.operators_created(), before, "{:?}", cluster.operator_log().last());
+    cluster.run(120_000);
+    prop_assert_eq!(cluster.operators_created(), before, "a quiet cluster: {:?}", last_operators(&cluster));
     for region in cluster.regions.keys() {
         let why = cluster.planner.explain_region(cluster.now, *region).unwrap();
         let refusals = || why.now.iter().chain(why.kept.last().map(|noted| &noted.refusal));
         prop_assert!(why.is_healthy || refusals().any(is_final), "{:?}", why);
-        let satisfied = why.is_healthy.then(|| score(&cluster, *region)).flatten();
-        prop_assert!(satisfied.is_none_or(|score| score.filled == score.peers), "{satisfied:?} {why:?}");
+        prop_assert!(!why.is_healthy || fits_exactly(&cluster, *region), "{:?}", cluster.region(region.0));
         prop_assert!(
             !why.is_healthy || has_its_witnesses(&cluster, *region),
             "{:?}",
@@ -333,9 +289,9 @@ fn follows_its_rules_and_then_stays_quiet(start: &RuleCase) -> Result<(), TestCa
         );
     }
     // A plan on a plan's result yields nothing, also with another seed and a new index.
-    fail_over(&mut cluster, start.seed ^ 0x5555);
-    run(&mut cluster, 90_000);
-    prop_assert_eq!(cluster.operators_created(), before, "{:?}", cluster.operator_log().last());
+    cluster.fail_over(start.seed ^ 0x5555);
+    cluster.run(90_000);
+    prop_assert_eq!(cluster.operators_created(), before, "a second plan: {:?}", last_operators(&cluster));
     Ok(())
 }
 
@@ -349,6 +305,16 @@ proptest! {
 
     #[test]
     fn so_does_every_cluster_with_witnesses(start in start().prop_map(with_witnesses)) {
+        follows_its_rules_and_then_stays_quiet(&start)?;
+    }
+
+    #[test]
+    fn so_does_every_cluster_with_zones(start in start().prop_map(with_zones)) {
+        follows_its_rules_and_then_stays_quiet(&start)?;
+    }
+
+    #[test]
+    fn so_does_every_cluster_with_zones_and_witnesses(start in start().prop_map(with_zones).prop_map(with_witnesses)) {
         follows_its_rules_and_then_stays_quiet(&start)?;
     }
 }
@@ -372,11 +338,13 @@ fn a_new_planner_does_not_count_on_a_store_that_is_down_on_record() {
         turns: vec![rules(3, "host"), RuleEvent::Kill(2), RuleEvent::Wait(39_000), rules(2, "zone")],
         seed: 1,
         uses_witnesses: false,
+        bandwidth_mib: None,
+        isolation_level: None,
     });
-    run(&mut cluster, 300_000);
+    cluster.run(300_000);
     let before = cluster.operators_created();
-    fail_over(&mut cluster, 2);
-    run(&mut cluster, 90_000);
+    cluster.fail_over(2);
+    cluster.run(90_000);
     assert_eq!(cluster.operators_created(), before, "{:?}", cluster.operator_log().last());
 }
 
@@ -393,8 +361,52 @@ fn no_witness_replaces_a_needed_copy_while_a_new_leader_reports_all_peers_as_pen
         ],
         seed: 1_889_062_311_181_252_771,
         uses_witnesses: true,
+        bandwidth_mib: None,
+        isolation_level: None,
     }));
     // Such an operator could only wait, and would delay the repair of the lost replica by minutes.
-    run(&mut cluster, 90_000);
+    cluster.run(90_000);
     assert!(!cluster.holds_any(5));
+}
+
+/// Two voters of the first Regions stand in for a rule that no store matches. The balance planned to move them, and moved a small
+/// Region back and forth to make room.
+#[test]
+fn the_balance_ends_although_some_replicas_cannot_move() {
+    let no_zone = LabelConstraint { key: "zone".to_owned(), op: ConstraintOp::NotExists, values: Vec::new() };
+    let voters = |count| PlacementRule::new("g2", "", TargetRole::Voter, count);
+    let unmatched =
+        PlacementRule { end_key: "k000010".into(), label_constraints: vec![no_zone], ..voters(2) };
+    let regions = [
+        ([2, 1, 5], 6),
+        ([8, 4, 2], 35),
+        ([8, 4, 1], 38),
+        ([6, 8, 7], 2),
+        ([3, 8, 4], 37),
+        ([6, 7, 5], 23),
+        ([4, 7, 3], 36),
+        ([7, 5, 1], 16),
+        ([5, 3, 2], 34),
+        ([5, 3, 4], 8),
+        ([1, 5, 6], 20),
+        ([7, 1, 4], 9),
+        ([5, 8, 2], 6),
+    ];
+    let case = RuleCase {
+        stores: vec![(0, 1, 0), (1, 0, 0), (0, 0, 0), (2, 1, 0), (0, 1, 0), (0, 1, 0), (2, 1, 0), (2, 0, 0)],
+        regions: regions.map(|(stores, mib)| (stores.to_vec(), mib)).into(),
+        turns: vec![
+            RuleEvent::FailOver(8_523_656_448_900_978_492),
+            RuleEvent::Rules(vec![unmatched, voters(1)]),
+            RuleEvent::Wait(31_500),
+            RuleEvent::Wait(37_500),
+            RuleEvent::Join((1, 1, 0)),
+            RuleEvent::Wait(33_500),
+        ],
+        seed: 5_298_533_641_520_615_183,
+        uses_witnesses: false,
+        bandwidth_mib: Some(4),
+        isolation_level: Some(""),
+    };
+    follows_its_rules_and_then_stays_quiet(&case).unwrap();
 }

@@ -456,8 +456,7 @@ fn a_learner_that_replaces_another_one_outlives_the_planner_that_added_it() {
     cluster.label(8, &[("engine", "tiflash")]);
     cluster.add_regions(&[(vec![1, 2, 3], 10)]);
     cluster.run(5_000);
-    let rules = with_default(vec![tiflash(1)]);
-    set(&mut cluster, rules.clone());
+    set(&mut cluster, with_default(vec![tiflash(1)]));
     settle(&mut cluster, 60_000);
     cluster.regions.get_mut(&RegionId(1)).unwrap().report.size_bytes = 20_000 << 20;
     cluster.add_store(9);
@@ -468,7 +467,33 @@ fn a_learner_that_replaces_another_one_outlives_the_planner_that_added_it() {
     cluster.run_until(30_000, "store 9 gets a learner", |c| added(c).is_some());
     let first = added(&cluster);
     cluster.fail_over(2);
-    set(&mut cluster, rules);
     cluster.run_until(300_000, "store 8 has nothing", |c| !c.holds_any(8));
     assert_eq!(added(&cluster), first, "another learner was added");
+}
+
+#[test]
+fn a_simulated_failover_keeps_the_label_rules() {
+    let mut cluster = SimCluster::new(Config::default(), 1, 3);
+    let labels = labelled("schedule", "deny", KeyRange::default());
+    cluster.send(Input::Labels(labels.clone()));
+    cluster.fail_over(2);
+    assert_eq!(**cluster.planner.labels(), labels);
+}
+
+#[test]
+fn a_running_move_ends_when_new_rules_forbid_its_target() {
+    let mut cluster = SimCluster::new(Config::default(), 1, 3);
+    (1..=3).for_each(|store| cluster.label(store, &[("disk", "ssd")]));
+    cluster.bandwidth_mib = Some(4);
+    cluster.add_regions(&vec![(vec![1, 2, 3], 96); 8]);
+    cluster.add_store(4);
+    cluster.run_until(60_000, "the balance adds a learner", |c| c.holds_any(4));
+    let label_constraints = vec![LabelConstraint::is("disk", "ssd")];
+    let rule = PlacementRule::new("pd", "default", TargetRole::Voter, 3);
+    let rules = vec![PlacementRule { label_constraints, ..rule }];
+    set(&mut cluster, PlacementRules::new(rules, Vec::new()).unwrap());
+    cluster.run_until(300_000, "store 4 is empty again", |c| {
+        assert!((1..=3).all(|store| c.all_hold(store)), "a Region has left a store that its rule needs");
+        !c.holds_any(4)
+    });
 }

@@ -345,7 +345,14 @@ impl Fill<'_> {
             return false;
         }
         let mut of_old = list.rules.iter().filter(|rule| rule.allows(old));
-        if let (Some(rule), None, false) = (of_old.next(), of_old.next(), list.mixes_locations) {
+        // If no repair is possible, a replica may stand in for another rule that no store matches. It cannot move then.
+        let has_place = |rule: &ResolvedRule| {
+            !self.cluster.unhealthy.is_stuck(index.line(slot).id())
+                || holders().filter(|store| rule.allows(*store)).count() <= rule.count
+        };
+        if let (Some(rule), None, false) = (of_old.next(), of_old.next(), list.mixes_locations)
+            && has_place(rule)
+        {
             // The replica can only belong to this rule, as with TiKV and TiFlash. This needs no fit of the Region.
             let votes = index.role_on(slot, from) != Some(ListRole::Learner);
             return rule.votes() == votes && stays_apart(rule);

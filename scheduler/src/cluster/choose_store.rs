@@ -53,8 +53,8 @@ impl From<Vacancy> for Opening {
 }
 
 /// Checks whether a working replica may move from `old` to `new`. The rule of the replica must allow the new store, and
-/// the replica must not come closer to another replica of its Region, by location labels. The error is `Exclusive`,
-/// `RuleForbids` or `SharesLocation`.
+/// the replica must not come closer to another replica of its Region, by location labels. The error is `BreaksRules`,
+/// `Exclusive`, `RuleForbids` or `SharesLocation`.
 pub(crate) fn check_move(
     cluster: &Cluster,
     region: &RegionView,
@@ -65,6 +65,11 @@ pub(crate) fn check_move(
     let list = cluster.rules_of(region);
     let fit = cluster.fit(region, &[], now);
     let placed = fit.peers().iter().find(|p| p.peer.store == old).ok_or(Refusal::HoldsNoReplica(old))?;
+    // The new replica would be a voter, too, perhaps on a TiFlash.
+    if placed.place == placement::Place::Demoting {
+        let what = "get a voter where its placement rules want a learner";
+        return Err(Refusal::BreaksRules { region: region.meta.id, what });
+    }
     let nth = if list.is_configured { Some(0) } else { placed.rule };
     let rule = nth.and_then(|nth| list.rules.get(nth)).ok_or(Refusal::PeerUnhealthy(placed.peer.id))?;
     let slot = |id| cluster.index.slot_of(id).ok_or(Refusal::UnknownStore(id));

@@ -110,6 +110,8 @@ pub(crate) struct Cluster {
     pub stores: Stores,
     /// The placement rules, resolved for these stores.
     pub rules: Arc<ResolvedRules>,
+    /// Rises with each change of `rules`.
+    pub rules_version: u64,
     pub labels: Arc<RegionLabels>,
     pub pauses: Pauses,
     /// Known Regions that do not satisfy their rules.
@@ -163,6 +165,7 @@ impl Cluster {
             index,
             stores: Stores::default(),
             rules: Arc::default(),
+            rules_version: 0,
             labels: Arc::default(),
             pauses: Pauses::default(),
             unhealthy: RepairQueue::default(),
@@ -202,6 +205,7 @@ impl Cluster {
         let has_changed = resolved != *self.rules;
         if has_changed {
             self.rules = Arc::new(resolved);
+            self.rules_version += 1;
         }
         has_changed
     }

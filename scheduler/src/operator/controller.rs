@@ -170,7 +170,9 @@ impl OperatorController {
         let created = OperatorChange::Created(operator.view());
         self.log(now, &operator, created);
         self.cluster.index.line(slot).set(flag::OPERATOR, true);
-        let running = Running { operator, influence: Vec::new(), next_check: now, missing_since: None };
+        let rules_version = self.cluster.rules_version;
+        let running =
+            Running { operator, influence: Vec::new(), next_check: now, missing_since: None, rules_version };
         self.running.insert(running);
         self.advance_with(now, view);
         Ok(id)
@@ -246,6 +248,16 @@ impl OperatorController {
             let reason = EndReason::Cancelled("a witness leads the region and has no data to send");
             self.end(now, running, vec![OperatorChange::Ended(reason)]);
             return;
+        }
+        // The steps were planned for other rules or labels. A joint state can only be left, so it needs no check.
+        if running.rules_version != self.cluster.rules_version && !view.meta.is_joint() {
+            let Operator { cause, steps, current, .. } = &running.operator;
+            if check_outcome(*cause, &steps[*current..], view, &self.cluster, now).is_err() {
+                let reason =
+                    EndReason::Cancelled("placement rules or store labels have changed and forbid it");
+                self.end(now, running, vec![OperatorChange::Ended(reason)]);
+                return;
+            }
         }
         if self.gives_way(now, &running.operator, view) {
             let reason = EndReason::Cancelled("a replica is lost and its repair goes first");

@@ -97,6 +97,8 @@ pub(crate) fn outcome(region: &RegionView, steps: &[Step]) -> (Vec<Peer>, PeerId
     };
     for step in steps {
         match step {
+            // The learner of a running operator may exist already.
+            Step::AddLearner(new) if region.meta.peer(new.id).is_some() => {}
             // Before the operator starts, new peers have no ID, so each gets one that no other peer has.
             Step::AddLearner(new) => {
                 let id = if new.id == PeerId(0) { PeerId(u64::MAX - new.store.0) } else { new.id };

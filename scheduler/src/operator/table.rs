@@ -16,6 +16,8 @@ pub(super) struct Running {
     pub next_check: Time,
     /// Since when the index lacks the Region.
     pub missing_since: Option<Time>,
+    /// The value of `Cluster::rules_version` when the operator started.
+    pub rules_version: u64,
 }
 
 #[derive(Debug, Default)]

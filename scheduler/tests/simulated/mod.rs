@@ -85,6 +85,8 @@ pub struct SimCluster {
     pub log: Vec<Event>,
     /// False: the log stays empty, because a large cluster has too many events.
     pub keeps_log: bool,
+    /// The cluster calls this after each command for a Region, with the state of the Region before the command.
+    pub check_step: Option<fn(&SimCluster, &SimRegion)>,
 }
 
 /// The first key of Region number `nth` of `count`. Empty for the first one, and for the end of the last one.
@@ -144,6 +146,7 @@ impl SimCluster {
             noise_percent: 0,
             log: Vec::new(),
             keeps_log: true,
+            check_step: None,
         };
         for id in 1..=stores {
             cluster.add_store(id);
@@ -236,14 +239,18 @@ impl SimCluster {
         }
     }
 
-    /// Starts a new planner that learns everything from heartbeats.
+    /// Starts a new planner. Like a new leader of PD, it gets the configuration, the stores, the placement rules and the label
+    /// rules from the records. It learns the Regions from heartbeats.
     pub fn new_planner(&mut self, seed: u64) {
-        self.planner = Planner::new(self.planner.config().clone(), seed, self.now);
+        let planner = Planner::new(self.planner.config().clone(), seed, self.now);
+        let old = std::mem::replace(&mut self.planner, planner);
         self.log.clear();
         let ids: Vec<u64> = self.stores.keys().map(|s| s.0).collect();
         for id in ids {
             self.send_store_meta(id);
         }
+        self.send(Input::Rules(old.rules().as_ref().clone()));
+        self.send(Input::Labels(old.labels().as_ref().clone()));
         for store in self.stores.values_mut() {
             store.heartbeat_at = self.now;
         }
@@ -298,7 +305,11 @@ impl SimCluster {
         self.drain();
         while let Some(command) = self.outbox.pop_front() {
             if !self.deaf && self.stores[&command.store].alive {
+                let check = self.check_step.map(|check| (check, self.regions[&command.region].clone()));
                 self.carry_out(&command);
+                if let Some((check, before)) = check {
+                    check(self, &before);
+                }
             }
         }
     }

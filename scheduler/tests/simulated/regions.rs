@@ -7,6 +7,7 @@ use std::ops::Deref;
 
 use scheduler::{Peer, PeerId, RegionId, RegionReport, StoreId, Time};
 
+#[derive(Clone)]
 pub struct SimRegion {
     pub report: RegionReport,
     /// When each peer that is behind will have caught up.

@@ -229,9 +229,7 @@ impl Simulation<'_> {
             }
         }
         if event.new_pd_leader {
-            let rules = cluster.planner.rules().as_ref().clone();
             cluster.fail_over(self.samples.len() as u64);
-            cluster.send(Input::Rules(rules));
         }
         Ok(())
     }

@@ -152,7 +152,7 @@ fn schedulers_that_never_end_are_left_out() {
 }
 
 #[test]
-fn lost_replicas_are_made_anew_as_the_forecast_says() {
+fn lost_replicas_are_replaced_as_the_forecast_says() {
     let mut cluster = cluster_of(unlimited(), 4, 60);
     let loss = ClusterChange { lost: vec![StoreId(4)], ..ClusterChange::default() };
     let forecast = forecast(&cluster, &loss);

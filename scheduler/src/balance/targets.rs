@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::contents::contents;
 use super::judge::ENTER_PER_MILLE;
-use super::water_filling::{Demand, Vessel, share_out};
+use super::water_filling::{Demand, Recipient, share_out};
 use crate::cluster::{Cluster, check_has_leaders};
 use crate::index::{ListRole, StoreSlot};
 use crate::model::{OnRecord, StoreHealth, StoreId, StoreState, Time, Weight};
@@ -244,8 +244,8 @@ fn goals(cluster: &Cluster, basis: &Basis) -> Vec<Goal> {
             leaders.push(leader_demand(list, content.regions as f64, stores));
         }
     }
-    let of_size = |p: &Participant| Vessel { weight: p.region_weight.as_f64(), most: p.disk_kib as f64 };
-    let of_leaders = |p: &Participant| Vessel { weight: p.leader_weight.as_f64(), most: f64::INFINITY };
+    let of_size = |p: &Participant| Recipient { weight: p.region_weight.as_f64(), most: p.disk_kib as f64 };
+    let of_leaders = |p: &Participant| Recipient { weight: p.leader_weight.as_f64(), most: f64::INFINITY };
     let sizes = share_out_by_reach(stores.iter().map(of_size).collect(), sizes);
     let leaders = share_out_by_reach(stores.iter().map(of_leaders).collect(), leaders);
     let goal = |(at, store): (usize, &Participant)| Goal {
@@ -271,9 +271,9 @@ fn leader_pools(basis: &Basis) -> StoreMap<usize> {
 }
 
 /// Shares out the demands, those with the fewest stores first.
-fn share_out_by_reach(vessels: Vec<Vessel>, mut demands: Vec<Demand>) -> Vec<f64> {
+fn share_out_by_reach(recipients: Vec<Recipient>, mut demands: Vec<Demand>) -> Vec<f64> {
     demands.sort_by_key(|demand| demand.domains.iter().map(Vec::len).sum::<usize>());
-    share_out(&vessels, &demands)
+    share_out(&recipients, &demands)
 }
 
 /// The stores that the rule allows, by the widest location label that separates them. Each store is an index in

@@ -12,7 +12,7 @@ const PRECISION: f64 = 1e-10;
 
 /// A store that takes parts of the amounts.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Vessel {
+pub(super) struct Recipient {
     pub weight: f64,
     /// Most that the store holds of all amounts together.
     pub most: f64,
@@ -32,9 +32,9 @@ pub(super) struct Demand {
 
 /// Shares out all demands, and returns the load of each store. A later demand fills the gaps that earlier ones have left,
 /// so those with the fewest stores should come first. What the limits do not allow is not shared out.
-pub(super) fn share_out(vessels: &[Vessel], demands: &[Demand]) -> Vec<f64> {
+pub(super) fn share_out(recipients: &[Recipient], demands: &[Demand]) -> Vec<f64> {
     let total: f64 = demands.iter().map(|demand| demand.amount).sum();
-    let mut loads = vec![0.0; vessels.len()];
+    let mut loads = vec![0.0; recipients.len()];
     let mut shares: Vec<Vec<f64>> = vec![Vec::new(); demands.len()];
     for _ in 0..ROUNDS_MAX {
         let mut changed = 0.0;
@@ -43,7 +43,7 @@ pub(super) fn share_out(vessels: &[Vessel], demands: &[Demand]) -> Vec<f64> {
             for (store, share) in stores().zip(shares.iter()) {
                 loads[store] -= share;
             }
-            let new = demand.shares(vessels, &loads);
+            let new = demand.shares(recipients, &loads);
             for (nth, (store, share)) in stores().zip(&new).enumerate() {
                 loads[store] += share;
                 changed += (share - shares.get(nth).unwrap_or(&0.0)).abs();
@@ -60,9 +60,9 @@ pub(super) fn share_out(vessels: &[Vessel], demands: &[Demand]) -> Vec<f64> {
 
 impl Demand {
     /// The share of each store, in the order of `domains`. `loads` is what the other demands have placed.
-    fn shares(&self, vessels: &[Vessel], loads: &[f64]) -> Vec<f64> {
+    fn shares(&self, recipients: &[Recipient], loads: &[f64]) -> Vec<f64> {
         let part = |store: &usize| {
-            let (Vessel { weight, most }, floor) = (vessels[*store], loads[*store]);
+            let (Recipient { weight, most }, floor) = (recipients[*store], loads[*store]);
             StoreCapacity { weight, floor, most: (most - floor).clamp(0.0, self.most_per_store) }
         };
         let mut parts: Vec<StoreCapacity> = self.domains.iter().flatten().map(part).collect();
@@ -193,20 +193,20 @@ mod tests {
 
     /// One demand for all stores, which have these weights and limits.
     fn share(amount: f64, stores: &[(f64, f64)]) -> Vec<f64> {
-        let vessels: Vec<Vessel> =
-            stores.iter().map(|(weight, most)| Vessel { weight: *weight, most: *most }).collect();
-        rounded(&vessels, &[demand(amount, f64::INFINITY, &(0..stores.len()).collect::<Vec<_>>())])
+        let recipients: Vec<Recipient> =
+            stores.iter().map(|(weight, most)| Recipient { weight: *weight, most: *most }).collect();
+        rounded(&recipients, &[demand(amount, f64::INFINITY, &(0..stores.len()).collect::<Vec<_>>())])
     }
 
     fn demand(amount: f64, most_per_store: f64, stores: &[usize]) -> Demand {
         Demand { amount, most_per_store, per_domain: (0.0, amount), domains: vec![stores.to_vec()] }
     }
 
-    fn rounded(vessels: &[Vessel], demands: &[Demand]) -> Vec<f64> {
-        share_out(vessels, demands).into_iter().map(f64::round).collect()
+    fn rounded(recipients: &[Recipient], demands: &[Demand]) -> Vec<f64> {
+        share_out(recipients, demands).into_iter().map(f64::round).collect()
     }
 
-    const EQUAL: Vessel = Vessel { weight: 1.0, most: 1e9 };
+    const EQUAL: Recipient = Recipient { weight: 1.0, most: 1e9 };
 
     #[test]
     fn shares_are_even_up_to_the_limits() {
@@ -245,8 +245,8 @@ mod tests {
 
     #[test]
     fn a_store_holds_one_replica_of_each_region() {
-        let vessels = [3.0, 1.0, 1.0].map(|weight| Vessel { weight, most: 1e9 });
-        assert_eq!(rounded(&vessels, &[demand(200.0, 100.0, &[0, 1, 2])]), [100.0, 50.0, 50.0]);
+        let recipients = [3.0, 1.0, 1.0].map(|weight| Recipient { weight, most: 1e9 });
+        assert_eq!(rounded(&recipients, &[demand(200.0, 100.0, &[0, 1, 2])]), [100.0, 50.0, 50.0]);
     }
 
     #[test]
@@ -283,17 +283,17 @@ mod tests {
         fn a_store_is_higher_than_another_one_only_for_demands_that_the_other_cannot_take(
             (weights, amounts) in amounts(),
         ) {
-            let vessels: Vec<Vessel> =
-                weights.iter().map(|weight| Vessel { weight: f64::from(*weight), most: 1e9 }).collect();
+            let recipients: Vec<Recipient> =
+                weights.iter().map(|weight| Recipient { weight: f64::from(*weight), most: 1e9 }).collect();
             let demands: Vec<Demand> = amounts
                 .iter()
                 .map(|(amount, stores)| demand(f64::from(*amount), f64::from(*amount), stores))
                 .collect();
-            let loads = share_out(&vessels, &demands);
+            let loads = share_out(&recipients, &demands);
             let total: f64 = demands.iter().map(|demand| demand.amount).sum();
             prop_assert!((loads.iter().sum::<f64>() - total).abs() < 1e-3, "{loads:?}");
             let spare = total * 0.02;
-            let level = |store: usize| loads[store] / vessels[store].weight;
+            let level = |store: usize| loads[store] / recipients[store].weight;
             let all = 0..loads.len();
             for (one, other) in all.clone().flat_map(|one| all.clone().map(move |other| (one, other))) {
                 let is_higher = level(one) > level(other) + spare;

@@ -12,7 +12,7 @@ use crate::effect::SplitPolicy;
 use crate::explain::Subject;
 use crate::index::{Slot, flag};
 use crate::model::{Peer, PeerId, PeerRole, RegionId, RegionView, Time};
-use crate::operator::build::{self, Newcomer};
+use crate::operator::build::{self, IncomingPeer};
 use crate::operator::{Cause, OperatorController, OperatorKind, OperatorPlan, Step, guard};
 use crate::refusal::Refusal;
 use crate::rules::ResolvedRule;
@@ -128,7 +128,7 @@ pub(crate) fn steps_of(
     view: &RegionView,
     stores: &mut Vec<Refusal>,
 ) -> Result<(Cause, Vec<Step>), Refusal> {
-    let mut newcomer = || {
+    let mut incoming_peer = || {
         let weight = cluster.weight_kib(slot);
         let opening = fix.opening().ok_or(Refusal::NothingToDo(view.meta.id))?;
         let is_witness = |opening: Opening| {
@@ -161,8 +161,8 @@ pub(crate) fn steps_of(
         }
         PlacementFix::Replace { old, cause, learner, .. } => {
             let new = match learner {
-                Some(learner) => Newcomer::Present(learner),
-                None => Newcomer::New(newcomer()?),
+                Some(learner) => IncomingPeer::Present(learner),
+                None => IncomingPeer::New(incoming_peer()?),
             };
             Ok((cause, replacement(cluster, now, view, old, new)?))
         }
@@ -172,13 +172,13 @@ pub(crate) fn steps_of(
             Ok((cause, build::remove(view, old, next)))
         }
         PlacementFix::Add { votes: true, .. } => {
-            Ok((Cause::AddMissingPeer, build::add(Newcomer::New(newcomer()?))))
+            Ok((Cause::AddMissingPeer, build::add(IncomingPeer::New(incoming_peer()?))))
         }
         PlacementFix::Add { votes: false, .. } => {
-            Ok((Cause::AddMissingPeer, vec![Step::AddLearner(newcomer()?)]))
+            Ok((Cause::AddMissingPeer, vec![Step::AddLearner(incoming_peer()?)]))
         }
         PlacementFix::Promote { learner, .. } => {
-            Ok((Cause::PromoteLearner, build::add(Newcomer::Present(learner))))
+            Ok((Cause::PromoteLearner, build::add(IncomingPeer::Present(learner))))
         }
         PlacementFix::WaitFor { learner, .. } => Err(Refusal::PeerUnhealthy(learner)),
         PlacementFix::TransferLeader => {
@@ -230,7 +230,7 @@ pub(crate) fn replacement(
     now: Time,
     view: &RegionView,
     old: Peer,
-    new: Newcomer,
+    new: IncomingPeer,
 ) -> Result<Vec<Step>, Refusal> {
     let next = choose_next_leader(cluster, view, old.id, now).unwrap_or_default();
     let fitting = next.filter(|next| cluster.leader_fits(view, next.id, now));
@@ -247,11 +247,11 @@ pub(crate) fn replace_steps(
     now: Time,
     view: &RegionView,
     old: Peer,
-    new: Newcomer,
+    new: IncomingPeer,
     next_leader: Option<Peer>,
 ) -> Result<Vec<Step>, Refusal> {
     if view.leader.id == old.id && next_leader.is_none() {
-        let (Newcomer::Present(peer) | Newcomer::New(peer)) = new;
+        let (IncomingPeer::Present(peer) | IncomingPeer::New(peer)) = new;
         if cluster.config.is_witness(&peer) {
             return Err(Refusal::NoLeaderTarget(view.meta.id));
         }

@@ -32,19 +32,19 @@ pub(crate) struct Sweep {
 
 impl Sweep {
     /// True until the Regions that a change affects are checked.
-    pub fn is_hurrying(&self) -> bool {
+    pub fn has_urgent_work(&self) -> bool {
         self.is_fast || !self.changed.is_empty()
     }
 
     /// Starts a fast sweep, because a change affects all Regions.
-    pub fn hurry(&mut self) {
+    pub fn restart_fast(&mut self) {
         *self = Sweep { is_fast: true, ..Sweep::default() };
     }
 
     /// Checks these ranges first. With too many of them, it starts a fast sweep over all Regions.
-    pub fn hurry_over(&mut self, ranges: Vec<KeyRange>) {
+    pub fn check_first(&mut self, ranges: Vec<KeyRange>) {
         if self.changed.len() + ranges.len() > CHANGED_MAX {
-            self.hurry();
+            self.restart_fast();
         } else {
             self.changed.extend(ranges);
         }
@@ -142,7 +142,7 @@ mod tests {
         let mut cluster = test_cluster(&[1, 2, 3], &regions);
         cluster.unhealthy.insert(RegionId(1));
         let mut sweep = Sweep::default();
-        sweep.hurry();
+        sweep.restart_fast();
         sweep.advance(&mut cluster, Time(0));
         assert_eq!(cluster.unhealthy.turn().collect::<Vec<_>>(), [RegionId(2)]);
         assert!(!sweep.is_fast, "a fast sweep visits each Region once");
@@ -162,7 +162,7 @@ mod tests {
         sweep.advance(&mut cluster, Time(0));
         assert_eq!(cluster.unhealthy.len(), 0, "it has not come to the last Region");
         sweep = Sweep::default();
-        sweep.hurry_over(vec![KeyRange { start_key: "299".into(), end_key: Bytes::new() }]);
+        sweep.check_first(vec![KeyRange { start_key: "299".into(), end_key: Bytes::new() }]);
         sweep.advance(&mut cluster, Time(0));
         assert_eq!(cluster.unhealthy.turn().collect::<Vec<_>>(), [RegionId(300)]);
     }

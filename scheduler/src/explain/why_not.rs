@@ -4,7 +4,7 @@ use super::{StoreChoice, StoreFit};
 use crate::checker::{self, PlacementFix};
 use crate::cluster::{all_refusals, check_senders, choose_store};
 use crate::model::{Peer, PeerId, RegionView, StoreId, Time};
-use crate::operator::build::Newcomer;
+use crate::operator::build::IncomingPeer;
 use crate::operator::{OperatorController, OperatorKind, Step};
 use crate::placement::RegionFit;
 use crate::refusal::Refusal;
@@ -47,7 +47,7 @@ pub(crate) fn why_not_store(
     let new = Peer::learner(PeerId(0), store);
     let steps = match fix {
         Some(PlacementFix::Replace { old, .. }) => {
-            checker::replacement(cluster, now, region, old, Newcomer::New(new))
+            checker::replacement(cluster, now, region, old, IncomingPeer::New(new))
         }
         Some(_) | None => Ok(vec![Step::AddLearner(new)]),
     };

@@ -6,7 +6,7 @@ use crate::model::{Peer, PeerRole, RegionView};
 
 /// The replica that takes a place.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Newcomer {
+pub(crate) enum IncomingPeer {
     /// A healthy learner that already exists.
     Present(Peer),
     /// A new peer on a store without a replica.
@@ -15,7 +15,12 @@ pub(crate) enum Newcomer {
 
 /// Replaces `old` by `new` in one joint change. `next_leader` is needed when `old` is the leader and another voter can
 /// take over.
-pub(crate) fn replace(region: &RegionView, old: Peer, new: Newcomer, next_leader: Option<Peer>) -> Vec<Step> {
+pub(crate) fn replace(
+    region: &RegionView,
+    old: Peer,
+    new: IncomingPeer,
+    next_leader: Option<Peer>,
+) -> Vec<Step> {
     if old.role == PeerRole::Learner {
         return replace_learner(old, new);
     }
@@ -26,8 +31,8 @@ pub(crate) fn replace(region: &RegionView, old: Peer, new: Newcomer, next_leader
         steps.push(Step::TransferLeader { from: old.store, to });
     }
     let peer = match new {
-        Newcomer::Present(peer) => peer,
-        Newcomer::New(peer) => {
+        IncomingPeer::Present(peer) => peer,
+        IncomingPeer::New(peer) => {
             steps.push(Step::AddLearner(as_learner(peer)));
             peer
         }
@@ -44,18 +49,20 @@ pub(crate) fn replace(region: &RegionView, old: Peer, new: Newcomer, next_leader
     steps
 }
 
-fn replace_learner(old: Peer, new: Newcomer) -> Vec<Step> {
+fn replace_learner(old: Peer, new: IncomingPeer) -> Vec<Step> {
     match new {
-        Newcomer::Present(_) => vec![Step::RemovePeer(old)],
-        Newcomer::New(peer) => vec![Step::AddLearner(as_learner(peer)), Step::RemovePeer(old)],
+        IncomingPeer::Present(_) => vec![Step::RemovePeer(old)],
+        IncomingPeer::New(peer) => vec![Step::AddLearner(as_learner(peer)), Step::RemovePeer(old)],
     }
 }
 
 /// Adds a voter.
-pub(crate) fn add(new: Newcomer) -> Vec<Step> {
+pub(crate) fn add(new: IncomingPeer) -> Vec<Step> {
     match new {
-        Newcomer::Present(peer) => vec![Step::PromoteLearner(as_voter(peer))],
-        Newcomer::New(peer) => vec![Step::AddLearner(as_learner(peer)), Step::PromoteLearner(as_voter(peer))],
+        IncomingPeer::Present(peer) => vec![Step::PromoteLearner(as_voter(peer))],
+        IncomingPeer::New(peer) => {
+            vec![Step::AddLearner(as_learner(peer)), Step::PromoteLearner(as_voter(peer))]
+        }
     }
 }
 

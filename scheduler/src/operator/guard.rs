@@ -39,14 +39,14 @@ pub(super) fn check_stores(
         })
     };
     let goes_for = if matches!(step, Step::RemovePeer(_)) { before } else { &[] };
-    match step.relies_on().iter().chain(newcomers(goes_for)).find(|peer| !is_there(peer)) {
+    match step.relies_on().iter().chain(incoming_peers(goes_for)).find(|peer| !is_there(peer)) {
         Some(peer) => Err(StepBlock::StoreLost(peer.store)),
         None => Ok(()),
     }
 }
 
 /// The peers that these steps added or promoted.
-fn newcomers(steps: &[Step]) -> impl Iterator<Item = &Peer> {
+fn incoming_peers(steps: &[Step]) -> impl Iterator<Item = &Peer> {
     steps.iter().filter(|step| !matches!(step, Step::TransferLeader { .. })).flat_map(Step::relies_on)
 }
 
@@ -95,7 +95,7 @@ pub(super) fn may_go(
         Step::RemovePeer(old) => {
             let fit = cluster.fit(region, &[], now);
             if fit.peer(old.id).is_none_or(|p| p.health.works() != Some(false)) {
-                newcomers(before).try_for_each(works)?;
+                incoming_peers(before).try_for_each(works)?;
             }
             check_removable(old, region, cluster, now)
         }

@@ -15,7 +15,7 @@ const PAIR_BITS: usize = 12;
 
 /// How a Region violates its rules. Lower values are better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Flaws {
+struct RuleViolations {
     /// Places without a peer that may stay there.
     empty: usize,
     /// Voters with data that are missing or lost. 0 without `enable-witness`.
@@ -52,11 +52,11 @@ pub(crate) fn check_outcome(
         return Ok(());
     }
     let (peers, leader) = outcome(region, steps);
-    let flaws = |peers: &[Peer], leader| {
+    let violations = |peers: &[Peer], leader| {
         let region = Reported { leader, ..region.into() };
-        Flaws::of(&cluster.fit_peers(peers, &region, &[], now), cluster, region.start_key)
+        RuleViolations::of(&cluster.fit_peers(peers, &region, &[], now), cluster, region.start_key)
     };
-    let (before, after) = (flaws(&region.meta.peers, region.leader.id), flaws(&peers, leader));
+    let (before, after) = (violations(&region.meta.peers, region.leader.id), violations(&peers, leader));
     let breaks = [
         (after.empty > before.empty, "lose a replica that its placement rules need"),
         (after.lacking_copies > before.lacking_copies, "have a witness in place of a replica with data"),
@@ -125,8 +125,8 @@ fn id_on(peers: &[Peer], store: StoreId) -> PeerId {
     peers.iter().find(|p| p.store == store).map_or(PeerId(0), |p| p.id)
 }
 
-impl Flaws {
-    fn of(fit: &RegionFit, cluster: &Cluster, start_key: &[u8]) -> Flaws {
+impl RuleViolations {
+    fn of(fit: &RegionFit, cluster: &Cluster, start_key: &[u8]) -> RuleViolations {
         let list = cluster.rules.list_at(start_key);
         let places = fit.peers().iter().map(|p| p.place);
         let misplaced =
@@ -136,7 +136,7 @@ impl Flaws {
         let switches = fit.peers().iter().filter(|p| p.switch.is_some()).count();
         let wrong_roles = demoted + switches + usize::from(!fit.leader_fits);
         let lacking_copies = fit.lacking_copies();
-        let mut flaws = Flaws { empty, lacking_copies, too_near: 0, wrong_roles, shared: 0 };
+        let mut violations = RuleViolations { empty, lacking_copies, too_near: 0, wrong_roles, shared: 0 };
         let placed = fit.peers().iter().filter(|p| p.protects());
         let placed =
             placed.filter_map(|p| Some((cluster.index.slot_of(p.peer.store)?, list.rules.get(p.rule?)?)));
@@ -146,11 +146,12 @@ impl Flaws {
             {
                 let shared = rule.shared(*one, *other);
                 let levels = [rule, other_rule].map(|rule| rule.isolation_levels);
-                flaws.too_near += usize::from(levels.iter().all(|levels| *levels > 0 && shared >= *levels));
+                violations.too_near +=
+                    usize::from(levels.iter().all(|levels| *levels > 0 && shared >= *levels));
                 let count = |level: usize| 1_u128 << ((LEVELS_MAX - 1 - level) * PAIR_BITS);
-                flaws.shared += (0..shared.min(LEVELS_MAX)).map(count).sum::<u128>();
+                violations.shared += (0..shared.min(LEVELS_MAX)).map(count).sum::<u128>();
             }
         }
-        flaws
+        violations
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::build::{self, Newcomer};
+use super::build::{self, IncomingPeer};
 use super::outcome::outcome;
 use super::scatter::{Scatter, scatter_steps};
 use super::{Cause, OperatorController, OperatorKind, OperatorPlan, Step, guard, start_merge};
@@ -219,9 +219,9 @@ impl Requested<'_> {
     fn steps(&self, request: &OperatorRequest, is_repaired: bool) -> Result<Vec<Step>, Refusal> {
         let view = self.view;
         match request {
-            OperatorRequest::AddPeer { store, .. } => Ok(build::add(self.newcomer(*store)?)),
+            OperatorRequest::AddPeer { store, .. } => Ok(build::add(self.incoming_peer(*store)?)),
             OperatorRequest::AddLearner { store, .. } => {
-                let Newcomer::New(peer) = self.newcomer(*store)? else {
+                let IncomingPeer::New(peer) = self.incoming_peer(*store)? else {
                     return Err(Refusal::HoldsReplica(*store));
                 };
                 Ok(vec![Step::AddLearner(peer)])
@@ -241,12 +241,12 @@ impl Requested<'_> {
                 let next = self.next_leader(old).unwrap_or_default();
                 let config = &self.cluster.config;
                 let is_witness = config.is_witness(&old) && view.leader.id != old.id;
-                let new = match self.newcomer(*to)? {
-                    Newcomer::New(peer) => Newcomer::New(Peer { is_witness, ..peer }),
-                    Newcomer::Present(peer) if config.is_witness(&peer) && !is_witness => {
+                let new = match self.incoming_peer(*to)? {
+                    IncomingPeer::New(peer) => IncomingPeer::New(Peer { is_witness, ..peer }),
+                    IncomingPeer::Present(peer) if config.is_witness(&peer) && !is_witness => {
                         return Err(Refusal::HoldsReplica(*to));
                     }
-                    present @ Newcomer::Present(_) => present,
+                    present @ IncomingPeer::Present(_) => present,
                 };
                 Ok(build::replace(view, old, new, next))
             }
@@ -331,15 +331,15 @@ impl Requested<'_> {
 
     /// The peer for a store that a user chose. A healthy learner there can be promoted. Otherwise, the store must be
     /// connected. Store limits do not apply to user requests.
-    fn newcomer(&self, store: StoreId) -> Result<Newcomer, Refusal> {
+    fn incoming_peer(&self, store: StoreId) -> Result<IncomingPeer, Refusal> {
         let known = self.cluster.stores.get(store).ok_or(Refusal::UnknownStore(store))?;
         match self.view.meta.peer_on(store) {
             Some(peer) if peer.role != PeerRole::Learner => Err(Refusal::HoldsReplica(store)),
             Some(peer) if self.view.is_unhealthy(peer.id) => Err(Refusal::PeerUnhealthy(peer.id)),
-            Some(peer) => Ok(Newcomer::Present(*peer)),
+            Some(peer) => Ok(IncomingPeer::Present(*peer)),
             None => {
                 known.check_connected(self.now, &self.cluster.config)?;
-                Ok(Newcomer::New(Peer::learner(PeerId(0), store)))
+                Ok(IncomingPeer::New(Peer::learner(PeerId(0), store)))
             }
         }
     }

@@ -23,9 +23,9 @@ use crate::schedulers::Schedulers;
 use drain_progress::DrainProgress;
 
 /// Interval of the periodic work in ms. A slow sweep over all Regions takes 10 min.
-const UPKEEP_MS: u64 = 500;
+const PERIOD_MS: u64 = 500;
 /// Unhealthy Regions that are tried each time, and after an operator has ended.
-const REPAIRS_PER_UPKEEP: usize = 256;
+const REPAIRS_PER_PERIOD: usize = 256;
 const REPAIRS_PER_END: usize = 16;
 /// After this many calls of `tick` without a new operator, each scheduler has made a new plan: 6 s.
 const QUIET_TICKS_MIN: usize = 12;
@@ -38,7 +38,7 @@ pub struct Planner {
     pub(crate) schedulers: Schedulers,
     drains: DrainProgress,
     /// When the periodic work is due.
-    upkeep_at: Time,
+    periodic_work_at: Time,
     /// When empty stores are reported again.
     tombstone_at: Time,
 }
@@ -58,14 +58,14 @@ impl Planner {
         let mut sweep = Sweep::default();
         if regions.0.len() > 0 {
             // Check each of these Regions once, to find those that need a repair.
-            sweep.hurry();
+            sweep.restart_fast();
         }
         Planner {
             control: OperatorController::new(Cluster::new(config, (seed % 0xFFFF) as usize, now, regions.0)),
             sweep,
             schedulers: Schedulers::new(now),
             drains: DrainProgress::default(),
-            upkeep_at: now,
+            periodic_work_at: now,
             tombstone_at: now,
         }
     }
@@ -91,15 +91,15 @@ impl Planner {
             || config.enable_witness != cluster.config.enable_witness;
         cluster.configure(config);
         if rule_changed {
-            self.sweep.hurry();
+            self.sweep.restart_fast();
         }
-        self.plan_anew(now);
+        self.replan(now);
     }
 
     /// Adds IDs to the pool. `Effect::NeedIds` requests them, and `Refusal::IdsLacking` shows that they are missing.
     pub fn handle_ids(&mut self, now: Time, ids: IdRange) {
         self.control.ids.add(ids);
-        self.upkeep_at = now;
+        self.periodic_work_at = now;
     }
 
     /// Drops reserved IDs up to this one, because somebody else has used them.
@@ -115,23 +115,23 @@ impl Planner {
     /// When `tick` must be called next.
     #[must_use]
     pub fn next_wakeup(&self) -> Time {
-        self.control.next_check().map_or(self.upkeep_at, |check| check.min(self.upkeep_at))
+        self.control.next_check().map_or(self.periodic_work_at, |check| check.min(self.periodic_work_at))
     }
 
     /// Handles deadlines, repetitions, repairs and the balance. Call it at `next_wakeup` or later.
     pub fn tick(&mut self, now: Time) {
         self.control.advance_due(now);
         self.use_free_places(now);
-        if now < self.upkeep_at {
+        if now < self.periodic_work_at {
             return;
         }
-        self.upkeep_at = now.after_ms(UPKEEP_MS);
+        self.periodic_work_at = now.after_ms(PERIOD_MS);
         self.control.request_ids(now);
         self.watch_stores(now);
         self.control.cluster.recent_density = self.control.cluster.density();
         self.drains.sample(&self.control.cluster, now);
         self.sweep.advance(&mut self.control.cluster, now);
-        repair_next(&mut self.control, now, REPAIRS_PER_UPKEEP);
+        repair_next(&mut self.control, now, REPAIRS_PER_PERIOD);
         self.schedulers.run(&mut self.control, now);
     }
 
@@ -139,7 +139,7 @@ impl Planner {
     /// operator has started.
     pub(crate) fn has_tried_all(&self, quiet_ticks: usize) -> bool {
         quiet_ticks >= QUIET_TICKS_MIN
-            && quiet_ticks * REPAIRS_PER_UPKEEP >= self.control.cluster.unhealthy.len()
+            && quiet_ticks * REPAIRS_PER_PERIOD >= self.control.cluster.unhealthy.len()
             && !self.is_checking_regions()
             && !self.schedulers.is_searching(&self.control)
     }
@@ -153,8 +153,8 @@ impl Planner {
     }
 
     /// Drops all plans, because the cluster has changed, and makes new ones at the next `tick`.
-    fn plan_anew(&mut self, now: Time) {
+    fn replan(&mut self, now: Time) {
         self.schedulers.drop_plans();
-        self.upkeep_at = now;
+        self.periodic_work_at = now;
     }
 }

@@ -35,7 +35,7 @@ impl Planner {
     /// True until the Regions that a change affects are checked against their rules.
     #[must_use]
     pub fn is_checking_regions(&self) -> bool {
-        self.sweep.is_hurrying()
+        self.sweep.has_urgent_work()
     }
 
     /// The number of refusals by kind.

@@ -86,21 +86,21 @@ impl Planner {
 
     /// Checks the Regions of these ranges before all others.
     pub fn check_soon(&mut self, now: Time, ranges: Vec<KeyRange>) {
-        self.sweep.hurry_over(ranges);
-        self.upkeep_at = now;
+        self.sweep.check_first(ranges);
+        self.periodic_work_at = now;
     }
 
     /// Pauses a scheduler for `for_ms`. 0 ends the pause. Running operators continue. The pause ends with this planner,
     /// so a new leader does not know it.
     pub fn pause_scheduler(&mut self, now: Time, scheduler: SchedulerName, for_ms: u64) {
         self.control.cluster.pauses.pause_scheduler(scheduler, now, for_ms);
-        self.plan_anew(now);
+        self.replan(now);
     }
 
     /// Pauses a checker for `for_ms`. 0 ends the pause. Running operators continue. The pause ends with this planner.
     pub fn pause_checker(&mut self, now: Time, checker: CheckerName, for_ms: u64) {
         self.control.cluster.pauses.pause_checker(checker, now, for_ms);
-        self.upkeep_at = now;
+        self.periodic_work_at = now;
     }
 }
 

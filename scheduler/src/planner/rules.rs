@@ -18,8 +18,8 @@ impl Planner {
     pub fn handle_rules(&mut self, now: Time, rules: PlacementRules) {
         let changed = rules.changed_since(self.rules());
         if self.control.cluster.resolve_rules(Arc::new(rules)) {
-            self.sweep.hurry_over(changed);
-            self.plan_anew(now);
+            self.sweep.check_first(changed);
+            self.replan(now);
         }
     }
 
@@ -34,8 +34,8 @@ impl Planner {
         let at = |key: &Bytes| KeyRange { start_key: key.clone(), end_key: key.clone() };
         let changed = labels.new_borders(&cluster.labels).map(at).collect();
         cluster.labels = labels;
-        self.sweep.hurry_over(changed);
-        self.plan_anew(now);
+        self.sweep.check_first(changed);
+        self.replan(now);
     }
 
     /// The present placement rules.
@@ -72,8 +72,8 @@ impl Planner {
         let cluster = &mut self.control.cluster;
         let written = Arc::clone(cluster.rules.written());
         if cluster.resolve_rules(written) && cluster.rules.are_written() {
-            self.sweep.hurry();
-            self.plan_anew(now);
+            self.sweep.restart_fast();
+            self.replan(now);
         }
     }
 }

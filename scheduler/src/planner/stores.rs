@@ -50,7 +50,7 @@ impl Planner {
                 }
             }
         }
-        self.plan_anew(now);
+        self.replan(now);
         self.tombstone_at = now;
         Ok(())
     }
@@ -65,7 +65,7 @@ impl Planner {
         let known = self.control.cluster.stores.get_mut(store).ok_or(Refusal::UnknownStore(store))?;
         if known.weights != weights {
             known.weights = weights;
-            self.plan_anew(now);
+            self.replan(now);
         }
         Ok(())
     }
@@ -85,7 +85,7 @@ impl Planner {
     pub fn handle_store_reach(&mut self, now: Time, store: StoreId, is_reached: bool) -> Result<(), Refusal> {
         let known = self.control.cluster.stores.get_mut(store).ok_or(Refusal::UnknownStore(store))?;
         if std::mem::replace(&mut known.is_unreached, !is_reached) == is_reached {
-            self.plan_anew(now);
+            self.replan(now);
         }
         Ok(())
     }
@@ -121,7 +121,7 @@ impl Planner {
         if !was_connected || stops {
             // The store may take replicas for which there was no target before, or waits until its leaders have moved
             // away.
-            self.upkeep_at = now;
+            self.periodic_work_at = now;
         }
         Ok(())
     }

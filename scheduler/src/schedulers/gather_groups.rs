@@ -48,7 +48,7 @@ struct GroupPass {
 
 impl GatherGroups {
     /// Starts the next pass at once, because the cluster has changed.
-    pub fn hurry(&mut self) {
+    pub fn run_at_once(&mut self) {
         self.run_at = Time(0);
     }
 

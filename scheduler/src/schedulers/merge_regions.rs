@@ -75,7 +75,7 @@ impl Candidate {
 
 impl MergeRegions {
     /// Starts the next pass at once, because the cluster has changed.
-    pub fn hurry(&mut self) {
+    pub fn run_at_once(&mut self) {
         (self.run_at, self.idle_ms) = (Time(0), 0);
     }
 

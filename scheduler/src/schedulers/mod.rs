@@ -151,9 +151,9 @@ impl Schedulers {
 
     /// Drops all plans, because the cluster has changed. Running operators continue.
     pub fn drop_plans(&mut self) {
-        self.spread.hurry();
-        self.groups.hurry();
-        self.merges.hurry();
+        self.spread.run_at_once();
+        self.groups.run_at_once();
+        self.merges.run_at_once();
         self.regions.drop_plan();
         self.leaders.drop_plan();
         self.hot.drop_plan();

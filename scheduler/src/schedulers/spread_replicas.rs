@@ -28,7 +28,7 @@ pub(super) struct SpreadReplicas {
 
 impl SpreadReplicas {
     /// Starts the next pass at once, because the cluster has changed.
-    pub fn hurry(&mut self) {
+    pub fn run_at_once(&mut self) {
         self.run_at = Time(0);
     }
 

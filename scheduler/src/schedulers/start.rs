@@ -10,7 +10,7 @@ use crate::cluster::{
 };
 use crate::index::{ListRole, Slot, flag};
 use crate::model::{Peer, PeerId, PeerRole, RegionView, StoreId, Time};
-use crate::operator::build::Newcomer;
+use crate::operator::build::IncomingPeer;
 use crate::operator::{Cause, Gain, Measure, OperatorController, OperatorPlan, Step, check_outcome, outcome};
 use crate::placement::all_voters_stay;
 use crate::refusal::Refusal;
@@ -183,7 +183,7 @@ fn move_steps(
         now,
         view,
         old,
-        Newcomer::New(new),
+        IncomingPeer::New(new),
         next_leader(cluster, now, view, old, new.store),
     )
 }

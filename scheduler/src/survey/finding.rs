@@ -127,7 +127,7 @@ pub struct ClusterHealth {
 
 /// For findings without a start time: when the survey first saw them.
 #[derive(Debug, Default)]
-pub(super) struct Sinces {
+pub(super) struct FirstSeen {
     by_what: BTreeMap<What, Time>,
 }
 
@@ -144,7 +144,7 @@ enum What {
     Crowded,
 }
 
-impl Sinces {
+impl FirstSeen {
     /// Removes findings that are over, and records the time of new ones.
     pub fn keep(&mut self, input: &SurveyInput, has_holes: bool, has_crowded: bool) {
         let stopped = input.drains.iter().filter(|d| d.stopped.is_some()).map(|d| What::Drain(d.store));
@@ -179,7 +179,7 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
         let range = |(start, end): &(Bytes, Bytes)| FindingSubject::Range(start.clone(), end.clone());
         findings.push(Finding {
             count: survey.hole_count,
-            since: survey.sinces.of(What::Holes),
+            since: survey.first_seen.of(What::Holes),
             subjects: survey.holes.iter().map(range).collect(),
             ..Finding::of(FindingKind::Holes)
         });
@@ -206,7 +206,7 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
     {
         findings.push(Finding {
             count: (needed - stores) as u64,
-            since: survey.sinces.of(What::TooFewStores),
+            since: survey.first_seen.of(What::TooFewStores),
             reason: short_rule,
             numbers: Some((stores as u64, needed as u64)),
             ..Finding::of(FindingKind::TooFewStores)
@@ -215,7 +215,7 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
     if input.halted && !is_reported(&findings, RegionCause::Halted) {
         findings.push(Finding {
             count: 1,
-            since: survey.sinces.of(What::Halted),
+            since: survey.first_seen.of(What::Halted),
             ..Finding::of(FindingKind::Halted)
         });
     }
@@ -232,7 +232,7 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
     if input.repairs_off.is_some() && !input.halted && !is_known {
         findings.push(Finding {
             count: 1,
-            since: survey.sinces.of(What::RepairsOff),
+            since: survey.first_seen.of(What::RepairsOff),
             reason: input.repairs_off.clone(),
             ..Finding::of(FindingKind::RepairsOff)
         });
@@ -403,7 +403,7 @@ fn evicted_leaders(survey: &Survey) -> Option<Finding> {
     let first = stores.first()?;
     Some(Finding {
         count: stores.len() as u64,
-        since: survey.sinces.of(What::LeadersEvicted),
+        since: survey.first_seen.of(What::LeadersEvicted),
         reason: Some(Refusal::LeadersEvicted(*first)),
         subjects: stores.iter().take(SUBJECTS_MAX).copied().map(FindingSubject::Store).collect(),
         ..Finding::of(FindingKind::LeadersEvicted)
@@ -415,14 +415,14 @@ fn full_stores(survey: &Survey) -> Option<Finding> {
     for store in &survey.input.stores {
         let Some(numbers) = store.low_space else { continue };
         let finding = found.get_or_insert_with(|| Finding::of(FindingKind::LowSpace));
-        count_store(finding, store.store, survey.sinces.of(What::LowSpace(store.store)));
+        count_store(finding, store.store, survey.first_seen.of(What::LowSpace(store.store)));
         finding.numbers = finding.numbers.max(Some(numbers));
     }
     found
 }
 
 fn crowded_regions(survey: &Survey) -> Option<Finding> {
-    let since = survey.sinces.of(What::Crowded)?;
+    let since = survey.first_seen.of(What::Crowded)?;
     let stays = survey.input.at.ms_since(since) >= STAYS_MS;
     let is_off = !survey.input.spreads_replicas;
     stays.then(|| Finding {
@@ -449,7 +449,7 @@ fn blocked_drains(survey: &Survey) -> impl Iterator<Item = Finding> + use<> {
             };
             (found, Vec::new())
         });
-        count_store(finding, drain.store, survey.sinces.of(What::Drain(drain.store)));
+        count_store(finding, drain.store, survey.first_seen.of(What::Drain(drain.store)));
         // The finding counts the remaining replicas, not the stores.
         finding.count = finding.count - 1 + drain.left;
         finding.bytes = finding.bytes.map(|bytes| bytes + drain.left_bytes);
@@ -470,7 +470,7 @@ fn blocked_repair(stop: &RepairStop, survey: &Survey) -> Finding {
         count: if all { stop.waiting } else { stop.regions.len() as u64 },
         cause: (stop.refusal.kind() == RefusalKind::Halted).then_some(RegionCause::Halted),
         reason: Some(stop.refusal.clone()),
-        since: survey.sinces.of(What::Repair(stop.refusal.kind())),
+        since: survey.first_seen.of(What::Repair(stop.refusal.kind())),
         subjects: subjects.collect(),
         ..Finding::of(FindingKind::RepairBlocked)
     }

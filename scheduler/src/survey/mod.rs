@@ -34,7 +34,7 @@ pub use survey_input::{Drain, RepairStop, SurveyInput, SurveyStore};
 use crate::index::{Page, PageNo, RegionReader, UnhealthyPeers};
 use crate::model::RegionId;
 use crate::placement::Placement;
-use finding::{SUBJECTS_MAX, Sinces};
+use finding::{FirstSeen, SUBJECTS_MAX};
 use sums::{Judging, PageSum};
 use unhealthy_regions::UnhealthyRegions;
 
@@ -50,7 +50,7 @@ pub struct Survey {
     /// The index in `pages` for each page number. [`NOWHERE`] if no page has the number.
     places: Vec<u32>,
     input: SurveyInput,
-    sinces: Sinces,
+    first_seen: FirstSeen,
     holes: Vec<(Bytes, Bytes)>,
     hole_count: u64,
     /// Some of the Regions with several voters in one zone, although another zone has room.
@@ -86,7 +86,7 @@ impl Survey {
             pages: Vec::new(),
             places: Vec::new(),
             input: SurveyInput::default(),
-            sinces: Sinces::default(),
+            first_seen: FirstSeen::default(),
             holes: Vec::new(),
             hole_count: 0,
             crowded: Vec::new(),
@@ -99,7 +99,7 @@ impl Survey {
 
     /// Updates the survey. `input` is the planner's current state.
     pub fn refresh(&mut self, input: SurveyInput) {
-        let all_anew = input.placement != self.input.placement;
+        let judges_all_pages = input.placement != self.input.placement;
         self.input = input;
         let names = self.reader.store_names();
         let mut unhealthy_peers = self.unhealthy_by_page();
@@ -118,13 +118,13 @@ impl Survey {
             let (no, page) = (walked.no.0 as usize, walked.page);
             let known = places.get(no).and_then(|place| before.get_mut(*place as usize)?.take());
             let mut sum = match known {
-                Some(sum) if !all_anew && sum.is_of(&page) && sum.has_unhealthy(&unhealthy) => sum,
+                Some(sum) if !judges_all_pages && sum.is_of(&page) && sum.has_unhealthy(&unhealthy) => sum,
                 known => {
-                    let anew = judging.page(&page, &unhealthy, known.as_ref());
-                    let unhealthy = |at: &usize| (anew.trouble.region(*at), pages.len(), *at);
+                    let judged = judging.page(&page, &unhealthy, known.as_ref());
+                    let unhealthy = |at: &usize| (judged.trouble.region(*at), pages.len(), *at);
                     undated.extend(judging.undated.iter().map(unhealthy));
                     left.extend(known.map(|sum| sum.trouble).filter(|was| was.len() > judging.still));
-                    anew
+                    judged
                 }
             };
             if pages.len() % TURNS == self.turn || !sum.silent.regions.is_empty() {
@@ -150,7 +150,7 @@ impl Survey {
         date(&mut pages, undated, &left);
         (self.pages, self.places) = (pages, walked_places);
         self.learn();
-        self.sinces.keep(&self.input, self.hole_count > 0, self.crowded_count > 0);
+        self.first_seen.keep(&self.input, self.hole_count > 0, self.crowded_count > 0);
     }
 
     /// All problems, the worst first.

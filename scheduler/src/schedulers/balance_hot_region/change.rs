@@ -5,7 +5,7 @@ use crate::cluster::{Cluster, check_move, may_give_leader, may_lead, may_take};
 use crate::effect::SplitPolicy;
 use crate::index::{Slot, flag};
 use crate::model::{LoadKind, Peer, PeerId, PeerRole, RegionId, RegionView, StoreId, Time};
-use crate::operator::build::Newcomer;
+use crate::operator::build::IncomingPeer;
 use crate::operator::{Cause, Step, check_outcome};
 use crate::refusal::Refusal;
 
@@ -108,7 +108,7 @@ impl HotChange {
         }
         check_move(cluster, view, self.from, self.to, now)?;
         // The plan counts on the whole load of the replica, so no other replica may take over the leadership.
-        let new = Newcomer::New(Peer::learner(PeerId(0), self.to));
+        let new = IncomingPeer::New(Peer::learner(PeerId(0), self.to));
         replace_steps(cluster, now, view, old, new, None)
     }
 }

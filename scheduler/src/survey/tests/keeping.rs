@@ -134,9 +134,9 @@ proptest! {
             }
         }
         let kept = scene.health();
-        let mut anew = Survey::new(scene.planner.reader());
-        anew.refresh(scene.planner.survey_input(scene.now));
-        anew.learned = scene.survey.learned;
+        let mut fresh = Survey::new(scene.planner.reader());
+        fresh.refresh(scene.planner.survey_input(scene.now));
+        fresh.learned = scene.survey.learned;
         let timeless = |health: ClusterHealth| {
             let strip = |f: Finding| (f.kind, f.cause, f.count, f.bytes, f.subjects);
             // These are found only after some time, which the new survey has not had.
@@ -146,13 +146,13 @@ proptest! {
             };
             health.findings.into_iter().filter(|f| !stays(f)).map(strip).collect::<Vec<_>>()
         };
-        prop_assert_eq!(timeless(kept), timeless(anew.health()));
+        prop_assert_eq!(timeless(kept), timeless(fresh.health()));
         prop_assert_eq!(scene.survey.regions(), scene.planner.reader().len() as u64);
         for cells in [1, 10, 1000] {
             let map = scene.survey.key_map(&request(cells));
             prop_assert!(map.cells.len() <= cells);
             prop_assert_eq!(map.cells.iter().map(|c| c.regions).sum::<u64>(), scene.survey.regions());
-            let new = anew.key_map(&request(cells));
+            let new = fresh.key_map(&request(cells));
             prop_assert_eq!(
                 map.cells.iter().map(|c| (c.start.clone(), c.trouble)).collect::<Vec<_>>(),
                 new.cells.iter().map(|c| (c.start.clone(), c.trouble)).collect::<Vec<_>>()

@@ -57,20 +57,20 @@ fn a_dead_store_is_the_same_one_cause_before_and_after() {
     assert_eq!(reported(&mut scene), [short(2, StoreTrouble::Disconnected, 60)]);
     miss(&mut scene.reports, 2, 80);
 
-    let mut anew = new_term(&scene, &[(1, scene.now), (2, ERA), (3, scene.now), (4, scene.now)]);
-    assert_eq!(reported(&mut anew), [], "no heartbeat has arrived yet");
+    let mut fresh = new_term(&scene, &[(1, scene.now), (2, ERA), (3, scene.now), (4, scene.now)]);
+    assert_eq!(reported(&mut fresh), [], "no heartbeat has arrived yet");
     // First half of the Regions report, then all. From the start, the cause is the dead store and not an unreachable
     // peer.
-    anew.planner.handle_region_heartbeats(anew.now, &scene.reports[..30]);
-    assert_eq!(reported(&mut anew), [short(2, StoreTrouble::Disconnected, 30)]);
+    fresh.planner.handle_region_heartbeats(fresh.now, &scene.reports[..30]);
+    assert_eq!(reported(&mut fresh), [short(2, StoreTrouble::Disconnected, 30)]);
     for _ in 0..9 {
-        anew.pass(10);
-        anew.beat_regions();
-        let health = anew.health();
+        fresh.pass(10);
+        fresh.beat_regions();
+        let health = fresh.health();
         assert_eq!(health.findings[0].since, Some(ERA), "its last heartbeat, not the begin of the term");
-        assert_eq!(reported(&mut anew), [short(2, StoreTrouble::Disconnected, 60)]);
+        assert_eq!(reported(&mut fresh), [short(2, StoreTrouble::Disconnected, 60)]);
     }
-    let health = anew.health();
+    let health = fresh.health();
     assert!(!health.learning, "the dead one is not waited for for ever");
     assert_eq!(health.heard, ReportProgress { regions_permille: 1000, stores: 3, stores_expected: 4 });
 }
@@ -82,11 +82,11 @@ fn a_lost_store_is_not_awaited() {
     scene.stores.retain(|s| *s != 2);
     scene.pass(90);
     miss(&mut scene.reports, 2, 80);
-    let mut anew = new_term(&scene, &[(1, scene.now), (2, ERA), (3, scene.now), (4, scene.now)]);
-    put_store(&mut anew.planner, 2, NodeState::Removing, anew.now);
-    anew.beat_stores();
-    anew.beat_regions();
-    let health = anew.health();
+    let mut fresh = new_term(&scene, &[(1, scene.now), (2, ERA), (3, scene.now), (4, scene.now)]);
+    put_store(&mut fresh.planner, 2, NodeState::Removing, fresh.now);
+    fresh.beat_stores();
+    fresh.beat_regions();
+    let health = fresh.health();
     assert!(!health.learning);
     assert_eq!(health.heard, ReportProgress { regions_permille: 1000, stores: 3, stores_expected: 3 });
 }
@@ -99,31 +99,31 @@ fn a_store_that_is_down_stays_down() {
     scene.pass(31 * 60);
     assert_eq!(reported(&mut scene)[0], short(2, StoreTrouble::Down, 5));
     miss(&mut scene.reports, 2, 1_800);
-    let mut anew = new_term(&scene, &[(1, scene.now), (2, ERA), (3, scene.now), (4, scene.now)]);
+    let mut fresh = new_term(&scene, &[(1, scene.now), (2, ERA), (3, scene.now), (4, scene.now)]);
     for _ in 0..7 {
-        anew.beat_stores();
-        anew.beat_regions();
-        assert_eq!(reported(&mut anew), [short(2, StoreTrouble::Down, 5)]);
-        anew.pass(10);
+        fresh.beat_stores();
+        fresh.beat_regions();
+        assert_eq!(reported(&mut fresh), [short(2, StoreTrouble::Down, 5)]);
+        fresh.pass(10);
     }
     // Its replicas are replaced as soon as the store has had time to send a heartbeat, not after another 30 min.
     let health =
         |scene: &Scene| scene.planner.store_summary(scene.now, StoreId(2)).map(|summary| summary.health);
-    assert_eq!(health(&anew), Some(StoreHealth::DownOnRecord));
-    anew.pass(crate::RECORD_MS_MAX / 1_000);
-    assert_eq!(health(&anew), Some(StoreHealth::Down));
+    assert_eq!(health(&fresh), Some(StoreHealth::DownOnRecord));
+    fresh.pass(crate::RECORD_MS_MAX / 1_000);
+    assert_eq!(health(&fresh), Some(StoreHealth::Down));
 }
 
 #[test]
 fn a_missed_peer_on_a_store_with_heartbeats_is_reported_as_such() {
     let scene = old_term(3, 5);
-    let mut anew = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA)]);
-    miss(&mut anew.reports[..1], 2, 80);
-    anew.beat_regions();
-    assert_eq!(reported(&mut anew), [short(2, StoreTrouble::Disconnected, 1)], "the store is silent, too");
-    anew.beat_stores();
+    let mut fresh = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA)]);
+    miss(&mut fresh.reports[..1], 2, 80);
+    fresh.beat_regions();
+    assert_eq!(reported(&mut fresh), [short(2, StoreTrouble::Disconnected, 1)], "the store is silent, too");
+    fresh.beat_stores();
     let peer = RegionCause::PeerDown(StoreId(2));
-    assert_eq!(reported(&mut anew), [(FindingKind::Region(RegionTrouble::Short), Some(peer), 1)]);
+    assert_eq!(reported(&mut fresh), [(FindingKind::Region(RegionTrouble::Short), Some(peer), 1)]);
 }
 
 #[test]
@@ -141,12 +141,12 @@ fn a_lost_majority_names_both_stores_in_one_line() {
 
 fn is_one_line(mut scene: Scene) {
     scene.stores = vec![2];
-    let mut anew = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA)]);
-    anew.beat_stores();
-    anew.beat_regions();
-    anew.pass(70);
-    anew.beat_regions();
-    let health = anew.health();
+    let mut fresh = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA)]);
+    fresh.beat_stores();
+    fresh.beat_regions();
+    fresh.pass(70);
+    fresh.beat_regions();
+    let health = fresh.health();
     let lost = &health.findings[0];
     assert_eq!((lost.kind, lost.count), (FindingKind::Region(RegionTrouble::NoQuorum), 40));
     assert_eq!(lost.cause.and_then(RegionCause::store), Some(StoreId(3)));
@@ -162,37 +162,37 @@ fn a_drain_is_not_stuck_because_a_new_leader_has_no_heartbeats() {
         kinds.filter(|k| matches!(k, FindingKind::DrainBlocked | FindingKind::RepairBlocked)).count()
     };
     let scene = old_term(4, 5);
-    let mut anew = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA), (4, ERA)]);
-    anew.beat_regions();
-    assert_eq!(drained(&mut anew), 0, "no store has sent a heartbeat");
-    let drain = anew.planner.survey_input(anew.now).drains.remove(0);
+    let mut fresh = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA), (4, ERA)]);
+    fresh.beat_regions();
+    assert_eq!(drained(&mut fresh), 0, "no store has sent a heartbeat");
+    let drain = fresh.planner.survey_input(fresh.now).drains.remove(0);
     assert_eq!((drain.left, drain.waits), (5, None));
-    anew.beat_stores();
-    assert_eq!(drained(&mut anew), 0, "all were");
+    fresh.beat_stores();
+    assert_eq!(drained(&mut fresh), 0, "all were");
 
     // No other store exists, so there is nothing to wait for.
     let scene = old_term(3, 5);
-    let mut anew = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA)]);
-    anew.beat_regions();
-    assert_eq!(drained(&mut anew), 0, "not known yet");
-    anew.beat_stores();
-    assert_eq!(drained(&mut anew), 1);
+    let mut fresh = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA)]);
+    fresh.beat_regions();
+    assert_eq!(drained(&mut fresh), 0, "not known yet");
+    fresh.beat_stores();
+    assert_eq!(drained(&mut fresh), 1);
     // The planner does not wait forever for a store that never sends a heartbeat.
     let mut scene = old_term(4, 5);
     scene.stores = vec![1, 2, 3];
-    let mut anew = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA), (4, ERA)]);
-    anew.beat_regions();
-    anew.pass(50);
-    assert_eq!(drained(&mut anew), 0);
-    anew.pass(10);
-    assert_eq!(drained(&mut anew), 1);
+    let mut fresh = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA), (4, ERA)]);
+    fresh.beat_regions();
+    fresh.pass(50);
+    assert_eq!(drained(&mut fresh), 0);
+    fresh.pass(10);
+    assert_eq!(drained(&mut fresh), 1);
 
     // A reason that stops all operators is reported even before any store has sent a heartbeat.
     let scene = old_term(4, 5);
-    let mut anew = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA), (4, ERA)]);
-    anew.planner.handle_config(anew.now, Config { halt_scheduling: true, ..Config::default() });
-    anew.beat_regions();
-    assert_eq!(drained(&mut anew), 1);
+    let mut fresh = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA), (4, ERA)]);
+    fresh.planner.handle_config(fresh.now, Config { halt_scheduling: true, ..Config::default() });
+    fresh.beat_regions();
+    assert_eq!(drained(&mut fresh), 1);
 }
 
 #[test]
@@ -221,28 +221,28 @@ fn the_share_of_reported_regions_grows_to_all_and_never_falls() {
     let mut scene = old_term(4, 120);
     // Store 4 is new and empty. Store 3 is dead.
     scene.stores = vec![1, 2, 4];
-    let mut anew = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA), (4, ERA)]);
+    let mut fresh = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA), (4, ERA)]);
     let permille = |scene: &mut Scene| scene.health().heard.regions_permille;
-    anew.planner.handle_region_heartbeats(anew.now, &scene.reports[..40]);
-    assert_eq!(permille(&mut anew), 0, "no Store has said how much there is");
+    fresh.planner.handle_region_heartbeats(fresh.now, &scene.reports[..40]);
+    assert_eq!(permille(&mut fresh), 0, "no Store has said how much there is");
     let says = |planner: &mut Planner, store, region_count| {
         let stats = StoreStats { store: StoreId(store), region_count, ..StoreStats::default() };
         planner.handle_store_heartbeat(ERA, stats).unwrap();
     };
-    says(&mut anew.planner, 4, 0);
-    assert!(permille(&mut anew) <= 250, "an empty Store stands for nobody");
-    says(&mut anew.planner, 1, 120);
-    let before = permille(&mut anew);
-    says(&mut anew.planner, 2, 120);
+    says(&mut fresh.planner, 4, 0);
+    assert!(permille(&mut fresh) <= 250, "an empty Store stands for nobody");
+    says(&mut fresh.planner, 1, 120);
+    let before = permille(&mut fresh);
+    says(&mut fresh.planner, 2, 120);
     // 40 of 120 Regions are known on three stores. The fourth store is assumed to have the average of the others.
-    assert_eq!(permille(&mut anew), before.max(375));
-    anew.planner.handle_region_heartbeats(anew.now, &scene.reports[..100]);
-    let before = permille(&mut anew);
+    assert_eq!(permille(&mut fresh), before.max(375));
+    fresh.planner.handle_region_heartbeats(fresh.now, &scene.reports[..100]);
+    let before = permille(&mut fresh);
     assert!(before > 375 && before < 1000, "{before}");
-    says(&mut anew.planner, 2, 100_000);
-    assert_eq!(permille(&mut anew), before, "the share never falls");
-    anew.planner.handle_region_heartbeats(anew.now, &scene.reports);
-    assert_eq!(permille(&mut anew), 1000, "each key has its Region, whoever is silent");
+    says(&mut fresh.planner, 2, 100_000);
+    assert_eq!(permille(&mut fresh), before, "the share never falls");
+    fresh.planner.handle_region_heartbeats(fresh.now, &scene.reports);
+    assert_eq!(permille(&mut fresh), 1000, "each key has its Region, whoever is silent");
 }
 
 #[test]
@@ -288,17 +288,17 @@ fn a_store_on_record_that_does_not_speak_is_reported_after_two_heartbeats() {
     let mut scene = old_term(4, 20);
     // Store 4 has no leaders, and no leader reports its peers as down. Only its missing heartbeats show the problem.
     scene.stores = vec![1, 2, 3];
-    let mut anew = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA), (4, ERA)]);
-    put_store(&mut anew.planner, 5, NodeState::Serving, anew.now);
-    anew.beat_stores();
-    anew.beat_regions();
-    anew.pass(10);
-    assert_eq!(reported(&mut anew), [], "it has its time");
-    anew.pass(10);
+    let mut fresh = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA), (4, ERA)]);
+    put_store(&mut fresh.planner, 5, NodeState::Serving, fresh.now);
+    fresh.beat_stores();
+    fresh.beat_regions();
+    fresh.pass(10);
+    assert_eq!(reported(&mut fresh), [], "it has its time");
+    fresh.pass(10);
     let silent = |count| [(FindingKind::StoreSilent(StoreTrouble::Disconnected), None, count)];
-    assert_eq!(reported(&mut anew), silent(1), "not the fifth, which never spoke to any leader");
-    anew.pass(40);
-    assert_eq!(reported(&mut anew), silent(2));
+    assert_eq!(reported(&mut fresh), silent(1), "not the fifth, which never spoke to any leader");
+    fresh.pass(40);
+    assert_eq!(reported(&mut fresh), silent(2));
 }
 
 #[test]
@@ -309,12 +309,12 @@ fn a_second_store_lost_to_a_new_leader_is_a_lost_majority() {
         report.leader = report.meta.peers[1];
     }
     // Store 1 was already dead, and no leader reports it: all leaders were on the store that is lost next.
-    let mut anew = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA), (4, ERA)]);
-    anew.beat_stores();
-    anew.beat_regions();
-    anew.pass(20);
-    anew.planner.handle_stream_closed(anew.now, StoreId(2));
-    let health = anew.health();
+    let mut fresh = new_term(&scene, &[(1, ERA), (2, ERA), (3, ERA), (4, ERA)]);
+    fresh.beat_stores();
+    fresh.beat_regions();
+    fresh.pass(20);
+    fresh.planner.handle_stream_closed(fresh.now, StoreId(2));
+    let health = fresh.health();
     let lost = &health.findings[0];
     assert_eq!((lost.kind, lost.count), (FindingKind::Region(RegionTrouble::NoQuorum), 20), "{health:#?}");
 }

@@ -6,7 +6,7 @@ use crate::model::{Peer, PeerRole, RegionView};
 
 /// The replica that takes a place.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Newcomer {
+pub(crate) enum IncomingPeer {
     /// A healthy learner that already exists.
     Present(Peer),
     /// A new peer on a store without a replica.
@@ -15,7 +15,12 @@ pub(crate) enum Newcomer {
 
 /// Replaces `old` by `new` in one joint change. `next_leader` is needed when `old` is the leader and another voter can
 /// take over.
-pub(crate) fn replace(region: &RegionView, old: Peer, new: Newcomer, next_leader: Option<Peer>) -> Vec<Step> {
+pub(crate) fn replace(
+    region: &RegionView,
+    old: Peer,
+    new: IncomingPeer,
+    next_leader: Option<Peer>,
+) -> Vec<Step> {
     if old.role == PeerRole::Learner {
         return replace_learner(old, new);
     }
@@ -26,8 +31,8 @@ pub(crate) fn replace(region: &RegionView, old: Peer, new: Newcomer, next_leader
         steps.push(Step::TransferLeader { from: old.store, to });
     }
     let peer = match new {
-        Newcomer::Present(peer) => peer,
-        Newcomer::New(peer) => {
+        IncomingPeer::Present(peer) => peer,
+        IncomingPeer::New(peer) => {
             steps.push(Step::AddLearner(as_learner(peer)));
             peer
         }
@@ -44,18 +49,20 @@ pub(crate) fn replace(region: &RegionView, old: Peer, new: Newcomer, next_leader
     steps
 }
 
-fn replace_learner(old: Peer, new: Newcomer) -> Vec<Step> {
+fn replace_learner(old: Peer, new: IncomingPeer) -> Vec<Step> {
     match new {
-        Newcomer::Present(_) => vec![Step::RemovePeer(old)],
-        Newcomer::New(peer) => vec![Step::AddLearner(as_learner(peer)), Step::RemovePeer(old)],
+        IncomingPeer::Present(_) => vec![Step::RemovePeer(old)],
+        IncomingPeer::New(peer) => vec![Step::AddLearner(as_learner(peer)), Step::RemovePeer(old)],
     }
 }
 
 /// Adds a voter.
-pub(crate) fn add(new: Newcomer) -> Vec<Step> {
+pub(crate) fn add(new: IncomingPeer) -> Vec<Step> {
     match new {
-        Newcomer::Present(peer) => vec![Step::PromoteLearner(as_voter(peer))],
-        Newcomer::New(peer) => vec![Step::AddLearner(as_learner(peer)), Step::PromoteLearner(as_voter(peer))],
+        IncomingPeer::Present(peer) => vec![Step::PromoteLearner(as_voter(peer))],
+        IncomingPeer::New(peer) => {
+            vec![Step::AddLearner(as_learner(peer)), Step::PromoteLearner(as_voter(peer))]
+        }
     }
 }
 
@@ -93,10 +100,16 @@ pub(crate) fn rearrange(region: &RegionView, targets: &[Peer], next_leader: Opti
         |peer: &Peer| targets.iter().any(|t| t.store == peer.store && t.role == PeerRole::Voter);
     let new = targets.iter().filter(|t| region.meta.peer(t.id).is_none());
     let mut steps: Vec<Step> = new.map(|t| Step::AddLearner(as_learner(*t))).collect();
+    // TiKV refuses a change of role that names another witness flag than the peer has. Between the two kinds of switches, a
+    // peer is a witness only if it is one both before and after the operator.
+    let between_switches = |peer: &Peer| {
+        let mut versions = region.meta.peers.iter().chain(targets).filter(|p| p.store == peer.store);
+        Peer { is_witness: versions.all(|p| p.is_witness), ..*peer }
+    };
     let promote: Vec<Peer> =
-        targets.iter().filter(|t| t.role == PeerRole::Voter && !is_voter(t)).copied().collect();
-    let demote: Vec<Peer> =
-        region.meta.peers.iter().filter(|p| is_voter(p) && !stays_voter(p)).map(|p| as_learner(*p)).collect();
+        targets.iter().filter(|t| t.role == PeerRole::Voter && !is_voter(t)).map(between_switches).collect();
+    let demote = region.meta.peers.iter().filter(|p| is_voter(p) && !stays_voter(p));
+    let demote: Vec<Peer> = demote.map(between_switches).map(as_learner).collect();
     let transfer = next_leader.filter(|to| to.store != region.leader.store);
     let transfer = transfer.map(|to| Step::TransferLeader { from: region.leader.store, to: as_voter(to) });
     let leads_from_now = next_leader.is_some_and(|to| is_voter(&to));

@@ -192,6 +192,19 @@ fn leaders_on_one_store_are_spread() {
     stays_quiet(&mut cluster);
 }
 
+#[test]
+fn a_store_that_may_be_restarting_keeps_its_share_of_the_leaders() {
+    let mut cluster = SimCluster::new(Config { region_schedule_limit: 0, ..unlimited() }, 7, 3);
+    cluster.add_regions(
+        &(0..30u64).map(|n| ((0..3).map(|k| (n + k) % 3 + 1).collect(), 10)).collect::<Vec<_>>(),
+    );
+    cluster.run(30_000);
+    cluster.kill(1);
+    cluster.run(45_000);
+    assert_eq!(cluster.transfers, 0);
+    cluster.run_until(60_000, "the others share its leaders", |cluster| cluster.transfers > 0);
+}
+
 /// The leader balance counts the leaderships that move together with replicas, also if these moves take long.
 #[test]
 fn each_leader_moves_once_while_replicas_leave_its_store() {

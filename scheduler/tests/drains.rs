@@ -69,6 +69,22 @@ fn an_idle_follower_and_the_leaving_store_each_send_a_third_of_the_snapshots_of_
 }
 
 #[test]
+fn no_leader_moves_for_a_snapshot_that_takes_less_than_a_second() {
+    let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
+    let mut config = Config { default_store_limit, ..Config::default() };
+    config.schedulers.retain(|scheduler| *scheduler != SchedulerName::BalanceRegion);
+    let mut cluster = SimCluster::new(config, 1, 9);
+    cluster.bandwidth_mib = Some(1_000);
+    cluster.set_state(1, NodeState::Removing);
+    cluster.add_regions(&vec![(vec![2, 1, 3], 96); 40]);
+    cluster.run_until(600_000, "store 1 is empty", |cluster| {
+        let mut leaders = cluster.regions.values().map(|region| region.report.leader.store);
+        assert!(leaders.all(|leader| leader != StoreId(1)));
+        !cluster.holds_any(1)
+    });
+}
+
+#[test]
 fn a_store_that_is_evicted_during_a_snapshot_does_not_get_the_leader_afterwards() {
     let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
     let config = Config { default_store_limit, ..Config::default() };

@@ -3,7 +3,8 @@
 //! both stores, a chain of transfers goes over other stores.
 //!
 //! While replicas are moving, a leadership only moves directly, from a store above its share to one below its share.
-//! Any other transfer would have to be undone when the replicas have arrived.
+//! Any other transfer would have to be undone when the replicas have arrived. The same holds while a store may be
+//! restarting. It keeps its share meanwhile.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
@@ -11,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use super::Targets;
 use crate::cluster::{Cluster, Store, may_give_leader, may_lead};
 use crate::index::{ListRole, Slot, flag};
-use crate::model::{RegionId, RegionView, StoreId, Time, Weight};
+use crate::model::{RegionId, RegionView, StoreHealth, StoreId, StoreState, Time, Weight};
 use crate::store_map::StoreMap;
 
 /// Regions of one store that are examined for a chain. The next search starts at other Regions.
@@ -49,7 +50,16 @@ pub(crate) fn plan_leaders(cluster: &Cluster, planned: &Planned<'_>, now: Time) 
         (id, LeaderLoad::of(leaders, store.weights.leader, planned.targets.leader_pool(id)))
     };
     let mut leads: StoreMap<LeaderLoad> = cluster.stores.iter().filter(takes_part).map(lead).collect();
-    let mean = mean_level(leads.values(), planned.leaving.values().sum());
+    let is_away = |store: &&Store| {
+        let health = store.health(now, &cluster.config);
+        store.state() == StoreState::Up
+            && matches!(health, StoreHealth::StreamClosed | StoreHealth::Disconnected)
+            && store.may_be_restarting(now)
+            && leads.get(store.meta.id).is_none()
+    };
+    let away: Vec<LeaderLoad> = cluster.stores.iter().filter(is_away).map(|store| lead(store).1).collect();
+    let planned = &Planned { is_moving: planned.is_moving || !away.is_empty(), ..*planned };
+    let mean = mean_level(leads.values().chain(&away), planned.leaving.values().sum());
     let mut pools: BTreeMap<Option<usize>, LeaderPool> = BTreeMap::new();
     for (store, lead) in leads.iter_mut() {
         // Shares only count while replicas move.

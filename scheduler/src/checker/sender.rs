@@ -77,9 +77,11 @@ pub(super) fn relieve_sender(
     if check_senders(cluster, view, steps, weight_kib).is_ok() {
         return;
     }
-    // An additional transfer has to be undone by the balance of leaders, and must not move a leader that was placed on purpose.
+    // An additional transfer has to be undone by the balance of leaders. So it must save a noticeable time, and must not move
+    // a leader that was placed on purpose.
     let may_transfer = add_at == 1
-        || cluster.check_scheduler(SchedulerName::BalanceLeader, now).is_ok()
+        || cluster.has_slow_snapshots
+            && cluster.check_scheduler(SchedulerName::BalanceLeader, now).is_ok()
             && cluster.config.leader_schedule_limit > 0
             && cluster.stores.get(sender).is_some_and(|store| may_give_leader(cluster, store).is_ok())
             && cluster.check_balance(slot).is_ok()

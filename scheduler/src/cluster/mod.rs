@@ -118,6 +118,8 @@ pub(crate) struct Cluster {
     pub pauses: Pauses,
     /// Known Regions that do not satisfy their rules.
     pub unhealthy: RepairQueue,
+    /// True from a snapshot of a repair that takes a second or more, until no repair runs.
+    pub has_slow_snapshots: bool,
     /// Regions that were scattered recently.
     pub scattered: ScatterGroups,
     /// The load of the stores, and the hot Regions.
@@ -171,6 +173,7 @@ impl Cluster {
             labels: Arc::default(),
             pauses: Pauses::default(),
             unhealthy: RepairQueue::default(),
+            has_slow_snapshots: false,
             scattered: ScatterGroups::default(),
             heat: Heat::default(),
             slow: SlowStores::default(),

@@ -107,6 +107,13 @@ impl OperatorController {
         self.running.count(kind)
     }
 
+    /// Updates `Cluster::has_slow_snapshots`.
+    pub fn note_slow_snapshots(&mut self, now: Time) {
+        const SLOW_SNAPSHOT_MS: u64 = 1_000;
+        self.cluster.has_slow_snapshots = self.count(OperatorKind::Replica) > 0
+            && (self.cluster.has_slow_snapshots || self.running.has_awaited_snapshot(now, SLOW_SNAPSHOT_MS));
+    }
+
     /// When an operator must be checked next, even without a heartbeat.
     pub fn next_check(&self) -> Option<Time> {
         self.running.next_check()

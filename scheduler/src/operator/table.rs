@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::running::Operator;
-use super::{OperatorKind, OperatorView};
+use super::{OperatorKind, OperatorView, Step};
 use crate::cluster::Influence;
 use crate::model::{RegionId, StoreId, Time};
 
@@ -44,6 +44,14 @@ impl OperatorTable {
     /// Number of operators of this kind.
     pub fn count(&self, kind: OperatorKind) -> usize {
         self.counts.get(&kind).copied().unwrap_or_default()
+    }
+
+    /// Whether a repair has waited for its snapshot for this time or longer.
+    pub fn has_awaited_snapshot(&self, now: Time, ms: u64) -> bool {
+        self.running.values().map(|running| &running.operator).any(|operator| {
+            let adds = matches!(operator.steps.get(operator.current), Some(Step::AddLearner(_)));
+            adds && now.ms_since(operator.step_started) >= ms && operator.kind() == OperatorKind::Replica
+        })
     }
 
     /// When the first operator must be checked.

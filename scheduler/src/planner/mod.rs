@@ -131,6 +131,7 @@ impl Planner {
         self.control.cluster.recent_density = self.control.cluster.density();
         self.drains.sample(&self.control.cluster, now);
         self.sweep.advance(&mut self.control.cluster, now);
+        self.control.note_slow_snapshots(now);
         repair_next(&mut self.control, now, REPAIRS_PER_PERIOD);
         self.schedulers.run(&mut self.control, now);
     }

@@ -18,6 +18,8 @@ const PLAN_IDLE_MS: u64 = 5_000;
 const PLAN_AGE_MS: u64 = 60_000;
 /// For this time in ms after a plan was made or one of its moves has started, its replicas count as moving.
 const MOVING_MS: u64 = 15_000;
+/// The same while one of its moves runs, because a slow store can need longer for a snapshot.
+const SLOW_MOVE_MS: u64 = 45_000;
 
 #[derive(Debug)]
 pub(super) struct BalanceRegion {
@@ -101,8 +103,9 @@ impl BalanceRegion {
     pub fn is_moving(&self, control: &OperatorController, now: Time) -> bool {
         // In a forecast, no operator runs between two plans.
         let continues = self.is_forecast && !self.unfinished.is_empty();
-        now.ms_since(self.progress_at) < MOVING_MS
-            && (continues || !self.moves.is_empty() || control.count(OperatorKind::Region) > 0)
+        let age_ms = now.ms_since(self.progress_at);
+        age_ms < MOVING_MS && (continues || !self.moves.is_empty())
+            || age_ms < SLOW_MOVE_MS && control.count(OperatorKind::Region) > 0
     }
 
     /// How many leaderships will leave each store, because the plan moves their replicas away.

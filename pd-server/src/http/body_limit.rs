@@ -40,6 +40,9 @@ async fn whole_within(
     request: Request,
 ) -> Result<http::Request<Bytes>, Response<Body>> {
     let (parts, body) = request.into_parts();
+    if body.is_end_stream() {
+        return Ok(http::Request::from_parts(parts, Bytes::new()));
+    }
     let unread = match timeout(limit, read(body, budget)).await {
         Ok(Ok(body)) => return Ok(http::Request::from_parts(parts, body)),
         Ok(Err(unread)) => unread,

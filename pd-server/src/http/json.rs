@@ -17,6 +17,9 @@ const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=UTF-8");
 /// The content type of Region lists, as in tikv/pd.
 const STREAM: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
+/// Most answers fit into so many bytes.
+const USUAL_ANSWER_BYTES: usize = 1 << 10;
+
 /// An answer with status 200.
 pub fn ok<T: Serialize>(value: &T) -> Response<Body> {
     answer(StatusCode::OK, value)
@@ -65,9 +68,10 @@ pub fn stream(body: Body) -> Response<Body> {
 }
 
 pub fn answer<T: Serialize>(status: StatusCode, value: &T) -> Response<Body> {
-    match serde_json::to_string_pretty(value) {
-        Ok(mut text) => {
-            text.push('\n');
+    let mut text = Vec::with_capacity(USUAL_ANSWER_BYTES);
+    match serde_json::to_writer_pretty(&mut text, value) {
+        Ok(()) => {
+            text.push(b'\n');
             with_type(status, JSON, Body::from(text))
         }
         Err(error) => not_encoded(&error),

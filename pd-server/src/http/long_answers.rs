@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::extract::Request;
+use axum::middleware::{Next, from_fn};
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Response, StatusCode};
 use hyper::body::Body as _;
@@ -18,17 +18,23 @@ use crate::limits::{AnswerBody, Budget, SMALL_ANSWER_BYTES, as_reader};
 /// When a client should try again, in seconds. A list of a million Regions takes about one second.
 const RETRY_AFTER_S: u16 = 5;
 
-/// Limits the long answers of these routes together, no matter whether this member or the leader built them.
+/// Limits the long answers of these routes together.
 pub fn bounded(routes: Router, places: &'static Budget) -> Router {
-    routes.layer(from_fn_with_state(places, with_role))
+    routes.layer(from_fn(move |request: Request, next: Next| {
+        within(places, request, |request| next.run(request))
+    }))
 }
 
-/// Handles a request within the limits of its client's role. The dashboard runs requests in tasks of its own, which do not
-/// know the role that the server has set.
-async fn with_role(State(places): State<&'static Budget>, request: Request, next: Next) -> Response<Body> {
+/// Handles a request within the limits of its client's role, no matter whether this member or the leader builds the answer.
+/// The dashboard runs requests in tasks of its own, which do not know the role that the server has set.
+pub async fn within<F: Future<Output = Response<Body>>>(
+    places: &'static Budget,
+    request: Request,
+    answer: impl FnOnce(Request) -> F,
+) -> Response<Body> {
     let caller = request.extensions().get::<Arc<Caller>>();
     let is_reader = caller.is_some_and(|caller| caller.is_reader());
-    as_reader(is_reader, async { admit(places, next.run(request).await) }).await
+    as_reader(is_reader, async { admit(places, answer(request).await) }).await
 }
 
 /// Gives a long answer a place, which it holds until it is read. Without a free place, refuses it.

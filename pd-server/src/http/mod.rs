@@ -63,10 +63,11 @@ mod v2;
 use std::sync::Arc;
 
 use api::ApiError;
+use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
+use axum::middleware::{Next, from_fn_with_state};
 use axum::routing::get;
-use axum::{Router, middleware};
 use dashboard::answer;
 use http::{HeaderValue, Response, StatusCode, Uri};
 use hyper::service::Service;
@@ -80,7 +81,7 @@ pub use self::refusal::{refuse, too_many_requests};
 
 use crate::app_state::AppState;
 use crate::cluster::{Cluster, LeaderSession, LeaderSessions};
-use crate::limits;
+use crate::limits::{self, Budget};
 use crate::state::KvError;
 
 /// All routes except those under `/pd/api/v2`, which the dashboard protects.
@@ -120,8 +121,9 @@ pub fn routes(app: &AppState) -> Router {
         .merge(store_limits::routes())
         .merge(stores::routes());
     // The metrics have no limit for long answers, because monitoring is needed most while readers are slow.
-    bounded(finished(app, routes), &limits::V1_ANSWERS)
-        .merge(finished(app, metrics::routes(&app.metrics, &app.pd)))
+    let metrics =
+        metrics::routes(&app.metrics, &app.pd).layer(from_fn_with_state(app.clone(), proxy::forward));
+    finished(app, routes, &limits::V1_ANSWERS).merge(metrics.with_state(app.clone()))
 }
 
 /// The routes under `/pd/api/v2`, except those of the dashboard: our own, and tikv/pd's.
@@ -131,11 +133,15 @@ pub fn v2_routes(app: &AppState) -> Router {
         .merge(gc::v2_routes())
         .merge(keyspaces::routes())
         .merge(maintenance::routes());
-    bounded(finished(app, routes), &limits::V2_ANSWERS)
+    finished(app, routes, &limits::V2_ANSWERS)
 }
 
-fn finished(app: &AppState, routes: Router<AppState>) -> Router {
-    routes.layer(middleware::from_fn_with_state(app.clone(), proxy::forward)).with_state(app.clone())
+/// Adds the proxy and the limit for long answers. They are one layer, because axum copies all layers for each request.
+fn finished(app: &AppState, routes: Router<AppState>, places: &'static Budget) -> Router {
+    let layer = move |pd, log, request: Request, next: Next| {
+        long_answers::within(places, request, |request| proxy::forward(pd, log, request, next))
+    };
+    routes.layer(from_fn_with_state(app.clone(), layer)).with_state(app.clone())
 }
 
 /// Accepts paths with double slashes, which some tools produce when they join parts of an address. Other unknown paths

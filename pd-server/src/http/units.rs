@@ -7,24 +7,17 @@ const UNITS: [&str; 7] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
 
 /// Bytes as `110GiB` or `63.81GiB`: four significant digits, no trailing zeros.
 pub fn size(bytes: u64) -> String {
-    let mut value = bytes as f64;
-    let mut unit = 0;
-    while value >= 1024.0 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    let digits_before = if value >= 1000.0 {
-        4
-    } else if value >= 100.0 {
-        3
-    } else if value >= 10.0 {
-        2
-    } else {
-        1
-    };
-    let mut text = format!("{value:.*}", 4 - digits_before);
+    let unit = bytes.max(1).ilog2() / 10;
+    let divisor = 1_u128 << (10 * unit);
+    let decimals = 3 - (u128::from(bytes) / divisor).max(1).ilog10();
+    let scale = 10_u128.pow(decimals);
+    // Whole numbers, because printing a float with a given precision is slow. A tie goes to the even digit, as in Go.
+    let exact = u128::from(bytes) * scale;
+    let digits = exact / divisor;
+    let digits = digits + u128::from(2 * (exact % divisor) + digits % 2 > divisor);
+    let mut text = format!("{}.{:0width$}", digits / scale, digits % scale, width = decimals as usize);
     trim_fraction(&mut text);
-    text.push_str(UNITS[unit]);
+    text.push_str(UNITS[unit as usize]);
     text
 }
 
@@ -57,6 +50,10 @@ mod tests {
             (1023, "1023B"),
             (1024, "1KiB"),
             (1536, "1.5KiB"),
+            (1088, "1.062KiB"),
+            (1216, "1.188KiB"),
+            (1_048_575, "1024KiB"),
+            (1_024_000, "1000KiB"),
             (118_111_600_640, "110GiB"),
             (68_519_714_816, "63.81GiB"),
             (u64::MAX, "16EiB"),

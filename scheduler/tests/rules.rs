@@ -497,3 +497,20 @@ fn a_running_move_ends_when_new_rules_forbid_its_target() {
         !c.holds_any(4)
     });
 }
+
+/// The voters on stores 4 and 5 are misplaced, and one of them is to become the learner. Store 5 has just failed.
+#[test]
+fn a_replaced_voter_stays_as_the_learner_that_its_region_lacks() {
+    for voters in [[1, 4, 5, 2], [1, 5, 4, 2]] {
+        let mut cluster = SimCluster::new(Config::default(), 1, 5);
+        (4..=5).for_each(|store| cluster.label(store, &[("engine", "tiflash")]));
+        set(&mut cluster, with_default(vec![tiflash(1)]));
+        cluster.run(1_000);
+        cluster.kill(5);
+        cluster.add_regions(&[(voters.to_vec(), 10)]);
+        for _ in 0..1_200 {
+            cluster.step();
+            assert!(cluster.holds_any(4), "the only working TiFlash has lost the Region");
+        }
+    }
+}

@@ -12,7 +12,8 @@ use crate::cluster::Cluster;
 use crate::effect::{Effect, OperatorChange, OperatorEvent};
 use crate::explain::{Notes, Subject};
 use crate::index::{Index, Slot, flag};
-use crate::model::{OperatorId, RegionId, RegionView, Time};
+use crate::model::{OperatorId, RegionId, RegionView, StoreHealth, Time};
+use crate::placement::{PeerFit, Place};
 use crate::refusal::{Lasting, Refusal};
 
 /// An operator ends when its Region is missing from the index for this long, in ms. During a split, the new Regions
@@ -260,6 +261,11 @@ impl OperatorController {
                 return;
             }
         }
+        if self.removes_needed_learner(now, &running.operator, view) {
+            let reason = EndReason::Cancelled("a placement rule needs the demoted voter as a learner");
+            self.end(now, running, vec![OperatorChange::Ended(reason)]);
+            return;
+        }
         if self.gives_way(now, &running.operator, view) {
             let reason = EndReason::Cancelled("a replica is lost and its repair goes first");
             self.end(now, running, vec![OperatorChange::Ended(reason)]);
@@ -274,6 +280,23 @@ impl OperatorController {
         self.cluster.change_influence(&running.influence, &influence);
         running.influence = influence;
         self.running.insert(running);
+    }
+
+    /// True when a repair is about to remove a misplaced voter that it has demoted, and that now fills the empty place of a learner.
+    /// With an isolation level, the peer may be too near to others for that.
+    fn removes_needed_learner(&self, now: Time, operator: &Operator, view: &RegionView) -> bool {
+        let left = &operator.steps[operator.current..];
+        let (Cause::ReplaceMisplacedPeer, [Step::RemovePeer(old)]) = (operator.cause, left) else {
+            return false;
+        };
+        let (fit, rules) = (self.cluster.fit(view, left, now), &self.cluster.rules_of(view).rules);
+        let is_connected = |p: &&PeerFit| p.health.store.health == StoreHealth::Connected;
+        let rule = fit
+            .peer(old.id)
+            .filter(is_connected)
+            .filter(|p| p.place == Place::Kept)
+            .and_then(|p| rules.get(p.rule?));
+        rule.is_some_and(|rule| !rule.votes() && rule.isolation_levels == 0)
     }
 
     /// True when a merge, or an operator that a user requested, must make way for a repair. It waits for healthy voters,

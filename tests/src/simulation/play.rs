@@ -258,9 +258,20 @@ impl Simulation<'_> {
                 if !is_quiet {
                     problems.push(format!("operators still start after {} s", now - began));
                 }
+                problems.extend(self.late_drain(began));
                 return Played { seconds: changed - began, problems, ..Played::default() };
             }
         }
+    }
+
+    /// The problem if the stores in `empty` had data for too long after the second `began`.
+    fn late_drain(&self, began: u64) -> Option<String> {
+        let conditions = &self.scenario.pass;
+        let limit_s = conditions.empty_within_s?;
+        let has_data = |store: &StoreSample| store.bytes > 0 && conditions.empty.contains(&store.store);
+        let last = self.samples.iter().rfind(|sample| sample.stores.iter().any(has_data))?;
+        let seconds = (last.at_s + 1).saturating_sub(began);
+        (seconds > limit_s).then(|| format!("the drain took {seconds} s instead of at most {limit_s} s"))
     }
 
     /// The conditions for the present state that do not hold.

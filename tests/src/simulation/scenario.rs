@@ -223,6 +223,8 @@ pub struct Conditions {
     pub witnesses: Option<usize>,
     /// Stores without replicas.
     pub empty: Vec<u64>,
+    /// Most seconds from the last event until these stores are empty.
+    pub empty_within_s: Option<u64>,
     /// Stores without leaders.
     pub no_leaders: Vec<u64>,
     pub placed: Vec<PlacedRegions>,
@@ -261,6 +263,7 @@ impl Default for Conditions {
             apart: None,
             witnesses: None,
             empty: Vec::new(),
+            empty_within_s: None,
             no_leaders: Vec::new(),
             placed: Vec::new(),
             regions: None,

@@ -244,6 +244,30 @@ async fn an_affinity_group_keeps_its_leaders_on_one_store() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_that_too_few_stores_match_is_accepted_and_named_everywhere() -> Result<()> {
+    let cluster = start().await?;
+    let on_hdd = json!([{"key": "disk", "op": "in", "values": ["hdd"]}]);
+    let rule =
+        json!({"group_id": "t", "id": "hdd", "role": "voter", "count": 2, "label_constraints": on_hdd});
+    let named = "placement rule t/hdd needs 2 stores, 1 in service match it";
+    let forecast = done(&cluster, Method::POST, "v1/config/rule?dry-run=1", &rule).await?;
+    ensure!(forecast.contains(named), "{forecast}");
+    let answer = done(&cluster, Method::POST, "v1/config/rule", &rule).await?;
+    ensure!(answer.contains(&format!("Update rule successfully. Warning: {named}.")), "{answer}");
+    let regions: Value =
+        serde_json::from_str(&done(&cluster, Method::GET, "v1/regions", &Value::Null).await?)?;
+    for path in ["v2/health".to_owned(), format!("v2/why/region/{}", regions["regions"][0]["id"])] {
+        eventually("the rule is named", TIMEOUT, async || {
+            let text = done(&cluster, Method::GET, &path, &Value::Null).await?;
+            ensure!(text.contains("rule t/hdd"), "{path}: {text}");
+            Ok(())
+        })
+        .await?;
+    }
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bad_rule_is_refused_and_changes_nothing() -> Result<()> {
     let cluster = start().await?;
     accepted(&cluster, Method::POST, "rule", &tiflash()).await?;

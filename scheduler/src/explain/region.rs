@@ -5,7 +5,7 @@ use crate::checker;
 use crate::cluster::FreeLocations;
 use crate::model::{RegionId, Time};
 use crate::operator::{OperatorController, OperatorKind, check_outcome};
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, RefusalKind};
 
 /// Explains the state of a Region. None when nothing is known about it.
 pub(crate) fn explain_region(
@@ -57,6 +57,9 @@ pub(crate) fn explain_region(
     explanation.now.extend(limited);
     if let Err(refusal) = steps {
         explanation.now.extend(stores);
+        if refusal.kind() == RefusalKind::NoTarget && cluster.rules.are_written() {
+            explanation.now.extend(cluster.placement(now).short_rule_at(&view.meta.start_key));
+        }
         explanation.now.push(refusal);
     } else {
         explanation.now.extend(control.ids.check(1).err());

@@ -126,8 +126,11 @@ impl Trial {
         if let Err(refusal) = self.cluster().check_majority(&view, self.now) {
             return Some(refusal);
         }
-        // The last refusal sums up those of the single stores.
-        self.planner.explain_region(self.now, region)?.now.pop()
+        let mut refusals = self.planner.explain_region(self.now, region)?.now;
+        // The last refusal sums up those of the single stores. A rule with too few stores is the cause of them.
+        let short_rule =
+            refusals.iter().find(|refusal| matches!(refusal, Refusal::TooFewStores { .. })).cloned();
+        short_rule.or_else(|| refusals.pop())
     }
 
     /// Lets time pass. Each store stays as silent as it is.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Response, StatusCode};
 use regex::Regex;
-use scheduler::{ClusterChange, RuleName};
+use scheduler::{ClusterChange, Refusal, RuleName};
 use serde::Deserialize;
 use serde_json::Value;
 use tracing::warn;
@@ -24,6 +24,9 @@ use crate::http::query::Query;
 use crate::http::{HttpResult, bootstrapped, json, json_body, not_leader, not_written};
 use crate::placement_rules::{BadRule, Bundle, GroupRecord, RuleRecord, RuleSet};
 use crate::state::run_to_completion;
+
+/// Most rules that an answer names because too few stores match them.
+const SHORT_RULES_MAX: usize = 8;
 
 /// One step of a batch.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -73,7 +76,8 @@ where
 }
 
 impl RuleChange {
-    /// Makes the change and answers with `done`. A change that is only tried out is answered with its forecast.
+    /// Makes the change and answers with `done`, and with the rules that too few stores match now. A change that is only
+    /// tried out is answered with its forecast.
     async fn make(
         &self,
         done: &str,
@@ -82,10 +86,18 @@ impl RuleChange {
         if self.is_dry_run {
             return self.forecast(edit).await;
         }
-        match self.cluster.change_placement_rules(self.author.clone(), edit).await {
-            Ok(()) => Ok(json::ok(&done)),
-            Err(error) => Err(refused(&self.sessions, &error, self.has_several)),
-        }
+        let short_before = self.short_rules().await;
+        let changed = self.cluster.change_placement_rules(self.author.clone(), edit).await;
+        changed.map_err(|error| refused(&self.sessions, &error, self.has_several))?;
+        let short = self.short_rules().await;
+        let newly_short = short.iter().filter(|rule| !short_before.contains(rule)).take(SHORT_RULES_MAX);
+        let warnings: String = newly_short.map(|rule| format!(" Warning: {rule}.")).collect();
+        Ok(json::ok(&format!("{done}{warnings}")))
+    }
+
+    /// The rules that too few stores match, the worst first. Empty if this member does not lead any more.
+    async fn short_rules(&self) -> Vec<Refusal> {
+        self.cluster.plan(|planner, now| planner.short_rules(now)).await.unwrap_or_default()
     }
 
     async fn forecast(&self, edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync) -> HttpResult {

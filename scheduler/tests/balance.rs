@@ -194,9 +194,10 @@ fn leaders_on_one_store_are_spread() {
 
 #[test]
 fn a_store_that_may_be_restarting_keeps_its_share_of_the_leaders() {
-    let mut cluster = SimCluster::new(Config { region_schedule_limit: 0, ..unlimited() }, 7, 3);
+    let mut cluster = SimCluster::new(Config { region_schedule_limit: 0, ..unlimited() }, 7, 4);
+    // Store 4 has no replica of the Regions that store 1 leads, so it wins no election.
     cluster.add_regions(
-        &(0..30u64).map(|n| ((0..3).map(|k| (n + k) % 3 + 1).collect(), 10)).collect::<Vec<_>>(),
+        &(0..40u64).map(|n| ((0..3).map(|k| (n + k) % 4 + 1).collect(), 10)).collect::<Vec<_>>(),
     );
     cluster.run(30_000);
     cluster.kill(1);

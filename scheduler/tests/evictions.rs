@@ -271,8 +271,9 @@ fn a_store_with_a_slow_network_gets_no_leaders_then_loses_them_and_recovers() {
     assert_eq!((led_by(&cluster, 1), cluster.planner.evicted_stores().count()), (0, 0));
 
     keep_reporting(&mut cluster, 5, &[]);
-    keep_reporting(&mut cluster, 1, &[(2, 5)]);
-    keep_reporting(&mut cluster, 6, &[(2, 1)]);
+    keep_reporting(&mut cluster, 1, &[(2, 5), (3, 5)]);
+    // One slow connection does not count, because the other store may cause it.
+    keep_reporting(&mut cluster, 6, &[(2, 100), (3, 1)]);
     assert_eq!(led_by(&cluster, 1), 0, "the time of the recovery began again");
     keep_reporting(&mut cluster, 1, &[]);
     cluster.run_until(60_000, "leaders within one", SimCluster::leaders_within_one);

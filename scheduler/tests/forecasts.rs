@@ -157,6 +157,7 @@ fn lost_replicas_are_replaced_as_the_forecast_says() {
     let loss = ClusterChange { lost: vec![StoreId(4)], ..ClusterChange::default() };
     let forecast = forecast(&cluster, &loss);
     assert_eq!((forecast.moves, forecast.unplaced), (45, 0));
+    assert!(forecast.stores.iter().all(|store| store.before.leaders == 15), "{forecast:?}");
     cluster.kill(4);
     cluster.run_until(600_000, "three replicas", SimCluster::all_replicated);
     assert_eq!(cluster.moved_bytes, forecast.moved_bytes);

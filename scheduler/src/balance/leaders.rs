@@ -10,9 +10,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
 use super::Targets;
-use crate::cluster::{Cluster, Store, may_give_leader, may_lead};
+use crate::cluster::{Cluster, Store, check_has_leaders, may_give_leader, may_lead};
 use crate::index::{ListRole, Slot, flag};
 use crate::model::{RegionId, RegionView, StoreHealth, StoreId, StoreState, Time, Weight};
+use crate::operator::TargetRole;
 use crate::store_map::StoreMap;
 
 /// Regions of one store that are examined for a chain. The next search starts at other Regions.
@@ -56,6 +57,8 @@ pub(crate) fn plan_leaders(cluster: &Cluster, planned: &Planned<'_>, now: Time) 
             && matches!(health, StoreHealth::StreamClosed | StoreHealth::Disconnected)
             && store.may_be_restarting(now)
             && leads.get(store.meta.id).is_none()
+            && check_has_leaders(cluster, store).is_ok()
+            && cluster.check_rules(store, &[TargetRole::Leader, TargetRole::Voter]).is_ok()
     };
     let away: Vec<LeaderLoad> = cluster.stores.iter().filter(is_away).map(|store| lead(store).1).collect();
     let planned = &Planned { is_moving: planned.is_moving || !away.is_empty(), ..*planned };

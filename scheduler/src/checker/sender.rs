@@ -20,7 +20,8 @@ pub(super) fn order_for_senders(cluster: &Cluster, turn: &mut [RegionId]) {
     let drained = |region: &RegionId| {
         let slot = index.find(*region).filter(|_| !cluster.unhealthy.is_stuck(*region))?;
         let line = index.line(slot);
-        let is_urgent = line.has(flag::UNHEALTHY_PEERS) && !line.has(flag::OPERATOR);
+        let lacks_replicas = stores(slot).count() < cluster.config.max_replicas;
+        let is_urgent = (line.has(flag::UNHEALTHY_PEERS) || lacks_replicas) && !line.has(flag::OPERATOR);
         (!is_urgent && stores(slot).any(is_leaving)).then_some(slot)
     };
     let mut slots: Vec<_> = turn.iter().map_while(drained).collect();

@@ -29,7 +29,7 @@ pub struct NetworkSlowStore {
     pub store: StoreId,
     /// Its heartbeats in which nearly all connections had the highest score.
     worst_reports: u64,
-    /// Since when it has reported no delays.
+    /// Since when it has reported delays on at most one connection.
     fast_since: Option<Time>,
 }
 
@@ -130,7 +130,8 @@ impl SlowNetwork {
 impl NetworkSlowStore {
     /// Counts a heartbeat with these scores for some of the store's `connections`.
     fn add_report(&mut self, scores: &BTreeMap<StoreId, u64>, connections: u64, now: Time) {
-        if scores.is_empty() {
+        // One slow connection can be the fault of the other end, which cannot be blamed while this store is.
+        if scores.len() <= 1 {
             self.fast_since.get_or_insert(now);
             if !self.is_evicted() {
                 self.worst_reports = 0;

@@ -19,6 +19,7 @@ use crate::model::{RegionId, StoreId, StoreLabel, Time};
 use crate::planner::StoreProgress;
 use crate::refusal::Refusal;
 use crate::rules::{PlacementRules, RegionLabels};
+use crate::store_map::StoreMap;
 pub use duration::{DurationBasis, ForecastDuration};
 use trial::Trial;
 
@@ -51,6 +52,8 @@ pub struct ForecastInput {
     heat: Heat,
     slow: SlowStores,
     regions: RegionReader,
+    /// The leaders of each store. In the copy, lost stores have none from the start.
+    leaders: StoreMap<u64>,
     /// How fast a store filled up or emptied in the last 10 min. None if no store did.
     measured_bytes_per_s: Option<u64>,
 }
@@ -120,6 +123,11 @@ impl ForecastInput {
             heat: cluster.heat.clone(),
             slow: cluster.slow.clone(),
             regions: cluster.index.reader(),
+            leaders: cluster
+                .stores
+                .iter()
+                .map(|store| (store.meta.id, load(cluster, store.meta.id).leaders))
+                .collect(),
             measured_bytes_per_s: duration::measured_bytes_per_s(progress),
         }
     }
@@ -138,7 +146,11 @@ impl ForecastInput {
         let config = change.config.as_ref().unwrap_or(&self.config);
         let mut trial = Trial::new(copy::planner_after(self, change)?, self.now, config, &change.lost);
         let ids: Vec<StoreId> = trial.cluster().stores.iter().map(|store| store.meta.id).collect();
-        let before: Vec<StoreLoad> = ids.iter().map(|id| load(trial.cluster(), *id)).collect();
+        let before = |id: &StoreId| StoreLoad {
+            leaders: self.leaders.get(*id).copied().unwrap_or(0),
+            ..load(trial.cluster(), *id)
+        };
+        let before: Vec<StoreLoad> = ids.iter().map(before).collect();
         let is_complete = trial.run(&mut may_go_on);
         // From here on, limits and reasons are those of the real configuration.
         trial.restore_config(config);

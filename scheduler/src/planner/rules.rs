@@ -12,7 +12,8 @@ use crate::rules::{PlacementRule, PlacementRules, RegionLabels, RuleError};
 
 impl Planner {
     /// Replaces all placement rules. Regions that do not satisfy the new rules are repaired within the usual limits.
-    /// Running operators continue unless they would break the new rules. With the default value, the rule that follows from the configuration applies again.
+    /// Running operators continue unless they would break the new rules. With the default value, the
+    /// rule that follows from the configuration applies again.
     ///
     /// Register the stores first. Otherwise, the rules are resolved again for each store.
     pub fn handle_rules(&mut self, now: Time, rules: PlacementRules) {

@@ -275,7 +275,7 @@ impl Default for Conditions {
             forecast_percent: None,
             transfers: None,
             operators: None,
-            returned: None,
+            returned: Some(0),
         }
     }
 }

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use pd_client::old_group::{Holder, OldGroup, Timestamps};
 use proto::mvccpb::KeyValue;
-use proto::pdpb::Member;
 use tls::{Settings, Tls};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
@@ -66,21 +65,19 @@ pub(crate) async fn adopt(
         info!(regions = known, "Regions of the old group read");
     }
     let go_back = go_back(&old, url, tls);
-    let (mut asked, mut tries) = (old.clone(), 1);
+    let (mut asked, mut tries, mut fenced_at) = (old.clone(), 1, None);
     loop {
-        let reason = match stop_and_read(&asked, &own, tls, &go_back, waiting).await {
+        let reason = match stop_and_read(&asked, directory, &go_back, &mut fenced_at, waiting).await {
             Ok(inheritance) => return Ok(inheritance),
-            Err(Interruption::OtherOwner(holder)) => {
-                return Err(failed(has_moved(&old, &holder.name, &holder.client_urls)));
+            Err(Interruption::OtherOwner(reason)) => return Err(failed(reason)),
+            Err(Interruption::Failed(reason)) if tries < TRIES => reason,
+            Err(Interruption::Failed(reason) | Interruption::Unusable(reason)) => {
+                return Err(failed(format!(
+                    "{reason}. The old group may be without a leader now. Start this member again to continue. To go back, \
+                     {go_back}"
+                )));
             }
-            Err(Interruption::Failed(reason)) => reason,
         };
-        if tries == TRIES {
-            return Err(failed(format!(
-                "{reason}. The old group may be without a leader now. Start this member again to continue. To go back, \
-                 {go_back}"
-            )));
-        }
         warn!(reason, "the take-over is tried again at the next member of the old group");
         sleep(TRY_PAUSE).await;
         (asked, tries) = (old.at_member(tries), tries + 1);
@@ -90,8 +87,11 @@ pub(crate) async fn adopt(
 /// Why an attempt to stop the old group has ended early.
 enum Interruption {
     /// A member of another new group has fenced it.
-    OtherOwner(Box<Member>),
+    OtherOwner(String),
+    /// Another attempt may succeed.
     Failed(String),
+    /// The records cannot be used.
+    Unusable(String),
 }
 
 impl From<pd_client::Error> for Interruption {
@@ -119,17 +119,22 @@ fn go_back(old: &OldGroup, url: &ServerUrl, tls: &Tls) -> String {
     format!("stop this member and run `etcdctl --endpoints {url}{files} del {}`", old.leader_key())
 }
 
-/// Fences the old group for the member `own`, waits until it has stopped, and reads its last records.
+/// Fences the old group for this member, waits until it has stopped, and reads its last records. `fenced_at` keeps the time
+/// of the fence for the next attempt.
 async fn stop_and_read(
     old: &OldGroup,
-    own: &Member,
-    tls: &Tls,
+    directory: &MemberDirectory,
     go_back: &str,
+    fenced_at: &mut Option<Instant>,
     waiting: &Waiting,
 ) -> Result<Inheritance, Interruption> {
-    let holder = old.fence(own).await?;
+    let (own, tls) = (to_record(directory.own()), directory.tls());
+    if old.holder().await? == Holder::Elected {
+        *fenced_at = None;
+    }
+    let holder = old.fence(&own).await?;
     if holder.member_id != own.member_id {
-        return Err(Interruption::OtherOwner(Box::new(holder)));
+        return Err(Interruption::OtherOwner(has_moved(old, &holder.name, &holder.client_urls)));
     }
     info!(go_back, "the old group is fenced: it reserves no more IDs and timestamps, and elects no leader");
     // Other members would forward the request to the owner of the fence.
@@ -139,7 +144,7 @@ async fn stop_and_read(
         // The old leader stops anyway once it has used up its reserved timestamps.
         info!(reason, "the old leader was not asked to resign");
     }
-    let silent_until = Instant::now() + SILENT_MAX;
+    let silent_until = *fenced_at.get_or_insert_with(Instant::now) + SILENT_MAX;
     loop {
         let reason = match old.timestamps().await {
             Timestamps::Refused => break,
@@ -160,7 +165,7 @@ async fn stop_and_read(
     if !records.iter().any(is_fence) {
         return Err(Interruption::Failed("the old group has elected a leader again".to_owned()));
     }
-    let inheritance = Inheritance::of(records.into_iter()).map_err(Interruption::Failed)?;
+    let inheritance = Inheritance::of(records.into_iter()).map_err(Interruption::Unusable)?;
     info!(records = inheritance.records.len(), "the old group has stopped, and its records are read");
     Ok(inheritance)
 }

@@ -259,7 +259,7 @@ codes! {
     GcHeldBack, "GC_HELD_BACK", Attention,
         "A service, such as a backup or changefeed, or a transaction needs old snapshots. Stores keep all versions since then, so their disks fill and reads get slower.",
         "When the oldest snapshot that is needed is older than 24 h, or when a record of garbage collection cannot be read.",
-        "Let the service named catch up, or end it. If it no longer exists, run `pd-ctl service-gc-safepoint delete NAME`. If the check names a key, write its right value with `etcdctl put`.";
+        "Let the service named catch up, or end it. If it no longer exists, run `pd-ctl service-gc-safepoint delete NAME`. If the check names a key of TiDB, write its right value with `etcdctl put`.";
     MemberUnreachable, "MEMBER_UNREACHABLE", Attention,
         "The leader receives no messages from a member. If one more is lost, the majority may be lost.",
         "After 1 s of silence.",

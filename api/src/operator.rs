@@ -59,7 +59,7 @@ impl OperatorState {
 /// Operators of one kind in the last hour, or since this leader took over if that is later.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OperatorRate {
-    /// `admin`, `replica`, `region`, `leader`, `merge`, `hot-region`, `affinity` or `witness`.
+    /// `admin`, `replica`, `region`, `leader`, `merge`, `hot-region`, `affinity`, `witness` or `split`.
     pub kind: String,
     /// Operators that started.
     pub begun: u64,
@@ -97,7 +97,7 @@ pub struct OperatorRow {
     pub id: u64,
     /// The ID of its Region.
     pub region: u64,
-    /// `admin`, `replica`, `region`, `leader`, `merge`, `hot-region`, `affinity` or `witness`.
+    /// `admin`, `replica`, `region`, `leader`, `merge`, `hot-region`, `affinity`, `witness` or `split`.
     pub kind: String,
     /// Why it was created.
     pub desc: String,

@@ -134,7 +134,7 @@ async fn stores(
         ("limit" = Option<usize>, Query, minimum = 1, maximum = 1000, description = "Rows of a page, 1 to 1000; 100 by default"),
         ("cursor" = Option<String>, Query, description = "`next` of the previous page"),
         ("state" = Option<String>, Query, description = "running, waiting, finished, failed, cancelled, timeout or replaced"),
-        ("kind" = Option<String>, Query, description = "admin, replica, region, leader, merge, hot-region, affinity or witness"),
+        ("kind" = Option<String>, Query, description = "admin, replica, region, leader, merge, hot-region, affinity, witness or split"),
         ("store" = Option<usize>, Query, description = "Only operators with this store in their steps"),
         ("region" = Option<usize>, Query, description = "Only operators of this Region"),
     ),

@@ -252,7 +252,7 @@ export interface OperatorRate {
   broken_off: number;
   /** Operators that finished. */
   finished: number;
-  /** `admin`, `replica`, `region`, `leader`, `merge`, `hot-region`, `affinity` or `witness`. */
+  /** `admin`, `replica`, `region`, `leader`, `merge`, `hot-region`, `affinity`, `witness` or `split`. */
   kind: string;
 }
 
@@ -268,7 +268,7 @@ export interface OperatorRow {
   gain: OperatorGain | null;
   /** A number that this leader assigned. */
   id: number;
-  /** `admin`, `replica`, `region`, `leader`, `merge`, `hot-region`, `affinity` or `witness`. */
+  /** `admin`, `replica`, `region`, `leader`, `merge`, `hot-region`, `affinity`, `witness` or `split`. */
   kind: string;
   /** When its current step times out, in ms since 1970. */
   limit_ms: number | null;

@@ -476,7 +476,7 @@ impl MemberDirectory {
             warn!(member = name(id), "a member {url}");
         }
         for id in before.keys().filter(|id| !wrong.contains_key(id)) {
-            info!(member = name(id), "this member is reached at its URLs");
+            info!(member = name(id), "a member is reached at its URLs");
         }
     }
 

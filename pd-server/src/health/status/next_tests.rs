@@ -8,7 +8,7 @@ use scheduler::{
 
 use super::tests::{leader, of_version, unprotected, whole};
 use super::*;
-use crate::gc::GcBarrier;
+use crate::gc::{Blocker, GcBarrier};
 
 /// Placeholders for values that only the user knows.
 const KNOWN_TO_USERS: [&str; 3] = ["FOLDER", "HOST", "NAME"];

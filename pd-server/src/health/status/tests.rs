@@ -1,4 +1,5 @@
 use super::*;
+use crate::gc::Blocker;
 use crate::member::{Member, MemberRole};
 
 pub(super) fn leader() -> MemberPart {

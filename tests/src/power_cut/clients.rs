@@ -38,15 +38,19 @@ pub struct Writer {
 
 #[derive(Clone)]
 enum WriteTarget {
-    Meta(MetaStorageClient<Channel>),
+    /// One client for each member. Only the leader accepts a write.
+    Meta(Vec<MetaStorageClient<Channel>>),
     Raw(RawClient),
 }
 
 impl Writer {
-    /// Creates a writer to the MetaStorage of this member.
-    pub async fn meta(ledger: &Arc<FactLedger>, url: &str) -> Result<Writer> {
-        let client = MetaStorageClient::connect(url.to_string()).await?;
-        Ok(Writer { ledger: ledger.clone(), target: WriteTarget::Meta(client) })
+    /// Creates a writer to the MetaStorage of these members.
+    pub async fn meta(ledger: &Arc<FactLedger>, urls: &[String]) -> Result<Writer> {
+        let mut clients = Vec::new();
+        for url in urls {
+            clients.push(MetaStorageClient::connect(url.clone()).await?);
+        }
+        Ok(Writer { ledger: ledger.clone(), target: WriteTarget::Meta(clients) })
     }
 
     /// Creates a writer of raw keys that uses the stock client.
@@ -63,11 +67,11 @@ impl Writer {
         };
         self.ledger.note(Fact::WriteBegun(space, key.to_string(), number));
         match &self.target {
-            WriteTarget::Meta(client) => {
-                let (mut client, value) = (client.clone(), Bytes::from(bytes));
+            WriteTarget::Meta(clients) => {
+                let value = Bytes::from(bytes);
                 let key: Bytes = format!("{META_PREFIX}{key}").into();
                 let deadline = Instant::now() + TIMEOUT;
-                loop {
+                for mut client in clients.iter().cycle().cloned() {
                     let put = PutRequest { key: key.clone(), value: value.clone(), ..Default::default() };
                     match client.put(put).await {
                         Ok(_) => break,

@@ -21,7 +21,7 @@ async fn start_one(folder: &Path) -> Result<(ClusterRecorder, Writer)> {
     let mut recorder = ClusterRecorder::prepare(folder, 1, 0, "")?;
     recorder.start_member(0)?;
     recorder.cluster.wait_for_pd_leader().await?;
-    let writer = Writer::meta(&recorder.ledger, &recorder.cluster.members()[0].client_url()).await?;
+    let writer = Writer::meta(&recorder.ledger, &recorder.cluster.endpoints()).await?;
     Ok((recorder, writer))
 }
 
@@ -49,6 +49,8 @@ pub async fn change_members(folder: &Path) -> Result<ClusterRecorder> {
         recorder.start_member(place)?;
     }
     group_is(&recorder.cluster, &["pd-1", "pd-2", "pd-3"], &[]).await?;
+    // On a busy machine, one of the new voters can become the leader.
+    let writer = Writer::meta(&recorder.ledger, &recorder.cluster.endpoints()).await?;
     write_sizes(&writer, &SIZES, 2..3).await?;
 
     let leads = leader(&recorder.cluster).await?;

@@ -12,7 +12,7 @@ const SCORE_FAST: u64 = 1;
 const SCORE_UNSTEADY: u64 = 10;
 /// A connection is slow if one of its ends reports at least this score.
 const SCORE_SLOW: u64 = 95;
-/// The highest score.
+/// Higher scores in a heartbeat count as this one.
 const SCORE_MAX: u64 = 100;
 /// A store must report delays on at least this many connections. Fewer scores do not show which end is slow.
 const SCORES_MIN: usize = 3;

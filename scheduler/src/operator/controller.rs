@@ -108,7 +108,7 @@ impl OperatorController {
         self.running.count(kind)
     }
 
-    /// Updates `Cluster::has_slow_snapshots`.
+    /// Notes whether snapshots of repairs are slow. Only then is it worth moving a leader to a store that can send one.
     pub fn note_slow_snapshots(&mut self, now: Time) {
         const SLOW_SNAPSHOT_MS: u64 = 1_000;
         self.cluster.has_slow_snapshots = self.count(OperatorKind::Replica) > 0

@@ -11,7 +11,7 @@ use prost::Message;
 use proto::metapb;
 use proto::pdpb::{self as wire, ErrorType};
 use scheduler::model::PeerId;
-use scheduler::{RegionId, RegionRef, RegionView};
+use scheduler::{RegionId, RegionReader, RegionRef, RegionView};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -132,7 +132,7 @@ async fn query(
     // In the two maps of the answer, ID 0 means that no Region was found.
     let mut looked_up = 0;
     let mut key_id_map = Vec::with_capacity(request.keys.len());
-    for key in &request.keys {
+    for key in preloaded(reported, &request.keys) {
         // Right after a split, the index may know only one half. For a key in the other half, it returns the Region as
         // it was before the split, under the same ID. If the answer already has the smaller Region with this ID, the
         // key is not in it.
@@ -143,7 +143,7 @@ async fn query(
         pause(&mut looked_up).await;
     }
     let mut prev_key_id_map = Vec::with_capacity(request.prev_keys.len());
-    for key in &request.prev_keys {
+    for key in preloaded(reported, &request.prev_keys) {
         let id = reported.region_ref_before(key, |region| {
             found.add_from_index(region);
             region.id().0
@@ -161,6 +161,11 @@ async fn query(
         pause(&mut looked_up).await;
     }
     wire::QueryRegionResponse { header: None, key_id_map, prev_key_id_map, regions_by_id: found.regions }
+}
+
+/// Returns the keys in their order, and prepares the look-ups of the next ones.
+fn preloaded<'a>(reader: &'a RegionReader, keys: &'a [Bytes]) -> impl Iterator<Item = &'a Bytes> + Send {
+    keys.chunks(RegionReader::PRELOADED_KEYS).inspect(|keys| reader.preload(keys)).flatten()
 }
 
 /// The Regions of one answer, each of them once.

@@ -24,6 +24,7 @@ mod page;
 mod peer_edits;
 mod peer_ids;
 mod placement;
+mod preload;
 mod reader;
 mod region_ref;
 mod rounded;

@@ -300,6 +300,9 @@ mod tests {
                 (meta.peers, view.leader, view.down, view.pending),
             )
         };
+        // Keys in holes, before the first Region and after the last one can be preloaded, too.
+        let keys = (0..1002).map(|n| Bytes::from(key(n))).chain([Bytes::from_static(&[0xff])]);
+        reader.preload(&keys.collect::<Vec<_>>());
         for n in 0..1000 {
             let inside = format!("{n:04}x");
             let inside = inside.as_bytes();

@@ -10,8 +10,10 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
+use bytes::Bytes;
 use futures::FutureExt;
-use hyper::body::Incoming;
+use http_body_util::BodyExt as _;
+use hyper::body::{Body as _, Frame, Incoming};
 use hyper::service::service_fn;
 use hyper::{Request, Response, Uri, Version};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -305,10 +307,15 @@ async fn serve_connection(
         .max_concurrent_streams(limits::CALLS_MAX)
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT);
-    let answer = service_fn(move |mut request: Request<Incoming>| {
+    let answer = service_fn(|mut request: Request<Incoming>| {
         let (front, certificate, client) = (front.clone(), certificate.clone(), Arc::clone(&client));
-        if request.version() == Version::HTTP_2 {
-            priority.begin_call(|| access::call_only_reads(request.uri().path()));
+        let is_grpc = request.version() == Version::HTTP_2;
+        let is_read_call = is_grpc && access::call_only_reads(request.uri().path());
+        if is_grpc {
+            priority.begin_call(is_read_call);
+            if !is_read_call && access::is_call_of_store(request.uri().path()) {
+                priority.keep_normal();
+            }
         } else {
             priority.begin_request(access::only_reads(request.method(), request.uri()));
             // A gRPC call gets both from its connection.
@@ -321,15 +328,27 @@ async fn serve_connection(
         let priority = priority.clone();
         // Boxed, because hyper and tokio move it several times, and it has some KiB.
         Box::pin(async move {
-            // A request of HTTP/1 runs in the task of its connection, which may be on the wrong threads for it.
-            priority.until_moved().await;
-            Ok::<_, Infallible>(front.answer(request, certificate, client).await)
+            if !is_grpc {
+                // It runs in the task of its connection, which may be on the wrong threads for it.
+                priority.until_moved().await;
+            }
+            let response = front.answer(request, certificate, client).await;
+            if is_read_call && response.is_end_stream() {
+                // An error has only a header.
+                priority.count_read_answer(0);
+            }
+            let count = move |frame: &Frame<Bytes>| {
+                if is_read_call && let Some(part) = frame.data_ref() {
+                    priority.count_read_answer(part.len());
+                }
+            };
+            Ok::<_, Infallible>(response.map(|body| body.inspect_frame(count)))
         })
     });
     let connection = builder.serve_connection(TokioIo::new(stream), answer);
     let mut connection = std::pin::pin!(connection);
     let ended = tokio::select! {
-        ended = connection.as_mut() => Some(ended),
+        ended = priority.batch_writes(connection.as_mut()) => Some(ended),
         () = distrust => {
             info!(client = %remote, "a connection is closed, because its certificate is not trusted any more");
             None

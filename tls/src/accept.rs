@@ -12,7 +12,7 @@ use tokio_rustls::LazyConfigAcceptor;
 use tracing::{debug, warn};
 
 use crate::configs::{REFUSED_NAME, ServerConfigs};
-use crate::{Stream, Tls};
+use crate::{Socket, Stream, Tls};
 
 /// The first byte of each TLS connection. No request of HTTP starts with it.
 const TLS_FIRST: u8 = 0x16;
@@ -95,13 +95,13 @@ impl Tls {
                 answer_plain_text(stream, NEEDS_TLS).await?;
                 Err(Refusal::PlainTextToTls)
             }
-            Some(_) | None => Ok(Stream::Plain(stream)),
+            Some(_) | None => Ok(Stream::Plain(Socket(stream))),
         }
     }
 }
 
 async fn handshake(stream: TcpStream, configs: ServerConfigs) -> Result<Stream, Refusal> {
-    let mut hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
+    let mut hello = LazyConfigAcceptor::new(Acceptor::default(), Socket(stream));
     let refused = Arc::new(OnceLock::new());
     let (error, stream) = match (&mut hello).await {
         Ok(started) => {
@@ -116,7 +116,7 @@ async fn handshake(stream: TcpStream, configs: ServerConfigs) -> Result<Stream, 
         }
         Err(error) => (error, hello.take_io()),
     };
-    if let Some(stream) = stream {
+    if let Some(Socket(stream)) = stream {
         close(stream).await;
     }
     Err(refused.get().map_or(Refusal::Handshake(error), |name| Refusal::UnknownName(name.clone())))

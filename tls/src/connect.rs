@@ -16,7 +16,7 @@ use tower::Service;
 use tracing::warn;
 
 use crate::configs::{Configs, Protocol};
-use crate::{Stream, Tls};
+use crate::{Socket, Stream, Tls};
 
 /// Longest time for a connection of gRPC, unless its endpoint has a lower limit.
 const CHANNEL_CONNECT_MAX: Duration = Duration::from_secs(30);
@@ -115,18 +115,18 @@ pub fn without_scheme(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/')
 }
 
-async fn open(address: &str) -> io::Result<TcpStream> {
+async fn open(address: &str) -> io::Result<Socket> {
     let stream = TcpStream::connect(address).await?;
     // Otherwise a small message waits for the acknowledgement of the one before.
     stream.set_nodelay(true)?;
-    Ok(stream)
+    Ok(Socket(stream))
 }
 
 async fn handshake(
     configs: &Configs,
     address: &str,
     protocol: Protocol,
-    stream: TcpStream,
+    stream: Socket,
 ) -> io::Result<Stream> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let name = ServerName::try_from(host.trim_start_matches('[').trim_end_matches(']').to_owned());

@@ -16,6 +16,7 @@ mod distrust;
 mod follow_files;
 mod log_throttle;
 mod settings;
+mod socket;
 mod stream;
 
 use std::fmt;
@@ -29,6 +30,7 @@ pub use connect::{Connector, without_scheme};
 pub use follow_files::FileStamp;
 pub use log_throttle::LogThrottle;
 pub use settings::{Settings, SettingsError, TlsFile};
+pub use socket::Socket;
 pub use stream::Stream;
 
 use configs::Configs;

@@ -10,16 +10,25 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
+use crate::Socket;
 use crate::common_name::common_name;
 
 /// An open connection.
 #[derive(Debug)]
 pub enum Stream {
-    Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
+    Plain(Socket),
+    Tls(Box<TlsStream<Socket>>),
 }
 
 impl Stream {
+    /// The socket below the connection.
+    pub fn socket(&mut self) -> &mut TcpStream {
+        match self {
+            Self::Plain(socket) => &mut socket.0,
+            Self::Tls(stream) => &mut stream.get_mut().0.0,
+        }
+    }
+
     /// The common name of the other side's certificate. `None` without TLS, or if the certificate has none.
     pub fn peer_name(&self) -> Option<String> {
         match self {

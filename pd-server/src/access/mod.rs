@@ -34,7 +34,8 @@ use tracing::warn;
 pub use caller::{Caller, ClientCertificate, Grants, forward_certificate, sender};
 pub use lasting_answer::while_permitted;
 pub use needs::{
-    KeyAccess, Need, call_only_reads, is_change, is_served, only_reads, returns_timestamps, route_of,
+    KeyAccess, Need, call_only_reads, is_call_of_store, is_change, is_served, only_reads, returns_timestamps,
+    route_of,
 };
 pub use refusal_log::log_refusal;
 pub use role::CallerRole;

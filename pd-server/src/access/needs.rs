@@ -346,7 +346,12 @@ const NOT_AUDITED: [&str; 11] = [
 ];
 
 /// Calls that need permissions for keys, and only read.
-const READS_OF_KEYS: [&str; 2] = ["/etcdserverpb.KV/Range", "/etcdserverpb.Watch/Watch"];
+const READS_OF_KEYS: [&str; 4] = [
+    "/etcdserverpb.KV/Range",
+    "/etcdserverpb.Lease/LeaseLeases",
+    "/etcdserverpb.Lease/LeaseTimeToLive",
+    "/etcdserverpb.Watch/Watch",
+];
 
 /// Calls that return timestamps.
 const TIMESTAMPS: [&str; 4] = ["/pdpb.PD/GetMinTS", "/pdpb.PD/Tso", "/tsopb.TSO/GetMinTS", "/tsopb.TSO/Tso"];
@@ -399,6 +404,11 @@ pub fn returns_timestamps(path: &str) -> bool {
 /// Whether a gRPC call only reads. A call for timestamps does more.
 pub fn call_only_reads(path: &str) -> bool {
     matches!(of_call(path), NOTHING | READ) && !returns_timestamps(path) || READS_OF_KEYS.contains(&path)
+}
+
+/// Whether only stores send a gRPC call.
+pub fn is_call_of_store(path: &str) -> bool {
+    of_call(path) == STORE
 }
 
 /// Whether there is a gRPC call with this path.

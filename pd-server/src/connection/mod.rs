@@ -3,6 +3,7 @@
 
 mod accept;
 mod descriptors;
+mod give_way;
 mod log_throttle;
 mod prioritized_stream;
 mod priority;

@@ -30,10 +30,7 @@ impl PrioritizedStream {
     fn here(&mut self) -> Pin<&mut Stream> {
         if self.is_registered_low != is_low_thread() {
             self.is_registered_low = is_low_thread();
-            let socket = match &mut self.stream {
-                Stream::Plain(socket) => socket,
-                Stream::Tls(stream) => stream.get_mut().0,
-            };
+            let socket = self.stream.socket();
             // Without a free file descriptor, the former threads go on to report the events.
             if let Ok(copy) =
                 socket.as_fd().try_clone_to_owned().and_then(|fd| TcpStream::from_std(fd.into()))

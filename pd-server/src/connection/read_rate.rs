@@ -118,13 +118,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for MinReadRate<S> {
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        let stream = Pin::new(&mut this.stream);
-        let written = match bufs {
-            // HTTP/2 always uses vectored writes, mostly with one buffer. The call for a single buffer costs the kernel
-            // less.
-            [one] => stream.poll_write(cx, one),
-            several => stream.poll_write_vectored(cx, several),
-        };
+        let written = Pin::new(&mut this.stream).poll_write_vectored(cx, bufs);
         this.judge(cx, bufs.iter().map(|buf| buf.len()).sum(), written)
     }
 

@@ -100,10 +100,7 @@ where
         let call = self.call();
         let work = CALL.scope(call.clone(), work).map(drop);
         let task = match &self.0.priority {
-            Some(priority) => match priority.fixed_threads() {
-                Some(threads) => threads.spawn(work),
-                None => tokio::spawn(priority.clone().follow(work.boxed())),
-            },
+            Some(priority) => priority.spawn_call(work),
             None => tokio::spawn(work),
         };
         call.0.task.get_or_init(|| task.abort_handle());

@@ -19,8 +19,6 @@ use super::{
 const BURST: Duration = Duration::from_millis(10);
 /// Time for which answers may leave faster at normal priority. One part of a long list fits into it.
 const ANSWERS_BURST: Duration = Duration::from_millis(100);
-/// Longest time for which an address has a low priority after its load has ended.
-const ANSWERS_CALM_WITHIN: Duration = Duration::from_secs(1);
 
 /// All client addresses with connections.
 static ADDRESSES: Mutex<BTreeMap<IpAddr, Address>> = Mutex::new(BTreeMap::new());
@@ -46,8 +44,7 @@ impl Default for Usage {
         let interval = Duration::from_secs(1) / permits(REQUESTS_PER_SECOND_MAX);
         let watches = Arc::new(Semaphore::new(WATCHES_PER_ADDRESS_MAX));
         let passwords = Arc::new(Semaphore::new(PASSWORDS_PER_ADDRESS_MAX));
-        let per_byte = Duration::from_secs(1) / permits(NORMAL_READ_BYTES_PER_SECOND_MAX);
-        let answers = Arc::new(Pace::new(per_byte, ANSWERS_BURST, ANSWERS_CALM_WITHIN));
+        let answers = Arc::new(Pace::of_answers(NORMAL_READ_BYTES_PER_SECOND_MAX, ANSWERS_BURST));
         Self { pace: Pace::new(interval, BURST, TURN_WITHIN), answers, watches, passwords }
     }
 }

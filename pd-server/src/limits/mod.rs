@@ -48,7 +48,10 @@ pub const TURN_WITHIN: Duration = Duration::from_secs(5);
 /// Most bytes per second that one client address gets at normal priority on connections that only read. These are about 4,000
 /// Regions or 500 small answers, which need a few percent of one CPU.
 pub const NORMAL_READ_BYTES_PER_SECOND_MAX: usize = 1 << 20;
-/// Each write to a connection counts for this rate like further bytes, because a small answer costs more than its bytes.
+/// The same for the answers to reads on one connection that also carries timestamps or changes. It is higher,
+/// because these get the low priority, too.
+pub const NORMAL_MIXED_BYTES_PER_SECOND_MAX: usize = 4 << 20;
+/// Each write to a connection counts for these rates like further bytes, because a small answer costs more than its bytes.
 pub const WRITE_COUNTS_AS_BYTES: usize = 2 << 10;
 /// Most new connections per second that are opened at normal priority. With TLS, they need a few percent of one CPU.
 pub const NORMAL_CONNECTIONS_PER_SECOND_MAX: usize = 100;
@@ -208,6 +211,7 @@ pub static TABLE: &[Limit] = &[
     Limit("requests per second of all clients with the role `read`", Any, PerCpu(READ_REQUESTS_PER_CPU_MAX), "They wait."),
     Limit("time that a request waits for these rates", Time(TURN_WITHIN), Any, "429, `RESOURCE_EXHAUSTED`"),
     Limit("answers to one client address on connections that only read", Any, Rate(NORMAL_READ_BYTES_PER_SECOND_MAX, Duration::from_secs(1)), "These connections get a [low priority](#priority-of-timestamps)."),
+    Limit("answers to reads on a connection that also carries timestamps or changes", Rate(NORMAL_MIXED_BYTES_PER_SECOND_MAX, Duration::from_secs(1)), Any, "It gets a [low priority](#priority-of-timestamps)."),
     Limit("new connections per second", Any, Count(NORMAL_CONNECTIONS_PER_SECOND_MAX), "They are opened at a [low priority](#priority-of-timestamps)."),
     Limit("requests and streams of all clients with the role `read` at a time", Any, Total(&READ_REQUESTS), "429, `RESOURCE_EXHAUSTED`"),
     Limit("connections of other members per peer URL", Any, Count(MEMBER_CONNECTIONS_MAX), "They wait until one ends."),

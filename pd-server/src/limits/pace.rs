@@ -7,6 +7,9 @@ use tokio::time::{Instant, sleep};
 
 use super::permits;
 
+/// Longest time for which a connection has a low priority after the load has ended.
+const ANSWERS_CALM_WITHIN: Duration = Duration::from_secs(1);
+
 /// The highest rate of requests.
 pub struct Pace {
     /// Time between two requests at this rate.
@@ -22,6 +25,11 @@ pub struct Pace {
 impl Pace {
     pub fn new(interval: Duration, burst: Duration, within: Duration) -> Self {
         Self { interval, burst, within, next: Mutex::new(Instant::now()) }
+    }
+
+    /// The rate of answers above which connections get a low priority. Each byte counts as a request.
+    pub fn of_answers(bytes_per_second: usize, burst: Duration) -> Self {
+        Self::new(Duration::from_secs(1) / permits(bytes_per_second), burst, ANSWERS_CALM_WITHIN)
     }
 
     /// Returns how long the next `requests` must wait. `None` if that is too long, and then they do not count.

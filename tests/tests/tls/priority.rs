@@ -6,11 +6,13 @@ use proto::etcdserverpb::{PutRequest, RangeRequest};
 use tests::certificates::{Authority, VALID};
 use tests::cluster::{TIMEOUT, eventually};
 use tls::Tls;
+use tokio::task::JoinSet;
 
 use crate::{channel, connect, prepare};
 
-/// More than a client gets at normal priority at once.
 const VALUE_BYTES: usize = 1 << 20;
+/// Their answers are more than any connection gets at normal priority at once.
+const READS_AT_ONCE: usize = 8;
 
 /// The CPU time that the threads with the nice value 5 have used, in ticks of 10 ms.
 fn ticks_at_low_priority(pid: u32) -> Result<u64> {
@@ -40,23 +42,29 @@ async fn a_client_that_reads_much_is_served_at_low_priority() -> Result<()> {
         PutRequest { key: "/test/large".into(), value: vec![7; VALUE_BYTES].into(), ..Default::default() };
     KvClient::new(channel(&tls, url).await?).put(put.clone()).await?;
 
-    let reader = KvClient::new(channel(&tls, url).await?);
-    let read = async || {
-        let range = RangeRequest { key: put.key.clone(), ..Default::default() };
-        let found = reader.clone().range(range).await?.into_inner().kvs;
-        ensure!(found.len() == 1 && found[0].value == put.value, "the value has changed");
-        Ok(())
-    };
-    eventually("threads of low priority serve the reader", TIMEOUT, async || {
-        for _ in 0..4 {
-            read().await?;
+    // The second connection carries a change, too.
+    for is_mixed in [false, true] {
+        let reader = KvClient::new(channel(&tls, url).await?);
+        if is_mixed {
+            reader.clone().put(put.clone()).await?;
         }
-        ensure!(ticks_at_low_priority(pid)? >= 3, "they have hardly worked");
-        Ok(())
-    })
-    .await?;
-    // A write moves the connection back to the threads of normal priority.
-    reader.clone().put(put.clone()).await?;
-    read().await?;
+        let before = ticks_at_low_priority(pid)?;
+        eventually("threads of low priority serve the reader", TIMEOUT, async || {
+            let mut reads = JoinSet::new();
+            for _ in 0..READS_AT_ONCE {
+                let (mut reader, key) = (reader.clone(), put.key.clone());
+                reads.spawn(async move { reader.range(RangeRequest { key, ..Default::default() }).await });
+            }
+            for found in reads.join_all().await {
+                let found = found?.into_inner().kvs;
+                ensure!(found.len() == 1 && found[0].value == put.value, "the value has changed");
+            }
+            ensure!(ticks_at_low_priority(pid)? >= before + 3, "they have hardly worked");
+            Ok(())
+        })
+        .await?;
+        // A change works while the connection has the low priority.
+        reader.clone().put(put.clone()).await?;
+    }
     cluster.passed()
 }

@@ -3,11 +3,13 @@
 use std::future::poll_fn;
 use std::ops::Range;
 use std::pin::pin;
+use std::process::Command;
+use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use proto::pdpb::{TsoRequest, pd_client::PdClient};
-use tokio::runtime::Builder;
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -15,41 +17,43 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::target::BenchedServer;
 
-/// Rounds without and with the load alternate, so that other work on the machine affects both equally.
-const ROUNDS: u32 = 3;
+/// Rounds without and with the load alternate. If they are this short, other work on the machine affects both equally.
+pub const SHORT_ROUND: Duration = Duration::from_millis(500);
+/// Time before each round that is not measured. A real load does not begin anew so often. The server notices a flood within it.
+const WARM_UP: Duration = Duration::from_millis(150);
 /// Pause between two timestamp requests, so that the client itself causes hardly any load.
 const PAUSE: Duration = Duration::from_millis(1);
-/// The lowest priority of Linux.
-const NICE: i32 = 19;
 
 /// Returns the p99 latency of a timestamp under a load, divided by the p99 latency without it. `start` returns when the
-/// load has begun, and `end` when it is over. `name` names the load for people.
+/// load has begun, and `end` when it is over. `name` names the load for people. Each of the two
+/// is measured for `length`.
 pub async fn tso_ratio<L>(
     server: &BenchedServer,
     length: Duration,
+    round_length: Duration,
     name: &str,
     start: impl AsyncFn() -> Result<L>,
     end: impl AsyncFn(L) -> Result<()>,
 ) -> Result<f64> {
-    let load = async |length| {
+    let load = async || {
         let running = start().await?;
-        let period = wait(length).await;
+        let period = round(round_length).await;
         end(running).await?;
         Ok(period)
     };
-    tso_ratio_during(server, length, name, load).await
+    let rounds = u32::try_from(length.as_millis() / round_length.as_millis())?.max(1);
+    tso_ratio_during(server, length, rounds, name, load).await
 }
 
-/// Like [`tso_ratio`], for a load that returns the period in which it ran. The load gets the length of a round
-/// without load.
+/// Like [`tso_ratio`], for a load that returns the period in which it ran. `length` is that of all rounds without load.
 pub async fn tso_ratio_during(
     server: &BenchedServer,
     length: Duration,
+    rounds: u32,
     name: &str,
-    load: impl AsyncFn(Duration) -> Result<Range<Instant>>,
+    load: impl AsyncFn() -> Result<Range<Instant>>,
 ) -> Result<f64> {
     let (mut quiet, mut busy) = (Vec::new(), Vec::new());
-    let length = length / (2 * ROUNDS);
     // The stream is open before the load begins. Otherwise its connection would wait for the load, and miss it.
     let (opened, is_open) = oneshot::channel();
     let server = server.clone();
@@ -57,39 +61,55 @@ pub async fn tso_ratio_during(
         Builder::new_current_thread().enable_all().build()?.block_on(ask(&server, opened))
     });
     if let Ok(_stops_when_dropped) = is_open.await {
-        for _ in 0..ROUNDS {
-            quiet.push(wait(length).await);
-            busy.push(at_low_priority(load(length)).await?);
+        for _ in 0..rounds {
+            quiet.push(round(length / rounds).await);
+            busy.push(on_idle_cpus(load()).await?);
         }
     }
     let requests = probe.await??;
-    let p99_during = |periods: &[Range<Instant>]| {
+    let [quiet, busy] = [("without", quiet), ("with", busy)].map(|(word, periods)| {
         let overlaps = |request: &&Range<Instant>| {
             periods.iter().any(|period| request.start < period.end && period.start < request.end)
         };
-        p99(requests
-            .iter()
-            .filter(overlaps)
-            .map(|request| (request.end - request.start).as_secs_f64())
-            .collect())
-    };
-    let (quiet, busy) = (p99_during(&quiet)?, p99_during(&busy)?);
-    println!("timestamp p99: {:.0} us without {name}, {:.0} us with", quiet * 1e6, busy * 1e6);
-    Ok(busy / quiet)
+        let us = |request: &Range<Instant>| (request.end - request.start).as_secs_f64() * 1e6;
+        let mut times: Vec<f64> = requests.iter().filter(overlaps).map(us).collect();
+        let (p50, p90, p99) =
+            (percentile(&mut times, 50)?, percentile(&mut times, 90)?, percentile(&mut times, 99)?);
+        println!(
+            "  {} timestamps {word} {name}: p50 {p50:.0} us, p90 {p90:.0} us, p99 {p99:.0} us",
+            times.len()
+        );
+        anyhow::Ok(p99)
+    });
+    Ok(busy? / quiet?)
 }
 
-async fn wait(length: Duration) -> Range<Instant> {
+/// Runs a task of the load, and offers the CPU to other threads before each of its steps. Linux sometimes runs an idle thread
+/// although others wait, and then leaves it the CPU until the next timer tick.
+pub async fn giving_way<T>(task: impl Future<Output = T>) -> T {
+    let mut task = pin!(task);
+    poll_fn(|context| {
+        thread::yield_now();
+        task.as_mut().poll(context)
+    })
+    .await
+}
+
+/// Waits for the warm-up and a round. Returns the period of the round.
+async fn round(length: Duration) -> Range<Instant> {
+    sleep(WARM_UP).await;
     let began = Instant::now();
     sleep(length).await;
     began..Instant::now()
 }
 
-/// Runs the tasks and connections that `load` starts on threads of the lowest priority. Real clients have CPUs of their own.
-/// Here they share them with the server and the probe, which must not wait for the work of a client.
-async fn at_low_priority<T>(load: impl Future<Output = Result<T>>) -> Result<T> {
-    let lower =
-        || rustix::process::setpriority_process(None, NICE).expect("a thread may lower its own priority");
-    let threads = Builder::new_multi_thread().on_thread_start(lower).enable_all().build()?;
+/// Runs the tasks and connections that `load` starts on threads that give way to all others at once. Real clients have CPUs
+/// of their own. Here they share them with the server and the probe, which must not wait for the work of a client.
+async fn on_idle_cpus<T>(load: impl Future<Output = Result<T>>) -> Result<T> {
+    // The threads of a runtime inherit the policy of the thread that creates it, so that must be a new one.
+    let (created, threads) = oneshot::channel();
+    thread::spawn(|| created.send(idle_threads()));
+    let threads = threads.await??;
     let mut load = pin!(load);
     let result = poll_fn(|context| {
         let _entered = threads.enter();
@@ -99,6 +119,16 @@ async fn at_low_priority<T>(load: impl Future<Output = Result<T>>) -> Result<T> 
     // This closes the connections that are left, before the next round without load begins.
     spawn_blocking(move || drop(threads)).await?;
     result
+}
+
+/// Gives the current thread the policy `SCHED_IDLE`, and starts a runtime. A high nice value is not enough, because such a
+/// thread keeps its CPU for some milliseconds.
+fn idle_threads() -> Result<Runtime> {
+    let link = std::fs::read_link("/proc/thread-self")?;
+    let id = link.file_name().context("/proc/thread-self names no thread")?;
+    let status = Command::new("chrt").args(["--idle", "--pid", "0"]).arg(id).status();
+    ensure!(status.context("run chrt of the package util-linux")?.success(), "chrt has failed");
+    Ok(Builder::new_multi_thread().enable_all().build()?)
 }
 
 /// Requests timestamps one after the other, and returns begin and end of each request. Once the stream is open, `opened` gets
@@ -121,12 +151,17 @@ async fn ask(
         ask.send(request.clone()).await?;
         answers.message().await?.context("the stream of timestamps ended")?;
         requests.push(began..Instant::now());
-        sleep(PAUSE).await;
+        // This thread has no other work, and tokio would round the pause up to 2 ms.
+        thread::sleep(PAUSE);
     }
     Ok(requests)
 }
 
 pub fn p99(mut times: Vec<f64>) -> Result<f64> {
+    percentile(&mut times, 99)
+}
+
+fn percentile(times: &mut [f64], percent: usize) -> Result<f64> {
     times.sort_by(f64::total_cmp);
-    times.get(times.len() * 99 / 100).copied().context("nothing was measured")
+    times.get(times.len() * percent / 100).copied().context("nothing was measured")
 }

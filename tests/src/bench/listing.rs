@@ -11,10 +11,9 @@ use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use proto::pdpb::{TsoRequest, pd_client::PdClient};
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::latency;
+use super::flood::{self, Flood};
 use super::process::{peak_resident_bytes, reset_peak, resident_bytes};
 use super::regions::ClusterSize;
 use super::report::{Figure, FigureTarget as Goal};
@@ -34,12 +33,14 @@ pub async fn figures(server: &BenchedServer, cluster: ClusterSize) -> Result<Vec
     let before = resident_bytes(server.pid);
     reset_peak(server.pid)?;
     let began = Instant::now();
-    let bytes = read(server, cluster).await?;
+    let bytes = AtomicU64::new(0);
+    read(server, cluster, &bytes).await?;
     let seconds = began.elapsed().as_secs_f64();
     let extra = peak_resident_bytes(server.pid).saturating_sub(before);
     stop.store(true, Ordering::Relaxed);
     let taken = clock.await??;
     let longest = Duration::from_micros(longest_us.load(Ordering::Relaxed));
+    let bytes = bytes.into_inner();
     println!("list: {bytes} bytes, {taken} timestamps meanwhile, the slowest took {longest:?}");
     ensure!(taken > 0 && longest < PAUSE_MAX, "timestamps stood still while the list was read");
     Ok(vec![
@@ -60,42 +61,35 @@ pub async fn figures(server: &BenchedServer, cluster: ClusterSize) -> Result<Vec
 
 /// Returns the p99 latency of a timestamp while a client reads lists as fast as it can, divided by the p99 latency without it.
 pub async fn tso_ratio(server: &BenchedServer, cluster: ClusterSize, length: Duration) -> Result<f64> {
-    let flood = async || {
-        let mut readers = JoinSet::new();
+    let start = async || {
+        let mut flood = Flood::default();
         for _ in 0..READERS {
-            readers.spawn(read_again(server.clone(), cluster));
+            flood.spawn(read_again(server.clone(), cluster, flood.delivered.clone()));
         }
-        anyhow::Ok(readers)
+        Ok(flood)
     };
-    let end = async |mut readers: JoinSet<Result<()>>| {
-        if let Some(failed) = readers.try_join_next() {
-            failed??;
-        }
-        readers.shutdown().await;
-        anyhow::Ok(())
-    };
-    latency::tso_ratio(server, length, "lists", flood, end).await
+    flood::tso_ratio(server, length, "bytes of lists", start).await
 }
 
 /// Reads one list after the other. Returns only if one cannot be read.
-async fn read_again(server: BenchedServer, cluster: ClusterSize) -> Result<()> {
+async fn read_again(server: BenchedServer, cluster: ClusterSize, bytes: Arc<AtomicU64>) -> Result<()> {
     loop {
-        read(&server, cluster).await?;
+        read(&server, cluster, &bytes).await?;
     }
 }
 
-/// Reads and discards the whole list. Returns its length in bytes.
-async fn read(server: &BenchedServer, cluster: ClusterSize) -> Result<u64> {
+/// Reads and discards the whole list, and counts its bytes.
+async fn read(server: &BenchedServer, cluster: ClusterSize, bytes: &AtomicU64) -> Result<()> {
     let client = Client::builder(TokioExecutor::new()).build_http::<Empty<bytes::Bytes>>();
     let url = format!("http://{}/pd/api/v1/regions", server.address).parse()?;
     let answer = client.get(url).await?;
     ensure!(answer.status().is_success(), "{}", answer.status());
     let mut body = answer.into_body();
     let head = format!("{{\"count\":{},", cluster.regions);
-    let (mut begun, mut length, mut last) = (Vec::new(), 0_u64, Vec::new());
+    let (mut begun, mut last) = (Vec::new(), Vec::new());
     while let Some(frame) = body.frame().await {
         let Ok(part) = frame?.into_data() else { continue };
-        length += part.len() as u64;
+        bytes.fetch_add(part.len() as u64, Ordering::Relaxed);
         if begun.len() < head.len() {
             begun.extend_from_slice(&part[..part.len().min(64)]);
         }
@@ -103,7 +97,7 @@ async fn read(server: &BenchedServer, cluster: ClusterSize) -> Result<u64> {
     }
     ensure!(begun.starts_with(head.as_bytes()), "begins with {:?}", String::from_utf8_lossy(&begun));
     ensure!(last.trim_ascii_end().ends_with(b"]}"), "the list is cut");
-    Ok(length)
+    Ok(())
 }
 
 /// Requests one timestamp after the other until `stop` is set. Returns their number, and stores the longest latency in

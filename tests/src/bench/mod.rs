@@ -6,6 +6,7 @@ mod comparison;
 mod dashboard;
 mod etcd;
 mod failover;
+mod flood;
 mod health;
 mod heartbeats;
 mod http;
@@ -31,6 +32,7 @@ use anyhow::{Context, Result};
 use crate::cluster::{Cluster, Setup};
 pub use comparison::compare;
 pub use heartbeats::Streams;
+use lookups::Connections;
 pub use regions::ClusterSize as Invented;
 use report::{Figure, FigureTarget as Goal};
 pub use target::BenchedServer;
@@ -52,6 +54,7 @@ const OF_READS: &[&str] = &[
     "list_tso_ratio",
     "get_region",
     "get_region_tso_ratio",
+    "mixed_connection_tso_ratio",
     "query_region",
     "http_store_per_s",
 ];
@@ -209,8 +212,13 @@ async fn reads(plan: &BenchPlan, server: &BenchedServer, cluster: Invented) -> R
     }
     if plan.wants("get_region_tso_ratio") {
         println!("lookups: timestamps with and without a client that sends GetRegion as fast as it can");
-        let value = lookups::tso_ratio(server, cluster, plan.length).await?;
+        let value = lookups::tso_ratio(server, cluster, Connections::OnlyLookups, plan.length).await?;
         add("get_region_tso_ratio", value, "p99 with look-ups / without", Goal::AtMost(1.1));
+    }
+    if plan.wants("mixed_connection_tso_ratio") {
+        println!("lookups: the same with a client that also gets timestamps on its connections");
+        let value = lookups::tso_ratio(server, cluster, Connections::WithTimestamps, plan.length).await?;
+        add("mixed_connection_tso_ratio", value, "p99 with look-ups / without", Goal::AtMost(1.1));
     }
     if plan.wants("query_region") {
         println!("lookups: QueryRegion, 512 random keys a message");

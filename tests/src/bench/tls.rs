@@ -26,8 +26,10 @@ const NAMES: [&str; 5] = [
     "tls_reconnect_s",
     "tls_reconnect_tso_ratio",
 ];
-/// Rounds with and without TLS alternate, so that other work on the machine affects both equally.
-const ROUNDS: u32 = 3;
+/// Rounds with and without TLS alternate. They are short, so that other work on the machine affects both equally.
+const ROUND: Duration = Duration::from_millis(500);
+/// How often all clients connect.
+const RECONNECTS: u32 = 3;
 /// Connections whose CPU time is measured, one after the other.
 const CONNECTIONS: u32 = 1_000;
 /// Clients that connect at the same time.
@@ -98,9 +100,9 @@ async fn tso_cpu_ratio(
     length: Duration,
 ) -> Result<f64> {
     let (mut without, mut with) = (0.0, 0.0);
-    for _ in 0..ROUNDS {
-        without += tso::requests_per_cpu_s(plain, shape, length / ROUNDS).await?;
-        with += tso::requests_per_cpu_s(secured, shape, length / ROUNDS).await?;
+    for _ in 0..length.as_millis().div_ceil(ROUND.as_millis()) {
+        without += tso::requests_per_cpu_s(plain, shape, ROUND).await?;
+        with += tso::requests_per_cpu_s(secured, shape, ROUND).await?;
     }
     Ok(without / with)
 }
@@ -146,21 +148,21 @@ async fn reconnect(server: &BenchedServer, count: u64, length: Duration) -> Resu
     let connect_all = |server: BenchedServer| async move {
         let (began, mut clients) = (Instant::now(), JoinSet::new());
         for _ in 0..count {
-            clients.spawn(connect_again(server.clone()));
+            clients.spawn(latency::giving_way(connect_again(server.clone())));
         }
         // All stay connected until the last one is served.
         let connected: Result<Vec<Stream>> = clients.join_all().await.into_iter().collect();
         let period = began..Instant::now();
         connected.map(|_| period)
     };
-    let load = async |_| {
+    let load = async || {
         let period = tokio::spawn(connect_all(server.clone())).await??;
         let took = Duration::max(*longest.lock(), period.end - period.start);
         *longest.lock() = took;
         sleep(CLOSED_WITHIN).await;
         Ok(period)
     };
-    let ratio = latency::tso_ratio_during(server, length, "new connections", load).await?;
+    let ratio = latency::tso_ratio_during(server, length, RECONNECTS, "new connections", load).await?;
     let seconds = longest.lock().as_secs_f64() * CLIENTS as f64 / count as f64;
     Ok([
         Figure { name: "tls_reconnect_s", value: seconds, unit: "s", target: Goal::AtMost(10.0) },

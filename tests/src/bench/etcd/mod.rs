@@ -29,6 +29,7 @@ const RATE_RATIO: f64 = 1.5;
 const ROUNDS: u32 = 2;
 
 const TSO_RATIO: &str = "etcd_watches_tso_ratio";
+const FLOOD_TSO_RATIO: &str = "etcd_watch_flood_tso_ratio";
 const LEASES: &str = "etcd_leases_cpu_percent";
 const COMPARISONS: &[Comparison] = &[
     Comparison {
@@ -65,7 +66,7 @@ pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
     if join::is_wanted(plan) {
         figures.extend(Box::pin(join::figures(plan)).await?);
     }
-    if comparisons.is_empty() && !plan.wants(TSO_RATIO) && !plan.wants(LEASES) {
+    if comparisons.is_empty() && !plan.wants_any(&[TSO_RATIO, FLOOD_TSO_RATIO, LEASES]) {
         return Ok(figures);
     }
     println!("etcd's API: three members of PD, and three of etcd");
@@ -83,6 +84,12 @@ pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
         let value = watches::tso_ratio(&leader, plan.length).await?;
         let unit = "p99 with watches / without";
         figures.push(Figure { name: TSO_RATIO, value, unit, target: Goal::AtMost(1.1) });
+    }
+    if plan.wants(FLOOD_TSO_RATIO) {
+        println!("{FLOOD_TSO_RATIO}: timestamps with a client that opens and closes watches, and without");
+        let value = watches::flood_tso_ratio(&leader, plan.length).await?;
+        let unit = "p99 with watches / without";
+        figures.push(Figure { name: FLOOD_TSO_RATIO, value, unit, target: Goal::AtMost(1.1) });
     }
     for comparison in comparisons {
         figures.extend(comparison.figures(&pd, &etcd, plan.length).await?);

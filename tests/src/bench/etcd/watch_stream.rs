@@ -5,13 +5,17 @@ use bytes::Bytes;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use crate::etcd::EtcdClient;
 
 pub struct BenchedWatches {
     answers: Streaming<WatchResponse>,
+    /// Keeps the stream of requests open. The server ends the watches when it ends.
+    _more: mpsc::Sender<WatchRequest>,
     /// Keeps the connection open.
     _client: EtcdClient,
 }
@@ -25,10 +29,10 @@ impl BenchedWatches {
             WatchRequest { request_union: Some(RequestUnion::CreateRequest(watch)) }
         };
         let requests: Vec<WatchRequest> = keys.into_iter().map(create).collect();
-        // Keeps the request stream open, because the server ends the watches when it ends.
-        let requests = tokio_stream::iter(requests).chain(tokio_stream::pending());
+        let (more, further_requests) = mpsc::channel(1);
+        let requests = tokio_stream::iter(requests).chain(ReceiverStream::new(further_requests));
         let answers = WatchClient::new(client.channel.clone()).watch(requests).await?.into_inner();
-        let mut stream = Self { answers, _client: client };
+        let mut stream = Self { answers, _more: more, _client: client };
         while missing > 0 {
             missing -= usize::from(stream.answer().await?.created);
         }

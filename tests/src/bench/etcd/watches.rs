@@ -1,15 +1,16 @@
-//! Slowdown of timestamps by 10,000 watches, all of them at the leader.
+//! Slowdown of timestamps by watches at the leader: by 10,000 that stay, and by a flood of new ones.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use bytes::Bytes;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::watch_stream::BenchedWatches;
+use crate::bench::flood::{self, Flood};
 use crate::bench::{BenchedServer, latency};
 use crate::etcd::EtcdClient;
 
@@ -22,19 +23,48 @@ const KEYS: usize = 1_000;
 const PUT_INTERVAL: Duration = Duration::from_millis(10);
 /// Time in which the server frees closed watches.
 const CLOSED_WITHIN: Duration = Duration::from_millis(500);
+/// Streams that a flooding client opens at the same time, on one connection.
+const FLOOD_STREAMS: usize = 8;
 
 /// Returns the p99 latency of a timestamp with watches, divided by the p99 latency without them.
 pub async fn tso_ratio(leader: &BenchedServer, length: Duration) -> Result<f64> {
     let url = format!("http://{}", leader.address);
     let mut writer = JoinSet::new();
     writer.spawn(write(EtcdClient::connect(&url).await?));
-    let open = async || OpenWatches::open(&url).await;
-    let close = async |watches: OpenWatches| watches.close().await;
-    let ratio = latency::tso_ratio(leader, length, "watches", open, close).await?;
+    let open = async || open_all(&url).await;
+    let close = async |watches: Flood| {
+        watches.end().await?;
+        sleep(CLOSED_WITHIN).await;
+        Ok(())
+    };
+    let ratio = latency::tso_ratio(leader, length, latency::SHORT_ROUND, "watches", open, close).await?;
     if let Some(failed) = writer.try_join_next() {
         failed??;
     }
     Ok(ratio)
+}
+
+/// Returns the p99 latency of a timestamp while a client opens and closes watches as fast as it can, divided by the p99
+/// latency without it.
+pub async fn flood_tso_ratio(leader: &BenchedServer, length: Duration) -> Result<f64> {
+    let url = format!("http://{}", leader.address);
+    let start = async || {
+        let (client, mut flood) = (EtcdClient::connect(&url).await?, Flood::default());
+        for _ in 0..FLOOD_STREAMS {
+            flood.spawn(open_again(client.clone(), flood.delivered.clone()));
+        }
+        Ok(flood)
+    };
+    flood::tso_ratio(leader, length, "new watches", start).await
+}
+
+/// Opens and closes one stream of watches after the other. Returns only if one cannot be opened.
+async fn open_again(client: EtcdClient, created: Arc<AtomicU64>) -> Result<()> {
+    let keys: Vec<Bytes> = (0..WATCHES_PER_STREAM).map(|number| Bytes::from(key(number))).collect();
+    loop {
+        BenchedWatches::open(client.clone(), keys.clone()).await?;
+        created.fetch_add(keys.len() as u64, Ordering::Relaxed);
+    }
 }
 
 /// Puts the keys in turn until it is dropped.
@@ -52,34 +82,17 @@ fn key(number: usize) -> String {
     format!("bench/watches/{}", number % KEYS)
 }
 
-struct OpenWatches {
-    events: Arc<AtomicU64>,
-    streams: JoinSet<Result<()>>,
-}
-
-impl OpenWatches {
-    async fn open(url: &str) -> Result<Self> {
-        let (events, mut streams) = (Arc::<AtomicU64>::default(), JoinSet::new());
-        for stream in 0..STREAMS {
-            let first = stream * WATCHES_PER_STREAM;
-            let numbers = first..first + WATCHES_PER_STREAM;
-            let keys: Vec<Bytes> = numbers.map(|number| Bytes::from(key(number))).collect();
-            let watches = BenchedWatches::open(EtcdClient::connect(url).await?, keys).await?;
-            streams.spawn(count(watches, events.clone()));
-        }
-        Ok(Self { events, streams })
+/// Opens the 10,000 watches, and counts their events.
+async fn open_all(url: &str) -> Result<Flood> {
+    let mut streams = Flood::default();
+    for stream in 0..STREAMS {
+        let first = stream * WATCHES_PER_STREAM;
+        let numbers = first..first + WATCHES_PER_STREAM;
+        let keys: Vec<Bytes> = numbers.map(|number| Bytes::from(key(number))).collect();
+        let watches = BenchedWatches::open(EtcdClient::connect(url).await?, keys).await?;
+        streams.spawn(count(watches, streams.delivered.clone()));
     }
-
-    /// Fails if a stream has ended, or if the watches have got no events.
-    async fn close(mut self) -> Result<()> {
-        if let Some(failed) = self.streams.try_join_next() {
-            failed??;
-        }
-        self.streams.shutdown().await;
-        ensure!(self.events.load(Ordering::Relaxed) > 0, "10,000 watches have got no event");
-        sleep(CLOSED_WITHIN).await;
-        Ok(())
-    }
+    Ok(streams)
 }
 
 async fn count(mut watches: BenchedWatches, events: Arc<AtomicU64>) -> Result<()> {

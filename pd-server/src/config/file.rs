@@ -95,8 +95,9 @@ impl File {
                 (None, toml::Value::Table(inner)) if items::is_table(&path) => {
                     self.take_table(&path, inner, mistakes);
                 }
-                (None, _) => {
-                    let nearest = items::nearest(&path);
+                (None, value) => {
+                    let table = items::nearest_table(&path).filter(|_| value.is_table());
+                    let nearest = table.or_else(|| items::nearest(&path));
                     mistakes.unknown.push((path, nearest));
                 }
             }

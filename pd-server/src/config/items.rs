@@ -96,6 +96,14 @@ pub(super) fn nearest(path: &str) -> Option<&'static str> {
     distances.filter(|(distance, _)| *distance <= 1 + wanted.len() / 3).min().map(|(_, path)| path)
 }
 
+/// The table of the file that an unknown one most likely stands for.
+pub(super) fn nearest_table(path: &str) -> Option<&'static str> {
+    let wanted = path.replace('_', "-").to_ascii_lowercase();
+    let tables = of_file().flat_map(|item| item.path.match_indices('.').map(|(end, _)| &item.path[..end]));
+    let distances = tables.map(|table| (distance(&wanted, table), table));
+    distances.filter(|(distance, _)| *distance <= 1 + wanted.len() / 8).min().map(|(_, table)| table)
+}
+
 /// The edit distance: how many characters must be added, removed or replaced to make both texts equal.
 fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();

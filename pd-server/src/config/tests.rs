@@ -139,6 +139,7 @@ fn errors_name_the_item_and_the_expected_value() {
         ("", "max-replicas = 3", "unknown key max-replicas; did you mean replication.max-replicas?"),
         ("", "[schedule]\nhalt = true", "unknown key schedule.halt"),
         ("", "[replication]\nmax_replicas = 3", "did you mean replication.max-replicas?"),
+        ("", "[security.role]\nread = ['a']", "unknown key security.role; did you mean security.roles?"),
         ("", "[nonsense]\na = 1", "unknown key nonsense"),
         ("", "name = ", "is not TOML"),
         ("", "name = 'a'\nname = 'b'", "duplicate key"),

@@ -239,7 +239,9 @@ fn begun(member: &MemberPart) -> Option<Check> {
     // The command may be run on this machine or on another one. A store on a loopback address works only on this
     // machine.
     let host = if is_loopback(&member.address) { "127.0.0.1" } else { "HOST" };
-    let next = vec![format!("store --pd {} --addr {host}:20160 --data-dir ./store-1", member.address)];
+    // A store takes its certificates only from a file.
+    let file = if member.uses_tls { " --config store.toml" } else { "" };
+    let next = vec![format!("store --pd {} --addr {host}:20160 --data-dir ./store-1{file}", member.address)];
     Some(Check { count: 1, next, ..bare(Code::NotBootstrapped, summary) })
 }
 

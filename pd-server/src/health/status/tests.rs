@@ -227,6 +227,8 @@ fn before_the_first_store_the_next_step_is_named() {
         let reported = format!("store --pd {own} --addr 127.0.0.1:20160 ");
         assert!(health.checks[0].next[0].starts_with(&reported), "{health:?}");
     }
+    let health = health_status(None, &MemberPart { uses_tls: true, ..empty });
+    assert!(health.checks[0].next[0].contains(" --config "), "{health:?}");
 }
 
 #[test]

@@ -20,7 +20,7 @@ pub(super) fn order_for_senders(cluster: &Cluster, turn: &mut [RegionId]) {
     let drained = |region: &RegionId| {
         let slot = index.find(*region).filter(|_| !cluster.unhealthy.is_stuck(*region))?;
         let line = index.line(slot);
-        let lacks_replicas = stores(slot).count() < cluster.config.max_replicas;
+        let lacks_replicas = stores(slot).count() < cluster.rules.list_at(&index.start_key(slot)).replicas;
         let is_urgent = (line.has(flag::UNHEALTHY_PEERS) || lacks_replicas) && !line.has(flag::OPERATOR);
         (!is_urgent && stores(slot).any(is_leaving)).then_some(slot)
     };

@@ -68,7 +68,7 @@ impl Trial {
     }
 
     pub fn restore_config(&mut self, config: &Config) {
-        self.planner.control.cluster.config = config.clone();
+        self.planner.control.cluster.configure(config.clone());
     }
 
     /// Plans until no operator starts any more. Returns false if `may_go_on` has ended it before.

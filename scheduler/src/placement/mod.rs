@@ -2,6 +2,7 @@
 //!
 //! [`fit::fit`] is the only function that decides this. The planner calls it with its own stores. All other code that
 //! shows Regions uses a [`Placement`], a copy of the rules and the stores, and gets the same [`RegionFit`].
+//! [`all_voters_stay`] only skips it for the usual healthy Region. Debug builds check that both agree.
 
 mod fit;
 mod kinds;
@@ -50,7 +51,7 @@ pub struct Placement {
     stores: Vec<StoreStatus>,
     /// The answer of [`StoreStatus::keeps_voters`] for each store. Same indexes.
     keeps_voters: Vec<bool>,
-    /// By the numbers of the rule lists.
+    /// The zones of each rule list, indexed by `ListNo`.
     zones: Vec<Zones>,
 }
 
@@ -91,7 +92,12 @@ impl Placement {
         unhealthy_peers: Option<&UnhealthyPeers>,
     ) -> Option<RegionFit> {
         let is_satisfied = unhealthy_peers.is_none() && self.all_voters_stay(page, at);
-        (!is_satisfied).then(|| self.fit(reader, (page, at), names, unhealthy_peers))
+        let fit = || self.fit(reader, (page, at), names, unhealthy_peers);
+        debug_assert!(
+            !is_satisfied || fit().kinds() == TroubleKinds::default(),
+            "the quick check agrees with the fit"
+        );
+        (!is_satisfied).then(fit)
     }
 
     /// Like `fit_if_unhealthy`, but without the quick check.

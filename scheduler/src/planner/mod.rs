@@ -33,6 +33,7 @@ const QUIET_TICKS_MIN: usize = 12;
 /// The planner. It is deterministic: the same calls with the same seed give the same effects, byte for byte.
 #[derive(Debug)]
 pub struct Planner {
+    // Only `forecast/` uses these three from outside. It carries out the plans of a copy of the planner in place.
     pub(crate) control: OperatorController,
     pub(crate) sweep: Sweep,
     pub(crate) schedulers: Schedulers,

@@ -111,7 +111,7 @@ pub struct StoreRow {
     pub sending_snaps: Option<u64>,
     /// Snapshots that it is receiving now.
     pub receiving_snaps: Option<u64>,
-    /// Its store limits.
+    /// How many replicas per minute may move to and from the store.
     pub limits: Vec<LimitRow>,
     /// The version of its program.
     pub version: String,

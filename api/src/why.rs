@@ -119,7 +119,7 @@ pub struct WhyStore {
     /// Time of its last heartbeat, in ms since 1970, to this leader or else the last one on record. Null if there was
     /// none.
     pub last_heartbeat_ms: Option<u64>,
-    /// Its store limits.
+    /// How many replicas per minute may move to and from the store.
     pub limits: Vec<WhyLimit>,
 }
 

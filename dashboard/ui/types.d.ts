@@ -384,7 +384,7 @@ export interface StoreRow {
   leaders: number | null;
   /** Number of its replicas that are learners. */
   learners: number | null;
-  /** Its store limits. */
+  /** How many replicas per minute may move to and from the store. */
   limits: LimitRow[];
   /** Whether it sends heartbeats. */
   liveness: Liveness;
@@ -570,7 +570,7 @@ export interface WhyStore {
   leaders: number;
   /** Number of its replicas that are learners. */
   learners: number;
-  /** Its store limits. */
+  /** How many replicas per minute may move to and from the store. */
   limits: WhyLimit[];
   /** `Connected`, `Disconnected` or `Down`, as in the health status. `Unknown` if a new leader has not received a heartbeat yet and has not waited for long, or if no heartbeat is expected any more. */
   liveness: string;

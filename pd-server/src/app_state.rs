@@ -8,7 +8,7 @@ use axum::extract::FromRef;
 
 use crate::access::AccessControl;
 use crate::cluster::LeaderSessions;
-use crate::config::Online;
+use crate::config::{Config, ReplicatedConfig};
 use crate::health::HealthMonitor;
 use crate::hot_history::HotHistory;
 use crate::leadership::Leadership;
@@ -80,6 +80,7 @@ macro_rules! parts {
 }
 
 parts! {
+    Arc<Config> = pd.config;
     Arc<HealthMonitor> = health_monitor;
     Arc<Metrics> = metrics;
     Arc<Pd> = pd;
@@ -90,6 +91,6 @@ parts! {
     Leadership = pd.leadership;
     Members = pd.members;
     Membership = pd.membership;
-    Online = pd.online;
+    ReplicatedConfig = pd.online;
     ServiceMiddleware = middleware;
 }

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::cluster::LeaderSessions;
-use crate::config::{Online, Rotation};
+use crate::config::{ReplicatedConfig, Rotation};
 use crate::logging::RotatingFile;
 use crate::wall_clock;
 
@@ -182,7 +182,12 @@ fn now_ms() -> i64 {
 }
 
 /// Records the hot Regions at intervals while this member leads.
-pub async fn follow(history: HotHistory, sessions: LeaderSessions, online: Online, stop: CancellationToken) {
+pub async fn follow(
+    history: HotHistory,
+    sessions: LeaderSessions,
+    online: ReplicatedConfig,
+    stop: CancellationToken,
+) {
     let (mut changes, mut last) = (online.changes(), Instant::now());
     loop {
         let interval = online.now().schedule.hot_regions_write_interval.0.max(INTERVAL_MIN);

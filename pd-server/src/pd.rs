@@ -17,7 +17,7 @@ use tonic::service::Routes;
 use tracing::{debug, info, warn};
 
 use crate::clock_check::Facts;
-use crate::config::{Config, Online};
+use crate::config::{Config, ReplicatedConfig};
 use crate::data_folder::DataFolder;
 use crate::gc::SafePoints;
 use crate::ids::Ids;
@@ -45,14 +45,14 @@ const SETTLED_AFTER: Duration = Duration::from_secs(1);
 /// until the token is cancelled. Then it ends its streams and returns.
 pub struct Pd {
     /// The configuration from flags, file and defaults.
-    pub config: Config,
+    pub config: Arc<Config>,
     pub members: Members,
     pub membership: Membership,
     /// Answers requests of other members. Peer URLs and client URLs both serve it.
     pub cluster_service: ClusterService,
     pub kv: Kv,
     /// The configuration that the group shares.
-    pub online: Online,
+    pub online: ReplicatedConfig,
     /// The Regions that this member knows.
     pub regions: Arc<Regions>,
     pub leadership: Leadership,
@@ -165,7 +165,7 @@ impl Pd {
         directory.set_status(status.clone());
 
         let kv = Kv::new(view, raft.clone());
-        let online = Online::new(kv.clone(), &config.name, config.stated.clone(), follow_config);
+        let online = ReplicatedConfig::new(kv.clone(), &config.name, config.stated.clone(), follow_config);
         let timestamps = Arc::clone(&lease);
         let (tso, tso_thread) = tso::start(
             Arc::clone(&clock),
@@ -218,7 +218,7 @@ impl Pd {
         Ok(Self {
             ids: Ids::new(kv.clone()),
             safe_points: SafePoints::new(kv.clone()),
-            config,
+            config: Arc::new(config),
             members,
             membership,
             cluster_service,
@@ -395,7 +395,7 @@ fn check_clock(
 
 /// Logs the differences between file and configuration, once this member has applied everything that its leader had
 /// committed.
-async fn log_differences(online: Online, mut status: watch::Receiver<GroupStatus>) {
+async fn log_differences(online: ReplicatedConfig, mut status: watch::Receiver<GroupStatus>) {
     loop {
         // An error means that the process stops.
         let Ok(committed) = status.wait_for(|status| status.leader != 0).await.map(|status| status.committed)

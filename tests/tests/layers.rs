@@ -83,18 +83,7 @@ const SEE_ALL_OWNERS: [&str; 5] = [
 
 /// Folders and files in `grpc/` and `http/` that may take `Pd`, which has all parts of a member. They describe the member
 /// itself, or answer on followers, too. All others get their owners from `AppState` or from the leader session.
-const SEE_THE_MEMBER: [&str; 10] = [
-    "grpc/etcd/",
-    "grpc/forward.rs",
-    "grpc/members.rs",
-    "grpc/pd.rs",
-    "grpc/safe_points.rs",
-    "http/config.rs",
-    "http/members.rs",
-    "http/metrics/",
-    "http/proxy.rs",
-    "http/v2/config.rs",
-];
+const SEE_THE_MEMBER: [&str; 4] = ["grpc/members.rs", "grpc/pd.rs", "grpc/safe_points.rs", "http/metrics/"];
 
 /// Names that only the edge of pd-server may use, each after its crate: messages of the gRPC API, and the statuses of
 /// answers. All other modules have types and errors of their own.

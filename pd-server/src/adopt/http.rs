@@ -19,13 +19,13 @@ use crate::redaction;
 use crate::regions::Regions;
 
 /// Longest wait for an answer. A member that does not lead forwards the request.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The route that lists Regions from a key on.
 const REGIONS: &str = "/pd/api/v1/regions/key";
 /// Regions in one answer. tikv/pd allows 10,240.
 const PAGE: usize = 4_096;
 /// Most bytes of an answer. A Region takes about 700, and its keys may have several KiB each.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
+const OLD_ANSWER_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -127,22 +127,22 @@ fn peer(peer: &OldPeer) -> Peer {
 }
 
 async fn ask(tls: &Tls, url: impl Display, method: Method, path: &str) -> Result<Bytes, String> {
-    let connector = tls.connector(Protocol::Http1, ANSWER_MAX);
+    let connector = tls.connector(Protocol::Http1, ANSWER_TIMEOUT);
     let client = Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector);
     let exchange = async {
         let request = Request::builder().method(&method).uri(format!("{url}{path}")).body(Empty::new());
         let answer = client.request(request.map_err(|error| error.to_string())?).await;
         let answer = answer.map_err(|error| error.to_string())?;
         let status = answer.status();
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
+        let body = Limited::new(answer.into_body(), OLD_ANSWER_BYTES_MAX).collect().await;
         let body = body.map_err(|error| error.to_string())?.to_bytes();
         match status.is_success() {
             true => Ok(body),
             false => Err(format!("{status} {}", String::from_utf8_lossy(&body).trim())),
         }
     };
-    let answer = timeout(ANSWER_MAX, exchange).await;
-    let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {ANSWER_MAX:?}")));
+    let answer = timeout(ANSWER_TIMEOUT, exchange).await;
+    let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {ANSWER_TIMEOUT:?}")));
     // The query can have a key.
     let path = path.split('?').next().unwrap_or_default();
     answer.map_err(|reason| format!("{method} {path}: {reason}"))

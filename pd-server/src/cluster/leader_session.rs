@@ -14,7 +14,7 @@ use tracing::{error, info, warn};
 
 use super::dr_auto_sync::DrLeader;
 use super::{BadBootstrap, Buckets, CallError, Cluster, bootstrap};
-use crate::config::{ConfigChangeError, Draft, Online, SettingError, Settings};
+use crate::config::{ConfigChangeError, Draft, ReplicatedConfig, SettingError, Settings};
 use crate::etcd::Etcd;
 use crate::gc::{GcLeader, SafePoints};
 use crate::ids::{IdError, Ids};
@@ -88,7 +88,7 @@ impl LeaderSession {
         &self.pd.kv
     }
 
-    pub fn online(&self) -> &Online {
+    pub fn online(&self) -> &ReplicatedConfig {
         &self.pd.online
     }
 

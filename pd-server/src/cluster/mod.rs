@@ -86,7 +86,7 @@ pub use stores::{StoreHeartbeat, StoreRecord, StoreTable, TombstoneFailure};
 pub use streams::{Outbox, StoreMessage};
 pub use weights::WeightChange;
 
-use crate::config::{Online, version};
+use crate::config::{ReplicatedConfig, version};
 use crate::keys::{self, Keys};
 use crate::limits;
 use crate::metrics::Metrics;
@@ -140,7 +140,7 @@ pub struct Cluster {
     heartbeats: mpsc::Sender<HeartbeatBatch>,
     regions: Routes,
     stores: Arc<ArcSwap<Stores>>,
-    online: Online,
+    online: ReplicatedConfig,
     owner_load: Arc<OwnerLoad>,
     wall: Arc<WallClock>,
     reach: Reachability,

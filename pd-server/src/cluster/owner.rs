@@ -35,7 +35,7 @@ use super::store_log;
 use super::stores::{StoreHeartbeat, StoreRecords};
 use super::streams::{HeartbeatStreams, SendResult, StoreMessage, Unbound};
 use crate::config::schedulers::RangeJobs;
-use crate::config::{Draft, Online};
+use crate::config::{Draft, ReplicatedConfig};
 use crate::ids::Ids;
 use crate::keys::{self, Keys};
 use crate::metrics::Metrics;
@@ -79,7 +79,7 @@ pub(super) struct TaskContext {
     pub runtime: tokio::runtime::Handle,
     pub kv: Kv,
     pub ids: Ids,
-    pub online: Online,
+    pub online: ReplicatedConfig,
     pub term: Term,
     pub keys: Keys,
     /// Background tasks send their results here.

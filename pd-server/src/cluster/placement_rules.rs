@@ -10,7 +10,7 @@ use tracing::{error, info, warn};
 use super::Cluster;
 use super::requests::{self, CallError, Request};
 use crate::author::Author;
-use crate::config::{Online, Settings};
+use crate::config::{ReplicatedConfig, Settings};
 use crate::keys::Keys;
 use crate::placement_rules::{BadRule, RuleRecord, RuleSet, StoredRules, error_text};
 use crate::region_labels::AffinityError;
@@ -54,7 +54,7 @@ pub(super) struct PlacementRuleOwner {
     kv: Kv,
     keys: Keys,
     term: Term,
-    online: Online,
+    online: ReplicatedConfig,
     requests: mpsc::Sender<Request>,
     /// The rules that are stored and that the planner follows.
     current: ArcSwap<RuleSet>,
@@ -77,7 +77,7 @@ impl PlacementRuleOwner {
         kv: Kv,
         keys: Keys,
         term: Term,
-        online: Online,
+        online: ReplicatedConfig,
         requests: mpsc::Sender<Request>,
     ) -> Result<(PlacementRuleOwner, PlacementRules), KvError> {
         let stored = StoredRules::read(&kv, &keys)?;

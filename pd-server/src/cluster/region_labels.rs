@@ -14,7 +14,7 @@ use super::placement_rules::{ATTEMPTS_MAX, RuleChangeError};
 use super::requests::{self, Request};
 use super::{Cluster, clock};
 use crate::author::Author;
-use crate::config::Online;
+use crate::config::ReplicatedConfig;
 use crate::keys::Keys;
 use crate::keyspaces::{self, KEYSPACES_MAX, KeyMode, KeyspaceError};
 use crate::region_labels::{LabelSet, StoredLabels};
@@ -61,7 +61,7 @@ pub(super) struct RegionLabelOwner {
     kv: Kv,
     keys: Keys,
     term: Term,
-    online: Online,
+    online: ReplicatedConfig,
     /// For the time limits, because the next leader reads them.
     wall: Arc<WallClock>,
     requests: mpsc::Sender<Request>,
@@ -93,7 +93,7 @@ impl RegionLabelOwner {
         kv: Kv,
         keys: Keys,
         term: Term,
-        online: Online,
+        online: ReplicatedConfig,
         wall: Arc<WallClock>,
         requests: mpsc::Sender<Request>,
     ) -> Result<RegionLabelOwner, KvError> {
@@ -180,7 +180,7 @@ impl RegionLabelOwner {
             *changing = self.kv.off_thread(move |kv| read(kv, &keys)).await?;
         }
         let present = self.compile(changing.stored.set(), changing).await?;
-        self.hand_over(present).await?;
+        self.send_to_planner(present).await?;
         changing.is_followed = true;
         Ok(())
     }
@@ -218,7 +218,7 @@ impl RegionLabelOwner {
             if done.succeeded {
                 log_change(author, &before, &after);
                 changing.stored.written(Arc::new(after), &txn, done.revision);
-                self.hand_over(present).await?;
+                self.send_to_planner(present).await?;
                 changing.is_followed = true;
                 return Ok(());
             }
@@ -240,7 +240,7 @@ impl RegionLabelOwner {
         Ok(self.kv.off_thread(compile).await??)
     }
 
-    async fn hand_over(&self, present: PresentLabels) -> Result<(), RuleChangeError> {
+    async fn send_to_planner(&self, present: PresentLabels) -> Result<(), RuleChangeError> {
         let labels = Arc::clone(&present.compiled);
         let follow = move |planner: &mut Planner, now: Time| planner.handle_labels(now, labels);
         requests::plan(&self.requests, follow).await?;
@@ -290,7 +290,7 @@ fn read(kv: &Kv, keys: &Keys) -> Result<LabelChanges, KvError> {
 }
 
 /// Where the keys of keyspaces are, by the configuration.
-fn key_mode(online: &Online) -> KeyMode {
+fn key_mode(online: &ReplicatedConfig) -> KeyMode {
     KeyMode::of_key_type(&online.now().pd_server.key_type)
 }
 

@@ -255,8 +255,8 @@ impl StoreChanges {
         None
     }
 
-    /// Handles the result of the current proposal. Returns a durable change; the caller publishes it and then answers
-    /// whoever waits for it. `false` means that the configuration changed meanwhile, and the change is proposed again.
+    /// Handles the result of the current proposal, and returns a durable change. The caller publishes it and answers
+    /// the waiting requests. `false` means that the configuration changed meanwhile, and the change is proposed again.
     ///
     /// If a tombstone could not be written, `records` notes the failure with the time `now_ns`, so that people learn why a
     /// removal does not end. The write is repeated later.

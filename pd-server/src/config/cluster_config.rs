@@ -17,7 +17,7 @@ use super::value::{ClusterVersion, Flag, ReadableDuration, StringList, hours, mi
 const STORE_LIMIT_BYTES_MAX: usize = 128 << 10;
 
 sections! {
-    /// What the group shares: replicated, and changed while everything runs.
+    /// The configuration of the PD group. It is replicated, and can change at run time.
     ClusterConfig {
         schedule: Schedule = Schedule::default(), Section, "how replicas and leaders are moved";
         replication: Replication = Replication::default(), Section, "how many replicas there are, and where";

@@ -7,7 +7,7 @@ use super::value::{Flag, ReadableDuration, ReadableSize, hours, millis, seconds}
 use super::{ConfigError, document, wrong};
 
 sections! {
-    /// What each member has for itself: read from its flags and its file at the start.
+    /// The configuration of one member. The member reads it from its flags and its file at its start.
     MemberConfig {
         client_urls: Option<String> = None, AtStart, "URLs at which the member listens for clients";
         peer_urls: Option<String> = None, AtStart, "URLs at which the member listens for other members";

@@ -1,5 +1,5 @@
 //! The configuration of this process and of the group. For this process, flags have priority over the TOML file, and
-//! the file over the defaults. The group shares the replicated configuration ([`Online`]), which can be changed at
+//! the file over the defaults. The group shares the replicated configuration ([`ReplicatedConfig`]), which can be changed at
 //! runtime. For the replicated items, the file counts only at the first start.
 //!
 //! Keys and flags have the same names as in tikv/pd. A key that any release of tikv/pd knew is accepted. If it has no
@@ -52,7 +52,7 @@ pub(crate) use controller::change_controller;
 pub use draft::Draft;
 pub use flags::Flags;
 pub use initial_cluster::InitialMember;
-pub use online::{ConfigChangeError, Online};
+pub use online::{ConfigChangeError, ReplicatedConfig};
 pub use origin::config_items;
 pub use own::{LabelProperty, SchedulerEntry};
 pub(crate) use record::caller;

@@ -39,7 +39,7 @@ type FollowChange = fn(&Kv, &Keys, &ClusterConfig, &ClusterConfig) -> Result<Txn
 
 /// Gives access to the replicated configuration. Cheap to clone.
 #[derive(Clone)]
-pub struct Online {
+pub struct ReplicatedConfig {
     shared: Arc<OnlineState>,
 }
 
@@ -88,7 +88,7 @@ struct Checked {
     touched: Vec<&'static str>,
 }
 
-impl Online {
+impl ReplicatedConfig {
     /// Reads the state that this member has applied.
     pub(crate) fn new(kv: Kv, member: &str, stated: Stated, follow_change: FollowChange) -> Self {
         let first = Settings::first(&stated);
@@ -116,8 +116,8 @@ impl Online {
         self.shared.current.load_full()
     }
 
-    /// Returns once [`Online::now`] includes everything that this member had applied at the time of the call. After
-    /// [`Online::change`] and [`Online::seed`] this is not necessary. Returns false if the state cannot be read.
+    /// Returns once [`ReplicatedConfig::now`] includes everything that this member had applied at the time of the call. After
+    /// [`ReplicatedConfig::change`] and [`ReplicatedConfig::seed`] this is not necessary. Returns false if the state cannot be read.
     pub(crate) async fn refreshed(&self) -> bool {
         let read = self.reload().await;
         if let Err(error) = &read {
@@ -203,7 +203,7 @@ impl Online {
         Err(ConfigChangeError::Contended)
     }
 
-    /// The configuration as [`Online::change`] would write it. Nothing is written.
+    /// The configuration as [`ReplicatedConfig::change`] would write it. Nothing is written.
     pub async fn try_out(
         &self,
         edit: impl Fn(&mut Draft) -> Result<(), SettingError>,

@@ -11,7 +11,7 @@ use crate::cluster::StoreMessage;
 use crate::cluster::records::{counter, peer, queries, region_meta};
 
 /// Converts a heartbeat without copying its keys.
-pub fn report(message: pdpb::RegionHeartbeatRequest) -> RegionReport {
+pub fn report_from_wire(message: pdpb::RegionHeartbeatRequest) -> RegionReport {
     let interval = message.interval.unwrap_or_default();
     RegionReport {
         meta: region_meta(message.region.unwrap_or_default()),
@@ -143,7 +143,7 @@ fn down_peer(stats: &pdpb::PeerStats) -> Option<DownPeer> {
 
 #[cfg(test)]
 mod tests {
-    use super::{command_to_wire, report};
+    use super::{command_to_wire, report_from_wire};
     use bytes::Bytes;
     use proto::{metapb, pdpb};
     use scheduler::model::{Peer, PeerId, RegionEpoch, RegionId, RegionMeta, StoreId};
@@ -165,7 +165,7 @@ mod tests {
             interval: Some(pdpb::TimeInterval { start_timestamp: 10, end_timestamp: 70 }),
             ..Default::default()
         };
-        let report = report(message);
+        let report = report_from_wire(message);
         assert_eq!((report.meta.id, report.leader.store), (RegionId(7), StoreId(1)));
         assert_eq!((report.flow.bytes_written, report.flow.keys_read, report.interval_s), (0, 3, 60));
         assert_eq!((report.down[0].peer, report.down[0].seconds), (PeerId(71), 120));

@@ -6,7 +6,6 @@
 //! of their system calls (`small_writes.rs`).
 
 use std::fmt::Display;
-use std::sync::Arc;
 use std::time::Duration;
 
 use http::uri::{Authority, Scheme};
@@ -26,8 +25,9 @@ use super::{header, small_writes};
 use crate::access;
 use crate::author::{Author, FORWARDED_FOR};
 use crate::connection::is_low_thread;
+use crate::leadership::Leadership;
 use crate::limits::{self, AnswerBody, CALLS_MAX, FORWARD_WINDOW_BYTES};
-use crate::pd::Pd;
+use crate::member::Members;
 
 /// Metadata that names the member to which a call must be forwarded.
 const FORWARDED_HOST: &str = "pd-forwarded-host";
@@ -71,7 +71,9 @@ const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
 pub type ForwardChannel = Client<Connector, Body>;
 
 pub struct Forwarder {
-    pd: Arc<Pd>,
+    members: Members,
+    leadership: Leadership,
+    tls: Tls,
     small_writes: ForwardChannel,
     normal_threads: Handle,
 }
@@ -90,8 +92,14 @@ pub fn leader_channel(tls: &Tls) -> ForwardChannel {
 }
 
 impl Forwarder {
-    pub fn new(pd: Arc<Pd>) -> Self {
-        Self { small_writes: leader_channel(&pd.config.tls), normal_threads: Handle::current(), pd }
+    pub fn new(members: Members, leadership: Leadership, tls: Tls) -> Self {
+        Self {
+            small_writes: leader_channel(&tls),
+            normal_threads: Handle::current(),
+            members,
+            leadership,
+            tls,
+        }
     }
 
     /// Returns where a call must be forwarded, or `None` if this member answers it.
@@ -104,10 +112,10 @@ impl Forwarder {
             return Ok(None);
         }
         let host = host.to_str().map_err(|_| Status::invalid_argument("pd-forwarded-host is not text"))?;
-        if host.is_empty() || has_url(&self.pd.members.own().client_urls, host) {
+        if host.is_empty() || has_url(&self.members.own().client_urls, host) {
             return Ok(None);
         }
-        match self.pd.leadership.state().leader {
+        match self.leadership.state().leader {
             None => Err(header::not_leader()),
             Some(leader) if has_url(&leader.client_urls, host) => {
                 let authority = without_scheme(host).parse();
@@ -127,11 +135,11 @@ impl Forwarder {
     /// Without one, this member answers with an error itself.
     async fn leader_for(&self, path: &str, headers: &HeaderMap) -> Option<Authority> {
         let is_for_it = FOR_THE_LEADER.iter().any(|call| path.starts_with(call));
-        if !is_for_it || headers.contains_key(FORWARDED) || self.pd.leadership.is_leading() {
+        if !is_for_it || headers.contains_key(FORWARDED) || self.leadership.is_leading() {
             return None;
         }
-        let leader = self.pd.leadership.wait_for_leader().await?;
-        if leader.id == self.pd.members.own().id {
+        let leader = self.leadership.wait_for_leader().await?;
+        if leader.id == self.members.own().id {
             return None;
         }
         leader.client_urls.iter().find_map(|url| without_scheme(url).parse().ok())
@@ -179,7 +187,7 @@ impl Forwarder {
             let answer = small_writes::send(&self.small_writes, request, place).await;
             return answer.map_err(|error| unreachable(&error));
         }
-        let sent = call.leader_channel(&self.pd.config.tls).request(request);
+        let sent = call.leader_channel(&self.tls).request(request);
         // A connection stays on the threads that open it, and may carry timestamps later. So threads of low priority
         // must not open it.
         let answer = if is_low_thread() {

@@ -133,7 +133,7 @@ impl HeartbeatReader {
                 match self.accepts(&message, now).await {
                     Ok(true) => {
                         note_recovered(&self.session, &message);
-                        self.backlog.push(conversions::report(message));
+                        self.backlog.push(conversions::report_from_wire(message));
                     }
                     Ok(false) => {}
                     Err(refusal) => break Err(refusal),

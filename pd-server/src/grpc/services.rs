@@ -84,16 +84,20 @@ impl Services {
         };
         let meta_storage =
             meta_storage::MetaStorageService { sessions: sessions.clone(), ranges: ranges.clone() };
-        let follower_reads = etcd::FollowerReads::start(Arc::clone(&app.pd), app.access.clone());
+        let (members, leadership) = (app.pd.members.clone(), app.pd.leadership.clone());
+        let forwarder = Forwarder::new(members.clone(), leadership.clone(), app.pd.config.tls.clone());
+        let local = Arc::new(etcd::LocalState { kv: app.pd.kv.clone(), members, leadership });
+        let follower_reads = etcd::FollowerReads::start(Arc::clone(&local), app.access.clone());
         let etcd_kv = etcd::KvService {
             follower_reads: follower_reads.clone(),
-            pd: Arc::clone(&app.pd),
+            local: Arc::clone(&local),
             sessions: etcd_sessions.clone(),
             ranges: ranges.clone(),
         };
         let etcd_auth = etcd::AuthService { sessions: etcd_sessions.clone(), access: app.access.clone() };
-        let etcd_watch = etcd::WatchService { pd: Arc::clone(&app.pd) };
-        let maintenance = etcd::MaintenanceService { pd: Arc::clone(&app.pd), ranges: ranges.clone() };
+        let etcd_watch = etcd::WatchService { local: Arc::clone(&local) };
+        let maintenance =
+            etcd::MaintenanceService { local, raft: app.pd.raft.clone(), ranges: ranges.clone() };
         let diagnostics = diagnostics::DiagnosticsService { log: app.pd.config.log.file.clone() };
         let pd_service = pd::PdService {
             pd: Arc::clone(&app.pd),
@@ -124,7 +128,7 @@ impl Services {
             maintenance: MaintenanceServer::new(maintenance).max_decoding_message_size(MESSAGE_BYTES_MAX),
             health: HealthServer::new(health),
             follower_reads,
-            forwarder: Forwarder::new(Arc::clone(&app.pd)),
+            forwarder,
             calls,
             audit: app.audit.clone(),
         }))

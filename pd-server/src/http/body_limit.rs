@@ -30,11 +30,11 @@ enum BodyError {
 }
 
 /// Returns the request with its complete body, or else the answer to send.
-pub async fn whole(request: Request) -> Result<http::Request<Bytes>, Response<Body>> {
-    whole_within(RECEIVED_WITHIN, &BODIES, request).await
+pub async fn read_body(request: Request) -> Result<http::Request<Bytes>, Response<Body>> {
+    read_body_within(RECEIVED_WITHIN, &BODIES, request).await
 }
 
-async fn whole_within(
+async fn read_body_within(
     limit: Duration,
     budget: &'static Budget,
     request: Request,
@@ -88,18 +88,18 @@ async fn take(body: &mut Body, budget: &'static Budget) -> Result<Bytes, BodyErr
     }
     let more = |bytes| budget.try_take(bytes).map_err(BodyError::NoRoom);
     let mut held = more(0)?;
-    let mut whole = BytesMut::new();
+    let mut received = BytesMut::new();
     while let Some(frame) = body.frame().await {
         // A frame without data is a trailer, which no route uses.
         if let Ok(data) = frame.map_err(BodyError::BrokenOff)?.into_data() {
-            if whole.len() + data.len() > BODY_BYTES_MAX {
+            if received.len() + data.len() > BODY_BYTES_MAX {
                 return Err(BodyError::TooLarge);
             }
             held.merge(more(data.len())?);
-            whole.extend_from_slice(&data);
+            received.extend_from_slice(&data);
         }
     }
-    Ok(whole.freeze())
+    Ok(received.freeze())
 }
 
 async fn drain(mut body: Body) {
@@ -132,7 +132,7 @@ mod tests {
 
     async fn refused_with(limit: Duration, budget: &'static Budget, body: Body) -> (StatusCode, String) {
         let request = Request::builder().uri("/pd/api/v1/config").body(body).unwrap();
-        let answer = whole_within(limit, budget, request).await.unwrap_err();
+        let answer = read_body_within(limit, budget, request).await.unwrap_err();
         assert_eq!(answer.headers()[header::CONNECTION], "close");
         let status = answer.status();
         let text = answer.into_body().collect().await.unwrap().to_bytes();
@@ -143,7 +143,7 @@ mod tests {
     async fn a_body_is_taken_whole_or_not_at_all() {
         let half = || Ok(Bytes::from(vec![b' '; BODY_BYTES_MAX / 2]));
         let request = Request::builder().body(parts(vec![half(), half()])).unwrap();
-        assert_eq!(whole(request).await.unwrap().into_body().len(), BODY_BYTES_MAX);
+        assert_eq!(read_body(request).await.unwrap().into_body().len(), BODY_BYTES_MAX);
 
         let one_too_many = parts(vec![half(), half(), Ok(Bytes::from_static(b" "))]);
         for large in [one_too_many, Body::from(vec![b' '; BODY_BYTES_MAX + 1])] {
@@ -171,7 +171,7 @@ mod tests {
             );
         }
         let request = Request::builder().body(Body::from("{}")).unwrap();
-        assert_eq!(whole_within(RECEIVED_WITHIN, budget, request).await.unwrap().into_body(), "{}");
+        assert_eq!(read_body_within(RECEIVED_WITHIN, budget, request).await.unwrap().into_body(), "{}");
         assert_eq!(budget.used(), 1, "all is given back");
     }
 

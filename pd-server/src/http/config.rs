@@ -20,12 +20,11 @@ use super::query::Query;
 use super::{AppRoutes, HttpResult, json, json_body, not_leader, not_written};
 use crate::cluster::LeaderSessions;
 use crate::config::{
-    Config, ConfigChangeError, Draft, LabelProperty, LogLevel, SettingError, Settings, default_document,
-    process_document, schedule_section, version,
+    Config, ConfigChangeError, Draft, LabelProperty, LogLevel, ReplicatedConfig, SettingError, Settings,
+    default_document, process_document, schedule_section, version,
 };
 use crate::keys::Keys;
 use crate::logging;
-use crate::pd::Pd;
 use crate::state::{KeyRange, Kv};
 use crate::wall_clock;
 
@@ -46,9 +45,14 @@ pub fn routes() -> AppRoutes {
 }
 
 /// This member's own configuration and the shared one. Each member answers for itself.
-async fn whole(State(pd): State<Arc<Pd>>, State(sessions): State<LeaderSessions>) -> Response<Body> {
-    let stores = stores(&pd.kv, &sessions).await;
-    json::ok(&process_document(&pd.config, log_level(&pd.config), &pd.online.now(), &stores))
+async fn whole(
+    State(config): State<Arc<Config>>,
+    State(online): State<ReplicatedConfig>,
+    State(kv): State<Kv>,
+    State(sessions): State<LeaderSessions>,
+) -> Response<Body> {
+    let stores = stores(&kv, &sessions).await;
+    json::ok(&process_document(&config, log_level(&config), &online.now(), &stores))
 }
 
 /// The configuration with all defaults.
@@ -91,7 +95,7 @@ async fn change(
     let items = object(&body).map_err(json::bad_request)?;
     let seconds = match query.text("ttlSecond") {
         text if text.is_empty() => None,
-        _ => match query.whole("ttlSecond", 0).map(u64::try_from) {
+        _ => match query.integer("ttlSecond", 0).map(u64::try_from) {
             Ok(Ok(seconds)) => Some(seconds),
             Ok(Err(_)) => return Err(json::bad_request("ttlSecond should be at least 0")),
             Err(text) => return Err(json::bad_request(&text)),

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::path::places;
-use super::query::{Query, id, read_key, whole};
+use super::query::{Query, id, integer, read_key};
 use super::v2::parameters::Parameters;
 use super::{checkers, json_body, members, operators, store_limits, stores};
 use crate::fuzz::text;
@@ -17,13 +17,13 @@ pub fn http_query(data: &[u8]) {
             query.has(name),
             query.text(name),
             query.key(name),
-            query.whole(name, 0),
+            query.integer(name, 0),
             query.all(name).count(),
         );
     }
-    let _ = (read_key(data, &query), whole(&text), id(&text));
+    let _ = (read_key(data, &query), integer(&text), id(&text));
     if let Ok(given) = Parameters::parse(Some(&text), &["start", "cells"]) {
-        let _ = (given.key("start"), given.whole("cells", 1, 9));
+        let _ = (given.key("start"), given.integer("cells", 1, 9));
     }
 }
 
@@ -51,7 +51,7 @@ pub fn store_body(data: &[u8]) {
         assert!(leader >= 0.0 && region >= 0.0, "{leader} {region}");
     }
     if let Ok(given) = serde_json::from_slice::<Map<String, Value>>(data) {
-        let priorities = given.values().filter(|value| members::whole(value).is_some()).count();
+        let priorities = given.values().filter(|value| members::integer(value).is_some()).count();
         let numbers = given.values().filter(|value| value.is_number()).count();
         assert!(priorities <= numbers, "{given:?}");
         let wanted = given.len();

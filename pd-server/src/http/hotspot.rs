@@ -15,7 +15,7 @@ use super::query::{self, Query};
 use super::store_view::ShortNumber;
 use super::{AppRoutes, HttpResult, bootstrapped, json, json_body, not_leader, units};
 use crate::cluster::{HotStore, LeaderSessions};
-use crate::config::Online;
+use crate::config::ReplicatedConfig;
 use crate::hot_history::{HistoryFilter, HotHistory, HotRegionRecord};
 use crate::limits::LONG_READS;
 use crate::wall_clock;
@@ -102,14 +102,18 @@ async fn regions(State(sessions): State<LeaderSessions>, query: Query, kind: Loa
     Ok(json::ok(&HotRegions { as_peer, as_leader }))
 }
 
-/// `null` if there are no records.
+/// The history of hot Regions. The list is `null` if there are no records.
 #[derive(Serialize)]
 struct HotHistoryView {
     history_hot_region: Option<Vec<HotRegionRecord>>,
 }
 
 /// The hot Regions that this member has recorded. The body says which ones are wanted.
-async fn history(State(online): State<Online>, State(history): State<HotHistory>, body: Bytes) -> HttpResult {
+async fn history(
+    State(online): State<ReplicatedConfig>,
+    State(history): State<HotHistory>,
+    body: Bytes,
+) -> HttpResult {
     let filter: HistoryFilter =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
     let days = online.now().schedule.hot_regions_reserved_days;

@@ -16,8 +16,10 @@ use super::path::Path;
 use super::{HttpResult, json, json_body, not_leader, not_written};
 use crate::app_state::AppState;
 use crate::cluster::LeaderSessions;
+use crate::config::Config;
+use crate::leadership::Leadership;
 use crate::member::{Member, MemberChangeError, MemberId, MemberState, Members, Membership, answers};
-use crate::pd::Pd;
+use crate::state::Kv;
 
 /// Longest time for an answer to a ping. A member that takes longer counts as unhealthy.
 const PING_LIMIT: Duration = Duration::from_secs(1);
@@ -44,14 +46,14 @@ struct MemberHealthView {
 
 /// The health of each member. The leader knows it from Raft, and other members ask each one. A member that clients
 /// cannot reach is unhealthy.
-async fn health(State(pd): State<Arc<Pd>>) -> Response<Body> {
-    let own = pd.members.own().id;
+async fn health(State(members): State<Members>, State(config): State<Arc<Config>>) -> Response<Body> {
+    let own = members.own().id;
     let check = |member: Member| {
-        let pd = &pd;
+        let (members, config) = (&members, &config);
         async move {
-            let health = match pd.members.healthy(member.id) {
-                Some(healthy) => healthy && pd.members.wrong_url(member.id).is_none(),
-                None => member.id == own || answers(&pd.config.tls, &member.client_urls, PING_LIMIT).await,
+            let health = match members.healthy(member.id) {
+                Some(healthy) => healthy && members.wrong_url(member.id).is_none(),
+                None => member.id == own || answers(&config.tls, &member.client_urls, PING_LIMIT).await,
             };
             MemberHealthView {
                 name: member.name,
@@ -61,7 +63,7 @@ async fn health(State(pd): State<Arc<Pd>>) -> Response<Body> {
             }
         }
     };
-    let all = future::join_all(pd.members.list().into_iter().map(check)).await;
+    let all = future::join_all(members.list().into_iter().map(check)).await;
     json::ok(&all)
 }
 
@@ -118,13 +120,17 @@ impl From<&MemberState> for MemberView {
 }
 
 /// All members, and the leader if it can serve.
-async fn members(State(pd): State<Arc<Pd>>) -> Response<Body> {
-    let leader = pd.leadership.wait_for_leader().await;
-    let states = pd.members.states();
+async fn members(
+    State(members): State<Members>,
+    State(leadership): State<Leadership>,
+    State(kv): State<Kv>,
+) -> Response<Body> {
+    let leader = leadership.wait_for_leader().await;
+    let states = members.states();
     let leader = leader.and_then(|leader| states.iter().find(|state| state.member.id == leader.id));
     let leader = leader.map(MemberView::from);
     json::ok(&MembersView {
-        header: HeaderView { cluster_id: pd.cluster_id() },
+        header: HeaderView { cluster_id: kv.cluster_id().unwrap_or(0) },
         members: states.iter().map(MemberView::from).collect(),
         etcd_leader: leader.clone(),
         leader,
@@ -175,7 +181,7 @@ async fn set_property(
     let properties: serde_json::Map<String, serde_json::Value> =
         json_body::parse(&body).map_err(json::bad_body)?;
     let Some(value) = properties.get(LEADER_PRIORITY) else { return Ok(json::ok(&"success")) };
-    let Some(priority) = whole(value) else { return Err(json::bad_request("bad format leader priority")) };
+    let Some(priority) = integer(value) else { return Err(json::bad_request("bad format leader priority")) };
     Ok(match membership.set_priority(id, priority).await {
         Ok(()) => json::ok(&"success"),
         Err(MemberChangeError::NotFound) => unknown(&name),
@@ -184,7 +190,7 @@ async fn set_property(
 }
 
 /// Reads a whole number. Tools send `3` and `3.0`.
-pub(super) fn whole(value: &serde_json::Value) -> Option<i32> {
+pub(super) fn integer(value: &serde_json::Value) -> Option<i32> {
     let number = value.as_f64()?;
     let fits = number.fract() == 0.0 && f64::from(i32::MIN) <= number && number <= f64::from(i32::MAX);
     #[allow(clippy::cast_possible_truncation, reason = "it is whole and in the range")]
@@ -219,7 +225,7 @@ fn refused(sessions: &LeaderSessions, error: &MemberChangeError) -> Response<Bod
 mod tests {
     use serde_json::json;
 
-    use super::whole;
+    use super::integer;
 
     #[test]
     fn priorities_are_whole_numbers() {
@@ -231,7 +237,7 @@ mod tests {
             (json!("x"), None),
             (json!(null), None),
         ] {
-            assert_eq!(whole(&value), priority, "{value}");
+            assert_eq!(integer(&value), priority, "{value}");
         }
     }
 }

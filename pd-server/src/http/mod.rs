@@ -138,8 +138,10 @@ pub fn v2_routes(app: &AppState) -> Router {
 
 /// Adds the proxy and the limit for long answers. They are one layer, because axum copies all layers for each request.
 fn finished(app: &AppState, routes: Router<AppState>, places: &'static Budget) -> Router {
-    let layer = move |pd, log, request: Request, next: Next| {
-        long_answers::within(places, request, |request| proxy::forward(pd, log, request, next))
+    let layer = move |leadership, members, config, log, request: Request, next: Next| {
+        long_answers::within(places, request, |request| {
+            proxy::forward(leadership, members, config, log, request, next)
+        })
     };
     routes.layer(from_fn_with_state(app.clone(), layer)).with_state(app.clone())
 }

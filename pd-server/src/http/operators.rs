@@ -181,7 +181,7 @@ fn refused(text: String) -> Unreadable {
 
 pub(super) fn read(input: &Map<String, Value>) -> Result<OperatorRequest, Unreadable> {
     let name = input.get("name").and_then(Value::as_str).ok_or_else(|| missing("missing operator name"))?;
-    let id = |field: &str, text: &str| input.get(field).and_then(whole).ok_or_else(|| missing(text));
+    let id = |field: &str, text: &str| input.get(field).and_then(integer).ok_or_else(|| missing(text));
     let region = || id("region_id", "missing region id").map(RegionId);
     let store = |field, text| id(field, text).map(StoreId);
     const FROM: &str = "invalid store id to transfer peer from";
@@ -223,7 +223,7 @@ pub(super) fn read(input: &Map<String, Value>) -> Result<OperatorRequest, Unread
 }
 
 /// Reads an ID. Some tools send IDs as floating-point numbers.
-fn whole(value: &Value) -> Option<u64> {
+fn integer(value: &Value) -> Option<u64> {
     let float = || value.as_f64().filter(|f| f.fract() == 0.0 && (0.0..9.0e15).contains(f)).map(|f| f as u64);
     value.as_u64().or_else(float)
 }
@@ -231,7 +231,7 @@ fn whole(value: &Value) -> Option<u64> {
 fn read_targets(input: &Map<String, Value>) -> Result<Vec<(StoreId, TargetRole)>, Unreadable> {
     const STORES: &str = "invalid store ids to transfer region to";
     let stores = input.get("to_store_ids").and_then(Value::as_array).filter(|stores| !stores.is_empty());
-    let stores: Option<Vec<u64>> = stores.and_then(|stores| stores.iter().map(whole).collect());
+    let stores: Option<Vec<u64>> = stores.and_then(|stores| stores.iter().map(integer).collect());
     let stores = stores.ok_or_else(|| missing(STORES))?;
     let roles = input.get("peer_roles").and_then(Value::as_array).filter(|roles| !roles.is_empty());
     let Some(roles) = roles else {

@@ -17,9 +17,10 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::leader_connection::{self, ForwardError, LeaderConnection};
 use super::refusal::{is_v2, refusal};
 use super::{audit, body_limit, other_sites};
+use crate::config::Config;
 use crate::leadership::{Leadership, NotLeader};
 use crate::logging::AuditLog;
-use crate::pd::Pd;
+use crate::member::Members;
 use crate::term::Term;
 
 /// Longest wait for a leader that answers. An election takes less than a second.
@@ -69,9 +70,18 @@ struct Failure {
     is_undone: bool,
 }
 
+/// What a member needs to find the leader, and to connect to it.
+struct LeaderSearch {
+    leadership: Leadership,
+    members: Members,
+    config: Arc<Config>,
+}
+
 /// Passes a request to this member's handlers, or forwards it to the leader.
 pub async fn forward(
-    State(pd): State<Arc<Pd>>,
+    State(leadership): State<Leadership>,
+    State(members): State<Members>,
+    State(config): State<Arc<Config>>,
     State(log): State<AuditLog>,
     request: Request,
     next: Next,
@@ -79,7 +89,7 @@ pub async fn forward(
     if let Some(refused) = other_sites::refuse_writes(&request) {
         return refused;
     }
-    let request = match body_limit::whole(request).await {
+    let request = match body_limit::read_body(request).await {
         Ok(request) => request,
         Err(refused) => return refused,
     };
@@ -95,8 +105,9 @@ pub async fn forward(
         (false, false) => LEADER_WAIT,
     };
     let deadline = Instant::now() + wait;
+    let search = LeaderSearch { leadership, members, config };
     let failure = loop {
-        let failure = match ask(&pd, &log, &request, &next, deadline).await {
+        let failure = match ask(&search, &log, &request, &next, deadline).await {
             Ok(answer) => return answer,
             Err(failure) => failure,
         };
@@ -118,20 +129,20 @@ pub async fn forward(
 
 /// One attempt, on this member or on the leader.
 async fn ask(
-    pd: &Pd,
+    search: &LeaderSearch,
     log: &AuditLog,
     request: &http::Request<Bytes>,
     next: &Next,
     deadline: Instant,
 ) -> Result<Response<Body>, Failure> {
     let is_forwarded = request.headers().contains_key(leader_connection::REDIRECTOR);
-    match find_leader(pd, is_forwarded, deadline).await {
-        LeaderLocation::Here(term) => lead(&pd.leadership, log, term, request, next.clone()).await,
+    match find_leader(search, is_forwarded, deadline).await {
+        LeaderLocation::Here(term) => lead(&search.leadership, log, term, request, next.clone()).await,
         LeaderLocation::There(leader) => {
             let late_answer_within = late_answer_within(request.method(), request.uri().path());
             leader_connection::send(
-                &pd.leadership,
-                &pd.members.own().name,
+                &search.leadership,
+                &search.members.own().name,
                 leader,
                 request,
                 late_answer_within,
@@ -235,17 +246,17 @@ enum LeaderLocation {
 }
 
 /// Searches for the leader until it can be reached or `deadline` is over. Makes at least one attempt.
-async fn find_leader(pd: &Pd, is_forwarded: bool, deadline: Instant) -> LeaderLocation {
+async fn find_leader(search: &LeaderSearch, is_forwarded: bool, deadline: Instant) -> LeaderLocation {
     loop {
-        if let Ok(term) = pd.leadership.serve().await {
+        if let Ok(term) = search.leadership.serve().await {
             return LeaderLocation::Here(term);
         }
         if is_forwarded {
             return LeaderLocation::NotHere;
         }
-        if let Ok(Some(leader)) = timeout_at(deadline, pd.leadership.wait_for_leader()).await
-            && leader.id != pd.members.own().id
-            && let Some(reached) = leader_connection::reach(&pd.config.tls, &leader).await
+        if let Ok(Some(leader)) = timeout_at(deadline, search.leadership.wait_for_leader()).await
+            && leader.id != search.members.own().id
+            && let Some(reached) = leader_connection::reach(&search.config.tls, &leader).await
         {
             return LeaderLocation::There(reached);
         }

@@ -61,10 +61,10 @@ impl Query {
     }
 
     /// A whole number, or `default` if it is missing or empty.
-    pub fn whole(&self, name: &str, default: i64) -> Result<i64, String> {
+    pub fn integer(&self, name: &str, default: i64) -> Result<i64, String> {
         match self.text(name) {
             text if text.is_empty() => Ok(default),
-            text => whole(&text),
+            text => integer(&text),
         }
     }
 }
@@ -114,7 +114,7 @@ pub fn decode(text: &str) -> Result<Vec<u8>, String> {
 ///
 /// # Errors
 /// The text is no whole number, or the number is too large.
-pub fn whole(text: &str) -> Result<i64, String> {
+pub fn integer(text: &str) -> Result<i64, String> {
     text.parse().map_err(|error| number_error("Atoi", text, &error))
 }
 
@@ -138,7 +138,7 @@ fn number_error(what: &str, text: &str, error: &std::num::ParseIntError) -> Stri
 
 #[cfg(test)]
 mod tests {
-    use super::{Query, decode, id, whole};
+    use super::{Query, decode, id, integer};
 
     #[test]
     fn keys_are_any_bytes() {
@@ -159,8 +159,8 @@ mod tests {
 
     #[test]
     fn numbers_that_are_none_have_the_texts_that_tools_know() {
-        assert_eq!(whole("x").unwrap_err(), "strconv.Atoi: parsing \"x\": invalid syntax");
-        assert_eq!(whole("-5"), Ok(-5));
+        assert_eq!(integer("x").unwrap_err(), "strconv.Atoi: parsing \"x\": invalid syntax");
+        assert_eq!(integer("-5"), Ok(-5));
         assert_eq!(id("-1").unwrap_err(), "strconv.ParseUint: parsing \"-1\": invalid syntax");
         assert_eq!(id("+1").unwrap_err(), "strconv.ParseUint: parsing \"+1\": invalid syntax");
         assert_eq!(

@@ -97,7 +97,7 @@ impl RankedValue {
 
 /// Most Regions in the list, from the query.
 pub fn limit(query: &Query) -> Result<usize, String> {
-    let limit = query.whole("limit", LIMIT_DEFAULT)?;
+    let limit = query.integer("limit", LIMIT_DEFAULT)?;
     Ok(usize::try_from(limit).unwrap_or(0).min(LIMIT_MAX))
 }
 
@@ -151,7 +151,7 @@ async fn histogram(
     bound_min: u64,
     measure: RankedValue,
 ) -> HttpResult {
-    let bound = match query.whole("bound", 0) {
+    let bound = match query.integer("bound", 0) {
         Ok(bound) => u64::try_from(bound).unwrap_or(0).max(bound_min),
         Err(text) => return Err(json::bad_request(&text)),
     };

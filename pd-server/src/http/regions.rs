@@ -91,7 +91,7 @@ async fn count(State(sessions): State<LeaderSessions>) -> Response<Body> {
 
 /// Regions from one key up to another.
 async fn from_key(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
-    let limit = match query.whole("limit", region_rank::LIMIT_DEFAULT) {
+    let limit = match query.integer("limit", region_rank::LIMIT_DEFAULT) {
         // 0 or less means "no limit", so our own limit applies.
         Ok(limit) if limit <= 0 => region_rank::LIMIT_MAX,
         Ok(limit) => usize::try_from(limit).unwrap_or(usize::MAX).min(region_rank::LIMIT_MAX),
@@ -111,7 +111,7 @@ async fn of_store(
     Path(id): Path<String>,
     query: Query,
 ) -> HttpResult {
-    let id = match query::whole(&id).map(u64::try_from) {
+    let id = match query::integer(&id).map(u64::try_from) {
         Ok(Ok(id)) => StoreId(id),
         Ok(Err(_)) => return Err(json::bad_request(format!("invalid store id {id}"))),
         Err(text) => return Err(json::bad_request(&text)),
@@ -135,7 +135,7 @@ async fn of_store(
             return Err(json::bad_request(&text));
         }
     };
-    let limit = match query.whole("limit", 0) {
+    let limit = match query.integer("limit", 0) {
         Ok(limit) if limit <= 0 => usize::MAX,
         Ok(limit) => usize::try_from(limit).unwrap_or(usize::MAX),
         Err(text) => return Err(json::bad_request(&text)),

@@ -22,7 +22,7 @@ use super::region_view::role_of;
 use super::regions::find;
 use super::{AppRoutes, HttpResult, bootstrapped, json, not_leader, query};
 use crate::cluster::{Cluster, LeaderSessions};
-use crate::config::Online;
+use crate::config::ReplicatedConfig;
 use crate::placement_rules::{RuleRecord, RuleSet};
 
 pub fn routes() -> AppRoutes {
@@ -88,12 +88,15 @@ impl From<Disabled> for Response<Body> {
     }
 }
 
-fn check_enabled(online: &Online) -> Result<(), Disabled> {
+fn check_enabled(online: &ReplicatedConfig) -> Result<(), Disabled> {
     if online.now().replication.enable_placement_rules.0 { Ok(()) } else { Err(Disabled) }
 }
 
 /// The present rules. Before the cluster is bootstrapped, there is only the default rule.
-async fn present(sessions: &LeaderSessions, online: &Online) -> Result<Arc<RuleSet>, Response<Body>> {
+async fn present(
+    sessions: &LeaderSessions,
+    online: &ReplicatedConfig,
+) -> Result<Arc<RuleSet>, Response<Body>> {
     check_enabled(online)?;
     let session = sessions.serve().await.map_err(|_| not_leader(sessions))?;
     Ok(match session.cluster() {
@@ -102,14 +105,14 @@ async fn present(sessions: &LeaderSessions, online: &Online) -> Result<Arc<RuleS
     })
 }
 
-async fn rules(State(sessions): State<LeaderSessions>, State(online): State<Online>) -> HttpResult {
+async fn rules(State(sessions): State<LeaderSessions>, State(online): State<ReplicatedConfig>) -> HttpResult {
     Ok(json::ok(&present(&sessions, &online).await?.rules()))
 }
 
 /// The rules of a group, or `null` if it has none.
 async fn of_group(
     State(sessions): State<LeaderSessions>,
-    State(online): State<Online>,
+    State(online): State<ReplicatedConfig>,
     Path(name): Path<String>,
 ) -> HttpResult {
     let present = present(&sessions, &online).await?;
@@ -120,7 +123,7 @@ async fn of_group(
 /// The rules that apply to a Region, or `null` if it must be split first.
 async fn of_region(
     State(sessions): State<LeaderSessions>,
-    State(online): State<Online>,
+    State(online): State<ReplicatedConfig>,
     Path(id): Path<String>,
 ) -> HttpResult {
     check_enabled(&online)?;
@@ -132,7 +135,7 @@ async fn of_region(
 
 async fn of_key(
     State(sessions): State<LeaderSessions>,
-    State(online): State<Online>,
+    State(online): State<ReplicatedConfig>,
     Path(key): Path<String>,
 ) -> HttpResult {
     let key = query::hex_key(key.as_bytes()).map_err(json::bad_request)?;
@@ -171,7 +174,7 @@ fn applied<'a>(
 
 async fn rule(
     State(sessions): State<LeaderSessions>,
-    State(online): State<Online>,
+    State(online): State<ReplicatedConfig>,
     Path((group_id, id)): Path<(String, String)>,
 ) -> HttpResult {
     match present(&sessions, &online).await?.rule(&RuleName { group_id, id }) {
@@ -182,7 +185,7 @@ async fn rule(
 
 async fn group(
     State(sessions): State<LeaderSessions>,
-    State(online): State<Online>,
+    State(online): State<ReplicatedConfig>,
     Path(id): Path<String>,
 ) -> HttpResult {
     match present(&sessions, &online).await?.group(&id) {
@@ -191,18 +194,24 @@ async fn group(
     }
 }
 
-async fn groups(State(sessions): State<LeaderSessions>, State(online): State<Online>) -> HttpResult {
+async fn groups(
+    State(sessions): State<LeaderSessions>,
+    State(online): State<ReplicatedConfig>,
+) -> HttpResult {
     Ok(json::ok(&present(&sessions, &online).await?.groups()))
 }
 
-async fn bundles(State(sessions): State<LeaderSessions>, State(online): State<Online>) -> HttpResult {
+async fn bundles(
+    State(sessions): State<LeaderSessions>,
+    State(online): State<ReplicatedConfig>,
+) -> HttpResult {
     Ok(json::ok(&present(&sessions, &online).await?.bundles()))
 }
 
 /// A group with its rules. The rules of an unknown group are `null`.
 async fn bundle(
     State(sessions): State<LeaderSessions>,
-    State(online): State<Online>,
+    State(online): State<ReplicatedConfig>,
     Path(name): Path<String>,
 ) -> HttpResult {
     Ok(json::ok(&present(&sessions, &online).await?.bundle(&name)))
@@ -211,7 +220,7 @@ async fn bundle(
 /// Shows which replicas of a Region fill which rule, and which are surplus.
 async fn fit(
     State(sessions): State<LeaderSessions>,
-    State(online): State<Online>,
+    State(online): State<ReplicatedConfig>,
     Path(id): Path<String>,
 ) -> HttpResult {
     check_enabled(&online)?;

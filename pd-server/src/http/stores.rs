@@ -57,7 +57,7 @@ pub async fn show(
 async fn stores(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
     let mut states = Vec::new();
     for value in query.all("state") {
-        match query::whole(&String::from_utf8_lossy(value)) {
+        match query::integer(&String::from_utf8_lossy(value)) {
             Ok(state) => states.push(state),
             Err(text) => return Err(json::error(StatusCode::INTERNAL_SERVER_ERROR, &text)),
         }

@@ -42,7 +42,7 @@ const FREQUENT: [&str; 11] = [
 /// Size of a file, and number of older ones.
 const ROTATION: Rotation = Rotation { bytes_max: 8 << 20, age_max: None, files_max: Some(3) };
 /// Most bytes of the lines in an answer, for each of the two kinds of files.
-const ANSWER_BYTES_MAX: usize = 4 << 20;
+const AUDIT_ANSWER_BYTES_MAX: usize = 4 << 20;
 
 /// Shortest time between two writes of the file. Clients of etcd's API can make thousands of changes per second, and a
 /// write for each would cost as much as the change.
@@ -165,7 +165,7 @@ fn read_newest(file: &RotatingFile, period_ms: &RangeInclusive<u64>, list: &mut 
             }
             bytes += line.len();
             lines.push_back((line.len(), entry));
-            while bytes > ANSWER_BYTES_MAX
+            while bytes > AUDIT_ANSWER_BYTES_MAX
                 && let Some((first, _)) = lines.pop_front()
             {
                 bytes -= first;
@@ -207,7 +207,7 @@ mod tests {
         let log = AuditLog::open(folder.path(), "pd-1");
         log.write(&Author::default(), "ops", "DELETE /pd/api/v1/store/4", "", Vec::new());
         let change = Change { name: "/a".into(), before: String::new(), after: "x".repeat(1_000) };
-        for _ in 0..=ANSWER_BYTES_MAX / (64 * 1_000) {
+        for _ in 0..=AUDIT_ANSWER_BYTES_MAX / (64 * 1_000) {
             log.write(&Author::default(), "tidb", "/etcdserverpb.KV/Txn", "", vec![change.clone(); 64]);
         }
         let found = log.read(&(0..=u64::MAX));

@@ -11,7 +11,7 @@ use tls::{Protocol, Tls};
 use tokio::time::timeout;
 
 /// Longest response body that is read.
-const BODY_BYTES_MAX: usize = 1 << 20;
+const PING_BYTES_MAX: usize = 1 << 20;
 
 type PingError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -33,7 +33,7 @@ pub(super) async fn get(tls: &Tls, client_url: &str, path: &str) -> Result<Bytes
     let answer = async move {
         let answer = sender.send_request(request).await?;
         let status = answer.status();
-        let body = Limited::new(answer.into_body(), BODY_BYTES_MAX).collect().await?;
+        let body = Limited::new(answer.into_body(), PING_BYTES_MAX).collect().await?;
         if status.is_success() { Ok(body.to_bytes()) } else { Err(PingError::from(status.to_string())) }
     };
     // The connection ends after the answer is read.

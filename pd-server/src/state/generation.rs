@@ -27,7 +27,7 @@ impl Generations {
         let current = match fs::read_to_string(generations.folder.join(POINTER)) {
             Ok(text) => text.trim().parse().map_err(|_| generations.broken_pointer(&text))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                generations.put_in_force(1)?;
+                generations.set_current(1)?;
                 1
             }
             Err(error) => return Err(error),
@@ -43,7 +43,7 @@ impl Generations {
     }
 
     /// Makes a generation the current one. Its files must be synced before.
-    pub(super) fn put_in_force(&self, generation: u64) -> io::Result<()> {
+    pub(super) fn set_current(&self, generation: u64) -> io::Result<()> {
         disk::replace(&self.folder.join(POINTER), format!("{generation}\n").as_bytes())
     }
 
@@ -91,7 +91,7 @@ mod tests {
         assert_eq!((current, generations.path(1).exists(), generations.path(2).exists()), (1, true, false));
         // A crash after the pointer was replaced.
         fs::create_dir(generations.path(2)).unwrap();
-        generations.put_in_force(2).unwrap();
+        generations.set_current(2).unwrap();
         let (generations, current) = Generations::open(dir.path().join("state")).unwrap();
         assert_eq!((current, generations.path(1).exists(), generations.path(2).exists()), (2, false, true));
     }

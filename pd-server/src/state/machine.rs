@@ -358,7 +358,7 @@ impl StateMachine for Machine {
         self.generations.remove(next)?;
         let tables = snapshot::install(&self.generations.path(next), &mark, file, &self.space)?;
         // A full disk must not end the process here either.
-        self.space.write(&self.generations.path(next), || self.generations.put_in_force(next))?;
+        self.space.write(&self.generations.path(next), || self.generations.set_current(next))?;
         let former = std::mem::replace(&mut self.generation, next);
         self.tables = Arc::new(tables);
         self.swept_before = Revision(0);

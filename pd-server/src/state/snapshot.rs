@@ -22,7 +22,7 @@ const FORMAT: u32 = 1;
 const BATCH_VERSIONS_MAX: usize = 240;
 
 /// Longest message that is accepted, in bytes. This is far above the largest transaction.
-const MESSAGE_BYTES_MAX: usize = 16 << 20;
+const SNAPSHOT_MESSAGE_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Clone, PartialEq, Message)]
 struct SnapshotHeader {
@@ -125,7 +125,7 @@ pub(super) fn install(
 
 fn read_message<M: Message + Default>(input: &mut impl Read) -> io::Result<M> {
     let length = read_length(input)?;
-    if length > MESSAGE_BYTES_MAX {
+    if length > SNAPSHOT_MESSAGE_BYTES_MAX {
         return Err(invalid(format!("a message of {length} bytes in a snapshot")));
     }
     let mut buffer = vec![0; length];

@@ -30,7 +30,7 @@ pub async fn external(kv: &Kv, keys: &Keys) -> Result<u64, ExternalTimestampErro
     Ok(found.map_or(Ok(0), |found| keys::decode_hex(&found.value))?)
 }
 
-/// Moves the external timestamp forward, at most to `newest`, which is a timestamp of now.
+/// Moves the external timestamp forward. It must not exceed `newest`, a timestamp that was just allocated.
 pub async fn set_external(
     kv: &Kv,
     keys: &Keys,

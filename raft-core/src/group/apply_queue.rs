@@ -43,7 +43,7 @@ impl ApplyQueue {
     pub fn push(&mut self, entries: Vec<Entry>, proposals: &mut PendingProposals, env: &Env) {
         let Some(last) = entries.last() else { return };
         if self.offer_committed(last.index) {
-            self.hand_over(entries, proposals, env);
+            self.send_to_apply_thread(entries, proposals, env);
         }
     }
 
@@ -51,7 +51,7 @@ impl ApplyQueue {
     pub fn refill(&mut self, log: &GroupLog, proposals: &mut PendingProposals, env: &Env) {
         while let Some(left) = self.left_in_log() {
             match log.read(left.start, left.end, READ_BACK_BYTES) {
-                Ok(entries) if !entries.is_empty() => self.hand_over(entries, proposals, env),
+                Ok(entries) if !entries.is_empty() => self.send_to_apply_thread(entries, proposals, env),
                 Ok(_) | Err(_) => {
                     let (group, from, to) = (self.group, left.start, left.end - 1);
                     tracing::error!(
@@ -66,7 +66,7 @@ impl ApplyQueue {
         }
     }
 
-    fn hand_over(&mut self, entries: Vec<Entry>, proposals: &mut PendingProposals, env: &Env) {
+    fn send_to_apply_thread(&mut self, entries: Vec<Entry>, proposals: &mut PendingProposals, env: &Env) {
         let Some(last) = entries.last().map(|e| e.index) else { return };
         self.queued(last, entries.iter().map(entry_bytes).sum());
         let waiters = proposals.take_waiters(last);

@@ -3,7 +3,7 @@
 //! To set it up, call [`Peers::new`], pass the result to [`crate::Runtime::start`] as transport, call [`Peers::attach`]
 //! with the runtime's handle, and add [`service`] to the owner's tonic router.
 
-mod line;
+mod connection;
 mod peers;
 mod queue;
 mod server;

@@ -12,7 +12,7 @@ use proto::raftcore::Envelope;
 use tokio::sync::Semaphore;
 
 use super::Handshake;
-use super::line::Line;
+use super::connection::PeerConnection;
 use super::queue::MAX_MESSAGES;
 use super::snapshot;
 use crate::{Handle, Router, Transport};
@@ -28,7 +28,7 @@ pub struct Peers {
     router: Arc<dyn Router>,
     handshake: Arc<dyn Handshake>,
     tokio: tokio::runtime::Handle,
-    lines: Mutex<HashMap<String, Arc<Line>>>,
+    connections: Mutex<HashMap<String, Arc<PeerConnection>>>,
     snapshots: Arc<Semaphore>,
     reports: OnceLock<Handle>,
     me: Weak<Self>,
@@ -45,7 +45,7 @@ impl Peers {
             router,
             handshake,
             tokio,
-            lines: Mutex::default(),
+            connections: Mutex::default(),
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_AT_ONCE)),
             reports: OnceLock::new(),
             me: me.clone(),
@@ -61,8 +61,8 @@ impl Peers {
     /// Length of the longest queue to one address, and the limit for it, in messages. Above the limit, the oldest
     /// messages are dropped.
     pub fn longest_queue(&self) -> (usize, usize) {
-        let lines: Vec<Arc<Line>> = self.lines.lock().values().cloned().collect();
-        (lines.iter().map(|line| line.queue.len()).max().unwrap_or(0), MAX_MESSAGES)
+        let connections: Vec<Arc<PeerConnection>> = self.connections.lock().values().cloned().collect();
+        (connections.iter().map(|connection| connection.queue.len()).max().unwrap_or(0), MAX_MESSAGES)
     }
 
     /// Finds the address, and fills in the context unless the envelope already has one.
@@ -75,27 +75,27 @@ impl Peers {
         Some(destination.address)
     }
 
-    /// Queues a message for an address, and returns how many messages were dropped. If there is no line yet, a new one
+    /// Queues a message for an address, and returns how many messages were dropped. If there is no connection yet, a new one
     /// starts to serve at once.
     fn queue(&self, address: String, envelope: Envelope) -> u64 {
-        let mut lines = self.lines.lock();
-        if let Some(line) = lines.get(&address) {
-            return line.queue.push(envelope);
+        let mut connections = self.connections.lock();
+        if let Some(connection) = connections.get(&address) {
+            return connection.queue.push(envelope);
         }
-        let line = Arc::new(Line::new(address.clone()));
-        let dropped = line.queue.push(envelope);
-        lines.insert(address, line.clone());
-        drop(lines);
+        let connection = Arc::new(PeerConnection::new(address.clone()));
+        let dropped = connection.queue.push(envelope);
+        connections.insert(address, connection.clone());
+        drop(connections);
         let (me, handshake) = (self.me.clone(), self.handshake.clone());
         self.tokio.spawn(async move {
             let reports = || me.upgrade().and_then(|peers| peers.reports.get().cloned());
             loop {
-                line.serve(&*handshake, reports).await;
+                connection.serve(&*handshake, reports).await;
                 // A message may have come after `serve` looked at the queue for the last time.
                 let Some(peers) = me.upgrade() else { return };
-                let mut lines = peers.lines.lock();
-                if line.queue.is_empty() {
-                    lines.remove(&line.address);
+                let mut connections = peers.connections.lock();
+                if connection.queue.is_empty() {
+                    connections.remove(&connection.address);
                     return;
                 }
             }
@@ -117,8 +117,8 @@ impl Transport for Peers {
 
     fn renew(&self, group: u64, to: u64, started_ns: u64) {
         let Some(destination) = self.router.route(group, to) else { return };
-        if let Some(line) = self.lines.lock().get(&destination.address) {
-            line.renew(started_ns);
+        if let Some(connection) = self.connections.lock().get(&destination.address) {
+            connection.renew(started_ns);
         }
     }
 

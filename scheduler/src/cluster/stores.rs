@@ -84,8 +84,8 @@ impl Store {
         let is_new = self.last_heartbeat.is_none();
         // If the whole cluster was stopped overnight, the record shows every store as silent. Each store gets time to
         // send its first heartbeat to this planner before its replicas are replaced.
-        let time_to_speak_ms = RECORD_MS_MAX.min(config.max_store_down_time_ms);
-        let had_time = !is_new || now.ms_since(self.awaited_since) >= time_to_speak_ms;
+        let first_heartbeat_timeout_ms = RECORD_MS_MAX.min(config.max_store_down_time_ms);
+        let had_time = !is_new || now.ms_since(self.awaited_since) >= first_heartbeat_timeout_ms;
         if is_long && had_time {
             StoreHealth::Down
         } else if is_new && now < self.awaited_until() {

@@ -21,7 +21,7 @@ pub(crate) struct Eviction {
     cause: Cause,
 }
 
-/// Moves leaders away.
+/// Starts leader transfers away from the stores whose leaders are evicted.
 pub(super) fn evict_leaders(control: &mut OperatorController, now: Time) {
     'stores: for eviction in evictions(&control.cluster) {
         let cluster = &control.cluster;

@@ -42,7 +42,7 @@ pub(super) struct MergeRegions {
 }
 
 /// What the choice of a pair depends on.
-struct Candidate {
+struct MergeCandidate {
     slot: Slot,
     size_kib: u64,
     keys: u64,
@@ -54,7 +54,7 @@ struct Candidate {
     is_gathered: bool,
 }
 
-impl Candidate {
+impl MergeCandidate {
     /// True if one of the two is small, and together they stay so small that no store splits them again. Regions of an
     /// affinity group have a limit of their own, and stores may not split them below it.
     fn fits(&self, other: &Self, config: &Config) -> bool {
@@ -148,7 +148,7 @@ impl MergeRegions {
 }
 
 /// The next Regions from `key` on, and the key after them. None at the end of the key space.
-fn candidates(cluster: &Cluster, key: &[u8], settled_below: u64) -> (Vec<Candidate>, Option<Bytes>) {
+fn candidates(cluster: &Cluster, key: &[u8], settled_below: u64) -> (Vec<MergeCandidate>, Option<Bytes>) {
     let (mut slots, mut next) = cluster.index.page_from(key);
     while slots.len() < REGIONS_PER_RUN
         && let Some(key) = next.take()
@@ -167,7 +167,7 @@ fn candidates(cluster: &Cluster, key: &[u8], settled_below: u64) -> (Vec<Candida
             && !cluster.unhealthy.contains(line.id());
         let is_gathered = is_ready && is_gathered(cluster, slot);
         let is_new = line.id().0 >= settled_below;
-        Candidate { slot, size_kib, keys: line.keys(), is_ready, is_new, is_gathered }
+        MergeCandidate { slot, size_kib, keys: line.keys(), is_ready, is_new, is_gathered }
     };
     (slots.into_iter().map(candidate).collect(), next)
 }

@@ -33,7 +33,7 @@ pub(super) fn split_buckets(control: &mut OperatorController, now: Time) {
         control.cluster.rotation = control.cluster.rotation.wrapping_add(ATTEMPTS_MAX);
     }
     candidates.sort_by_key(|candidate| Reverse(candidate.degree));
-    for Candidate { region, slot, bucket, .. } in candidates {
+    for SplitCandidate { region, slot, bucket, .. } in candidates {
         if control.may_start(OperatorKind::Split).is_err() {
             return;
         }
@@ -50,14 +50,14 @@ pub(super) fn split_buckets(control: &mut OperatorController, now: Time) {
 }
 
 /// A Region that is large enough, has been hot for long enough, and has no operator.
-struct Candidate {
+struct SplitCandidate {
     region: RegionId,
     slot: Slot,
     bucket: KeyRange,
     degree: u64,
 }
 
-fn candidates(cluster: &Cluster) -> Vec<Candidate> {
+fn candidates(cluster: &Cluster) -> Vec<SplitCandidate> {
     let (config, index) = (&cluster.config, &cluster.index);
     let candidate = |(region, bucket): (RegionId, &KeyRange)| {
         let is_large =
@@ -65,7 +65,7 @@ fn candidates(cluster: &Cluster) -> Vec<Candidate> {
         let slot =
             index.find(region).filter(is_large).filter(|slot| !index.line(*slot).has(flag::OPERATOR))?;
         let degree = cluster.heat.hot_degree(slot, index);
-        (degree >= config.scheduler_settings.split_bucket_degree).then(|| Candidate {
+        (degree >= config.scheduler_settings.split_bucket_degree).then(|| SplitCandidate {
             region,
             slot,
             bucket: bucket.clone(),

@@ -38,7 +38,7 @@ use finding::{FirstSeen, SUBJECTS_MAX};
 use sums::{Judging, PageSum};
 use unhealthy_regions::UnhealthyRegions;
 
-/// The totals of unchanged pages are read again over this many refreshes, a part of the pages each time. Sizes and
+/// Number of refreshes in which the totals of all unchanged pages are read again, a part at each refresh. Sizes and
 /// traffic change with each heartbeat, which comes once a minute.
 const TURNS: usize = 32;
 

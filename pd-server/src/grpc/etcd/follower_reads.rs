@@ -16,10 +16,10 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tracing::debug;
 
+use super::LocalState;
 use crate::access::{AccessControl, Need};
 use crate::grpc::call::Call;
 use crate::leadership::NotLeader;
-use crate::pd::Pd;
 use crate::state::{Announced, Revision};
 
 const RANGE: &str = "/etcdserverpb.KV/Range";
@@ -37,7 +37,7 @@ pub struct ReadRevision(pub Revision);
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct FollowerReads {
-    pd: Arc<Pd>,
+    local: Arc<LocalState>,
     access: AccessControl,
     waiting: mpsc::Sender<WaitingRead>,
 }
@@ -47,15 +47,15 @@ type WaitingRead = oneshot::Sender<ReadRevisionResponse>;
 
 impl FollowerReads {
     /// Starts the task that asks the leader. It ends with the last clone.
-    pub fn start(pd: Arc<Pd>, access: AccessControl) -> Self {
+    pub fn start(local: Arc<LocalState>, access: AccessControl) -> Self {
         let (waiting, reads) = mpsc::channel(WAITING_MAX);
-        tokio::spawn(ReadRevisionClient { pd: Arc::clone(&pd), connected: None }.serve(reads));
-        Self { pd, access, waiting }
+        tokio::spawn(ReadRevisionClient { local: Arc::clone(&local), connected: None }.serve(reads));
+        Self { local, access, waiting }
     }
 
     /// The revision for the current call. `None` unless it is a read that this member answers as a follower.
     pub async fn revision_for(&self, uri: &Uri) -> Option<ReadRevision> {
-        let leadership = &self.pd.leadership;
+        let leadership = &self.local.leadership;
         // A silent leader is not asked. The read then waits for the next leader, as other calls do.
         if uri.path() != RANGE || leadership.is_leading() || !leadership.has_fresh_heartbeat() {
             return None;
@@ -77,14 +77,14 @@ impl FollowerReads {
         self.waiting.try_send(read).map_err(|_| NotLeader)?;
         let ReadRevisionResponse { revision, compacted } = response.await.map_err(|_| NotLeader)?;
         let has_applied = |state: &Announced| state.revision.0 >= revision && state.compacted.0 >= compacted;
-        let mut announced = self.pd.kv.announced();
+        let mut announced = self.local.kv.announced();
         let is_applied = matches!(timeout(APPLIED_WITHIN, announced.wait_for(has_applied)).await, Ok(Ok(_)));
         is_applied.then_some(Revision(revision)).ok_or(NotLeader)
     }
 }
 
 struct ReadRevisionClient {
-    pd: Arc<Pd>,
+    local: Arc<LocalState>,
     /// The peer address of the last leader, and a client for it.
     connected: Option<(String, ReadsClient<Channel>)>,
 }
@@ -109,17 +109,17 @@ impl ReadRevisionClient {
     }
 
     async fn ask(&mut self) -> Option<ReadRevisionResponse> {
-        let (pd, directory) = (&self.pd, self.pd.members.directory());
-        let address = directory.address(pd.leadership.state().leader?.id.0)?;
+        let (local, directory) = (&self.local, self.local.members.directory());
+        let address = directory.address(local.leadership.state().leader?.id.0)?;
         if self.connected.as_ref().is_none_or(|(to, _)| *to != address) {
             let endpoint = directory.tls().endpoint(&address).ok()?.tcp_nodelay(true);
             self.connected = Some((address, ReadsClient::new(directory.tls().lazy_channel(&endpoint))));
         }
         let (address, client) = self.connected.as_mut()?;
         let request = ReadRevisionRequest {
-            cluster_id: pd.cluster_id(),
-            member_id: pd.members.own().id.0,
-            revision: pd.kv.revision().0,
+            cluster_id: local.cluster_id(),
+            member_id: local.members.own().id.0,
+            revision: local.kv.revision().0,
         };
         let response = client.get_read_revision(request).await.map(tonic::Response::into_inner);
         response.inspect_err(|status| debug!(%address, %status, "the leader sent no read revision")).ok()

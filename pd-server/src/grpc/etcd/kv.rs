@@ -11,6 +11,7 @@ use proto::etcdserverpb::{
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 
+use super::LocalState;
 use super::follower_reads::{FollowerReads, ReadRevision};
 use super::{errors, header_of, lost_group, own_numbers, range, txn};
 use crate::cluster::LeaderSession;
@@ -19,7 +20,6 @@ use crate::grpc::access;
 use crate::grpc::confirmed_sessions::ConfirmedSessions;
 use crate::grpc::ranges::{self, Ranges};
 use crate::limits::AnswerMemory;
-use crate::pd::Pd;
 use crate::rpcs::rpcs;
 use crate::state::{self, KvError, OpResult, Revision, TXN_BYTES_MAX};
 
@@ -27,7 +27,7 @@ use crate::state::{self, KvError, OpResult, Revision, TXN_BYTES_MAX};
 const COMPACTION_PAUSE: Duration = Duration::from_millis(50);
 
 pub struct KvService {
-    pub pd: Arc<Pd>,
+    pub local: Arc<LocalState>,
     pub sessions: ConfirmedSessions,
     pub ranges: Ranges,
     pub follower_reads: FollowerReads,
@@ -36,8 +36,8 @@ pub struct KvService {
 impl KvService {
     /// Reads what this member has applied.
     async fn read_applied(&self, asked: RangeRequest) -> Result<Response<RangeResponse>, Status> {
-        range::wait_for_revision(&self.pd, &asked).await;
-        range::read(&self.pd, &self.ranges, asked, None).await
+        range::wait_for_revision(&self.local, &asked).await;
+        range::read(&self.local, &self.ranges, asked, None).await
     }
 
     /// Gives the answer that the leader would have given when `newest` was its newest revision.
@@ -47,12 +47,12 @@ impl KvService {
         mut newest: Revision,
     ) -> Result<Response<RangeResponse>, Status> {
         if ranges::revision(asked.revision).is_some_and(|revision| revision > newest) {
-            range::wait_for_revision(&self.pd, &asked).await;
+            range::wait_for_revision(&self.local, &asked).await;
             newest = self.follower_reads.ask().await.map_err(errors::leader_changed)?;
         }
         loop {
-            let answer = range::read(&self.pd, &self.ranges, asked.clone(), Some(newest)).await;
-            if answer.is_ok() || self.pd.kv.compacted() <= newest {
+            let answer = range::read(&self.local, &self.ranges, asked.clone(), Some(newest)).await;
+            if answer.is_ok() || self.local.kv.compacted() <= newest {
                 return answer;
             }
             // A compaction has overtaken the read.

@@ -11,6 +11,7 @@ use proto::etcdserverpb::{
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
+use super::LocalState;
 use super::range::signed;
 use super::snapshot::SnapshotStream;
 use super::{errors, header};
@@ -18,7 +19,6 @@ use crate::PD_GROUP;
 use crate::grpc::ranges::{self, Ranges};
 use crate::leadership::TransferError;
 use crate::member::MemberId;
-use crate::pd::Pd;
 use crate::rpcs::rpcs;
 use crate::state::{Revision, StateHash};
 
@@ -26,7 +26,8 @@ use crate::state::{Revision, StateHash};
 const ETCD_VERSION: &str = "3.5.0";
 
 pub struct MaintenanceService {
-    pub pd: Arc<Pd>,
+    pub local: Arc<LocalState>,
+    pub raft: raft_core::Handle,
     pub ranges: Ranges,
 }
 
@@ -38,15 +39,15 @@ impl MaintenanceService {
 
 rpcs! { impl Maintenance for MaintenanceService;
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        let pd = &self.pd;
+        let local = &self.local;
         let not_started = || Status::unavailable("etcdserver: server stopped");
-        let raft = pd.raft.status(PD_GROUP).ok_or_else(not_started)?.borrow().clone();
-        let bytes = pd.kv.off_thread(|kv| kv.bytes_on_disk()).await;
+        let raft = self.raft.status(PD_GROUP).ok_or_else(not_started)?.borrow().clone();
+        let bytes = local.kv.off_thread(|kv| kv.bytes_on_disk()).await;
         let bytes = bytes.map_err(|error| Status::unknown(error.to_string()))?;
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         let errors = if raft.leader == 0 { vec![errors::NO_LEADER.to_owned()] } else { Vec::new() };
         Ok(Response::new(StatusResponse {
-            header: Some(header(pd, pd.kv.revision())),
+            header: Some(header(local, local.kv.revision())),
             version: ETCD_VERSION.to_owned(),
             db_size: bytes,
             // The size of free pages is not known, so this includes them.
@@ -63,14 +64,14 @@ rpcs! { impl Maintenance for MaintenanceService;
 
     /// Shows whether this member's disk is full. The alarm follows the disk, so nobody can change it.
     async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
-        let pd = &self.pd;
+        let local = &self.local;
         if request.into_inner().action() != AlarmAction::Get {
             let text = "an alarm cannot be set or cleared: it ends when the member's disk has space again";
             return Err(Status::failed_precondition(text));
         }
-        let own = AlarmMember { member_id: pd.members.own().id.0, alarm: AlarmType::Nospace.into() };
-        let alarms = if pd.raft.disk_full() { vec![own] } else { Vec::new() };
-        Ok(Response::new(AlarmResponse { header: Some(header(pd, pd.kv.revision())), alarms }))
+        let own = AlarmMember { member_id: local.members.own().id.0, alarm: AlarmType::Nospace.into() };
+        let alarms = if self.raft.disk_full() { vec![own] } else { Vec::new() };
+        Ok(Response::new(AlarmResponse { header: Some(header(local, local.kv.revision())), alarms }))
     }
 
     /// Does nothing, because the state uses the space of removed data again.
@@ -78,13 +79,13 @@ rpcs! { impl Maintenance for MaintenanceService;
         &self,
         _: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
-        let pd = &self.pd;
-        Ok(Response::new(DefragmentResponse { header: Some(header(pd, pd.kv.revision())) }))
+        let local = &self.local;
+        Ok(Response::new(DefragmentResponse { header: Some(header(local, local.kv.revision())) }))
     }
 
     async fn hash(&self, _: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
         let found = self.state_hash(None).await?;
-        let header = Some(header(&self.pd, found.revision));
+        let header = Some(header(&self.local, found.revision));
         Ok(Response::new(HashResponse { header, hash: found.hash }))
     }
 
@@ -92,7 +93,7 @@ rpcs! { impl Maintenance for MaintenanceService;
     async fn hash_kv(&self, request: Request<HashKvRequest>) -> Result<Response<HashKvResponse>, Status> {
         let found = self.state_hash(ranges::revision(request.into_inner().revision)).await?;
         Ok(Response::new(HashKvResponse {
-            header: Some(header(&self.pd, self.pd.kv.revision())),
+            header: Some(header(&self.local, self.local.kv.revision())),
             hash: found.hash,
             compact_revision: signed(found.compacted.0),
             hash_revision: signed(found.revision.0),
@@ -103,7 +104,7 @@ rpcs! { impl Maintenance for MaintenanceService;
         &self,
         _: Request<SnapshotRequest>,
     ) -> Result<Response<BoxStream<SnapshotResponse>>, Status> {
-        let stream = SnapshotStream::begin(&self.pd, self.ranges.clone())?;
+        let stream = SnapshotStream::begin(&self.local, self.ranges.clone())?;
         Ok(Response::new(Box::pin(futures::stream::try_unfold(stream, SnapshotStream::next))))
     }
 
@@ -111,21 +112,21 @@ rpcs! { impl Maintenance for MaintenanceService;
         &self,
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
-        let (pd, to) = (&self.pd, MemberId(request.into_inner().target_id));
-        if !pd.leadership.state().leading {
+        let (local, to) = (&self.local, MemberId(request.into_inner().target_id));
+        if !local.leadership.state().leading {
             return Err(Status::failed_precondition("etcdserver: not leader"));
         }
-        if pd.members.get(to).is_none() {
+        if local.members.get(to).is_none() {
             return Err(Status::failed_precondition("etcdserver: bad leader transferee"));
         }
-        if to != pd.members.own().id {
-            pd.leadership.transfer(Some(to)).await.map_err(|error| match error {
+        if to != local.members.own().id {
+            local.leadership.transfer(Some(to)).await.map_err(|error| match error {
                 TransferError::NotLeader(lost) => errors::leader_changed(lost),
                 TransferError::NoTransferee | TransferError::NotTaken(_) => {
                     Status::unavailable(format!("etcdserver: {error}"))
                 }
             })?;
         }
-        Ok(Response::new(MoveLeaderResponse { header: Some(header(pd, pd.kv.revision())) }))
+        Ok(Response::new(MoveLeaderResponse { header: Some(header(local, local.kv.revision())) }))
     }
 }

@@ -28,14 +28,28 @@ pub use watch::WatchService;
 use proto::etcdserverpb as wire;
 
 use crate::cluster::LeaderSession;
+use crate::leadership::Leadership;
 use crate::member::Members;
-use crate::pd::Pd;
-use crate::state::Revision;
+use crate::state::{Kv, Revision};
 use crate::term::Term;
 
+/// This member's copy of the state, and its place in the group. Followers answer reads and watches from it, too.
+pub struct LocalState {
+    pub kv: Kv,
+    pub members: Members,
+    pub leadership: Leadership,
+}
+
+impl LocalState {
+    /// 0 before the group has chosen its ID.
+    fn cluster_id(&self) -> u64 {
+        self.kv.cluster_id().unwrap_or(0)
+    }
+}
+
 /// The header of an answer that any member may give.
-fn header(pd: &Pd, revision: Revision) -> wire::ResponseHeader {
-    header_in(pd.cluster_id(), &pd.members, pd.leadership.term(), revision)
+fn header(local: &LocalState, revision: Revision) -> wire::ResponseHeader {
+    header_in(local.cluster_id(), &local.members, local.leadership.term(), revision)
 }
 
 /// The header of an answer of the leader.

@@ -8,9 +8,9 @@ use proto::mvccpb;
 use tokio::time::timeout;
 use tonic::{Response, Status};
 
+use super::LocalState;
 use super::{errors, header};
 use crate::grpc::ranges::{self, CarriesKeys, RangeAnswer, RangeQuery, Ranges};
-use crate::pd::Pd;
 use crate::state::{KeyRange, KeyValue, KvError, RangeResult, Revision};
 
 /// How long a read waits for a revision that this member has not applied yet. The client may know it from another
@@ -28,16 +28,16 @@ pub struct RangeOptions {
 }
 
 /// Waits for a moment until this member has the revision that a client asks for. If it does not come, the read refuses it.
-pub async fn wait_for_revision(pd: &Pd, asked: &RangeRequest) {
+pub async fn wait_for_revision(local: &LocalState, asked: &RangeRequest) {
     if let Some(revision) = ranges::revision(asked.revision) {
-        let mut announced = pd.kv.announced();
+        let mut announced = local.kv.announced();
         let _ = timeout(REVISION_WAIT, announced.wait_for(|state| state.revision >= revision)).await;
     }
 }
 
 /// Reads a range as it was applied here. With `newest`, the answer shows nothing of later revisions.
 pub async fn read(
-    pd: &Pd,
+    local: &LocalState,
     reads: &Ranges,
     asked: RangeRequest,
     newest: Option<Revision>,
@@ -62,7 +62,7 @@ pub async fn read(
     };
     let found: RangeAnswer = found.map_err(errors::of_read)?;
     let head = RangeResponse {
-        header: Some(header(pd, newest.unwrap_or(found.revision))),
+        header: Some(header(local, newest.unwrap_or(found.revision))),
         kvs: Vec::new(),
         more: found.more && !asked.count_only,
         count: signed(found.count),

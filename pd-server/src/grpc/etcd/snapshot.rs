@@ -5,11 +5,11 @@ use api::{SnapshotEncoder, SnapshotHead};
 use proto::etcdserverpb::SnapshotResponse;
 use tonic::Status;
 
+use super::LocalState;
 use super::{errors, header};
 use crate::grpc::ranges::Ranges;
 use crate::keys::Keys;
 use crate::limits::{BudgetPart, SNAPSHOTS};
-use crate::pd::Pd;
 use crate::state::{KeyRange, PageLimit, Revision};
 
 /// Limit for one part of the stream.
@@ -29,19 +29,19 @@ pub(super) struct SnapshotStream {
 }
 
 impl SnapshotStream {
-    pub(super) fn begin(pd: &Pd, ranges: Ranges) -> Result<Self, Status> {
+    pub(super) fn begin(local: &LocalState, ranges: Ranges) -> Result<Self, Status> {
         let busy =
             |_| Status::resource_exhausted("etcdserver: another snapshot is being sent: try again later");
         let place = SNAPSHOTS.try_take(1).map_err(busy)?;
-        let cluster_id = pd.kv.cluster_id().ok_or_else(|| errors::no_leader(()))?;
-        let revision = pd.kv.revision();
+        let cluster_id = local.kv.cluster_id().ok_or_else(|| errors::no_leader(()))?;
+        let revision = local.kv.revision();
         Ok(Self {
             ranges,
             keys: Keys::new(cluster_id),
             revision,
             rest: KeyRange { start: bytes::Bytes::new(), end: None },
             encoder: Some(SnapshotEncoder::new(SnapshotHead { cluster_id, revision: revision.0 })),
-            header: header(pd, revision),
+            header: header(local, revision),
             _place: place,
         })
     }

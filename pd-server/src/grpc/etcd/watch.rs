@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::LocalState;
 use super::range::{signed, to_wire};
 use super::{errors, header};
 use crate::grpc::call::Call;
@@ -25,7 +26,6 @@ use crate::grpc::poll_on_wake::PollOnWake;
 use crate::grpc::watches::{self, EventReader, WatchPlace};
 use crate::leadership::LeadershipState;
 use crate::limits::{AnswerMemory, Memory, WATCHES_PER_CALL_MAX};
-use crate::pd::Pd;
 use crate::rpcs::rpcs;
 use crate::state::{Event, EventKind, KeyRange, KvError, Revision, Watch, WatchBatch, WatchPosition};
 
@@ -43,7 +43,7 @@ const HAS_LEADER: &str = "hasleader";
 const NO_WATCH: i64 = -1;
 
 pub struct WatchService {
-    pub pd: Arc<Pd>,
+    pub local: Arc<LocalState>,
 }
 
 rpcs! { impl WatchRpc for WatchService;
@@ -52,12 +52,12 @@ rpcs! { impl WatchRpc for WatchService;
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<BoxStream<WatchResponse>>, Status> {
         let leaderless: BoxFuture<'static, ()> = match request.metadata().contains_key(HAS_LEADER) {
-            true => Box::pin(leaderless(self.pd.leadership.subscribe())),
+            true => Box::pin(leaderless(self.local.leadership.subscribe())),
             false => Box::pin(pending()),
         };
         let memory = AnswerMemory::default();
         let stream = WatchStream {
-            pd: Arc::clone(&self.pd),
+            local: Arc::clone(&self.local),
             reader: EventReader::new(Call::current(), memory.clone()),
             requests: PollOnWake::new(request.into_inner()),
             leaderless,
@@ -93,7 +93,7 @@ async fn leaderless(mut leadership: watch::Receiver<LeadershipState>) {
 
 /// All watches of one call.
 struct WatchStream {
-    pd: Arc<Pd>,
+    local: Arc<LocalState>,
     reader: EventReader,
     requests: PollOnWake<Streaming<WatchRequest>>,
     leaderless: BoxFuture<'static, ()>,
@@ -176,7 +176,7 @@ impl WatchStream {
                     open.cancelled.cancel();
                 }
                 if open.is_some() || self.compacted_ids.remove(&asked.watch_id) {
-                    let answer = self.answer(asked.watch_id, self.pd.kv.revision());
+                    let answer = self.answer(asked.watch_id, self.local.kv.revision());
                     self.answers.push_back(WatchResponse { canceled: true, ..answer });
                 }
             }
@@ -186,7 +186,7 @@ impl WatchStream {
     }
 
     fn create(&mut self, asked: &WatchCreateRequest) {
-        let revision = self.pd.kv.revision();
+        let revision = self.local.kv.revision();
         let (id, answer) = match self.open(asked, revision) {
             Ok(id) => (id, WatchResponse::default()),
             Err(WatchRefusal::Compacted { id, start }) => {
@@ -199,7 +199,7 @@ impl WatchStream {
                 (NO_WATCH, WatchResponse { canceled: true, cancel_reason: reason, ..Default::default() })
             }
         };
-        let header = Some(header(&self.pd, revision));
+        let header = Some(header(&self.local, revision));
         self.answers.push_back(WatchResponse { header, watch_id: id, created: true, ..answer });
     }
 
@@ -226,7 +226,7 @@ impl WatchStream {
         let place = watches::place(self.reader.call(), &range);
         let place = place.map_err(|refused| WatchRefusal::Invalid(refused.message().to_owned()))?;
         let start = u64::try_from(asked.start_revision).ok().filter(|start| *start > 0);
-        let watch = match self.pd.kv.watch(range, Some(start.map_or(newest.next(), Revision))) {
+        let watch = match self.local.kv.watch(range, Some(start.map_or(newest.next(), Revision))) {
             Ok(watch) => watch.with_prev_kv(asked.prev_kv),
             Err(KvError::Compacted { compacted, .. }) => {
                 return Err(WatchRefusal::Compacted { id, start: compacted });
@@ -336,7 +336,7 @@ impl WatchStream {
         if self.compacted_ids.len() > WATCHES_PER_CALL_MAX {
             self.compacted_ids.pop_first();
         }
-        let answer = self.answer(id, self.pd.kv.revision());
+        let answer = self.answer(id, self.local.kv.revision());
         let cancel_reason = errors::COMPACTED.to_owned();
         let compact_revision = signed(start.0);
         self.answers.push_back(WatchResponse { canceled: true, compact_revision, cancel_reason, ..answer });
@@ -344,13 +344,13 @@ impl WatchStream {
 
     /// The newest revision whose events all watches have returned. `None` while one of them has unread events.
     fn delivered_to_all(&self) -> Option<Revision> {
-        let revision = self.pd.kv.announced().borrow().revision;
+        let revision = self.local.kv.announced().borrow().revision;
         self.open.values().all(|open| open.position.has_returned(revision)).then_some(revision)
     }
 
     /// Reports the revision for watches that ask for it and had no events for a while.
     fn notify_progress(&mut self) {
-        let revision = self.pd.kv.announced().borrow().revision;
+        let revision = self.local.kv.announced().borrow().revision;
         let mut due = Vec::new();
         for (id, open) in &mut self.open {
             if open.progress_notify && open.is_quiet && open.position.has_returned(revision) {
@@ -365,7 +365,7 @@ impl WatchStream {
     }
 
     fn answer(&self, watch_id: i64, revision: Revision) -> WatchResponse {
-        WatchResponse { header: Some(header(&self.pd, revision)), watch_id, ..WatchResponse::default() }
+        WatchResponse { header: Some(header(&self.local, revision)), watch_id, ..WatchResponse::default() }
     }
 }
 

@@ -10,7 +10,7 @@ use scheduler::{DrState, StoreHealth};
 
 use super::planned::PlannerMetrics;
 use crate::cluster::Cluster;
-use crate::config::Online;
+use crate::config::ReplicatedConfig;
 use crate::health::{self, HealthMonitor};
 use crate::metrics::Families;
 
@@ -27,7 +27,12 @@ pub async fn write_health(out: &mut Families, monitor: &Arc<HealthMonitor>) {
 }
 
 /// Writes stores by state, their limits and the planner's work.
-pub fn write(out: &mut Families, online: &Online, cluster: &Cluster, planned: Option<&PlannerMetrics>) {
+pub fn write(
+    out: &mut Families,
+    online: &ReplicatedConfig,
+    cluster: &Cluster,
+    planned: Option<&PlannerMetrics>,
+) {
     write_states(out, cluster, planned);
     write_limits(out, online, cluster);
     write_dr_auto_sync(out, cluster);
@@ -147,7 +152,7 @@ fn write_states(out: &mut Families, cluster: &Cluster, planned: Option<&PlannerM
     }
 }
 
-fn write_limits(out: &mut Families, online: &Online, cluster: &Cluster) {
+fn write_limits(out: &mut Families, online: &ReplicatedConfig, cluster: &Cluster) {
     let settings = online.now();
     let help = "Store limits: replicas that may be added to a store or removed from it per minute.";
     let mut family = out.gauges("pd_cluster_store_limit", help);

@@ -8,7 +8,7 @@ use scheduler::{OperatorKind, Pause, Placement, Planner, RefusalKind, SchedulerN
 
 use super::hot_regions::HotRegionSums;
 use crate::cluster::{Cluster, KnownStore, PlannerQueries};
-use crate::config::Online;
+use crate::config::ReplicatedConfig;
 use crate::metrics::Families;
 
 /// Time limit for the planner's answer. Prometheus gives up after 10 s, and heartbeats come first.
@@ -60,7 +60,7 @@ impl PlannerMetrics {
     }
 
     /// Writes everything that does not belong to a single store.
-    pub fn write(&self, out: &mut Families, online: &Online, is_recovering: bool) {
+    pub fn write(&self, out: &mut Families, online: &ReplicatedConfig, is_recovering: bool) {
         let help = "Refusals of the planner by reason, since this member became leader.";
         let mut family = out.counters("pd_planner_refusals_total", help);
         for (kind, count) in &self.refusals {

@@ -17,7 +17,7 @@ use tracing::warn;
 use super::check_enabled;
 use crate::author::Author;
 use crate::cluster::{CallError, Cluster, ForecastError, LeaderSession, LeaderSessions, RuleChangeError};
-use crate::config::{Draft, Online};
+use crate::config::{Draft, ReplicatedConfig};
 use crate::health::forecast::to_api;
 use crate::http::path::Path;
 use crate::http::query::Query;
@@ -55,14 +55,14 @@ pub struct RuleChange {
 impl<S: Sync> FromRequestParts<S> for RuleChange
 where
     LeaderSessions: FromRef<S>,
-    Online: FromRef<S>,
+    ReplicatedConfig: FromRef<S>,
 {
     type Rejection = Response<Body>;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Self::Rejection> {
         let sessions = LeaderSessions::from_ref(state);
         let (session, cluster) = bootstrapped(&sessions).await?;
-        check_enabled(&Online::from_ref(state))?;
+        check_enabled(&ReplicatedConfig::from_ref(state))?;
         let query = Query::parse(parts.uri.query().unwrap_or_default());
         Ok(RuleChange {
             sessions,

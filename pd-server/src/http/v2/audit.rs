@@ -24,8 +24,8 @@ use crate::logging::AuditLog;
 )]
 pub async fn audit(State(log): State<AuditLog>, RawQuery(query): RawQuery) -> Answer {
     let parameters = Parameters::parse(query.as_deref(), &["since_ms", "until_ms"])?;
-    let since_ms = parameters.whole("since_ms", 0, i64::MAX as usize)?.unwrap_or_default();
-    let until_ms = parameters.whole("until_ms", 0, i64::MAX as usize)?.unwrap_or(usize::MAX);
+    let since_ms = parameters.integer("since_ms", 0, i64::MAX as usize)?.unwrap_or_default();
+    let until_ms = parameters.integer("until_ms", 0, i64::MAX as usize)?.unwrap_or(usize::MAX);
     let period_ms = since_ms as u64..=until_ms as u64;
     let found = tokio::task::spawn_blocking(move || log.read(&period_ms)).await;
     let found =

@@ -9,9 +9,8 @@ use dashboard::answer;
 
 use super::error_response::Answer;
 use super::parameters::Parameters;
-use crate::config::config_items;
+use crate::config::{Config, ReplicatedConfig, config_items};
 use crate::http::config::log_level;
-use crate::pd::Pd;
 use crate::wall_clock;
 
 /// The configuration of the member that is asked, item by item.
@@ -25,12 +24,16 @@ use crate::wall_clock;
         (status = 400, description = "A parameter is wrong", body = ApiError),
     )
 )]
-pub async fn config(State(pd): State<Arc<Pd>>, RawQuery(query): RawQuery) -> Answer {
-    let origin = Parameters::parse(query.as_deref(), &["origin"])?.whole("origin", 0, 1)?;
-    let mut items = config_items(&pd.config, log_level(&pd.config), &pd.online.now());
+pub async fn config(
+    State(config): State<Arc<Config>>,
+    State(online): State<ReplicatedConfig>,
+    RawQuery(query): RawQuery,
+) -> Answer {
+    let origin = Parameters::parse(query.as_deref(), &["origin"])?.integer("origin", 0, 1)?;
+    let mut items = config_items(&config, log_level(&config), &online.now());
     if origin != Some(1) {
         items.iter_mut().for_each(|item| item.origin = None);
     }
-    let member = pd.config.name.clone();
+    let member = config.name.clone();
     Ok(answer::json(&ConfigView { member, as_of_ms: wall_clock::now_ms(), items }))
 }

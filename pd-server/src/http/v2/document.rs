@@ -24,7 +24,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'u
                       font-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'";
 
-/// What the document says of itself.
+/// General information in the OpenAPI document.
 #[derive(OpenApi)]
 #[openapi()]
 struct Head;

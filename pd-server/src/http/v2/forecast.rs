@@ -84,7 +84,7 @@ async fn change(
         change.rules = Some(Arc::new(rules));
         change.config = Some(settings.planner_config());
     }
-    if let Some(limit) = parameters.whole("limit", 1, LIMIT_MAX)? {
+    if let Some(limit) = parameters.integer("limit", 1, LIMIT_MAX)? {
         let config = change.config.get_or_insert_with(|| session.online().now().planner_config());
         let rate = Rate::per_minute(limit as f64);
         config.default_store_limit = StoreLimit { add_peer: rate, remove_peer: rate };
@@ -117,7 +117,7 @@ fn joined(parameters: &Parameters) -> Result<Vec<Vec<StoreLabel>>, ErrorResponse
         Some(_) | None => Err(wrong(format!("labels: {label:?} is no label; it must be like zone=z1"))),
     });
     let labels: Vec<StoreLabel> = labels.collect::<Result<_, _>>()?;
-    match parameters.whole("join", 1, JOINED_MAX)? {
+    match parameters.integer("join", 1, JOINED_MAX)? {
         Some(count) => Ok(vec![labels; count]),
         None if labels.is_empty() => Ok(Vec::new()),
         None => Err(wrong("labels are those of stores that join: join is missing".to_owned())),

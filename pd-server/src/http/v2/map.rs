@@ -81,7 +81,7 @@ fn request(query: Option<&str>) -> Result<MapRequest, ErrorResponse> {
             format!("by is {by:?}, it must be regions, bytes or keys"),
         ));
     };
-    let cells = given.whole("cells", 1, CELLS_MAX)?.unwrap_or(CELLS);
+    let cells = given.integer("cells", 1, CELLS_MAX)?.unwrap_or(CELLS);
     Ok(MapRequest { start, end, cells, by })
 }
 

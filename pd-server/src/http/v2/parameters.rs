@@ -41,7 +41,7 @@ impl Parameters {
     }
 
     /// A whole number from `least` to `most`. An empty value is an error.
-    pub fn whole(&self, name: &str, least: usize, most: usize) -> Result<Option<usize>, ErrorResponse> {
+    pub fn integer(&self, name: &str, least: usize, most: usize) -> Result<Option<usize>, ErrorResponse> {
         let Some(value) = self.given(name) else { return Ok(None) };
         match value.parse() {
             Ok(number) if (least..=most).contains(&number) => Ok(Some(number)),

@@ -17,7 +17,7 @@ use crate::health::failed_tombstones::FailedTombstone;
 use crate::health::why::{self, RegionFacts, StoreFacts};
 use crate::wall_clock::now_ms;
 
-/// Why a Region is as it is, and what happens to it or does not; with `store`, why that Store gets no replica of it.
+/// Explains the state of a Region, and what the planner does about it. With `store`, also why that store gets no replica of it.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/why/region/{id}",
@@ -40,7 +40,7 @@ pub async fn region(
 ) -> Answer {
     let parameters = Parameters::parse(query.as_deref(), &["store"])?;
     let id = parameters::id(id)?;
-    let store = parameters.whole("store", 1, usize::MAX)?.map(|store| StoreId(store as u64));
+    let store = parameters.integer("store", 1, usize::MAX)?.map(|store| StoreId(store as u64));
     let why = admitted(&sessions, async |_, cluster| {
         let unknown = || ErrorResponse::not_found("region", id, "pd-ctl region");
         let view = cluster.regions().get_by_id(RegionId(id)).ok_or_else(unknown)?;
@@ -51,15 +51,15 @@ pub async fn region(
         });
         let (facts, fit) = facts.await.map_err(|_| ErrorResponse::no_leader(&sessions))?;
         let why = why::region(facts.ok_or_else(unknown)?, &view, now_ms());
-        let Some((fit, store)) = fit.zip(store) else { return Ok(adapted(why, &cluster)) };
+        let Some((fit, store)) = fit.zip(store) else { return Ok(adapt_to_recovery(why, &cluster)) };
         let fit = fit.map_err(|_| unknown())?;
         let fit = fit.ok_or_else(|| ErrorResponse::not_found("store", store.0, "pd-ctl store"))?;
-        Ok(adapted(why::not_store::explain(why, &view, &fit), &cluster))
+        Ok(adapt_to_recovery(why::not_store::explain(why, &view, &fit), &cluster))
     });
     Ok(answer::json(&why.await?))
 }
 
-/// Why a Store is as it is, why it gets nothing, or why its drain does not end.
+/// Explains the state of a store, why it gets no replicas or leaders, and why its drain does not end.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/why/store/{id}",
@@ -88,12 +88,12 @@ pub async fn store(
         let facts = cluster.plan(move |planner, now| StoreFacts::ask(planner, now, StoreId(id))).await;
         let facts = facts.map_err(|_| ErrorResponse::no_leader(&sessions))?.ok_or_else(unknown)?;
         let caused = why::caused_by(monitor.health().await, id);
-        Ok(adapted(why::store(facts, without_tombstone.as_ref(), &caused, now_ms()), &cluster))
+        Ok(adapt_to_recovery(why::store(facts, without_tombstone.as_ref(), &caused, now_ms()), &cluster))
     });
     Ok(answer::json(&why.await?))
 }
 
-/// The answer with the commands that help now.
-fn adapted(why: Why, cluster: &Cluster) -> Why {
+/// Adapts the suggested commands while an unsafe recovery runs.
+fn adapt_to_recovery(why: Why, cluster: &Cluster) -> Why {
     if cluster.is_recovering() { why::during_recovery(why) } else { why }
 }

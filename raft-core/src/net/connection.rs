@@ -18,20 +18,20 @@ use crate::Handle;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
 /// A member that comes back without announcing its start is reached again within this time.
 const LONGEST_PAUSE: Duration = Duration::from_millis(800);
-/// A line without traffic for this long is removed, because its address may never be used again.
+/// A connection without traffic for this long is removed, because its address may never be used again.
 const IDLE: Duration = Duration::from_secs(60);
 
-pub(super) struct Line {
+pub(super) struct PeerConnection {
     pub address: String,
     pub queue: Queue,
-    /// Latest start that the member at this address has announced, by its own clock. `renewed` wakes [`Line::serve`] on
+    /// Latest start that the member at this address has announced, by its own clock. `renewed` wakes [`PeerConnection::serve`] on
     /// each new start.
     started_ns: AtomicU64,
     renewed: Notify,
     shortest_pause: Duration,
 }
 
-impl Line {
+impl PeerConnection {
     pub fn new(address: String) -> Self {
         Self {
             address,
@@ -87,9 +87,9 @@ impl Line {
         if logged_error.take().is_some() {
             tracing::info!(address = self.address, "the connection to a Raft peer works again");
         }
-        let batches = futures::stream::unfold(self.clone(), |line| async move {
-            let batch = line.queue.next(IDLE).await?;
-            Some((batch, line))
+        let batches = futures::stream::unfold(self.clone(), |connection| async move {
+            let batch = connection.queue.next(IDLE).await?;
+            Some((batch, connection))
         });
         let mut request = tonic::Request::new(batches);
         request.metadata_mut().insert_bin(IDENTITY, MetadataValue::from_bytes(&handshake.greeting()));
@@ -135,13 +135,16 @@ mod tests {
         }
     }
 
-    /// A line with something to send. After its first failure it pauses for an hour.
-    fn line(address: String) -> Arc<Line> {
-        let line = Arc::new(Line { shortest_pause: Duration::from_secs(3_600), ..Line::new(address) });
-        line.queue.push(Envelope { message: Some(Message::default()), ..Envelope::default() });
-        let serving = line.clone();
+    /// A connection with something to send. After its first failure it pauses for an hour.
+    fn connection(address: String) -> Arc<PeerConnection> {
+        let connection = Arc::new(PeerConnection {
+            shortest_pause: Duration::from_secs(3_600),
+            ..PeerConnection::new(address)
+        });
+        connection.queue.push(Envelope { message: Some(Message::default()), ..Envelope::default() });
+        let serving = connection.clone();
         tokio::spawn(async move { serving.serve(&Anyone, || None).await });
-        line
+        connection
     }
 
     async fn eventually(what: &str, mut check: impl FnMut() -> bool) {
@@ -157,11 +160,11 @@ mod tests {
     async fn a_start_ends_the_pause() {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let line = line(socket.local_addr().unwrap().to_string());
-        eventually("it gave up what waited", || line.queue.is_empty()).await;
+        let connection = connection(socket.local_addr().unwrap().to_string());
+        eventually("it gave up what waited", || connection.queue.is_empty()).await;
         let listener = socket.listen(16).unwrap();
-        line.queue.push(Envelope::default());
-        line.renew(7);
+        connection.queue.push(Envelope::default());
+        connection.renew(7);
         tokio::time::timeout(TIMEOUT, listener.accept()).await.unwrap().unwrap();
     }
 
@@ -169,12 +172,12 @@ mod tests {
     async fn a_start_ends_an_attempt_once() {
         // This listener accepts connections and never answers.
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let line = line(listener.local_addr().unwrap().to_string());
+        let connection = connection(listener.local_addr().unwrap().to_string());
         let _first = tokio::time::timeout(TIMEOUT, listener.accept()).await.unwrap().unwrap();
-        line.renew(7);
+        connection.renew(7);
         let _second = tokio::time::timeout(TIMEOUT, listener.accept()).await.unwrap().unwrap();
-        line.renew(7);
-        eventually("it gave up what waited", || line.queue.is_empty()).await;
+        connection.renew(7);
+        eventually("it gave up what waited", || connection.queue.is_empty()).await;
         let third = tokio::time::timeout(Duration::from_millis(50), listener.accept()).await;
         assert!(third.is_err(), "the same start is reported more than once");
     }

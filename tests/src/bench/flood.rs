@@ -12,6 +12,9 @@ use super::latency::{self, SHORT_ROUND};
 use super::report::short;
 use super::target::BenchedServer;
 
+/// A client that gets fewer items per second has hardly run, and its ratio would look good.
+const RATE_MIN: f64 = 2_000.0;
+
 /// The tasks of the client.
 #[derive(Default)]
 pub struct Flood {
@@ -26,15 +29,13 @@ impl Flood {
         self.tasks.spawn(latency::giving_way(task));
     }
 
-    /// Ends all tasks, and returns what they have counted. Fails if one of them has failed, or if they have got nothing.
+    /// Ends all tasks, and returns what they have counted. Fails if one of them has failed.
     pub async fn end(mut self) -> Result<u64> {
         while let Some(ended) = self.tasks.try_join_next() {
             ended??;
         }
         self.tasks.shutdown().await;
-        let delivered = self.delivered.load(Relaxed);
-        ensure!(delivered > 0, "the load has got no answer");
-        Ok(delivered)
+        Ok(self.delivered.load(Relaxed))
     }
 }
 
@@ -55,6 +56,8 @@ pub async fn tso_ratio(
     };
     let ratio = latency::tso_ratio(server, length, SHORT_ROUND, name, start, end).await?;
     let rates = rates.into_inner();
-    println!("  {} {name} per second", short(rates.iter().sum::<f64>() / rates.len() as f64));
+    let rate = rates.iter().sum::<f64>() / rates.len() as f64;
+    println!("  {} {name} per second", short(rate));
+    ensure!(rate >= RATE_MIN, "that is no flood: the machine is too busy for this figure");
     Ok(ratio)
 }

@@ -25,8 +25,8 @@ const WARM_UP: Duration = Duration::from_millis(150);
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// Returns the p99 latency of a timestamp under a load, divided by the p99 latency without it. `start` returns when the
-/// load has begun, and `end` when it is over. `name` names the load for people. Each of the two
-/// is measured for `length`.
+/// load has begun, and `end` when it is over. `name` names the load for people. Both latencies
+/// are measured for `length`.
 pub async fn tso_ratio<L>(
     server: &BenchedServer,
     length: Duration,

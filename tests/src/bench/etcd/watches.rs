@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use bytes::Bytes;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -32,12 +32,14 @@ pub async fn tso_ratio(leader: &BenchedServer, length: Duration) -> Result<f64> 
     let mut writer = JoinSet::new();
     writer.spawn(write(EtcdClient::connect(&url).await?));
     let open = async || open_all(&url).await;
+    let events = AtomicU64::new(0);
     let close = async |watches: Flood| {
-        watches.end().await?;
+        events.fetch_add(watches.end().await?, Ordering::Relaxed);
         sleep(CLOSED_WITHIN).await;
         Ok(())
     };
     let ratio = latency::tso_ratio(leader, length, latency::SHORT_ROUND, "watches", open, close).await?;
+    ensure!(events.into_inner() > 0, "10,000 watches have got no event");
     if let Some(failed) = writer.try_join_next() {
         failed??;
     }

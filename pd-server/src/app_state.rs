@@ -91,6 +91,6 @@ parts! {
     Leadership = pd.leadership;
     Members = pd.members;
     Membership = pd.membership;
-    ReplicatedConfig = pd.online;
+    ReplicatedConfig = pd.replicated_config;
     ServiceMiddleware = middleware;
 }

@@ -185,19 +185,19 @@ fn now_ms() -> i64 {
 pub async fn follow(
     history: HotHistory,
     sessions: LeaderSessions,
-    online: ReplicatedConfig,
+    replicated_config: ReplicatedConfig,
     stop: CancellationToken,
 ) {
-    let (mut changes, mut last) = (online.changes(), Instant::now());
+    let (mut changes, mut last) = (replicated_config.changes(), Instant::now());
     loop {
-        let interval = online.now().schedule.hot_regions_write_interval.0.max(INTERVAL_MIN);
+        let interval = replicated_config.now().schedule.hot_regions_write_interval.0.max(INTERVAL_MIN);
         tokio::select! {
             () = stop.cancelled() => return,
             // The interval may have changed.
             changed = changes.changed() => if changed.is_err() { return },
             () = sleep(interval.saturating_sub(last.elapsed())) => {
                 last = Instant::now();
-                if online.now().schedule.hot_regions_reserved_days > 0 {
+                if replicated_config.now().schedule.hot_regions_reserved_days > 0 {
                     record(history.clone(), &sessions).await;
                 }
             }

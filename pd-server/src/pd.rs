@@ -52,7 +52,7 @@ pub struct Pd {
     pub cluster_service: ClusterService,
     pub kv: Kv,
     /// The configuration that the group shares.
-    pub online: ReplicatedConfig,
+    pub replicated_config: ReplicatedConfig,
     /// The Regions that this member knows.
     pub regions: Arc<Regions>,
     pub leadership: Leadership,
@@ -165,7 +165,8 @@ impl Pd {
         directory.set_status(status.clone());
 
         let kv = Kv::new(view, raft.clone());
-        let online = ReplicatedConfig::new(kv.clone(), &config.name, config.stated.clone(), follow_config);
+        let replicated_config =
+            ReplicatedConfig::new(kv.clone(), &config.name, config.stated.clone(), follow_config);
         let timestamps = Arc::clone(&lease);
         let (tso, tso_thread) = tso::start(
             Arc::clone(&clock),
@@ -182,9 +183,9 @@ impl Pd {
         };
         regions_service.open(Arc::clone(&regions), leadership.clone(), members.clone(), cluster_id.clone());
         let mut tasks = JoinSet::new();
-        tasks.spawn(online.clone().follow(stop.clone()));
+        tasks.spawn(replicated_config.clone().follow(stop.clone()));
         tasks.spawn({
-            let (stop, reported) = (stop.clone(), log_differences(online.clone(), caught_up));
+            let (stop, reported) = (stop.clone(), log_differences(replicated_config.clone(), caught_up));
             async move {
                 stop.run_until_cancelled(reported).await;
             }
@@ -223,7 +224,7 @@ impl Pd {
             membership,
             cluster_service,
             kv,
-            online,
+            replicated_config,
             regions,
             leadership,
             tso,
@@ -395,7 +396,7 @@ fn check_clock(
 
 /// Logs the differences between file and configuration, once this member has applied everything that its leader had
 /// committed.
-async fn log_differences(online: ReplicatedConfig, mut status: watch::Receiver<GroupStatus>) {
+async fn log_differences(replicated_config: ReplicatedConfig, mut status: watch::Receiver<GroupStatus>) {
     loop {
         // An error means that the process stops.
         let Ok(committed) = status.wait_for(|status| status.leader != 0).await.map(|status| status.committed)
@@ -410,9 +411,9 @@ async fn log_differences(online: ReplicatedConfig, mut status: watch::Receiver<G
             status.leader != 0 && knows_all && status.applied >= status.committed
         };
         if has_caught_up {
-            online.refreshed().await;
-            if online.now().revision != Revision(0) {
-                return online.log_differences();
+            replicated_config.refreshed().await;
+            if replicated_config.now().revision != Revision(0) {
+                return replicated_config.log_differences();
             }
         }
     }

@@ -175,7 +175,7 @@ pub async fn run(pd: Arc<Pd>, listeners: Listeners, stop: CancellationToken) -> 
     tokio::spawn(hot_history::follow(
         app.hot_history.clone(),
         app.sessions.clone(),
-        app.pd.online.clone(),
+        app.pd.replicated_config.clone(),
         stop.clone(),
     ));
     tokio::spawn(lease_log::follow(app.pd.raft.clone(), stop.clone()));
@@ -311,11 +311,9 @@ async fn serve_connection(
         let (front, certificate, client) = (front.clone(), certificate.clone(), Arc::clone(&client));
         let is_grpc = request.version() == Version::HTTP_2;
         let is_read_call = is_grpc && access::call_only_reads(request.uri().path());
+        let is_call_of_store = is_grpc && !is_read_call && access::is_call_of_store(request.uri().path());
         if is_grpc {
             priority.begin_call(is_read_call);
-            if !is_read_call && access::is_call_of_store(request.uri().path()) {
-                priority.keep_normal();
-            }
         } else {
             priority.begin_request(access::only_reads(request.method(), request.uri()));
             // A gRPC call gets both from its connection.
@@ -333,9 +331,12 @@ async fn serve_connection(
                 priority.until_moved().await;
             }
             let response = front.answer(request, certificate, client).await;
-            if is_read_call && response.is_end_stream() {
-                // An error has only a header.
+            // An error of gRPC has only a header. A client whose call is refused may not be a store.
+            let is_error = response.is_end_stream();
+            if is_read_call && is_error {
                 priority.count_read_answer(0);
+            } else if is_call_of_store && !is_error {
+                priority.keep_normal();
             }
             let count = move |frame: &Frame<Bytes>| {
                 if is_read_call && let Some(part) = frame.data_ref() {

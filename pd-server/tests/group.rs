@@ -453,7 +453,7 @@ async fn schedulers_of_the_first_release_keep_their_settings() {
             ];
             pd.kv.txn(term, Txn::of(records)).await.unwrap();
         } else {
-            let settings = pd.online.now();
+            let settings = pd.replicated_config.now();
             let entries = &settings.schedule.schedulers_v2;
             assert_eq!(schedulers::shown(entries, SchedulerName::BalanceLeader, &[])["batch"], 9);
             let evicted = LeaderStores::of(entries, SchedulerName::EvictLeader);

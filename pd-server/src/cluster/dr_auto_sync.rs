@@ -89,7 +89,7 @@ pub(super) struct DrLeader {
 impl Cluster {
     /// Whether the replication mode is DR Auto-Sync.
     pub fn is_dr_auto_sync(&self) -> bool {
-        self.online.now().replication_mode.is_dr_auto_sync()
+        self.replicated_config.now().replication_mode.is_dr_auto_sync()
     }
 
     /// The state of DR Auto-Sync. `None` in the mode `majority`, and until this leader has read or written a state.
@@ -175,7 +175,7 @@ impl DrLeader {
 
     /// Looks at the cluster and changes the state if necessary.
     async fn decide(&self) -> Result<(), CallError> {
-        let (dr, settings) = (&self.cluster.dr_auto_sync, self.cluster.online.now());
+        let (dr, settings) = (&self.cluster.dr_auto_sync, self.cluster.replicated_config.now());
         if !settings.replication_mode.is_dr_auto_sync() {
             if dr.status.swap(None).is_some() {
                 dr.begin(0);

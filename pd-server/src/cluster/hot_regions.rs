@@ -21,7 +21,7 @@ impl Cluster {
         kind: LoadKind,
         asked: BTreeSet<u64>,
     ) -> Result<(Vec<HotStore>, Time), CallError> {
-        let reports_min = self.online.now().schedule.hot_region_cache_hits_threshold;
+        let reports_min = self.replicated_config.now().schedule.hot_region_cache_hits_threshold;
         self.plan(move |planner, now| {
             let loads =
                 planner.store_loads().filter(|(store, ..)| asked.is_empty() || asked.contains(&store.0));

@@ -47,7 +47,7 @@ impl LeaderSession {
     pub async fn create_first_keyspaces(self: &Arc<Self>) {
         let session = Arc::clone(self);
         let creation = tokio::spawn(async move {
-            let names = session.pd.online.now().keyspace.pre_alloc.clone().unwrap_or_default();
+            let names = session.pd.replicated_config.now().keyspace.pre_alloc.clone().unwrap_or_default();
             let (keyspaces, state) = (session.keyspaces(), KeyspaceState::Enabled);
             for name in names {
                 match keyspaces.create(None, &name, state, BTreeMap::new(), session.now_s()).await {
@@ -84,7 +84,7 @@ impl LeaderSession {
     ) -> Result<Keyspace, KeyspaceCreationError> {
         let cluster = self.cluster()?;
         let keyspaces = self.keyspaces();
-        let waits = self.pd.online.now().keyspace.wait_region_split;
+        let waits = self.pd.replicated_config.now().keyspace.wait_region_split;
         if !waits {
             let state = KeyspaceState::Enabled;
             let keyspace = keyspaces.create(chosen_id, name, state, config, self.now_s()).await?;
@@ -146,7 +146,7 @@ impl LeaderSession {
     /// Splits Regions at the borders of a keyspace, and waits until that is done.
     async fn split(&self, cluster: &Cluster, keyspace_id: u32) -> Result<(), KeyspaceCreationError> {
         cluster.follow_keyspaces().await;
-        let settings = self.pd.online.now();
+        let settings = self.pd.replicated_config.now();
         let keys = keyspaces::range(KeyMode::of_key_type(&settings.pd_server.key_type), keyspace_id);
         let until = Instant::now() + settings.keyspace.wait_region_split_timeout.0;
         loop {

@@ -88,8 +88,8 @@ impl LeaderSession {
         &self.pd.kv
     }
 
-    pub fn online(&self) -> &ReplicatedConfig {
-        &self.pd.online
+    pub fn replicated_config(&self) -> &ReplicatedConfig {
+        &self.pd.replicated_config
     }
 
     pub fn safe_points(&self) -> &SafePoints {
@@ -215,7 +215,7 @@ impl LeaderSession {
         by: &str,
         edit: impl Fn(&mut Draft) -> Result<(), SettingError>,
     ) -> Result<Arc<Settings>, ConfigChangeError> {
-        let settings = self.pd.online.change(self.term, by, self.with_store_checks(edit)).await?;
+        let settings = self.pd.replicated_config.change(self.term, by, self.with_store_checks(edit)).await?;
         if let Some(cluster) = self.cluster.load_full() {
             cluster.apply_configuration().await;
         }
@@ -227,7 +227,7 @@ impl LeaderSession {
         &self,
         edit: impl Fn(&mut Draft) -> Result<(), SettingError>,
     ) -> Result<Settings, ConfigChangeError> {
-        self.pd.online.try_out(self.with_store_checks(edit)).await
+        self.pd.replicated_config.try_out(self.with_store_checks(edit)).await
     }
 
     /// Adds the checks that depend on the stores.
@@ -273,7 +273,7 @@ impl LeaderSession {
         }
         let (store, region) = bootstrap::check(self.cluster_id, store, region)?;
         let now_ns = self.pd.clock.now_ns();
-        let max_replicas = self.pd.online.now().replication.max_replicas;
+        let max_replicas = self.pd.replicated_config.now().replication.max_replicas;
         let txn = bootstrap::transaction(&self.keys, self.cluster_id, max_replicas, now_ns, &store, &region);
         let done = self.pd.kv.txn(self.term, txn).await.map_err(CallError::from)?;
         // This reads the disk on this thread. That happens once in the life of a cluster, and a caller that gives up
@@ -430,9 +430,9 @@ async fn follow(pd: Arc<Pd>, metrics: Arc<Metrics>, sessions: Arc<Published>, st
             }
             if state.ready {
                 // A group without a configuration gets one first, because everything else depends on it.
-                let mut configured = pd.online.seed(state.term).await;
+                let mut configured = pd.replicated_config.seed(state.term).await;
                 if configured.is_ok() {
-                    configured = pd.online.take_over_scheduler_records(state.term).await;
+                    configured = pd.replicated_config.take_over_scheduler_records(state.term).await;
                 }
                 let begun = match configured {
                     Ok(()) => {

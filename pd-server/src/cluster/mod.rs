@@ -140,7 +140,7 @@ pub struct Cluster {
     heartbeats: mpsc::Sender<HeartbeatBatch>,
     regions: Routes,
     stores: Arc<ArcSwap<Stores>>,
-    online: ReplicatedConfig,
+    replicated_config: ReplicatedConfig,
     owner_load: Arc<OwnerLoad>,
     wall: Arc<WallClock>,
     reach: Reachability,
@@ -173,8 +173,8 @@ impl Cluster {
         let seed = rand::random::<u64>();
         info!(term = term.0, seed, stores = stores.len(), %cluster_version, "the owner thread starts");
         // Subscribe before the settings are read, so that no change in between is missed.
-        let changes = pd.online.changes();
-        let settings = pd.online.now();
+        let changes = pd.replicated_config.changes();
+        let settings = pd.replicated_config.now();
         let weights = stores.iter().map(|meta| (StoreId(meta.id), weights::load(&pd.kv, keys, meta.id)));
         let weights = weights.collect();
         let (known, loan) = pd.regions.lend();
@@ -187,14 +187,19 @@ impl Cluster {
         let (requests, asked) = mpsc::channel(limits::PLANNER_REQUESTS_MAX);
         let (heartbeats, batches) = mpsc::channel(limits::HEARTBEAT_BATCHES_MAX);
         let owner_load = Arc::new(OwnerLoad::default());
-        let (rules, planned_rules) =
-            PlacementRuleOwner::load(pd.kv.clone(), keys.clone(), term, pd.online.clone(), requests.clone())?;
+        let (rules, planned_rules) = PlacementRuleOwner::load(
+            pd.kv.clone(),
+            keys.clone(),
+            term,
+            pd.replicated_config.clone(),
+            requests.clone(),
+        )?;
         let rules = Arc::new(rules);
         let labels = RegionLabelOwner::load(
             pd.kv.clone(),
             keys.clone(),
             term,
-            pd.online.clone(),
+            pd.replicated_config.clone(),
             Arc::clone(&pd.clock),
             requests.clone(),
         )?;
@@ -214,7 +219,7 @@ impl Cluster {
                 runtime: tokio::runtime::Handle::current(),
                 kv: pd.kv.clone(),
                 ids: pd.ids.clone(),
-                online: pd.online.clone(),
+                replicated_config: pd.replicated_config.clone(),
                 term,
                 keys: keys.clone(),
                 requests: requests.clone(),
@@ -241,7 +246,7 @@ impl Cluster {
             heartbeats,
             regions,
             stores,
-            online: pd.online.clone(),
+            replicated_config: pd.replicated_config.clone(),
             owner_load,
             wall: Arc::clone(&pd.clock),
             _over: over.clone().drop_guard(),
@@ -259,7 +264,7 @@ impl Cluster {
 
     /// True if scheduling is halted, by a user or by a recovery: the planner creates no operators and grants no splits.
     pub fn halted(&self) -> bool {
-        self.online.now().schedule.halt_scheduling.0 || self.is_recovering()
+        self.replicated_config.now().schedule.halt_scheduling.0 || self.is_recovering()
     }
 
     /// True if an unsafe recovery runs. It halts scheduling until it ends.

@@ -79,7 +79,7 @@ pub(super) struct TaskContext {
     pub runtime: tokio::runtime::Handle,
     pub kv: Kv,
     pub ids: Ids,
-    pub online: ReplicatedConfig,
+    pub replicated_config: ReplicatedConfig,
     pub term: Term,
     pub keys: Keys,
     /// Background tasks send their results here.
@@ -140,7 +140,7 @@ impl Owner {
             ids_in_flight: false,
             stores,
             metrics,
-            configured_version: tasks.online.now().cluster_version.0.clone(),
+            configured_version: tasks.replicated_config.now().cluster_version.0.clone(),
             tasks,
             labels,
             recovery,
@@ -407,7 +407,7 @@ impl Owner {
 
     /// Uses the newest configuration that was read. The caller ensures that it is new enough.
     fn reconfigure(&mut self, now: Time) {
-        let mut config = self.tasks.online.now().planner_config();
+        let mut config = self.tasks.replicated_config.now().planner_config();
         if self.recovery.is_running() {
             config.halt_scheduling = true;
             self.planner.cancel_all_operators(now);
@@ -420,7 +420,7 @@ impl Owner {
     /// The cluster version comes only from the configuration, which already contains a version that a store's record
     /// raised. A version that was read before `records` is older than the one in `records`.
     fn follow_version(&mut self) {
-        let version = self.tasks.online.now().cluster_version.0.clone();
+        let version = self.tasks.replicated_config.now().cluster_version.0.clone();
         if version != self.configured_version {
             self.configured_version = version.clone();
             self.records.set_cluster_version(version);
@@ -466,7 +466,7 @@ impl Owner {
     /// Records in the configuration that a job of `balance-range-scheduler` has begun or is over. The planner repeats the
     /// end if this fails.
     fn record_job(&self, job: u64, is_over: bool) {
-        let (online, term) = (self.tasks.online.clone(), self.tasks.term);
+        let (replicated_config, term) = (self.tasks.replicated_config.clone(), self.tasks.term);
         self.tasks.runtime.spawn(async move {
             let edit = |draft: &mut Draft| {
                 let mut entries = draft.schedule.schedulers_v2.clone();
@@ -480,7 +480,8 @@ impl Owner {
                 jobs.put_into(&mut entries);
                 draft.set_schedulers(&entries)
             };
-            if let Err(error) = online.change(term, SchedulerName::BalanceRange.name(), edit).await {
+            if let Err(error) = replicated_config.change(term, SchedulerName::BalanceRange.name(), edit).await
+            {
                 warn!(job, is_over, %error, "the state of a job was not recorded");
             }
         });
@@ -493,12 +494,12 @@ impl Owner {
         let too_few = |id| planner.too_few_stores_without(now, StoreId(id));
         let Some(next) = self.writes.next(&self.records, &tasks.keys, &too_few) else { return };
         let (kv, keys, term) = (tasks.kv.clone(), tasks.keys.clone(), tasks.term);
-        let (online, requests) = (tasks.online.clone(), tasks.requests.clone());
+        let (replicated_config, requests) = (tasks.replicated_config.clone(), tasks.requests.clone());
         tasks.runtime.spawn(async move {
             let result = next.write(&kv, term, keys).await;
             // The write may have raised the cluster version. A caller who gets an answer after this must see the new
             // one.
-            online.refreshed().await;
+            replicated_config.refreshed().await;
             let _ = requests.send(Request::StoreWritten(result)).await;
         });
     }
@@ -531,7 +532,7 @@ impl Owner {
     /// Puts stores into service that hold enough data, or that have nothing to wait for.
     fn judge_node_states(&mut self) {
         let now = self.now();
-        let preparing = self.tasks.online.now().schedule.max_store_preparing_time.0;
+        let preparing = self.tasks.replicated_config.now().schedule.max_store_preparing_time.0;
         let fill = Fill {
             preparing_max_s: i64::try_from(preparing.as_secs()).unwrap_or(i64::MAX),
             regions: self.planner.reader().len(),

@@ -54,7 +54,7 @@ pub(super) struct PlacementRuleOwner {
     kv: Kv,
     keys: Keys,
     term: Term,
-    online: ReplicatedConfig,
+    replicated_config: ReplicatedConfig,
     requests: mpsc::Sender<Request>,
     /// The rules that are stored and that the planner follows.
     current: ArcSwap<RuleSet>,
@@ -77,11 +77,11 @@ impl PlacementRuleOwner {
         kv: Kv,
         keys: Keys,
         term: Term,
-        online: ReplicatedConfig,
+        replicated_config: ReplicatedConfig,
         requests: mpsc::Sender<Request>,
     ) -> Result<(PlacementRuleOwner, PlacementRules), KvError> {
         let stored = StoredRules::read(&kv, &keys)?;
-        let settings = online.now();
+        let settings = replicated_config.now();
         let is_enabled = is_enabled(&settings);
         if is_enabled {
             warn_of_other_default(stored.set(), &settings);
@@ -94,7 +94,7 @@ impl PlacementRuleOwner {
         });
         let current = ArcSwap::new(Arc::clone(stored.set()));
         let changing = Mutex::new(RuleChanges { stored, is_enabled, is_followed: true });
-        Ok((PlacementRuleOwner { kv, keys, term, online, requests, current, changing }, compiled))
+        Ok((PlacementRuleOwner { kv, keys, term, replicated_config, requests, current, changing }, compiled))
     }
 
     /// Lets the planner follow `enable-placement-rules`, and the default rule if a change of the configuration has edited
@@ -107,7 +107,7 @@ impl PlacementRuleOwner {
 
     async fn try_to_follow(&self) -> Result<(), RuleChangeError> {
         let mut changing = self.changing.lock().await;
-        let settings = self.online.now();
+        let settings = self.replicated_config.now();
         let is_enabled = is_enabled(&settings);
         let key = self.keys.default_placement_rule();
         let known = changing.stored.revision(&key);
@@ -135,7 +135,7 @@ impl PlacementRuleOwner {
     ) -> Result<(), RuleChangeError> {
         let mut changing = self.changing.lock().await;
         for _ in 0..ATTEMPTS_MAX {
-            let settings = self.online.now();
+            let settings = self.replicated_config.now();
             let edited = self.edited(changing.stored.set(), &settings, &edit).await?;
             let Some((after, rules)) = edited else { return Ok(()) };
             let mut txn = changing.stored.txn(&self.keys, &after)?;
@@ -159,7 +159,7 @@ impl PlacementRuleOwner {
                 changing.is_followed = true;
                 return Ok(());
             }
-            self.online.refreshed().await;
+            self.replicated_config.refreshed().await;
             changing.stored = self.read().await?;
         }
         Err(RuleChangeError::Contended)
@@ -247,7 +247,7 @@ impl Cluster {
     /// The placement rules. Until a user sets one, there is only the default rule, which follows from the configuration.
     pub fn placement_rules(&self) -> Arc<RuleSet> {
         let rules = self.rules.current.load_full();
-        if rules.has_rules() { rules } else { Arc::new(rules.with_default(&self.online.now())) }
+        if rules.has_rules() { rules } else { Arc::new(rules.with_default(&self.replicated_config.now())) }
     }
 
     /// The compiled rules after a change that is only tried out. `None` if it changes nothing.
@@ -255,14 +255,14 @@ impl Cluster {
         &self,
         edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync,
     ) -> Result<Option<PlacementRules>, RuleChangeError> {
-        let (stored, settings) = (self.rules.current.load_full(), self.online.now());
+        let (stored, settings) = (self.rules.current.load_full(), self.replicated_config.now());
         Ok(self.rules.edited(&stored, &settings, &edit).await?.map(|(_, rules)| rules))
     }
 
     /// The compiled rules with another configuration, which the default rule follows.
     pub async fn placement_rules_with(&self, settings: &Settings) -> Result<PlacementRules, RuleChangeError> {
         let mut set = RuleSet::clone(&self.rules.current.load());
-        set.follow_config(&self.online.now(), settings);
+        set.follow_config(&self.replicated_config.now(), settings);
         self.rules.compile(Arc::new(set), is_enabled(settings)).await
     }
 

@@ -71,7 +71,7 @@ impl RegionKind {
 
     /// Selects the Regions of this kind. Uses the configuration and the stores at the time of this call.
     pub fn select(self, cluster: &Cluster, placement: &Arc<Placement>) -> RegionFilter {
-        let settings = cluster.online.now();
+        let settings = cluster.replicated_config.now();
         let placement = Arc::clone(placement);
         match self {
             Self::MissPeer => Arc::new(move |region| region.kinds(&placement).has(TroubleKinds::MISS_PEER)),

@@ -61,7 +61,7 @@ pub(super) struct RegionLabelOwner {
     kv: Kv,
     keys: Keys,
     term: Term,
-    online: ReplicatedConfig,
+    replicated_config: ReplicatedConfig,
     /// For the time limits, because the next leader reads them.
     wall: Arc<WallClock>,
     requests: mpsc::Sender<Request>,
@@ -93,12 +93,12 @@ impl RegionLabelOwner {
         kv: Kv,
         keys: Keys,
         term: Term,
-        online: ReplicatedConfig,
+        replicated_config: ReplicatedConfig,
         wall: Arc<WallClock>,
         requests: mpsc::Sender<Request>,
     ) -> Result<RegionLabelOwner, KvError> {
         let changing = LabelChanges { is_followed: true, ..read(&kv, &keys)? };
-        let key_mode = key_mode(&online);
+        let key_mode = key_mode(&replicated_config);
         let present = PresentLabels::new(changing.stored.set(), &changing.keyspaces, key_mode, now_ms(&wall));
         let present = present.unwrap_or_else(|error| {
             // Only a client that writes the records itself can cause this. The member must be able to lead anyway.
@@ -107,7 +107,7 @@ impl RegionLabelOwner {
         });
         let (present, changing) = (ArcSwap::from_pointee(present), Mutex::new(changing));
         let choices = parking_lot::Mutex::default();
-        Ok(RegionLabelOwner { kv, keys, term, online, wall, requests, present, changing, choices })
+        Ok(RegionLabelOwner { kv, keys, term, replicated_config, wall, requests, present, changing, choices })
     }
 
     /// The label rules that hold now.
@@ -163,7 +163,7 @@ impl RegionLabelOwner {
     /// Lets the planner follow `key-type`, because the rules of keyspaces depend on it.
     pub async fn follow_configuration(&self) {
         let mut changing = self.changing.lock().await;
-        if self.present().key_mode == key_mode(&self.online) {
+        if self.present().key_mode == key_mode(&self.replicated_config) {
             return;
         }
         // If this fails, `maintain` tries again.
@@ -201,7 +201,8 @@ impl RegionLabelOwner {
             if after == *before {
                 return Ok(());
             }
-            let has_encoded_keys = matches!(self.online.now().pd_server.key_type.as_str(), "table" | "txn");
+            let has_encoded_keys =
+                matches!(self.replicated_config.now().pd_server.key_type.as_str(), "table" | "txn");
             for rule in after.changed_since(&before) {
                 rule.to_rule()?;
                 if has_encoded_keys {
@@ -235,7 +236,7 @@ impl RegionLabelOwner {
         changing: &LabelChanges,
     ) -> Result<PresentLabels, RuleChangeError> {
         let (set, keyspaces) = (set.clone(), Arc::clone(&changing.keyspaces));
-        let (key_mode, now_ms) = (key_mode(&self.online), now_ms(&self.wall));
+        let (key_mode, now_ms) = (key_mode(&self.replicated_config), now_ms(&self.wall));
         let compile = move |_: &Kv| Ok(PresentLabels::new(&set, &keyspaces, key_mode, now_ms));
         Ok(self.kv.off_thread(compile).await??)
     }
@@ -290,8 +291,8 @@ fn read(kv: &Kv, keys: &Keys) -> Result<LabelChanges, KvError> {
 }
 
 /// Where the keys of keyspaces are, by the configuration.
-fn key_mode(online: &ReplicatedConfig) -> KeyMode {
-    KeyMode::of_key_type(&online.now().pd_server.key_type)
+fn key_mode(replicated_config: &ReplicatedConfig) -> KeyMode {
+    KeyMode::of_key_type(&replicated_config.now().pd_server.key_type)
 }
 
 /// Logs the number of rules that were set and deleted, the ID of the first one, and the number of changed affinity groups.

@@ -355,7 +355,7 @@ impl Cluster {
 
     /// The location labels, if `strictly-match-label` is on.
     fn strict_labels(&self) -> Option<Vec<String>> {
-        let settings = self.online.now();
+        let settings = self.replicated_config.now();
         let replication = &settings.replication;
         replication.strictly_match_label.0.then(|| replication.location_labels.0.clone())
     }

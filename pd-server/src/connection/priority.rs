@@ -116,7 +116,7 @@ impl Priority {
         self.begin_request(only_reads && !self.is_mixed());
     }
 
-    /// Notes a call that only stores send. The cluster depends on their heartbeats, so the priority stays normal.
+    /// Notes an accepted call that only stores send. The cluster depends on their heartbeats, so the priority stays normal.
     pub fn keep_normal(&self) {
         self.0.is_of_store.store(true, Relaxed);
     }

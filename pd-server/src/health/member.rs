@@ -89,7 +89,7 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         wrong_url: pd.members.wrong_url(own.id),
         clock_ahead_ms: u64::try_from(ahead_ms).unwrap_or(0),
         timestamps_ahead_ms: newest_ms.saturating_sub(as_of_ms),
-        unapplied: pd.online.now().unapplied(),
+        unapplied: pd.replicated_config.now().unapplied(),
         gc_need,
     }
 }

@@ -41,7 +41,7 @@ async fn reset_ts(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpRe
     let forced = input.get("force-use-larger").map_or(Some(false), Value::as_bool);
     let forced = forced.ok_or_else(|| json::bad_request("invalid force-use-larger value"))?;
     let session = leading(&sessions).await?;
-    let gap_max = session.online().now().pd_server.max_gap_reset_ts.0;
+    let gap_max = session.replicated_config().now().pd_server.max_gap_reset_ts.0;
     let reset = TimestampReset { target: Timestamp::of_composed(ts), gap_max, forced };
     match session.tso().reset(session.kv(), &session.keys, session.term, reset).await {
         Ok(()) => Ok(json::ok(&"Reset ts successfully.")),

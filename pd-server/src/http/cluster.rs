@@ -46,7 +46,7 @@ async fn cluster(State(sessions): State<LeaderSessions>) -> HttpResult {
     let Ok(session) = sessions.serve().await else { return Err(not_leader(&sessions)) };
     Ok(json::ok(&ClusterView {
         id: session.cluster_id,
-        max_peer_count: session.online().now().replication.max_replicas,
+        max_peer_count: session.replicated_config().now().replication.max_replicas,
     }))
 }
 
@@ -110,7 +110,7 @@ fn is_zero(number: &u64) -> bool {
 /// How data is replicated between data centres.
 async fn replication_mode(State(sessions): State<LeaderSessions>) -> HttpResult {
     let (session, cluster) = bootstrapped(&sessions).await?;
-    let mode = session.online().now().replication_mode.replication_mode.clone();
+    let mode = session.replicated_config().now().replication_mode.replication_mode.clone();
     let dr_auto_sync = cluster.dr_status().map_or_else(DrAutoSyncView::default, |status| DrAutoSyncView {
         label_key: status.label_key.clone(),
         state: status.state.name(),
@@ -198,7 +198,7 @@ fn min_resolved_view(
     least: u64,
     stores: Option<serde_json::Map<String, serde_json::Value>>,
 ) -> MinResolvedTsView {
-    let interval = session.online().now().pd_server.min_resolved_ts_persistence_interval.0;
+    let interval = session.replicated_config().now().pd_server.min_resolved_ts_persistence_interval.0;
     MinResolvedTsView {
         is_real_time: !interval.is_zero(),
         min_resolved_ts: least,

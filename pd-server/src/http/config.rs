@@ -47,12 +47,12 @@ pub fn routes() -> AppRoutes {
 /// This member's own configuration and the shared one. Each member answers for itself.
 async fn whole(
     State(config): State<Arc<Config>>,
-    State(online): State<ReplicatedConfig>,
+    State(replicated_config): State<ReplicatedConfig>,
     State(kv): State<Kv>,
     State(sessions): State<LeaderSessions>,
 ) -> Response<Body> {
     let stores = stores(&kv, &sessions).await;
-    json::ok(&process_document(&config, log_level(&config), &online.now(), &stores))
+    json::ok(&process_document(&config, log_level(&config), &replicated_config.now(), &stores))
 }
 
 /// The configuration with all defaults.
@@ -243,7 +243,7 @@ pub(super) fn log_level(config: &Config) -> LogLevel {
 /// Shows a part of the shared configuration, from the leader.
 async fn show<T: Serialize>(sessions: &LeaderSessions, part: impl FnOnce(&Settings) -> T) -> HttpResult {
     let Ok(session) = sessions.serve().await else { return Err(not_leader(sessions)) };
-    let shown = part(&session.online().now());
+    let shown = part(&session.replicated_config().now());
     let shown = session.confirm(shown).await.map_err(|_| not_leader(sessions))?;
     Ok(json::ok(&shown.into_inner()))
 }

@@ -110,13 +110,13 @@ struct HotHistoryView {
 
 /// The hot Regions that this member has recorded. The body says which ones are wanted.
 async fn history(
-    State(online): State<ReplicatedConfig>,
+    State(replicated_config): State<ReplicatedConfig>,
     State(history): State<HotHistory>,
     body: Bytes,
 ) -> HttpResult {
     let filter: HistoryFilter =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
-    let days = online.now().schedule.hot_regions_reserved_days;
+    let days = replicated_config.now().schedule.hot_regions_reserved_days;
     let place = LONG_READS.take(1).await;
     let read = move || {
         // The read goes on if the client gives up, and keeps its place.

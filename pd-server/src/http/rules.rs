@@ -88,34 +88,37 @@ impl From<Disabled> for Response<Body> {
     }
 }
 
-fn check_enabled(online: &ReplicatedConfig) -> Result<(), Disabled> {
-    if online.now().replication.enable_placement_rules.0 { Ok(()) } else { Err(Disabled) }
+fn check_enabled(replicated_config: &ReplicatedConfig) -> Result<(), Disabled> {
+    if replicated_config.now().replication.enable_placement_rules.0 { Ok(()) } else { Err(Disabled) }
 }
 
 /// The present rules. Before the cluster is bootstrapped, there is only the default rule.
 async fn present(
     sessions: &LeaderSessions,
-    online: &ReplicatedConfig,
+    replicated_config: &ReplicatedConfig,
 ) -> Result<Arc<RuleSet>, Response<Body>> {
-    check_enabled(online)?;
+    check_enabled(replicated_config)?;
     let session = sessions.serve().await.map_err(|_| not_leader(sessions))?;
     Ok(match session.cluster() {
         Ok(cluster) => cluster.placement_rules(),
-        Err(_) => Arc::new(RuleSet::default().with_default(&online.now())),
+        Err(_) => Arc::new(RuleSet::default().with_default(&replicated_config.now())),
     })
 }
 
-async fn rules(State(sessions): State<LeaderSessions>, State(online): State<ReplicatedConfig>) -> HttpResult {
-    Ok(json::ok(&present(&sessions, &online).await?.rules()))
+async fn rules(
+    State(sessions): State<LeaderSessions>,
+    State(replicated_config): State<ReplicatedConfig>,
+) -> HttpResult {
+    Ok(json::ok(&present(&sessions, &replicated_config).await?.rules()))
 }
 
 /// The rules of a group, or `null` if it has none.
 async fn of_group(
     State(sessions): State<LeaderSessions>,
-    State(online): State<ReplicatedConfig>,
+    State(replicated_config): State<ReplicatedConfig>,
     Path(name): Path<String>,
 ) -> HttpResult {
-    let present = present(&sessions, &online).await?;
+    let present = present(&sessions, &replicated_config).await?;
     let rules = present.rules_of(&name);
     Ok(json::ok(&(!rules.is_empty()).then_some(rules)))
 }
@@ -123,10 +126,10 @@ async fn of_group(
 /// The rules that apply to a Region, or `null` if it must be split first.
 async fn of_region(
     State(sessions): State<LeaderSessions>,
-    State(online): State<ReplicatedConfig>,
+    State(replicated_config): State<ReplicatedConfig>,
     Path(id): Path<String>,
 ) -> HttpResult {
-    check_enabled(&online)?;
+    check_enabled(&replicated_config)?;
     let view = find(&sessions, &id).await?;
     let (_, cluster) = bootstrapped(&sessions).await?;
     let (set, planned) = (cluster.placement_rules(), planned(&sessions, &cluster).await?);
@@ -135,11 +138,11 @@ async fn of_region(
 
 async fn of_key(
     State(sessions): State<LeaderSessions>,
-    State(online): State<ReplicatedConfig>,
+    State(replicated_config): State<ReplicatedConfig>,
     Path(key): Path<String>,
 ) -> HttpResult {
     let key = query::hex_key(key.as_bytes()).map_err(json::bad_request)?;
-    let set = present(&sessions, &online).await?;
+    let set = present(&sessions, &replicated_config).await?;
     let session = sessions.serve().await.map_err(|_| not_leader(&sessions))?;
     let Ok(cluster) = session.cluster() else { return Ok(json::ok(&set.rules())) };
     let planned = planned(&sessions, &cluster).await?;
@@ -174,10 +177,10 @@ fn applied<'a>(
 
 async fn rule(
     State(sessions): State<LeaderSessions>,
-    State(online): State<ReplicatedConfig>,
+    State(replicated_config): State<ReplicatedConfig>,
     Path((group_id, id)): Path<(String, String)>,
 ) -> HttpResult {
-    match present(&sessions, &online).await?.rule(&RuleName { group_id, id }) {
+    match present(&sessions, &replicated_config).await?.rule(&RuleName { group_id, id }) {
         Some(rule) => Ok(json::ok(rule)),
         None => Err(json::error(StatusCode::NOT_FOUND, "[PD:placement:ErrRuleNotFound]rule not found")),
     }
@@ -185,10 +188,10 @@ async fn rule(
 
 async fn group(
     State(sessions): State<LeaderSessions>,
-    State(online): State<ReplicatedConfig>,
+    State(replicated_config): State<ReplicatedConfig>,
     Path(id): Path<String>,
 ) -> HttpResult {
-    match present(&sessions, &online).await?.group(&id) {
+    match present(&sessions, &replicated_config).await?.group(&id) {
         Some(group) => Ok(json::ok(&group)),
         None => Err(json::answer(StatusCode::NOT_FOUND, &())),
     }
@@ -196,34 +199,34 @@ async fn group(
 
 async fn groups(
     State(sessions): State<LeaderSessions>,
-    State(online): State<ReplicatedConfig>,
+    State(replicated_config): State<ReplicatedConfig>,
 ) -> HttpResult {
-    Ok(json::ok(&present(&sessions, &online).await?.groups()))
+    Ok(json::ok(&present(&sessions, &replicated_config).await?.groups()))
 }
 
 async fn bundles(
     State(sessions): State<LeaderSessions>,
-    State(online): State<ReplicatedConfig>,
+    State(replicated_config): State<ReplicatedConfig>,
 ) -> HttpResult {
-    Ok(json::ok(&present(&sessions, &online).await?.bundles()))
+    Ok(json::ok(&present(&sessions, &replicated_config).await?.bundles()))
 }
 
 /// A group with its rules. The rules of an unknown group are `null`.
 async fn bundle(
     State(sessions): State<LeaderSessions>,
-    State(online): State<ReplicatedConfig>,
+    State(replicated_config): State<ReplicatedConfig>,
     Path(name): Path<String>,
 ) -> HttpResult {
-    Ok(json::ok(&present(&sessions, &online).await?.bundle(&name)))
+    Ok(json::ok(&present(&sessions, &replicated_config).await?.bundle(&name)))
 }
 
 /// Shows which replicas of a Region fill which rule, and which are surplus.
 async fn fit(
     State(sessions): State<LeaderSessions>,
-    State(online): State<ReplicatedConfig>,
+    State(replicated_config): State<ReplicatedConfig>,
     Path(id): Path<String>,
 ) -> HttpResult {
-    check_enabled(&online)?;
+    check_enabled(&replicated_config)?;
     let view = find(&sessions, &id).await?;
     let (_, cluster) = bootstrapped(&sessions).await?;
     let set = cluster.placement_rules();

@@ -58,7 +58,7 @@ async fn views(
         .plan(|planner, _| (planner.evicted_stores().collect::<Vec<_>>(), planner.network_slow_store()))
         .await;
     let (evicted, slow_network) = found.map_err(|_| not_leader(sessions))?;
-    let settings = session.online().now();
+    let settings = session.replicated_config().now();
     let entries = &settings.schedule.schedulers_v2;
     let mut all = Vec::new();
     for scheduler in settings.planner_config().schedulers {
@@ -162,6 +162,6 @@ async fn apply(
 
 /// The scheduler with this name, if it is enabled.
 fn present(session: &LeaderSession, name: &str) -> Option<SchedulerName> {
-    let here = session.online().now().planner_config().schedulers;
+    let here = session.replicated_config().now().planner_config().schedulers;
     SchedulerName::of_name(name).filter(|scheduler| here.contains(scheduler))
 }

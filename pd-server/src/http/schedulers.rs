@@ -74,7 +74,7 @@ struct PausedView {
 async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
     let (session, cluster) = bootstrapped(&sessions).await?;
     let Ok((states, now)) = states(&cluster).await else { return Err(not_leader(&sessions)) };
-    let entries = session.online().now().schedule.schedulers_v2.clone();
+    let entries = session.replicated_config().now().schedule.schedulers_v2.clone();
     let names = |wanted: fn(&SchedulerState) -> bool| -> Vec<String> {
         states
             .iter()

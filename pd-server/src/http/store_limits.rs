@@ -42,7 +42,7 @@ async fn show(State(sessions): State<LeaderSessions>, query: Query) -> HttpResul
             return Err(json::bad_request(format!("strconv.ParseBool: parsing {asked:?}: invalid syntax")));
         }
     };
-    let settings = session.online().now();
+    let settings = session.replicated_config().now();
     let stores = cluster.stores();
     let shown = stores.table.values().filter(|r| with_gone || r.meta.node_state() != NodeState::Removed);
     let limits: BTreeMap<String, Value> = shown
@@ -221,7 +221,7 @@ fn refuse_unknown(cluster: &Cluster, id: u64) -> Option<Response<Body>> {
 
 /// Only limits of version 1 can be set.
 fn refuse_version(session: &LeaderSession) -> Option<Response<Body>> {
-    let version = session.online().now().schedule.store_limit_version.clone();
+    let version = session.replicated_config().now().schedule.store_limit_version.clone();
     (version == "v2")
         .then(|| json::bad_request(format!("current store limit version:{version} not support set limit")))
 }

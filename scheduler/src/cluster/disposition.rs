@@ -12,7 +12,7 @@ const MOVES_MIN: u64 = 4;
 /// A store may have more moves in flight while their total size is at most 64 MiB.
 const SMALL_MOVES_KIB: u64 = 64 << 10;
 
-/// Whether a store may receive and give leaders and replicas now. Each error has the reason against it.
+/// Whether a store may receive and give leaders and replicas now. An error says why not.
 pub(crate) struct Disposition {
     pub receives_leaders: Result<(), Refusal>,
     pub receives_replicas: Result<(), Refusal>,

@@ -199,6 +199,9 @@ impl Placement {
     /// The placement after this store is removed.
     pub(crate) fn without(&self, slot: StoreSlot) -> Placement {
         let mut left = self.clone();
+        if let Some(keeps_voters) = left.keeps_voters.get_mut(usize::from(slot.0)) {
+            *keeps_voters = false;
+        }
         if let Some(gone) = left.stores.get_mut(usize::from(slot.0)) {
             gone.health = StoreHealth::Removed;
         }

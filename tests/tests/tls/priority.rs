@@ -3,16 +3,21 @@
 use anyhow::{Context, Result, ensure};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{PutRequest, RangeRequest};
+use proto::pdpb::pd_client::PdClient;
+use proto::pdpb::{AllocIdRequest, GetMembersRequest, RequestHeader};
 use tests::certificates::{Authority, VALID};
 use tests::cluster::{TIMEOUT, eventually};
 use tls::Tls;
 use tokio::task::JoinSet;
+use tonic::transport::Channel;
 
 use crate::{channel, connect, prepare};
 
 const VALUE_BYTES: usize = 1 << 20;
 /// Their answers are more than any connection gets at normal priority at once.
 const READS_AT_ONCE: usize = 8;
+/// Fewer ticks can come from rounding, and from closing a connection.
+const TICKS_OF_WORK: u64 = 4;
 
 /// The CPU time that the threads with the nice value 5 have used, in ticks of 10 ms.
 fn ticks_at_low_priority(pid: u32) -> Result<u64> {
@@ -27,6 +32,20 @@ fn ticks_at_low_priority(pid: u32) -> Result<u64> {
         }
     }
     Ok(ticks)
+}
+
+/// Reads the value several times at once.
+async fn read_much(reader: &KvClient<Channel>, put: &PutRequest) -> Result<()> {
+    let mut reads = JoinSet::new();
+    for _ in 0..READS_AT_ONCE {
+        let (mut reader, key) = (reader.clone(), put.key.clone());
+        reads.spawn(async move { reader.range(RangeRequest { key, ..Default::default() }).await });
+    }
+    for found in reads.join_all().await {
+        let found = found?.into_inner().kvs;
+        ensure!(found.len() == 1 && found[0].value == put.value, "the value has changed");
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -44,27 +63,31 @@ async fn a_client_that_reads_much_is_served_at_low_priority() -> Result<()> {
 
     // The second connection carries a change, too.
     for is_mixed in [false, true] {
-        let reader = KvClient::new(channel(&tls, url).await?);
+        let mut reader = KvClient::new(channel(&tls, url).await?);
         if is_mixed {
-            reader.clone().put(put.clone()).await?;
+            reader.put(put.clone()).await?;
         }
         let before = ticks_at_low_priority(pid)?;
         eventually("threads of low priority serve the reader", TIMEOUT, async || {
-            let mut reads = JoinSet::new();
-            for _ in 0..READS_AT_ONCE {
-                let (mut reader, key) = (reader.clone(), put.key.clone());
-                reads.spawn(async move { reader.range(RangeRequest { key, ..Default::default() }).await });
-            }
-            for found in reads.join_all().await {
-                let found = found?.into_inner().kvs;
-                ensure!(found.len() == 1 && found[0].value == put.value, "the value has changed");
-            }
-            ensure!(ticks_at_low_priority(pid)? >= before + 3, "they have hardly worked");
+            read_much(&reader, &put).await?;
+            ensure!(ticks_at_low_priority(pid)? >= before + TICKS_OF_WORK, "they have hardly worked");
             Ok(())
         })
         .await?;
         // A change works while the connection has the low priority.
-        reader.clone().put(put.clone()).await?;
+        reader.put(put.clone()).await?;
     }
+
+    let store = channel(&tls, url).await?;
+    let mut pd = PdClient::new(store.clone());
+    let cluster_id = pd.get_members(GetMembersRequest::default()).await?.into_inner().header;
+    let cluster_id = cluster_id.context("a header")?.cluster_id;
+    let header = Some(RequestHeader { cluster_id, ..Default::default() });
+    pd.alloc_id(AllocIdRequest { header, ..Default::default() }).await?;
+    let before = ticks_at_low_priority(pid)?;
+    for _ in 0..10 {
+        read_much(&KvClient::new(store.clone()), &put).await?;
+    }
+    ensure!(ticks_at_low_priority(pid)? < before + TICKS_OF_WORK, "a store has got the low priority");
     cluster.passed()
 }

@@ -29,12 +29,12 @@ pub async fn write_health(out: &mut Families, monitor: &Arc<HealthMonitor>) {
 /// Writes stores by state, their limits and the planner's work.
 pub fn write(
     out: &mut Families,
-    online: &ReplicatedConfig,
+    replicated_config: &ReplicatedConfig,
     cluster: &Cluster,
     planned: Option<&PlannerMetrics>,
 ) {
     write_states(out, cluster, planned);
-    write_limits(out, online, cluster);
+    write_limits(out, replicated_config, cluster);
     write_dr_auto_sync(out, cluster);
     let load = cluster.load();
     let help = "Working time of the planner since this member became leader.";
@@ -152,8 +152,8 @@ fn write_states(out: &mut Families, cluster: &Cluster, planned: Option<&PlannerM
     }
 }
 
-fn write_limits(out: &mut Families, online: &ReplicatedConfig, cluster: &Cluster) {
-    let settings = online.now();
+fn write_limits(out: &mut Families, replicated_config: &ReplicatedConfig, cluster: &Cluster) {
+    let settings = replicated_config.now();
     let help = "Store limits: replicas that may be added to a store or removed from it per minute.";
     let mut family = out.gauges("pd_cluster_store_limit", help);
     for record in cluster.stores().table.values() {

@@ -152,7 +152,7 @@ async fn write_state(out: &mut Families, pd: &Pd) {
         let help = "Highest reserved ID. IDs are reserved in blocks.";
         out.gauges("pd_cluster_id", help).put(&[("type", "idalloc")], reserved as f64);
     }
-    let settings = pd.online.now();
+    let settings = pd.replicated_config.now();
     let (schedule, replication) = (&settings.schedule, &settings.replication);
     let mut family = out.gauges("pd_config_status", "Numeric items of the group's configuration.");
     for (name, value) in [

@@ -72,18 +72,18 @@ async fn of_leader(
 ) -> Result<Confirmed<Families>, NotLeader> {
     // Checks the lease first, because the result would be dropped without one.
     session.confirm_now(())?;
-    let (mut out, online) = (Families::default(), session.online());
+    let (mut out, replicated_config) = (Families::default(), session.replicated_config());
     resource_groups::write(&mut out, &session.resource_groups.all());
     if let Ok(cluster) = session.cluster() {
         let planned = planned::ask(&shared.asking, &cluster).await;
-        cluster::write(&mut out, online, &cluster, planned.as_ref());
+        cluster::write(&mut out, replicated_config, &cluster, planned.as_ref());
         stores::write_counts(&mut out, &metrics.stores, &cluster.stores().table);
         let placement = planned.as_ref().map(|planned| &planned.placement);
         shared.region_kinds.write(&mut out, session, &cluster, placement).await;
         if let Some(planned) = planned {
             stores::write(&mut out, &cluster, &planned.stores);
             planned.hot_regions.write(&mut out, &cluster.stores().table);
-            planned.write(&mut out, online, cluster.is_recovering());
+            planned.write(&mut out, replicated_config, cluster.is_recovering());
         }
     }
     session.confirm_now(out)

@@ -60,7 +60,7 @@ impl PlannerMetrics {
     }
 
     /// Writes everything that does not belong to a single store.
-    pub fn write(&self, out: &mut Families, online: &ReplicatedConfig, is_recovering: bool) {
+    pub fn write(&self, out: &mut Families, replicated_config: &ReplicatedConfig, is_recovering: bool) {
         let help = "Refusals of the planner by reason, since this member became leader.";
         let mut family = out.counters("pd_planner_refusals_total", help);
         for (kind, count) in &self.refusals {
@@ -96,7 +96,7 @@ impl PlannerMetrics {
         }
         let help = "1 while scheduling is halted by halt-scheduling, or by an unsafe recovery.";
         let mut family = out.gauges("pd_scheduling_allowance_status", help);
-        let is_halted = online.now().schedule.halt_scheduling.0;
+        let is_halted = replicated_config.now().schedule.halt_scheduling.0;
         for (kind, halts) in [("halt-scheduling", is_halted), ("online-unsafe-recovery", is_recovering)] {
             family.put(&[("kind", kind)], if halts { 1.0 } else { 0.0 });
         }

@@ -26,11 +26,11 @@ use crate::wall_clock;
 )]
 pub async fn config(
     State(config): State<Arc<Config>>,
-    State(online): State<ReplicatedConfig>,
+    State(replicated_config): State<ReplicatedConfig>,
     RawQuery(query): RawQuery,
 ) -> Answer {
     let origin = Parameters::parse(query.as_deref(), &["origin"])?.integer("origin", 0, 1)?;
-    let mut items = config_items(&config, log_level(&config), &online.now());
+    let mut items = config_items(&config, log_level(&config), &replicated_config.now());
     if origin != Some(1) {
         items.iter_mut().for_each(|item| item.origin = None);
     }

@@ -85,7 +85,7 @@ async fn change(
         change.config = Some(settings.planner_config());
     }
     if let Some(limit) = parameters.integer("limit", 1, LIMIT_MAX)? {
-        let config = change.config.get_or_insert_with(|| session.online().now().planner_config());
+        let config = change.config.get_or_insert_with(|| session.replicated_config().now().planner_config());
         let rate = Rate::per_minute(limit as f64);
         config.default_store_limit = StoreLimit { add_peer: rate, remove_peer: rate };
         config.store_limits.clear();

@@ -40,10 +40,10 @@ type FollowChange = fn(&Kv, &Keys, &ClusterConfig, &ClusterConfig) -> Result<Txn
 /// Gives access to the replicated configuration. Cheap to clone.
 #[derive(Clone)]
 pub struct ReplicatedConfig {
-    shared: Arc<OnlineState>,
+    shared: Arc<ReplicatedConfigState>,
 }
 
-struct OnlineState {
+struct ReplicatedConfigState {
     kv: Kv,
     /// Makes the default placement rule follow.
     follow_change: FollowChange,
@@ -92,8 +92,8 @@ impl ReplicatedConfig {
     /// Reads the state that this member has applied.
     pub(crate) fn new(kv: Kv, member: &str, stated: Stated, follow_change: FollowChange) -> Self {
         let first = Settings::first(&stated);
-        let online = Self {
-            shared: Arc::new(OnlineState {
+        let replicated_config = Self {
+            shared: Arc::new(ReplicatedConfigState {
                 kv,
                 follow_change,
                 stated,
@@ -105,10 +105,10 @@ impl ReplicatedConfig {
             }),
         };
         // Nothing else runs yet. If this fails, `follow` tries again and reports errors.
-        if let Err(error) = online.refresh() {
+        if let Err(error) = replicated_config.refresh() {
             warn!(%error, "the replicated configuration cannot be read yet");
         }
-        online
+        replicated_config
     }
 
     /// The configuration that this member has applied.
@@ -337,8 +337,8 @@ impl ReplicatedConfig {
     }
 
     async fn reload(&self) -> Result<(), KvError> {
-        let online = self.clone();
-        self.shared.kv.off_thread(move |_| online.refresh()).await
+        let replicated_config = self.clone();
+        self.shared.kv.off_thread(move |_| replicated_config.refresh()).await
     }
 
     /// Reads the applied state and publishes it. Blocks on the disk.

@@ -389,7 +389,8 @@ fn files(folder: &Path) -> Result<BTreeMap<PathBuf, u64>> {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
             found.extend(files(&entry.path())?);
-        } else {
+        } else if entry.file_name() != "LOCK" {
+            // Each start writes its process ID to that file, and IDs differ in length.
             found.insert(entry.path(), entry.metadata()?.len());
         }
     }

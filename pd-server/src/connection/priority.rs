@@ -36,7 +36,7 @@ const NICE: i32 = 5;
 const CONNECTIONS_BURST: Duration = Duration::from_millis(300);
 /// Longest time for which new connections have a low priority after many have come.
 const CONNECTIONS_CALM_WITHIN: Duration = Duration::from_secs(1);
-/// Time for which a mixed connection may get answers faster. A single large scan or range of keys fits into it.
+/// Time for which a mixed connection may get answers faster. A scan of 20,000 Regions fits into it.
 const MIXED_BURST: Duration = Duration::from_secs(1);
 
 thread_local! {

@@ -13,7 +13,7 @@ pub mod playground;
 pub mod power_cut;
 pub mod replay;
 // The tests of the crate `scheduler` use it, too.
-#[path = "../../scheduler/tests/simulated/mod.rs"]
+#[path = "../../scheduler/tests/planner/simulated/mod.rs"]
 mod simulated;
 pub mod simulation;
 pub mod stalled_client;

@@ -1,4 +1,4 @@
-//! Tests clients that use PD as an etcd server. `tests/tests/etcd_compare.rs` compares it with a real one.
+//! Tests clients that use PD as an etcd server. `tests/tests/interfaces/etcd_compare.rs` compares it with a real one.
 
 use std::time::Duration;
 

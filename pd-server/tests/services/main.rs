@@ -11,8 +11,10 @@ mod dr_auto_sync;
 mod etcd;
 mod global_config;
 mod group;
+mod health;
 mod heartbeats;
 mod keyspaces;
+mod members;
 mod pages;
 #[path = "../../../tests/src/cluster/ports.rs"]
 mod ports;

@@ -1,4 +1,4 @@
-//! Watches of etcd's API for tests, and the events that each watch must return. `tests/tests/etcd_compare.rs` opens the
+//! Watches of etcd's API for tests, and the events that each watch must return. `tests/tests/interfaces/etcd_compare.rs` opens the
 //! same watches at PD and at a real etcd.
 
 use std::collections::BTreeMap;

@@ -5,6 +5,7 @@ mod compose;
 mod container;
 mod flags;
 mod kubernetes;
+mod package;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -2,7 +2,13 @@
 
 mod changes;
 mod come_and_go;
+mod garbage_collection;
+mod operators;
+mod placement_rules;
+mod rolling_restart;
 mod scheduling;
 mod stopped;
+mod store_clients;
+mod store_faults;
 mod two_in_one_process;
 mod unreached;

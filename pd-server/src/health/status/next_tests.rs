@@ -1,4 +1,4 @@
-//! Checks the steps that the health status suggests. `next.txt` lists examples of all of them, and `tests/tests/docs.rs`
+//! Checks the steps that the health status suggests. `next.txt` lists examples of all of them, and `tests/tests/repository/docs.rs`
 //! checks that `pd-ctl` has these commands.
 
 use scheduler::{

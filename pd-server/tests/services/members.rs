@@ -1,0 +1,513 @@
+//! Tests with several members in one process, over real sockets and files. They cover how a group starts, serves, loses
+//! members and takes them back.
+
+use std::borrow::Borrow;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::StreamExt;
+use pd_server::PD_GROUP;
+use pd_server::cluster::LeaderSessions;
+use pd_server::config::schedulers::{self, LeaderStores};
+use pd_server::config::{Config, Flags};
+use pd_server::grpc::{CallRefusal, ConfirmedSessions};
+use pd_server::keys::Keys;
+use pd_server::leadership::NotLeader;
+use pd_server::member::{FolderError, StartError};
+use pd_server::metrics::Metrics;
+use pd_server::pd::Pd;
+use pd_server::state::{Compare, KeyRange, KvError, Op, Revision, Txn};
+use pd_server::term::Term;
+use pd_server::tso::{Timestamp, TsoError, WallClock};
+use prost::Message as _;
+use proto::{metapb, pdpb};
+use scheduler::{SchedulerName, StoreId};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+use tonic::Code;
+
+use crate::ports;
+
+/// Long, because other tests may keep the machine busy.
+const DEADLINE: Duration = Duration::from_secs(120);
+
+/// Error of a wrong clock.
+const HOUR_MS: i64 = 3_600_000;
+
+fn free_url() -> String {
+    format!("http://127.0.0.1:{}", ports::free().unwrap())
+}
+
+struct TestGroup {
+    dir: TempDir,
+    configs: Vec<Flags>,
+}
+
+impl TestGroup {
+    fn new(size: usize) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let urls: Vec<_> = (0..2 * size).map(|_| free_url()).collect();
+        let name = |i: usize| format!("pd{}", i + 1);
+        let initial = (0..size).map(|i| format!("{}={}", name(i), urls[2 * i])).collect::<Vec<_>>().join(",");
+        let configs = (0..size).map(|i| Flags {
+            name: Some(name(i)),
+            data_dir: Some(dir.path().join(name(i))),
+            peer_urls: Some(urls[2 * i].clone()),
+            client_urls: Some(urls[2 * i + 1].clone()),
+            initial_cluster: Some(initial.clone()),
+            ..Flags::default()
+        });
+        Self { configs: configs.collect(), dir }
+    }
+
+    fn folder(&self, i: usize) -> &Path {
+        self.configs[i].data_dir.as_deref().unwrap()
+    }
+
+    async fn start(&self, i: usize) -> Result<Pd, StartError> {
+        self.start_wrong_by(i, 0).await
+    }
+
+    /// Starts a member whose wall clock is wrong by `shift_ms`.
+    async fn start_wrong_by(&self, i: usize, shift_ms: i64) -> Result<Pd, StartError> {
+        let begun = Instant::now();
+        loop {
+            let config = Config::load(&self.configs[i]).unwrap();
+            match Pd::start_with(config, WallClock::wrong_by(shift_ms)).await {
+                // A member that has just stopped in this process releases its files only when its last task has ended.
+                Err(StartError::Folder(FolderError::InUse { .. }) | StartError::Io(_))
+                    if begun.elapsed() < DEADLINE =>
+                {
+                    sleep(Duration::from_millis(20)).await;
+                }
+                other => return other,
+            }
+        }
+    }
+
+    async fn start_all(&self) -> Vec<Pd> {
+        let members = futures::future::join_all((0..self.configs.len()).map(|i| self.start(i))).await;
+        members.into_iter().map(Result::unwrap).collect()
+    }
+}
+
+/// Waits until one of the members can serve. Returns its index and term.
+async fn leader(members: &[impl Borrow<Pd>]) -> (usize, Term) {
+    let begun = Instant::now();
+    loop {
+        for (i, member) in members.iter().enumerate() {
+            if let Ok(term) = member.borrow().leadership.check() {
+                return (i, term);
+            }
+        }
+        assert!(begun.elapsed() < DEADLINE, "no leader");
+        sleep(Duration::from_millis(5)).await;
+    }
+}
+
+async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let begun = Instant::now();
+    while !holds() {
+        assert!(begun.elapsed() < DEADLINE, "{what}");
+        sleep(Duration::from_millis(5)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_member_comes_back_with_all_it_gave_out() {
+    let group = TestGroup::new(1);
+    let pd = group.start(0).await.unwrap();
+    let (_, term) = leader(std::slice::from_ref(&pd)).await;
+    let (cluster_id, member_id) = (pd.cluster_id(), pd.members.own().id);
+    assert_ne!(cluster_id, 0);
+    assert_eq!(pd.leadership.wait_for_leader().await.unwrap().id, member_id);
+
+    // IDs start at 1 and are consecutive, also across the end of a window.
+    assert_eq!(pd.ids.alloc(term, 1).await, Ok(1));
+    assert_eq!(pd.ids.alloc(term, 5).await, Ok(6));
+    assert_eq!(pd.ids.alloc(term, 0).await, Ok(7));
+    assert_eq!(pd.ids.alloc(term, 2_000).await, Ok(2_007));
+
+    // The replicated state: history from the start, conditions and watches.
+    let before = pd.kv.revision();
+    let mut watch = pd.kv.watch(KeyRange::prefix("test/"), Some(Revision(1))).unwrap();
+    let txn =
+        Txn::of(vec![Op::put("test/a", "1")]).when(Compare::absent("test/a")).otherwise(Op::get("test/a"));
+    let done = pd.kv.txn(term, txn.clone()).await.unwrap();
+    assert!(done.succeeded && done.revision > before);
+    assert!(!pd.kv.txn(term, txn).await.unwrap().succeeded);
+    let seen = watch.next().await.unwrap();
+    assert_eq!((seen.events.len(), seen.events[0].kv.key.as_ref()), (1, &b"test/a"[..]));
+    let stale = pd.kv.put(Term(term.0 - 1), "test/b", "2").await.unwrap_err();
+    assert!(matches!(stale, KvError::Propose(_)), "{stale}");
+
+    let last = pd.tso.request(10).await.unwrap().timestamp;
+    pd.leadership.resign().await;
+    pd.stop().await;
+    assert_eq!(pd.leadership.check(), Err(NotLeader));
+    drop((pd, watch));
+
+    let pd = group.start(0).await.unwrap();
+    let (_, next_term) = leader(std::slice::from_ref(&pd)).await;
+    assert!(next_term > term);
+    assert_eq!((pd.cluster_id(), pd.members.own().id), (cluster_id, member_id));
+    assert_eq!(pd.kv.get(b"test/a").unwrap().unwrap().value, "1");
+    assert_eq!(pd.ids.alloc(next_term, 1).await, Ok(2_008), "behind all that was reserved");
+    assert!(pd.tso.request(1).await.unwrap().timestamp > last);
+    pd.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_that_is_not_right_is_refused() {
+    let group = TestGroup::new(1);
+    let pd = group.start(0).await.unwrap();
+    leader(std::slice::from_ref(&pd)).await;
+    let in_use = Pd::start(Config::load(&group.configs[0]).unwrap()).await.err().unwrap();
+    assert!(matches!(in_use, StartError::Folder(FolderError::InUse { .. })), "{in_use}");
+    pd.stop().await;
+    drop(pd);
+
+    let renamed = Flags { name: Some("other".into()), initial_cluster: None, ..group.configs[0].clone() };
+    let begun = Instant::now();
+    let error = loop {
+        match Pd::start(Config::load(&renamed).unwrap()).await.err().unwrap() {
+            StartError::Folder(FolderError::InUse { .. }) if begun.elapsed() < DEADLINE => {
+                sleep(Duration::from_millis(20)).await;
+            }
+            other => break other.to_string(),
+        }
+    };
+    assert!(error.contains("belongs to member pd1, not to other"), "{error}");
+
+    // The log contains this member's vote. Without the log the member must not start.
+    std::fs::remove_dir_all(group.folder(0).join("raft")).unwrap();
+    let error = group.start(0).await.err().unwrap().to_string();
+    assert!(error.contains("the Raft log in") && error.contains("has voted"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_members_find_each_other_and_outlive_their_leader() {
+    let group = TestGroup::new(3);
+    let mut members = group.start_all().await;
+    let (first, term) = leader(&members).await;
+    let leader_id = members[first].members.own().id;
+    let ids: BTreeSet<_> = members.iter().map(|member| member.members.own().id).collect();
+    assert_eq!(ids.len(), 3);
+
+    // All members name the same leader, and only that one serves.
+    for (i, member) in members.iter().enumerate() {
+        assert_eq!(member.leadership.wait_for_leader().await.unwrap().id, leader_id);
+        assert_eq!(member.cluster_id(), members[first].cluster_id());
+        let listed: Vec<_> = member.members.list().into_iter().map(|member| member.id).collect();
+        assert_eq!(listed, ids.iter().copied().collect::<Vec<_>>());
+        if i != first {
+            assert_eq!(member.leadership.serve().await, Err(NotLeader));
+            assert_eq!(member.tso.request(1).await, Err(TsoError::NotLeader));
+            assert!(member.kv.put(term, "k", "v").await.is_err());
+            assert_eq!(members[first].members.healthy(member.members.own().id), Some(true));
+        }
+    }
+    let leader_record = format!("/pd/{}/leader", members[first].cluster_id());
+    until("records are replicated", || {
+        members.iter().all(|member| {
+            member.kv.get(leader_record.as_bytes()).unwrap().is_some()
+                && member.members.list().iter().all(|member| !member.binary_version.is_empty())
+        })
+    })
+    .await;
+    let first_id = members[first].ids.alloc(term, 1).await.unwrap();
+    let first_timestamp = members[first].tso.request(1).await.unwrap().timestamp;
+    assert!(first_timestamp > Timestamp::default());
+
+    // The leader transfers leadership and stops. The next leader continues above all timestamps and IDs that it
+    // allocated.
+    let lost = members[first].leadership.lost(term);
+    members[first].leadership.resign().await;
+    lost.await;
+    assert_eq!(members[first].tso.request(1).await, Err(TsoError::NotLeader));
+    let stopped = members.remove(first);
+    stopped.stop().await;
+    drop(stopped);
+    let (second, next_term) = leader(&members).await;
+    assert!(next_term > term);
+    assert!(members[second].tso.request(1).await.unwrap().timestamp > first_timestamp);
+    assert!(members[second].ids.alloc(next_term, 1).await.unwrap() > first_id);
+    assert!(members[second].kv.put(term, "k", "v").await.is_err(), "of the former term");
+
+    // The member starts again and catches up.
+    members[second].kv.put(next_term, "written/meanwhile", "yes").await.unwrap();
+    let back = group.start(first).await.unwrap();
+    until("the member catches up", || back.kv.get(b"written/meanwhile").unwrap().is_some()).await;
+
+    // With an empty folder it would be a different member with the same name.
+    back.stop().await;
+    drop(back);
+    let begun = Instant::now();
+    let wiped = group.dir.path().join("wiped");
+    let flags = Flags { data_dir: Some(wiped), ..group.configs[first].clone() };
+    let refused = loop {
+        match Pd::start(Config::load(&flags).unwrap()).await.err().unwrap() {
+            StartError::Io(_) | StartError::Folder(FolderError::InUse { .. })
+                if begun.elapsed() < DEADLINE =>
+            {
+                sleep(Duration::from_millis(20)).await;
+            }
+            other => break other.to_string(),
+        }
+    };
+    assert!(refused.contains("its data folder was lost or replaced"), "{refused}");
+    for member in &members {
+        member.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_that_mean_different_groups_do_not_begin() {
+    let group = TestGroup::new(2);
+    let mut other = group.configs[1].clone();
+    other.initial_cluster = Some(format!("{},pd3={}", other.initial_cluster.unwrap(), free_url()));
+    // The member that asks first is refused and ends. The other one continues to wait for it.
+    let error = tokio::select! {
+        ended = Pd::start(Config::load(&group.configs[0]).unwrap()) => ended.err().unwrap(),
+        ended = Pd::start(Config::load(&other).unwrap()) => ended.err().unwrap(),
+    };
+    assert!(error.to_string().contains("all first members need the same"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_was_away_for_long_gets_a_snapshot() {
+    let group = TestGroup::new(3);
+    let mut members = group.start_all().await;
+    let (leading, _) = leader(&members).await;
+    let away = (leading + 1) % 3;
+    let gone = members.remove(away);
+    gone.stop().await;
+    drop(gone);
+    let status = |leading: usize| members[leading].raft.status(PD_GROUP).unwrap().borrow().clone();
+    let missing = status(leader(&members).await.0).last + 1;
+    // Write until the log no longer contains the entries that the member lacks. On a busy machine, the leader may
+    // change meanwhile.
+    let kv = loop {
+        let (leading, term) = leader(&members).await;
+        let kv = &members[leading].kv;
+        if status(leading).first > missing {
+            break kv;
+        }
+        futures::stream::iter(0..2_000u32)
+            .for_each_concurrent(512, |i| async move {
+                // A write that failed because the leader changed is missing on all members.
+                let _ = kv.put(term, format!("many/{}", i % 500), i.to_string()).await;
+            })
+            .await;
+    };
+    let back = group.start(away).await.unwrap();
+    let all = KeyRange::prefix("many/");
+    let expected = kv.range(&all, 0, None).unwrap().kvs;
+    until("the member has all", || back.kv.range(&all, 0, None).unwrap().kvs == expected).await;
+    // The counter rises when the installation has ended, which is shortly after readers see the data.
+    until("it came by snapshot", || back.raft.counters().snapshots_received.load(Ordering::Relaxed) == 1)
+        .await;
+    // The history is the same, too.
+    let old = Revision(kv.revision().0 - 5_000);
+    assert_eq!(back.kv.range(&all, 0, Some(old)).unwrap().kvs, kv.range(&all, 0, Some(old)).unwrap().kvs);
+    for member in members.iter().chain([&back]) {
+        member.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clock_far_ahead_gets_into_no_timestamp() {
+    let group = TestGroup::new(3);
+    let members = group.start_all().await;
+    let (first, _) = leader(&members).await;
+    let given = members[first].tso.request(1).await.unwrap().timestamp.physical_ms;
+    for member in &members {
+        member.stop().await;
+    }
+    drop(members);
+
+    // All members start again except the third, whose address accepts connections and never answers. The clock of the
+    // first one is an hour ahead.
+    let address = group.configs[2].peer_urls.as_deref().unwrap().strip_prefix("http://").unwrap().to_owned();
+    let begun = Instant::now();
+    let _silent = loop {
+        match std::net::TcpListener::bind(&address) {
+            Ok(listener) => break listener,
+            Err(error) => assert!(begun.elapsed() < DEADLINE, "{error}"),
+        }
+        sleep(Duration::from_millis(20)).await;
+    };
+    let (wrong, right) = tokio::join!(group.start_wrong_by(0, HOUR_MS), group.start(1));
+    let members = [wrong.unwrap(), right.unwrap()];
+    // The test ends only after the member with the wrong clock has led, whichever leads first.
+    let mut led = false;
+    while !led {
+        let (leading, _) = leader(&members).await;
+        let now = members[leading].tso.request(1).await.map(|reply| reply.timestamp.physical_ms);
+        if let Ok(now) = now {
+            let after = now - given;
+            assert!((0..HOUR_MS / 2).contains(&after), "member {leading} is {after} ms on");
+            led = leading == 0;
+        }
+        if !led {
+            members[leading].leadership.resign().await;
+        }
+        assert!(begun.elapsed() < DEADLINE, "the first member does not lead");
+    }
+    for member in &members {
+        member.stop().await;
+    }
+}
+
+/// The next leader reads the stored time of a store's last heartbeat, and counts the store's silence from there.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_times_of_heartbeats_are_of_the_clock_that_timestamps_follow() {
+    let group = TestGroup::new(1);
+    let begun = Instant::now();
+    for first in [true, false] {
+        // The clock of this member differs from the system's clock. The reason does not matter here.
+        let pd = Arc::new(group.start_wrong_by(0, -HOUR_MS).await.unwrap());
+        leader(std::slice::from_ref(&pd)).await;
+        let metrics = Arc::new(Metrics::default());
+        let stop = CancellationToken::new();
+        let sessions = LeaderSessions::start(Arc::clone(&pd), metrics, stop.clone());
+        let session = sessions.serve().await.unwrap();
+        if first {
+            let store = metapb::Store { id: 1, address: "127.0.0.1:20160".into(), ..Default::default() };
+            let region = metapb::Region {
+                id: 2,
+                region_epoch: Some(metapb::RegionEpoch { conf_ver: 1, version: 1 }),
+                peers: vec![metapb::Peer { id: 3, store_id: 1, ..Default::default() }],
+                ..Default::default()
+            };
+            assert!(session.bootstrap(Some(store), Some(region)).await.is_ok());
+            let cluster = session.cluster().unwrap();
+            cluster.store_heartbeat(pdpb::StoreStats { store_id: 1, ..Default::default() }).await.unwrap();
+            let key = Keys::new(pd.cluster_id()).store(1);
+            let kept = loop {
+                let record = pd.kv.get(&key).unwrap().unwrap();
+                let meta = metapb::Store::decode(record.value).unwrap();
+                if meta.last_heartbeat > 0 {
+                    break meta.last_heartbeat / 1_000_000;
+                }
+                assert!(begun.elapsed() < DEADLINE, "it is not kept");
+                sleep(Duration::from_millis(10)).await;
+            };
+            assert!((pd.clock.now_ms() - kept).abs() < HOUR_MS / 2, "{kept}");
+        } else {
+            let cluster = session.cluster().unwrap();
+            assert!((pd.clock.now_ms() - cluster.now_ns() / 1_000_000).abs() < HOUR_MS / 2);
+            let silent_ms = cluster.plan(|planner, now| {
+                let standing = planner.survey_store(now, StoreId(1)).unwrap();
+                now.ms_since(standing.status.silent_since)
+            });
+            let silent_ms = silent_ms.await.unwrap();
+            assert!(silent_ms < HOUR_MS.unsigned_abs() / 2, "{silent_ms}");
+        }
+        stop.cancel();
+        pd.stop().await;
+    }
+}
+
+/// The first release kept the stores of `evict-leader-scheduler` in the configuration, and the settings of all other schedulers
+/// in records of their own.
+#[tokio::test(flavor = "multi_thread")]
+async fn schedulers_of_the_first_release_keep_their_settings() {
+    let group = TestGroup::new(1);
+    let old = [
+        json!({"type": "balance-region", "args": null, "disable": true, "args-payload": ""}),
+        json!({"type": "balance-leader", "args": null, "disable": false, "args-payload": ""}),
+        // The first release did not know this scheduler, and did not check it.
+        json!({"type": "scatter-range", "args": ["a"], "disable": false, "args-payload": ""}),
+        json!({
+            "type": "evict-leader", "args": null, "disable": false,
+            "args-payload": r#"{"store-id-ranges":{"2":[{"end-key":"","start-key":""}]},"batch":5}"#,
+        }),
+    ];
+    for is_old in [true, false] {
+        let pd = Arc::new(group.start(0).await.unwrap());
+        let (_, term) = leader(std::slice::from_ref(&pd)).await;
+        let stop = CancellationToken::new();
+        let sessions = LeaderSessions::start(Arc::clone(&pd), Arc::default(), stop.clone());
+        sessions.serve().await.unwrap();
+        let keys = Keys::new(pd.cluster_id());
+        if is_old {
+            let config = pd.kv.get(&keys.config()).unwrap().unwrap().value;
+            let mut config: Value = serde_json::from_slice(&config).unwrap();
+            config["schedule"]["schedulers-v2"] = json!(old);
+            let leader = r#"{"ranges":[{"end-key":"","start-key":""}],"batch":9}"#;
+            // A take-over from tikv/pd left this record, and nothing has changed it since.
+            let evict = r#"{"store-id-ranges":{"7":[]},"batch":3}"#;
+            let records = vec![
+                Op::put(keys.config(), config.to_string()),
+                Op::put(keys.scheduler_config("balance-leader-scheduler"), leader),
+                Op::put(keys.scheduler_config("evict-leader-scheduler"), evict),
+            ];
+            pd.kv.txn(term, Txn::of(records)).await.unwrap();
+        } else {
+            let settings = pd.replicated_config.now();
+            let entries = &settings.schedule.schedulers_v2;
+            assert_eq!(schedulers::shown(entries, SchedulerName::BalanceLeader, &[])["batch"], 9);
+            let evicted = LeaderStores::of(entries, SchedulerName::EvictLeader);
+            assert_eq!(
+                (evicted.store_id_ranges.keys().collect::<Vec<_>>(), evicted.batch),
+                (vec![&2], Some(5))
+            );
+            let runs = settings.planner_config().schedulers;
+            assert!(runs.iter().eq([&SchedulerName::BalanceLeader, &SchedulerName::EvictLeader]), "{runs:?}");
+        }
+        stop.cancel();
+        pd.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_leaves_only_from_a_leader() {
+    let group = TestGroup::new(1);
+    let pd = Arc::new(group.start(0).await.unwrap());
+    leader(std::slice::from_ref(&pd)).await;
+    let sessions = LeaderSessions::start(Arc::clone(&pd), Arc::default(), CancellationToken::new());
+    let session = sessions.serve().await.unwrap();
+    let calls = ConfirmedSessions::new(sessions.clone());
+    let of_etcd = ConfirmedSessions::of_etcd(sessions);
+    // This call has read the state before leadership is lost, and answers after that.
+    let late = of_etcd.answer(|session| async move {
+        session.ended().await;
+        Err::<tonic::Response<pdpb::GetStoreResponse>, _>(tonic::Status::not_found("key not found"))
+    });
+    let mut late = std::pin::pin!(late);
+    assert!(futures::poll!(late.as_mut()).is_pending());
+    for ends in [false, true] {
+        let header = Some(pdpb::RequestHeader { cluster_id: pd.cluster_id(), ..Default::default() });
+        let request = tonic::Request::new(pdpb::GetStoreRequest { header, store_id: 7 });
+        let pd = Arc::clone(&pd);
+        let work = |_, request: pdpb::GetStoreRequest| async move {
+            // Leadership is lost between the read of the state and the answer.
+            if ends {
+                pd.stop().await;
+            }
+            Err::<pdpb::GetStoreResponse, _>(CallRefusal::unknown(format!(
+                "store {} not found",
+                request.store_id
+            )))
+        };
+        let answer = calls.lead(request, work).await;
+        if ends {
+            let status = answer.unwrap_err();
+            assert_eq!((status.code(), status.message()), (Code::Unavailable, "not leader"));
+        } else {
+            let error = answer.unwrap().into_inner().header.unwrap().error.unwrap();
+            assert_eq!(error.message, "store 7 not found");
+        }
+    }
+    let status = tokio::time::timeout(DEADLINE, late).await.expect("it waits on").unwrap_err();
+    assert_eq!((status.code(), status.message()), (Code::Unavailable, "etcdserver: leader changed"));
+    // A call that still waits for something gets the same error.
+    let waits = session.during(std::future::pending::<()>());
+    assert_eq!(tokio::time::timeout(DEADLINE, waits).await.expect("it waits on"), Err(NotLeader));
+}

@@ -1,0 +1,14 @@
+//! Raft groups with real threads, files and clocks.
+
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+mod cluster;
+mod lease;
+mod membership;
+mod network;
+mod reads;
+mod released;
+mod replication;
+mod rules;
+mod snapshots;
+mod transfer;

@@ -1,0 +1,27 @@
+//! The planner with simulated stores, on simulated time.
+
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+mod affinity;
+mod balance;
+mod by_hand;
+mod conversation;
+mod determinism;
+mod disks;
+mod drains;
+mod evictions;
+mod extremes;
+mod forecasts;
+mod heartbeats;
+mod hot_regions;
+mod locations;
+mod merges;
+mod properties;
+mod repair;
+mod rule_properties;
+mod rules;
+mod scatter;
+mod simulated;
+mod step_check;
+mod switches;
+mod witnesses;

@@ -1,0 +1,162 @@
+//! Merges of small Regions.
+
+use crate::simulated::SimCluster;
+use scheduler::{
+    Action, CheckerName, Config, Effect, Input, OperatorChange, OperatorKind, OperatorRequest, PlacementRule,
+    PlacementRules, Refusal, RegionId, SchedulerName, Step, StoreId, TargetRole,
+};
+
+/// `count` Regions of this size, spread over four stores.
+fn cluster_of(config: Config, count: usize, size_mib: u64) -> SimCluster {
+    let mut cluster = SimCluster::new(config, 1, 4);
+    let stores = |n: usize| (0..3).map(|nth| (n as u64 + nth) % 4 + 1).collect();
+    let regions: Vec<(Vec<u64>, u64)> = (0..count).map(|n| (stores(n), size_mib)).collect();
+    cluster.add_regions(&regions);
+    cluster
+}
+
+fn soon() -> Config {
+    Config { split_merge_interval_ms: 5_000, merge_schedule_limit: 64, ..Config::default() }
+}
+
+/// Only users create operators.
+fn by_hand() -> Config {
+    Config { halt_scheduling: true, ..Config::default() }
+}
+
+#[test]
+fn small_neighbours_merge_until_none_is_left() {
+    let mut cluster = cluster_of(soon(), 33, 1);
+    cluster.run_until(300_000, "one region", |c| c.regions.len() == 1);
+    cluster.run(10_000);
+    assert_eq!(cluster.planner.operator_count(OperatorKind::Merge), 0);
+    let finished = cluster
+        .operator_log()
+        .filter(|event| event.kind == OperatorKind::Merge && matches!(event.what, OperatorChange::Finished));
+    assert_eq!(finished.count(), 2 * 32, "each merge has two operators");
+}
+
+#[test]
+fn regions_that_are_large_or_new_stay_as_they_are() {
+    let merges = |cluster: &SimCluster| cluster.operator_log().any(|event| event.kind == OperatorKind::Merge);
+    let mut large = cluster_of(soon(), 8, 60);
+    large.run(60_000);
+    assert!(!merges(&large));
+    // A new leader does not know which Regions were split before.
+    let mut young = cluster_of(Config { split_merge_interval_ms: 60_000, ..soon() }, 8, 1);
+    young.run(59_000);
+    assert!(!merges(&young));
+    young.run(30_000);
+    assert!(merges(&young));
+}
+
+#[test]
+fn a_paused_checker_and_a_limit_of_0_stop_merges() {
+    let mut cluster = cluster_of(soon(), 8, 1);
+    cluster.send(Input::PauseChecker { checker: CheckerName::Merge, for_ms: 30_000 });
+    cluster.run(29_000);
+    assert_eq!(cluster.regions.len(), 8);
+    cluster.run_until(60_000, "merges again", |c| c.regions.len() < 8);
+    let mut off = cluster_of(Config { merge_schedule_limit: 0, ..soon() }, 8, 1);
+    off.run(30_000);
+    assert_eq!(off.regions.len(), 8);
+}
+
+#[test]
+fn no_region_crosses_a_boundary_of_placement_rules() {
+    let mut cluster = cluster_of(soon(), 8, 1);
+    cluster.run(1_000);
+    let all = PlacementRule::new("pd", "default", TargetRole::Voter, 3);
+    let half =
+        PlacementRule { start_key: "k000004".into(), ..PlacementRule::new("a", "1", TargetRole::Learner, 1) };
+    cluster.send(Input::Rules(PlacementRules::new(vec![all, half], Vec::new()).unwrap()));
+    cluster.run_until(300_000, "two regions", |c| c.regions.len() == 2);
+    cluster.run(30_000);
+    let starts: Vec<&[u8]> = cluster
+        .regions
+        .values()
+        .map(|region| &region.report.meta.start_key[..])
+        .filter(|key| !key.is_empty())
+        .collect();
+    assert_eq!(starts, [b"k000004"]);
+}
+
+#[test]
+fn a_scheduler_for_tests_merges_regions_of_any_size() {
+    let schedulers = [SchedulerName::RandomMerge].into();
+    let mut cluster = cluster_of(Config { schedulers, ..Config::default() }, 8, 60);
+    cluster.run_until(600_000, "half of the regions", |c| c.regions.len() <= 4);
+    cluster.send(Input::Config(Config { schedulers: [].into(), ..Config::default() }));
+    cluster.run_until(60_000, "all is done", |c| c.planner.operators().next().is_none());
+    assert!(cluster.all_replicated());
+}
+
+#[test]
+fn a_user_merges_two_neighbours_on_different_stores() {
+    let mut cluster = cluster_of(by_hand(), 3, 100);
+    cluster.run(2_000);
+    let merge =
+        |region, target| OperatorRequest::Merge { region: RegionId(region), target: RegionId(target) };
+    let now = cluster.now;
+    let refused = cluster.planner.add_operator(now, merge(1, 3)).unwrap_err();
+    assert!(matches!(refused, Refusal::BadRequest(_)), "{refused}");
+    assert_eq!(cluster.planner.add_operator(now, merge(1, 9)), Err(Refusal::UnknownRegion(RegionId(9))));
+    assert_eq!(cluster.planner.operators().count(), 0);
+    cluster.planner.add_operator(now, merge(1, 2)).unwrap();
+    let operators: Vec<_> = cluster.planner.operators().collect();
+    assert!(
+        matches!(operators[0].steps.last(), Some(Step::MergeRegion { .. })) && operators[0].steps.len() > 1
+    );
+    assert!(matches!(operators[1].steps[..], [Step::MergeRegion { .. }]));
+    assert_eq!(operators[0].limit_ms, operators[1].limit_ms);
+    cluster.run_until(60_000, "it is merged", |c| c.regions.len() == 2);
+    cluster.run(1_000);
+    assert_eq!(cluster.planner.operators().count(), 0);
+    assert!(cluster.region(2).meta.start_key.is_empty());
+    let commands = cluster.effects.iter().filter(|effect| match effect {
+        Effect::Command(command) => matches!(command.action, Action::Merge(_)),
+        Effect::NeedIds(_)
+        | Effect::Operator(_)
+        | Effect::Store(_)
+        | Effect::RangeJob { .. }
+        | Effect::AffinityStores { .. } => false,
+    });
+    assert_eq!(commands.count(), 1);
+}
+
+#[test]
+fn a_merge_ends_when_a_rule_begins_between_its_regions() {
+    let mut cluster = SimCluster::new(by_hand(), 1, 3);
+    cluster.add_regions(&[(vec![1, 2, 3], 10), (vec![1, 2, 3], 10)]);
+    cluster.deaf = true;
+    cluster.run(2_000);
+    let request = OperatorRequest::Merge { region: RegionId(1), target: RegionId(2) };
+    cluster.planner.add_operator(cluster.now, request.clone()).unwrap();
+    cluster.run(5_000);
+    assert_eq!(cluster.planner.operators().count(), 2);
+    let all = PlacementRule::new("pd", "default", TargetRole::Voter, 3);
+    let start_key = cluster.region(2).meta.start_key.clone();
+    let right = PlacementRule { start_key, ..PlacementRule::new("a", "1", TargetRole::Learner, 1) };
+    cluster.send(Input::Rules(PlacementRules::new(vec![all, right], Vec::new()).unwrap()));
+    cluster.run(10_000);
+    assert_eq!(cluster.planner.operators().count(), 0);
+    let refused = cluster.planner.add_operator(cluster.now, request).unwrap_err();
+    assert!(matches!(refused, Refusal::BreaksRules { .. }), "{refused}");
+}
+
+#[test]
+fn both_operators_of_a_merge_end_together() {
+    let mut cluster = cluster_of(by_hand(), 2, 10);
+    cluster.deaf = true;
+    cluster.run(2_000);
+    let request = OperatorRequest::Merge { region: RegionId(1), target: RegionId(2) };
+    for cancelled in [1, 2] {
+        cluster.planner.add_operator(cluster.now, request.clone()).unwrap();
+        let repeated = cluster.planner.add_operator(cluster.now, request.clone());
+        assert_eq!(repeated, Err(Refusal::OperatorRuns(RegionId(1))));
+        cluster.send(Input::CancelOperator(RegionId(cancelled)));
+        assert_eq!(cluster.planner.operators().count(), 0);
+        assert_eq!(cluster.planner.operator_count(OperatorKind::Admin), 0);
+    }
+    assert!(cluster.region(1).meta.peer_on(StoreId(1)).is_some());
+}

@@ -1,0 +1,512 @@
+//! Placement rules: Regions follow them, and rules that the stores cannot satisfy are reported.
+
+use std::collections::BTreeSet;
+
+use crate::simulated::SimCluster;
+use bytes::Bytes;
+use scheduler::{
+    Config, ConstraintOp, Input, KeyRange, LabelConstraint, LabelRule, NodeState, PeerRole, PlacementRule,
+    PlacementRules, Rate, Refusal, RegionId, RegionLabel, RegionLabels, RegionReport, RuleError, RuleGroup,
+    StoreId, StoreLimit, TargetRole,
+};
+
+fn unlimited() -> Config {
+    let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
+    Config { default_store_limit, max_store_down_time_ms: 60_000, ..Config::default() }
+}
+
+/// The rule that tikv/pd creates: three voters of all Regions.
+fn default_rule() -> PlacementRule {
+    PlacementRule::new("pd", "default", TargetRole::Voter, 3)
+}
+
+/// A rule in a group that comes after the default one.
+fn rule(id: &str, role: TargetRole, count: i64, label: (&str, &str)) -> PlacementRule {
+    let label_constraints = vec![LabelConstraint::is(label.0, label.1)];
+    PlacementRule { label_constraints, ..PlacementRule::new("table", id, role, count) }
+}
+
+fn tiflash(count: i64) -> PlacementRule {
+    rule("tiflash", TargetRole::Learner, count, ("engine", "tiflash"))
+}
+
+/// The rules of the group `table` override the default rule where they apply.
+fn overriding(rules: Vec<PlacementRule>) -> PlacementRules {
+    let group = RuleGroup { id: "table".to_owned(), index: 1, is_override: true };
+    PlacementRules::new(rules, vec![group]).unwrap()
+}
+
+fn with_default(rules: Vec<PlacementRule>) -> PlacementRules {
+    PlacementRules::new([vec![default_rule()], rules].concat(), Vec::new()).unwrap()
+}
+
+/// Regions of 10 MiB, spread over the first `stores` stores.
+fn cluster_of(stores: u64, regions: u64) -> SimCluster {
+    let mut cluster = SimCluster::new(unlimited(), 7, stores);
+    cluster.splits = true;
+    let placement = |n: u64| (0..3).map(|nth| (n + nth) % stores + 1).collect();
+    cluster.add_regions(&(0..regions).map(|n| (placement(n), 10)).collect::<Vec<_>>());
+    cluster.run(5_000);
+    cluster
+}
+
+fn set(cluster: &mut SimCluster, rules: PlacementRules) {
+    cluster.send(Input::Rules(rules));
+}
+
+/// True when every Region satisfies its rules and no operator runs.
+fn is_satisfied(cluster: &SimCluster) -> bool {
+    let explained = |id: &RegionId| cluster.planner.explain_region(cluster.now, *id);
+    cluster.planner.operators().next().is_none()
+        && cluster.regions.keys().all(|id| explained(id).is_some_and(|why| why.is_healthy))
+}
+
+fn settle(cluster: &mut SimCluster, ms: u64) {
+    cluster.run(1_000);
+    cluster.run_until(ms, "all rules are satisfied", is_satisfied);
+}
+
+/// Runs until the balance is done, and checks that nothing happens afterwards.
+fn stays_quiet(cluster: &mut SimCluster) {
+    let mut before = cluster.operators_created();
+    for _ in 0..20 {
+        cluster.run(30_000);
+        if cluster.operators_created() == before {
+            return;
+        }
+        before = cluster.operators_created();
+    }
+    panic!("the cluster is never quiet: {:?}", cluster.operator_log().last());
+}
+
+fn stores_of(report: &RegionReport, role: PeerRole) -> BTreeSet<u64> {
+    report.meta.peers.iter().filter(|p| p.role == role).map(|p| p.store.0).collect()
+}
+
+#[test]
+fn a_rule_moves_half_of_the_keys_to_four_of_six_stores() {
+    let mut cluster = cluster_of(6, 120);
+    for store in 1..=4 {
+        cluster.label(store, &[("disk", "ssd")]);
+    }
+    cluster.run(30_000);
+    let before = cluster.moved_bytes;
+    let ssd = PlacementRule {
+        end_key: Bytes::from_static(b"k000060"),
+        ..rule("ssd", TargetRole::Voter, 3, ("disk", "ssd"))
+    };
+    let outside = |cluster: &SimCluster| {
+        let in_range = cluster.regions.values().filter(|r| r.report.meta.start_key < b"k000060"[..]);
+        in_range.flat_map(|r| &r.report.meta.peers).filter(|p| p.store.0 > 4).count() as u64
+    };
+    let least = outside(&cluster);
+    assert!(least > 40);
+    set(&mut cluster, overriding(vec![default_rule(), ssd]));
+    settle(&mut cluster, 120_000);
+    assert_eq!(outside(&cluster), 0);
+    stays_quiet(&mut cluster);
+    assert_eq!(outside(&cluster), 0);
+    assert!(is_satisfied(&cluster) && cluster.all_replicated() && cluster.leaders_best());
+    assert!(cluster.sizes_even(), "{:?}", cluster.sizes_mib());
+    let moved = (cluster.moved_bytes - before) / (10 << 20);
+    // Each replica that leaves makes room for one of the other keys.
+    assert!(moved <= 2 * least + 12, "{moved} replicas were created, {least} had to leave");
+}
+
+/// Three quarters of the data must be on four of six stores. So the others cannot hold as much as these.
+#[test]
+fn stores_with_the_label_of_a_large_rule_hold_more_than_others() {
+    let mut cluster = cluster_of(6, 120);
+    for store in 1..=4 {
+        cluster.label(store, &[("disk", "ssd")]);
+    }
+    cluster.run(30_000);
+    let before = cluster.moved_bytes;
+    let ssd = PlacementRule {
+        end_key: Bytes::from_static(b"k000090"),
+        ..rule("ssd", TargetRole::Voter, 3, ("disk", "ssd"))
+    };
+    set(&mut cluster, overriding(vec![default_rule(), ssd]));
+    settle(&mut cluster, 120_000);
+    stays_quiet(&mut cluster);
+    // Stores 5 and 6 hold all Regions without the rule, which are 30.
+    let sizes = cluster.sizes_mib();
+    let target = |store| if store <= 4 { 750 } else { 300 };
+    for store in 1..=6 {
+        let why = cluster.planner.explain_store(cluster.now, StoreId(store)).unwrap();
+        assert_eq!(why.target_size_bytes.unwrap() >> 20, target(store), "store {store}");
+        assert!(sizes[&StoreId(store)].abs_diff(target(store)) <= 20, "{sizes:?}");
+    }
+    // 90 replicas had to leave stores 5 and 6, and 30 others had to come.
+    let moved = (cluster.moved_bytes - before) / (10 << 20);
+    assert!(moved <= 122, "{moved} replicas were created, 120 are enough");
+}
+
+#[test]
+fn a_tiflash_learner_appears_and_goes_away() {
+    let mut cluster = cluster_of(3, 30);
+    cluster.add_store(9);
+    cluster.label(9, &[("engine", "tiflash")]);
+    cluster.run(10_000);
+    assert!(!cluster.holds_any(9));
+    let table = PlacementRule {
+        start_key: Bytes::from_static(b"k000010"),
+        end_key: Bytes::from_static(b"k000020"),
+        ..tiflash(1)
+    };
+    set(&mut cluster, with_default(vec![table.clone()]));
+    settle(&mut cluster, 60_000);
+    for region in cluster.regions.values() {
+        let (voters, learners) = (PeerRole::Voter, PeerRole::Learner);
+        let is_in = table.covers(&region.report.meta.start_key);
+        let expected = if is_in { BTreeSet::from([9]) } else { BTreeSet::new() };
+        assert_eq!(stores_of(&region.report, learners), expected, "{:?}", region.report);
+        assert_eq!(stores_of(&region.report, voters), BTreeSet::from([1, 2, 3]));
+    }
+    stays_quiet(&mut cluster);
+    set(&mut cluster, with_default(Vec::new()));
+    settle(&mut cluster, 60_000);
+    assert!(!cluster.holds_any(9));
+    stays_quiet(&mut cluster);
+}
+
+#[test]
+fn a_learner_moves_off_a_tiflash_store_that_is_removed() {
+    let mut cluster = cluster_of(3, 10);
+    for store in [8, 9] {
+        cluster.add_store(store);
+        cluster.label(store, &[("engine", "tiflash")]);
+    }
+    set(&mut cluster, with_default(vec![tiflash(1)]));
+    settle(&mut cluster, 60_000);
+    let on_9 = cluster.regions.values().filter(|r| r.report.meta.peer_on(StoreId(9)).is_some()).count();
+    assert!((3..=7).contains(&on_9), "{on_9} of 10");
+    cluster.set_state(9, NodeState::Removing);
+    cluster.run_until(60_000, "store 9 is a tombstone", |c| c.tombstones.contains(&StoreId(9)));
+    assert!(cluster.all_hold(8));
+    cluster.kill(8);
+    cluster.add_store(7);
+    cluster.label(7, &[("engine", "tiflash")]);
+    cluster.run_until(200_000, "store 7 has all learners", |c| c.all_hold(7) && !c.holds_any(8));
+}
+
+#[test]
+fn a_tiflash_store_that_joins_gets_its_share_of_the_learners() {
+    let mut cluster = cluster_of(3, 60);
+    for store in [8, 9] {
+        cluster.add_store(store);
+        cluster.label(store, &[("engine", "tiflash")]);
+    }
+    set(&mut cluster, with_default(vec![tiflash(1)]));
+    settle(&mut cluster, 120_000);
+    cluster.add_store(7);
+    cluster.label(7, &[("engine", "tiflash")]);
+    let learners = |c: &SimCluster, store| {
+        c.regions.values().filter(|r| r.report.meta.peer_on(StoreId(store)).is_some()).count()
+    };
+    cluster.run_until(120_000, "20 learners each", |c| (7..=9).all(|s| learners(c, s).abs_diff(20) <= 1));
+    stays_quiet(&mut cluster);
+    assert!(is_satisfied(&cluster) && cluster.leaders().values().take(3).all(|leaders| *leaders == 20));
+}
+
+#[test]
+fn a_rule_that_too_few_stores_match_is_reported_and_stops_no_other_repair() {
+    let mut cluster = cluster_of(4, 20);
+    cluster.add_store(9);
+    cluster.label(9, &[("engine", "tiflash")]);
+    cluster.run(5_000);
+    assert_eq!(cluster.planner.check_rule(&tiflash(2)), Ok(()), "tikv/pd accepts it");
+    set(&mut cluster, with_default(vec![tiflash(2)]));
+    cluster.run(60_000);
+    assert!(cluster.all_hold(9), "one learner is better than none");
+    let short: Vec<String> =
+        cluster.planner.short_rules(cluster.now).iter().map(ToString::to_string).collect();
+    assert_eq!(short, ["placement rule table/tiflash needs 2 stores, 1 in service match it"]);
+    let why = cluster.planner.explain_region(cluster.now, RegionId(1)).unwrap();
+    assert!(matches!(why.now.last(), Some(Refusal::NoTarget { .. })), "{why:?}");
+    assert!(!why.is_healthy);
+    let before = cluster.operators_created();
+    cluster.run(120_000);
+    assert_eq!(cluster.operators_created(), before, "nothing is tried in vain");
+    // The balance goes on.
+    cluster.add_store(5);
+    cluster.run_until(120_000, "sizes and leaders are even", |c| {
+        let sizes = c.sizes_mib();
+        let leaders = c.leaders();
+        let is_even = |store| sizes[&store].abs_diff(20 * 3 * 10 / 5) <= 10 && leaders[&store] == 4;
+        (1..=5).map(StoreId).all(is_even)
+    });
+    cluster.kill(1);
+    cluster.run_until(200_000, "store 1 has nothing", |c| !c.holds_any(1));
+    let voters = |report: &RegionReport| stores_of(report, PeerRole::Voter);
+    assert!(cluster.regions.values().all(|r| voters(&r.report).len() == 3));
+    let unmatched = rule("none", TargetRole::Voter, 1, ("disk", "ssd"));
+    assert_eq!(cluster.planner.check_rule(&unmatched), Err(RuleError::NoStore(unmatched.name())));
+}
+
+#[test]
+fn a_region_that_other_rules_cut_is_split_there() {
+    let mut cluster = SimCluster::new(unlimited(), 7, 4);
+    cluster.splits = true;
+    cluster.add_store(9);
+    cluster.label(9, &[("engine", "tiflash")]);
+    cluster.add_regions(&[(vec![1, 2, 3], 10)]);
+    cluster.run(5_000);
+    let table = |id: &str, start_key, end_key| PlacementRule {
+        id: id.to_owned(),
+        start_key: Bytes::from_static(start_key),
+        end_key: Bytes::from_static(end_key),
+        ..tiflash(1)
+    };
+    set(&mut cluster, with_default(vec![table("1", b"b", b"c"), table("2", b"e", b"g")]));
+    settle(&mut cluster, 60_000);
+    let with_learner = |report: &RegionReport| !stores_of(report, PeerRole::Learner).is_empty();
+    let mut regions: Vec<_> = cluster.regions.values().map(|r| &r.report).collect();
+    regions.sort_by_key(|report| report.meta.start_key.clone());
+    let regions: Vec<_> = regions.iter().map(|r| (&r.meta.start_key[..], with_learner(r))).collect();
+    let expected: [(&[u8], bool); 5] =
+        [(b"", false), (b"b", true), (b"c", false), (b"e", true), (b"g", false)];
+    assert_eq!(regions, expected);
+    stays_quiet(&mut cluster);
+}
+
+/// Gives the Regions of a key range one label.
+fn labelled(key: &str, value: &str, range: KeyRange) -> RegionLabels {
+    let labels = vec![RegionLabel { key: key.to_owned(), value: value.to_owned() }];
+    let rule =
+        LabelRule { id: "br".to_owned(), labels, ranges: vec![range], splits: true, ..LabelRule::default() };
+    RegionLabels::new(vec![rule]).unwrap()
+}
+
+#[test]
+fn a_region_is_split_where_labels_begin_and_end() {
+    let mut cluster = SimCluster::new(unlimited(), 7, 3);
+    cluster.splits = true;
+    cluster.add_regions(&[(vec![1, 2, 3], 10)]);
+    cluster.run(5_000);
+    let range = KeyRange { start_key: Bytes::from_static(b"b"), end_key: Bytes::from_static(b"c") };
+    cluster.send(Input::Labels(labelled("merge_option", "deny", range)));
+    settle(&mut cluster, 60_000);
+    let starts = cluster.regions.values().map(|r| r.report.meta.start_key.clone());
+    assert_eq!(starts.collect::<BTreeSet<Bytes>>(), BTreeSet::from(["", "b", "c"].map(Bytes::from)));
+    stays_quiet(&mut cluster);
+}
+
+#[test]
+fn a_label_stops_the_balance_and_no_repair() {
+    let mut cluster = cluster_of(3, 30);
+    cluster.send(Input::Labels(labelled("schedule", "deny", KeyRange::default())));
+    cluster.add_store(4);
+    cluster.run(60_000);
+    assert!(!cluster.holds_any(4));
+    let why = cluster.planner.explain_region(cluster.now, RegionId(1)).unwrap();
+    assert!(why.is_healthy && matches!(why.now[..], [Refusal::LabelForbids { .. }]), "{why:?}");
+    cluster.kill(3);
+    cluster.run_until(200_000, "lost replicas are replaced", |cluster| !cluster.holds_any(3));
+    assert!(cluster.holds_any(4));
+    // Each store has all Regions. Only the leaders can move.
+    let unequal = cluster.leaders();
+    cluster.send(Input::Labels(RegionLabels::default()));
+    cluster.run(60_000);
+    assert!(cluster.leaders_best(), "{unequal:?} became {:?}", cluster.leaders());
+}
+
+#[test]
+fn leaders_stay_where_the_rules_want_them() {
+    let mut cluster = cluster_of(6, 60);
+    for store in 1..=6 {
+        cluster.label(store, &[("dc", if store <= 3 { "near" } else { "far" })]);
+    }
+    let near = rule("near", TargetRole::Voter, 2, ("dc", "near"));
+    let far = rule("far", TargetRole::Follower, 1, ("dc", "far"));
+    set(&mut cluster, overriding(vec![default_rule(), near, far]));
+    settle(&mut cluster, 120_000);
+    let is_near = |cluster: &SimCluster| cluster.regions.values().all(|r| r.report.leader.store.0 <= 3);
+    for _ in 0..60 {
+        cluster.run(2_000);
+        assert!(is_near(&cluster), "{:?}", cluster.leaders());
+    }
+    stays_quiet(&mut cluster);
+    let leaders = cluster.leaders();
+    assert!((1..=3).all(|store| leaders[&StoreId(store)].abs_diff(20) <= 1), "{leaders:?}");
+    let far = |r: &RegionReport| r.meta.peers.iter().filter(|p| p.store.0 > 3).count();
+    assert!(cluster.regions.values().all(|r| far(&r.report) == 1));
+}
+
+#[test]
+fn a_leader_rule_names_the_leader() {
+    let mut cluster = cluster_of(4, 20);
+    cluster.label(2, &[("main", "yes")]);
+    let leader = rule("leader", TargetRole::Leader, 1, ("main", "yes"));
+    let others = PlacementRule {
+        label_constraints: vec![LabelConstraint {
+            key: "main".into(),
+            op: ConstraintOp::NotExists,
+            values: vec![],
+        }],
+        ..rule("voters", TargetRole::Voter, 2, ("", ""))
+    };
+    set(&mut cluster, overriding(vec![default_rule(), leader, others]));
+    settle(&mut cluster, 60_000);
+    assert!(cluster.regions.values().all(|r| r.report.leader.store == StoreId(2)));
+    stays_quiet(&mut cluster);
+    assert!(cluster.regions.values().all(|r| r.report.leader.store == StoreId(2)));
+    // Without the store, another voter leads, and the Region is complete except for this place.
+    cluster.kill(2);
+    cluster.run(20_000);
+    assert!(cluster.regions.values().all(|r| r.report.leader.store != StoreId(2)));
+    cluster.revive(2);
+    settle(&mut cluster, 60_000);
+    assert!(cluster.regions.values().all(|r| r.report.leader.store == StoreId(2)));
+}
+
+#[test]
+fn a_voter_becomes_a_learner_in_place() {
+    let mut cluster = cluster_of(3, 12);
+    cluster.label(3, &[("role", "backup")]);
+    cluster.run(5_000);
+    let before = cluster.moved_bytes;
+    let front = PlacementRule {
+        label_constraints: vec![LabelConstraint {
+            key: "role".into(),
+            op: ConstraintOp::NotExists,
+            values: vec![],
+        }],
+        ..rule("front", TargetRole::Voter, 2, ("", ""))
+    };
+    let backup = rule("backup", TargetRole::Learner, 1, ("role", "backup"));
+    set(&mut cluster, overriding(vec![default_rule(), front, backup]));
+    settle(&mut cluster, 60_000);
+    for region in cluster.regions.values() {
+        assert_eq!(stores_of(&region.report, PeerRole::Learner), BTreeSet::from([3]));
+        assert_eq!(stores_of(&region.report, PeerRole::Voter), BTreeSet::from([1, 2]));
+    }
+    assert_eq!(cluster.moved_bytes, before, "no data moves");
+    set(&mut cluster, with_default(Vec::new()));
+    settle(&mut cluster, 60_000);
+    assert!(cluster.all_replicated());
+    assert_eq!(cluster.moved_bytes, before, "no data moves");
+}
+
+#[test]
+fn a_replica_counts_for_another_rule_if_no_other_store_is_left_for_it() {
+    let mut cluster = cluster_of(4, 12);
+    cluster.label(3, &[("disk", "ssd")]);
+    let one = rule("one", TargetRole::Voter, 1, ("disk", "ssd"));
+    set(&mut cluster, with_default(vec![one]));
+    settle(&mut cluster, 60_000);
+    assert!((1..=4).all(|store| cluster.all_hold(store)));
+    stays_quiet(&mut cluster);
+}
+
+#[test]
+fn replicas_follow_the_labels_of_their_stores() {
+    let mut cluster = cluster_of(6, 30);
+    (1..=3).for_each(|store| cluster.label(store, &[("zone", "a")]));
+    (4..=6).for_each(|store| cluster.label(store, &[("zone", "b")]));
+    set(&mut cluster, overriding(vec![default_rule(), rule("a", TargetRole::Voter, 3, ("zone", "a"))]));
+    settle(&mut cluster, 120_000);
+    assert!((1..=3).all(|store| cluster.all_hold(store)));
+    cluster.label(3, &[("zone", "b")]);
+    cluster.label(4, &[("zone", "a")]);
+    settle(&mut cluster, 120_000);
+    assert!([1, 2, 4].into_iter().all(|store| cluster.all_hold(store)));
+    stays_quiet(&mut cluster);
+}
+
+/// A copy for TiFlash takes minutes, and the Region can have no other operator meanwhile.
+#[test]
+fn a_learner_waits_while_a_lost_voter_waits_for_a_store() {
+    let mut cluster = SimCluster::new(unlimited(), 7, 4);
+    for store in [8, 9] {
+        cluster.add_store(store);
+        cluster.label(store, &[("engine", "tiflash")]);
+    }
+    cluster.add_regions(&[(vec![1, 2, 3], 10)]);
+    cluster.run(5_000);
+    set(&mut cluster, with_default(vec![tiflash(1)]));
+    settle(&mut cluster, 60_000);
+    let (lost, other) = if cluster.holds_any(8) { (8, 9) } else { (9, 8) };
+    let voters = stores_of(cluster.region(1), PeerRole::Voter);
+    let spare = (1..=4).find(|store| !voters.contains(store)).unwrap();
+    let lost_voter = *voters.iter().find(|store| **store != cluster.region(1).leader.store.0).unwrap();
+    cluster.kill(lost_voter);
+    cluster.kill(lost);
+    cluster.run(40_000);
+    // The only store for the new voter is disconnected, and may come back.
+    cluster.kill(spare);
+    cluster.run(40_000);
+    assert!(cluster.region(1).meta.peer_on(StoreId(lost_voter)).is_some());
+    assert!(!cluster.holds_any(other), "the learner must wait");
+    cluster.revive(spare);
+    cluster.run_until(30_000, "the voter is replaced, then the learner", |c| {
+        c.all_hold(spare) && c.all_hold(other)
+    });
+}
+
+/// A new planner does not know that its predecessor added the learner, and still sends no second snapshot.
+#[test]
+fn a_learner_that_replaces_another_one_outlives_the_planner_that_added_it() {
+    let mut cluster = SimCluster::new(unlimited(), 7, 3);
+    cluster.add_store(8);
+    cluster.label(8, &[("engine", "tiflash")]);
+    cluster.add_regions(&[(vec![1, 2, 3], 10)]);
+    cluster.run(5_000);
+    set(&mut cluster, with_default(vec![tiflash(1)]));
+    settle(&mut cluster, 60_000);
+    cluster.regions.get_mut(&RegionId(1)).unwrap().report.size_bytes = 20_000 << 20;
+    cluster.add_store(9);
+    cluster.label(9, &[("engine", "tiflash")]);
+    cluster.run(15_000);
+    cluster.set_state(8, NodeState::Removing);
+    let added = |c: &SimCluster| c.region(1).meta.peer_on(StoreId(9)).map(|p| p.id);
+    cluster.run_until(30_000, "store 9 gets a learner", |c| added(c).is_some());
+    let first = added(&cluster);
+    cluster.fail_over(2);
+    cluster.run_until(300_000, "store 8 has nothing", |c| !c.holds_any(8));
+    assert_eq!(added(&cluster), first, "another learner was added");
+}
+
+#[test]
+fn a_simulated_failover_keeps_the_label_rules() {
+    let mut cluster = SimCluster::new(Config::default(), 1, 3);
+    let labels = labelled("schedule", "deny", KeyRange::default());
+    cluster.send(Input::Labels(labels.clone()));
+    cluster.fail_over(2);
+    assert_eq!(**cluster.planner.labels(), labels);
+}
+
+#[test]
+fn a_running_move_ends_when_new_rules_forbid_its_target() {
+    let mut cluster = SimCluster::new(Config::default(), 1, 3);
+    (1..=3).for_each(|store| cluster.label(store, &[("disk", "ssd")]));
+    cluster.bandwidth_mib = Some(4);
+    cluster.add_regions(&vec![(vec![1, 2, 3], 96); 8]);
+    cluster.add_store(4);
+    cluster.run_until(60_000, "the balance adds a learner", |c| c.holds_any(4));
+    let label_constraints = vec![LabelConstraint::is("disk", "ssd")];
+    let rule = PlacementRule::new("pd", "default", TargetRole::Voter, 3);
+    let rules = vec![PlacementRule { label_constraints, ..rule }];
+    set(&mut cluster, PlacementRules::new(rules, Vec::new()).unwrap());
+    cluster.run_until(300_000, "store 4 is empty again", |c| {
+        assert!((1..=3).all(|store| c.all_hold(store)), "a Region has left a store that its rule needs");
+        !c.holds_any(4)
+    });
+}
+
+/// The voters on stores 4 and 5 are misplaced, and one of them is to become the learner. Store 5 has just failed.
+#[test]
+fn a_replaced_voter_stays_as_the_learner_that_its_region_lacks() {
+    for voters in [[1, 4, 5, 2], [1, 5, 4, 2]] {
+        let mut cluster = SimCluster::new(Config::default(), 1, 5);
+        (4..=5).for_each(|store| cluster.label(store, &[("engine", "tiflash")]));
+        set(&mut cluster, with_default(vec![tiflash(1)]));
+        cluster.run(1_000);
+        cluster.kill(5);
+        cluster.add_regions(&[(voters.to_vec(), 10)]);
+        for _ in 0..1_200 {
+            cluster.step();
+            assert!(cluster.holds_any(4), "the only working TiFlash has lost the Region");
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! Scattering: the Regions of a group are spread evenly over the stores, within the placement rules and the disks.
+
+use std::collections::BTreeMap;
+
+use crate::simulated::SimCluster;
+use scheduler::{
+    Cause, Config, Input, KeyRange, OperatorRequest, RangeJob, Refusal, RegionId, SchedulerName, Spread,
+    StoreId,
+};
+
+const REGIONS: u64 = 60;
+
+/// The Regions of a table that was just split: all on the stores 1 to 3, and led by store 1.
+fn table(config: Config, stores: u64) -> SimCluster {
+    let mut cluster = SimCluster::new(config, 3, stores);
+    cluster.add_regions(&vec![(vec![1, 2, 3], 1); REGIONS as usize]);
+    cluster.run(1_000);
+    cluster
+}
+
+/// Without the schedulers that balance, only the scatter moves Regions.
+fn quiet() -> Config {
+    let mut config = Config::default();
+    config.schedulers.retain(|name| !SchedulerName::BALANCE.contains(name));
+    config
+}
+
+/// Scatters a Region. Returns whether something moves.
+fn scatter(cluster: &mut SimCluster, region: u64, group: &str) -> Result<bool, Refusal> {
+    let request = OperatorRequest::Scatter { region: RegionId(region), group: group.to_owned() };
+    let started = match cluster.planner.add_operator(cluster.now, request) {
+        Ok(_) => Ok(true),
+        Err(Refusal::NothingToDo(_)) => Ok(false),
+        Err(refusal) => Err(refusal),
+    };
+    cluster.drain();
+    started
+}
+
+fn scatter_all(cluster: &mut SimCluster, pause_ms: u64) {
+    for region in 1..=REGIONS {
+        scatter(cluster, region, "table 1").unwrap();
+        cluster.run(pause_ms);
+    }
+    cluster.run_until(600_000, "all operators ended", |c| c.planner.operators().next().is_none());
+    assert!(cluster.all_replicated());
+}
+
+fn replicas(cluster: &SimCluster) -> BTreeMap<u64, u64> {
+    let mut counts: BTreeMap<u64, u64> = cluster.stores.keys().map(|store| (store.0, 0)).collect();
+    for peer in cluster.regions.values().flat_map(|region| &region.report.meta.peers) {
+        *counts.entry(peer.store.0).or_default() += 1;
+    }
+    counts
+}
+
+fn leaders(cluster: &SimCluster) -> Vec<u64> {
+    cluster.leaders().into_values().collect()
+}
+
+#[test]
+fn a_table_is_scattered_region_by_region() {
+    for (config, pause_ms) in [(quiet(), 0), (quiet(), 700), (Config::default(), 0)] {
+        let mut cluster = table(config, 6);
+        scatter_all(&mut cluster, pause_ms);
+        for _ in 0..2 {
+            assert_eq!(replicas(&cluster).into_values().collect::<Vec<_>>(), [30; 6]);
+            assert_eq!(leaders(&cluster), [10; 6]);
+            // The balance leaves it so.
+            cluster.run(120_000);
+        }
+    }
+}
+
+/// The balance moves Regions before it is their turn, so the last ones have less choice.
+#[test]
+fn a_slow_scatter_is_even_beside_the_balance() {
+    let mut cluster = table(Config::default(), 6);
+    scatter_all(&mut cluster, 700);
+    assert_eq!(replicas(&cluster).into_values().collect::<Vec<_>>(), [30; 6]);
+    assert!(leaders(&cluster).iter().all(|count| (9..=11).contains(count)), "{:?}", cluster.leaders());
+}
+
+#[test]
+fn the_operator_has_the_name_that_tidb_waits_for() {
+    let mut cluster = table(quiet(), 6);
+    assert!(!scatter(&mut cluster, 1, "").unwrap(), "the first one may stay");
+    assert!(scatter(&mut cluster, 2, "").unwrap());
+    let running = cluster.planner.operator(RegionId(2)).unwrap();
+    assert_eq!((running.cause, running.cause.to_string().as_str()), (Cause::ScatterRegion, "scatter-region"));
+    assert!(!scatter(&mut cluster, 2, "").unwrap(), "a repeated request is in progress");
+    assert_eq!(scatter(&mut cluster, 99, ""), Err(Refusal::UnknownRegion(RegionId(99))));
+    assert!(matches!(scatter(&mut cluster, 3, &"x".repeat(1_025)), Err(Refusal::BadRequest(_))));
+}
+
+#[test]
+fn stores_get_the_floor_or_the_ceiling_of_the_mean() {
+    for stores in [4, 5, 7] {
+        let mut cluster = table(quiet(), stores);
+        scatter_all(&mut cluster, 0);
+        let spread = |counts: Vec<u64>| counts.iter().max().unwrap() - counts.iter().min().unwrap();
+        assert!(spread(replicas(&cluster).into_values().collect()) <= 1, "{:?}", replicas(&cluster));
+        assert!(spread(leaders(&cluster)) <= 1, "{:?}", cluster.leaders());
+    }
+}
+
+/// Leaders are spread without any snapshot.
+#[test]
+fn three_stores_only_exchange_leaders() {
+    let mut cluster = table(quiet(), 3);
+    scatter_all(&mut cluster, 0);
+    assert_eq!((leaders(&cluster), cluster.moved_bytes), (vec![20; 3], 0));
+}
+
+#[test]
+fn each_zone_keeps_one_replica() {
+    let mut cluster = SimCluster::new(Config { location_labels: vec!["zone".into()], ..quiet() }, 3, 6);
+    for (store, zone) in [(1, "a"), (2, "b"), (3, "c"), (4, "a"), (5, "b"), (6, "c")] {
+        cluster.label(store, &[("zone", zone)]);
+    }
+    cluster.add_regions(&vec![(vec![1, 2, 3], 1); REGIONS as usize]);
+    cluster.run(1_000);
+    scatter_all(&mut cluster, 0);
+    assert_eq!(replicas(&cluster).into_values().collect::<Vec<_>>(), [30; 6]);
+    for region in cluster.regions.values() {
+        let mut zones: Vec<u64> = region.report.meta.peers.iter().map(|peer| peer.store.0 % 3).collect();
+        zones.sort_unstable();
+        assert_eq!(zones, [0, 1, 2], "{:?}", region.report.meta);
+    }
+}
+
+#[test]
+fn full_disks_and_stores_without_heartbeats_get_nothing() {
+    let mut cluster = SimCluster::new(quiet(), 3, 7);
+    cluster.stores.get_mut(&StoreId(6)).unwrap().is_full = true;
+    cluster.add_regions(&vec![(vec![1, 2, 3], 1); REGIONS as usize]);
+    cluster.run(6_000);
+    cluster.kill(7);
+    cluster.run(25_000);
+    scatter_all(&mut cluster, 0);
+    let replicas = replicas(&cluster);
+    assert_eq!((replicas[&6], replicas[&7]), (0, 0));
+    assert!((1..=5).all(|store| replicas[&store] == 36), "{replicas:?}");
+}
+
+/// Stores that may not lead keep the leaders that they have.
+#[test]
+fn without_another_leader_a_region_stays() {
+    let evict_leaders = (1..=3).map(|store| (StoreId(store), vec![KeyRange::default()])).collect();
+    let mut cluster = table(Config { evict_leaders, ..quiet() }, 3);
+    assert_eq!(scatter(&mut cluster, 1, ""), Ok(false));
+}
+
+/// A Region that lacks a replica is repaired first.
+#[test]
+fn an_unhealthy_region_is_not_scattered() {
+    let mut cluster = SimCluster::new(Config { replica_schedule_limit: 0, ..quiet() }, 3, 4);
+    cluster.add_regions(&[(vec![1, 2], 1)]);
+    cluster.run(1_000);
+    assert!(matches!(scatter(&mut cluster, 1, ""), Err(Refusal::BadRequest(_))));
+}
+
+/// True when the numbers differ by at most one.
+fn is_even(numbers: &[u64]) -> bool {
+    let (least, most) = (numbers.iter().min(), numbers.iter().max());
+    least.zip(most).is_some_and(|(least, most)| most - least <= 1)
+}
+
+#[test]
+fn a_range_is_kept_spread_and_the_balance_leaves_it_so() {
+    let mut cluster = table(Config::default(), 6);
+    let mut config = Config::default();
+    config.schedulers.insert(SchedulerName::ScatterRange);
+    config.scheduler_settings.scatter_ranges.insert("table".to_owned(), KeyRange::default());
+    cluster.send(Input::Config(config));
+    let is_spread = |cluster: &SimCluster| {
+        is_even(&replicas(cluster).into_values().collect::<Vec<_>>()) && is_even(&leaders(cluster))
+    };
+    cluster.run_until(600_000, "it is spread", |c| is_spread(c) && c.planner.operators().next().is_none());
+    cluster.run(60_000);
+    let before = cluster.operators_created();
+    cluster.run(120_000);
+    assert!(is_spread(&cluster) && cluster.all_replicated());
+    assert_eq!(cluster.operators_created(), before, "an even range needs no operator");
+}
+
+#[test]
+fn a_job_spreads_leaders_and_ends() {
+    let mut cluster = table(quiet(), 6);
+    let mut config = quiet();
+    config.schedulers.insert(SchedulerName::BalanceRange);
+    let job = |id| RangeJob {
+        id,
+        ranges: vec![KeyRange::default()],
+        spread: Spread::Leaders,
+        timeout_ms: 1_200_000,
+    };
+    config.scheduler_settings.range_jobs = vec![job(1), job(2)];
+    cluster.send(Input::Config(config));
+    let jobs_left = |c: &SimCluster| c.planner.config().scheduler_settings.range_jobs.len();
+    cluster.run_until(600_000, "both jobs are over", |c| jobs_left(c) == 0);
+    assert!(is_even(&leaders(&cluster)), "{:?}", leaders(&cluster));
+    let ended =
+        cluster.effects.iter().filter(|e| matches!(e, scheduler::Effect::RangeJob { is_over: true, .. }));
+    assert_eq!(ended.count(), 2);
+}
+
+#[test]
+fn a_job_runs_although_an_earlier_one_had_its_id() {
+    let mut cluster = table(quiet(), 6);
+    for spread in [Spread::Learners { on_tiflash: true }, Spread::Replicas { on_tiflash: false }] {
+        let mut config = quiet();
+        config.schedulers.insert(SchedulerName::BalanceRange);
+        let ranges = vec![KeyRange::default()];
+        config.scheduler_settings.range_jobs =
+            vec![RangeJob { id: 1, ranges, spread, timeout_ms: 1_200_000 }];
+        cluster.send(Input::Config(config));
+        let is_over = |c: &SimCluster| c.planner.config().scheduler_settings.range_jobs.is_empty();
+        cluster.run_until(600_000, "the job is over", is_over);
+        cluster.run(2_000);
+    }
+    assert!(replicas(&cluster).into_values().all(|count| count > 0), "{:?}", replicas(&cluster));
+}

@@ -1,0 +1,15 @@
+//! The life of a PD group: members start, join, fail and leave, and a group is restored or taken over.
+
+mod adopt;
+mod bad_starts;
+mod full_disk;
+mod member_starts;
+mod members;
+mod old_format;
+mod pd_leaders;
+mod playground;
+mod power_cuts;
+mod recover;
+mod region_routes;
+mod snapshot;
+mod tikv_pd_setups;

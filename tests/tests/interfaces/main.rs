@@ -1,0 +1,22 @@
+//! What clients and people see of a running group: gRPC, HTTP, `pd-ctl`, the web page and TLS.
+
+mod admin_api;
+mod any_member;
+mod bad_input_grpc;
+mod bad_input_http;
+mod bad_requests;
+mod browser;
+mod config;
+mod dashboard;
+mod etcd;
+mod etcd_compare;
+mod forwarded_calls;
+mod go_clients;
+mod health;
+mod meta_storage;
+mod mutes;
+mod pd_ctl;
+mod pd_tools;
+mod schemathesis;
+mod tls;
+mod unrecorded;

@@ -1,0 +1,7 @@
+//! Recorded conversations of tikv/pd, TiKV and TiDB, replayed against our programs.
+
+mod grpc;
+mod http;
+mod pdctl;
+mod tidb;
+mod tikv;

@@ -1,0 +1,8 @@
+//! Checks of the repository itself: its layers, its manual, its generated pages and its scenarios.
+
+mod coverage;
+mod docs;
+mod fuzz;
+mod layers;
+mod metrics;
+mod simulate;

@@ -1,0 +1,393 @@
+//! Compares the metrics of a running group with the table of expected names, the documentation, the alerts and the
+//! Grafana board.
+//!
+//! `UPDATE=1 cargo test -p tests --test metrics` updates docs/metrics.md.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, bail, ensure};
+use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use tests::tools;
+
+/// Counters that a healthy group may not have incremented yet, with their help texts. A scrape leaves out a metric
+/// without samples.
+const MAY_BE_EMPTY: [(&str, &str); 2] = [
+    ("pd_planner_refusals_total", "Refusals of the planner by reason, since this member became leader."),
+    ("pd_scheduler_balance_direction", "Replicas or leaders that the balance moves to a store or off it."),
+];
+
+#[tokio::test]
+async fn the_table_the_docs_the_alerts_and_the_board_name_what_a_live_member_shows() -> Result<()> {
+    let mut cluster = Cluster::start(Setup::of_a_test(3, 3)).await?;
+    let leader = cluster.pd_leader().await?;
+    cluster.client().await?.get_timestamp().await?;
+    let url = format!("{}/metrics", cluster.member(leader).client_url());
+    let table = Table::read()?;
+    // Once the first Region has its replicas, every part of PD has done some work.
+    let mut text = String::new();
+    let shown = eventually("an operator that is counted as finished", TIMEOUT, async || {
+        text = String::from_utf8(http::get(&url).await?.to_vec())?;
+        let shown = Shown::parse(&text)?;
+        let finished = shown.samples.get("pd_schedule_operators_count");
+        let finished =
+            finished.is_some_and(|all| all.iter().any(|labels| labels.contains("event=\"finish\"")));
+        ensure!(finished, "no operator has finished");
+        calls_ended_well(&text)?;
+        // While the disk or the planner is slow, their metrics are missing on the page.
+        queues_are_shown_with_their_bounds(&text)?;
+        table.agrees_with(&shown)?;
+        Ok(shown)
+    })
+    .await?;
+
+    table.covers_the_reference()?;
+    table.differs_with_a_reason_only(&shown)?;
+    let docs = table.docs(&shown)?;
+    let path = repository().join("docs/metrics.md");
+    if std::env::var_os("UPDATE").is_some() {
+        std::fs::write(&path, &docs)?;
+    }
+    let written = std::fs::read_to_string(&path)?;
+    ensure!(
+        written == docs,
+        "docs/metrics.md is not what the table says: UPDATE=1 cargo test -p tests --test metrics"
+    );
+
+    nothing_is_wrong_anywhere(&cluster).await?;
+    for file in ["deploy/prometheus/alerts.yml", "deploy/grafana/board.json"] {
+        let text = std::fs::read_to_string(repository().join(file))?;
+        let named = named(&text);
+        ensure!(!named.is_empty(), "{file} names no metric");
+        for name in &named {
+            ensure!(shown.has(name), "{file} names {name}, which a live member does not show");
+        }
+    }
+
+    let follower = (0..3).find(|index| *index != leader).context("a follower")?;
+    let url = format!("{}/metrics", cluster.member(follower).client_url());
+    let text = http::get(&url).await?;
+    let text = std::str::from_utf8(&text)?;
+    ensure!(text.contains("\netcd_server_is_leader 0\n"), "a follower says so:\n{text}");
+    ensure!(
+        !text.contains("\npd_cluster_status{"),
+        "only the leader tells of stores: sums over members stay right"
+    );
+    check_with_promtool(text)?;
+    cluster.passed()
+}
+
+/// Checks the metrics of the queues that refuse, drop or delay requests when they are full.
+fn queues_are_shown_with_their_bounds(text: &str) -> Result<()> {
+    for queue in [
+        "raft",
+        "raft-messages",
+        "questions",
+        "cluster-requests",
+        "region-heartbeat-batches",
+        "connections",
+        "read-connections",
+        "read-requests",
+    ] {
+        let number = |name: &str| -> Result<f64> {
+            let start = format!("{name}{{queue=\"{queue}\"}} ");
+            let line = text.lines().find_map(|line| line.strip_prefix(&start));
+            Ok(line.with_context(|| format!("{start} is not shown"))?.parse()?)
+        };
+        let (waiting, limit) = (number("pd_queue_waiting")?, number("pd_queue_limit")?);
+        ensure!(limit > 0.0 && waiting <= limit, "{queue}: {waiting} of {limit}");
+    }
+    Ok(())
+}
+
+/// Waits until every check is 0 on each member, so that the first panel of the board is empty.
+async fn nothing_is_wrong_anywhere(cluster: &Cluster) -> Result<()> {
+    for member in cluster.members() {
+        let url = format!("{}/metrics", member.client_url());
+        eventually("no check counts anything", TIMEOUT, async || {
+            let text = String::from_utf8(http::get(&url).await?.to_vec())?;
+            let checks: Vec<&str> =
+                text.lines().filter(|line| line.starts_with("pd_health_check{")).collect();
+            ensure!(checks.len() > 20, "{} checks", checks.len());
+            let wrong: Vec<&&str> = checks.iter().filter(|line| !line.ends_with(" 0")).collect();
+            ensure!(wrong.is_empty(), "{url}: {wrong:?}");
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// Checks that the gRPC status of calls is counted correctly. The status is in the trailers, and a call must not count
+/// as cancelled.
+fn calls_ended_well(text: &str) -> Result<()> {
+    let handled = |line: &&str| line.starts_with("grpc_server_handled_total{grpc_type=\"unary\"");
+    let heartbeats = text.lines().filter(handled).filter(|line| line.contains("\"StoreHeartbeat\""));
+    let counts = heartbeats.filter_map(|line| line.rsplit_once(' ')).filter(|(_, count)| *count != "0");
+    let codes: Vec<&str> = counts.filter_map(|(labels, _)| labels.rsplit('"').nth(1)).collect();
+    // A store that started before the leader served received "not leader" and tried again.
+    let is_expected = |code: &&str| ["OK", "Unavailable"].contains(code);
+    ensure!(codes.contains(&"OK") && codes.iter().all(is_expected), "{codes:?}");
+    Ok(())
+}
+
+/// The metrics page of a member.
+struct Shown {
+    help: BTreeMap<String, String>,
+    kinds: BTreeMap<String, String>,
+    /// Labels of all samples, by name of the metric family.
+    samples: BTreeMap<String, Vec<String>>,
+}
+
+impl Shown {
+    fn parse(text: &str) -> Result<Shown> {
+        let mut shown = Shown { help: BTreeMap::new(), kinds: BTreeMap::new(), samples: BTreeMap::new() };
+        for line in text.lines() {
+            if let Some(rest) = line.strip_prefix("# HELP ") {
+                let (name, help) = rest.split_once(' ').context("HELP without a text")?;
+                let again = shown.help.insert(name.to_owned(), help.to_owned());
+                ensure!(again.is_none(), "{name} begins twice");
+            } else if let Some(rest) = line.strip_prefix("# TYPE ") {
+                let (name, kind) = rest.split_once(' ').context("TYPE without a kind")?;
+                shown.kinds.insert(name.to_owned(), kind.to_owned());
+            } else {
+                let end = line.find(['{', ' ']).with_context(|| format!("no sample: {line}"))?;
+                let (name, rest) = line.split_at(end);
+                let family = shown.family(name).with_context(|| format!("{name} has no TYPE"))?;
+                let labels = rest.rsplit_once(' ').map_or("", |(labels, _)| labels);
+                shown.samples.entry(family).or_default().push(labels.to_owned());
+            }
+        }
+        for (name, help) in MAY_BE_EMPTY {
+            shown.help.entry(name.to_owned()).or_insert_with(|| help.to_owned());
+            shown.kinds.entry(name.to_owned()).or_insert_with(|| "counter".to_owned());
+        }
+        Ok(shown)
+    }
+
+    fn family(&self, name: &str) -> Option<String> {
+        let endings = ["", "_bucket", "_sum", "_count"];
+        let families = endings.iter().filter_map(|ending| name.strip_suffix(ending));
+        families.map(str::to_owned).find(|family| self.kinds.contains_key(family))
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.family(name).is_some()
+    }
+}
+
+/// The contents of `tests/data/metrics-judged.tsv` and `metrics.tsv`.
+struct Table {
+    /// Labels of each metric that exists here.
+    here: BTreeMap<String, BTreeSet<String>>,
+    /// Metrics of tikv/pd that do not exist here, with the reason. A name may end with `*`.
+    absent: Vec<(String, String)>,
+    /// Metrics whose labels or kind differ from tikv/pd, with the reason.
+    differing: BTreeMap<String, String>,
+    reference: BTreeMap<String, Reference>,
+}
+
+/// A row of `metrics.tsv`, which lists the metrics of tikv/pd.
+struct Reference {
+    kind: String,
+    labels: BTreeSet<String>,
+}
+
+impl Reference {
+    /// `histogram (0.5ms x2 13)` is a histogram, and `type,name  [dashboard filters: ...]` are two labels.
+    fn read(kind: &str, labels: &str) -> Self {
+        let labels = labels.split_once("  [").map_or(labels, |(labels, _)| labels);
+        Self {
+            kind: kind.split(' ').next().unwrap_or_default().to_owned(),
+            labels: labels.split(',').filter(|label| *label != "-").map(str::to_owned).collect(),
+        }
+    }
+}
+
+impl Table {
+    fn read() -> Result<Table> {
+        let data = repository().join("tests/data");
+        let reference = std::fs::read_to_string(data.join("metrics.tsv"))?;
+        let mut table = Table {
+            here: BTreeMap::new(),
+            absent: Vec::new(),
+            differing: BTreeMap::new(),
+            reference: BTreeMap::new(),
+        };
+        for line in reference.lines().skip(1) {
+            let columns: Vec<&str> = line.split('\t').collect();
+            let [name, kind, labels] = columns[..] else { bail!("metrics.tsv: {line}") };
+            table.reference.insert(name.to_owned(), Reference::read(kind, labels));
+        }
+        let judged = std::fs::read_to_string(data.join("metrics-judged.tsv"))?;
+        for line in judged.lines().filter(|line| !line.starts_with('#')) {
+            let columns: Vec<&str> = line.split('\t').collect();
+            match columns[..] {
+                [name, "here", labels] | [name, "here", labels, _] => {
+                    if let Some(why) = columns.get(3) {
+                        table.differing.insert(name.to_owned(), (*why).to_owned());
+                    }
+                    let labels = labels.split(',').filter(|label| *label != "-").map(str::to_owned).collect();
+                    table.here.insert(name.to_owned(), labels);
+                }
+                [name, "absent", why] => table.absent.push((name.to_owned(), why.to_owned())),
+                _ => bail!("not a row: {line}"),
+            }
+        }
+        Ok(table)
+    }
+
+    fn agrees_with(&self, shown: &Shown) -> Result<()> {
+        for (name, labels) in &self.here {
+            ensure!(shown.has(name), "{name} is said to be here, and a live member does not show it");
+            let samples = shown.samples.get(name).map_or(&[][..], Vec::as_slice);
+            let may_be_empty = MAY_BE_EMPTY.iter().any(|(empty, _)| empty == name);
+            ensure!(!samples.is_empty() || may_be_empty, "{name} has no sample");
+            for sample in samples {
+                let found: BTreeSet<String> = label_names(sample).filter(|label| label != "le").collect();
+                ensure!(found == *labels, "{name}{sample}: its labels are to be {labels:?}");
+            }
+        }
+        for name in shown.kinds.keys() {
+            ensure!(
+                self.here.contains_key(name),
+                "{name} is shown and stands in no table: metrics-judged.tsv"
+            );
+        }
+        Ok(())
+    }
+
+    fn covers_the_reference(&self) -> Result<()> {
+        for name in self.reference.keys() {
+            let absent = self.why_absent(name).is_some();
+            ensure!(
+                absent != self.here.contains_key(name),
+                "{name} must be either here or absent with a reason"
+            );
+        }
+        for (pattern, _) in &self.absent {
+            ensure!(
+                self.reference.keys().any(|name| matches(pattern, name)),
+                "{pattern} is no name of metrics.tsv"
+            );
+        }
+        Ok(())
+    }
+
+    /// Checks that a row has a reason if and only if its labels or kind differ from tikv/pd.
+    fn differs_with_a_reason_only(&self, shown: &Shown) -> Result<()> {
+        for (name, labels) in &self.here {
+            let kind = &shown.kinds[name];
+            let differs = match self.reference.get(name) {
+                Some(theirs) => theirs.labels != *labels || theirs.kind != *kind,
+                None => false,
+            };
+            let reported = self.differing.contains_key(name);
+            ensure!(
+                differs == reported,
+                "{name} is a {kind} of {labels:?}: a row has a reason if and only if kind or labels differ from metrics.tsv"
+            );
+        }
+        Ok(())
+    }
+
+    fn why_absent(&self, name: &str) -> Option<&str> {
+        self.absent.iter().find(|(pattern, _)| matches(pattern, name)).map(|(_, why)| why.as_str())
+    }
+
+    fn docs(&self, shown: &Shown) -> Result<String> {
+        let row = |name: &String| -> Result<String> {
+            let labels =
+                self.here[name].iter().map(|label| format!("`{label}`")).collect::<Vec<_>>().join(", ");
+            let help = shown.help.get(name).with_context(|| format!("{name} has no HELP"))?;
+            Ok(format!("| `{name}` | {} | {labels} | {help} |\n", shown.kinds[name]))
+        };
+        let (known, own): (Vec<&String>, Vec<&String>) =
+            self.here.keys().partition(|name| self.reference.contains_key(*name));
+        let mut text = String::from(HEAD);
+        text += "\n## Metrics of tikv/pd\n\n| name | kind | labels | meaning |\n|---|---|---|---|\n";
+        for name in known {
+            text += &row(name)?;
+        }
+        text += "\n## Different labels\n\n| name | tikv/pd's kind and labels | why |\n|---|---|---|\n";
+        for (name, why) in &self.differing {
+            let theirs = self.reference.get(name).with_context(|| format!("{name} differs from nothing"))?;
+            let labels =
+                theirs.labels.iter().map(|label| format!("`{label}`")).collect::<Vec<_>>().join(", ");
+            text += &format!("| `{name}` | {} {labels} | {why} |\n", theirs.kind);
+        }
+        text += "\n## Additional metrics\n\n| name | kind | labels | meaning |\n|---|---|---|---|\n";
+        for name in own {
+            text += &row(name)?;
+        }
+        text += "\n## Missing metrics of tikv/pd\n\n| name | why |\n|---|---|\n";
+        for (pattern, why) in &self.absent {
+            text += &format!("| `{pattern}` | {why} |\n");
+        }
+        Ok(text)
+    }
+}
+
+const HEAD: &str = "\
+# Metrics
+
+`GET /metrics` returns the metrics of a member in the text format of Prometheus. Each member exports its own data. Only the leader
+exports data about stores, Regions and the planner, so that sums over all members are right. Names and labels are those of tikv/pd
+where possible, so that its dashboards and alerts work. The tables show the differences. Counters of the planner and of store limits
+start at 0 with each leader term.
+
+The label values that the dashboards of tikv/pd select exist, too, with these exceptions:
+
+| metric | missing label values | reason |
+|---|---|---|
+| `pd_scheduler_store_status` | `store_regions_write_rate_bytes`, `store_regions_write_rate_keys` | only the rates of whole stores are measured |
+| `pd_schedule_operators_count` | event `check` | there is no such event |
+| `pd_scheduler_region_heartbeat` | type `push` | there is no such event |
+
+`tests/tests/repository/metrics.rs` writes this page from a running group and `tests/data/metrics-judged.tsv`.
+";
+
+fn matches(pattern: &str, name: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
+}
+
+/// Returns the label names in `{a="x",b="y"}`. No label value of this project contains `="`.
+fn label_names(labels: &str) -> impl Iterator<Item = String> + '_ {
+    let before = labels.split("=\"").collect::<Vec<_>>();
+    let count = before.len().saturating_sub(1);
+    let name = |part: &str| part.rsplit([',', '{']).next().unwrap_or_default().to_owned();
+    before.into_iter().take(count).map(name).collect::<Vec<_>>().into_iter()
+}
+
+/// Finds all words in a text that look like names of metrics.
+fn named(text: &str) -> BTreeSet<String> {
+    let words = text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
+    let starts = ["pd_", "etcd_", "grpc_server_", "process_", "service_member_", "tso_"];
+    let is_name = |word: &&str| starts.iter().any(|start| word.starts_with(start));
+    words.filter(is_name).map(str::to_owned).collect()
+}
+
+/// Checks that Prometheus can parse the page. Its remarks about names are ignored, because the names are those of
+/// tikv/pd.
+fn check_with_promtool(text: &str) -> Result<()> {
+    if !tools::has(&["promtool", "--version"], "prometheus")? {
+        return Ok(());
+    }
+    let mut tool = Command::new("promtool")
+        .args(["check", "metrics"])
+        .stdin(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .context("promtool")?;
+    tool.stdin.take().context("its input")?.write_all(text.as_bytes())?;
+    let done = tool.wait_with_output()?;
+    // Exit code 3 means that the page was parsed, with remarks about names.
+    ensure!(matches!(done.status.code(), Some(0 | 3)), "promtool: {}", String::from_utf8_lossy(&done.stderr));
+    Ok(())
+}
+
+fn repository() -> PathBuf {
+    PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
+}

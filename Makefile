@@ -5,6 +5,18 @@ SHELL := /usr/bin/env bash
 
 ARGS ?=
 CASE ?=
+T ?=
+
+# All commands except `bench` and `package` share one build, so switching between them compiles nothing again. Clippy is
+# its compiler for the crates of this repository, because `cargo clippy` would process them and all dependencies a second
+# time. `--workspace --examples` makes cargo choose the same features of dependencies with and without the tests.
+CARGO = RUSTC_WORKSPACE_WRAPPER=$(shell cargo clippy --version >/dev/null 2>&1 && echo clippy-driver) cargo
+BUILD = $(CARGO) build --workspace --examples
+BUILD_ALL = $(BUILD) --lib --bins --tests
+TARGET := $(or $(CARGO_TARGET_DIR),target)
+PROGRAMS := $(TARGET)/debug
+BUILD_MESSAGES = $(BUILD_ALL) --quiet --message-format=json
+RUN_TESTS = $(BUILD_MESSAGES) | $(PROGRAMS)/run-tests
 
 .PHONY: help
 help: ## This list
@@ -17,26 +29,36 @@ setup: ## Say what is missing here, and install what the tests need (root on Deb
 .PHONY: playground
 playground: ## A whole cluster on this machine with a load: ARGS="--seconds 90 --chaos", ARGS=--help
 	@scripts/setup --check
-	@cargo build -p pd-server -p store -p pd-client -p tests --bin pd-server --bin store --bin pd-ctl --bin playground
-	@target/debug/playground $(ARGS)
+	@$(BUILD) --bin pd-server --bin store --bin pd-ctl --bin playground
+	@$(PROGRAMS)/playground $(ARGS)
+
+.PHONY: check
+check: lint ## The everyday check: formatting, clippy, and all tests that are quick
+	@$(RUN_TESTS) --quick $(ARGS)
 
 .PHONY: test
-test: setup ## What CI runs: formatting, clippy, all tests
-	cargo fmt --all --check
-	scripts/lint-ui
-	@# Programs first, because the integration tests start them. They are built together with the tests: for programs alone,
-	@# cargo compiles most dependencies with other features, and then all of them again for the tests.
-	cargo build --workspace --lib --bins --tests --examples
-	scripts/run-tests --workspace
-# Clippy compiles the crates of this repository here. `cargo clippy` would check them and all dependencies a second time.
-test: export RUSTC_WORKSPACE_WRAPPER := clippy-driver
-test: export CLIPPY_ARGS := -D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
+test: setup lint ## What CI runs: formatting, clippy, and all tests
+	@$(RUN_TESTS) $(ARGS)
+	$(CARGO) test --workspace --doc --quiet
+
+.PHONY: one
+one: ## One test, or all with this text in their name: T=name
+	@$(if $(T),,$(error name a test: make one T=name))
+	@$(BUILD_ALL)
+	@$(RUN_TESTS) $(ARGS) -- '$(T)'
+
+.PHONY: generate
+generate: ## Rewrite all generated files
+	@$(BUILD_ALL)
+	@export UPDATE=1; $(RUN_TESTS) ::generated_
 
 .PHONY: lint
-lint: ## Formatting and clippy, without changing anything
+lint: ## Formatting, clippy and the types of the web page, without tests
 	cargo fmt --all --check
-	cargo clippy --workspace --all-targets -- -D warnings
 	scripts/lint-ui
+	@$(BUILD_ALL)
+	@# Cargo repeats the warnings of crates that it need not compile again. `-D warnings` would need a build of its own.
+	@messages=$$($(BUILD_MESSAGES)); if grep -q '"level":"warning"' <<<"$$messages"; then echo "error: fix the warnings above" >&2; exit 1; fi
 
 .PHONY: fmt
 fmt: ## Format everything
@@ -49,15 +71,15 @@ package: ## A Debian package and a tarball in target/package: BIN_DIR=target/deb
 
 .PHONY: power-cuts
 power-cuts: ## Cut the power of members and stores at many moments: ARGS="--seed 7 --cuts 2000", ARGS=--help
-	@cargo build -p pd-server -p store -p tests --bin pd-server --bin store --bin power-cuts
-	@target/debug/power-cuts $(ARGS)
+	@$(BUILD) --bin pd-server --bin store --bin power-cuts
+	@$(PROGRAMS)/power-cuts $(ARGS)
 
 .PHONY: simulate
 simulate: ## Play scenarios with the planner on simulated time: CASE=drain, ARGS=--help
-	@cargo build -p tests --bin simulate
-	@target/debug/simulate $(CASE) $(ARGS)
+	@$(BUILD) --bin simulate
+	@$(PROGRAMS)/simulate $(CASE) $(ARGS)
 
 .PHONY: bench
 bench: ## Measure the hot paths; prints a table and writes target/bench.json
 	cargo build --release -p pd-server -p tests --bin pd-server --bin bench
-	@target/release/bench $(ARGS)
+	@$(TARGET)/release/bench $(ARGS)

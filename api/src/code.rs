@@ -340,9 +340,9 @@ mod tests {
         assert_eq!((newer("ONE_MORE", &mut kept), kept.len()), (UNKNOWN, NEWER_MAX));
     }
 
-    /// `UPDATE=1 cargo test -p api` writes the table.
+    /// `make generate` writes the table.
     #[test]
-    fn the_docs_have_the_table_of_codes() {
+    fn generated_table_of_codes_is_current() {
         const HEAD: &str = "| code | severity | problem | reported | what to do |\n|---|---|---|---|---|\n";
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/health.md");
         let page = std::fs::read_to_string(path).unwrap();
@@ -360,6 +360,6 @@ mod tests {
         }
         let written = std::fs::read_to_string(path).unwrap();
         let differs = made.lines().zip(written.lines()).find(|(made, written)| made != written);
-        assert!(made == written, "docs/health.md has another table, UPDATE=1 writes it: {differs:?}");
+        assert!(made == written, "docs/health.md has another table, `make generate` writes it: {differs:?}");
     }
 }

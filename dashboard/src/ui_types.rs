@@ -1,5 +1,5 @@
 //! Generates `ui/types.d.ts`, the types of the answers that the page reads. They come from the schemas of the model, so
-//! the page's type checker finds every field that was added, removed or changed. `UPDATE=1` writes the file again.
+//! the page's type checker finds every field that was added, removed or changed. `make generate` writes the file again.
 
 use std::path::Path;
 
@@ -12,8 +12,7 @@ use api::{
 use serde_json::{Map, Value};
 use utoipa::OpenApi;
 
-const HEAD: &str = "// The answers of the v2 API as the page reads them, made from the server's types: `UPDATE=1 cargo test -p \
-                    dashboard ui_types`.\n// `null` is \"not known\", which is never the same as 0.\n";
+const HEAD: &str = "// The answers of the v2 API as the page reads them, made from the server's types: `make generate`.\n// `null` is \"not known\", which is never the same as 0.\n";
 
 /// Fields that are missing if they have no value. All other fields are always there, and may be `null`.
 const LEFT_OUT: [(&str, &str); 1] = [("CheckCause", "subject")];
@@ -129,7 +128,7 @@ fn type_named(kind: &str, schema: &Value) -> String {
 }
 
 #[test]
-fn the_page_knows_the_types_of_its_answers() {
+fn generated_types_of_the_page_are_current() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("ui/types.d.ts");
     let made = file();
     if std::env::var_os("UPDATE").is_some() {
@@ -137,5 +136,8 @@ fn the_page_knows_the_types_of_its_answers() {
     }
     let kept = std::fs::read_to_string(&path).unwrap();
     let differs = made.lines().zip(kept.lines()).find(|(made, kept)| made != kept);
-    assert!(made == kept, "ui/types.d.ts is not of these types (UPDATE=1 writes it anew): {differs:?}");
+    assert!(
+        made == kept,
+        "ui/types.d.ts is not of these types (`make generate` writes it anew): {differs:?}"
+    );
 }

@@ -1,4 +1,4 @@
-// The answers of the v2 API as the page reads them, made from the server's types: `UPDATE=1 cargo test -p dashboard ui_types`.
+// The answers of the v2 API as the page reads them, made from the server's types: `make generate`.
 // `null` is "not known", which is never the same as 0.
 
 /** One problem. It covers all cases with the same code and the same cause. */

@@ -1,4 +1,4 @@
-//! Generates `docs/configuration.md` from the list of items. `UPDATE=1` writes the file. Otherwise the test fails if
+//! Generates `docs/configuration.md` from the list of items. `make generate` writes the file. Otherwise the test fails if
 //! the file differs.
 
 use std::path::Path;
@@ -79,7 +79,7 @@ fn row(item: &Item) -> String {
 }
 
 #[test]
-fn the_page_has_all_items() {
+fn generated_page_of_settings_is_current() {
     let rows = |is_replicated| {
         let items = items::shown().filter(|item| item.effect != ItemEffect::OnlyShown);
         items.filter(|item| item.is_replicated == is_replicated).map(row).collect::<String>()
@@ -92,5 +92,8 @@ fn the_page_has_all_items() {
     }
     let found = std::fs::read_to_string(&path).unwrap_or_default();
     let differs = page.lines().zip(found.lines()).find(|(wanted, found)| wanted != found);
-    assert!(found == page, "docs/configuration.md differs from the items. UPDATE=1 writes it: {differs:?}");
+    assert!(
+        found == page,
+        "docs/configuration.md differs from the items. `make generate` writes it: {differs:?}"
+    );
 }

@@ -1,4 +1,4 @@
-//! Compares the table in `docs/limits.md` with [`TABLE`]. `UPDATE=1` writes it.
+//! Compares the table in `docs/limits.md` with [`TABLE`]. `make generate` writes it.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ const HEAD: &str =
     "| what | per connection | in total | role `read` | beyond it | `queue` |\n|---|---|---|---|---|---|\n";
 
 #[test]
-fn the_page_has_the_table() {
+fn generated_table_of_limits_is_current() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/limits.md");
     let page = std::fs::read_to_string(path).unwrap();
     let (before, rest) = page.split_once(HEAD).unwrap();
@@ -28,7 +28,7 @@ fn the_page_has_the_table() {
     }
     let written = std::fs::read_to_string(path).unwrap();
     let differs = made.lines().zip(written.lines()).find(|(made, written)| made != written);
-    assert!(made == written, "docs/limits.md has another table, UPDATE=1 writes it: {differs:?}");
+    assert!(made == written, "docs/limits.md has another table, `make generate` writes it: {differs:?}");
 }
 
 impl fmt::Display for Amount {

@@ -16,7 +16,7 @@ feature, and says where answers differ.
 | open | not supported |
 | left out | has no meaning here, or was left out for the reason given |
 
-`tests/tests/repository/coverage.rs` writes this page: `UPDATE=1 cargo test -p tests --test coverage`. Reasons and names of tests stand in
+`tests/tests/repository/coverage.rs` writes this page: `make generate`. Reasons and names of tests stand in
 `tests/data/coverage.tsv`. Numbers behind a record are its rows (`tests/data/http.jsonl`, `grpc.jsonl`, `pdctl.jsonl`).
 ";
 

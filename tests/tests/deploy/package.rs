@@ -3,7 +3,6 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::OnceLock;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use tests::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually};
@@ -12,9 +11,25 @@ use tests::tools;
 const NAME: &str = "placement-driver";
 const PROGRAMS: [&str; 3] = ["pd-server", "pd-ctl", "store"];
 
+/// One test makes all checks, because building the packages takes longer than any of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_runs_from_an_installation() -> Result<()> {
-    let Some(package) = Package::built()? else { return Ok(()) };
+async fn the_packages_install_and_run() -> Result<()> {
+    for (tool, package) in [("dpkg", "dpkg"), ("dpkg-shlibdeps", "dpkg-dev"), ("systemd-analyze", "systemd")]
+    {
+        if !tools::has(&[tool, "--version"], package)? {
+            return Ok(());
+        }
+    }
+    let directory = tempfile::tempdir()?;
+    let package = Package::build(directory.path())?;
+    the_tarball_has_the_files_of_the_debian_package(&package).context("the tarball")?;
+    installed_units_and_manual_pages_are_valid(&package).context("units and manual pages")?;
+    an_upgrade_keeps_changed_configuration_and_a_purge_keeps_data(&package).context("upgrade and purge")?;
+    a_second_build_gives_the_same_bytes(&package).context("the second build")?;
+    a_cluster_runs_from_an_installation(&package).await.context("the installed cluster")
+}
+
+async fn a_cluster_runs_from_an_installation(package: &Package) -> Result<()> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 3))?;
     let root = Root::new(cluster.folder().join("root"))?;
     root.dpkg(&["--install"], Some(&package.debian))?;
@@ -67,9 +82,7 @@ async fn a_cluster_runs_from_an_installation() -> Result<()> {
     cluster.passed()
 }
 
-#[test]
-fn the_tarball_has_the_files_of_the_debian_package() -> Result<()> {
-    let Some(package) = Package::built()? else { return Ok(()) };
+fn the_tarball_has_the_files_of_the_debian_package(package: &Package) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (debian, tarball) = (folder.path().join("debian"), folder.path().join("tarball"));
     std::fs::create_dir(&tarball)?;
@@ -98,9 +111,7 @@ fn the_tarball_has_the_files_of_the_debian_package() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn installed_units_and_manual_pages_are_valid() -> Result<()> {
-    let Some(package) = Package::built()? else { return Ok(()) };
+fn installed_units_and_manual_pages_are_valid(package: &Package) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let root = Root::new(folder.path().join("root"))?;
     root.dpkg(&["--install"], Some(&package.debian))?;
@@ -144,9 +155,7 @@ fn installed_units_and_manual_pages_are_valid() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn an_upgrade_keeps_changed_configuration_and_a_purge_keeps_data() -> Result<()> {
-    let Some(package) = Package::built()? else { return Ok(()) };
+fn an_upgrade_keeps_changed_configuration_and_a_purge_keeps_data(package: &Package) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let root = Root::new(folder.path().join("root"))?;
     root.dpkg(&["--install"], Some(&package.debian))?;
@@ -185,9 +194,7 @@ fn an_upgrade_keeps_changed_configuration_and_a_purge_keeps_data() -> Result<()>
     Ok(())
 }
 
-#[test]
-fn a_second_build_gives_the_same_bytes() -> Result<()> {
-    let Some(package) = Package::built()? else { return Ok(()) };
+fn a_second_build_gives_the_same_bytes(package: &Package) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let again = Package::build(folder.path())?;
     ensure!(read(&again.debian)? == read(&package.debian)?, "the Debian packages differ");
@@ -196,7 +203,7 @@ fn a_second_build_gives_the_same_bytes() -> Result<()> {
 }
 
 /// Installs the commit that is checked out. Run it with
-/// `cargo test --workspace --test package -- --ignored cargo_installs`.
+/// `make one T=cargo_installs_the_programs_from_a_clone`.
 #[test]
 #[ignore = "compiles all dependencies anew"]
 fn cargo_installs_the_programs_from_a_clone() -> Result<()> {
@@ -223,22 +230,7 @@ struct Package {
 }
 
 impl Package {
-    /// Returns the packages with the programs beside this test. They are built once for all tests. `None` if a tool is
-    /// missing.
-    fn built() -> Result<Option<&'static Package>> {
-        static BUILT: OnceLock<Result<Package, String>> = OnceLock::new();
-        for (tool, package) in
-            [("dpkg", "dpkg"), ("dpkg-shlibdeps", "dpkg-dev"), ("systemd-analyze", "systemd")]
-        {
-            if !tools::has(&[tool, "--version"], package)? {
-                return Ok(None);
-            }
-        }
-        let build = || Package::build(&Path::new(env!("CARGO_TARGET_TMPDIR")).join("package"));
-        let built = BUILT.get_or_init(|| build().map_err(|error| format!("{error:#}")));
-        built.as_ref().map(Some).map_err(|error| anyhow!("{error}"))
-    }
-
+    /// Packs the programs beside this test.
     fn build(folder: &Path) -> Result<Package> {
         let programs = binaries::pd_server()?;
         let programs = programs.parent().context("a folder of programs")?;

@@ -1,4 +1,4 @@
-//! Creates `docs/coverage.md` from the lists, the recordings, a running member and `pd-ctl`. `UPDATE=1` writes the
+//! Creates `docs/coverage.md` from the lists, the recordings, a running member and `pd-ctl`. `make generate` writes the
 //! page. Without it, the test fails if the page is not up to date.
 
 use std::path::Path;
@@ -15,7 +15,7 @@ use tests::replay::record;
 use tests::replay::server::Server;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_table_of_coverage_is_true() -> Result<()> {
+async fn generated_page_of_coverage_is_current() -> Result<()> {
     let server = Server::start("[schedule]\nhalt-scheduling = true\n").await?;
     let connection = server.connect(&Wire::compiled()?).await?;
     let mut feed = Feed::new(record::state()?, connection, server.cluster_id().await?, Raise(0));
@@ -74,7 +74,7 @@ async fn the_table_of_coverage_is_true() -> Result<()> {
     let differs = made.lines().zip(written.lines()).find(|(made, written)| made != written);
     ensure!(
         made == written,
-        "docs/coverage.md is not what is there; UPDATE=1 writes it. The first other line: {differs:?}"
+        "docs/coverage.md is not what is there; `make generate` writes it. The first other line: {differs:?}"
     );
     server.passed()
 }

@@ -1,7 +1,7 @@
 //! Compares the metrics of a running group with the table of expected names, the documentation, the alerts and the
 //! Grafana board.
 //!
-//! `UPDATE=1 cargo test -p tests --test metrics` updates docs/metrics.md.
+//! `make generate` updates docs/metrics.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
@@ -20,7 +20,7 @@ const MAY_BE_EMPTY: [(&str, &str); 2] = [
 ];
 
 #[tokio::test]
-async fn the_table_the_docs_the_alerts_and_the_board_name_what_a_live_member_shows() -> Result<()> {
+async fn generated_page_alerts_and_board_name_what_a_live_member_shows() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(3, 3)).await?;
     let leader = cluster.pd_leader().await?;
     cluster.client().await?.get_timestamp().await?;
@@ -51,10 +51,7 @@ async fn the_table_the_docs_the_alerts_and_the_board_name_what_a_live_member_sho
         std::fs::write(&path, &docs)?;
     }
     let written = std::fs::read_to_string(&path)?;
-    ensure!(
-        written == docs,
-        "docs/metrics.md is not what the table says: UPDATE=1 cargo test -p tests --test metrics"
-    );
+    ensure!(written == docs, "docs/metrics.md is not what the table says: run `make generate`");
 
     nothing_is_wrong_anywhere(&cluster).await?;
     for file in ["deploy/prometheus/alerts.yml", "deploy/grafana/board.json"] {

@@ -14,7 +14,7 @@ use crate::gc::{Blocker, GcBarrier};
 const KNOWN_TO_USERS: [&str; 3] = ["FOLDER", "HOST", "NAME"];
 
 #[test]
-fn each_code_has_a_way_out() {
+fn generated_examples_give_each_code_a_way_out() {
     let (mut steps, mut causes) = (BTreeMap::<Code, BTreeSet<String>>::new(), BTreeSet::new());
     for check in statuses().into_iter().flat_map(|health| health.checks) {
         assert!(!check.next.is_empty(), "no way out: {check:?}");
@@ -44,7 +44,7 @@ fn each_code_has_a_way_out() {
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(path, &text).unwrap();
     }
-    assert_eq!(std::fs::read_to_string(path).unwrap(), text, "UPDATE=1 writes it");
+    assert_eq!(std::fs::read_to_string(path).unwrap(), text, "`make generate` writes it");
 }
 
 /// True for a placeholder whose value users do not know.

@@ -1,4 +1,4 @@
-//! Compares frames with the files in `frames/`. `UPDATE_FRAMES=1` writes these files again.
+//! Compares frames with the files in `frames/`. `make generate` writes these files again.
 
 use api::{
     Check, CheckCause, Code, Health, Heat, HeatLane, KeyMap, Liveness, OperatorRow, OperatorState,
@@ -155,7 +155,7 @@ fn scenes() -> Vec<(&'static str, ClusterData)> {
 }
 
 #[test]
-fn frames_are_as_they_were() {
+fn generated_frames_are_current() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/bin/pd-ctl/top/frames");
     let theme = Theme { colour: true, unicode: true };
     let mut wrong = Vec::new();
@@ -167,7 +167,7 @@ fn frames_are_as_they_were() {
                 .unwrap();
             let drawn = lines(&terminal).join("\n") + "\n";
             let path = format!("{folder}/{name}-{width}x{height}.txt");
-            if std::env::var_os("UPDATE_FRAMES").is_some() {
+            if std::env::var_os("UPDATE").is_some() {
                 std::fs::create_dir_all(folder).unwrap();
                 std::fs::write(&path, &drawn).unwrap();
             }

@@ -7,14 +7,15 @@ use proto::{metapb, pdpb};
 use serde_json::{Value, json};
 use tonic::Code;
 
+use crate::ports;
 use crate::server::{PdConnection, Server, TIMEOUT};
 
 /// The first store with its first Region.
 pub fn first_store() -> (metapb::Store, metapb::Region) {
     let store = metapb::Store {
         id: 1,
-        address: "127.0.0.1:20161".to_owned(),
-        peer_address: "127.0.0.1:20161".to_owned(),
+        address: ports::store_address(1).unwrap(),
+        peer_address: ports::store_address(1).unwrap(),
         version: "8.5.0".to_owned(),
         ..Default::default()
     };

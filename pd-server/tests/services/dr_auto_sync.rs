@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::boot::{bootstrap, first_store};
 use crate::heartbeats::{Heartbeats, region};
+use crate::ports;
 use crate::server::{PdConnection, Server, TIMEOUT};
 
 const CONFIG: &str = "/pd/api/v1/config/replication-mode";
@@ -28,7 +29,7 @@ impl TwoDataCentres {
     async fn start(mut pd: PdConnection) -> Self {
         bootstrap(&mut pd).await;
         for (id, dc) in [(1, "a"), (2, "b")] {
-            let address = format!("127.0.0.1:2016{id}");
+            let address = ports::store_address(id).unwrap();
             let label = metapb::StoreLabel { key: "dc".into(), value: dc.into() };
             let (first, _) = first_store();
             let store =

@@ -169,7 +169,8 @@ fn hang_reads() -> Vec<std::sync::mpsc::Sender<()>> {
 }
 
 async fn bootstrap(session: &LeaderSession) -> Result<(), BootstrapError> {
-    let store = metapb::Store { id: 1, address: "127.0.0.1:20160".into(), ..metapb::Store::default() };
+    let store =
+        metapb::Store { id: 1, address: ports::store_address(1).unwrap(), ..metapb::Store::default() };
     let region = metapb::Region {
         id: 2,
         region_epoch: Some(metapb::RegionEpoch { conf_ver: 1, version: 1 }),

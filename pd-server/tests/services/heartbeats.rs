@@ -9,6 +9,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 
 use crate::boot::{bootstrap, first_store};
+use crate::ports;
 use crate::server::{PdConnection, Server, TIMEOUT};
 
 pub struct Heartbeats {
@@ -207,7 +208,7 @@ async fn a_store_that_is_about_to_stop_loses_its_leaders() {
     let mut pd = server.connect().await;
     bootstrap(&mut pd).await;
     let (first, _) = first_store();
-    let address = "127.0.0.1:20162".to_owned();
+    let address = ports::store_address(2).unwrap();
     let second = metapb::Store { id: 2, address: address.clone(), peer_address: address, ..first };
     let request = pdpb::PutStoreRequest { header: pd.header(), store: Some(second) };
     assert_eq!(pd.client.put_store(request).await.unwrap().into_inner().header.unwrap().error, None);
@@ -299,7 +300,7 @@ async fn a_taken_address_is_free_after_the_store_is_a_tombstone() {
     // A second store, which holds all the data.
     let second = metapb::Store {
         id: 2,
-        address: "127.0.0.1:20162".to_owned(),
+        address: ports::store_address(2).unwrap(),
         peer_address: String::new(),
         ..store.clone()
     };
@@ -314,7 +315,7 @@ async fn a_taken_address_is_free_after_the_store_is_a_tombstone() {
     let twin = put(metapb::Store { id: 50, ..store.clone() });
     let error = pd.client.put_store(twin.clone()).await.unwrap().into_inner().header.unwrap().error.unwrap();
     assert!(
-        error.message.starts_with("duplicated store address: id:50 address:\"127.0.0.1:20161\""),
+        error.message.starts_with(&format!("duplicated store address: id:50 address:{:?}", store.address)),
         "{}",
         error.message
     );

@@ -8,6 +8,7 @@ use serde_json::json;
 
 use crate::boot::{bootstrap, first_store};
 use crate::heartbeats::{Heartbeats, region, wait_for_region};
+use crate::ports;
 use crate::server::{PdConnection, Server, TIMEOUT};
 
 const KEYS: [&str; 5] = ["", "b", "c", "d", ""];
@@ -19,7 +20,7 @@ async fn table(server: &Server, pd: &mut PdConnection) -> Heartbeats {
     assert_eq!(server.http_json("POST", "/pd/api/v1/config", &limits).await.0, 200);
     let (first, _) = first_store();
     for id in [2, 3] {
-        let address = format!("127.0.0.1:2016{id}");
+        let address = ports::store_address(id).unwrap();
         let store = metapb::Store { id, address: address.clone(), peer_address: address, ..first.clone() };
         let request = pdpb::PutStoreRequest { header: pd.header(), store: Some(store) };
         assert_eq!(pd.client.put_store(request).await.unwrap().into_inner().header.unwrap().error, None);

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 
 use crate::boot::{bootstrap, first_store};
 use crate::heartbeats::{Heartbeats, region, wait_for_region};
+use crate::ports;
 use crate::server::{PdConnection, Server, TIMEOUT};
 
 const STORES: [u64; 3] = [1, 2, 3];
@@ -27,7 +28,7 @@ impl MockStores {
         let mut pd = server.connect().await;
         bootstrap(&mut pd).await;
         for id in &STORES[1..] {
-            let address = format!("127.0.0.1:2016{id}");
+            let address = ports::store_address(*id).unwrap();
             let store =
                 metapb::Store { id: *id, address: address.clone(), peer_address: address, ..first_store().0 };
             let request = pdpb::PutStoreRequest { header: pd.header(), store: Some(store) };

@@ -43,7 +43,7 @@ impl Streams {
         let mut client = PdClient::new(server.channel().await?);
         bootstrap(&mut client, server, cluster).await?;
         for id in 1..=cluster.stores + cluster.empty_stores {
-            let request = PutStoreRequest { header: server.header(), store: Some(cluster.store(id)) };
+            let request = PutStoreRequest { header: server.header(), store: Some(cluster.store(id)?) };
             check("PutStore", client.put_store(request).await?.into_inner().header.as_ref())?;
             let request = store_heartbeat(server, cluster, id);
             check("StoreHeartbeat", client.store_heartbeat(request).await?.into_inner().header.as_ref())?;
@@ -173,7 +173,7 @@ async fn bootstrap(
         ..Default::default()
     };
     let request =
-        BootstrapRequest { header: server.header(), store: Some(cluster.store(1)), region: Some(region) };
+        BootstrapRequest { header: server.header(), store: Some(cluster.store(1)?), region: Some(region) };
     let answer = client.bootstrap(request).await?.into_inner();
     check("Bootstrap", answer.header.as_ref()).context("bootstrap the invented cluster")
 }

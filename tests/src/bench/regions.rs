@@ -2,10 +2,13 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use anyhow::Result;
 use bytes::Bytes;
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::pdpb::{RegionHeartbeatRequest, RequestHeader, TimeInterval};
 use scheduler::{PeerId, RegionId, RegionMeta, RegionReport, StoreId};
+
+use crate::cluster::ports;
 
 const FIRST_REGION: u64 = 1_000_000;
 const FIRST_PEER: u64 = 100_000_000;
@@ -41,15 +44,15 @@ impl ClusterSize {
         FIRST_REGION + i
     }
 
-    pub fn store(&self, id: u64) -> Store {
-        Store {
+    pub fn store(&self, id: u64) -> Result<Store> {
+        Ok(Store {
             id,
-            address: format!("127.0.0.1:{}", 30_000 + id),
-            status_address: format!("127.0.0.1:{}", 31_000 + id),
+            address: ports::store_address(2 * id)?,
+            status_address: ports::store_address(2 * id + 1)?,
             version: "8.5.0".into(),
             start_timestamp: 1,
             ..Default::default()
-        }
+        })
     }
 
     /// Returns Region number `i` with its version raised by `change`.

@@ -1,11 +1,13 @@
-//! Free ports on loopback for servers that are about to start.
+//! Ports on loopback that belong to a test: for servers that are about to start, and for stores that nobody runs.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Result, bail};
 use rand::Rng;
+use tokio::net::TcpSocket;
 
 /// Range of ports to choose from. It is below the ports that the system uses for outgoing connections, so that no
 /// connection takes a port before the server starts. It is above the ports in the recordings of tikv/pd, where a member
@@ -17,6 +19,9 @@ const TRIES: u32 = 64;
 /// Ports that this process has given out. They stay reserved while their server is down: servers listen on TCP, and the
 /// UDP socket of the same number shows other test processes that the port is taken.
 static GIVEN: Mutex<BTreeMap<u16, UdpSocket>> = Mutex::new(BTreeMap::new());
+
+/// The sockets behind [`store_address`].
+static STORES: Mutex<BTreeMap<u64, TcpSocket>> = Mutex::new(BTreeMap::new());
 
 /// A port that nobody listens on and that no running test process has given out.
 pub fn free() -> Result<u16> {
@@ -40,6 +45,23 @@ pub fn claim(port: u16) -> bool {
     true
 }
 
+/// Returns an address for a store that a test registers but does not run. The same `key` gives the same address.
+///
+/// PD connects to every registered store, so a fixed address such as `127.0.0.1:20160` could reach somebody's TiKV. This
+/// process binds the port without listening, so connections are refused and no other program can use it.
+pub fn store_address(key: u64) -> Result<String> {
+    let mut stores = STORES.lock().unwrap_or_else(PoisonError::into_inner);
+    let socket = match stores.entry(key) {
+        Entry::Occupied(known) => known.into_mut(),
+        Entry::Vacant(new) => {
+            let socket = TcpSocket::new_v4()?;
+            socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+            new.insert(socket)
+        }
+    };
+    Ok(socket.local_addr()?.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -52,5 +74,14 @@ mod tests {
         assert!(!claim(busy.local_addr().unwrap().port()));
         let reserved_elsewhere = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         assert!(!claim(reserved_elsewhere.local_addr().unwrap().port()));
+    }
+
+    #[test]
+    fn nobody_can_listen_at_the_address_of_a_store() {
+        let address = store_address(1).unwrap();
+        assert_eq!(store_address(1).unwrap(), address);
+        assert_ne!(store_address(2).unwrap(), address);
+        assert!(TcpListener::bind(&address).is_err());
+        assert!(std::net::TcpStream::connect(&address).is_err());
     }
 }

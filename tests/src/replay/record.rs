@@ -6,12 +6,16 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
+use crate::cluster::ports;
+
 /// Cluster ID of the tikv/pd that was recorded in `grpc.jsonl`.
 pub const RECORDED_CLUSTER_ID: u64 = 7_711_470_341_570_131_228;
 /// Client URL of that tikv/pd.
 pub const RECORDED_CLIENT_URL: &str = "http://127.0.0.1:2479";
 /// Peer URL of that tikv/pd.
 pub const RECORDED_PEER_URL: &str = "http://127.0.0.1:2480";
+/// The ports of the stores that the replays register.
+const RECORDED_STORE_PORTS: std::ops::Range<u64> = 20_000..21_000;
 
 /// A row of `grpc.jsonl`: a call and its result.
 #[derive(Debug, Clone, Deserialize)]
@@ -206,16 +210,38 @@ pub fn pdctl_differences() -> Result<Vec<PdCtlDifference>> {
 
 /// Reads `state.json`.
 pub fn state() -> Result<State> {
-    Ok(serde_json::from_str(&std::fs::read_to_string(data("state.json"))?)?)
+    Ok(serde_json::from_str(&read("state.json")?)?)
 }
 
 /// Reads a file in `tests/data` with one JSON value per line. Skips blank lines.
 pub fn lines<T: DeserializeOwned>(name: &str) -> Result<Vec<T>> {
-    let text = std::fs::read_to_string(data(name)).with_context(|| name.to_string())?;
+    let text = read(name)?;
     let numbered = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
     let parse =
         |(at, line): (usize, &str)| serde_json::from_str(line).with_context(|| format!("{name}:{}", at + 1));
     numbered.map(parse).collect()
+}
+
+/// Returns the address that the first recorded store has in this process.
+pub fn first_store_address() -> Result<String> {
+    ports::store_address(20_161)
+}
+
+/// Reads a recording, and moves its stores to addresses that this process owns. Requests and expected responses change
+/// alike, so they still match.
+fn read(name: &str) -> Result<String> {
+    const HOST: &str = "127.0.0.1:";
+    let recorded = std::fs::read_to_string(data(name)).with_context(|| name.to_string())?;
+    let mut parts = recorded.split(HOST);
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (port, rest) = part.split_at(part.bytes().take_while(u8::is_ascii_digit).count());
+        match port.parse() {
+            Ok(port) if RECORDED_STORE_PORTS.contains(&port) => text += &(ports::store_address(port)? + rest),
+            _ => text.extend([HOST, part]),
+        }
+    }
+    Ok(text)
 }
 
 /// Returns the path of a file in `tests/data`.

@@ -14,7 +14,7 @@ use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRu
 use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::pdpb::{RegionHeartbeatRequest, RequestHeader, pd_client::PdClient};
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually};
+use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, ports};
 use tests::membership::under_one_leader;
 use tests::replay::dynamic::{Connection, Wire};
 use tests::replay::feed::Feed;
@@ -225,7 +225,7 @@ async fn a_store_is_taken_out_taken_back_labelled_and_forgotten() -> Result<()> 
     // A store without Regions is removed quickly. Its record can be deleted, too, and does not return.
     let connection = server.connect(&wire).await?;
     let header = json!({"cluster_id": server.cluster_id().await?});
-    let seventh = json!({"id": 7, "address": "127.0.0.1:20167", "version": "8.5.0"});
+    let seventh = json!({"id": 7, "address": ports::store_address(7)?, "version": "8.5.0"});
     connection.ask_json("pdpb.PD/PutStore", &json!({"header": header, "store": seventh})).await?;
     expect("DELETE", store("7"), "", 200, "set as Offline").await?;
     eventually("store 7 is a tombstone", TIMEOUT, async || {

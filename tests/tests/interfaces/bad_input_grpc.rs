@@ -12,7 +12,7 @@ use hyper_util::rt::TokioExecutor;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
 use serde_json::{Value, json};
-use tests::cluster::{TIMEOUT, http};
+use tests::cluster::{TIMEOUT, http, ports};
 use tests::coverage::{ask as coverage, list};
 use tests::replay::dynamic::{Connection, StreamEvent, Wire, code_name, from_json, to_json};
 use tests::replay::feed::Feed;
@@ -207,13 +207,14 @@ async fn the_greatest_numbers_end_nothing() -> Result<()> {
     let peer = json!({"id": greatest, "store_id": first});
     let epoch = json!({"conf_ver": "7", "version": greatest});
     let region = json!({"id": greatest, "region_epoch": epoch, "peers": [peer]});
-    let store = |id: &Value, port: u16| json!({"id": id, "address": format!("127.0.0.1:{port}")});
+    let store = |id: &Value, address: String| json!({"id": id, "address": address});
     let ask = async |name: &str, mut request: Value| {
         request["header"] = header.clone();
         connection.ask_json(name, &request).await
     };
-    ask("pdpb.PD/Bootstrap", json!({"store": store(&first, 20_160), "region": region})).await?;
-    ask("pdpb.PD/PutStore", json!({"store": store(&other, 20_161)})).await?;
+    ask("pdpb.PD/Bootstrap", json!({"store": store(&first, ports::store_address(1)?), "region": region}))
+        .await?;
+    ask("pdpb.PD/PutStore", json!({"store": store(&other, ports::store_address(2)?)})).await?;
 
     let rpc = connection.wire().rpc("pdpb.PD/RegionHeartbeat")?;
     let mut stream = connection.stream(&rpc);

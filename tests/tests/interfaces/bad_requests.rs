@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail, ensure};
 use hyper::Method;
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http, ports};
 use tests::replay::dynamic::{Connection, StreamEvent, Wire, code_name, from_json, to_json};
 use tests::replay::feed::Feed;
 use tests::replay::ids::Raise;
@@ -26,12 +26,12 @@ enum ExpectedError {
 /// An invalid request: RPC, request without header, expected form of the error, and words that its text must have.
 type WrongRequest = (&'static str, Value, ExpectedError, &'static [&'static str]);
 
-fn before_bootstrap() -> Vec<WrongRequest> {
+fn before_bootstrap(address: &str) -> Vec<WrongRequest> {
     let refused = || ExpectedError::Header("NOT_BOOTSTRAPPED");
     let words: &[&str] = &["not bootstrapped"];
     vec![
         ("pdpb.PD/GetStore", json!({"store_id": 1}), refused(), words),
-        ("pdpb.PD/PutStore", json!({"store": {"id": 1, "address": "127.0.0.1:20161"}}), refused(), words),
+        ("pdpb.PD/PutStore", json!({"store": {"id": 1, "address": address}}), refused(), words),
         ("pdpb.PD/GetAllStores", json!({}), refused(), words),
         ("pdpb.PD/StoreHeartbeat", json!({"stats": {"store_id": 1}}), refused(), words),
         ("pdpb.PD/GetRegion", json!({"region_key": "YQ=="}), refused(), words),
@@ -40,7 +40,7 @@ fn before_bootstrap() -> Vec<WrongRequest> {
         ("pdpb.PD/GetGCSafePoint", json!({}), refused(), words),
         (
             "pdpb.PD/Bootstrap",
-            json!({"store": {"id": 1, "address": "a:1"}, "region": {"id": 2, "start_key": "YQ==",
+            json!({"store": {"id": 1, "address": address}, "region": {"id": 2, "start_key": "YQ==",
                 "region_epoch": {"conf_ver": 1, "version": 1}, "peers": [{"id": 3, "store_id": 1}]}}),
             ExpectedError::Header("UNKNOWN"),
             &["key range"],
@@ -48,7 +48,8 @@ fn before_bootstrap() -> Vec<WrongRequest> {
     ]
 }
 
-fn after_bootstrap() -> Vec<WrongRequest> {
+/// `address` is that of store 1, and `other` belongs to no store.
+fn after_bootstrap(address: &str, other: &str) -> Vec<WrongRequest> {
     let peers =
         json!([{"id": 1050, "store_id": 6}, {"id": 1051, "store_id": 1}, {"id": 1052, "store_id": 2}]);
     let region = |start: &str, end: &str, version: u32| {
@@ -81,13 +82,13 @@ fn after_bootstrap() -> Vec<WrongRequest> {
         ),
         (
             "pdpb.PD/PutStore",
-            json!({"store": {"id": 50, "address": "127.0.0.1:20161", "version": "8.5.0"}}),
+            json!({"store": {"id": 50, "address": address, "version": "8.5.0"}}),
             ExpectedError::Header("UNKNOWN"),
             &["duplicated store address", "50", "already registered by", "pd-ctl store delete 1 --lost"],
         ),
         (
             "pdpb.PD/PutStore",
-            json!({"store": {"id": 51, "address": "127.0.0.1:1", "version": "eight"}}),
+            json!({"store": {"id": 51, "address": other, "version": "eight"}}),
             ExpectedError::Header("UNKNOWN"),
             &["eight"],
         ),
@@ -113,7 +114,7 @@ fn after_bootstrap() -> Vec<WrongRequest> {
         ),
         (
             "pdpb.PD/Bootstrap",
-            json!({"store": {"id": 9, "address": "127.0.0.1:1"}, "region": {"id": 900,
+            json!({"store": {"id": 9, "address": other}, "region": {"id": 900,
                 "region_epoch": {"conf_ver": 1, "version": 1}, "peers": [{"id": 901, "store_id": 9}]}}),
             ExpectedError::Header("ALREADY_BOOTSTRAPPED"),
             &["already bootstrapped"],
@@ -123,16 +124,17 @@ fn after_bootstrap() -> Vec<WrongRequest> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wrong_requests_are_refused_by_name_and_change_nothing() -> Result<()> {
+    let (address, other) = (record::first_store_address()?, ports::store_address(51)?);
     let server = Server::start(HALTED).await?;
     let id = server.cluster_id().await?;
     let connection = server.connect(&Wire::compiled()?).await?;
-    all_refused(&connection, id, before_bootstrap()).await?;
+    all_refused(&connection, id, before_bootstrap(&address)).await?;
 
     let mut feed = Feed::new(record::state()?, connection.clone(), id, Raise(0));
     feed.bootstrap().await?;
     feed.all().await?;
     let before = everything(&connection, id).await?;
-    all_refused(&connection, id, after_bootstrap()).await?;
+    all_refused(&connection, id, after_bootstrap(&address, &other)).await?;
     for (rpc, request, _, _) in after_bootstrap() {
         let answered = ask(&connection, rpc, request, id + 1).await?;
         let text = format!("need {id} but got {}", id + 1);

@@ -23,6 +23,7 @@ const FIRST_PEER_ID: u64 = 98;
 const SETTLE: Duration = TIMEOUT;
 /// Pause between two checks.
 const POLL: Duration = Duration::from_millis(100);
+const ROWS_PER_HEARTBEAT: usize = 10;
 
 /// The stores of the recorded cluster. Dropping this ends their heartbeat streams.
 #[derive(Debug)]
@@ -71,6 +72,12 @@ impl Feed {
             self.ask("pdpb.PD/StoreHeartbeat", json!({"stats": stats})).await?;
         }
         Ok(())
+    }
+
+    /// A replay calls this before each row. A store counts as disconnected after 20 s without a heartbeat, and a busy
+    /// machine can need longer for a replay. Counting rows instead of seconds makes all runs alike.
+    pub async fn keep_stores_connected(&self, row_index: usize) -> Result<()> {
+        if row_index.is_multiple_of(ROWS_PER_HEARTBEAT) { self.stores().await } else { Ok(()) }
     }
 
     /// Sends a heartbeat for every Region on the stream of its leader's store.

@@ -81,9 +81,8 @@ async fn replay(raise: Raise) -> Result<()> {
 
     let mut listed: BTreeMap<u32, _> = record::http_differences()?.into_iter().map(|it| (it.n, it)).collect();
     let mut wrong = Vec::new();
-    // The stores needed a while to become Serving, and they count as disconnected after 20 s without a heartbeat.
-    feed.stores().await?;
-    for row in record::http_rows()? {
+    for (index, row) in record::http_rows()?.into_iter().enumerate() {
+        feed.keep_stores_connected(index).await?;
         if row.n == KEYSPACE_CREATED {
             create_keyspace(&server).await?;
         }

@@ -25,8 +25,6 @@ use tests::replay::typed::{raised_words, words};
 const RECORDED_CLUSTER_ID: u64 = 7_711_467_164_713_867_296;
 const RECORDED_CLIENT: &str = "127.0.0.1:2379";
 const RECORDED_PEER: &str = "127.0.0.1:2380";
-/// Command lines between two heartbeats of the stores.
-const HEARTBEAT_EVERY: usize = 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_command_answers_as_recorded() -> Result<()> {
@@ -63,12 +61,8 @@ async fn replay(raise: Raise) -> Result<()> {
     let mut listed: BTreeMap<u32, _> =
         record::pdctl_differences()?.into_iter().map(|it| (it.n, it)).collect();
     let mut wrong = Vec::new();
-    for (at, row) in served::pdctl_rows()?.into_iter().enumerate() {
-        // A store counts as disconnected after 20 s without a heartbeat, and a busy machine needs longer to start a
-        // hundred programs.
-        if at % HEARTBEAT_EVERY == 0 {
-            feed.stores().await?;
-        }
+    for (index, row) in served::pdctl_rows()?.into_iter().enumerate() {
+        feed.keep_stores_connected(index).await?;
         let line = raised_words(words(&row.ask), raise);
         let ours = typed(&base, &line).with_context(|| format!("n {} {}", row.n, row.ask))?;
         let recorded_names = ServerNames::new(RECORDED_CLUSTER_ID, RECORDED_CLIENT, RECORDED_PEER);

@@ -21,10 +21,9 @@ use crate::cluster::{TIMEOUT, eventually};
 use crate::replay::tikv::command::number;
 use crate::replay::tikv::shape;
 
-/// Parts of answers that come from the stores, from the time of the call, or from the second candidates of this replay.
-/// The recording has one member and one store.
-const NOT_COMPARED: [&str; 6] =
-    [".stats", ".slow_trend", ".pending_peer", ".last_heartbeat", ".down_peers", "answer.more"];
+/// Parts of responses that come from the stores, or from the second candidates of this replay. The recording has one
+/// member and one store.
+const NOT_COMPARED: [&str; 2] = [".stats", "answer.more"];
 
 /// Calls with which TiDB scatters the Regions of a table, and waits for it.
 const SCATTER: [&str; 2] = ["pdpb.PD/ScatterRegion", "pdpb.PD/GetOperator"];

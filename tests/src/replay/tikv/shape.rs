@@ -4,9 +4,35 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-/// Fields that JSON omits while they are zero, and whose value depends only on timing: how soon a store is Serving, how
-/// many peers it had at its last heartbeat, and the logical part of a timestamp.
-const DECIDED_BY_TIME: [&str; 5] = ["node_state", "state", "region_count", "logical", "cpu_usages"];
+/// Fields whose presence depends on the moment of the request, because JSON omits them while they are zero or empty. The
+/// replays of gRPC and HTTP compare them on a cluster that stands still.
+const DECIDED_BY_TIME: &[&str] = &[
+    // How soon a store is Serving, and when it has sent its first heartbeat.
+    "node_state",
+    "state",
+    "last_heartbeat",
+    "last_heartbeat_ts",
+    "uptime",
+    // What a store is doing.
+    "region_count",
+    "learner_count",
+    "pending_peer_count",
+    "sending_snap_count",
+    "receiving_snap_count",
+    "is_busy",
+    "cpu_usages",
+    "slow_trend",
+    // Peers that are being added or removed, or that lag.
+    "role",
+    "is_learner",
+    "pending_peers",
+    "down_peers",
+    // Regions that are or were hot.
+    "statistics",
+    "history_hot_region",
+    // The first timestamp of a millisecond.
+    "logical",
+];
 
 /// Describes each difference between the shapes of two answers in one line.
 #[must_use]
@@ -67,8 +93,20 @@ mod tests {
     }
 
     #[test]
+    fn a_replica_that_is_being_moved_is_no_difference() {
+        let recorded = json!({"status": {"capacity": "1GiB"}, "peers": [{"id": 1}]});
+        let moving = json!({
+            "status": {"capacity": "2GiB", "sending_snap_count": 1, "receiving_snap_count": 1, "learner_count": 1},
+            "peers": [{"id": 1}, {"id": 2, "role": 1, "is_learner": true}],
+            "pending_peers": [{"id": 2}],
+        });
+        assert_eq!(differences(&recorded, &moving), Vec::<String>::new());
+        assert_eq!(differences(&moving, &recorded), Vec::<String>::new());
+    }
+
+    #[test]
     fn items_of_a_list_have_what_all_recorded_ones_have() {
-        let recorded = json!({"stores": [{"id": "1", "last_heartbeat": "5"}, {"id": "2"}]});
+        let recorded = json!({"stores": [{"id": "1", "version": "5"}, {"id": "2"}]});
         assert!(differences(&recorded, &json!({"stores": [{"id": "7"}]})).is_empty());
         assert_eq!(differences(&recorded, &json!({"stores": [{}]})), vec!["answer.stores[0].id is missing"]);
         assert_eq!(differences(&recorded, &json!({})), vec!["answer.stores is missing"]);

@@ -1,6 +1,6 @@
 //! Discovery of the members. At the first start they exchange handshakes until all have agreed on the group. Later they
-//! repeat them from time to time, to learn new addresses and to compare clocks. If all members have moved at once, they
-//! find each other at the addresses in `initial-cluster`.
+//! repeat them from time to time, to learn new addresses and to compare clocks. A member without a leader also tries the
+//! addresses in `initial-cluster` and in the member lists of the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,16 +10,18 @@ use futures::future::join_all;
 use raft_core::BootTime;
 use raft_core::net::{GreetError, greet_over};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info};
 
 use super::StartError;
 use super::identity::{Agreed, MemberIdentity};
-use super::member_directory::MemberDirectory;
+use super::member_directory::{HandshakeRecord, MemberDirectory};
 use super::membership_end::RemovalSource;
+use super::service::ask_for_members;
 use super::waiting::Waiting;
 use super::{Member, MemberId};
 use crate::address;
+use crate::config::MEMBERS_MAX;
 use crate::data_folder::AgreedMember;
 use crate::tso::ClockReading;
 
@@ -126,7 +128,7 @@ pub(crate) async fn keep_up(directory: Arc<MemberDirectory>) {
     let mut contacted: BTreeSet<MemberId> = BTreeSet::new();
     let mut handshakes = JoinSet::new();
     // Dropping the set ends the task.
-    let mut search = JoinSet::from_iter([look_where_configured(Arc::clone(&directory))]);
+    let mut search = JoinSet::from_iter([look_elsewhere(Arc::clone(&directory))]);
     loop {
         changed.borrow_and_update();
         for id in directory.others().into_keys() {
@@ -145,11 +147,10 @@ pub(crate) async fn keep_up(directory: Arc<MemberDirectory>) {
     }
 }
 
-/// While no leader is known, also tries the other members at their addresses in `initial-cluster`. Normally a member
-/// that moves announces its new address to the others. If all move at once, no saved address is valid any more, and
-/// only the command lines have the right ones. This cannot admit a new member, because a handshake checks name, ID and
-/// data folder.
-async fn look_where_configured(directory: Arc<MemberDirectory>) {
+/// While no leader is known, also looks for members at addresses that this member has not saved. Normally a member that
+/// moves announces its new address to the others, but that fails for two members that both lack the other's address. A
+/// wrong address does no harm, because the handshake decides who is accepted.
+async fn look_elsewhere(directory: Arc<MemberDirectory>) {
     let Some(mut status) = directory.status().cloned() else { return };
     // An error means that the process is stopping.
     while status.wait_for(|status| status.leader == 0).await.is_ok() {
@@ -157,27 +158,45 @@ async fn look_where_configured(directory: Arc<MemberDirectory>) {
         if status.borrow().leader != 0 {
             continue;
         }
-        let moved = configured_elsewhere(&directory);
-        join_all(moved.iter().map(|other| async {
-            if handshake_with(&directory, other).await {
-                info!(member = other.name, at = ?other.peer_urls, "member found at the URL in initial-cluster, not at its recorded URL");
-            }
-        }))
-        .await;
+        // If all members have moved at once, only the command lines have the right addresses.
+        let configured: Vec<_> = directory
+            .others_configured()
+            .filter_map(|other| Some((other.name.clone(), other.peer_urls.first()?.to_string())))
+            .collect();
+        let met = directory.handshakes().into_values();
+        let met: Vec<_> = met.filter_map(|met| met.identity.peer_urls.into_iter().next()).collect();
+        tokio::join!(
+            try_new_addresses(&directory, configured),
+            join_all(met.into_iter().map(|url| try_members_of(&directory, url)))
+        );
     }
 }
 
-/// The other members whose address in `initial-cluster` differs from the one that they last announced. They are
-/// returned with the address from `initial-cluster`.
-fn configured_elsewhere(directory: &MemberDirectory) -> Vec<Member> {
-    let others = directory.others();
-    let moved = directory.others_configured().filter_map(|configured| {
-        let url = configured.peer_urls.first()?.to_string();
-        let known = others.values().find(|other| other.name == configured.name)?;
-        let is_known = known.peer_urls.first().is_some_and(|known| address::is_same(known, &url));
-        (!is_known).then(|| Member { peer_urls: vec![url], ..known.clone() })
-    });
-    moved.collect()
+/// Asks the member at a peer URL for its list of members, which has those that joined or moved while this one was away.
+async fn try_members_of(directory: &MemberDirectory, url: String) {
+    let Ok(Ok((_, listed))) = timeout(HANDSHAKE_TIMEOUT, ask_for_members(directory.tls(), &url)).await else {
+        return;
+    };
+    let others = listed.into_iter().filter(|other| other.id != directory.own().id.0).take(MEMBERS_MAX);
+    let addresses = others.filter_map(|other| Some((other.name, other.peer_ur_ls.into_iter().next()?)));
+    try_new_addresses(directory, addresses.collect()).await;
+}
+
+/// Sends a handshake to each of these names and peer URLs, except for those that [`keep_up_with`] already uses.
+async fn try_new_addresses(directory: &MemberDirectory, mut addresses: Vec<(String, String)>) {
+    let known = others(directory);
+    let is_known =
+        |name: &str, url: &str| known.iter().any(|known| known.0 == name && address::is_same(&known.1, url));
+    addresses.retain(|(name, url)| !is_known(name, url));
+    join_all(addresses.into_iter().map(|(name, url)| async move {
+        let met = directory.handshakes().remove(&name);
+        let has_met = met.is_some_and(|met| met.identity.peer_urls.contains(&url));
+        let other = Member { name, peer_urls: vec![url], ..Member::default() };
+        if handshake_with(directory, &other).await && !has_met {
+            info!(member = other.name, at = ?other.peer_urls, "member found at a new URL");
+        }
+    }))
+    .await;
 }
 
 /// Repeats the handshake with one member until it is no longer a member.
@@ -306,7 +325,7 @@ fn all_met(directory: &MemberDirectory) -> Option<Vec<AgreedMember>> {
 }
 
 /// The members that have not confirmed yet that they saved the same set. If one of them has already begun with that
-/// set, the result is empty, because that member knows that all have agreed.
+/// set, the result is empty, because that member knows that all have agreed. The same holds if a member has joined since.
 fn not_agreed(directory: &MemberDirectory, members: &[AgreedMember]) -> Vec<String> {
     let ours: Vec<Agreed> = members.iter().map(Agreed::from).collect();
     let met = directory.handshakes();
@@ -317,7 +336,12 @@ fn not_agreed(directory: &MemberDirectory, members: &[AgreedMember]) -> Vec<Stri
         .filter(|member| member.member_id != directory.own().id)
         .map(|member| member.name.clone())
         .collect();
-    if others.iter().any(begun) {
+    let has_joined = |met: &HandshakeRecord| {
+        let MemberIdentity { member_id, agreed, started, .. } = &met.identity;
+        let names = |members: &[Agreed], id: u64| members.iter().any(|member| member.member_id == id);
+        *started && !names(&ours, *member_id) && names(agreed, directory.own().id.0)
+    };
+    if others.iter().any(begun) || met.values().any(has_joined) {
         return Vec::new();
     }
     others.into_iter().filter(|name| !same(name)).collect()

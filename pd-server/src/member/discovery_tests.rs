@@ -238,3 +238,66 @@ fn only_a_voters_clock_holds_back_and_not_for_ever() {
     let mute_for_a_minute = ClockReading { at: BootTime(slow.at.0.saturating_sub(61_000_000_000)), ..slow };
     assert!(!greet(mute_for_a_minute, &[own, 2]), "one that is not heard of any more");
 }
+
+/// The handshake of a member that joined when the group consisted of this member and `pd-2`.
+fn later_member(here: &TestMember, name: &str, member_id: u64) -> MemberIdentity {
+    MemberIdentity {
+        name: name.into(),
+        member_id,
+        peer_urls: vec![format!("http://host-{member_id}:2380")],
+        agreed: here.directory.identity().agreed,
+        started: true,
+        ..identity_of(&here.other)
+    }
+}
+
+#[test]
+fn the_address_of_a_later_member_is_kept_while_earlier_records_arrive() {
+    let mut here = TestMember::with_other("127.0.0.1:1");
+    here.directory.handle_handshake(&later_member(&here, "pd-3", 3).to_bytes(), None).unwrap();
+    let data = testing::txn(1, member_records::put(&Keys::new(CLUSTER_ID), &here.directory.unrecorded()));
+    here.machine.apply(vec![Committed::Normal { index: 2, term: 1, data }]).unwrap();
+    here.directory.reload();
+    assert_eq!(here.directory.address(3).as_deref(), Some("host-3:2380"));
+    assert!(!here.directory.members().contains_key(&MemberId(3)), "only the log adds members");
+}
+
+#[test]
+fn a_replaced_member_is_refused_before_its_removal_is_applied() {
+    let here = TestMember::with_other("127.0.0.1:1");
+    let replaced = identity_of(&here.other).to_bytes();
+    here.directory.handle_handshake(&replaced, None).unwrap();
+    let replacement = MemberIdentity { removed_ids: vec![2], ..later_member(&here, "pd-2", 3) };
+    here.directory.handle_handshake(&replacement.to_bytes(), None).unwrap();
+    let refusal = here.directory.handle_handshake(&replaced, None).unwrap_err();
+    assert!(refusal.contains("pd-2 with id 2 was removed"), "{refusal}");
+    assert_eq!(here.directory.address(3).as_deref(), Some("host-3:2380"));
+}
+
+#[test]
+fn the_handshakes_of_later_members_are_limited() {
+    let here = TestMember::with_other("127.0.0.1:1");
+    here.directory.handle_handshake(&identity_of(&here.other).to_bytes(), None).unwrap();
+    for id in 3..30 {
+        here.directory
+            .handle_handshake(&later_member(&here, &format!("a-{id}"), id).to_bytes(), None)
+            .unwrap();
+        assert!(here.directory.address(id).is_some());
+    }
+    let handshakes = here.directory.handshakes();
+    assert!(
+        handshakes.len() == 1 + MEMBERS_MAX && handshakes.contains_key("pd-2"),
+        "{:?}",
+        handshakes.keys()
+    );
+}
+
+/// The first start of this member was interrupted after it had agreed, and the other first members are gone by now.
+#[test]
+fn a_later_member_shows_that_the_group_has_begun() {
+    let here = TestMember::with_other("127.0.0.1:1");
+    let first_members = here.directory.agreement().unwrap().members;
+    assert_eq!(not_agreed(&here.directory, &first_members), ["pd-2"]);
+    here.directory.handle_handshake(&later_member(&here, "pd-3", 3).to_bytes(), None).unwrap();
+    assert!(not_agreed(&here.directory, &first_members).is_empty());
+}

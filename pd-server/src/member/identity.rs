@@ -8,6 +8,9 @@ use super::member_records::MemberRecords;
 use super::{Member, MemberId};
 use crate::data_folder::AgreedMember;
 
+/// Most IDs of removed members in a handshake. They take 2 KiB of the 8 KiB that a handshake may have.
+pub(super) const REMOVED_IDS_MAX: usize = 256;
+
 /// The handshake message of a member. Members of other versions read it too, so fields may be added but never changed.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct MemberIdentity {
@@ -33,7 +36,8 @@ pub(crate) struct MemberIdentity {
     /// The names in the sender's `initial-cluster`, sorted.
     #[prost(string, repeated, tag = "10")]
     pub initial: Vec<String>,
-    /// The members with which it has agreed to begin, sorted by name. Empty before the agreement.
+    /// The members with which it began the group, or the members at the time when it joined, sorted by name. Empty
+    /// before the agreement.
     #[prost(message, repeated, tag = "11")]
     pub agreed: Vec<Agreed>,
     /// The group has begun on that member.
@@ -58,6 +62,9 @@ pub(crate) struct MemberIdentity {
     /// Other machines can reach the sender, and its configuration gives no roles.
     #[prost(bool, tag = "18")]
     pub open_access: bool,
+    /// The IDs of removed members, at most [`REMOVED_IDS_MAX`] of them. The first releases leave this empty.
+    #[prost(fixed64, repeated, tag = "19")]
+    pub removed_ids: Vec<u64>,
 }
 
 /// Identifies one of the members that have agreed to begin the group.
@@ -167,6 +174,35 @@ impl From<&AgreedMember> for Agreed {
 
 /// Decides whether to accept a handshake, from this member's own identity and the member records.
 pub(crate) fn check_handshake(
+    ours: &MemberIdentity,
+    member_records: &MemberRecords,
+    theirs: &MemberIdentity,
+) -> Result<(), HandshakeRefusal> {
+    if has_joined_later(ours, member_records, theirs) {
+        return Ok(());
+    }
+    check_against_records(ours, member_records, theirs)
+}
+
+/// Whether the sender joined this group at a point in the log that this member has not applied yet. The records cannot
+/// decide about such a sender, because it may be the only one that can deliver the missing records.
+///
+/// The cluster ID proves nothing here, since a restored group has the ID of the lost one. Member IDs do, because they are
+/// random and no snapshot file contains them: a sender that found this member in the group when it joined is in the same
+/// group. The one exception is a data directory whose join was interrupted and that then joined another group, because
+/// both groups list its ID. So the sender must also know a second member of this group, present or removed.
+fn has_joined_later(ours: &MemberIdentity, member_records: &MemberRecords, theirs: &MemberIdentity) -> bool {
+    let is_known = |id: u64| member_records.has_ever_had(MemberId(id));
+    let found_at_join = || theirs.agreed.iter().map(|member| member.member_id);
+    let mut known_to_them = found_at_join().chain(theirs.removed_ids.iter().copied());
+    theirs.started
+        && !is_known(theirs.member_id)
+        && found_at_join().any(|id| id == ours.member_id)
+        && known_to_them.any(|id| id != ours.member_id && is_known(id))
+}
+
+/// Accepts only senders that the member records name, or that `initial-cluster` names before there is an agreement.
+pub(super) fn check_against_records(
     ours: &MemberIdentity,
     member_records: &MemberRecords,
     theirs: &MemberIdentity,
@@ -330,6 +366,41 @@ mod tests {
         );
         let other = super::check_handshake(&ours, &member_records, &identity("pd3", 4)).unwrap_err();
         assert!(other.to_string().contains("pd-ctl member delete name pd3"), "{other}");
+    }
+
+    /// A running member that found these members in its group when it joined.
+    fn joined(name: &str, id: u64, found: &[u64]) -> MemberIdentity {
+        let agreed = found.iter().chain([&id]).map(|id| Agreed { member_id: *id, ..Agreed::default() });
+        MemberIdentity { cluster_id: 10, agreed: agreed.collect(), started: true, ..identity(name, id) }
+    }
+
+    #[test]
+    fn a_member_that_joined_later_is_accepted() {
+        let ours = MemberIdentity { cluster_id: 10, ..agreed(identity("pd1", 1)) };
+        assert_eq!(check_handshake(&ours, &joined("pd3", 3, &[1, 2])), Ok(()));
+        let replacement = MemberIdentity { removed_ids: vec![2], ..joined("pd2", 4, &[1, 3]) };
+        assert_eq!(check_handshake(&ours, &replacement), Ok(()), "under the name of a removed member");
+        let recovered = MemberIdentity { cluster_id: 11, ..joined("pd3", 3, &[1, 2]) };
+        assert_eq!(check_handshake(&ours, &recovered), Ok(()), "after pd-recover has changed the cluster ID");
+    }
+
+    #[test]
+    fn other_groups_with_the_same_cluster_id_and_removed_members_are_refused() {
+        let ours = MemberIdentity { cluster_id: 10, ..agreed(identity("pd1", 1)) };
+        let is_refused = |theirs: MemberIdentity| check_handshake(&ours, &theirs).is_err();
+        assert!(is_refused(joined("pd3", 23, &[21, 22])), "a member of a restored group");
+        assert!(is_refused(joined("pd2", 22, &[21])), "the same under a known name");
+        assert!(is_refused(joined("pd3", 23, &[1, 22])), "a group that this directory once began to join");
+        assert!(is_refused(joined("pd3", 23, &[2, 22])), "a group that another directory once began to join");
+        let not_begun = MemberIdentity { started: false, ..joined("pd3", 3, &[1, 2]) };
+        assert!(is_refused(not_begun), "an agreement that has not led to a group");
+        let copy = MemberIdentity { incarnation: "other".into(), ..joined("pd2", 2, &[1]) };
+        assert!(is_refused(copy), "a known ID from another directory");
+
+        let mut member_records = member_records(&ours);
+        member_records.removed.insert(MemberId(3), "pd3".into());
+        let removed = super::check_handshake(&ours, &member_records, &joined("pd3", 3, &[1, 2]));
+        assert_eq!(removed, Err(HandshakeRefusal::Removed { name: "pd3".into(), id: 3 }));
     }
 
     #[test]

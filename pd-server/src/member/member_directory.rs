@@ -16,12 +16,12 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
-use super::identity::{Agreed, HandshakeRefusal, MemberIdentity, check_handshake};
+use super::identity::{Agreed, HandshakeRefusal, MemberIdentity, REMOVED_IDS_MAX, check_handshake};
 use super::member_records::MemberRecords;
 use super::membership_end::{MembershipEnd, RemovalSource};
 use super::url_check::WrongUrl;
 use super::{Member, MemberId};
-use crate::config::{Config, InitialMember};
+use crate::config::{Config, InitialMember, MEMBERS_MAX};
 use crate::data_folder::{AgreedMember, Agreement, DataFolder};
 use crate::state::StateView;
 use crate::tso::{ClockReading, WallClock};
@@ -55,8 +55,8 @@ pub(crate) struct MemberDirectory {
     reloading: Mutex<()>,
     /// Receives the clock readings of the other members.
     clock: Arc<WallClock>,
-    /// The last handshake of each other member, by name. Members that are not in the group are refused, so there are
-    /// never more entries than members.
+    /// The last handshake of each other member, by name. Besides the members in the records, it has up to
+    /// [`MEMBERS_MAX`] that have joined since. Their handshakes are the only source of their addresses.
     handshakes: Mutex<BTreeMap<String, HandshakeRecord>>,
     /// Counts handshakes and changes of the records that brought something new.
     changed: watch::Sender<u64>,
@@ -179,6 +179,7 @@ impl MemberDirectory {
             allows_plain_text: self.tls.allows_plain_text(),
             tls_problem,
             open_access: self.is_open,
+            removed_ids: self.recorded.load().removed.keys().take(REMOVED_IDS_MAX).map(|id| id.0).collect(),
         }
     }
 
@@ -228,11 +229,10 @@ impl MemberDirectory {
             return;
         }
         self.recorded.store(Arc::new(recorded));
-        let member_records = self.member_records();
         let mut handshakes = self.handshakes.lock();
         let had = handshakes.len();
-        handshakes
-            .retain(|_, record| member_records.members.contains_key(&MemberId(record.identity.member_id)));
+        // A sender without a record stays, because it may be the leader that is still sending the log up to its record.
+        handshakes.retain(|_, record| !self.is_removed(MemberId(record.identity.member_id)));
         if handshakes.len() < had {
             self.update_clock_readings(&handshakes);
         }
@@ -347,14 +347,21 @@ impl MemberDirectory {
         if self.folder.record().joins && self.agreement().is_none() {
             return Err(HandshakeRefusal::Joining.to_string());
         }
-        check_handshake(&self.identity(), &self.member_records(), &theirs)
-            .map_err(|refusal| refusal.to_string())?;
+        let member_records = self.member_records();
+        check_handshake(&self.identity(), &member_records, &theirs).map_err(|refusal| refusal.to_string())?;
         if theirs.member_id == self.own.id.0 {
             return Ok(());
         }
         let mut handshakes = self.handshakes.lock();
-        let former = handshakes.get(&theirs.name);
-        let reading = reading.or(former.and_then(|former| former.reading));
+        // Another member may have applied a removal that this one has not. Without this check, the removed member could
+        // displace the handshake of a replacement with the same name.
+        if handshakes.values().any(|record| record.identity.removed_ids.contains(&theirs.member_id)) {
+            return Err(HandshakeRefusal::Removed { name: theirs.name, id: theirs.member_id }.to_string());
+        }
+        let former =
+            handshakes.remove(&theirs.name).filter(|former| former.identity.member_id == theirs.member_id);
+        make_room(&mut handshakes, &member_records);
+        let reading = reading.or(former.as_ref().and_then(|former| former.reading));
         let has_changed = former.is_none_or(|former| {
             let (a, b) = (&former.identity, &theirs);
             (a.member(), &a.agreed, a.started) != (b.member(), &b.agreed, b.started)
@@ -451,15 +458,18 @@ impl MemberDirectory {
 
     /// The other members, with the URLs that they last announced.
     pub(crate) fn others(&self) -> BTreeMap<MemberId, Member> {
-        let mut others = self.members();
-        others.remove(&self.own.id);
-        for record in self.handshakes().into_values() {
-            if let Some(other) = others.get_mut(&MemberId(record.identity.member_id)) {
-                other.peer_urls = record.identity.peer_urls;
-                other.client_urls = record.identity.client_urls;
-            }
+        let others = self.members().into_iter().filter(|(id, _)| *id != self.own.id);
+        others.map(|(id, other)| (id, self.with_announced_urls(other))).collect()
+    }
+
+    /// Replaces the recorded URLs of another member by those of its last handshake.
+    pub(super) fn with_announced_urls(&self, mut member: Member) -> Member {
+        let handshakes = self.handshakes.lock();
+        if let Some(record) = handshakes.values().find(|record| record.identity.member_id == member.id.0) {
+            member.peer_urls.clone_from(&record.identity.peer_urls);
+            member.client_urls.clone_from(&record.identity.client_urls);
         }
-        others
+        member
     }
 
     /// Members that cannot be reached at a URL that they announce. Empty unless this member leads.
@@ -524,6 +534,17 @@ impl MemberDirectory {
             }
         }
         self.addresses.store(Arc::new(addresses));
+    }
+}
+
+/// Drops a handshake of a member without a record if there are as many of them as a group has members. One of them is
+/// then outdated, and any other member repeats its handshake.
+fn make_room(handshakes: &mut BTreeMap<String, HandshakeRecord>, member_records: &MemberRecords) {
+    let is_recorded =
+        |record: &HandshakeRecord| member_records.has_ever_had(MemberId(record.identity.member_id));
+    let surplus = handshakes.iter().filter(|(_, record)| !is_recorded(record)).nth(MEMBERS_MAX - 1);
+    if let Some(name) = surplus.map(|(name, _)| name.clone()) {
+        handshakes.remove(&name);
     }
 }
 

@@ -96,6 +96,11 @@ impl MemberRecords {
         self
     }
 
+    /// Whether this ID belongs to a present or a removed member.
+    pub(crate) fn has_ever_had(&self, id: MemberId) -> bool {
+        self.members.contains_key(&id) || self.removed.contains_key(&id)
+    }
+
     pub(crate) fn by_name(&self, name: &str) -> Option<&RegisteredMember> {
         self.members.values().find(|known| known.member.name == name)
     }

@@ -32,8 +32,9 @@ impl Members {
         self.directory.members().into_values().collect()
     }
 
+    /// A member with the URLs that it last announced. Its record can be older, for example while this member catches up.
     pub fn get(&self, id: MemberId) -> Option<Member> {
-        self.directory.members().remove(&id)
+        self.directory.members().remove(&id).map(|member| self.directory.with_announced_urls(member))
     }
 
     /// The ID of a former member with this name that was removed permanently.

@@ -18,6 +18,8 @@ mod peer_runtime;
 mod ping;
 mod policy;
 mod raft_directory;
+#[cfg(test)]
+mod released_tests;
 mod service;
 mod start_error;
 mod startup;

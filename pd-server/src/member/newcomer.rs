@@ -1,7 +1,7 @@
 //! Decides whether a new member may join the group. Each refusal says what to do.
 
 use super::change_error::MemberChangeError;
-use super::identity::{HandshakeRefusal, MemberIdentity, check_handshake};
+use super::identity::{HandshakeRefusal, MemberIdentity, check_against_records};
 use super::member_records::MemberRecords;
 use super::{Member, MemberId};
 use crate::address;
@@ -14,7 +14,7 @@ pub(super) fn check_newcomer(
     newcomer: &MemberIdentity,
 ) -> Result<Option<Member>, MemberChangeError> {
     let unwanted = |text: String| Err(MemberChangeError::Unwanted(text));
-    match check_handshake(ours, member_records, newcomer) {
+    match check_against_records(ours, member_records, newcomer) {
         Ok(()) => return Ok(member_records.by_name(&newcomer.name).map(|known| known.member.clone())),
         Err(HandshakeRefusal::Unknown { .. }) => {}
         Err(

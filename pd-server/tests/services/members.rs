@@ -94,6 +94,60 @@ impl TestGroup {
         let members = futures::future::join_all((0..self.configs.len()).map(|i| self.start(i))).await;
         members.into_iter().map(Result::unwrap).collect()
     }
+
+    /// Starts a new member that joins the running `members`. It has a directory and URLs of its own, even if it reuses a
+    /// name.
+    async fn join(&mut self, name: &str, members: &[Pd]) -> Pd {
+        let i = self.configs.len();
+        let urls: Vec<_> = members.iter().map(|member| member.members.own().peer_urls[0].as_str()).collect();
+        self.configs.push(Flags {
+            name: Some(name.to_owned()),
+            data_dir: Some(self.dir.path().join(format!("joined-{i}"))),
+            peer_urls: Some(free_url()),
+            client_urls: Some(free_url()),
+            join: Some(urls.join(",")),
+            ..Flags::default()
+        });
+        self.start(i).await.unwrap()
+    }
+
+    /// Gives a member another peer URL from its next start on, and no `initial-cluster` that could name the others.
+    fn move_member(&mut self, i: usize) {
+        self.configs[i].peer_urls = Some(free_url());
+        self.configs[i].initial_cluster = None;
+    }
+}
+
+/// Stops the members with these names, and takes them out of the list.
+async fn stop_named(members: &mut Vec<Pd>, names: &[&str]) {
+    let is_named = |member: &mut Pd| names.contains(&member.members.own().name.as_str());
+    for member in members.extract_if(.., is_named).collect::<Vec<_>>() {
+        member.stop().await;
+    }
+}
+
+/// Waits until each of the members has applied a membership of `count` voters in which all of them vote.
+async fn until_voters(members: &[Pd], count: usize) {
+    until("all members vote", || {
+        members.iter().all(|member| {
+            let conf = member.raft.status(PD_GROUP).unwrap().borrow().conf_state.clone();
+            let votes = |other: &Pd| conf.voters.contains(&other.members.own().id.0);
+            conf.voters.len() == count && conf.voters_outgoing.is_empty() && members.iter().all(votes)
+        })
+    })
+    .await;
+}
+
+/// Writes a key through whichever member leads, and waits until all members have it.
+async fn write_to_all(members: &[Pd], key: &'static str) {
+    loop {
+        let (leading, term) = leader(members).await;
+        if members[leading].kv.put(term, key, "written").await.is_ok() {
+            break;
+        }
+    }
+    let has_key = |member: &Pd| member.kv.get(key.as_bytes()).unwrap().is_some();
+    until("all members have the write", || members.iter().all(has_key)).await;
 }
 
 /// Waits until one of the members can serve. Returns its index and term.
@@ -318,6 +372,100 @@ async fn a_member_that_was_away_for_long_gets_a_snapshot() {
     for member in members.iter().chain([&back]) {
         member.stop().await;
     }
+}
+
+/// A group of five in which only pd4 and pd5 run. They joined after pd3 had stopped, so pd3 knows no member that could
+/// bring it up to date.
+async fn group_that_grew_without_pd3() -> (TestGroup, Vec<Pd>) {
+    let mut group = TestGroup::new(3);
+    let mut members = group.start_all().await;
+    write_to_all(&members, "before").await;
+    stop_named(&mut members, &["pd3"]).await;
+    for name in ["pd4", "pd5"] {
+        let joined = group.join(name, &members).await;
+        members.push(joined);
+    }
+    until_voters(&members, 5).await;
+    stop_named(&mut members, &["pd1", "pd2"]).await;
+    (group, members)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_forms_a_majority_with_members_that_joined_while_it_was_away() {
+    let (group, mut members) = group_that_grew_without_pd3().await;
+    members.push(group.start(2).await.unwrap());
+    write_to_all(&members, "after").await;
+    stop_named(&mut members, &["pd3", "pd4", "pd5"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_returns_at_another_address_finds_new_members_in_initial_cluster() {
+    let (mut group, mut members) = group_that_grew_without_pd3().await;
+    group.move_member(2);
+    let entry =
+        |flags: &Flags| format!("{}={}", flags.name.as_ref().unwrap(), flags.peer_urls.as_ref().unwrap());
+    group.configs[2].initial_cluster =
+        Some(group.configs[2..].iter().map(entry).collect::<Vec<_>>().join(","));
+    members.push(group.start(2).await.unwrap());
+    write_to_all(&members, "after").await;
+    stop_named(&mut members, &["pd3", "pd4", "pd5"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_forms_a_majority_with_members_that_were_replaced_while_it_was_away() {
+    let mut group = TestGroup::new(5);
+    let mut members = group.start_all().await;
+    write_to_all(&members, "before").await;
+    stop_named(&mut members, &["pd3"]).await;
+    for name in ["pd1", "pd2"] {
+        let former =
+            members.iter().map(|member| member.members.own()).find(|own| own.name == name).unwrap().id;
+        stop_named(&mut members, &[name]).await;
+        let begun = Instant::now();
+        while let Err(error) = members[leader(&members).await.0].membership.remove(former).await {
+            assert!(begun.elapsed() < DEADLINE, "{name} is not removed: {error}");
+        }
+        let replacement = group.join(name, &members).await;
+        members.push(replacement);
+        until_voters(&members, 5).await;
+    }
+
+    stop_named(&mut members, &["pd4", "pd5"]).await;
+    members.push(group.start(2).await.unwrap());
+    write_to_all(&members, "after").await;
+    stop_named(&mut members, &["pd1", "pd2", "pd3"]).await;
+}
+
+/// Neither of the two has the other's address, so the member must learn the leader's address from a follower.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_returns_at_another_address_finds_a_leader_that_has_moved() {
+    let mut group = TestGroup::new(3);
+    let mut members = group.start_all().await;
+    write_to_all(&members, "before").await;
+    stop_named(&mut members, &["pd1", "pd3"]).await;
+    group.move_member(0);
+    members.push(group.start(0).await.unwrap());
+    let (stayed, moved) = (&members[0], &members[1]);
+    let own = moved.members.own();
+    until("the new address is recorded", || stayed.members.list().contains(own)).await;
+    let begun = Instant::now();
+    while moved.leadership.check().is_err() {
+        assert!(begun.elapsed() < DEADLINE, "pd1 does not lead");
+        // The request fails while pd2 does not lead or pd1 lags behind.
+        let _ = stayed.raft.transfer_leader(PD_GROUP, own.id.0).await;
+        sleep(Duration::from_millis(20)).await;
+    }
+
+    group.move_member(2);
+    members.push(group.start(2).await.unwrap());
+    write_to_all(&members, "after").await;
+    // It saw the leader before it had the new record. Forwarding and the dashboard use these URLs.
+    until("pd3 has the present URLs of its leader", || {
+        let leader = members[2].leadership.state().leader;
+        leader.is_some_and(|leader| members.iter().any(|it| it.members.own().peer_urls == leader.peer_urls))
+    })
+    .await;
+    stop_named(&mut members, &["pd1", "pd2", "pd3"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,3 +6,4 @@ mod fuzz;
 mod layers;
 mod metrics;
 mod simulate;
+mod test_files;

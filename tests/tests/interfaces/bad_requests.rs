@@ -135,7 +135,7 @@ async fn wrong_requests_are_refused_by_name_and_change_nothing() -> Result<()> {
     feed.all().await?;
     let before = everything(&connection, id).await?;
     all_refused(&connection, id, after_bootstrap(&address, &other)).await?;
-    for (rpc, request, _, _) in after_bootstrap() {
+    for (rpc, request, _, _) in after_bootstrap(&address, &other) {
         let answered = ask(&connection, rpc, request, id + 1).await?;
         let text = format!("need {id} but got {}", id + 1);
         let refused = answered.code == "FAILED_PRECONDITION" && answered.text.contains(&text);

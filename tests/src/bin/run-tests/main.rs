@@ -29,6 +29,9 @@ struct Arguments {
     /// Run only the tests of `make check`
     #[arg(long, conflicts_with = "name")]
     quick: bool,
+    /// Run the ignored tests instead of the others
+    #[arg(long, requires = "name")]
+    ignored: bool,
     /// How many tests run concurrently [default: one per core]
     #[arg(long)]
     jobs: Option<NonZeroUsize>,
@@ -50,7 +53,7 @@ fn main() -> ExitCode {
 fn run(arguments: Arguments) -> Result<()> {
     let build = Build::read(std::io::stdin().lock())?;
     let selection = match arguments.name {
-        Some(name) => Selection::Named(name),
+        Some(name) => Selection::Named { name, ignored: arguments.ignored },
         None if arguments.quick => Selection::Quick,
         None => Selection::All,
     };

@@ -14,8 +14,12 @@ pub enum Selection {
     All,
     /// The tests of `make check`.
     Quick,
-    /// The tests with exactly this name, even if they are ignored. If there are none, those whose name contains it.
-    Named(String),
+    /// The tests with exactly this name, even if they are ignored. If there are none, those whose name contains it, and
+    /// of these either the ignored ones or the others.
+    Named {
+        name: String,
+        ignored: bool,
+    },
 }
 
 impl Selection {
@@ -30,14 +34,20 @@ impl Selection {
                 ensure_lists_are_current(&tests)?;
                 tests.retain(|test| !test.is_ignored && position(SLOW, test).is_none());
             }
-            Selection::Named(name) => {
+            Selection::Named { name, ignored } => {
                 let has_name = |test: &Test| test.name == *name || test.name.ends_with(&format!("::{name}"));
                 if tests.iter().any(has_name) {
                     tests.retain(has_name);
                 } else {
-                    tests.retain(|test| !test.is_ignored && test.name.contains(name));
+                    tests.retain(|test| test.name.contains(name));
+                    ensure!(!tests.is_empty(), "no test has {name:?} in its name");
+                    tests.retain(|test| test.is_ignored == *ignored);
+                    let (kind, change) = if *ignored { ("no", "without") } else { ("every", "with") };
+                    ensure!(
+                        !tests.is_empty(),
+                        "{kind} such test is ignored. Repeat this {change} ARGS=--ignored"
+                    );
                 }
-                ensure!(!tests.is_empty(), "no test has {name:?} in its name");
             }
         }
         tests.sort_by_cached_key(|test| {
@@ -87,10 +97,13 @@ mod tests {
 
     #[test]
     fn an_exact_name_selects_one_test_and_a_part_selects_several() {
-        let named = |name: &str| selected(Selection::Named(name.to_owned()));
+        let named = |name: &str| selected(Selection::Named { name: name.to_owned(), ignored: false });
         assert_eq!(named("opens").unwrap(), ["disk::map::opens"]);
         assert_eq!(named("disk::map").unwrap(), ["disk::map::opens", "disk::map::opens_again"]);
         assert_eq!(named("ignored_soak").unwrap(), ["disk::map::ignored_soak"]);
+        let ignored = selected(Selection::Named { name: "disk::map".to_owned(), ignored: true });
+        assert_eq!(ignored.unwrap(), ["disk::map::ignored_soak"]);
+        assert!(named("soak").unwrap_err().to_string().contains("with ARGS=--ignored"));
         assert_eq!(named("opnes").unwrap_err().to_string(), "no test has \"opnes\" in its name");
     }
 

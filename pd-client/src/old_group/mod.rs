@@ -154,8 +154,10 @@ impl OldGroup {
         loop {
             let request = RangeRequest { key, range_end: ZERO, limit: PAGE, revision, ..Default::default() };
             let answer = self.range(request).await?;
-            // All later pages show the state of the first one.
-            revision = answer.header.as_ref().map_or(0, |header| header.revision).max(revision);
+            // All later pages are read at the revision of the first one. Their own headers have etcd's newest revision.
+            if revision == 0 {
+                revision = answer.header.as_ref().map_or(0, |header| header.revision);
+            }
             let Some(last) = answer.kvs.last() else { return Ok(records) };
             key = match last.key.starts_with(&regions) {
                 true => after_regions.clone(),

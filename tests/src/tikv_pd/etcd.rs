@@ -10,7 +10,7 @@ use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::lease_server::Lease;
 use proto::etcdserverpb::request_op::Request as Operation;
 use proto::etcdserverpb::{
-    self as wire, Compare, RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse,
+    self as wire, Compare, PutRequest, RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse,
 };
 use proto::mvccpb::KeyValue;
 use tonic::codegen::BoxStream;
@@ -46,6 +46,9 @@ impl Etcd {
         if revision == 0 || revision == self.revision {
             return Ok(&self.records);
         }
+        if revision > self.revision {
+            return Err(Status::out_of_range("etcdserver: mvcc: required revision is a future revision"));
+        }
         let found = self.past.iter().find(|(past, _)| *past == revision);
         let compacted = || Status::out_of_range("etcdserver: mvcc: required revision has been compacted");
         found.map(|(_, records)| records).ok_or_else(compacted)
@@ -60,7 +63,18 @@ impl Etcd {
     }
 
     pub fn put(&mut self, key: Bytes, value: Bytes, lease: i64) {
-        self.next_revision();
+        self.put_all(vec![PutRequest { key, value, lease, ..Default::default() }]);
+    }
+
+    /// Writes the records in one revision, as a transaction does.
+    fn put_all(&mut self, puts: Vec<PutRequest>) {
+        if !puts.is_empty() {
+            self.next_revision();
+        }
+        puts.into_iter().for_each(|put| self.insert(put));
+    }
+
+    fn insert(&mut self, PutRequest { key, value, lease, .. }: PutRequest) {
         let before = self.records.get(&key);
         let create_revision = before.map_or(self.revision, |before| before.create_revision);
         let version = before.map_or(1, |before| before.version + 1);
@@ -89,6 +103,7 @@ impl Etcd {
         !keys.is_empty()
     }
 
+    /// As in etcd, the header has the newest revision, even in the response to a read of an older one.
     fn header(&self) -> Option<ResponseHeader> {
         Some(ResponseHeader { revision: self.revision, ..Default::default() })
     }
@@ -123,9 +138,14 @@ impl Kv for Shared {
             false => between(records, &request.key, &request.range_end).cloned().collect(),
         };
         let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+        let (header, more) = (state.etcd.header(), found.len() > limit);
+        if more && !state.leads {
+            let puts = std::mem::take(&mut state.puts_between_pages);
+            state.etcd.put_all(puts);
+        }
         Ok(Response::new(RangeResponse {
-            header: state.etcd.header(),
-            more: found.len() > limit,
+            header,
+            more,
             count: i64::try_from(found.len()).unwrap_or(i64::MAX),
             kvs: found.into_iter().take(limit).collect(),
         }))
@@ -139,12 +159,11 @@ impl Kv for Shared {
                 return Ok(Response::new(TxnResponse { header: state.etcd.header(), ..Default::default() }));
             }
         }
-        for operation in request.success {
-            let Some(Operation::RequestPut(put)) = operation.request else {
-                return Err(Status::unimplemented("only puts are carried out here"));
-            };
-            state.etcd.put(put.key, put.value, put.lease);
-        }
+        let puts = request.success.into_iter().map(|operation| match operation.request {
+            Some(Operation::RequestPut(put)) => Ok(put),
+            _ => Err(Status::unimplemented("only puts are carried out here")),
+        });
+        state.etcd.put_all(puts.collect::<Result<_, _>>()?);
         Ok(Response::new(TxnResponse { header: state.etcd.header(), succeeded: true, ..Default::default() }))
     }
 }

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use prost::Message;
+use proto::etcdserverpb::PutRequest;
 use proto::etcdserverpb::kv_server::KvServer;
 use proto::etcdserverpb::lease_server::LeaseServer;
 use proto::mvccpb::KeyValue;
@@ -73,6 +74,8 @@ struct PdState {
     advertised_url: Option<String>,
     /// Reads of its etcd that will fail after the leader has stopped.
     failing_reads: usize,
+    /// A transaction that a client of its etcd commits between two pages of a read, once the leader has stopped.
+    puts_between_pages: Vec<PutRequest>,
 }
 
 impl TikvPd {
@@ -113,6 +116,17 @@ impl TikvPd {
     /// Writes a record as a client of etcd does. `lease` is 0 for a record without a lease.
     pub fn put(&self, key: &str, value: &str, lease: i64) {
         self.shared.state().etcd.put(key.to_owned().into(), value.to_owned().into(), lease);
+    }
+
+    /// Writes `value` to all `keys` in one transaction, right after the first page that is read once the leader has
+    /// stopped.
+    pub fn put_between_pages(&self, keys: &[&str], value: &str) {
+        let put = |key: &&str| PutRequest {
+            key: (*key).to_owned().into(),
+            value: value.to_owned().into(),
+            ..Default::default()
+        };
+        self.shared.state().puts_between_pages = keys.iter().map(put).collect();
     }
 
     /// A record in its etcd.
@@ -175,7 +189,7 @@ impl TikvPd {
         shared.put_record("raft", &metapb::Cluster { id: shared.cluster_id, max_peer_count: 3 });
         for (n, _) in recorded.stores.iter().enumerate() {
             let id = n as u64 + 1;
-            let address = format!("127.0.0.1:{}", 20_160 + id);
+            let address = ports::store_address(20_160 + id)?;
             let version = "8.5.0".to_owned();
             shared.put_store(&metapb::Store { id, address, version, ..Default::default() });
         }

@@ -190,6 +190,28 @@ async fn everything_goes_along_and_only_once() -> Result<()> {
     cluster.passed()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_between_two_pages_is_not_copied_in_part() -> Result<()> {
+    let old = TikvPd::start()?;
+    for n in 0..300 {
+        old.put(&format!("/tidb/{n:03}"), "before", 0);
+    }
+    let keys = ["/tidb/000", "/tidb/299"];
+    old.put_between_pages(&keys, "after");
+    let mut cluster = new_member(Setup::of_a_test(1, 0), &old)?;
+    cluster.start_members()?;
+    cluster.wait_for_pd_leader().await?;
+    ensure!(old.get(keys[1]).is_some_and(|record| record.value == "after"), "the transaction has not run");
+    let mut etcd = EtcdClient::connect(&cluster.endpoints()[0]).await?.kv();
+    let mut copied = Vec::new();
+    for key in keys {
+        let found = etcd.range(RangeRequest { key: key.into(), ..Default::default() }).await?.into_inner();
+        copied.extend(found.kvs.into_iter().map(|record| record.value));
+    }
+    ensure!(copied == ["before", "before"], "{copied:?}");
+    cluster.passed()
+}
+
 /// Writes one record of each kind that users set, at the path and in the form of tikv/pd.
 fn put_settings(old: &TikvPd) -> Result<()> {
     let below = |path: &str| format!("/pd/{}/{path}", old.cluster_id());

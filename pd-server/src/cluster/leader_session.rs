@@ -191,7 +191,14 @@ impl LeaderSession {
     /// The context for a change of safe points. Its time comes from the wall clock, because timestamps can be set ahead
     /// of the clock.
     pub fn gc_leader(&self) -> GcLeader<'_> {
-        GcLeader { etcd: &self.etcd, keys: &self.keys, now_s: self.now_s() }
+        let now_s = self.now_s();
+        let ttl_start_s = i64::try_from(self.ttl_start_ms() / 1_000).unwrap_or(i64::MAX);
+        GcLeader { etcd: &self.etcd, keys: &self.keys, now_s, ttl_start_s }
+    }
+
+    /// The time from which a TTL that is granted now counts, in ms since 1970.
+    pub fn ttl_start_ms(&self) -> u64 {
+        self.pd.clock.ttl_start_ms()
     }
 
     /// The time of the clock in seconds since 1970.
@@ -308,6 +315,7 @@ type SessionReceiver = watch::Receiver<Option<Arc<LeaderSession>>>;
 impl LeaderSessions {
     /// Follows the leadership of this member until `stop` is cancelled.
     pub fn start(pd: Arc<Pd>, metrics: Arc<Metrics>, stop: CancellationToken) -> Self {
+        pd.replicated_config.use_clock(Arc::clone(&pd.clock));
         let sessions = Arc::new(Published::default());
         let (begun, current) = (sessions.begun.subscribe(), sessions.current.subscribe());
         tokio::spawn(follow(Arc::clone(&pd), metrics, sessions, stop));

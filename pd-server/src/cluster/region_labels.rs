@@ -185,7 +185,7 @@ impl RegionLabelOwner {
         Ok(())
     }
 
-    /// Changes the rules. `edit` gets the time in ms since 1970. It runs again if another change came first.
+    /// Changes the rules. `edit` gets the time at which new TTLs start. It runs again if another change came first.
     async fn change(
         &self,
         author: &Author,
@@ -195,9 +195,8 @@ impl RegionLabelOwner {
         for _ in 0..ATTEMPTS_MAX {
             let before = Arc::clone(changing.stored.set());
             // The records of ended labels go with this change.
-            let now_ms = now_ms(&self.wall);
-            let mut after = before.at(now_ms);
-            edit(&mut after, now_ms)?;
+            let mut after = before.at(now_ms(&self.wall));
+            edit(&mut after, self.wall.ttl_start_ms())?;
             if after == *before {
                 return Ok(());
             }
@@ -262,7 +261,7 @@ impl Cluster {
     }
 
     /// Changes label rules and affinity groups, all or none. Returns once the change is durable and the planner follows it.
-    /// `edit` gets the time in ms since 1970, and may run more than once.
+    /// `edit` gets the time at which new TTLs start, in ms since 1970, and may run more than once.
     pub async fn change_region_labels(
         &self,
         author: Author,

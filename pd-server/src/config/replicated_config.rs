@@ -25,7 +25,7 @@ use super::{ClusterConfig, logged_item};
 use crate::keys::Keys;
 use crate::state::{Compare, KeyRange, KeyValue, Kv, KvError, Op, Relation, Revision, Target, Txn};
 use crate::term::Term;
-use crate::wall_clock::now_ms;
+use crate::tso::WallClock;
 
 /// Attempts to write when another change comes first. This is rare, because only the leader writes, and changes of one
 /// member wait for each other. It can happen when a store raises the cluster version, or when the leader changes.
@@ -51,6 +51,8 @@ struct ReplicatedConfigState {
     stated: Stated,
     /// This member's name, which is recorded for values from its file.
     member: String,
+    /// Decides when temporary values expire.
+    clock: ArcSwap<WallClock>,
     current: ArcSwap<Settings>,
     changed: watch::Sender<Revision>,
     /// Held while the state is read and published, so that an older state never replaces a newer one.
@@ -98,6 +100,7 @@ impl ReplicatedConfig {
                 follow_change,
                 stated,
                 member: member.to_owned(),
+                clock: ArcSwap::default(),
                 current: ArcSwap::from_pointee(first),
                 changed: watch::Sender::default(),
                 reading: Mutex::default(),
@@ -109,6 +112,15 @@ impl ReplicatedConfig {
             warn!(%error, "the replicated configuration cannot be read yet");
         }
         replicated_config
+    }
+
+    /// Lets temporary values expire by the member's clock, which the other members' clocks limit, instead of the system's.
+    pub(crate) fn use_clock(&self, clock: Arc<WallClock>) {
+        self.shared.clock.store(clock);
+    }
+
+    fn now_ms(&self) -> u64 {
+        u64::try_from(self.shared.clock.load().now_ms()).unwrap_or(0)
     }
 
     /// The configuration that this member has applied.
@@ -144,7 +156,7 @@ impl ReplicatedConfig {
                 written.borrow_and_update();
                 let pause = if self.refreshed().await {
                     let expiry = self.now().next_expiry_ms();
-                    expiry.map(|at| Duration::from_millis(at.saturating_sub(now_ms())))
+                    expiry.map(|at| Duration::from_millis(at.saturating_sub(self.now_ms())))
                 } else {
                     Some(RETRY)
                 };
@@ -227,7 +239,7 @@ impl ReplicatedConfig {
                 // Everything that earlier leaders wrote is applied here, so a new read includes it.
                 return Ok(self.reload().await?);
             }
-            let now_ms = now_ms();
+            let now_ms = self.now_ms();
             let mut settings = found.settings(&shared.stated, now_ms)?;
             for name in lacking.iter().filter(|name| shared.stated.contains_key(*name)) {
                 let change = ItemChange { at_ms: now_ms, by: shared.member.clone(), from_file: true };
@@ -280,7 +292,7 @@ impl ReplicatedConfig {
         by: &str,
         edit: &impl Fn(&mut Draft) -> Result<(), SettingError>,
     ) -> Result<Checked, ConfigChangeError> {
-        let now_ms = now_ms();
+        let now_ms = self.now_ms();
         let before = found.settings(&self.shared.stated, now_ms)?;
         let mut draft = Draft::new(before.clone(), by, now_ms);
         edit(&mut draft)?;
@@ -351,9 +363,12 @@ impl ReplicatedConfig {
             return Ok(());
         }
         let before = shared.current.load_full();
-        let now_ms = now_ms();
+        let now_ms = self.now_ms();
         let settings = if found.revision() == before.revision {
-            before.as_of(now_ms)
+            // Temporary values come from the stored record, because a clock that was ahead has dropped them too early.
+            let mut settings = Settings::clone(&before);
+            settings.record = found.record()?;
+            settings.as_of(now_ms)
         } else {
             found.settings(&shared.stated, now_ms)?
         };
@@ -406,9 +421,12 @@ impl StoredConfig {
         self.config.as_ref().map_or(Ok(Map::new()), parse)
     }
 
+    fn record(&self) -> Result<ConfigRecord, KvError> {
+        self.record.as_ref().map_or(Ok(ConfigRecord::default()), parse)
+    }
+
     fn settings(&self, stated: &Stated, now_ms: u64) -> Result<Settings, KvError> {
-        let record = self.record.as_ref().map_or(Ok(ConfigRecord::default()), parse)?;
-        Ok(Settings::read(&self.document()?, record, self.revision(), stated, now_ms))
+        Ok(Settings::read(&self.document()?, self.record()?, self.revision(), stated, now_ms))
     }
 }
 

@@ -124,6 +124,11 @@ impl BarrierScope {
 }
 
 impl ServiceSafePoint {
+    /// Time until the safe point expires, in seconds. As in tikv/pd, one that never expires counts down from `i64::MAX`.
+    pub fn ttl_s(&self, now_s: i64) -> i64 {
+        self.expired_at.saturating_sub(now_s).max(0)
+    }
+
     pub fn of(barrier: &GcBarrier, scope: GcScope) -> Self {
         Self {
             service_id: barrier.id.clone(),

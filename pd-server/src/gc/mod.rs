@@ -59,8 +59,11 @@ pub struct GcLeader<'a> {
     /// Clients also write the transaction safe point.
     pub etcd: &'a Arc<Etcd>,
     pub keys: &'a Keys,
-    /// Seconds since 1970.
+    /// The time that decides whether a barrier has expired, in seconds since 1970.
     pub now_s: i64,
+    /// The time from which TTLs in requests and responses count. It is later than `now_s` if the leader's clock may be
+    /// behind, because the next leader would otherwise find a new barrier expired.
+    pub ttl_start_s: i64,
 }
 
 /// Request of a service to set a barrier.
@@ -198,7 +201,7 @@ impl SafePoints {
         Ok(advance)
     }
 
-    /// Moves the GC safe point forward to `target`. Returns the old and the new one.
+    /// Moves the GC safe point forward to `target`, but not past a barrier. Returns the old and the new one.
     pub async fn advance_gc(
         &self,
         leader: GcLeader<'_>,
@@ -214,8 +217,9 @@ impl SafePoints {
             if target > txn {
                 return Err(GcError::GcAheadOfTxn { current, given: target, txn });
             }
-            let ops = if target > current { vec![scope.put_gc(leader.keys, target)] } else { Vec::new() };
-            Ok((ops, (current, target)))
+            let reached = target.min(state.oldest_barrier_ts(leader.now_s)).max(current);
+            let ops = if reached > current { vec![scope.put_gc(leader.keys, reached)] } else { Vec::new() };
+            Ok((ops, (current, reached)))
         })
         .await
     }
@@ -227,7 +231,7 @@ impl SafePoints {
         self.change(alone, leader, scope, |state| {
             let (gc, txn) = (state.gc_safe_point, state.txn_safe_point);
             let readable_from = state.advance(target.max(txn), leader.now_s).new;
-            let reached = target.min(readable_from);
+            let reached = target.min(readable_from).min(state.oldest_barrier_ts(leader.now_s));
             if reached <= gc {
                 return Ok((Vec::new(), gc));
             }
@@ -247,7 +251,7 @@ impl SafePoints {
         scope: BarrierScope,
         request: &BarrierRequest,
     ) -> Result<GcBarrier, GcError> {
-        let barrier = request.check(leader.now_s)?;
+        let barrier = request.check(leader.ttl_start_s)?;
         let alone = self.alone().await;
         let checked = match scope {
             BarrierScope::One(scope) => scope,
@@ -335,7 +339,7 @@ impl SafePoints {
         if request.ttl_s <= 0 {
             return refused("cannot remove service safe point of gc_worker");
         }
-        if leader.now_s.saturating_add(request.ttl_s) != NEVER {
+        if leader.ttl_start_s.saturating_add(request.ttl_s) != NEVER {
             return refused("TTL of gc_worker's service safe point must be infinity");
         }
         let present = self.state(leader.keys, scope).await?.txn_safe_point;
@@ -416,7 +420,7 @@ pub fn oldest_need(kv: &Kv, keys: &Keys, now_s: i64) -> Result<Option<Blocker>, 
 }
 
 impl BarrierRequest {
-    fn check(&self, now_s: i64) -> Result<GcBarrier, GcError> {
+    fn check(&self, ttl_start_s: i64) -> Result<GcBarrier, GcError> {
         let Self { id, ts, ttl_s } = self;
         if id == GC_WORKER {
             return Err(GcError::ReservedId);
@@ -433,7 +437,7 @@ impl BarrierRequest {
         if id.len() > BARRIER_ID_BYTES_MAX {
             return refused(format!("service id has {} bytes, at most {BARRIER_ID_BYTES_MAX}", id.len()));
         }
-        let expires_at_s = Some(now_s.saturating_add(*ttl_s)).filter(|at_s| *at_s != NEVER);
+        let expires_at_s = Some(ttl_start_s.saturating_add(*ttl_s)).filter(|at_s| *at_s != NEVER);
         Ok(GcBarrier { id: id.clone(), ts: *ts, expires_at_s })
     }
 }
@@ -447,6 +451,17 @@ impl GcState {
         // stops the safe point, but does not move it back.
         let new = blocker.as_ref().map_or(target, Blocker::ts).max(old);
         TxnAdvance { old, new, blocker: blocker.filter(|_| new < target) }
+    }
+
+    /// The timestamp of the oldest barrier that has not expired, or `u64::MAX`. The GC safe point stops there even if the
+    /// transaction safe point is ahead, because clients write that key without regard to barriers.
+    fn oldest_barrier_ts(&self, now_s: i64) -> u64 {
+        let barriers = self.barriers.iter().chain(&self.global_barriers);
+        barriers
+            .filter(|barrier| !barrier.has_expired(now_s))
+            .map(|barrier| barrier.ts)
+            .min()
+            .unwrap_or(u64::MAX)
     }
 
     /// The transaction safe point, as clients up to v8.5 know it.

@@ -135,9 +135,11 @@ impl GcScope {
         };
         let mut barriers = read_barriers(kv, keys, BarrierScope::One(self))?;
         barriers.retain(|barrier| barrier.id != GC_WORKER);
+        let gc_safe_point = self.read_gc(kv, keys)?;
         Ok(GcState {
-            gc_safe_point: self.read_gc(kv, keys)?,
-            txn_safe_point,
+            gc_safe_point,
+            // A client can lower the record, but the versions below the GC safe point may already be gone.
+            txn_safe_point: txn_safe_point.max(gc_safe_point),
             barriers,
             global_barriers: read_barriers(kv, keys, BarrierScope::All)?,
             min_start_ts: read_min_start_ts(kv, &min_start_ts)?,

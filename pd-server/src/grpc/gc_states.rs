@@ -17,16 +17,16 @@ pub async fn get_gc_state(
     request: wire::GetGcStateRequest,
 ) -> CallResult<wire::GetGcStateResponse> {
     let scope = resolve_scope(&session, request.keyspace_scope, GcCaller::Service).await?;
-    let now_s = session.gc_leader().now_s;
+    let ttl_start_s = session.gc_leader().ttl_start_s;
     let state = session.safe_points().state(&session.keys, scope).await.map_err(in_header)?;
     let global_gc_barriers = request.include_global_gc_barriers.then(|| wire::GlobalGcBarriersInfo {
         barriers: state
             .global_barriers
             .iter()
-            .map(|barrier| global_barrier_to_wire(barrier, now_s))
+            .map(|barrier| global_barrier_to_wire(barrier, ttl_start_s))
             .collect(),
     });
-    let gc_state = Some(state_to_wire(scope, &state, !request.exclude_gc_barriers, now_s));
+    let gc_state = Some(state_to_wire(scope, &state, !request.exclude_gc_barriers, ttl_start_s));
     Ok(wire::GetGcStateResponse { header: None, gc_state, global_gc_barriers })
 }
 
@@ -37,21 +37,23 @@ pub async fn get_all_keyspaces_gc_states(
     request: wire::GetAllKeyspacesGcStatesRequest,
 ) -> CallResult<wire::GetAllKeyspacesGcStatesResponse> {
     session.cluster()?;
-    let now_s = session.gc_leader().now_s;
+    let ttl_start_s = session.gc_leader().ttl_start_s;
     let safe_points = session.safe_points();
     let unified = safe_points.state(&session.keys, GcScope::Unified).await.map_err(in_header)?;
     let keyspaces = safe_points.keyspace_states(&session.keys).await.map_err(in_header)?;
     let with_barriers = !request.exclude_gc_barriers;
-    let mut gc_states = vec![state_to_wire(GcScope::Unified, &unified, with_barriers, now_s)];
+    let mut gc_states = vec![state_to_wire(GcScope::Unified, &unified, with_barriers, ttl_start_s)];
     gc_states.extend(keyspaces.into_iter().map(|(id, state)| match state {
-        Some(state) => state_to_wire(GcScope::Keyspace(id), &state, with_barriers, now_s),
+        Some(state) => state_to_wire(GcScope::Keyspace(id), &state, with_barriers, ttl_start_s),
         None => wire::GcState { keyspace_scope: Some(scope_to_wire(id)), ..Default::default() },
     }));
     let global_gc_barriers = match request.exclude_global_gc_barriers {
         true => Vec::new(),
-        false => {
-            unified.global_barriers.iter().map(|barrier| global_barrier_to_wire(barrier, now_s)).collect()
-        }
+        false => unified
+            .global_barriers
+            .iter()
+            .map(|barrier| global_barrier_to_wire(barrier, ttl_start_s))
+            .collect(),
     };
     Ok(wire::GetAllKeyspacesGcStatesResponse { header: None, gc_states, global_gc_barriers })
 }
@@ -91,8 +93,11 @@ pub async fn set_gc_barrier(
 ) -> CallResult<wire::SetGcBarrierResponse> {
     let scope = BarrierScope::One(resolve_scope(&session, request.keyspace_scope, GcCaller::Service).await?);
     let asked = BarrierRequest { id: request.barrier_id, ts: request.barrier_ts, ttl_s: request.ttl_seconds };
-    let (barrier, now_s) = set(&session, scope, &asked).await?;
-    Ok(wire::SetGcBarrierResponse { header: None, new_barrier_info: Some(barrier_to_wire(&barrier, now_s)) })
+    let (barrier, ttl_start_s) = set(&session, scope, &asked).await?;
+    Ok(wire::SetGcBarrierResponse {
+        header: None,
+        new_barrier_info: Some(barrier_to_wire(&barrier, ttl_start_s)),
+    })
 }
 
 pub async fn delete_gc_barrier(
@@ -100,8 +105,8 @@ pub async fn delete_gc_barrier(
     request: wire::DeleteGcBarrierRequest,
 ) -> CallResult<wire::DeleteGcBarrierResponse> {
     let scope = BarrierScope::One(resolve_scope(&session, request.keyspace_scope, GcCaller::Service).await?);
-    let (deleted, now_s) = delete(&session, scope, &request.barrier_id).await?;
-    let deleted_barrier_info = deleted.map(|barrier| barrier_to_wire(&barrier, now_s));
+    let (deleted, ttl_start_s) = delete(&session, scope, &request.barrier_id).await?;
+    let deleted_barrier_info = deleted.map(|barrier| barrier_to_wire(&barrier, ttl_start_s));
     Ok(wire::DeleteGcBarrierResponse { header: None, deleted_barrier_info })
 }
 
@@ -110,10 +115,10 @@ pub async fn set_global_gc_barrier(
     request: wire::SetGlobalGcBarrierRequest,
 ) -> CallResult<wire::SetGlobalGcBarrierResponse> {
     let asked = BarrierRequest { id: request.barrier_id, ts: request.barrier_ts, ttl_s: request.ttl_seconds };
-    let (barrier, now_s) = set(&session, BarrierScope::All, &asked).await?;
+    let (barrier, ttl_start_s) = set(&session, BarrierScope::All, &asked).await?;
     Ok(wire::SetGlobalGcBarrierResponse {
         header: None,
-        new_barrier_info: Some(global_barrier_to_wire(&barrier, now_s)),
+        new_barrier_info: Some(global_barrier_to_wire(&barrier, ttl_start_s)),
     })
 }
 
@@ -121,8 +126,8 @@ pub async fn delete_global_gc_barrier(
     session: Arc<LeaderSession>,
     request: wire::DeleteGlobalGcBarrierRequest,
 ) -> CallResult<wire::DeleteGlobalGcBarrierResponse> {
-    let (deleted, now_s) = delete(&session, BarrierScope::All, &request.barrier_id).await?;
-    let deleted_barrier_info = deleted.map(|barrier| global_barrier_to_wire(&barrier, now_s));
+    let (deleted, ttl_start_s) = delete(&session, BarrierScope::All, &request.barrier_id).await?;
+    let deleted_barrier_info = deleted.map(|barrier| global_barrier_to_wire(&barrier, ttl_start_s));
     Ok(wire::DeleteGlobalGcBarrierResponse { header: None, deleted_barrier_info })
 }
 
@@ -177,8 +182,8 @@ pub async fn update_service_safe_point_v2(
     let smallest = session.safe_points().update_service(leader, scope, &asked).await?;
     Ok(wire::UpdateServiceSafePointV2Response {
         header: None,
+        ttl: smallest.ttl_s(leader.ttl_start_s),
         service_id: smallest.service_id.into(),
-        ttl: smallest.expired_at.saturating_sub(leader.now_s),
         min_safe_point: smallest.safe_point,
     })
 }
@@ -208,7 +213,7 @@ async fn set(
     session.cluster()?;
     let leader = session.gc_leader();
     let barrier = session.safe_points().set_barrier(leader, scope, asked).await.map_err(in_header)?;
-    Ok((barrier, leader.now_s))
+    Ok((barrier, leader.ttl_start_s))
 }
 
 async fn delete(
@@ -219,7 +224,7 @@ async fn delete(
     session.cluster()?;
     let leader = session.gc_leader();
     let deleted = session.safe_points().delete_barrier(leader, scope, barrier_id).await.map_err(in_header)?;
-    Ok((deleted, leader.now_s))
+    Ok((deleted, leader.ttl_start_s))
 }
 
 /// The scope that a request names. Clients without a keyspace name none.
@@ -253,14 +258,14 @@ fn in_header(error: GcError) -> CallRefusal {
     }
 }
 
-fn state_to_wire(scope: GcScope, state: &GcState, with_barriers: bool, now_s: i64) -> wire::GcState {
+fn state_to_wire(scope: GcScope, state: &GcState, with_barriers: bool, ttl_start_s: i64) -> wire::GcState {
     let barriers = if with_barriers { state.barriers.as_slice() } else { &[] };
     wire::GcState {
         keyspace_scope: Some(scope_to_wire(scope.keyspace_id())),
         is_keyspace_level_gc: scope != GcScope::Unified,
         txn_safe_point: state.txn_safe_point,
         gc_safe_point: state.gc_safe_point,
-        gc_barriers: barriers.iter().map(|barrier| barrier_to_wire(barrier, now_s)).collect(),
+        gc_barriers: barriers.iter().map(|barrier| barrier_to_wire(barrier, ttl_start_s)).collect(),
     }
 }
 
@@ -268,12 +273,12 @@ fn scope_to_wire(keyspace_id: u32) -> wire::KeyspaceScope {
     wire::KeyspaceScope { keyspace: Some(Keyspace::KeyspaceId(keyspace_id)) }
 }
 
-fn barrier_to_wire(barrier: &GcBarrier, now_s: i64) -> wire::GcBarrierInfo {
+fn barrier_to_wire(barrier: &GcBarrier, ttl_start_s: i64) -> wire::GcBarrierInfo {
     let (barrier_id, barrier_ts) = (barrier.id.clone(), barrier.ts);
-    wire::GcBarrierInfo { barrier_id, barrier_ts, ttl_seconds: barrier.ttl_s(now_s) }
+    wire::GcBarrierInfo { barrier_id, barrier_ts, ttl_seconds: barrier.ttl_s(ttl_start_s) }
 }
 
-fn global_barrier_to_wire(barrier: &GcBarrier, now_s: i64) -> wire::GlobalGcBarrierInfo {
+fn global_barrier_to_wire(barrier: &GcBarrier, ttl_start_s: i64) -> wire::GlobalGcBarrierInfo {
     let (barrier_id, barrier_ts) = (barrier.id.clone(), barrier.ts);
-    wire::GlobalGcBarrierInfo { barrier_id, barrier_ts, ttl_seconds: barrier.ttl_s(now_s) }
+    wire::GlobalGcBarrierInfo { barrier_id, barrier_ts, ttl_seconds: barrier.ttl_s(ttl_start_s) }
 }

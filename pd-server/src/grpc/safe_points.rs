@@ -45,8 +45,8 @@ pub async fn update_service_gc_safe_point(
     let smallest = session.safe_points().update_service(leader, GcScope::Unified, &request).await?;
     Ok(wire::UpdateServiceGcSafePointResponse {
         header: None,
+        ttl: smallest.ttl_s(leader.ttl_start_s),
         service_id: smallest.service_id.into(),
-        ttl: smallest.expired_at.saturating_sub(leader.now_s),
         min_safe_point: smallest.safe_point,
     })
 }

@@ -1,7 +1,6 @@
 //! Shows the configuration, and changes it at runtime.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -26,7 +25,6 @@ use crate::config::{
 use crate::keys::Keys;
 use crate::logging;
 use crate::state::{KeyRange, Kv};
-use crate::wall_clock;
 
 /// Header with the name of the caller.
 const CALLER: &str = "x-caller-id";
@@ -105,7 +103,8 @@ async fn change(
         return Ok(json::ok(&"The input is empty."));
     }
     if let Some(seconds) = seconds {
-        let edit = |draft: &mut Draft| change_for(draft, &items, seconds);
+        let Ok(session) = sessions.serve().await else { return Ok(answer(Ok(None), UPDATED)) };
+        let edit = |draft: &mut Draft| change_for(draft, &items, session.ttl_start_ms(), seconds);
         return Ok(answer(configure(&sessions, &headers, edit).await, UPDATED));
     }
     // The log level belongs to this process and is not replicated. It changes after everything else.
@@ -271,10 +270,13 @@ pub(super) fn answer(changed: Result<Option<()>, ConfigChangeError>, updated: &s
     }
 }
 
-fn change_for(draft: &mut Draft, items: &Map<String, Value>, seconds: u64) -> Result<(), SettingError> {
-    let now = Duration::from_nanos(wall_clock::now_ns().unsigned_abs());
-    let until = now.saturating_add(Duration::from_secs(seconds));
-    let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
+fn change_for(
+    draft: &mut Draft,
+    items: &Map<String, Value>,
+    start_ms: u64,
+    seconds: u64,
+) -> Result<(), SettingError> {
+    let until_ms = start_ms.saturating_add(seconds.saturating_mul(1_000));
     items.iter().try_for_each(|(name, value)| {
         if seconds == 0 { draft.end_temporary(name) } else { draft.set_until(name, value, until_ms) }
     })

@@ -1,5 +1,9 @@
 //! The wall clock. It is held back if it runs ahead of the other members' clocks (rule 6). Otherwise, a clock that
 //! jumped would carry timestamps far into the future, and they could never go back.
+//!
+//! A TTL that is stored as an expiry time can be granted by one leader and checked by another. So that no wrong clock
+//! cuts it short, it starts at [`WallClock::ttl_start_ms`], which corrects a clock that is behind, and is checked against
+//! [`WallClock::now_ms`], which corrects a clock that is ahead.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -18,8 +22,8 @@ pub struct WallClock {
     /// Latest wall time that this clock may show, relative to the time since boot. Nobody can set the time since boot.
     /// So a step of this member's wall clock does not move the limit.
     limit_ms: AtomicI64,
-    /// Number of other members whose clocks are known.
-    others: watch::Sender<usize>,
+    /// The known clocks of the other members in ascending order, in ms and relative to the time since boot.
+    others: watch::Sender<Vec<i64>>,
     /// Added to the time of the system's clock. Tests use it to make a clock wrong.
     shift_ms: i64,
 }
@@ -60,10 +64,20 @@ impl WallClock {
         u64::try_from(self.now_ms()).unwrap_or(0).saturating_mul(NS_PER_MS)
     }
 
+    /// The time from which a TTL that is granted now counts, in ms since 1970. It is the median of the known clocks,
+    /// including this one, so a single clock that is far ahead does not prolong the TTL. If there are two middle clocks, the
+    /// later one counts, because expiring late is the smaller harm. It is never before [`WallClock::now_ms`].
+    pub fn ttl_start_ms(&self) -> u64 {
+        u64::try_from(self.ttl_start(self.unguarded_ms(), BootTime::now())).unwrap_or(0)
+    }
+
     /// Sets the readings of the other members' clocks, one for each member.
     pub(crate) fn set_readings(&self, others: &[ClockReading]) {
-        self.limit_ms.store(limit(others), Ordering::Relaxed);
-        self.others.send_if_modified(|count| std::mem::replace(count, others.len()) != others.len());
+        let mut relative: Vec<i64> =
+            others.iter().map(|reading| reading.wall_ms.saturating_sub(boot_ms(reading.at))).collect();
+        relative.sort_unstable();
+        self.limit_ms.store(limit(&relative), Ordering::Relaxed);
+        self.others.send_if_modified(|known| std::mem::replace(known, relative).len() != others.len());
     }
 
     /// Wall time of this clock without the limit. The other members get this time.
@@ -73,13 +87,21 @@ impl WallClock {
 
     /// Whether the clocks of a majority of `members` are known, including this one.
     pub(crate) fn is_compared(&self, members: usize) -> bool {
-        *self.others.borrow() >= members / 2
+        self.others.borrow().len() >= members / 2
     }
 
     /// Resolves once [`WallClock::is_compared`] is true.
     pub(crate) async fn compared(&self, members: usize) {
         // This cannot fail, because this clock owns the sender.
-        let _ = self.others.subscribe().wait_for(|others| *others >= members / 2).await;
+        let _ = self.others.subscribe().wait_for(|others| others.len() >= members / 2).await;
+    }
+
+    fn ttl_start(&self, wall_ms: i64, boot: BootTime) -> i64 {
+        let mut clocks: Vec<i64> =
+            self.others.borrow().iter().map(|other| other.saturating_add(boot_ms(boot))).collect();
+        clocks.push(wall_ms);
+        clocks.sort_unstable();
+        clocks[clocks.len() / 2].max(self.guarded(wall_ms, boot))
     }
 
     fn guarded(&self, wall_ms: i64, boot: BootTime) -> i64 {
@@ -96,10 +118,8 @@ pub(crate) fn wall_ms() -> i64 {
 /// The limit that the others' clocks set, relative to the time since boot. This member's own reading counts as the
 /// highest. So the median of all readings is the upper middle one of the others. If there are only two readings, it is
 /// the smaller one.
-fn limit(others: &[ClockReading]) -> i64 {
-    let mut relative: Vec<i64> = others.iter().map(|reading| reading.wall_ms - boot_ms(reading.at)).collect();
-    relative.sort_unstable();
-    relative.get(relative.len() / 2).map_or(i64::MAX, |median| median.saturating_add(AHEAD_MAX_MS))
+fn limit(sorted_others: &[i64]) -> i64 {
+    sorted_others.get(sorted_others.len() / 2).map_or(i64::MAX, |median| median.saturating_add(AHEAD_MAX_MS))
 }
 
 fn boot_ms(at: BootTime) -> i64 {
@@ -119,6 +139,27 @@ mod tests {
                 clock.set_readings(&vec![reading; known]);
                 assert_eq!(clock.is_compared(members), known >= needed, "{known} others of {members}");
             }
+        }
+    }
+
+    #[test]
+    fn a_wrong_clock_does_not_shorten_a_ttl() {
+        let (slow, right, fast) = (10_000, 50_000, 90_000);
+        for (own, others, start) in [
+            (slow, vec![], slow),
+            (slow, vec![right], right),
+            (right, vec![slow], right),
+            (slow, vec![right, right], right),
+            (slow, vec![slow, right, right], right),
+            (right, vec![right, fast], right),
+            (fast, vec![right, right], right + AHEAD_MAX_MS),
+            // Nobody can tell which of two clocks is wrong.
+            (right, vec![fast], fast),
+        ] {
+            let clock = WallClock::default();
+            let reading = |wall_ms: &i64| ClockReading { wall_ms: wall_ms - 2_000, at: BootTime(0) };
+            clock.set_readings(&others.iter().map(reading).collect::<Vec<_>>());
+            assert_eq!(clock.ttl_start(own, BootTime(2_000 * NS_PER_MS)), start, "{own} and {others:?}");
         }
     }
 

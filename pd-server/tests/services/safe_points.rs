@@ -8,7 +8,11 @@ use tonic::{Code, Status};
 
 use crate::boot::bootstrap;
 use crate::server::{PdConnection, Server, TIMEOUT};
+use crate::skewed_group::{POLL, SkewedGroup};
 
+/// How far a slow clock is behind. It is longer than [`TTL_S`].
+const SKEW_MS: i64 = 3_600_000;
+const TTL_S: i64 = 1_200;
 const TXN_SAFE_POINT: &str = "/tidb/store/gcworker/saved_safe_point";
 const MIN_START_TS: &str = "/tidb/server/minstartts/";
 
@@ -184,4 +188,80 @@ async fn the_gc_safe_point_moves_forward_only_and_readers_learn_of_it() {
     assert!(refused.message().contains(TXN_SAFE_POINT), "{}", refused.message());
     let asked = pdpb::GetGcSafePointRequest { header: pd.header() };
     assert_eq!(pd.client.get_gc_safe_point(asked).await.unwrap().into_inner().safe_point, 500);
+}
+
+/// Writes the transaction safe point as TiDB up to v8.5 does, without asking PD.
+async fn put_txn_safe_point(server: &Server, value: &'static str) {
+    let mut meta = MetaStorageClient::connect(format!("http://{}", server.client)).await.unwrap();
+    let put = PutRequest { key: TXN_SAFE_POINT.into(), value: value.into(), ..Default::default() };
+    meta.put(put).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_lowered_transaction_safe_point_admits_no_barrier_below_the_gc_safe_point() {
+    let server = Server::start();
+    let mut pd = server.connect().await;
+    bootstrap(&mut pd).await;
+    assert_eq!(collect(&mut pd, 1_000).await.unwrap(), 1_000);
+    put_txn_safe_point(&server, "500").await;
+    assert_eq!(ask(&mut pd, "br", TTL_S, 700).await.unwrap(), ("gc_worker".to_owned(), 1_000));
+}
+
+#[tokio::test]
+async fn a_raised_transaction_safe_point_does_not_take_the_gc_safe_point_past_a_barrier() {
+    let server = Server::start();
+    let mut pd = server.connect().await;
+    bootstrap(&mut pd).await;
+    put_txn_safe_point(&server, "500").await;
+    assert_eq!(ask(&mut pd, "br", TTL_S, 600).await.unwrap().1, 500);
+    put_txn_safe_point(&server, "1000").await;
+    assert_eq!(collect(&mut pd, 1_000).await.unwrap(), 600);
+    let request =
+        pdpb::AdvanceGcSafePointRequest { header: pd.header(), keyspace_scope: None, target: 1_000 };
+    assert_eq!(pd.client.advance_gc_safe_point(request).await.unwrap().into_inner().new_gc_safe_point, 600);
+    ask(&mut pd, "br", 0, 0).await.unwrap();
+    assert_eq!(collect(&mut pd, 1_000).await.unwrap(), 1_000);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn barriers_from_a_leader_with_a_slow_clock_outlast_a_failover() {
+    let group = SkewedGroup::start(&[-SKEW_MS, 0, 0]).await;
+    let mut pd = group.lead(0).await;
+    bootstrap(&mut pd).await;
+    ask(&mut pd, "br", TTL_S, 600).await.unwrap();
+    let global = pdpb::SetGlobalGcBarrierRequest {
+        header: pd.header(),
+        barrier_id: "backup".into(),
+        barrier_ts: 700,
+        ttl_seconds: TTL_S,
+    };
+    let granted = pd.client.set_global_gc_barrier(global).await.unwrap().into_inner();
+    assert_eq!(granted.new_barrier_info.unwrap().ttl_seconds, TTL_S);
+
+    let mut pd = group.lead(1).await;
+    assert_eq!(collect(&mut pd, 1_000).await.unwrap(), 600);
+    ask(&mut pd, "br", 0, 0).await.unwrap();
+    assert_eq!(collect(&mut pd, 1_000).await.unwrap(), 700);
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_barrier_holds_although_the_only_voter_that_its_leader_reached_was_behind() {
+    let mut group = SkewedGroup::start(&[0, -SKEW_MS, 0]).await;
+    bootstrap(&mut group.lead(1).await).await;
+    // After its restart, the first member knows only the slow clock, so it takes its own clock to be ahead.
+    group.members[2].stop().await;
+    group.members[0].stop().await;
+    group.members[0].start().await;
+    ask(&mut group.lead(0).await, "br", TTL_S, 600).await.unwrap();
+
+    group.members[2].start().await;
+    let mut pd = group.lead(2).await;
+    let (until, clock) = (Instant::now() + TIMEOUT, |index: usize| group.members[index].pd().clock.now_ms());
+    while clock(2) - clock(1) < SKEW_MS / 2 {
+        assert!(Instant::now() < until, "the leader does not learn the other correct clock");
+        tokio::time::sleep(POLL).await;
+    }
+    assert_eq!(collect(&mut pd, 1_000).await.unwrap(), 600);
+    group.stop().await;
 }

@@ -156,35 +156,35 @@ impl Server {
     /// Sends JSON. Returns status and body.
     pub async fn http_json(&self, method: &str, path: &str, body: &serde_json::Value) -> (u16, String) {
         let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
-        let answer = self.send(method, path, &[], body).await;
+        let answer = send(&self.client, method, path, &[], body).await;
         (answer.status().as_u16(), answer.into_body())
     }
 
     /// Sends a request without a body, and returns the complete answer.
     pub async fn whole(&self, method: &str, path: &str, headers: &[(&str, &str)]) -> http::Response<String> {
-        self.send(method, path, headers, Bytes::new()).await
+        send(&self.client, method, path, headers, Bytes::new()).await
     }
+}
 
-    async fn send(
-        &self,
-        method: &str,
-        path: &str,
-        headers: &[(&str, &str)],
-        body: Bytes,
-    ) -> http::Response<String> {
-        let stream = tokio::net::TcpStream::connect(&self.client).await.unwrap();
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
-        let connection = tokio::spawn(connection);
-        let request = http::Request::builder().method(method).uri(path).header("host", &self.client);
-        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-        let request = request.body(Full::new(body)).unwrap();
-        let answer = sender.send_request(request).await.unwrap();
-        let (parts, body) = answer.into_parts();
-        let body = body.collect().await.unwrap().to_bytes();
-        connection.abort();
-        http::Response::from_parts(parts, String::from_utf8(body.to_vec()).unwrap())
-    }
+/// Sends an HTTP request to the server at `address`, and returns the complete response.
+pub async fn send(
+    address: &str,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: Bytes,
+) -> http::Response<String> {
+    let stream = tokio::net::TcpStream::connect(address).await.unwrap();
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
+    let connection = tokio::spawn(connection);
+    let request = http::Request::builder().method(method).uri(path).header("host", address);
+    let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+    let request = request.body(Full::new(body)).unwrap();
+    let answer = sender.send_request(request).await.unwrap();
+    let (parts, body) = answer.into_parts();
+    let body = body.collect().await.unwrap().to_bytes();
+    connection.abort();
+    http::Response::from_parts(parts, String::from_utf8(body.to_vec()).unwrap())
 }
 
 impl Drop for Server {
@@ -205,6 +205,7 @@ impl PdConnection {
     }
 }
 
-fn free_address() -> String {
+/// An address that is reserved for this test process.
+pub fn free_address() -> String {
     format!("127.0.0.1:{}", ports::free().unwrap())
 }

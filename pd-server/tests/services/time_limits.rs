@@ -1,0 +1,59 @@
+//! Tests that Region labels and temporary settings last for their TTL, although one member's clock is wrong.
+
+use pd_server::keys::Keys;
+use serde_json::{Value, json};
+
+use crate::boot::bootstrap;
+use crate::server::send;
+use crate::skewed_group::{SkewedGroup, SkewedMember};
+
+/// Longer than the TTLs in these tests.
+const SKEW_MS: i64 = 3_600_000;
+
+async fn request(member: &SkewedMember, method: &str, path: &str, body: &Value) -> (u16, String) {
+    let path = format!("/pd/api/v1/{path}");
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let response = send(&member.address, method, &path, &[], body.into()).await;
+    (response.status().as_u16(), response.into_body())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_label_from_a_leader_with_a_slow_clock_outlasts_a_failover() {
+    let group = SkewedGroup::start(&[-SKEW_MS, 0, 0]).await;
+    bootstrap(&mut group.lead(0).await).await;
+    let rule = json!({
+        "id": "import", "labels": [{"key": "schedule", "value": "deny", "ttl": "20m"}],
+        "rule_type": "key-range", "data": [{"start_key": "", "end_key": ""}],
+    });
+    let (status, body) = request(&group.members[0], "POST", "config/region-label/rule", &rule).await;
+    assert_eq!(status, 200, "{body}");
+    group.lead(1).await;
+    let (status, body) =
+        request(&group.members[1], "GET", "config/region-label/rule/import", &Value::Null).await;
+    assert_eq!(status, 200, "the label has expired: {body}");
+    group.stop().await;
+}
+
+/// The first member has the system's clock, which is first behind the clocks of the majority and then ahead of them.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_temporary_setting_follows_the_clocks_of_the_majority() {
+    for (skew_ms, granting, next) in [(SKEW_MS, 0, 1), (-SKEW_MS, 1, 0)] {
+        let group = SkewedGroup::start(&[0, skew_ms, skew_ms]).await;
+        bootstrap(&mut group.lead(granting).await).await;
+        let setting = json!({"schedule.leader-schedule-limit": 17});
+        let (status, body) =
+            request(&group.members[granting], "POST", "config?ttlSecond=1200", &setting).await;
+        assert_eq!(status, 200, "{body}");
+        let pd = group.members[granting].pd();
+        let record = pd.kv.get(&Keys::new(pd.cluster_id()).config_record()).unwrap().unwrap();
+        let record: Value = serde_json::from_slice(&record.value).unwrap();
+        let until_ms = record["temporary"]["schedule.leader-schedule-limit"]["until-ms"].as_i64().unwrap();
+        let left_ms = until_ms - group.members[2].pd().clock.now_ms();
+        assert!(left_ms > 0, "by the clocks of the majority, the setting expired {} ms ago", -left_ms);
+
+        group.lead(next).await;
+        let in_force = group.members[next].pd().replicated_config.now();
+        assert_eq!(in_force.schedule.leader_schedule_limit, 17, "skew of {skew_ms} ms");
+        group.stop().await;
+    }
+}

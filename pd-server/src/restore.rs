@@ -3,6 +3,9 @@
 //!
 //! The old group went on after the snapshot. So IDs and revisions continue far above those of the snapshot, and scheduling
 //! is halted until somebody has compared the stores and the configuration with the cluster.
+//!
+//! The snapshot may also have been restored before, by a group that has left no other trace. Only the clock tells the two
+//! restores apart, so IDs and revisions continue at a value that grows with it ([`continue_above`]).
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -16,15 +19,24 @@ use tracing::{info, warn};
 
 use crate::keys::{self, Keys};
 use crate::state::{Op, Revision, TXN_BYTES_MAX, TXN_OPERATIONS_MAX};
+use crate::wall_clock;
 
-/// Number of IDs to skip, because a group may have allocated IDs after its records were copied. `pd-recover` of tikv/pd
+/// Least number of IDs to skip, because a group may have allocated IDs after its records were copied. `pd-recover` of tikv/pd
 /// skips as many.
 const IDS_SKIPPED: u64 = 100_000_000;
-/// Number of keyspace IDs to skip. There are at most 16 million of them.
+/// Number of keyspace IDs to skip. There are only 16 million of them, so this number cannot grow with the clock.
 const KEYSPACE_IDS_SKIPPED: u64 = 10_000;
-/// Number of revisions to skip, so that clients do not wait for a revision of the old group. It is enough for 10 years
-/// with three writes per second.
+/// Least number of revisions to skip, so that clients do not wait for a revision of the old group.
 pub(crate) const REVISIONS_SKIPPED: u64 = 1_000_000_000;
+/// IDs and revisions that are skipped for each millisecond. No group uses as many on average, and yet they stay below 2^53
+/// for 2,800 years, so that readers of JSON such as JavaScript represent them exactly.
+const SKIPPED_PER_MS: u64 = 100;
+/// The time from which they are counted, in ms since 1970: the start of 2020.
+const EPOCH_MS: u64 = 1_577_836_800_000;
+/// A copy counts as this much older than its timestamp bound, because a leader keeps the bound some seconds ahead.
+const BOUND_AHEAD_NS: u64 = 10_000_000_000;
+/// Highest revision of a snapshot. etcd's API has signed revisions, and the new group needs room above it.
+const REVISION_MAX: u64 = 1 << 62;
 
 /// A snapshot in the data folder of a new group.
 #[derive(Debug)]
@@ -69,6 +81,10 @@ impl RestoredSnapshot {
     fn read(path: PathBuf, file: File) -> io::Result<Self> {
         let mut reader = SnapshotReader::open(BufReader::new(file))?;
         let head = reader.head();
+        if head.revision > REVISION_MAX {
+            let text = format!("its revision {} exceeds the limit of {REVISION_MAX}", head.revision);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
         let keys = Keys::new(head.cluster_id);
         let of_interest =
             [keys.cluster(), keys.timestamp(), keys.alloc_id(), keys.keyspace_alloc_id(), keys.config()];
@@ -91,7 +107,7 @@ impl RestoredSnapshot {
             cluster_id: head.cluster_id,
             revision: Revision(head.revision),
             records: reader.records(),
-            bound_ns: number(&found, &keys.timestamp())?,
+            bound_ns: bound_ns(&keys, &found)?,
             adapted,
         })
     }
@@ -155,13 +171,46 @@ impl Parts {
     }
 }
 
-/// The records of the last IDs, raised above all IDs that the old group may have allocated since `records` were copied.
+/// The records of the last IDs, raised above all IDs that other groups may have allocated since `records` were copied.
 pub(crate) fn skip_ids(keys: &Keys, records: &BTreeMap<Bytes, Bytes>) -> io::Result<[(Bytes, Bytes); 2]> {
-    let skip = |key: Bytes, skipped: u64| -> io::Result<(Bytes, Bytes)> {
-        let last = number(records, &key)?.saturating_add(skipped);
-        Ok((key, keys::encode_be(last)))
+    let least = number(records, &keys.alloc_id())?.saturating_add(IDS_SKIPPED);
+    let last_id = continue_above(least, bound_ns(keys, records)?, now_ns());
+    let last_keyspace_id = number(records, &keys.keyspace_alloc_id())?.saturating_add(KEYSPACE_IDS_SKIPPED);
+    Ok([
+        (keys.alloc_id(), keys::encode_be(last_id)),
+        (keys.keyspace_alloc_id(), keys::encode_be(last_keyspace_id)),
+    ])
+}
+
+/// The revision at which a new group starts, if its records were copied at revision `old` and with this timestamp bound.
+pub(crate) fn first_revision(old: Revision, bound_ns: u64) -> Revision {
+    Revision(continue_above(old.0.saturating_add(REVISIONS_SKIPPED), bound_ns, now_ns()))
+}
+
+/// The value at which a counter of a new group continues. It is the higher of two values, which both grow faster than any
+/// group counts:
+///
+/// - A value that depends only on the clock. It is above the counters of earlier restores, whichever copy they started
+///   from, and even if the copy's timestamps are ahead of the clock.
+/// - `least`, raised by the age of the copy. This is for counters that are already near or above the first value.
+fn continue_above(least: u64, bound_ns: u64, now_ns: u64) -> u64 {
+    let count_at = |ns: u64| (ns / 1_000_000).saturating_sub(EPOCH_MS) * SKIPPED_PER_MS;
+    let since_copy = match count_at(bound_ns.saturating_sub(BOUND_AHEAD_NS)) {
+        // The age is unknown, because `pd-ctl recover` has found no timestamp.
+        0 => 0,
+        at_copy => count_at(now_ns).saturating_sub(at_copy),
     };
-    Ok([skip(keys.alloc_id(), IDS_SKIPPED)?, skip(keys.keyspace_alloc_id(), KEYSPACE_IDS_SKIPPED)?])
+    count_at(now_ns).max(least.saturating_add(since_copy))
+}
+
+/// The system's clock is enough, because the member that restores or takes over a cluster has no others to compare it with.
+fn now_ns() -> u64 {
+    u64::try_from(wall_clock::now_ns()).unwrap_or(0)
+}
+
+/// The bound of timestamps in copied records, which tells when they were copied. 0 if there is none.
+pub(crate) fn bound_ns(keys: &Keys, records: &BTreeMap<Bytes, Bytes>) -> io::Result<u64> {
+    number(records, &keys.timestamp())
 }
 
 /// The number in a record, or 0 if there is none.
@@ -228,8 +277,10 @@ mod tests {
         let rest = vec![Op::put("b", large), Op::put("c", ""), put(&keys.timestamp(), &keys::encode_be(9))];
         assert_eq!(parts.next_part().unwrap(), Some(rest));
         let halted = r#"{"log":{"level":"warn"},"schedule":{"halt-scheduling":"true"}}"#;
+        let last_id = &found.adapted[&keys.alloc_id()];
+        assert!(keys::decode_be(last_id).unwrap() >= 100_005_000);
         let adapted = vec![
-            put(&keys.alloc_id(), &keys::encode_be(100_005_000)),
+            put(&keys.alloc_id(), last_id),
             put(&keys.config(), &halted.into()),
             // No keyspace existed at the snapshot.
             put(&keys.keyspace_alloc_id(), &keys::encode_be(10_000)),
@@ -239,6 +290,28 @@ mod tests {
         RestoredSnapshot::remove_from(folder.path());
         RestoredSnapshot::remove_from(folder.path());
         assert!(RestoredSnapshot::find(folder.path()).unwrap().is_none());
+    }
+
+    #[test]
+    fn a_later_restore_continues_above_an_earlier_one() {
+        const SECOND_NS: u64 = 1_000_000_000;
+        let now = 1_800_000_000 * SECOND_NS;
+        let (yesterday, tomorrow) = (now - 86_400 * SECOND_NS, now + 86_400 * SECOND_NS);
+        let restored = continue_above(IDS_SKIPPED, yesterday, now);
+        for (case, least, bound_ns) in [
+            ("an old snapshot", IDS_SKIPPED, yesterday),
+            ("timestamps ahead of the clock", IDS_SKIPPED, tomorrow),
+            ("no timestamps", 1 << 40, 0),
+            ("a fresh snapshot of a restored group", restored + IDS_SKIPPED, now + 3 * SECOND_NS),
+            ("IDs that a tool has raised", 1 << 50, yesterday),
+        ] {
+            let [first, second] =
+                [now, now + SECOND_NS].map(|now_ns| continue_above(least, bound_ns, now_ns));
+            assert!(first >= least.max(restored) && second == first + 100_000, "{case}: {first}, {second}");
+        }
+        assert_eq!(continue_above(IDS_SKIPPED, yesterday, 0), IDS_SKIPPED, "a clock that was never set");
+        assert!(continue_above(restored, now, u64::MAX) < 1 << 53, "the latest time of a clock");
+        assert_eq!(continue_above(u64::MAX, yesterday, now), u64::MAX);
     }
 
     #[test]
@@ -252,6 +325,10 @@ mod tests {
         assert!(refused(&folder(&[])).contains("no store had registered"));
         let unreadable = folder(&[(keys.cluster(), "x".into()), (keys.alloc_id(), "5".into())]);
         assert!(refused(&unreadable).contains("/pd/7/alloc_id"));
+        let too_high = folder(&[]);
+        let encoder = SnapshotEncoder::new(SnapshotHead { cluster_id: 7, revision: u64::MAX });
+        std::fs::write(too_high.path().join(RESTORED_FILE), encoder.finish()).unwrap();
+        assert!(refused(&too_high).contains("exceeds the limit"));
         let cut = folder(&[(keys.cluster(), "x".into())]);
         let path = cut.path().join(RESTORED_FILE);
         let mut bytes = std::fs::read(&path).unwrap();

@@ -14,8 +14,8 @@ use crate::keys::{self, Keys};
 use crate::keyspaces::{DEFAULT_KEYSPACE, DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceState, NO_KEYSPACE_ID};
 use crate::member::{self, Members, Membership};
 use crate::resource_control::{DEFAULT_GROUP, default_group};
-use crate::restore::{REVISIONS_SKIPPED, RestoredSnapshot};
-use crate::state::{Compare, Kv, KvError, Op, Revision, Txn};
+use crate::restore::{RestoredSnapshot, first_revision};
+use crate::state::{Compare, KeyRange, Kv, KvError, Op, Revision, Txn};
 use crate::take_over::Origin;
 use crate::term::Term;
 use crate::tso::{TimestampWindow, TsoHandle, TsoState, WallClock};
@@ -182,7 +182,7 @@ impl LeaderTerm {
                 return self.kv.cluster_id().ok_or_else(no_id);
             }
             Origin::TakenOver(inheritance) => {
-                if !self.begin_above(inheritance.revision).await? {
+                if !self.begin_copy(first_revision(inheritance.revision, inheritance.bound_ns)).await? {
                     return self.kv.cluster_id().ok_or_else(no_id);
                 }
                 // The cluster ID is written last. Without it, the next start writes all these records again.
@@ -204,14 +204,15 @@ impl LeaderTerm {
         self.kv.cluster_id().ok_or_else(no_id)
     }
 
-    /// Lets the revisions of a new group continue above those of an old one. Otherwise clients that watch from a revision
-    /// of the old group would miss changes. False if the group has a cluster already.
-    async fn begin_above(&self, old: Revision) -> Result<bool, KvError> {
+    /// Prepares the state for the records of an old group, and returns false if this group already has a cluster. Revisions
+    /// continue at `first`, because clients that watch from a revision of the old group would otherwise miss changes.
+    async fn begin_copy(&self, first: Revision) -> Result<bool, KvError> {
+        // An interrupted copy may have left records that the source has deleted since.
+        let clear = Op::Delete { range: KeyRange::prefix(""), prev_kv: false };
         // Once this is applied, only this leader can write.
-        let is_new = Txn::default().when(Compare::absent(keys::CLUSTER_ID));
+        let is_new = Txn::of(vec![clear]).when(Compare::absent(keys::CLUSTER_ID));
         let is_new = self.kv.txn(self.term, is_new).await?.succeeded;
         if is_new {
-            let first = Revision(old.0.saturating_add(REVISIONS_SKIPPED));
             self.kv.raise_revision(self.term, first).await?;
         }
         Ok(is_new)
@@ -225,7 +226,7 @@ impl LeaderTerm {
             KvError::Storage(format!("the snapshot: {error}"))
         };
         let (cluster_id, records) = (restored.cluster_id, restored.records);
-        if !self.begin_above(restored.revision).await? {
+        if !self.begin_copy(first_revision(restored.revision, restored.bound_ns)).await? {
             return Ok(cluster_id);
         }
         info!(cluster_id, records, "restoring the state from a snapshot; scheduling is halted");

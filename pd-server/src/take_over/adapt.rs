@@ -6,15 +6,18 @@ use bytes::Bytes;
 use scheduler::SchedulerName;
 use serde_json::{Map, Value, json};
 
-use crate::keys::Keys;
+use crate::keys::{self, Keys};
 
 /// The scheduler that moves leaders off a store that is stopping. Older versions of tikv/pd do not list it.
 const EVICT_STOPPING: &str = "evict-stopping-store";
+/// The service under whose name tikv/pd stores the safe point that the garbage collector has requested.
+const GC_WORKER: &str = "gc_worker";
 
-/// Adds the scheduler that older versions do not know, copies the settings of schedulers to where this server keeps them, and
-/// moves placement rules to their right keys.
+/// Adds the scheduler that older versions do not know, copies the settings of schedulers to where this server keeps them,
+/// moves placement rules to their right keys, and raises the transaction safe points to those that tikv/pd has granted.
 pub(super) fn adapt(keys: &Keys, records: &mut BTreeMap<Bytes, Bytes>) {
     move_rules(keys, records);
+    raise_txn_safe_points(keys, records);
     let config = records.get(&keys.config()).map(|record| serde_json::from_slice(record));
     // A damaged configuration is reported where it is read.
     let Ok(mut config) = config.unwrap_or_else(|| Ok(Map::<String, Value>::new())) else { return };
@@ -61,6 +64,42 @@ fn move_rules(keys: &Keys, records: &mut BTreeMap<Bytes, Bytes>) {
             records.entry(right).or_insert(value);
         }
     }
+}
+
+/// Up to v8.5, tikv/pd grants the garbage collector the smallest service safe point, and TiDB writes it as the transaction
+/// safe point only later. If the takeover came in between, this server would accept barriers below the granted safe point.
+fn raise_txn_safe_points(keys: &Keys, records: &mut BTreeMap<Bytes, Bytes>) {
+    let workers = records.iter().filter(|(key, _)| key.ends_with(GC_WORKER.as_bytes()));
+    let granted = workers.filter_map(|(key, record)| {
+        let keyspace = u32::try_from(number(record, "keyspace_id").unwrap_or(0)).ok()?;
+        let (services, txn_key) = if *key == keys.service_safe_point(GC_WORKER) {
+            (keys.service_safe_points(), Bytes::from_static(keys::TXN_SAFE_POINT))
+        } else if *key == keys.keyspace_service_safe_point(keyspace, GC_WORKER) {
+            (keys.keyspace_service_safe_points(keyspace), keys::keyspace_txn_safe_point(keyspace))
+        } else {
+            return None;
+        };
+        // The collector's own record can be above a barrier, so all services count.
+        let safe_points = numbers(records, services, "safe_point");
+        Some((txn_key, safe_points.chain(numbers(records, keys.global_gc_barriers(), "barrier_ts")).min()?))
+    });
+    for (txn_key, granted) in granted.collect::<Vec<_>>() {
+        let saved = records.get(&txn_key).map_or(Ok(0), |record| keys::decode_decimal(record));
+        // A broken record is reported where it is read.
+        if saved.is_ok_and(|saved| saved < granted) {
+            records.insert(txn_key, keys::encode_decimal(granted));
+        }
+    }
+}
+
+/// One field of each JSON record below `prefix`. A broken record counts as 0, so that it raises nothing.
+fn numbers(records: &BTreeMap<Bytes, Bytes>, prefix: Bytes, field: &str) -> impl Iterator<Item = u64> {
+    let below = records.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&prefix));
+    below.map(move |(_, record)| number(record, field).unwrap_or(0))
+}
+
+fn number(record: &[u8], field: &str) -> Option<u64> {
+    serde_json::from_slice::<Value>(record).ok()?.get(field)?.as_u64()
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use rustix::fs::FlockOperation;
 use self::bolt::Database;
 use crate::keys::{self, Keys};
 use crate::redaction::user_data;
-use crate::restore::{RestoredSnapshot, skip_ids};
+use crate::restore::{RestoredSnapshot, bound_ns, skip_ids};
 use crate::state::{Op, Revision, TXN_BYTES_MAX, TXN_OPERATIONS_MAX};
 
 /// Each record fits into a part of [`Inheritance::parts`].
@@ -52,6 +52,8 @@ pub(crate) struct Inheritance {
     pub cluster_id: u64,
     /// The newest revision of a record.
     pub revision: Revision,
+    /// The bound of timestamps, in nanoseconds of wall time.
+    pub bound_ns: u64,
     /// All records, except for members, Regions, and records with a lease.
     pub records: BTreeMap<Bytes, Bytes>,
 }
@@ -84,6 +86,7 @@ impl Inheritance {
         }
         let mut inheritance = Self::of(records.into_values()).map_err(io::Error::other)?;
         // If tikv/pd was killed, its file lacks what it wrote in the last 0.1 s. The file of a follower may lack more.
+        // An earlier takeover of the same file may have allocated IDs, too.
         let last_ids = skip_ids(&Keys::new(inheritance.cluster_id), &inheritance.records)?;
         inheritance.records.extend(last_ids);
         Ok(inheritance)
@@ -98,8 +101,10 @@ impl Inheritance {
         let revision = records.values().map(|record| record.mod_revision.unsigned_abs()).max().unwrap_or(0);
         records.retain(|_, record| Kind::of(cluster_id, record).left_out.is_none());
         let mut records = records.into_iter().map(|(key, record)| (key, record.value)).collect();
-        adapt::adapt(&Keys::new(cluster_id), &mut records);
-        Ok(Self { cluster_id, revision: Revision(revision), records })
+        let keys = Keys::new(cluster_id);
+        adapt::adapt(&keys, &mut records);
+        let bound_ns = bound_ns(&keys, &records).map_err(|error| error.to_string())?;
+        Ok(Self { cluster_id, revision: Revision(revision), bound_ns, records })
     }
 
     /// The writes for all records, in parts that each fit into one transaction.

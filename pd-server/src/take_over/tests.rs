@@ -21,17 +21,59 @@ fn read(database: &[u8]) -> io::Result<Inheritance> {
     Inheritance::read(dir.path())
 }
 
+fn last_id(taken: &Inheritance) -> u64 {
+    keys::decode_be(&taken.records[&Keys::new(CLUSTER_ID).alloc_id()]).unwrap()
+}
+
+/// The timestamps in the file are in the year 2100, so the clock is behind them.
+#[test]
+fn a_second_takeover_of_one_directory_continues_above_the_ids_of_the_first() {
+    let first = last_id(&read(&database()).unwrap());
+    std::thread::sleep(std::time::Duration::from_millis(50));
+    let second = last_id(&read(&database()).unwrap());
+    assert!(second > first + crate::ids::WINDOW, "{first}, then {second}");
+}
+
+#[test]
+fn the_transaction_safe_point_is_the_one_that_tikv_pd_has_granted() {
+    let keys = Keys::new(CLUSTER_ID);
+    for keyspace in [None, Some(7)] {
+        let txn_key =
+            keyspace.map_or(Bytes::from_static(keys::TXN_SAFE_POINT), keys::keyspace_txn_safe_point);
+        let taken_over = |saved: Option<u64>, services: &[(&str, u64)]| {
+            let service = |(name, safe_point): &(&str, u64)| {
+                let key = match keyspace {
+                    Some(id) => keys.keyspace_service_safe_point(id, name),
+                    None => keys.service_safe_point(name),
+                };
+                let record = serde_json::json!({
+                    "service_id": name, "expired_at": i64::MAX, "safe_point": safe_point, "keyspace_id": keyspace,
+                });
+                (key, Bytes::from(record.to_string()))
+            };
+            let records = [(Bytes::from_static(keys::CLUSTER_ID), keys::encode_be(CLUSTER_ID))]
+                .into_iter()
+                .chain(saved.map(|saved| (txn_key.clone(), keys::encode_decimal(saved))))
+                .chain(services.iter().map(service))
+                .map(|(key, value)| KeyValue { key, value, ..KeyValue::default() });
+            let taken = Inheritance::of(records).unwrap();
+            taken.records.get(&txn_key).map(|record| keys::decode_decimal(record).unwrap())
+        };
+        assert_eq!(taken_over(Some(500), &[("gc_worker", 1_000)]), Some(1_000), "keyspace {keyspace:?}");
+        assert_eq!(taken_over(None, &[("gc_worker", 1_000)]), Some(1_000));
+        assert_eq!(taken_over(Some(500), &[("gc_worker", 1_000), ("br", 700)]), Some(700));
+        assert_eq!(taken_over(Some(500), &[("gc_worker", 300)]), Some(500), "it never goes back");
+        assert_eq!(taken_over(Some(500), &[("br", 700)]), Some(500), "a barrier alone grants nothing");
+    }
+}
+
 #[test]
 fn the_newest_records_are_taken_and_nothing_that_belongs_to_the_old_members() {
     let taken = read(&database()).unwrap();
     let keys = Keys::new(CLUSTER_ID);
     let record = |key: &Bytes| taken.records.get(key).cloned();
     assert_eq!(taken.cluster_id, CLUSTER_ID);
-    assert_eq!(
-        record(&keys.alloc_id()),
-        Some(keys::encode_be(100_005_000)),
-        "the second version, and some more"
-    );
+    assert!(last_id(&taken) >= 100_005_000, "the second version, and some more");
     assert_eq!(record(&keys.timestamp()), Some(keys::encode_be(4_102_444_800_000_000_000)));
     assert!(record(&keys.cluster()).is_some() && record(&keys.store(4)).is_some());
     let labels = taken.records.keys().filter(|key| key.starts_with(&keys.region_label("")));

@@ -126,6 +126,40 @@ async fn a_lost_group_goes_on_from_a_snapshot() -> Result<()> {
     cluster.passed()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_restore_of_one_snapshot_repeats_no_id_and_no_revision() -> Result<()> {
+    let mut cluster = Cluster::start(Setup::of_a_test(1, 1)).await?;
+    let (url, data) = (cluster.members()[0].client_url(), cluster.members()[0].data().to_path_buf());
+    let saved = cluster.folder().join("saved");
+    let (file, directory) = (saved.to_str().context("a path")?, data.to_str().context("a path")?);
+    let done = pd_ctl(&url, &["snapshot", "save", file])?;
+    ensure!(done.status.success(), "{}", text(&done));
+    let (mut last_id, mut last_revision) = (0, 0);
+    for _ in 0..2 {
+        cluster.member(0).kill()?;
+        std::fs::remove_dir_all(&data)?;
+        let done = pd_ctl(&url, &["snapshot", "restore", file, "--data-dir", directory])?;
+        ensure!(done.status.success(), "{}", text(&done));
+        cluster.start_members()?;
+        cluster.wait_for_pd_leader().await?;
+        let (client, members) = (cluster.client().await?, Members::new(&cluster.endpoints())?);
+        let next = async || {
+            let put = members.ask("etcdserverpb.KV/Put", &json!({"key": BASE64.encode("key")})).await?;
+            anyhow::Ok((client.alloc_id().await?, number(&put["header"]["revision"])?))
+        };
+        let (id, revision) = next().await?;
+        ensure!(
+            id > last_id && revision > last_revision,
+            "ID {id} after {last_id}, revision {revision} after {last_revision}"
+        );
+        ensure!(id < 1 << 53 && revision < 1 << 53, "JavaScript cannot represent {id} or {revision}");
+        for _ in 0..20 {
+            (last_id, last_revision) = next().await?;
+        }
+    }
+    cluster.passed()
+}
+
 /// Neither `pd-ctl` nor the server accepts a file that was cut or changed.
 fn damaged_files_are_refused(cluster: &mut Cluster, saved: &Path, data: &Path) -> Result<()> {
     let whole = std::fs::read(saved)?;

@@ -19,7 +19,8 @@ const AHEAD_MIN_MS: u64 = 5_000;
 /// Time that the new group skips if the stores' timestamps are ahead of the clock, in ms. Only in that case could the
 /// new group repeat timestamps of the old one.
 const SKIPPED_MS: u64 = 60 * 60 * 1_000;
-/// No cluster has ever used an ID above this one: it takes 1,000 IDs per second for 35 years.
+/// No cluster counts up to this ID: it takes 1,000 IDs per second for 35 years. A group that was restored before has higher
+/// IDs, but the server derives those from the clock, and so continues above them.
 pub const LAST_ID_MAX: u64 = 1 << 40;
 
 /// The combined data of all stores that answered.

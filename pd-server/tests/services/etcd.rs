@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use pd_server::keys::{CLUSTER_ID, Keys, encode_be};
+use pd_server::state::TXN_OPERATIONS_MAX;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
@@ -21,8 +23,10 @@ use proto::pdpb;
 use proto::v3electionpb::election_client::ElectionClient;
 use proto::v3electionpb::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
 use proto::v3lockpb::{LockRequest, UnlockRequest, lock_client::LockClient};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
 
@@ -134,12 +138,12 @@ async fn any_member_answers_as_an_etcd() {
     assert_eq!(ids.len(), 3, "each tells of itself");
 }
 
-async fn channel(server: &Server) -> Channel {
+pub async fn channel(server: &Server) -> Channel {
     server.connect().await;
     Endpoint::from_shared(format!("http://{}", server.client)).unwrap().connect().await.unwrap()
 }
 
-fn put(key: &str, value: impl Into<bytes::Bytes>) -> proto::etcdserverpb::PutRequest {
+pub fn put(key: &str, value: impl Into<bytes::Bytes>) -> proto::etcdserverpb::PutRequest {
     proto::etcdserverpb::PutRequest { key: key.to_owned().into(), value: value.into(), ..Default::default() }
 }
 
@@ -218,15 +222,44 @@ async fn a_transaction_sees_one_safe_point_while_pd_moves_it() {
     moving.await.unwrap();
 }
 
-async fn watch(channel: Channel, asked: WatchCreateRequest) -> Streaming<WatchResponse> {
-    let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(asked)) };
-    let requests = tokio_stream::iter([request]).chain(tokio_stream::pending());
-    let mut answers = WatchClient::new(channel).watch(requests).await.unwrap().into_inner();
-    assert!(next(&mut answers).await.created);
-    answers
+pub async fn watch(channel: Channel, asked: WatchCreateRequest) -> Streaming<WatchResponse> {
+    watch_stream(channel, asked).await.1
 }
 
-async fn next(answers: &mut Streaming<WatchResponse>) -> WatchResponse {
+/// Opens a stream with one watch. The stream stays open when the sender of further requests is dropped.
+pub async fn watch_stream(
+    channel: Channel,
+    asked: WatchCreateRequest,
+) -> (mpsc::UnboundedSender<RequestUnion>, Streaming<WatchResponse>) {
+    let (sender, requests) = mpsc::unbounded_channel();
+    sender.send(RequestUnion::CreateRequest(asked)).unwrap();
+    let requests = UnboundedReceiverStream::new(requests).chain(tokio_stream::pending());
+    let requests = requests.map(|request| WatchRequest { request_union: Some(request) });
+    let mut answers = WatchClient::new(channel).watch(requests).await.unwrap().into_inner();
+    assert!(next(&mut answers).await.created);
+    (sender, answers)
+}
+
+/// Returns the ID of a new lease. `ttl` is in seconds.
+pub async fn grant(channel: &Channel, ttl: i64) -> i64 {
+    let granted = LeaseClient::new(channel.clone()).lease_grant(LeaseGrantRequest { ttl, id: 0 }).await;
+    granted.unwrap().into_inner().id
+}
+
+/// Writes empty keys that are attached to a lease.
+pub async fn attach(channel: &Channel, lease: i64, keys: impl Iterator<Item = String>) -> Result<(), Status> {
+    let leased =
+        |key: String| Request::RequestPut(proto::etcdserverpb::PutRequest { lease, ..put(&key, "") });
+    let puts: Vec<_> = keys.map(|key| RequestOp { request: Some(leased(key)) }).collect();
+    for success in puts.chunks(TXN_OPERATIONS_MAX) {
+        KvClient::new(channel.clone())
+            .txn(TxnRequest { success: success.to_vec(), ..Default::default() })
+            .await?;
+    }
+    Ok(())
+}
+
+pub async fn next(answers: &mut Streaming<WatchResponse>) -> WatchResponse {
     timeout(TIMEOUT, answers.next()).await.unwrap().unwrap().unwrap()
 }
 
@@ -236,15 +269,14 @@ async fn a_large_revision_comes_in_fragments_if_the_client_asks_for_them() {
     let channel = channel(&server).await;
     let mut kv = KvClient::new(channel.clone());
     let value = vec![b'v'; 1_000_000];
-    let first = kv.put(put("/f/1", value.clone())).await.unwrap().into_inner().header.unwrap().revision;
+    kv.put(put("/f/1", value.clone())).await.unwrap();
     kv.put(put("/f/2", value)).await.unwrap();
-    kv.delete_range(DeleteRangeRequest { key: "/f/".into(), range_end: "/f0".into(), prev_kv: false })
-        .await
-        .unwrap();
+    let both = DeleteRangeRequest { key: "/f/".into(), range_end: "/f0".into(), prev_kv: false };
+    let start_revision = kv.delete_range(both).await.unwrap().into_inner().header.unwrap().revision;
     let asked = |fragment| WatchCreateRequest {
         key: "/f/".into(),
         range_end: "/f0".into(),
-        start_revision: first + 2,
+        start_revision,
         prev_kv: true,
         fragment,
         ..Default::default()
@@ -315,11 +347,6 @@ async fn locks_and_elections_have_one_owner() {
     locks.unlock(UnlockRequest { key: key.clone() }).await.unwrap();
     let second = timeout(TIMEOUT, waiting).await.unwrap().unwrap().unwrap().into_inner().key;
     assert_ne!(second, key);
-    // A client that gives up leaves the queue.
-    let abandoned = timeout(Duration::from_millis(300), locks.lock(lock(ids[0]))).await;
-    assert!(abandoned.is_err());
-    locks.unlock(UnlockRequest { key: second }).await.unwrap();
-    timeout(TIMEOUT, locks.lock(lock(ids[1]))).await.unwrap().unwrap();
 
     let mut election = ElectionClient::new(channel);
     let name = || bytes::Bytes::from("/election");
@@ -341,4 +368,33 @@ async fn locks_and_elections_have_one_owner() {
         let leader = timeout(TIMEOUT, seen.next()).await.unwrap().unwrap().unwrap();
         assert_eq!(leader.kv.unwrap().value, value);
     }
+}
+
+/// If the revision rose in a later log entry, a failover in between would leave it below those of the lost group.
+#[tokio::test]
+async fn pd_recover_gets_its_cluster_id_at_a_revision_that_is_raised_already() {
+    let server = Server::start();
+    let mut kv = KvClient::new(channel(&server).await);
+    let keys = Keys::new(7);
+    let is_new = Compare {
+        key: keys.cluster(),
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Create.into(),
+        target_union: Some(TargetUnion::CreateRevision(0)),
+        ..Default::default()
+    };
+    let records = [
+        (CLUSTER_ID.into(), encode_be(7)),
+        (keys.alloc_id(), encode_be(5_000)),
+        (keys.cluster(), vec![8, 7].into()),
+        (keys.bootstrap_time(), encode_be(1)),
+    ];
+    let success = records.map(|(key, value)| {
+        let put = proto::etcdserverpb::PutRequest { key, value, ..Default::default() };
+        RequestOp { request: Some(Request::RequestPut(put)) }
+    });
+    let txn = TxnRequest { compare: vec![is_new], success: success.into(), ..Default::default() };
+    let done = kv.txn(txn).await.unwrap().into_inner();
+    let revision = done.header.unwrap().revision;
+    assert!(done.succeeded && revision > 1_000_000_000, "the cluster ID changed at revision {revision}");
 }

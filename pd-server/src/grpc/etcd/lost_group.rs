@@ -66,7 +66,7 @@ impl LostGroup {
         let refused = |reason: String| Status::failed_precondition(format!("etcdserver: {reason}"));
         ids::check_last_id(self.last_id).map_err(|error| refused(error.to_string()))?;
         let kv = session.kv();
-        for _ in 0..ATTEMPTS_MAX {
+        for attempt in 0..ATTEMPTS_MAX {
             let (own, lost) = (session.keys.clone(), self.keys.clone());
             let read = move |kv: &Kv| {
                 let has_lost = kv.get(&lost.cluster())?.is_some();
@@ -86,6 +86,12 @@ impl LostGroup {
                     "{id} is the ID of this new group; use the ID that the stores have"
                 )));
             }
+            if attempt == 0 {
+                // Clients that watch from a revision of the lost group would miss changes at lower revisions. This comes
+                // first, because nothing would repeat it after a failover that follows the transaction.
+                let first = Revision(kv.revision().0.saturating_add(REVISIONS_SKIPPED));
+                kv.raise_revision(session.term, first).await.map_err(errors::of_state)?;
+            }
             // Another tool may have changed the ID since this session began. The group can have stores by now.
             let has_own_id = Compare::value(keys::CLUSTER_ID, keys::encode_be(session.cluster_id));
             let txn = self.transaction(&session.keys, &records).when(has_own_id);
@@ -96,7 +102,7 @@ impl LostGroup {
                     last_id = self.last_id,
                     "a tool has given this group the ID of a lost one; scheduling is halted"
                 );
-                finish(session, done.revision).await;
+                remove_former_records(session).await;
                 let mut done = TransactionResult::from(done);
                 done.branch.results.truncate(self.puts.len());
                 return Ok(done);
@@ -127,16 +133,10 @@ impl LostGroup {
     }
 }
 
-/// Raises the revision, because otherwise clients that watch from a revision of the lost group would miss changes. Then
-/// removes the records below the former cluster ID. The group works without both.
-async fn finish(session: &LeaderSession, written: Revision) {
-    let (kv, term) = (session.kv(), session.term);
-    let first = Revision(written.0.saturating_add(REVISIONS_SKIPPED));
-    if let Err(error) = kv.raise_revision(term, first).await {
-        warn!(%error, "the revision was not raised: restart clients that watch keys");
-    }
+/// Removes the records below the former cluster ID. The group also works if they stay.
+async fn remove_former_records(session: &LeaderSession) {
     let former = Op::Delete { range: KeyRange::prefix(session.keys.root()), prev_kv: false };
-    if let Err(error) = kv.run(term, vec![former]).await {
+    if let Err(error) = session.kv().run(session.term, vec![former]).await {
         warn!(%error, "the records below the former cluster ID were not removed; they do no harm");
     }
 }

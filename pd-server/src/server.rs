@@ -99,7 +99,6 @@ impl Front {
                         if let Err(refused) = client.identify(caller.is_reader()) {
                             return too_many_requests(is_grpc, request.uri(), &refused);
                         }
-                        request.extensions_mut().insert(Arc::clone(&caller));
                         admitted_caller = Some(caller);
                     }
                     Err(refused) => {
@@ -110,7 +109,12 @@ impl Front {
                         };
                     }
                 }
+            } else if is_grpc {
+                admitted_caller = access.admit_while_open(request.uri().path());
             }
+        }
+        if let Some(caller) = &admitted_caller {
+            request.extensions_mut().insert(Arc::clone(caller));
         }
         // Timestamps do not wait for the look-ups, watches and lists of readers.
         let is_reader = admitted_caller.as_deref().is_some_and(Caller::is_reader)

@@ -2,12 +2,12 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
+use super::admission::Admission;
 use super::needs::{self, KeyAccess, Need};
 use super::{AccessError, CallerRole};
 use crate::keys::Keys;
@@ -44,15 +44,11 @@ pub enum Identity {
 }
 
 /// The sender of a request.
-#[derive(Debug)]
 pub struct Caller {
     pub identity: Identity,
     pub grants: Grants,
     pub cluster_id: u64,
-    /// The number of changes of users and tokens when the caller was admitted.
-    pub admitted_at: u64,
-    /// The same number, as it is now.
-    pub changes: Arc<AtomicU64>,
+    pub(super) admission: Admission,
 }
 
 /// The token or password with which a request identifies its sender, in addition to the certificate.
@@ -82,6 +78,9 @@ impl Caller {
 
     /// Checks that the caller may read or write a range of keys.
     pub fn check_keys(&self, range: &KeyRange, access: KeyAccess) -> Result<(), AccessError> {
+        if self.has(CallerRole::Admin) {
+            return Ok(());
+        }
         let needed = needs::for_keys(&Keys::new(self.cluster_id), range, access);
         let permitted = match access {
             KeyAccess::Read => &self.grants.readable,
@@ -100,12 +99,18 @@ impl Caller {
 
     /// Whether the caller can lose permissions while this member runs. Those of certificates last until its next start.
     pub fn can_change(&self) -> bool {
-        matches!(self.identity, Identity::Token(_) | Identity::User(_))
+        !matches!(self.admission, Admission::Lasting)
     }
 
-    /// Whether the caller may have lost permissions since it was admitted.
+    /// Whether the permissions of the caller have changed since it was admitted. This never waits, so it can miss a
+    /// change of users that this member has applied a moment ago.
     pub fn is_outdated(&self) -> bool {
-        self.can_change() && self.changes.load(Relaxed) != self.admitted_at
+        !self.admission.holds()
+    }
+
+    /// Waits until [`Self::is_outdated`] knows each change of users that this member has applied.
+    pub async fn catch_up(&self) {
+        self.admission.catch_up().await;
     }
 
     fn has(&self, needed: CallerRole) -> bool {
@@ -182,7 +187,8 @@ pub fn sender(caller: Option<&Caller>, certificate: Option<&str>, headers: &Head
         Some(name) => Identity::Certificate(name),
         None => Identity::Nobody,
     };
-    caller.map_or_else(unchecked, |caller| caller.identity.clone()).to_string()
+    let checked = caller.filter(|caller| !matches!(caller.admission, Admission::OpenAccess(_)));
+    checked.map_or_else(unchecked, |caller| caller.identity.clone()).to_string()
 }
 
 /// Whether permissions together cover a range, as in etcd.
@@ -210,18 +216,7 @@ mod tests {
     fn caller(roles: &[CallerRole], readable: Vec<KeyRange>) -> Caller {
         let grants = Grants { roles: roles.to_vec(), readable, writable: Vec::new() };
         let identity = Identity::Certificate("tidb".into());
-        Caller { identity, grants, cluster_id: 7, admitted_at: 0, changes: Arc::default() }
-    }
-
-    #[test]
-    fn a_change_of_users_or_tokens_outdates_those_who_can_lose_by_it() {
-        let certificate = caller(&[], Vec::new());
-        let user = Caller { identity: Identity::User("app".into()), ..caller(&[], Vec::new()) };
-        assert!(!user.is_outdated());
-        for caller in [&certificate, &user] {
-            caller.changes.fetch_add(1, Relaxed);
-        }
-        assert_eq!([&certificate, &user].map(Caller::is_outdated), [false, true]);
+        Caller { identity, grants, cluster_id: 7, admission: Admission::Lasting }
     }
 
     #[test]

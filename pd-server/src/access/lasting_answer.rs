@@ -9,9 +9,9 @@ use bytes::Bytes;
 use http::Response;
 use hyper::body::{Frame, SizeHint};
 
-use super::Caller;
+use super::{Caller, PERMISSIONS_CHANGED};
 
-/// Lets an answer fail once its caller may have lost permissions. Clients then ask again, and are checked again.
+/// Lets an answer fail once the permissions of its caller have changed. Clients then ask again, and are checked again.
 pub fn while_permitted(answer: Response<Body>, caller: Arc<Caller>) -> Response<Body> {
     if !caller.can_change() {
         return answer;
@@ -40,7 +40,7 @@ impl HttpBody for LastingBody {
         // Trailers always pass, because they can carry a more specific error.
         let is_data = matches!(&polled, Some(Ok(frame)) if frame.is_data());
         if is_data && std::mem::replace(&mut this.has_begun, true) && this.caller.is_outdated() {
-            return Poll::Ready(Some(Err(axum::Error::new("users or tokens have changed: ask again"))));
+            return Poll::Ready(Some(Err(axum::Error::new(PERMISSIONS_CHANGED))));
         }
         Poll::Ready(polled)
     }
@@ -57,27 +57,34 @@ impl HttpBody for LastingBody {
 #[cfg(test)]
 mod tests {
     use std::convert::Infallible;
-    use std::sync::atomic::Ordering::Relaxed;
 
     use futures::stream;
     use http_body_util::BodyExt;
 
-    use super::super::{Grants, Identity};
+    use super::super::{Admission, CallerRole, Grants, Identity, Rules, TokenFile, token_file};
     use super::*;
 
     #[tokio::test]
-    async fn a_stream_ends_after_a_change_of_users() {
-        let of = |identity| {
-            let (grants, changes) = (Grants::default(), Arc::default());
-            Arc::new(Caller { identity, grants, cluster_id: 7, admitted_at: 0, changes })
-        };
-        for (caller, goes_on) in
-            [(of(Identity::User("app".into())), false), (of(Identity::Certificate("tidb".into())), true)]
-        {
+    async fn a_stream_ends_after_its_token_was_removed() {
+        let (kept, removed) = ("0123456789abcdef", "fedcba9876543210");
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("read kept {kept}")).unwrap();
+        let mut rules = Rules::default();
+        rules.set_tokens(TokenFile::open(file.path()).unwrap());
+        let rules = Arc::new(rules);
+        let token =
+            |token, role| Admission::Token { rules: Arc::clone(&rules), hash: token_file::hash(token), role };
+        for (admission, goes_on) in [
+            (Admission::Lasting, true),
+            (token(kept, CallerRole::Read), true),
+            (token(kept, CallerRole::Admin), false),
+            (token(removed, CallerRole::Read), false),
+        ] {
+            let caller =
+                Caller { identity: Identity::Nobody, grants: Grants::default(), cluster_id: 7, admission };
             let parts = stream::iter(["a", "b", "c"].map(Ok::<_, Infallible>));
             let answer = Response::new(Body::from_stream(parts));
-            let mut body = while_permitted(answer, Arc::clone(&caller)).into_body();
-            caller.changes.fetch_add(1, Relaxed);
+            let mut body = while_permitted(answer, Arc::new(caller)).into_body();
             assert!(body.frame().await.unwrap().is_ok(), "the first part can be the whole answer");
             assert_eq!(body.frame().await.unwrap().is_ok(), goes_on);
         }

@@ -3,11 +3,12 @@
 //! `server.rs` asks [`AccessControl::admit`] about each request before it is handled. [`needs`] says what each request needs.
 //! A caller gets its roles from the configuration of the member ([`Rules`]) by its certificate or token, or as a user
 //! ([`Users`]), which the group replicates. Requests for keys are checked once more when the keys are known
-//! ([`Caller::check_keys`]). Streams end after a change of users or tokens ([`while_permitted`]).
+//! ([`Caller::check_keys`]). A stream ends once the permissions of its caller have changed ([`while_permitted`]).
 //!
 //! Without roles in the configuration, access is open. If users are enabled, etcd's API checks them even then, as in etcd. All
 //! other calls stay open, because stores and members have no password.
 
+mod admission;
 mod caller;
 mod lasting_answer;
 mod needs;
@@ -19,13 +20,13 @@ mod token_file;
 mod users;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Acquire, Ordering::Relaxed, Ordering::Release};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use http::{HeaderMap, Method, Uri};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -43,6 +44,7 @@ pub use rules::Rules;
 pub use token_file::TokenFile;
 pub use users::{Permission, PermissionKind, Users, UsersError};
 
+use admission::Admission;
 use caller::{Credentials, Identity};
 use password::{PasswordHash, Passwords};
 
@@ -51,6 +53,9 @@ use crate::limits::ClientConnection;
 use crate::state::{Compare, KeyValue, Kv, KvError, Op, Relation, Target, Txn};
 use crate::term::Term;
 use crate::wall_clock::now_ms;
+
+/// The error that ends a call whose caller is outdated.
+pub const PERMISSIONS_CHANGED: &str = "the permissions of this client have changed; send the request again";
 
 /// Attempts to write when another change comes first, which is rare.
 const ATTEMPTS_MAX: usize = 8;
@@ -70,10 +75,8 @@ struct AccessState {
     /// The users that this member has applied.
     users: ArcSwap<Users>,
     passwords: Passwords,
-    /// Counts changes of users and tokens, for requests that last longer.
-    changes: Arc<AtomicU64>,
     /// Number of writes of the configuration that `users` has seen ([`Kv::config_changed`]).
-    writes_seen: AtomicU64,
+    writes_seen: watch::Sender<u64>,
     /// Held while users are read and published, so that older ones never replace newer ones.
     reading: Mutex<()>,
     /// Allows one change at a time on this member.
@@ -100,8 +103,7 @@ impl AccessControl {
             rules,
             users: ArcSwap::default(),
             passwords: Passwords::default(),
-            changes: Arc::default(),
-            writes_seen: AtomicU64::new(0),
+            writes_seen: watch::Sender::default(),
             reading: Mutex::default(),
             changing: tokio::sync::Mutex::default(),
         }));
@@ -120,7 +122,7 @@ impl AccessControl {
                 let writes = *written.borrow_and_update();
                 let has_failed = match self.reload().await {
                     Ok(()) => {
-                        self.0.writes_seen.store(writes, Release);
+                        self.0.writes_seen.send_replace(writes);
                         false
                     }
                     Err(error) => {
@@ -141,16 +143,23 @@ impl AccessControl {
         while let Some(rules) = self.0.rules.clone().filter(|rules| rules.tokens().is_some()) {
             sleep(TOKENS_PAUSE).await;
             // Reads on another thread, because the disk can hang. If the read fails, the next round repeats it.
-            let followed = spawn_blocking(move || rules.tokens().is_some_and(TokenFile::follow)).await;
-            if followed.unwrap_or(false) {
-                self.0.changes.fetch_add(1, Relaxed);
-            }
+            let _ = spawn_blocking(move || rules.tokens().map(TokenFile::follow)).await;
         }
     }
 
     /// Whether checks use the users of the last revision that this member has announced. They lag for a moment.
     pub fn has_read_users(&self) -> bool {
-        *self.0.kv.config_changed().borrow() == self.0.writes_seen.load(Acquire)
+        *self.0.kv.config_changed().borrow() == *self.0.writes_seen.borrow()
+    }
+
+    /// Waits until checks use the users of the newest revision that is readable now. The state machine counts a write of
+    /// the configuration after it has made it readable, but before it announces the revision.
+    async fn catch_up(&self) {
+        let (kv, newest) = (&self.0.kv, self.0.kv.revision());
+        // Neither wait can fail, because `self` keeps both senders alive.
+        let _ = kv.announced().wait_for(|announced| announced.revision >= newest).await;
+        let writes = *kv.config_changed().borrow();
+        let _ = self.0.writes_seen.subscribe().wait_for(|seen| *seen >= writes).await;
     }
 
     /// The access that a request requires under the current roles and users.
@@ -178,17 +187,27 @@ impl AccessControl {
         headers: &HeaderMap,
         client: &ClientConnection,
     ) -> Result<Arc<Caller>, AccessError> {
-        // Reads the counter before the permissions, so that no change is missed.
-        let changes = Arc::clone(&self.0.changes);
-        let admitted_at = changes.load(Relaxed);
-        let (identity, mut grants) = self.identify(certificate, headers, client).await?;
+        let (identity, mut grants, admission) = self.identify(certificate, headers, client).await?;
         if need == Need::OpenKeys {
             grants.roles.push(CallerRole::Operate);
         }
         let cluster_id = self.0.kv.cluster_id().unwrap_or_default();
-        let caller = Caller { identity, grants, cluster_id, admitted_at, changes };
+        let caller = Caller { identity, grants, cluster_id, admission };
         caller.check(need)?;
         Ok(Arc::new(caller))
+    }
+
+    /// The caller of a gRPC call that needs nothing now, but will once users are enabled. It may do everything until then.
+    /// `None` for calls that always stay open.
+    pub fn admit_while_open(&self, path: &str) -> Option<Arc<Caller>> {
+        (needs::of_call_without_roles(path) != Need::Nothing).then(|| {
+            Arc::new(Caller {
+                identity: Identity::Nobody,
+                grants: Grants { roles: vec![CallerRole::Admin], ..Grants::default() },
+                cluster_id: self.0.kv.cluster_id().unwrap_or_default(),
+                admission: Admission::OpenAccess(self.clone()),
+            })
+        })
     }
 
     /// A token or a password takes precedence over the certificate, because most clients have a certificate anyway.
@@ -197,36 +216,42 @@ impl AccessControl {
         certificate: Option<&str>,
         headers: &HeaderMap,
         client: &ClientConnection,
-    ) -> Result<(Identity, Grants), AccessError> {
+    ) -> Result<(Identity, Grants, Admission), AccessError> {
         let rules = self.0.rules.as_deref();
         let is_member = rules.is_some_and(|rules| rules.is_member(certificate));
         let forwarded = if is_member { caller::forwarded_certificate(headers) } else { None };
         let certificate = forwarded.unwrap_or_else(|| certificate.map(str::to_owned));
         let users = self.0.users.load_full();
+        let as_user = |name: String| {
+            let (grants, admission) = (users.grants(&name), Admission::of_user(self, &users, &name));
+            (Identity::User(name), grants, admission)
+        };
         match Credentials::of(headers)? {
             Some(Credentials::Token(token)) => {
-                if let Some((name, role)) = rules.and_then(|rules| rules.tokens()?.find(&token)) {
+                if let Some(rules) = &self.0.rules
+                    && let Some((name, role)) = rules.tokens().and_then(|tokens| tokens.find(&token))
+                {
                     let grants = Grants { roles: vec![role], ..Grants::default() };
-                    return Ok((Identity::Token(name), grants));
+                    let admission =
+                        Admission::Token { rules: Arc::clone(rules), hash: token_file::hash(&token), role };
+                    return Ok((Identity::Token(name), grants, admission));
                 }
                 let user = if users.enabled { users.of_token(&token, now_ms() / 1_000) } else { None };
                 let user = user.ok_or(AccessError::InvalidToken)?;
-                let grants = users.grants(&user);
-                Ok((Identity::User(user), grants))
+                Ok(as_user(user))
             }
             Some(Credentials::Password { user, password }) => {
                 if !users.enabled || !self.is_right(&users, &user, &password, Some(client)).await {
                     return Err(AccessError::WrongPassword);
                 }
-                let grants = users.grants(&user);
-                Ok((Identity::User(user), grants))
+                Ok(as_user(user))
             }
             None => Ok(match certificate {
                 Some(name) => {
                     let roles = rules.map_or(&[][..], |rules| rules.of_certificate(&name)).to_vec();
-                    (Identity::Certificate(name), Grants { roles, ..Grants::default() })
+                    (Identity::Certificate(name), Grants { roles, ..Grants::default() }, Admission::Lasting)
                 }
-                None => (Identity::Nobody, Grants::default()),
+                None => (Identity::Nobody, Grants::default(), Admission::Lasting),
             }),
         }
     }
@@ -319,11 +344,7 @@ impl AccessControl {
             Some(kv) => Users::decode(&kv.value).map_err(|error| KvError::Storage(error.to_string()))?,
             None => Users::default(),
         };
-        // Other changes of the configuration also lead here. They must not count as a change of users.
-        if **self.0.users.load() != users {
-            self.0.users.store(Arc::new(users));
-            self.0.changes.fetch_add(1, Relaxed);
-        }
+        self.0.users.store(Arc::new(users));
         Ok(())
     }
 }

@@ -26,8 +26,10 @@ pub struct TokenFile {
     versions: Mutex<Versions>,
 }
 
+pub(super) type TokenHash = Vec<u8>;
+
 /// Name and role, by the hash of a token.
-type Tokens = BTreeMap<Vec<u8>, (String, CallerRole)>;
+type Tokens = BTreeMap<TokenHash, (String, CallerRole)>;
 
 struct Versions {
     /// The version that was read last.
@@ -50,25 +52,22 @@ impl TokenFile {
     }
 
     /// Reads the file again if it has changed, and two checks in a row have found the same version. At the first check,
-    /// a process may still be writing it. If the file is invalid, the former tokens stay valid. Returns whether the
-    /// tokens may have changed. Blocks on the disk.
-    pub fn follow(&self) -> bool {
+    /// a process may still be writing it. If the file is invalid, the former tokens stay valid. Blocks on the disk.
+    pub fn follow(&self) {
         let found = FileStamp::of(&self.path);
         let mut versions = self.versions.lock();
         let is_settled = std::mem::replace(&mut versions.seen, found) == found;
         if !is_settled || versions.read == found {
-            return false;
+            return;
         }
         versions.read = found;
         match read(&self.path) {
             Ok(tokens) => {
                 info!(tokens = tokens.len(), "the changed file of tokens is in use");
                 self.tokens.store(tokens.into());
-                true
             }
             Err(reason) => {
                 warn!(reason, "the changed file of tokens cannot be used; the former tokens stay valid");
-                false
             }
         }
     }
@@ -76,6 +75,11 @@ impl TokenFile {
     /// The name and the role of a token.
     pub fn find(&self, token: &str) -> Option<(String, CallerRole)> {
         self.tokens.load().get(&hash(token)).cloned()
+    }
+
+    /// The current role of the token with this hash.
+    pub(super) fn role_of(&self, hash: &[u8]) -> Option<CallerRole> {
+        self.tokens.load().get(hash).map(|(_, role)| *role)
     }
 }
 
@@ -131,7 +135,7 @@ fn parse(text: &str) -> Result<Tokens, String> {
     Ok(tokens)
 }
 
-fn hash(token: &str) -> Vec<u8> {
+pub(super) fn hash(token: &str) -> TokenHash {
     digest(&SHA256, token.as_bytes()).as_ref().to_vec()
 }
 
@@ -162,7 +166,9 @@ mod tests {
             (format!("admin ops {OLD}"), [true, false]),
         ] {
             write(text);
-            assert!(!file.follow(), "the file may be incomplete at the first look");
+            let before = file.find(NEW);
+            file.follow();
+            assert_eq!(file.find(NEW), before, "the file may be incomplete at the first look");
             file.follow();
             assert_eq!([OLD, NEW].map(|token| file.find(token).is_some()), expected);
         }

@@ -269,6 +269,20 @@ impl Users {
         password::is_valid(&self.token_key, &user, stored, token, now_s).then_some(user)
     }
 
+    /// A copy with only those parts that decide whether one user is admitted, and with which permissions.
+    pub(super) fn restricted_to(&self, name: &str) -> Self {
+        let user = self.users.get_key_value(name);
+        let roles =
+            user.iter().flat_map(|(_, user)| &user.roles).filter_map(|role| self.roles.get_key_value(role));
+        Self {
+            enabled: self.enabled,
+            revision: 0,
+            token_key: self.token_key.clone(),
+            roles: roles.map(|(name, permissions)| (name.clone(), permissions.clone())).collect(),
+            users: user.into_iter().map(|(name, user)| (name.clone(), user.clone())).collect(),
+        }
+    }
+
     /// The roles and key permissions of a user.
     pub fn grants(&self, user: &str) -> Grants {
         let mut grants = Grants::default();
@@ -352,6 +366,27 @@ mod tests {
         users.remove_role("keys").unwrap();
         assert!(users.grants("app").writable.is_empty());
         assert!(users.grants("nobody").roles.is_empty());
+    }
+
+    #[test]
+    fn only_changes_of_a_user_and_its_roles_concern_that_user() {
+        let mut users = with_root();
+        users.add_user("app", None).unwrap();
+        users.add_role("keys").unwrap();
+        users.grant_role("app", "keys").unwrap();
+        users.grant_permission("keys", Permission::new(PermissionKind::Read, b"a", b"")).unwrap();
+        let concerns_app = |change: fn(&mut Users)| {
+            let mut changed = users.clone();
+            change(&mut changed);
+            changed.restricted_to("app") != users.restricted_to("app")
+        };
+        assert!(!concerns_app(|users| users.add_user("other", None).unwrap()));
+        assert!(!concerns_app(|users| users.add_role("other").unwrap()));
+        assert!(concerns_app(|users| users.revoke_permission("keys", b"a", b"").unwrap()));
+        assert!(concerns_app(|users| users.revoke_role("app", "keys").unwrap()));
+        assert!(concerns_app(|users| users.set_password("app", PasswordHash::default()).unwrap()));
+        assert!(concerns_app(|users| users.remove_user("app").unwrap()));
+        assert!(concerns_app(|users| users.enabled = false));
     }
 
     #[test]

@@ -1,13 +1,19 @@
 //! Refuses callers without the role or the permission that they need.
 
-use axum::body::Body;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use axum::BoxError;
+use axum::body::{Body, HttpBody};
 use bytes::Bytes;
-use http::Response;
+use http::{Request, Response};
+use hyper::body::{Frame, SizeHint};
 use tonic::Status;
 
 use super::call::Call;
-use crate::access::{AccessError, KeyAccess, log_refusal};
+use crate::access::{AccessError, Caller, KeyAccess, PERMISSIONS_CHANGED, log_refusal};
 use crate::etcd::Transaction;
+use crate::keys::Keys;
 use crate::state::KeyRange;
 
 /// The refusal of a call.
@@ -38,13 +44,70 @@ pub fn check_lease(keys: &[Bytes], access: KeyAccess) -> Result<(), Status> {
 }
 
 fn check(call: &Call, range: &KeyRange, access: KeyAccess) -> Result<(), Status> {
-    match call.caller() {
-        Some(caller) => caller.check_keys(range, access).map_err(|error| {
-            log_refusal(call.remote().map(|remote| remote.ip()), "an access to keys", &error);
-            status(&error)
-        }),
-        // Everybody may do it.
-        None => Ok(()),
+    // Without a caller, everybody may do it.
+    let Some(caller) = call.caller() else { return Ok(()) };
+    caller.check_keys(range, access).map_err(|error| {
+        log_refusal(call.remote().map(|remote| remote.ip()), "an access to keys", &error);
+        status(&error)
+    })?;
+    if access == KeyAccess::Read && range.contains(&Keys::new(caller.cluster_id).users()) {
+        call.set_reads_users();
+    }
+    Ok(())
+}
+
+/// Checks that the sender of a call still has the permissions with which it was admitted. Call it after keys were read
+/// and before they are sent, because the same revisions may have changed users.
+///
+/// # Errors
+/// `UNAVAILABLE`, so that the client sends its request again and is checked again.
+pub async fn confirm_caller(call: &Call) -> Result<(), Status> {
+    if let Some(caller) = call.caller() {
+        caller.catch_up().await;
+    }
+    check_not_outdated(call)
+}
+
+fn check_not_outdated(call: &Call) -> Result<(), Status> {
+    if call.caller().is_some_and(Caller::is_outdated) {
+        return Err(Status::unavailable(PERMISSIONS_CHANGED));
+    }
+    Ok(())
+}
+
+/// Rejects each message of a request that arrives after the permissions of its sender have changed.
+pub fn check_messages<B>(call: &Call, request: Request<B>) -> Request<CheckedBody<B>> {
+    request.map(|body| CheckedBody { body, call: call.clone() })
+}
+
+pub struct CheckedBody<B> {
+    body: B,
+    call: Call,
+}
+
+impl<B: HttpBody<Data = Bytes, Error = BoxError> + Unpin> HttpBody for CheckedBody<B> {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let polled = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if let Some(Ok(_)) = &polled
+            && let Err(status) = check_not_outdated(&self.call)
+        {
+            return Poll::Ready(Some(Err(status.into())));
+        }
+        Poll::Ready(polled)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
     }
 }
 

@@ -3,6 +3,7 @@
 //! its limits for memory, and its own connection to the leader.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt;
@@ -31,8 +32,10 @@ pub struct Call(Arc<CallState>);
 
 struct CallState {
     task: OnceLock<AbortHandle>,
-    /// The caller, if access control has checked the call. Otherwise the call is open to everybody.
+    /// The caller, unless the call is open to everybody and stays so.
     caller: OnceLock<Arc<Caller>>,
+    /// Whether the response may contain the record of users.
+    reads_users: AtomicBool,
     connection: Arc<Connection>,
 }
 
@@ -110,7 +113,12 @@ where
 impl Calls {
     fn call(&self) -> Call {
         let connection = Arc::clone(&self.0);
-        Call(Arc::new(CallState { task: OnceLock::new(), caller: OnceLock::new(), connection }))
+        Call(Arc::new(CallState {
+            task: OnceLock::new(),
+            caller: OnceLock::new(),
+            reads_users: AtomicBool::new(false),
+            connection,
+        }))
     }
 }
 
@@ -159,6 +167,14 @@ impl Call {
     /// The sender of the call, if its keys must be checked.
     pub(super) fn caller(&self) -> Option<&Caller> {
         self.0.caller.get().map(|caller| &**caller)
+    }
+
+    pub(super) fn set_reads_users(&self) {
+        self.0.reads_users.store(true, Relaxed);
+    }
+
+    pub(super) fn reads_users(&self) -> bool {
+        self.0.reads_users.load(Relaxed)
     }
 
     /// Notes that a store has sent a store heartbeat on this connection.

@@ -25,6 +25,7 @@ use tonic_health::pb::health_server::{self, HealthServer};
 use tonic_health::server::{HealthReporter, HealthService};
 use tower::Service as _;
 
+use super::access::{check_messages, confirm_caller};
 use super::audit::AuditedCall;
 use super::call::Call;
 use super::call_counts::CallCounts;
@@ -95,7 +96,8 @@ impl Services {
             ranges: ranges.clone(),
         };
         let etcd_auth = etcd::AuthService { sessions: etcd_sessions.clone(), access: app.access.clone() };
-        let etcd_watch = etcd::WatchService { local: Arc::clone(&local) };
+        let leader_contact = etcd::LeaderContact::start(app.pd.leadership.clone(), app.pd.raft.clone());
+        let etcd_watch = etcd::WatchService { local: Arc::clone(&local), leader_contact };
         let maintenance =
             etcd::MaintenanceService { local, raft: app.pd.raft.clone(), ranges: ranges.clone() };
         let diagnostics = diagnostics::DiagnosticsService { log: app.pd.config.log.file.clone() };
@@ -171,7 +173,8 @@ impl Services {
     /// Calls the service that the path names.
     async fn answer(&self, request: Request<Incoming>) -> Response<tonic::body::Body> {
         let services = &*self.0;
-        let request = IncompleteMessages::default().limit(request);
+        let call = Call::current();
+        let request = check_messages(&call, IncompleteMessages::default().limit(request));
         let path = request.uri().path();
         let service = path.split('/').nth(1).unwrap_or_default();
         let answered = match service {
@@ -192,6 +195,13 @@ impl Services {
             health_server::SERVICE_NAME => services.health.clone().call(request).await,
             _ => Ok(served::unimplemented(path)),
         };
+        // The write that enables users is readable a moment before calls are checked against it, and it has the key that
+        // signs tokens. Boxed, so that other calls need no memory for it.
+        if call.reads_users()
+            && let Err(status) = Box::pin(confirm_caller(&call)).await
+        {
+            return status.into_http();
+        }
         match answered {
             Ok(response) => response,
             Err(never) => match never {},

@@ -8,11 +8,10 @@ use tokio::sync::OwnedSemaphorePermit;
 use tonic::codegen::BoxStream;
 use tonic::{Response, Status};
 
-use super::access::check_read;
+use super::access::{check_read, confirm_caller};
 use super::call::Call;
 use super::header;
 use super::unread::UNREAD;
-use crate::access::Caller;
 use crate::cluster::LeaderSession;
 use crate::limits::{self, AnswerMemory, BudgetPart, Memory};
 use crate::state::{Event, KeyRange, KvError, Revision, WATCH_BYTES_MAX, Watch, WatchBatch};
@@ -135,7 +134,7 @@ impl EventReader {
     ///
     /// # Errors
     /// `RESOURCE_EXHAUSTED` if there is no memory in time, because clients do not read their answers. `UNAVAILABLE` if the
-    /// client may have lost its permission. Clients then open the watch again, and are checked again.
+    /// permissions of the client have changed. Clients then open the watch again, and are checked again.
     pub async fn read(
         &self,
         watch: &mut Watch,
@@ -145,10 +144,8 @@ impl EventReader {
             let from = watch.next_revision().0;
             Status::resource_exhausted(format!("{}; this watch goes on at revision {from}", full.message()))
         })?;
-        if self.call.caller().is_some_and(Caller::is_outdated) {
-            return Err(Status::unavailable("users or tokens have changed: open the watch again"));
-        }
         let batch = watch.read_batch(memory.bytes()).await;
+        confirm_caller(&self.call).await?;
         let with_memory = |batch: WatchBatch| {
             let bytes = batch.events.iter().map(Event::bytes).sum();
             (batch, memory.shrink_to(bytes))

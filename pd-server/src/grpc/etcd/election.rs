@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status};
 use super::queue::{self, QueuePlace};
 use super::{errors, header_of, range};
 use crate::cluster::LeaderSession;
-use crate::grpc::access::check_read;
+use crate::grpc::access::{check_read, confirm_caller};
 use crate::grpc::call::Call;
 use crate::grpc::confirmed_sessions::ConfirmedSessions;
 use crate::rpcs::rpcs;
@@ -105,7 +105,8 @@ rpcs! { impl Election for ElectionService;
 
 /// The values of the elected clients, as long as this member leads.
 fn proclaimed(session: Arc<LeaderSession>, keys: KeyRange) -> BoxStream<LeaderResponse> {
-    let observer = Observer { session, keys, watch: None, proclaimed: VecDeque::new() };
+    let observer =
+        Observer { call: Call::current(), session, keys, watch: None, proclaimed: VecDeque::new() };
     Box::pin(stream::unfold(Some(observer), |observer| async move {
         let mut observer = observer?;
         let session = Arc::clone(&observer.session);
@@ -120,6 +121,7 @@ fn proclaimed(session: Arc<LeaderSession>, keys: KeyRange) -> BoxStream<LeaderRe
 
 /// Follows the values of the elected clients.
 struct Observer {
+    call: Call,
     session: Arc<LeaderSession>,
     keys: KeyRange,
     /// Watches the key of the elected client.
@@ -131,6 +133,7 @@ impl Observer {
     async fn next(&mut self) -> Result<KeyValue, Status> {
         loop {
             if let Some(kv) = self.proclaimed.pop_front() {
+                confirm_caller(&self.call).await?;
                 return Ok(kv);
             }
             let Some(watch) = &mut self.watch else {

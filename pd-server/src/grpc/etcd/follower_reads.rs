@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Method, Uri};
+use http::Uri;
 use proto::memberpb::reads_client::ReadsClient;
 use proto::memberpb::{ReadRevisionRequest, ReadRevisionResponse};
 use tokio::sync::{mpsc, oneshot};
@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 use tracing::debug;
 
 use super::LocalState;
-use crate::access::{AccessControl, Need};
+use crate::access::AccessControl;
 use crate::grpc::call::Call;
 use crate::leadership::NotLeader;
 use crate::state::{Announced, Revision};
@@ -64,10 +64,7 @@ impl FollowerReads {
         let revision = Box::pin(self.ask()).await.ok()?;
         // The call was admitted before. If users have changed up to this revision, the leader must check it again.
         let is_admitted = self.access.has_read_users()
-            && match Call::current().caller() {
-                Some(caller) => !caller.is_outdated(),
-                None => self.access.need(true, &Method::POST, uri) == Need::Nothing,
-            };
+            && Call::current().caller().is_some_and(|caller| !caller.is_outdated());
         is_admitted.then_some(ReadRevision(revision))
     }
 

@@ -7,6 +7,8 @@ use tonic::Status;
 
 use super::LocalState;
 use super::{errors, header};
+use crate::grpc::access::check_read;
+use crate::grpc::call::Call;
 use crate::grpc::ranges::Ranges;
 use crate::keys::Keys;
 use crate::limits::{BudgetPart, SNAPSHOTS};
@@ -30,6 +32,8 @@ pub(super) struct SnapshotStream {
 
 impl SnapshotStream {
     pub(super) fn begin(local: &LocalState, ranges: Ranges) -> Result<Self, Status> {
+        let all = KeyRange { start: bytes::Bytes::new(), end: None };
+        check_read(&Call::current(), &all)?;
         let busy =
             |_| Status::resource_exhausted("etcdserver: another snapshot is being sent: try again later");
         let place = SNAPSHOTS.try_take(1).map_err(busy)?;
@@ -39,7 +43,7 @@ impl SnapshotStream {
             ranges,
             keys: Keys::new(cluster_id),
             revision,
-            rest: KeyRange { start: bytes::Bytes::new(), end: None },
+            rest: all,
             encoder: Some(SnapshotEncoder::new(SnapshotHead { cluster_id, revision: revision.0 })),
             header: header(local, revision),
             _place: place,

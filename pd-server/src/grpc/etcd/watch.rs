@@ -12,19 +12,17 @@ use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse, watch_server::Watch as WatchRpc};
 use proto::mvccpb;
-use tokio::sync::watch;
-use tokio::time::{Instant, Interval, interval_at, sleep, timeout};
+use tokio::time::{Instant, Interval, interval_at, sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::LocalState;
 use super::range::{signed, to_wire};
+use super::{LeaderContact, LocalState};
 use super::{errors, header};
 use crate::grpc::call::Call;
 use crate::grpc::poll_on_wake::PollOnWake;
 use crate::grpc::watches::{self, EventReader, WatchPlace};
-use crate::leadership::LeadershipState;
 use crate::limits::{AnswerMemory, Memory, WATCHES_PER_CALL_MAX};
 use crate::rpcs::rpcs;
 use crate::state::{Event, EventKind, KeyRange, KvError, Revision, Watch, WatchBatch, WatchPosition};
@@ -35,8 +33,6 @@ const FRAGMENT_BYTES_MAX: usize = 3 << 19;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// Interval of the checks whether all watches have got their events, after a client has asked for their progress.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(50);
-/// How long a client that requires a leader keeps its stream without one. An election takes less.
-const NO_LEADER_MAX: Duration = Duration::from_secs(3);
 /// Metadata of clients that require a leader.
 const HAS_LEADER: &str = "hasleader";
 /// The ID in an answer that belongs to no watch, or to all of them.
@@ -44,6 +40,7 @@ const NO_WATCH: i64 = -1;
 
 pub struct WatchService {
     pub local: Arc<LocalState>,
+    pub leader_contact: LeaderContact,
 }
 
 rpcs! { impl WatchRpc for WatchService;
@@ -52,7 +49,7 @@ rpcs! { impl WatchRpc for WatchService;
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<BoxStream<WatchResponse>>, Status> {
         let leaderless: BoxFuture<'static, ()> = match request.metadata().contains_key(HAS_LEADER) {
-            true => Box::pin(leaderless(self.local.leadership.subscribe())),
+            true => Box::pin(self.leader_contact.clone().lost()),
             false => Box::pin(pending()),
         };
         let memory = AnswerMemory::default();
@@ -60,7 +57,6 @@ rpcs! { impl WatchRpc for WatchService;
             local: Arc::clone(&self.local),
             reader: EventReader::new(Call::current(), memory.clone()),
             requests: PollOnWake::new(request.into_inner()),
-            leaderless,
             progress: interval_at(Instant::now() + PROGRESS_INTERVAL, PROGRESS_INTERVAL),
             progress_asked: false,
             open: BTreeMap::new(),
@@ -69,25 +65,20 @@ rpcs! { impl WatchRpc for WatchService;
             waiting: FuturesUnordered::new(),
             answers: VecDeque::new(),
         };
-        let answers = stream::unfold(Some(Box::new(stream)), |stream| async move {
-            let mut stream = stream?;
-            let answer = stream.next().await?;
+        let answers = stream::unfold(Some((Box::new(stream), leaderless)), |state| async move {
+            let (mut stream, mut leaderless) = state?;
+            // This also ends a stream whose read of events waits for a hung disk.
+            let answer = tokio::select! {
+                answer = stream.next() => answer?,
+                () = &mut leaderless => Err(errors::no_leader(())),
+            };
             // The stream ends after an error.
-            let stream = answer.is_ok().then_some(stream);
-            Some((answer, stream))
+            let state = answer.is_ok().then_some((stream, leaderless));
+            Some((answer, state))
         });
         let mut response: Response<BoxStream<WatchResponse>> = Response::new(Box::pin(PollOnWake::new(Box::pin(answers))));
         response.extensions_mut().insert(memory);
         Ok(response)
-    }
-}
-
-/// Resolves when there was no leader for [`NO_LEADER_MAX`].
-async fn leaderless(mut leadership: watch::Receiver<LeadershipState>) {
-    while leadership.wait_for(|state| state.leader.is_none()).await.is_ok() {
-        if timeout(NO_LEADER_MAX, leadership.wait_for(|state| state.leader.is_some())).await.is_err() {
-            return;
-        }
     }
 }
 
@@ -96,7 +87,6 @@ struct WatchStream {
     local: Arc<LocalState>,
     reader: EventReader,
     requests: PollOnWake<Streaming<WatchRequest>>,
-    leaderless: BoxFuture<'static, ()>,
     progress: Interval,
     /// The client has asked for the progress of all watches, and has no answer yet.
     progress_asked: bool,
@@ -118,8 +108,19 @@ struct OpenWatch {
     /// Without events since the last report of the progress.
     is_quiet: bool,
     position: WatchPosition,
+    /// The revision at which the client would resume: the start of the watch, or the one after its last events.
+    resumes_at: Revision,
     cancelled: CancellationToken,
     _place: WatchPlace,
+}
+
+impl OpenWatch {
+    /// Whether an announced revision may be reported as progress. A client resumes after it, so it would miss events if
+    /// the watch had unread ones, and repeat events if it is further already. That happens at a member that lags, and
+    /// because watches can read a revision before it is announced.
+    fn is_at(&self, revision: Revision) -> bool {
+        self.position.has_returned(revision) && revision.next() >= self.resumes_at
+    }
 }
 
 /// A watch that has events or was cancelled.
@@ -153,7 +154,6 @@ impl WatchStream {
                         return Some(Err(status));
                     }
                 }
-                () = &mut self.leaderless => return Some(Err(errors::no_leader(()))),
                 _ = self.progress.tick() => self.notify_progress(),
                 Some(()) = progress_pause => {}
             }
@@ -243,6 +243,7 @@ impl WatchStream {
             progress_notify: asked.progress_notify,
             is_quiet: true,
             position: watch.position(),
+            resumes_at: watch.next_revision(),
             cancelled: CancellationToken::new(),
             _place: place,
         };
@@ -314,6 +315,7 @@ impl WatchStream {
             return;
         }
         open.is_quiet = false;
+        open.resumes_at = batch.revision.next();
         let most = if open.fragment { FRAGMENT_BYTES_MAX } else { usize::MAX };
         self.reader.keep(memory);
         let mut events = events.into_iter().peekable();
@@ -342,10 +344,10 @@ impl WatchStream {
         self.answers.push_back(WatchResponse { canceled: true, compact_revision, cancel_reason, ..answer });
     }
 
-    /// The newest revision whose events all watches have returned. `None` while one of them has unread events.
+    /// The newest revision whose events all watches have returned. `None` while one of them is behind it or ahead of it.
     fn delivered_to_all(&self) -> Option<Revision> {
         let revision = self.local.kv.announced().borrow().revision;
-        self.open.values().all(|open| open.position.has_returned(revision)).then_some(revision)
+        self.open.values().all(|open| open.is_at(revision)).then_some(revision)
     }
 
     /// Reports the revision for watches that ask for it and had no events for a while.
@@ -353,7 +355,7 @@ impl WatchStream {
         let revision = self.local.kv.announced().borrow().revision;
         let mut due = Vec::new();
         for (id, open) in &mut self.open {
-            if open.progress_notify && open.is_quiet && open.position.has_returned(revision) {
+            if open.progress_notify && open.is_quiet && open.is_at(revision) {
                 due.push(*id);
             }
             open.is_quiet = true;

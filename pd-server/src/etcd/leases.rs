@@ -6,6 +6,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+/// The time to live of a lease that has ended, but still has keys. It needs no format of its own in the lease's record,
+/// because a leader of any version lets a lease with this time expire.
+pub(super) const ENDED_TTL_S: i64 = 0;
+
 #[derive(Default)]
 pub(super) struct Leases(Mutex<LeaseTable>);
 
@@ -31,6 +35,10 @@ pub struct RemainingTime {
 }
 
 impl ClientLease {
+    fn is_alive(&self) -> bool {
+        self.look.is_some() && self.ttl_s != ENDED_TTL_S
+    }
+
     fn duration(&self) -> Duration {
         Duration::from_secs(u64::try_from(self.ttl_s).unwrap_or_default())
     }
@@ -53,9 +61,15 @@ impl Leases {
         }
     }
 
+    /// Ends a lease that has lost some of its keys. [`Self::take_due`] returns it, unless it is removed before.
+    pub(super) fn mark_ended(&self, id: i64, now: Instant) {
+        self.remove(id);
+        self.insert(id, ENDED_TTL_S, now);
+    }
+
     /// Whether a lease exists and has not ended.
     pub(super) fn has(&self, id: i64) -> bool {
-        self.0.lock().leases.get(&id).is_some_and(|lease| lease.look.is_some())
+        self.0.lock().leases.get(&id).is_some_and(ClientLease::is_alive)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -66,14 +80,14 @@ impl Leases {
     /// ended.
     pub(super) fn renew(&self, id: i64, now: Instant) -> Option<i64> {
         let mut table = self.0.lock();
-        let lease = table.leases.get_mut(&id).filter(|lease| lease.look.is_some())?;
+        let lease = table.leases.get_mut(&id).filter(|lease| lease.is_alive())?;
         lease.ends = now + lease.duration();
         Some(lease.ttl_s)
     }
 
     pub(super) fn remaining(&self, id: i64, now: Instant) -> Option<RemainingTime> {
         let table = self.0.lock();
-        let lease = table.leases.get(&id).filter(|lease| lease.look.is_some())?;
+        let lease = table.leases.get(&id).filter(|lease| lease.is_alive())?;
         let remaining = lease.ends.saturating_duration_since(now).as_secs();
         Some(RemainingTime {
             remaining_s: i64::try_from(remaining).unwrap_or(i64::MAX),
@@ -87,7 +101,7 @@ impl Leases {
         let mut ends: Vec<(Instant, i64)> = table
             .leases
             .iter()
-            .filter(|(_, lease)| lease.look.is_some())
+            .filter(|(_, lease)| lease.is_alive())
             .map(|(id, lease)| (lease.ends, *id))
             .collect();
         ends.sort_unstable();
@@ -136,5 +150,14 @@ mod tests {
         leases.remove(7);
         assert_eq!((leases.take_due(at(99)), leases.len()), (vec![], 0));
         assert!(leases.0.lock().looks.is_empty());
+    }
+
+    #[test]
+    fn a_lease_that_has_lost_keys_cannot_be_renewed_and_is_due() {
+        let (leases, now) = (Leases::default(), Instant::now());
+        leases.insert(7, 600, now);
+        leases.mark_ended(7, now);
+        assert!(!leases.has(7) && leases.renew(7, now).is_none() && leases.ids().is_empty());
+        assert_eq!(leases.take_due(now), [7]);
     }
 }

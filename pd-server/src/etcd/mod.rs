@@ -5,6 +5,7 @@
 //! before it writes, such as the end of a lease, excludes the other writes to these keys while it runs.
 
 mod leases;
+mod queue_calls;
 mod transaction;
 
 use std::sync::Arc;
@@ -16,12 +17,14 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 pub use leases::RemainingTime;
+pub use queue_calls::QueueCall;
 pub use transaction::{
     BranchResult, Condition, Operation, OperationResult, Put, RangeRead, Transaction, TransactionError,
     TransactionResult,
 };
 
-use self::leases::Leases;
+use self::leases::{ENDED_TTL_S, Leases};
+use self::queue_calls::QueueCalls;
 use self::transaction::TransactionStep;
 use crate::keys::{self, Keys};
 use crate::limits;
@@ -36,7 +39,7 @@ const TTL_S_MAX: i64 = 9_000_000_000;
 const LEASES_MAX: usize = 100_000;
 /// Most bytes of keys per lease. Its end deletes all of them, while other writes of clients wait.
 const ATTACHED_BYTES_MAX: usize = 1 << 20;
-/// Leases that end together share a log entry, until it has so many keys or bytes. A larger entry would delay heartbeats.
+/// Most keys and bytes of keys that one log entry deletes when leases end. A larger entry would delay heartbeats.
 const ENDED_KEYS_MAX: usize = 4_096;
 const ENDED_BYTES_MAX: usize = 256 << 10;
 /// Interval at which the leader looks for leases that nobody has kept alive.
@@ -48,6 +51,7 @@ pub struct Etcd {
     term: Term,
     keys: Keys,
     leases: Leases,
+    queue_calls: QueueCalls,
     /// Shared by plain writes until they are applied. Exclusive for operations that read before they write.
     writing: RwLock<()>,
 }
@@ -76,7 +80,7 @@ pub enum LeaseError {
 
 impl Etcd {
     /// Loads the leases. Each of them starts again with its full time to live, because its client may have found no leader
-    /// for a while. Reads the disk.
+    /// for a while. A lease that the former leader has deleted in part expires immediately. Reads the disk.
     pub(crate) fn begin(kv: Kv, term: Term, keys: Keys) -> Result<Self, KvError> {
         let (leases, now) = (Leases::default(), Instant::now());
         for record in kv.range(&KeyRange::prefix(keys.leases()), 0, None)?.kvs {
@@ -86,7 +90,7 @@ impl Etcd {
                 None => warn!(key = %String::from_utf8_lossy(&record.key), "a lease's record cannot be read"),
             }
         }
-        Ok(Self { kv, term, keys, leases, writing: RwLock::default() })
+        Ok(Self { kv, term, keys, leases, queue_calls: QueueCalls::default(), writing: RwLock::default() })
     }
 
     /// Executes a transaction of a client. The caller must check afterwards that this member still leads.
@@ -214,10 +218,11 @@ impl Etcd {
     /// Ends the leases that nobody keeps alive. Runs until it is dropped, at the end of the leader term.
     pub(crate) async fn expire(self: Arc<Self>) {
         loop {
-            sleep(EXPIRY_PAUSE).await;
             let mut due = self.leases.take_due(Instant::now());
             while !due.is_empty() {
                 let alone = self.writing.write().await;
+                // While this waited, a client may have revoked a lease and got a new one with the same ID.
+                due.retain(|id| !self.leases.has(*id));
                 match self.end(&due).await {
                     Ok((_, ended)) => {
                         info!(leases = ended, "leases have ended, because nobody kept them alive");
@@ -230,29 +235,37 @@ impl Etcd {
                     }
                 }
             }
+            sleep(EXPIRY_PAUSE).await;
         }
     }
 
-    /// Deletes the first of these leases and their keys. Returns the last revision and their number. A lease with many
-    /// keys needs several revisions, and its record goes last. The caller must exclude other writes, because a key could
-    /// get another lease meanwhile.
+    /// Deletes the first of these leases with its keys, and as many others as fit into the same log entry. Returns the
+    /// last revision and the number of leases. The caller must exclude other writes, because a key could get another
+    /// lease meanwhile.
+    ///
+    /// A lease that does not fit into one entry is marked as ended together with its first keys. Otherwise, its client
+    /// could renew it without these keys after a failover or a failed write.
     async fn end(&self, ids: &[i64]) -> Result<(Revision, usize), KvError> {
         let (mut ops, mut bytes, mut ended) = (Vec::new(), 0, 0);
-        let is_full = |keys: usize, bytes| keys >= ENDED_KEYS_MAX || bytes >= ENDED_BYTES_MAX;
+        let fits = |keys: usize, bytes: usize| keys <= ENDED_KEYS_MAX && bytes <= ENDED_BYTES_MAX;
         for id in ids {
-            for key in self.attached(*id) {
-                if is_full(ops.len(), bytes) {
+            let (keys, record) = (self.attached(*id), self.keys.lease(*id));
+            if ended > 0 && !fits(ops.len() + keys.len(), bytes + keys.iter().map(Bytes::len).sum::<usize>())
+            {
+                break;
+            }
+            for key in keys {
+                if !ops.is_empty() && !fits(ops.len() + 1, bytes + key.len()) {
+                    ops.push(Op::put(record.clone(), ENDED_TTL_S.to_string()));
                     self.kv.run(self.term, std::mem::take(&mut ops)).await?;
+                    self.leases.mark_ended(*id, Instant::now());
                     bytes = 0;
                 }
                 bytes += key.len();
                 ops.push(Op::delete(key));
             }
-            ops.push(Op::delete(self.keys.lease(*id)));
+            ops.push(Op::delete(record));
             ended += 1;
-            if is_full(ops.len(), bytes) {
-                break;
-            }
         }
         let done = self.kv.run(self.term, ops).await?;
         ids[..ended].iter().for_each(|id| self.leases.remove(*id));

@@ -10,7 +10,11 @@ use tonic::Status;
 
 use super::errors;
 use crate::cluster::LeaderSession;
-use crate::etcd::{Condition, Operation, OperationResult, Put, RangeRead, Transaction, TransactionResult};
+use crate::etcd::{
+    Condition, Operation, OperationResult, Put, QueueCall, RangeRead, Transaction, TransactionResult,
+};
+use crate::grpc::access::confirm_caller;
+use crate::grpc::call::Call;
 use crate::state::{Compare, KeyRange, KeyValue, KvError, OpResult, Relation, Revision, Target};
 
 /// Time to live of the lease of a client that names none. This is the default of etcd's clients.
@@ -32,7 +36,8 @@ pub fn keys(name: &[u8]) -> KeyRange {
 }
 
 /// Takes a place for a lease, which may have one already, and waits until it is at the head. `value` becomes the value of
-/// its key. Lease 0 stands for a new one.
+/// its key. Lease 0 stands for a new one. [`QueueCall`] decides whether a call that fails or is cancelled gives up the
+/// place.
 pub async fn lead(
     session: &Arc<LeaderSession>,
     name: &[u8],
@@ -44,6 +49,7 @@ pub async fn lead(
         lease => lease,
     };
     let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
+    let call = QueueCall::begin(&session.etcd, key.clone()).await;
     let range = KeyRange::single(key.clone());
     let put = put(&key, lease, value.clone());
     let entered = Transaction {
@@ -57,39 +63,33 @@ pub async fn lead(
         Some(_) | None => None,
     };
     let revision = present.as_ref().map_or(entered.revision, |kv| kv.create_revision);
-    let mut waiting = WaitingClient { session, place: QueuePlace { key, lease, revision }, is_over: false };
-    if present.is_some_and(|kv| kv.value != value) {
-        if_placed(session, &waiting.place, put).await?;
+    let place = QueuePlace { key, lease, revision };
+    match present {
+        None => call.set_waiting(revision),
+        Some(kv) if kv.value != value => {
+            if_placed(session, &place, put).await?;
+        }
+        Some(_) => {}
     }
-    session.during(wait(session, &keys(name), revision)).await.map_err(errors::leader_changed)??;
-    waiting.is_over = true;
-    let place = waiting.place.clone();
+    session.during(wait(session, &call, &keys(name), revision)).await.map_err(errors::leader_changed)??;
+    confirm_caller(&Call::current()).await?;
     // The lease may have ended in the meantime.
     match head(session, &keys(name), session.kv().revision()).await? {
-        Some(head) if head.key == place.key && head.create_revision == place.revision => Ok(place),
+        Some(head) if head.key == place.key && head.create_revision == revision => {
+            call.grant(revision);
+            Ok(place)
+        }
         Some(_) | None => Err(Status::unknown("mutex: session is expired")),
     }
 }
 
-/// Leaves the queue if its client gives up while it waits.
-struct WaitingClient<'a> {
-    session: &'a Arc<LeaderSession>,
-    place: QueuePlace,
-    is_over: bool,
-}
-
-impl Drop for WaitingClient<'_> {
-    fn drop(&mut self) {
-        if !self.is_over {
-            let (session, place) = (Arc::clone(self.session), self.place.clone());
-            // If this fails, the key goes with the lease.
-            tokio::spawn(async move { leave(&session, &place).await });
-        }
-    }
-}
-
 /// Waits until all keys that were created before `revision` are gone.
-async fn wait(session: &Arc<LeaderSession>, keys: &KeyRange, revision: Revision) -> Result<(), Status> {
+async fn wait(
+    session: &Arc<LeaderSession>,
+    call: &QueueCall,
+    keys: &KeyRange,
+    revision: Revision,
+) -> Result<(), Status> {
     let kv = session.kv();
     loop {
         let at = kv.revision();
@@ -101,6 +101,7 @@ async fn wait(session: &Arc<LeaderSession>, keys: &KeyRange, revision: Revision)
         else {
             return Ok(());
         };
+        call.set_waiting(revision);
         let watch = kv.watch(KeyRange::single(last.key), Some(at.next())).map_err(errors::of_state)?;
         watch.with_prev_kv(false).ready().await.map_err(errors::of_state)?;
     }

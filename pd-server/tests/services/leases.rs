@@ -1,0 +1,67 @@
+//! Tests that the keys of a lease are deleted together, and that a lease which has lost keys never comes back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::{LeaseRevokeRequest, LeaseTimeToLiveRequest, RangeRequest, WatchCreateRequest};
+use proto::mvccpb::event::EventType;
+use tokio::time::timeout;
+use tonic::Code;
+
+use crate::etcd::{attach, channel, grant, next, watch};
+use crate::server::{Server, TIMEOUT};
+
+#[tokio::test]
+async fn leases_that_expire_together_lose_their_keys_in_one_revision_each() {
+    let server = Server::start();
+    let channel = channel(&server).await;
+    let asked = WatchCreateRequest { key: "/l/".into(), range_end: "/l0".into(), ..Default::default() };
+    let mut changes = watch(channel.clone(), asked).await;
+    // The keys of one lease fit into a log entry, but those of two leases do not.
+    let (leases, keys_per_lease, padding) = (3, 4, "k".repeat(50_000));
+    let mut attached = 0;
+    while attached < leases {
+        let lease = grant(&channel, 2).await;
+        let keys = (0..keys_per_lease).map(|number| format!("/l/{attached}/{number}/{padding}"));
+        match attach(&channel, lease, keys).await {
+            Ok(()) => attached += 1,
+            // On a busy machine, the lease can expire first.
+            Err(status) => assert_eq!(status.code(), Code::NotFound),
+        }
+    }
+    let (mut deleted, mut revisions) = (0, BTreeMap::<_, BTreeSet<_>>::new());
+    while deleted < leases * keys_per_lease {
+        for event in next(&mut changes).await.events {
+            if event.r#type() == EventType::Delete {
+                let kv = event.kv.unwrap();
+                revisions.entry(kv.key.slice(..4)).or_default().insert(kv.mod_revision);
+                deleted += 1;
+            }
+        }
+    }
+    assert!(revisions.values().all(|of_lease| of_lease.len() == 1), "a lease was divided: {revisions:?}");
+}
+
+#[tokio::test]
+async fn the_next_leader_finishes_the_revocation_of_a_large_lease() {
+    let mut server = Server::start();
+    let before = channel(&server).await;
+    let id = grant(&before, 600).await;
+    // Their deletion needs four log entries.
+    attach(&before, id, (0..16_000).map(|number| format!("/l/{number:05}"))).await.unwrap();
+    let mut first_key =
+        watch(before.clone(), WatchCreateRequest { key: "/l/00000".into(), ..Default::default() }).await;
+    tokio::spawn(async move { LeaseClient::new(before).lease_revoke(LeaseRevokeRequest { id }).await });
+    next(&mut first_key).await;
+    server.restart();
+
+    let after = channel(&server).await;
+    let asked = LeaseTimeToLiveRequest { id, keys: false };
+    let time = LeaseClient::new(after.clone()).lease_time_to_live(asked).await.unwrap().into_inner();
+    assert_eq!(time.ttl, -1, "the lease lives on without its first keys");
+    let mut kv = KvClient::new(after);
+    let last_key = RangeRequest { key: "/l/15999".into(), ..Default::default() };
+    let deleted = async { while kv.range(last_key.clone()).await.unwrap().into_inner().count > 0 {} };
+    timeout(TIMEOUT, deleted).await.expect("the remaining keys are deleted");
+}

@@ -99,7 +99,36 @@ impl Log {
         let engine = Engine::open_with_file_system(config, files).map_err(|e| folder(e.to_string()))?;
         // The engine syncs the names of later files, but not that of the first one.
         sync_folder(dir)?;
-        Ok(Self { engine: Arc::new(engine), dir: dir.to_path_buf(), counters })
+        let log = Self { engine: Arc::new(engine), dir: dir.to_path_buf(), counters };
+        log.repeat_lost_cuts()?;
+        Ok(log)
+    }
+
+    /// Removes entries that were cut and have come back (rule 15). The engine copies the entries of quiet groups out of
+    /// files that it wants to delete, but never copies a later cut. Once the file with the cut is deleted too, the copies
+    /// reappear at each start, and the engine would panic on the gap between them and the group's next entry.
+    fn repeat_lost_cuts(&self) -> Result<()> {
+        let mut batch = WriteBatch::default();
+        for group in self.engine.raft_groups() {
+            // A group with a damaged log does not start.
+            let Ok(Some(found)) = self.find(group) else { continue };
+            if self.engine.first_index(group).is_none_or(|first| first > found.start.index) {
+                continue;
+            }
+            let next = self.engine.get_entry::<Entries>(group, found.start.index + 1);
+            // Terms never fall within a log, so such an entry and those after it were overwritten before the cut.
+            if next.map_err(std::io::Error::other)?.is_some_and(|next| next.term < found.start.term) {
+                batch.begin(group, found.start, &found.hard_state, found.origin.as_ref());
+                if found.lost {
+                    batch.lost(group);
+                }
+            } else {
+                batch.cut(group, found.start);
+                batch.must_sync();
+            }
+        }
+        self.write(&mut batch);
+        Ok(())
     }
 
     /// The groups that have a log here, damaged or not.

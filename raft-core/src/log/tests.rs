@@ -188,6 +188,101 @@ fn a_new_commit_index_waits_for_the_next_synced_write() {
     assert_eq!(opened.log.find(GROUP).unwrap().unwrap().hard_state.commit, 60);
 }
 
+/// Opens a log with tiny files, so that a few writes cause a purge. It uses the engine directly, so the directory ends
+/// up as any version would leave it.
+fn open_with_small_files(dir: &Path) -> Log {
+    let config = Config {
+        dir: dir.to_str().unwrap().into(),
+        target_file_size: ReadableSize::kb(32),
+        purge_threshold: ReadableSize::kb(128),
+        batch_compression_threshold: ReadableSize(0),
+        enable_log_recycle: false,
+        ..Config::default()
+    };
+    let engine = Engine::open_with_file_system(config, Arc::new(LogFiles { space: Arc::default() })).unwrap();
+    Log { engine: Arc::new(engine), dir: dir.into(), counters: Arc::default() }
+}
+
+fn write(log: &Log, fill: impl FnOnce(&mut WriteBatch)) {
+    let mut batch = WriteBatch::default();
+    fill(&mut batch);
+    batch.must_sync();
+    log.write(&mut batch);
+}
+
+/// Another group writes until the engine has purged all earlier files, and has copied what it still needs from them.
+fn purge_earlier_files(log: &Log) {
+    for _ in 0..8 {
+        write(log, |batch| {
+            batch.begin(GROUP + 1, at(1, 1), &hard_state(1, 0, 1), None);
+            batch.append(GROUP + 1, &entries(2..3, 1, 32 << 10));
+        });
+    }
+    log.purge();
+}
+
+/// The engine copies entries 2 to 9 of term 4. Then the group appends `later` and cuts all its entries, and the engine
+/// purges the file with the cut. Returns what a restart must find.
+fn cut_after_a_copy(dir: &Path, later: &[Entry]) -> Found {
+    let log = open_with_small_files(dir);
+    let start = later.last().map(|entry| at(entry.index, entry.term)).unwrap();
+    write(&log, |batch| {
+        batch.begin(GROUP, at(1, 1), &hard_state(4, 2, 1), None);
+        batch.append(GROUP, &entries(2..10, 4, 8));
+    });
+    purge_earlier_files(&log);
+    write(&log, |batch| {
+        batch.append(GROUP, later);
+        batch.hard_state(GROUP, &hard_state(start.term, 2, start.index));
+        batch.cut(GROUP, start);
+    });
+    purge_earlier_files(&log);
+    log.find(GROUP).unwrap().unwrap()
+}
+
+#[test]
+fn rule_15_a_group_appends_after_a_restart_although_its_cut_was_purged() {
+    let dir = tempfile::tempdir().unwrap();
+    let before = cut_after_a_copy(dir.path(), &entries(10..50, 4, 8));
+    // The first restart appends nothing, and the cut is purged again.
+    drop(open(dir.path()));
+    purge_earlier_files(&open_with_small_files(dir.path()));
+    let log = open(dir.path()).log;
+    assert_eq!(log.find(GROUP).unwrap(), Some(before));
+    write(&log, |batch| batch.append(GROUP, &entries(50..52, 4, 8)));
+    drop(log);
+    let log = open(dir.path()).log;
+    let group = log.group(GROUP, &log.find(GROUP).unwrap().unwrap(), raft::eraftpb::ConfState::default());
+    assert_eq!(indexes(group.read(50, 52, u64::MAX)), [50, 51]);
+}
+
+#[test]
+fn rule_15_the_entry_on_which_the_engine_panicked_is_there_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    cut_after_a_copy(dir.path(), &entries(10..50, 4, 8));
+    let log = open_with_small_files(dir.path());
+    let append = || write(&log, |batch| batch.append(GROUP, &entries(50..51, 4, 8)));
+    assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(append)).is_err(), "the log has a gap");
+    drop(log);
+    let log = open(dir.path()).log;
+    write(&log, |batch| batch.append(GROUP, &entries(51..52, 4, 8)));
+    let group = log.group(GROUP, &log.find(GROUP).unwrap().unwrap(), raft::eraftpb::ConfState::default());
+    assert_eq!(indexes(group.read(50, 52, u64::MAX)), [50, 51]);
+}
+
+/// With entries 7 to 9 of term 4 at the end of its log, the member would vote for a candidate that lacks the committed
+/// entries of term 5.
+#[test]
+fn rule_15_overwritten_entries_do_not_come_back_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let before = cut_after_a_copy(dir.path(), &entries(5..7, 5, 8));
+    let log = open(dir.path()).log;
+    assert_eq!(log.find(GROUP).unwrap(), Some(before));
+    write(&log, |batch| batch.append(GROUP, &entries(7..8, 5, 8)));
+    drop(log);
+    assert_eq!(open(dir.path()).log.find(GROUP).unwrap().unwrap().last, 7);
+}
+
 struct Nowhere;
 
 impl Transport for Nowhere {

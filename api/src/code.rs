@@ -265,8 +265,8 @@ codes! {
         "After 1 s of silence.",
         "Start the member again, or replace it before the next one fails.";
     MemberLagging, "MEMBER_LAGGING", Attention,
-        "A member answers, but its log is far behind the leader's, takes no entries, or has lost entries.",
-        "From 1,000 missing entries on, or after 10 s without progress.",
+        "A member answers, but its log is far behind the leader's, takes no entries, or has lost entries. Or the member does not apply its log, and leaves leadership to the others.",
+        "From 1,000 missing entries on, after 10 s without progress, or when a committed entry has waited 1 s to be applied.",
         "Check its log and its disk (`etcd_disk_wal_fsync_duration_seconds`). It catches up by itself. Replace a member that has lost entries.";
     MemberVersions, "MEMBER_VERSIONS", Attention,
         "Members run different versions.",

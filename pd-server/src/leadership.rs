@@ -288,8 +288,10 @@ impl Leadership {
     fn transferee(&self) -> Option<u64> {
         let status = self.status.borrow().clone();
         let full_disks = self.members.directory().full_disks();
-        transferee(&self.members.reached(status.clone()), &full_disks)
-            .or_else(|| transferee(&status, &full_disks))
+        let stalled = self.raft.stalled_members(PD_GROUP);
+        transferee(&self.members.reached(status.clone()), &full_disks, &stalled)
+            .filter(|id| !stalled.contains(id))
+            .or_else(|| transferee(&status, &full_disks, &stalled))
     }
 
     fn in_names(&self, error: TransferError) -> TransferError {
@@ -413,9 +415,10 @@ fn next_step(status: &GroupStatus, to: Option<MemberId>, tried: bool) -> Result<
     }
 }
 
-/// Chooses the member to which leadership is transferred. The criteria are, in this order: its disk is not full, it is
-/// not listening after a start, it has the most entries, and its last message is the latest.
-fn transferee(status: &GroupStatus, full_disks: &[u64]) -> Option<u64> {
+/// Chooses the member to which leadership is transferred. The criteria are, in this order: its state machine is not
+/// stalled, its disk is not full, it is not listening after a start, it has the most entries, and its last message is the
+/// latest.
+fn transferee(status: &GroupStatus, full_disks: &[u64], stalled: &[u64]) -> Option<u64> {
     if status.role != Role::Leader {
         return None;
     }
@@ -426,6 +429,7 @@ fn transferee(status: &GroupStatus, full_disks: &[u64]) -> Option<u64> {
     others
         .max_by_key(|other| {
             (
+                !stalled.contains(&other.id),
                 !full_disks.contains(&other.id),
                 !other.listens,
                 other.matched,
@@ -446,24 +450,22 @@ mod tests {
     #[test]
     fn the_transferee_can_lead_has_the_most_entries_and_responded_last() {
         let of = |id, matched, heard_ms| Progress { id, matched, heard_ms, ..Progress::default() };
-        let with_full_disks = |progress: Vec<Progress>, full_disks: &[u64]| {
+        let among = |progress: Vec<Progress>, full_disks: &[u64], stalled: &[u64]| {
             let conf_state = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
             transferee(
                 &GroupStatus { id: 1, role: Role::Leader, conf_state, progress, ..GroupStatus::default() },
                 full_disks,
+                stalled,
             )
         };
-        let transferee = |progress| with_full_disks(progress, &[]);
+        let transferee = |progress| among(progress, &[], &[]);
         assert_eq!(transferee(vec![of(2, 9, 10), of(3, 8, 0)]), Some(2));
         assert_eq!(transferee(vec![of(2, 9, 10), of(3, 9, 0)]), Some(3));
         let listens = Progress { listens: true, ..of(2, 9, 0) };
         assert_eq!(transferee(vec![listens, of(3, 8, 50)]), Some(3), "the other one would drop the order");
         assert_eq!(transferee(vec![listens]), Some(2), "soon");
-        assert_eq!(
-            with_full_disks(vec![of(2, 9, 0), of(3, 8, 50)], &[2]),
-            Some(3),
-            "the other one has no room"
-        );
+        assert_eq!(among(vec![of(2, 9, 0), of(3, 8, 50)], &[2], &[]), Some(3), "the other one has no room");
+        assert_eq!(among(vec![of(2, 9, 0), of(3, 8, 50)], &[3], &[2]), Some(3), "the other one cannot serve");
         let lost = Progress { lost_entries: true, ..of(2, 9, 0) };
         assert_eq!(transferee(vec![lost, of(4, 9, 0)]), None, "no entries, no vote");
     }

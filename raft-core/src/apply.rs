@@ -15,7 +15,10 @@ use raft::eraftpb::{Entry, EntryType};
 
 use crate::inbox::{AppliedReport, ChangeOutcome, Control, Inbox, Reply};
 use crate::snapshots::FileJob;
-use crate::{Applied, Committed, Mark, Outcome, ProposeError, StateMachine, membership};
+use crate::stall::ApplyProgress;
+use crate::{
+    Applied, Committed, Mark, Outcome, ProposeError, StateMachine, UnknownEntry, convert, membership,
+};
 
 /// Work for the apply thread. The Raft thread limits how many bytes of entries it queues for each group.
 pub(crate) enum Job {
@@ -60,9 +63,10 @@ impl Apply {
     }
 
     /// Returns when the Raft thread has ended.
-    pub fn run(mut self) {
+    pub fn run(mut self, progress: &ApplyProgress) {
         while let Ok(job) = self.jobs.recv() {
             self.work(job);
+            progress.job_finished();
         }
     }
 
@@ -107,7 +111,7 @@ impl Apply {
         let mut waiters = waiters.into_iter().peekable();
         let mut run = Run::default();
         for entry in entries {
-            let ends_run = run.push(entry, &machine.conf_state);
+            let ends_run = or_end(group, "apply", run.push(entry, &machine.conf_state));
             if ends_run {
                 machine.apply_run(group, std::mem::take(&mut run), &mut waiters, &mut report);
             }
@@ -166,13 +170,13 @@ enum Change {
 
 impl Run {
     /// Adds an entry. Returns whether the run must end with it.
-    fn push(&mut self, mut entry: Entry, conf_state: &ConfState) -> bool {
+    fn push(&mut self, mut entry: Entry, conf_state: &ConfState) -> io::Result<bool> {
         let (index, term) = (entry.index, entry.term);
         // The change that leaves a joint membership also has EMPTY data. Only a Normal entry without data is a no-op.
         let change = match entry.get_entry_type() {
             EntryType::EntryNormal => {
                 self.committed.push(Committed::Normal { index, term, data: entry.take_data() });
-                return false;
+                return Ok(false);
             }
             EntryType::EntryConfChange => ConfChange::decode(entry.take_data()).map(|v1| ConfChangeV2 {
                 changes: vec![proto::eraftpb::ConfChangeSingle {
@@ -184,11 +188,10 @@ impl Run {
             }),
             EntryType::EntryConfChangeV2 => ConfChangeV2::decode(entry.take_data()),
         };
-        let possible = change
-            .map_err(|e| e.to_string())
-            .and_then(|change| membership::next(conf_state, &change).map(|next| (change, next)));
-        match possible {
-            Ok((change, next)) => {
+        let change = change.map_err(|error| UnknownEntry::error(index, error))?;
+        convert::conf_change_in(&change).map_err(|error| UnknownEntry::error(index, error))?;
+        match membership::next(conf_state, &change) {
+            Ok(next) => {
                 let committed =
                     Committed::ConfChange { index, term, change: change.clone(), next: next.clone() };
                 self.committed.push(committed);
@@ -200,7 +203,7 @@ impl Run {
                 self.change = Some(Change::Impossible(reason));
             }
         }
-        true
+        Ok(true)
     }
 }
 
@@ -279,12 +282,41 @@ pub(crate) fn entry_bytes(entry: &Entry) -> usize {
 
 /// Ends the process on an error. A member that skips an entry is worse than one that is down.
 fn or_end<T>(group: u64, what: &str, result: io::Result<T>) -> T {
-    match result {
-        Ok(value) => value,
-        Err(error) => disk::end_process(
-            std::path::Path::new("state machine"),
-            &format!("{what} of group {group}"),
-            &error,
-        ),
+    result.unwrap_or_else(|error| match error.downcast::<UnknownEntry>() {
+        Ok(error) => {
+            tracing::error!(
+                group,
+                %error,
+                "the process exits, because it would differ from the other members if it skipped this entry. A newer \
+                 version has probably written it: start the version that the others run on the same data directory"
+            );
+            std::process::exit(1)
+        }
+        Err(error) => disk::end_process(Path::new("state machine"), &format!("{what} of group {group}"), &error),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::eraftpb::{ConfChangeSingle, ConfChangeType};
+
+    use super::*;
+
+    #[test]
+    fn an_unknown_membership_change_is_an_error_but_an_impossible_one_is_skipped() {
+        let push = |data: Vec<u8>| {
+            let mut entry = Entry { index: 7, data: data.into(), ..Entry::default() };
+            entry.set_entry_type(EntryType::EntryConfChangeV2);
+            Run::default().push(entry, &ConfState { voters: vec![1], ..ConfState::default() })
+        };
+        let change = |change_type| {
+            let changes = vec![ConfChangeSingle { change_type, node_id: 1 }];
+            ConfChangeV2 { changes, ..ConfChangeV2::default() }.encode_to_vec()
+        };
+        for unknown in [vec![0xff; 3], change(99)] {
+            let error = push(unknown).unwrap_err().to_string();
+            assert!(error.starts_with("cannot decode committed entry 7"), "{error}");
+        }
+        assert!(push(change(ConfChangeType::RemoveNode as i32)).is_ok(), "it removes the only voter");
     }
 }

@@ -145,6 +145,7 @@ impl Driver {
             return;
         }
         self.next_tick = now + self.env.tick;
+        self.env.stalls.tick();
         let mut due = Vec::new();
         for (id, group) in &mut self.groups {
             if group.tick(&mut self.env) && !group.is_due {

@@ -11,6 +11,7 @@ use crate::apply::Job;
 use crate::inbox::Inbox;
 use crate::log::{Log, WriteBatch};
 use crate::snapshots::FileJob;
+use crate::stall::StallDetector;
 use crate::{BootTime, Counters, Transport};
 
 /// Belongs to the Raft thread, which lends it to one group at a time.
@@ -23,6 +24,7 @@ pub(crate) struct Env {
     pub batch: WriteBatch,
     pub transport: Arc<dyn Transport>,
     pub apply: Sender<Job>,
+    pub stalls: StallDetector,
     pub files: Sender<FileJob>,
     /// The Raft thread's own inbox, for work that must wait until the current Ready is done.
     pub inbox: Arc<Inbox>,
@@ -35,6 +37,7 @@ pub(crate) struct Env {
 impl Env {
     /// Sends a job to the apply thread. That thread ends only after this one, or with the whole process.
     pub fn apply(&self, job: Job) {
+        self.stalls.job_queued();
         if self.apply.send(job).is_err() {
             tracing::error!("the apply thread is gone: the process ends");
             std::process::abort();

@@ -21,6 +21,7 @@ use crate::group::Published;
 use crate::inbox::{Control, Create, Inbox, Input, Payload, Proposal};
 use crate::log::{Log, WriteBatch};
 use crate::snapshots::{self, FileJob, Files};
+use crate::stall::{ApplyProgress, StallDetector};
 use crate::start;
 use crate::{
     BootTime, Counters, Error, GroupConfig, GroupStatus, Lease, ProposeError, Result, RuntimeConfig,
@@ -49,6 +50,7 @@ pub(crate) struct Shared {
     files: Mutex<mpsc::Sender<FileJob>>,
     snapshot_dir: PathBuf,
     space: Arc<Space>,
+    apply_progress: Arc<ApplyProgress>,
 }
 
 /// How a group starts on this member.
@@ -110,6 +112,8 @@ impl Runtime {
         let inbox = Arc::new(Inbox::new(config.inbox));
         let (apply_jobs, apply_queue) = mpsc::channel();
         let (file_jobs, file_queue) = mpsc::channel();
+        let stalls = StallDetector::new(config.tick);
+        let apply_progress = stalls.progress.clone();
         let shared = Arc::new(Shared {
             inbox: inbox.clone(),
             groups: RwLock::default(),
@@ -117,6 +121,7 @@ impl Runtime {
             files: Mutex::new(file_jobs.clone()),
             snapshot_dir: snapshot_dir.clone(),
             space: space.clone(),
+            apply_progress: apply_progress.clone(),
         });
         let env = Env {
             now: BootTime::now(),
@@ -125,6 +130,7 @@ impl Runtime {
             batch: WriteBatch::default(),
             transport,
             apply: apply_jobs,
+            stalls,
             files: file_jobs.clone(),
             inbox: inbox.clone(),
             counters: counters.clone(),
@@ -145,7 +151,7 @@ impl Runtime {
         let driver_shared = shared.clone();
         let mut threads = vec![
             spawn(name("main"), move || Driver::new(env, driver_shared, orphan).run())?,
-            spawn(name("apply"), move || apply.run())?,
+            spawn(name("apply"), move || apply.run(&apply_progress))?,
         ];
         for n in 0..snapshots::THREADS {
             let files = files.clone();
@@ -322,6 +328,18 @@ impl Handle {
     /// the group does not exist here.
     pub fn full_disks(&self, group: u64) -> Option<watch::Receiver<Vec<u64>>> {
         self.shared.groups.read().get(&group).map(|group| group.full_disks.subscribe())
+    }
+
+    /// The other members of a group that report a stalled state machine ([`Handle::is_stalled`]). Only a leader knows
+    /// them, and it transfers no leadership to them.
+    pub fn stalled_members(&self, group: u64) -> Vec<u64> {
+        self.shared.groups.read().get(&group).map(|group| group.stalled.lock().clone()).unwrap_or_default()
+    }
+
+    /// Whether the thread that applies the entries of all groups hangs or is far behind: by 1 s with the tick of the PD
+    /// group, and by 5 s with that of a store. This member then leaves leadership to the others (rule 2).
+    pub fn is_stalled(&self) -> bool {
+        self.shared.apply_progress.is_stalled()
     }
 
     /// The lease of a group. `None` if the group does not exist here or keeps no lease.

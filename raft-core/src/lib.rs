@@ -34,6 +34,7 @@ mod machine;
 mod membership;
 pub mod net;
 mod snapshots;
+mod stall;
 mod start;
 mod status;
 mod transport;
@@ -44,7 +45,7 @@ pub use doubling::{Doubling, Durations, Sizes, Tally};
 pub use error::{Busy, Error, ProposeError, Result};
 pub use handle::{Applied, Handle, Runtime, Start};
 pub use lease::Lease;
-pub use machine::{Committed, Mark, Outcome, SnapshotWriter, StateMachine};
+pub use machine::{Committed, Mark, Outcome, SnapshotWriter, StateMachine, UnknownEntry};
 pub use status::{Counters, GroupStatus, Progress, Role, SurvivorState};
 pub use transport::{Destination, Router, Transport};
 

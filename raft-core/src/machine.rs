@@ -52,6 +52,23 @@ pub struct Outcome {
     pub refused: bool,
 }
 
+/// A committed entry that this version cannot decode, usually because a newer version wrote it. Skipping it would make
+/// this member differ from those that understand it. So [`StateMachine::apply`] returns this as its error, without
+/// recording the entry as applied, and the runtime stops the process.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("cannot decode committed entry {index}: {reason}")]
+pub struct UnknownEntry {
+    index: u64,
+    reason: String,
+}
+
+impl UnknownEntry {
+    /// The error for the entry at `index`.
+    pub fn error(index: u64, reason: impl std::fmt::Display) -> io::Error {
+        io::Error::new(io::ErrorKind::InvalidData, Self { index, reason: reason.to_string() })
+    }
+}
+
 /// Writes the file of a snapshot on another thread, and returns the mark of that snapshot.
 pub type SnapshotWriter = Box<dyn FnOnce(&mut dyn io::Write) -> io::Result<Mark> + Send>;
 
@@ -71,7 +88,7 @@ pub trait StateMachine: Send + 'static {
     fn bootstrap(&mut self, mark: Mark) -> io::Result<()>;
 
     /// Applies entries in order, and returns one outcome for each. Each entry must be atomic, but need not be durable
-    /// on return.
+    /// on return. An entry that cannot be decoded is an error ([`UnknownEntry`]).
     fn apply(&mut self, entries: Vec<Committed>) -> io::Result<Vec<Outcome>>;
 
     /// Makes everything that was applied so far durable (synced). Called before the log is cut.

@@ -22,7 +22,7 @@ pub fn other_voters(peer: &Peer) -> Vec<metapb::Peer> {
     others.filter(|other| other.role() == PeerRole::Voter).copied().collect()
 }
 
-/// Transfers leadership to the peer of `targets` that has most of the log.
+/// Transfers leadership to the peer of `targets` that has most of the log, preferring peers that are not stalled.
 pub async fn transfer_leadership(
     core: &StoreCore,
     peer: &Peer,
@@ -32,11 +32,12 @@ pub async fn transfer_leadership(
     let group = peer.region_id().0;
     let mut last = "no other peer can become leader".to_owned();
     for _ in 0..TRANSFER_TRIES {
+        let stalled = handle.stalled_members(group);
         let best = peer
             .with_status(handle, |status| {
                 let candidates =
                     status.progress.iter().filter(|p| targets.iter().any(|target| target.id == p.id));
-                candidates.max_by_key(|progress| progress.matched).map(|progress| progress.id)
+                candidates.max_by_key(|p| (!stalled.contains(&p.id), p.matched)).map(|p| p.id)
             })
             .flatten();
         let Some(best) = best else { return Err(last) };

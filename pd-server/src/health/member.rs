@@ -13,7 +13,7 @@ use super::status::MemberPart;
 use super::{HealthMonitor, WAIT_MAX};
 use crate::PD_GROUP;
 use crate::keys::Keys;
-use crate::member::{MemberState, answers};
+use crate::member::{MemberId, MemberState, answers};
 use crate::pd::Pd;
 use crate::wall_clock::now_ms;
 
@@ -45,6 +45,10 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
     let own = pd.members.own();
     let mut others = pd.members.states();
     others.retain(|other| other.member.id != own.id);
+    let mut stalled = pd.raft.stalled_members(PD_GROUP);
+    stalled.extend(pd.raft.is_stalled().then_some(own.id.0));
+    let stalled =
+        stalled.into_iter().filter_map(|id| pd.members.get(MemberId(id))).map(|it| it.name).collect();
     let asked = async {
         if !has_leader {
             ask_whether_they_run(&pd.config.tls, &mut others).await;
@@ -86,6 +90,7 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         uses_tls: pd.config.tls.is_on(),
         planner_stuck_ms: None,
         disk: pd.members.directory().space().full(),
+        stalled,
         wrong_url: pd.members.wrong_url(own.id),
         clock_ahead_ms: u64::try_from(ahead_ms).unwrap_or(0),
         timestamps_ahead_ms: newest_ms.saturating_sub(as_of_ms),

@@ -94,6 +94,8 @@ pub struct MemberPart {
     pub planner_stuck_ms: Option<u64>,
     /// Set if the disk is full.
     pub disk: Option<disk::Full>,
+    /// Names of the members whose state machine is stalled. A follower knows this only of itself.
+    pub stalled: Vec<String>,
     /// How far this member's clock is held back, in ms.
     pub clock_ahead_ms: u64,
     /// How far the next timestamp is ahead of the clock, in ms.
@@ -135,6 +137,7 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         let next = vec!["pd-ctl health".to_owned()];
         found.push(Check { count: 1, next, ..bare(Code::OneMembersView, summary) });
     }
+    found.extend(stalled(member));
     found.extend(full_disks(member));
     found.extend(wrong_urls(member));
     found.extend(security::checks(&member.security));
@@ -366,6 +369,19 @@ fn lagging(member: &MemberPart) -> Option<Check> {
     let replaced = lagging.iter().filter(|o| o.lost_entries && is_plain(&o.member.name));
     check.next.extend(replaced.map(|o| format!("pd-ctl member delete name {}", o.member.name)));
     Some(check)
+}
+
+/// Members that store the log but do not apply it.
+fn stalled(member: &MemberPart) -> Option<Check> {
+    let names = &member.stalled;
+    let how = |name| format!("{name} is more than 1 s behind in applying its log: its disk may hang");
+    let summary = names.iter().map(how).collect::<Vec<_>>().join("; ");
+    (!names.is_empty()).then(|| Check {
+        count: names.len() as u64,
+        subjects: names.iter().cloned().map(Subject::Member).collect(),
+        next: vec!["pd-ctl member".to_owned()],
+        ..bare(Code::MemberLagging, summary)
+    })
 }
 
 /// True if a shell takes the text as one word without a special meaning.

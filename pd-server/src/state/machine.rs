@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use disk::{Batch, Space};
 use prost::Message;
-use raft_core::{Committed, Mark, Outcome, SnapshotWriter, StateMachine};
+use raft_core::{Committed, Mark, Outcome, SnapshotWriter, StateMachine, UnknownEntry};
 use tracing::{info, warn};
 
 use super::command::{CommandResult, StateAction, StateCommand, TimestampBound};
@@ -103,12 +103,11 @@ impl Machine {
     }
 
     fn apply_normal(&mut self, index: u64, term: u64, data: &[u8]) -> io::Result<Outcome> {
-        let command = (!data.is_empty()).then(|| StateCommand::decode(data));
+        let command = (!data.is_empty()).then(|| decode(index, data)).transpose()?;
         let is_full =
             self.unwritten.writes.len() >= BATCH_WRITES_MAX || self.unwritten.bytes >= BATCH_BYTES_MAX;
         // Only transactions see writes that are not in the map yet.
-        let reads_map =
-            matches!(&command, Some(Ok(command)) if !matches!(command.action, StateAction::Txn(_)));
+        let reads_map = matches!(&command, Some(command) if !matches!(command.action, StateAction::Txn(_)));
         if is_full || reads_map {
             // Before the mark moves, because this batch does not have the entry (rule 7).
             self.write()?;
@@ -117,13 +116,10 @@ impl Machine {
         self.mark.term = term;
         self.mark_pending = true;
         let Some(command) = command else { return Ok(Outcome::default()) };
-        let answer = match command {
-            Ok(command) if command.term != term => CommandResult::Fenced { asked: command.term, term },
-            Ok(command) => self.act(command.action, term)?,
-            Err(reason) => {
-                warn!(index, term, reason, "an unknown entry was ignored");
-                CommandResult::Malformed(reason)
-            }
+        let answer = if command.term == term {
+            self.act(command.action, term)?
+        } else {
+            CommandResult::Fenced { asked: command.term, term }
         };
         Ok(Outcome { output: answer.encode(), refused: false })
     }
@@ -132,7 +128,7 @@ impl Machine {
     /// exists without the other. If a condition of the transaction does not hold, the change is refused.
     fn apply_change(&mut self, mark: Mark, context: &[u8]) -> io::Result<Outcome> {
         self.write()?;
-        match self.records_of_change(context, mark.term)? {
+        match self.records_of_change(context, mark.index, mark.term)? {
             Ok(records) => {
                 (self.mark, self.mark_pending, self.unwritten) = (mark, true, records);
                 self.write()?;
@@ -148,23 +144,25 @@ impl Machine {
 
     /// The writes that belong to a change of membership, or the reason to refuse it. An empty context writes nothing:
     /// it occurs when the group leaves a joint membership.
-    fn records_of_change(&self, context: &[u8], term: u64) -> io::Result<Result<Unwritten, String>> {
+    fn records_of_change(
+        &self,
+        context: &[u8],
+        index: u64,
+        term: u64,
+    ) -> io::Result<Result<Unwritten, String>> {
         let mut records = Unwritten::default();
         if context.is_empty() {
             return Ok(Ok(records));
         }
-        let txn = match StateCommand::decode(context) {
-            Ok(StateCommand { term: asked, .. }) if asked != term => {
-                return Ok(Err(format!("proposed in term {asked}, applied in term {term}")));
-            }
-            Ok(StateCommand { action: StateAction::Txn(txn), .. }) => txn,
-            Ok(StateCommand {
-                action: StateAction::Bound { .. } | StateAction::Compact(_) | StateAction::RaiseRevision(_),
-                ..
-            }) => {
-                return Ok(Err("only a transaction goes with a change of membership".to_owned()));
-            }
-            Err(reason) => return Ok(Err(reason)),
+        let StateCommand { term: asked, action } = decode(index, context)?;
+        if asked != term {
+            return Ok(Err(format!("proposed in term {asked}, applied in term {term}")));
+        }
+        let StateAction::Txn(txn) = action else {
+            return Err(UnknownEntry::error(
+                index,
+                "a membership change carries a command other than a transaction",
+            ));
         };
         if !evaluate(&self.tables, &mut records, &txn).map_err(storage)?.succeeded {
             return Ok(Err("the records of the members have changed meanwhile".to_owned()));
@@ -376,6 +374,12 @@ impl StateMachine for Machine {
         }
         Ok(())
     }
+}
+
+/// Decodes the command of the entry at `index`. No client can make this fail, because a leader encodes each command
+/// itself and never appends the bytes of a request.
+fn decode(index: u64, data: &[u8]) -> io::Result<StateCommand> {
+    StateCommand::decode(data).map_err(|reason| UnknownEntry::error(index, reason))
 }
 
 /// The next window for timestamps. It starts where no timestamp has been given out yet.

@@ -341,13 +341,27 @@ fn entries_of_another_term_are_refused() {
 }
 
 #[test]
-fn an_unreadable_command_changes_nothing() {
-    let dir = tempfile::tempdir().unwrap();
-    let (mut machine, view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();
-    let data = Bytes::from_static(b"\xff\xff\xff");
-    let outcomes = machine.apply(vec![Committed::Normal { index: 2, term: 5, data }]).unwrap();
-    assert!(matches!(CommandResult::decode(&outcomes[0].output), Ok(CommandResult::Malformed(_))));
-    assert_eq!((view.revision(), machine.mark().index), (Revision(0), 2));
+fn an_unknown_entry_is_an_error_and_is_not_recorded_as_applied() {
+    // Bytes that are no protobuf message, a command in field 15, and a transaction with an operation of kind 99.
+    for data in [&b"\xff\xff\xff"[..], b"\x08\x01\x78\x01", b"\x08\x01\x12\x04\x12\x02\x08\x63"] {
+        let data = Bytes::from_static(data);
+        let change = proto::eraftpb::ConfChangeV2 { context: data.clone(), ..Default::default() };
+        for unknown in [
+            Committed::Normal { index: 3, term: 1, data },
+            Committed::ConfChange { index: 3, term: 1, change, next: ConfState::default() },
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let (mut machine, view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();
+            put(&mut machine, 1, "k", "1");
+            let write = |index| entry(index, StateAction::Txn(Txn::of(vec![Op::put("k", "more")])));
+            let error = machine.apply(vec![write(2), unknown, write(4)]).unwrap_err();
+            assert!(error.to_string().contains("entry 3"), "{error}");
+            drop((machine, view));
+            let (machine, view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();
+            assert!(machine.mark().index < 3);
+            assert_eq!(view.get(b"k").unwrap().unwrap().version, machine.mark().index);
+        }
+    }
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Conditions for an election that raft-rs does not check: leases, and the cost of a campaign.
+//! Conditions for an election that raft-rs does not check: leases, the cost of a campaign, and a stalled state
+//! machine.
 
 use raft::{INVALID_ID, Raft, StateRole, Storage};
 
@@ -8,6 +9,24 @@ const MAX_UNAPPLIED_TO_CAMPAIGN: u64 = 4_096;
 
 pub(super) fn is_campaign_cheap<T: Storage>(raft: &Raft<T>) -> bool {
     raft.raft_log.committed.saturating_sub(raft.raft_log.applied) <= MAX_UNAPPLIED_TO_CAMPAIGN
+}
+
+/// Number of election timeouts by which a stalled member delays its campaign (rule 2). It must campaign in the end,
+/// because it may have an entry that the other running voters lack, and then only it can win. As leader, it sends them
+/// that entry and transfers leadership.
+const STALLED_DELAY: usize = 3;
+
+/// Whether a stalled member has left the election to the others for long enough.
+pub(super) fn is_last_resort<T: Storage>(raft: &Raft<T>) -> bool {
+    raft.election_elapsed >= STALLED_DELAY * raft.election_timeout() + raft.randomized_election_timeout()
+}
+
+/// Replaces the tick of raft-rs on a member that must not campaign. The time since the leader's last message must go on
+/// counting, because raft-rs ignores all vote requests while it believes in a leader. Returns whether the member has
+/// just given up on its leader.
+pub(super) fn tick_without_campaign<T: Storage>(raft: &mut Raft<T>) -> bool {
+    raft.election_elapsed += 1;
+    raft.pass_election_timeout() && std::mem::replace(&mut raft.leader_id, INVALID_ID) != INVALID_ID
 }
 
 /// Whether the leader may still trust the lease that this follower has granted: less than an election timeout has

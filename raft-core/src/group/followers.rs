@@ -1,5 +1,5 @@
 //! The leader's records of the other members, in addition to their progress in raft-rs: when they last responded,
-//! whether they still accept entries, and whether their disk is full.
+//! whether they still accept entries, and whether their disk is full or their state machine is stalled.
 
 use std::time::Duration;
 
@@ -24,6 +24,8 @@ pub(super) struct Follower {
     progressed_at: BootTime,
     /// The member has reported that its disk is full.
     pub disk_full: bool,
+    /// The member has reported that its state machine is stalled.
+    pub stalled: bool,
     pub acknowledgements: Acknowledgements,
     pub snapshot: SnapshotDelivery,
 }
@@ -101,6 +103,11 @@ impl Followers {
         self.0.iter().filter(|follower| follower.disk_full).map(|follower| follower.id).collect()
     }
 
+    /// The members that have reported a stalled state machine.
+    pub fn stalled(&self) -> Vec<u64> {
+        self.0.iter().filter(|follower| follower.stalled).map(|follower| follower.id).collect()
+    }
+
     /// Whether this leader has found that a member lost entries. The member's responses do not count any more.
     pub fn has_lost_entries(&self, id: u64) -> bool {
         self.get(id).is_some_and(|follower| follower.acknowledgements.lost().is_some())
@@ -155,6 +162,7 @@ impl Follower {
             matched: 0,
             progressed_at: now,
             disk_full: false,
+            stalled: false,
             acknowledgements: Acknowledgements::default(),
             snapshot: SnapshotDelivery::default(),
         }

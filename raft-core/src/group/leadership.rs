@@ -3,7 +3,7 @@
 use super::Group;
 use super::elections::{is_campaign_cheap, may_have_granted_lease};
 use super::followers::Follower;
-use super::transfer::{Position, Transferee};
+use super::transfer::{Fitness, Position, Transferee};
 use crate::Role;
 use crate::env::Env;
 use crate::inbox::Done;
@@ -83,7 +83,7 @@ impl Group {
             return;
         }
         let check = if self.leads() {
-            self.transfer.check(&self.transferee(to, env), env.space.is_full(), env.now)
+            self.transfer.check(&self.transferee(to, env), own_fitness(env), env.now)
         } else {
             Err(self.not_leader())
         };
@@ -110,21 +110,21 @@ impl Group {
         }
     }
 
-    /// If this leader's disk is full, transfers leadership to a voter with free disk space. Without such a voter, the
-    /// leader stays, because members with full disks would only transfer leadership to each other.
-    pub(super) fn leave_full_disk(&mut self, env: &Env) {
-        if !self.leads() || !env.space.is_full() {
-            return;
-        }
+    /// If this leader's disk is full or its state machine is stalled, transfers leadership to a voter that is fitter.
+    /// Without such a voter the leader stays, because equally unfit members would only pass leadership back and forth.
+    pub(super) fn resign_if_unfit(&mut self, env: &Env) {
+        let own = own_fitness(env);
+        let message = match own {
+            _ if !self.leads() => return,
+            Fitness::Fit => return,
+            Fitness::DiskFull => "the disk is full: leadership is transferred to a member with free space",
+            Fitness::Stalled => "the state machine is stalled: leadership is transferred to another member",
+        };
         let raft = &self.raw.raft;
         let others = raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != self.config.id);
         let others = others.map(|id| self.transferee(id, env));
-        let Some(to) = self.transfer.choose(others, raft.raft_log.last_index(), env.now) else { return };
-        tracing::info!(
-            group = self.id,
-            to,
-            "the disk is full: leadership is transferred to a member with free space"
-        );
+        let Some(to) = self.transfer.choose(others, own, raft.raft_log.last_index(), env.now) else { return };
+        tracing::info!(group = self.id, to, "{message}");
         // The outcome is ignored. If the transfer fails, the next check begins another one.
         let (done, _) = tokio::sync::oneshot::channel();
         self.transfer(to, done, env);
@@ -136,10 +136,15 @@ impl Group {
             id,
             is_voter: self.membership.conf().voters.contains(&id),
             listens: self.recent_starts.listens(id, env.now),
-            disk_full: follower.is_some_and(|f| f.disk_full),
+            fitness: follower.map_or(Fitness::Fit, |f| Fitness::of(f.stalled, f.disk_full)),
             matched: self.raw.raft.prs().get(id).map_or(0, |p| p.matched),
             silence: self.followers.silence(id, env.now),
             answered: follower.map(Follower::answered).unwrap_or_default(),
         }
     }
+}
+
+/// The fitness of this member to stay leader.
+fn own_fitness(env: &Env) -> Fitness {
+    Fitness::of(env.stalls.must_resign(), env.space.is_full())
 }

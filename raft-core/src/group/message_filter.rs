@@ -14,6 +14,8 @@ pub(super) struct MessageFilter<'a, T: Storage> {
     pub has_granted_lease: bool,
     /// At most a few committed entries wait to be applied.
     pub is_campaign_cheap: bool,
+    /// The state machine of this member is stalled.
+    pub is_stalled: bool,
     /// The message came with a file.
     pub has_file: bool,
     pub sender_lost_entries: bool,
@@ -60,6 +62,8 @@ impl<T: Storage> MessageFilter<'_, T> {
             MessageType::MsgTimeoutNow if !self.is_campaign_cheap => {
                 Err("too many entries are not applied yet")
             }
+            // Rule 2: the leader has not learned of the stall yet, or is of a version that ignores the report.
+            MessageType::MsgTimeoutNow if self.is_stalled => Err("the state machine is stalled"),
             MessageType::MsgSnapshot if !self.has_file => Err("a snapshot comes with a file"),
             MessageType::MsgAppend if !has_consecutive_entries(m) => Err("its entries are not consecutive"),
             MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse
@@ -131,6 +135,7 @@ mod tests {
             listens: false,
             has_granted_lease: false,
             is_campaign_cheap: true,
+            is_stalled: false,
             has_file: true,
             sender_lost_entries: false,
         }

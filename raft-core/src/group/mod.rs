@@ -48,6 +48,7 @@ mod transfer;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use parking_lot::Mutex;
 use raft::{RawNode, ReadOnlyOption, StateRole};
 use tokio::sync::watch;
 
@@ -84,6 +85,8 @@ const MAX_COMMITTED_BYTES_PER_READY: u64 = 16 << 20;
 pub(crate) struct Published {
     pub status: watch::Sender<GroupStatus>,
     pub full_disks: watch::Sender<Vec<u64>>,
+    /// The followers that report a stalled state machine.
+    pub stalled: Mutex<Vec<u64>>,
     pub lease: Option<Arc<Lease>>,
     /// When this member last received a message from its leader (CLOCK_BOOTTIME in ns). 0 if never.
     pub leader_message_ns: AtomicU64,
@@ -160,6 +163,7 @@ impl Group {
         let published = Published {
             status: watch::Sender::new(GroupStatus::default()),
             full_disks: watch::Sender::default(),
+            stalled: Mutex::default(),
             lease: lease.clone(),
             leader_message_ns: AtomicU64::new(0),
         };
@@ -262,6 +266,7 @@ impl Group {
         if *self.published.full_disks.borrow() != full_disks {
             self.published.full_disks.send_replace(full_disks);
         }
+        *self.published.stalled.lock() = if self.leads() { self.followers.stalled() } else { Vec::new() };
         let status = self.status(env);
         self.published.status.send_if_modified(|old| {
             let has_news = !is_same_but_for_times(old, &status);

@@ -8,6 +8,7 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 use super::Group;
 use super::outgoing_snapshot::OutgoingSnapshot;
+use super::transfer::STALLED_PRIORITY;
 use crate::apply::Job;
 use crate::env::Env;
 use crate::inbox::Control;
@@ -191,7 +192,7 @@ impl Group {
         }
     }
 
-    fn send_one(&mut self, message: Message, now: BootTime, env: &Env) {
+    fn send_one(&mut self, mut message: Message, now: BootTime, env: &Env) {
         let kind = message.get_msg_type();
         let counts_on = if self.leads() && message.term == self.raw.raft.term {
             self.followers.counts_on(message.to, self.raw.raft.prs())
@@ -204,12 +205,11 @@ impl Group {
             }
             _ => (0, 0),
         };
-        let echo_ns = match kind {
-            MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse => {
-                self.leader_clock.echo(message.term, message.to)
-            }
-            _ => 0,
-        };
+        let is_response = matches!(kind, MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse);
+        let echo_ns = if is_response { self.leader_clock.echo(message.term, message.to) } else { 0 };
+        if is_response && env.stalls.is_stalled() {
+            message.priority = STALLED_PRIORITY;
+        }
         let asks_vote = matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
         let (to, index) = (message.to, message.get_snapshot().get_metadata().index);
         let (message, commit_term) = convert::message_out(message);

@@ -11,6 +11,7 @@ use super::elections::{has_granted_lease, is_campaign_cheap};
 use super::listening::announcement;
 use super::loss::shows_loss;
 use super::message_filter::MessageFilter;
+use super::transfer::STALLED_PRIORITY;
 use crate::env::Env;
 use crate::log::GroupLog;
 use crate::snapshots::ReceivedFile;
@@ -67,6 +68,7 @@ impl Group {
             return Stepped::Done;
         }
         let (kind, term) = (message.get_msg_type(), message.term);
+        let stalled = message.priority == STALLED_PRIORITY;
         let before = self.raw.snap().map(|snapshot| snapshot.get_metadata().index);
         let is_without_entries = kind == MessageType::MsgAppend && message.entries.is_empty();
         let unsent = self.raw.raft.msgs.len();
@@ -91,6 +93,7 @@ impl Group {
             sent_at_ns: envelope.sent_at_ns,
             echo: BootTime(envelope.echo_ns),
             disk_full: envelope.disk_full,
+            stalled,
         };
         self.note_received(&received, env);
         Stepped::Done
@@ -153,6 +156,7 @@ impl Group {
             listens: self.listens(env),
             has_granted_lease: has_granted_lease(&self.raw.raft),
             is_campaign_cheap: is_campaign_cheap(&self.raw.raft),
+            is_stalled: env.stalls.is_stalled(),
             has_file,
             sender_lost_entries: self.leads() && self.followers.has_lost_entries(from),
         }
@@ -160,7 +164,7 @@ impl Group {
 
     /// Records what an accepted message says about its sender.
     fn note_received(&mut self, received: &Received, env: &Env) {
-        let Received { from, kind, term, sent_at_ns, echo, disk_full } = *received;
+        let Received { from, kind, term, sent_at_ns, echo, disk_full, stalled } = *received;
         let is_response = term == self.raw.raft.term
             && matches!(kind, MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse);
         if self.leads()
@@ -169,6 +173,7 @@ impl Group {
             follower.received(disk_full, env.now);
             if is_response {
                 follower.responded(echo, env.now);
+                follower.stalled = stalled;
             }
         }
         let raft = &self.raw.raft;
@@ -210,4 +215,6 @@ struct Received {
     /// Echoed time of this member's clock, if the message is a response.
     echo: BootTime,
     disk_full: bool,
+    /// The state machine of the sender is stalled, if the message is a response.
+    stalled: bool,
 }

@@ -5,14 +5,14 @@ use raft::eraftpb::Entry;
 use raft::{SnapshotStatus, StateRole};
 
 use super::Group;
-use super::elections::is_campaign_cheap;
+use super::elections::{is_campaign_cheap, is_last_resort, tick_without_campaign};
 use super::listening::{Listening, announcement};
 use super::outgoing_snapshot::OutgoingSnapshot;
 use super::pending_proposals::append;
 use crate::env::Env;
 
 /// Interval, in ticks, at which a leader publishes how long its members have been silent. It also checks then whether
-/// its disk is full.
+/// it is still fit to lead.
 pub(super) const SILENCES_EVERY: u64 = 10;
 
 impl Group {
@@ -32,13 +32,7 @@ impl Group {
         {
             self.announce_start(env);
         }
-        // While this member only listens, it must not campaign. Its random election timeout continues afterwards, so
-        // that not all members campaign at once.
-        let may_campaign = self.raw.raft.election_elapsed + 1 >= self.config.election_tick;
-        let must_hold = self.listening.is_some() && may_campaign || !is_campaign_cheap(&self.raw.raft);
-        if self.leads() || !must_hold {
-            due |= self.raw.tick();
-        }
+        due |= self.tick_raft(env);
         match self.raw.raft.state {
             StateRole::Leader => {
                 if self.transfer.must_step_down(self.ticks, self.config.election_tick as u64) {
@@ -56,7 +50,7 @@ impl Group {
                 }
                 if self.ticks % SILENCES_EVERY == self.id % SILENCES_EVERY {
                     OutgoingSnapshot::remove_old(self.raw.mut_store(), env.now);
-                    self.leave_full_disk(env);
+                    self.resign_if_unfit(env);
                     due = true;
                 }
             }
@@ -69,6 +63,23 @@ impl Group {
             StateRole::Candidate | StateRole::PreCandidate => {}
         }
         due
+    }
+
+    /// Ticks raft-rs, but holds back a campaign that this member must not begin. Returns whether anything has changed.
+    fn tick_raft(&mut self, env: &Env) -> bool {
+        if self.leads() {
+            return self.raw.tick();
+        }
+        let raft = &mut self.raw.raft;
+        // While this member only listens, it must not campaign. Its random election timeout continues afterwards, so
+        // that not all members campaign at once.
+        if self.listening.is_some() && raft.election_elapsed + 1 >= self.config.election_tick {
+            return false;
+        }
+        if !is_campaign_cheap(raft) || env.stalls.is_stalled() && !is_last_resort(raft) {
+            return tick_without_campaign(raft);
+        }
+        self.raw.tick()
     }
 
     /// Starts to listen after a restart. The first announcement is sent before any response. So a leader that has a

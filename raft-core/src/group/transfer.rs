@@ -5,8 +5,9 @@
 //! time, and a pause of one election timeout follows. Otherwise, transfers to alternating members would keep an
 //! isolated leader in office for ever.
 //!
-//! A leader whose disk is full transfers leadership by itself. Sooner or later its state machine waits for room. Its
-//! Raft thread may still send heartbeats then, so no other member would campaign.
+//! A leader whose state machine is stalled transfers leadership by itself (rule 2), because its Raft thread still sends
+//! heartbeats and no other member would campaign. So does a leader whose disk is full, because sooner or later its state
+//! machine waits for room.
 
 use std::time::Duration;
 
@@ -18,9 +19,32 @@ const MAX_SILENCE: Duration = Duration::from_millis(100);
 /// Longest time for which an accepted transfer waits until the transferee has answered and has all entries. Proposals
 /// are refused during this time.
 const MAX_WAIT: Duration = Duration::from_millis(500);
-/// Number of entries that a transferee may lack when a leader leaves a full disk. Proposals are refused until it has
-/// them.
+/// Number of entries that a transferee may lack when an unfit leader resigns. Proposals are refused until it has them.
 const MAX_LAG: u64 = 100;
+
+/// A stalled member puts this into the `priority` field of its responses to the leader. raft-rs reads that field only
+/// in vote requests, so the report does not affect elections, and versions that do not know it ignore it.
+pub(super) const STALLED_PRIORITY: i64 = -1;
+
+/// How well a member can lead, from worst to best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fitness {
+    /// Its state machine hangs or is far behind, so it cannot serve.
+    Stalled,
+    /// It can serve until its reserve of disk space is used up.
+    DiskFull,
+    Fit,
+}
+
+impl Fitness {
+    pub fn of(stalled: bool, disk_full: bool) -> Self {
+        match (stalled, disk_full) {
+            (true, _) => Self::Stalled,
+            (false, true) => Self::DiskFull,
+            (false, false) => Self::Fit,
+        }
+    }
+}
 
 /// The current transfer of leadership, if there is one, and the pause after it.
 pub(super) struct LeadershipTransfer {
@@ -56,7 +80,7 @@ pub(super) struct Transferee {
     pub is_voter: bool,
     /// The member has just started and drops MsgTimeoutNow.
     pub listens: bool,
-    pub disk_full: bool,
+    pub fitness: Fitness,
     pub matched: u64,
     pub silence: Duration,
     /// When the leader sent the latest message that the member has answered.
@@ -85,8 +109,8 @@ impl LeadershipTransfer {
         }
     }
 
-    /// Whether a transfer to this voter may begin now. `disk_full` is about this leader's disk.
-    pub fn check(&self, to: &Transferee, disk_full: bool, now: BootTime) -> Result<(), ProposeError> {
+    /// Whether a transfer to this voter may begin now. `own` is the fitness of this leader.
+    pub fn check(&self, to: &Transferee, own: Fitness, now: BootTime) -> Result<(), ProposeError> {
         if self.pending.is_some() {
             return Err(ProposeError::Busy(Busy::Transferring));
         }
@@ -100,23 +124,27 @@ impl LeadershipTransfer {
         if to.listens {
             return Err(ProposeError::Busy(Busy::Listening));
         }
+        if to.fitness == Fitness::Stalled {
+            return Err(is_stalled(to));
+        }
         // The member would give leadership back at once.
-        if to.disk_full && !disk_full {
+        if to.fitness < own {
             return Err(ProposeError::Refused(format!("the disk of {} is full", to.id)));
         }
         if to.silence > self.max_silence_at_start { Err(is_silent(to)) } else { Ok(()) }
     }
 
-    /// The member to which a leader with a full disk transfers leadership: of those that can take it over now, the one
-    /// with the newest entries.
+    /// The member to which an unfit leader transfers leadership: of those that can take it over now, the fittest, and
+    /// then the one with the newest entries.
     pub fn choose(
         &self,
         others: impl Iterator<Item = Transferee>,
+        own: Fitness,
         last_index: u64,
         now: BootTime,
     ) -> Option<u64> {
-        let able = others.filter(|to| to.can_relieve(last_index) && self.check(to, true, now).is_ok());
-        able.max_by_key(|to| (to.matched, to.id)).map(|to| to.id)
+        let able = others.filter(|to| to.can_relieve(own, last_index) && self.check(to, own, now).is_ok());
+        able.max_by_key(|to| (to.fitness, to.matched, to.id)).map(|to| to.id)
     }
 
     /// Begins a transfer that [`LeadershipTransfer::check`] allows. The caller must send heartbeats now. Only a
@@ -177,6 +205,9 @@ impl LeadershipTransfer {
         if to.listens {
             return Err(ProposeError::Busy(Busy::Listening));
         }
+        if to.fitness == Fitness::Stalled {
+            return Err(is_stalled(to));
+        }
         let has_answered = to.answered >= since;
         if has_answered && to.matched == position.last_index && to.silence <= MAX_SILENCE {
             return Ok(true);
@@ -231,11 +262,15 @@ impl LeadershipTransfer {
 }
 
 impl Transferee {
-    /// Whether a leader with a full disk can transfer leadership to this member. If the member has not responded in
-    /// this term, the leader does not know whether its disk is full.
-    fn can_relieve(&self, last_index: u64) -> bool {
-        self.matched > 0 && self.matched + MAX_LAG >= last_index && !self.disk_full
+    /// Whether a leader whose fitness is `own` gains by a transfer to this member. If the member has not responded in
+    /// this term, the leader does not know its fitness.
+    fn can_relieve(&self, own: Fitness, last_index: u64) -> bool {
+        self.matched > 0 && self.matched + MAX_LAG >= last_index && self.fitness > own
     }
+}
+
+fn is_stalled(member: &Transferee) -> ProposeError {
+    ProposeError::Refused(format!("the state machine of {} is stalled", member.id))
 }
 
 fn is_silent(member: &Transferee) -> ProposeError {
@@ -266,7 +301,7 @@ mod tests {
             id: 2,
             is_voter: true,
             listens: false,
-            disk_full: false,
+            fitness: Fitness::Fit,
             matched: 9,
             silence: Duration::ZERO,
             answered: at(answered_ms),
@@ -277,7 +312,7 @@ mod tests {
     fn begun() -> (LeadershipTransfer, Outcome) {
         let mut transfer = LeadershipTransfer::new(Duration::from_millis(10), 30, 5);
         let (done, outcome) = oneshot::channel();
-        assert_eq!(transfer.check(&voter(0), false, at(1_000)), Ok(()));
+        assert_eq!(transfer.check(&voter(0), Fitness::Fit, at(1_000)), Ok(()));
         transfer.begin(2, done, at(1_000));
         (transfer, outcome)
     }
@@ -292,22 +327,26 @@ mod tests {
     #[test]
     fn a_transfer_begins_only_to_a_live_voter_with_room_that_takes_leadership() {
         let transfer = LeadershipTransfer::new(Duration::from_millis(10), 30, 5);
-        let check = |to: Transferee| transfer.check(&to, false, at(1_000)).unwrap_err();
+        let check = |to: Transferee| transfer.check(&to, Fitness::Fit, at(1_000)).unwrap_err();
         let learner = Transferee { is_voter: false, ..voter(0) };
         assert_eq!(check(learner), refused("2 is not a voter of this group"));
         assert_eq!(check(Transferee { listens: true, ..voter(0) }), ProposeError::Busy(Busy::Listening));
-        let full = Transferee { disk_full: true, ..voter(0) };
+        let full = Transferee { fitness: Fitness::DiskFull, ..voter(0) };
         assert_eq!(check(full.clone()), refused("the disk of 2 is full"));
-        assert_eq!(transfer.check(&full, true, at(1_000)), Ok(()), "the leader's disk is full as well");
+        assert_eq!(
+            transfer.check(&full, Fitness::DiskFull, at(1_000)),
+            Ok(()),
+            "the leader's disk is full as well"
+        );
         let silent = |ms| Transferee { silence: Duration::from_millis(ms), ..voter(0) };
-        assert_eq!(transfer.check(&silent(200), false, at(1_000)), Ok(()));
+        assert_eq!(transfer.check(&silent(200), Fitness::Fit, at(1_000)), Ok(()));
         assert_eq!(check(silent(201)), refused("2 has sent nothing for 201 ms"));
     }
 
     #[test]
     fn one_transfer_runs_at_a_time_and_one_election_timeout_of_rest_follows() {
         let (mut transfer, mut outcome) = ordered();
-        let check = |transfer: &LeadershipTransfer, ms| transfer.check(&voter(0), false, at(ms));
+        let check = |transfer: &LeadershipTransfer, ms| transfer.check(&voter(0), Fitness::Fit, at(ms));
         assert_eq!(check(&transfer, 1_020), Err(ProposeError::Busy(Busy::Transferring)));
         let follower = Position { leads: false, leader: 2, ..LEADER };
         assert!(!transfer.advance(&voter(1_000), follower, at(1_050)));
@@ -371,22 +410,35 @@ mod tests {
         transfer.sends_timeout_now(100);
         assert!(transfer.holds_proposals());
         assert!(!transfer.must_step_down(129, 30) && transfer.must_step_down(130, 30));
-        assert_eq!(transfer.check(&voter(0), false, at(1_000)), Err(ProposeError::Busy(Busy::Resting)));
+        assert_eq!(
+            transfer.check(&voter(0), Fitness::Fit, at(1_000)),
+            Err(ProposeError::Busy(Busy::Resting))
+        );
         transfer.term_changed();
         assert!(!transfer.holds_proposals() && !transfer.must_step_down(130, 30));
     }
 
     #[test]
     fn a_leader_leaves_a_full_disk_only_to_a_member_with_room_and_nearly_all_entries() {
-        let can_relieve = |matched, disk_full| Transferee { matched, disk_full, ..voter(0) }.can_relieve(150);
+        let can_relieve = |matched, disk_full| {
+            Transferee { matched, fitness: Fitness::of(false, disk_full), ..voter(0) }
+                .can_relieve(Fitness::DiskFull, 150)
+        };
         assert_eq!(
             [can_relieve(49, false), can_relieve(50, false), can_relieve(50, true)],
             [false, true, false]
         );
-        assert!(!Transferee { matched: 0, ..voter(0) }.can_relieve(9), "it has not responded in this term");
+        assert!(
+            !Transferee { matched: 0, ..voter(0) }.can_relieve(Fitness::DiskFull, 9),
+            "it has not responded in this term"
+        );
         let transfer = LeadershipTransfer::new(Duration::from_millis(10), 30, 5);
         let others = [(2, 8, true), (3, 7, true), (4, 9, false)];
         let others = others.map(|(id, matched, is_voter)| Transferee { id, matched, is_voter, ..voter(0) });
-        assert_eq!(transfer.choose(others.into_iter(), 9, at(1_000)), Some(2), "member 4 is no voter");
+        assert_eq!(
+            transfer.choose(others.into_iter(), Fitness::DiskFull, 9, at(1_000)),
+            Some(2),
+            "member 4 is no voter"
+        );
     }
 }

@@ -81,6 +81,10 @@ async fn a_write_that_hangs_ends_it_though_everyone_still_answers() {
     let cluster = Cluster::bootstrapped(3, pd).await;
     let leader = cluster.leader().await;
     let term = eventually("the lease", || cluster.member(leader).leased()).await;
+    // The followers hang first, because the leader would otherwise transfer leadership to one of them.
+    (1..=3).filter(|id| *id != leader).for_each(|id| cluster.member(id).book.stall());
+    let stalled = || cluster.handle(leader).stalled_members(GROUP).len();
+    eventually("the followers are stalled", || (stalled() == 2).then_some(())).await;
     cluster.member(leader).book.stall();
     let handle = cluster.handle(leader);
     let write = tokio::spawn(async move { handle.propose(GROUP, None, "a".into()).await });

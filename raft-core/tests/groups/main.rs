@@ -11,4 +11,5 @@ mod released;
 mod replication;
 mod rules;
 mod snapshots;
+mod stalls;
 mod transfer;

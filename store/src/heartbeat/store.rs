@@ -118,6 +118,8 @@ pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client, disk: Disk, remove
             region_count: u32::try_from(core.regions.len()).unwrap_or(u32::MAX),
             sending_snap_count: sending,
             applying_snap_count: applying,
+            // PD moves no leaders or replicas to a busy store.
+            is_busy: core.handle().is_some_and(raft_core::Handle::is_stalled),
             start_time: u32::try_from(start_time).unwrap_or(u32::MAX),
             bytes_written: flow.bytes_written,
             keys_written: flow.keys_written,

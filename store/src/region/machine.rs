@@ -10,10 +10,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::MutexGuard;
 use prost::Message;
-use proto::eraftpb::{ConfChangeV2, ConfState};
+use proto::eraftpb::{ConfChangeType, ConfChangeV2, ConfState};
 use proto::errorpb;
 use proto::metapb::{Region, RegionEpoch};
-use raft_core::{Committed, Mark, Outcome, SnapshotWriter, StateMachine};
+use raft_core::{Committed, Mark, Outcome, SnapshotWriter, StateMachine, UnknownEntry};
 use tracing::{error, info};
 
 use super::command::{
@@ -63,18 +63,18 @@ impl RegionMachine {
             // This is a new leader's first entry. Only the mark moves.
             return Ok(Bytes::new());
         }
-        let body = Command::decode(data).ok().and_then(|command| command.body);
-        if **stage == Stage::Merging && !matches!(body, Some(command::Body::RollbackMerge(_))) {
+        let command = Command::decode(data).map_err(|error| UnknownEntry::error(at.0, error))?;
+        let body = command.body.ok_or_else(|| UnknownEntry::error(at.0, "unknown command"))?;
+        if **stage == Stage::Merging && !matches!(body, command::Body::RollbackMerge(_)) {
             return Ok(output(&region_error::merging(&self.peer.region())));
         }
         match body {
-            Some(command::Body::Write(write)) => self.apply_write(pending, write),
-            Some(command::Body::Split(split)) => self.apply_split(pending, at, split),
-            Some(command::Body::PrepareMerge(prepare)) => self.prepare_merge(pending, at, prepare, stage),
-            Some(command::Body::CommitMerge(commit)) => self.commit_merge(pending, at, commit, stage),
-            Some(command::Body::RefuseMerge(refuse)) => self.refuse_merge(pending, at, refuse),
-            Some(command::Body::RollbackMerge(rollback)) => self.rollback_merge(pending, at, rollback, stage),
-            None => Ok(output(&region_error::other("not a command"))),
+            command::Body::Write(write) => self.apply_write(pending, write),
+            command::Body::Split(split) => self.apply_split(pending, at, split),
+            command::Body::PrepareMerge(prepare) => self.prepare_merge(pending, at, prepare, stage),
+            command::Body::CommitMerge(commit) => self.commit_merge(pending, at, commit, stage),
+            command::Body::RefuseMerge(refuse) => self.refuse_merge(pending, at, refuse),
+            command::Body::RollbackMerge(rollback) => self.rollback_merge(pending, at, rollback, stage),
         }
     }
 
@@ -264,11 +264,12 @@ impl RegionMachine {
         change: &ConfChangeV2,
         next: &ConfState,
     ) -> io::Result<Outcome> {
+        let ours = peer_change(pending.index, &change.context)?;
         let region = self.peer.region();
         if self.state.stage() == StateStage::Merging {
             return self.refuse(pending, format!("region {} merges into a neighbour", region.id));
         }
-        let changed = match changed_region(&region, change) {
+        let changed = match changed_region(&region, change, ours) {
             Ok(changed) if same_conf_state(&conf_state(&changed), next) => changed,
             Ok(_) => return self.refuse(pending, "raft and region disagree about the membership".into()),
             Err(text) => return self.refuse(pending, text),
@@ -521,9 +522,25 @@ impl StateMachine for RegionMachine {
     }
 }
 
+/// Decodes the context of the membership change at `index`. `None` if the change has no context.
+fn peer_change(index: u64, context: &Bytes) -> io::Result<Option<PeerChange>> {
+    if context.is_empty() {
+        return Ok(None);
+    }
+    let ours = PeerChange::decode(context.clone()).map_err(|error| UnknownEntry::error(index, error))?;
+    for change in &ours.changes {
+        ConfChangeType::try_from(change.kind).map_err(|error| UnknownEntry::error(index, error))?;
+    }
+    Ok(Some(ours))
+}
+
 /// Returns the Region after a membership change, or why the change is refused.
-fn changed_region(region: &Region, change: &ConfChangeV2) -> Result<Region, String> {
-    if change.context.is_empty() {
+fn changed_region(
+    region: &Region,
+    change: &ConfChangeV2,
+    ours: Option<PeerChange>,
+) -> Result<Region, String> {
+    let Some(ours) = ours else {
         // The Raft core itself leaves a joint membership after a change of the leader.
         let leaves = change.changes.is_empty();
         return if leaves {
@@ -531,8 +548,7 @@ fn changed_region(region: &Region, change: &ConfChangeV2) -> Result<Region, Stri
         } else {
             Err("a change of membership without the peers it is about".into())
         };
-    }
-    let ours = PeerChange::decode(change.context.clone()).map_err(|error| error.to_string())?;
+    };
     if EpochCheck::of(region, &ours.epoch.unwrap_or_default(), Scope::Admin) == EpochCheck::Different {
         return Err(format!("the region's epoch is {:?}", epoch_of(region)));
     }

@@ -270,6 +270,17 @@ fn a_member_that_answers_and_does_not_follow_needs_attention() {
 }
 
 #[test]
+fn a_member_that_does_not_apply_its_log_needs_attention() {
+    let summary = "pd-2 is more than 1 s behind in applying its log: its disk may hang";
+    let member =
+        MemberPart { others: vec![other("pd-2"), other("pd-3")], stalled: vec!["pd-2".into()], ..leader() };
+    let health = health_status(Some(&whole()), &member);
+    assert_eq!((codes(&health), health.checks[0].summary.as_str()), (vec![Code::MemberLagging], summary));
+    let own_view = MemberPart { name: "pd-2".into(), leading: false, serves: false, ..member };
+    assert!(health_status(None, &own_view).checks.iter().any(|check| check.summary == summary));
+}
+
+#[test]
 fn a_full_disk_is_reported_with_its_member_and_folder() {
     let needed = disk::Free { bytes: 64 << 20, files: 64 };
     let of =

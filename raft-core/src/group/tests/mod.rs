@@ -10,6 +10,7 @@ mod lost_entries;
 mod membership;
 mod ready;
 mod snapshots;
+mod stalls;
 mod transfer;
 
 use std::path::PathBuf;
@@ -30,6 +31,7 @@ use crate::env::Env;
 use crate::inbox::{AppliedReport, Inbox, Payload, Proposal};
 use crate::log::{Found, Log, WriteBatch};
 use crate::snapshots::{FileJob, ReceivedFile};
+use crate::stall::StallDetector;
 use crate::{BootTime, Counters, GroupConfig, Mark, Role, Start, Transport};
 
 const GROUP: u64 = 3;
@@ -69,13 +71,15 @@ impl Rig {
         let log = Log::open(dir.path(), &Arc::default(), counters.clone()).unwrap();
         let recorder = Arc::new(Recorder { log: log.clone(), sent: Mutex::default() });
         let ((apply, jobs), (files, file_jobs)) = (channel(), channel());
+        let tick = std::time::Duration::from_millis(10);
         let mut env = Env {
             now: BootTime::now(),
-            tick: std::time::Duration::from_millis(10),
+            tick,
             log,
             batch: WriteBatch::default(),
             transport: recorder.clone(),
             apply,
+            stalls: StallDetector::new(tick),
             files,
             inbox: Arc::new(Inbox::new(16)),
             counters,

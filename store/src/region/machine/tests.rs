@@ -2,7 +2,6 @@ use std::io::Cursor;
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use proto::eraftpb::ConfChangeType;
 use proto::metapb::{self, RegionEpoch};
 use raft_core::BOOTSTRAP_INDEX;
 
@@ -411,6 +410,31 @@ fn membership_is_the_regions_own_and_judged_by_its_epoch() {
     assert_eq!(f.machine.mark().conf_state.voters, [3, 4, 9]);
     assert_eq!(epoch_of(&f.peer.region()), RegionEpoch { conf_ver: 3, version: 1 });
     assert!(f.change(&[], Bytes::new(), &[3, 4, 9]).refused, "there is no joint membership to leave");
+}
+
+#[test]
+fn an_unknown_entry_is_an_error_and_is_not_recorded_as_applied() {
+    let normal = |data| Committed::Normal { index: 3, term: 2, data: Bytes::from_static(data) };
+    let change = |context| {
+        let next = ConfState { voters: vec![3, 4], ..ConfState::default() };
+        Committed::ConfChange { index: 3, term: 2, change: to_raft(&[], context), next }
+    };
+    let known = region(2, "b", "y");
+    let changes = vec![OneChange { kind: 99, peer: Some(known.peers[1]) }];
+    for unknown in [
+        normal(b"\xff\xff\xff"),
+        // A command in field 15.
+        normal(b"\x7a\x00"),
+        change(Bytes::from_static(b"\xff\xff\xff")),
+        change(PeerChange { epoch: known.region_epoch, changes }.encode_to_vec().into()),
+    ] {
+        let mut f = fixture();
+        f.put("c", "1");
+        let later = Committed::Normal { index: 4, term: 2, data: write(1, vec![mutation("d", Some("2"))]) };
+        let error = f.machine.apply(vec![unknown, later]).unwrap_err();
+        assert!(error.to_string().contains("entry 3"), "{error}");
+        assert_eq!((f.stored().index, data(&f.core)), (2, pairs(&[("c", "1")])));
+    }
 }
 
 #[test]

@@ -13,3 +13,4 @@ mod recover;
 mod region_routes;
 mod snapshot;
 mod tikv_pd_setups;
+mod upgrade;

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use proto::metapb;
 use scheduler::{OperatorRequest, Refusal, RegionId, SplitPolicy};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::{CallError, Cluster, LeaderSession, NotBootstrapped};
+use super::{BootstrapError, CallError, Cluster, LeaderSession, NotBootstrapped};
 use crate::keyspaces::{self, KeyMode, Keyspace, KeyspaceError, KeyspaceRef, KeyspaceState, Keyspaces};
+use crate::state::run_to_completion;
 use crate::trail::Trail;
 
 /// Why no keyspace was created.
@@ -42,23 +44,33 @@ impl LeaderSession {
         Keyspaces { kv: self.pd.kv.clone(), keys: self.keys.clone(), term: self.term }
     }
 
-    /// Creates the keyspaces that the configuration names. As in tikv/pd, this happens once, after the bootstrap. It does
-    /// not wait for their Regions, because the store sends no heartbeats before the answer to its request.
-    pub async fn create_first_keyspaces(self: &Arc<Self>) {
+    /// Bootstraps the cluster and creates its first keyspaces. Both happen even if the caller gives up, because its retry
+    /// would only be told that the cluster exists.
+    pub async fn bootstrap_with_keyspaces(
+        self: &Arc<Self>,
+        store: Option<metapb::Store>,
+        region: Option<metapb::Region>,
+    ) -> Result<(), BootstrapError> {
         let session = Arc::clone(self);
-        let creation = tokio::spawn(async move {
-            let names = session.pd.replicated_config.now().keyspace.pre_alloc.clone().unwrap_or_default();
-            let (keyspaces, state) = (session.keyspaces(), KeyspaceState::Enabled);
-            for name in names {
-                match keyspaces.create(None, &name, state, BTreeMap::new(), session.now_s()).await {
-                    Ok(keyspace) => session.split_for(keyspace.id),
-                    Err(KeyspaceError::Exists) => {}
-                    Err(error) => warn!(name, %error, "keyspace of `keyspace.pre-alloc` not created"),
-                }
+        let bootstrap = async move {
+            session.bootstrap(store, region).await?;
+            session.create_first_keyspaces().await;
+            Ok(())
+        };
+        run_to_completion(bootstrap).await.map_err(CallError::from)?
+    }
+
+    /// Creates the keyspaces that the configuration names. As in tikv/pd, this happens once, after the bootstrap. It does
+    /// not wait for their Regions, because the store sends no heartbeats before the response to its request.
+    async fn create_first_keyspaces(self: &Arc<Self>) {
+        let names = self.pd.replicated_config.now().keyspace.pre_alloc.clone().unwrap_or_default();
+        let (keyspaces, state) = (self.keyspaces(), KeyspaceState::Enabled);
+        for name in names {
+            match keyspaces.create(None, &name, state, BTreeMap::new(), self.now_s()).await {
+                Ok(keyspace) => self.split_for(keyspace.id),
+                Err(KeyspaceError::Exists) => {}
+                Err(error) => warn!(name, %error, "keyspace of `keyspace.pre-alloc` not created"),
             }
-        });
-        if let Err(error) = creation.await {
-            warn!(%error, "the creation of the first keyspaces ended early");
         }
     }
 

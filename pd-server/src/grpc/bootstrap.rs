@@ -16,8 +16,7 @@ pub async fn bootstrap(
     session: Arc<LeaderSession>,
     request: wire::BootstrapRequest,
 ) -> Result<wire::BootstrapResponse, CallRefusal> {
-    session.bootstrap(request.store, request.region).await?;
-    session.create_first_keyspaces().await;
+    session.bootstrap_with_keyspaces(request.store, request.region).await?;
     let replication_status = replication_status(&*session.cluster()?);
     Ok(wire::BootstrapResponse { header: None, replication_status })
 }

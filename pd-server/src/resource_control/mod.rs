@@ -25,7 +25,7 @@ use crate::config;
 use crate::etcd::Etcd;
 use crate::keys::{self, Keys};
 use crate::keyspaces::{self, KeyspaceError, NO_KEYSPACE_ID};
-use crate::state::{Compare, KeyRange, Kv, KvError, Op, Txn, run_to_completion};
+use crate::state::{KeyRange, Kv, KvError, Op, Txn, run_to_completion};
 
 pub use consumption::{Consumed, Work};
 pub use group::{DEFAULT_GROUP, default_group, keyspace_id};
@@ -295,13 +295,11 @@ impl ResourceGroups {
 
     /// Changes items of that configuration, all or none. The names may be short.
     pub async fn change_controller(&self, changes: &Map<String, Value>) -> Result<(), GroupError> {
-        let _alone = self.alone().await;
+        let alone = self.alone().await;
         let mut document = self.controller().await?;
         config::change_controller(&mut document, changes).map_err(GroupError::Refused)?;
-        let key = keys::RESOURCE_GROUP_CONTROLLER;
-        let put = Op::put(key, Value::Object(document).to_string());
-        self.etcd.plain_txn(Txn::of(vec![put]).when(Compare::present(key))).await?;
-        Ok(())
+        let put = Op::put(keys::RESOURCE_GROUP_CONTROLLER, Value::Object(document).to_string());
+        self.commit(alone, vec![put], |_| {}).await
     }
 
     /// Excludes other changes.

@@ -7,7 +7,7 @@ use proto::{metapb, pdpb};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::boot::bootstrap;
+use crate::boot::{bootstrap, first_store};
 use crate::heartbeats::Heartbeats;
 use crate::server::{PdConnection, Server, TIMEOUT};
 
@@ -105,6 +105,26 @@ async fn a_new_keyspace_gets_regions_of_its_own() {
     let loaded = keyspaces.load_keyspace(load("tenant")).await.unwrap().into_inner();
     assert_eq!(loaded.keyspace.unwrap().keyspace, Some(wire::keyspace_meta::Keyspace::Id(id)));
     store.abort();
+}
+
+#[tokio::test]
+async fn a_cancelled_bootstrap_still_creates_the_configured_keyspaces() {
+    let server = Server::start();
+    let mut pd = server.connect().await;
+    let config = json!({"keyspace.pre-alloc": ["first"]});
+    assert_eq!(server.http_json("POST", "/pd/api/v1/config", &config).await.0, 200);
+    let (store, region) = first_store();
+    let request = pdpb::BootstrapRequest { header: pd.header(), store: Some(store), region: Some(region) };
+    // Each call is cancelled a little later than the one before, so that one is cancelled during its write.
+    let mut patience = Duration::from_millis(1);
+    while timeout(patience, pd.client.bootstrap(request.clone())).await.is_err() {
+        patience += Duration::from_millis(1);
+    }
+    let deadline = Instant::now() + TIMEOUT;
+    while ask(&server, "GET", "/first", Value::Null).await.0 != 200 {
+        assert!(Instant::now() < deadline, "the keyspace was not created");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
 }
 
 #[tokio::test]

@@ -21,13 +21,13 @@ use crate::keys::{self, Keys};
 use crate::state::{Op, Revision, TXN_BYTES_MAX, TXN_OPERATIONS_MAX};
 use crate::wall_clock;
 
-/// Least number of IDs to skip, because a group may have allocated IDs after its records were copied. `pd-recover` of tikv/pd
-/// skips as many.
+/// Number of IDs to skip if the clock is of no use, because a group may have allocated IDs after its records were copied.
+/// `pd-recover` of tikv/pd skips as many.
 const IDS_SKIPPED: u64 = 100_000_000;
 /// Number of keyspace IDs to skip. There are only 16 million of them, so this number cannot grow with the clock.
 const KEYSPACE_IDS_SKIPPED: u64 = 10_000;
-/// Least number of revisions to skip, so that clients do not wait for a revision of the old group.
-pub(crate) const REVISIONS_SKIPPED: u64 = 1_000_000_000;
+/// Number of revisions to skip if the clock is of no use, so that clients do not wait for a revision of the old group.
+const REVISIONS_SKIPPED: u64 = 1_000_000_000;
 /// IDs and revisions that are skipped for each millisecond. No group uses as many on average, and yet they stay below 2^53
 /// for 2,800 years, so that readers of JSON such as JavaScript represent them exactly.
 const SKIPPED_PER_MS: u64 = 100;
@@ -173,8 +173,8 @@ impl Parts {
 
 /// The records of the last IDs, raised above all IDs that other groups may have allocated since `records` were copied.
 pub(crate) fn skip_ids(keys: &Keys, records: &BTreeMap<Bytes, Bytes>) -> io::Result<[(Bytes, Bytes); 2]> {
-    let least = number(records, &keys.alloc_id())?.saturating_add(IDS_SKIPPED);
-    let last_id = continue_above(least, bound_ns(keys, records)?, now_ns());
+    let last_id =
+        continue_above(number(records, &keys.alloc_id())?, IDS_SKIPPED, bound_ns(keys, records)?, now_ns());
     let last_keyspace_id = number(records, &keys.keyspace_alloc_id())?.saturating_add(KEYSPACE_IDS_SKIPPED);
     Ok([
         (keys.alloc_id(), keys::encode_be(last_id)),
@@ -182,25 +182,28 @@ pub(crate) fn skip_ids(keys: &Keys, records: &BTreeMap<Bytes, Bytes>) -> io::Res
     ])
 }
 
-/// The revision at which a new group starts, if its records were copied at revision `old` and with this timestamp bound.
+/// The revision at which a new group starts, if its records were copied at revision `old` and with this timestamp bound,
+/// which is 0 if it is unknown.
 pub(crate) fn first_revision(old: Revision, bound_ns: u64) -> Revision {
-    Revision(continue_above(old.0.saturating_add(REVISIONS_SKIPPED), bound_ns, now_ns()))
+    Revision(continue_above(old.0, REVISIONS_SKIPPED, bound_ns, now_ns()))
 }
 
-/// The value at which a counter of a new group continues. It is the higher of two values, which both grow faster than any
-/// group counts:
+/// The value at which a counter of a new group continues, if it was at `old` in the copy.
 ///
-/// - A value that depends only on the clock. It is above the counters of earlier restores, whichever copy they started
-///   from, and even if the copy's timestamps are ahead of the clock.
-/// - `least`, raised by the age of the copy. This is for counters that are already near or above the first value.
-fn continue_above(least: u64, bound_ns: u64, now_ns: u64) -> u64 {
+/// Normally the value depends only on the clock. It grows faster than any group counts, so it is above the counters of
+/// earlier restores, whichever copy they started from. If the counter is already above it, because a tool has raised the
+/// counter or the clock is behind, the new group skips `skipped` values and those for the age of the copy.
+fn continue_above(old: u64, skipped: u64, bound_ns: u64, now_ns: u64) -> u64 {
     let count_at = |ns: u64| (ns / 1_000_000).saturating_sub(EPOCH_MS) * SKIPPED_PER_MS;
+    if old < count_at(now_ns) {
+        return count_at(now_ns);
+    }
     let since_copy = match count_at(bound_ns.saturating_sub(BOUND_AHEAD_NS)) {
         // The age is unknown, because `pd-ctl recover` has found no timestamp.
         0 => 0,
         at_copy => count_at(now_ns).saturating_sub(at_copy),
     };
-    count_at(now_ns).max(least.saturating_add(since_copy))
+    old.saturating_add(skipped).saturating_add(since_copy)
 }
 
 /// The system's clock is enough, because the member that restores or takes over a cluster has no others to compare it with.
@@ -297,21 +300,24 @@ mod tests {
         const SECOND_NS: u64 = 1_000_000_000;
         let now = 1_800_000_000 * SECOND_NS;
         let (yesterday, tomorrow) = (now - 86_400 * SECOND_NS, now + 86_400 * SECOND_NS);
-        let restored = continue_above(IDS_SKIPPED, yesterday, now);
-        for (case, least, bound_ns) in [
-            ("an old snapshot", IDS_SKIPPED, yesterday),
-            ("timestamps ahead of the clock", IDS_SKIPPED, tomorrow),
+        let next_id = |old, bound_ns, now_ns| continue_above(old, IDS_SKIPPED, bound_ns, now_ns);
+        let restored = next_id(5_000, yesterday, now - SECOND_NS);
+        for (case, old, bound_ns) in [
+            ("an old snapshot", 5_000, yesterday),
+            ("timestamps ahead of the clock", 5_000, tomorrow),
             ("no timestamps", 1 << 40, 0),
-            ("a fresh snapshot of a restored group", restored + IDS_SKIPPED, now + 3 * SECOND_NS),
+            ("a snapshot of a restored group", restored + 1_000, now),
             ("IDs that a tool has raised", 1 << 50, yesterday),
+            ("the same in a fresh snapshot", 1 << 50, now + 3 * SECOND_NS),
         ] {
-            let [first, second] =
-                [now, now + SECOND_NS].map(|now_ns| continue_above(least, bound_ns, now_ns));
-            assert!(first >= least.max(restored) && second == first + 100_000, "{case}: {first}, {second}");
+            let [first, second] = [now, now + SECOND_NS].map(|now_ns| next_id(old, bound_ns, now_ns));
+            assert!(first > old.max(restored) && second == first + 100_000, "{case}: {first}, {second}");
         }
-        assert_eq!(continue_above(IDS_SKIPPED, yesterday, 0), IDS_SKIPPED, "a clock that was never set");
-        assert!(continue_above(restored, now, u64::MAX) < 1 << 53, "the latest time of a clock");
-        assert_eq!(continue_above(u64::MAX, yesterday, now), u64::MAX);
+        let from_new_snapshot = next_id(restored + 1_000, now, now);
+        assert!(next_id(5_000, yesterday, now + SECOND_NS) > from_new_snapshot, "the old snapshot once more");
+        assert_eq!(next_id(5_000, yesterday, 0), 5_000 + IDS_SKIPPED, "a clock that was never set");
+        assert!(next_id(restored, now, u64::MAX) < 1 << 53, "the latest time of a clock");
+        assert_eq!(next_id(u64::MAX, yesterday, now), u64::MAX);
     }
 
     #[test]

@@ -13,8 +13,8 @@ use crate::cluster::LeaderSession;
 use crate::etcd::{BranchResult, Condition, Operation, Put, Transaction, TransactionResult};
 use crate::ids;
 use crate::keys::{self, Keys};
-use crate::restore::{REVISIONS_SKIPPED, halted};
-use crate::state::{Compare, KeyRange, KeyValue, Kv, Op, Relation, Revision, Target, Txn};
+use crate::restore::{first_revision, halted};
+use crate::state::{Compare, KeyRange, KeyValue, Kv, Op, Relation, Target, Txn};
 
 /// Number of attempts to copy the records. An attempt fails if one of them changes meanwhile. The bound of timestamps does so
 /// once per second.
@@ -89,7 +89,7 @@ impl LostGroup {
             if attempt == 0 {
                 // Clients that watch from a revision of the lost group would miss changes at lower revisions. This comes
                 // first, because nothing would repeat it after a failover that follows the transaction.
-                let first = Revision(kv.revision().0.saturating_add(REVISIONS_SKIPPED));
+                let first = first_revision(kv.revision(), 0);
                 kv.raise_revision(session.term, first).await.map_err(errors::of_state)?;
             }
             // Another tool may have changed the ID since this session began. The group can have stores by now.
@@ -144,6 +144,7 @@ async fn remove_former_records(session: &LeaderSession) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state::Revision;
 
     /// The transaction of the tool.
     fn recover(cluster_id: u64) -> Transaction {

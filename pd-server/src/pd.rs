@@ -165,8 +165,13 @@ impl Pd {
         directory.set_status(status.clone());
 
         let kv = Kv::new(view, raft.clone());
-        let replicated_config =
-            ReplicatedConfig::new(kv.clone(), &config.name, config.stated.clone(), follow_config);
+        let replicated_config = ReplicatedConfig::new(
+            kv.clone(),
+            Arc::clone(&clock),
+            &config.name,
+            config.stated.clone(),
+            follow_config,
+        );
         let timestamps = Arc::clone(&lease);
         let (tso, tso_thread) = tso::start(
             Arc::clone(&clock),

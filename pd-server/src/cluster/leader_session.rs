@@ -315,7 +315,6 @@ type SessionReceiver = watch::Receiver<Option<Arc<LeaderSession>>>;
 impl LeaderSessions {
     /// Follows the leadership of this member until `stop` is cancelled.
     pub fn start(pd: Arc<Pd>, metrics: Arc<Metrics>, stop: CancellationToken) -> Self {
-        pd.replicated_config.use_clock(Arc::clone(&pd.clock));
         let sessions = Arc::new(Published::default());
         let (begun, current) = (sessions.begun.subscribe(), sessions.current.subscribe());
         tokio::spawn(follow(Arc::clone(&pd), metrics, sessions, stop));

@@ -52,7 +52,7 @@ struct ReplicatedConfigState {
     /// This member's name, which is recorded for values from its file.
     member: String,
     /// Decides when temporary values expire.
-    clock: ArcSwap<WallClock>,
+    clock: Arc<WallClock>,
     current: ArcSwap<Settings>,
     changed: watch::Sender<Revision>,
     /// Held while the state is read and published, so that an older state never replaces a newer one.
@@ -92,7 +92,13 @@ struct Checked {
 
 impl ReplicatedConfig {
     /// Reads the state that this member has applied.
-    pub(crate) fn new(kv: Kv, member: &str, stated: Stated, follow_change: FollowChange) -> Self {
+    pub(crate) fn new(
+        kv: Kv,
+        clock: Arc<WallClock>,
+        member: &str,
+        stated: Stated,
+        follow_change: FollowChange,
+    ) -> Self {
         let first = Settings::first(&stated);
         let replicated_config = Self {
             shared: Arc::new(ReplicatedConfigState {
@@ -100,7 +106,7 @@ impl ReplicatedConfig {
                 follow_change,
                 stated,
                 member: member.to_owned(),
-                clock: ArcSwap::default(),
+                clock,
                 current: ArcSwap::from_pointee(first),
                 changed: watch::Sender::default(),
                 reading: Mutex::default(),
@@ -114,13 +120,8 @@ impl ReplicatedConfig {
         replicated_config
     }
 
-    /// Lets temporary values expire by the member's clock, which the other members' clocks limit, instead of the system's.
-    pub(crate) fn use_clock(&self, clock: Arc<WallClock>) {
-        self.shared.clock.store(clock);
-    }
-
     fn now_ms(&self) -> u64 {
-        u64::try_from(self.shared.clock.load().now_ms()).unwrap_or(0)
+        u64::try_from(self.shared.clock.now_ms()).unwrap_or(0)
     }
 
     /// The configuration that this member has applied.

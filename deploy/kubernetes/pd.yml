@@ -109,7 +109,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 3
             failureThreshold: 6
-          # Ready while this member knows a leader that can serve.
+          # Ready while this member knows a leader that can serve, and keeps up with applying its log.
           readinessProbe:
             httpGet: {path: /readyz, port: client}
             periodSeconds: 2

@@ -283,6 +283,16 @@ impl Leadership {
         Ok(transferee)
     }
 
+    /// Whether this member's state machine hangs or is far behind, so that it delivers no changes (rule 2).
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.raft.is_stalled()
+    }
+
+    /// The other members that should not lead, because their disk is full or their state machine is stalled.
+    pub(crate) fn unfit_members(&self) -> Vec<u64> {
+        [self.members.directory().full_disks(), self.raft.stalled_members(PD_GROUP)].concat()
+    }
+
     /// The member to which leadership is transferred. A member that clients cannot reach is chosen only if there is no
     /// other.
     fn transferee(&self) -> Option<u64> {

@@ -96,7 +96,7 @@ impl Services {
             ranges: ranges.clone(),
         };
         let etcd_auth = etcd::AuthService { sessions: etcd_sessions.clone(), access: app.access.clone() };
-        let leader_contact = etcd::LeaderContact::start(app.pd.leadership.clone(), app.pd.raft.clone());
+        let leader_contact = etcd::LeaderContact::start(app.pd.leadership.clone());
         let etcd_watch = etcd::WatchService { local: Arc::clone(&local), leader_contact };
         let maintenance =
             etcd::MaintenanceService { local, raft: app.pd.raft.clone(), ranges: ranges.clone() };
@@ -195,7 +195,7 @@ impl Services {
             health_server::SERVICE_NAME => services.health.clone().call(request).await,
             _ => Ok(served::unimplemented(path)),
         };
-        // The write that enables users is readable a moment before calls are checked against it, and it has the key that
+        // The write that enables users is readable a moment before calls are checked against it, and it contains the key that
         // signs tokens. Boxed, so that other calls need no memory for it.
         if call.reads_users()
             && let Err(status) = Box::pin(confirm_caller(&call)).await

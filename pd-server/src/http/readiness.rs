@@ -127,20 +127,20 @@ async fn alive() -> Response<Body> {
     words(StatusCode::OK, "ok\n")
 }
 
-/// A leader that can serve is known here.
+/// This member knows a leader that can serve, and keeps up with applying its log.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/readyz",
     tag = "probes",
     responses(
         (status = 200, description = "It is", body = String, content_type = "text/plain"),
-        (status = 503, description = "None is, or this member is not in its group", body = String, content_type = "text/plain"),
+        (status = 503, description = "None is, or this member is stalled or not in its group", body = String, content_type = "text/plain"),
     )
 )]
 async fn has_leader(State(members): State<Members>, State(leadership): State<Leadership>) -> Response<Body> {
     match unfit(&members, &leadership).await {
         None => words(StatusCode::OK, "ok\n"),
-        Some(Unfit::LeftGroup(text)) => not_ready(&text),
+        Some(Unfit::Member(text)) => not_ready(&text),
         Some(Unfit::NoLeader) => {
             words(StatusCode::SERVICE_UNAVAILABLE, "[-]leader failed: no leader that can serve is known\n")
         }
@@ -157,7 +157,7 @@ struct ReadinessView<'a> {
 async fn health(State(members): State<Members>, State(leadership): State<Leadership>) -> Response<Body> {
     match unfit(&members, &leadership).await {
         None => health_answer(StatusCode::OK, &ReadinessView { health: "true", reason: "" }),
-        Some(Unfit::LeftGroup(text)) => unhealthy(&text),
+        Some(Unfit::Member(text)) => unhealthy(&text),
         Some(Unfit::NoLeader) => unhealthy("RAFT NO LEADER"),
     }
 }
@@ -170,15 +170,18 @@ async fn version() -> Response<Body> {
 
 /// Why clients should not use this member.
 enum Unfit {
-    /// The member has left its group and will exit.
-    LeftGroup(String),
+    /// The member itself cannot serve, for this reason.
+    Member(String),
     NoLeader,
 }
 
 async fn unfit(members: &Members, leadership: &Leadership) -> Option<Unfit> {
     // This comes first, because a member that left its group may still know the leader.
     if let Some(membership_end) = members.ended_membership() {
-        return Some(Unfit::LeftGroup(membership_end.text));
+        return Some(Unfit::Member(membership_end.text));
+    }
+    if leadership.is_stalled() {
+        return Some(Unfit::Member("the state machine of this member is stalled; check its disk".to_owned()));
     }
     let leader = leadership.wait_for_leader().await;
     leader.is_none().then_some(Unfit::NoLeader)

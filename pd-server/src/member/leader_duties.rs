@@ -51,9 +51,8 @@ impl Membership {
     /// Transfers leadership if clients cannot reach this member but can reach another one that is able to lead.
     async fn leave_wrong_url(&self) {
         let Some(url) = self.members.wrong_url(self.members.own().id) else { return };
-        let (status, full_disks) =
-            (self.members.reached(self.status()), self.members.directory().full_disks());
-        if policy::able_to_lead(&status, &full_disks).next().is_none() {
+        let (status, unfit) = (self.members.reached(self.status()), self.leadership.unfit_members());
+        if policy::able_to_lead(&status, &unfit).next().is_none() {
             return;
         }
         if let Err(error) = self.leadership.transfer(None).await {
@@ -92,8 +91,8 @@ impl Membership {
         let priorities: BTreeMap<MemberId, i32> =
             member_records.members.iter().map(|(id, known)| (*id, known.leader_priority)).collect();
         let status = self.members.reached(self.status());
-        let full_disks = self.members.directory().full_disks();
-        let Some(to) = policy::wanted_leader(&status, &full_disks, &priorities) else { return true };
+        let unfit = self.leadership.unfit_members();
+        let Some(to) = policy::wanted_leader(&status, &unfit, &priorities) else { return true };
         let name = member_records.members.get(&to).map_or("", |known| known.member.name.as_str());
         info!(to = name, "transferring leadership to a member with a higher priority");
         match self.leadership.transfer(Some(to)).await {

@@ -537,8 +537,8 @@ impl MemberDirectory {
     }
 }
 
-/// Drops a handshake of a member without a record if there are as many of them as a group has members. One of them is
-/// then outdated, and any other member repeats its handshake.
+/// Limits the handshakes of senders without a record to [`MEMBERS_MAX`]. If the handshake of a running member is dropped,
+/// that member sends another one.
 fn make_room(handshakes: &mut BTreeMap<String, HandshakeRecord>, member_records: &MemberRecords) {
     let is_recorded =
         |record: &HandshakeRecord| member_records.has_ever_had(MemberId(record.identity.member_id));

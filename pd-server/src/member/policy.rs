@@ -85,22 +85,22 @@ pub(crate) fn may_remove(status: &GroupStatus, id: MemberId, since: BootTime) ->
 /// The voter with the highest priority above the leader's own that could take over at once.
 pub(crate) fn wanted_leader(
     status: &GroupStatus,
-    full_disks: &[u64],
+    unfit: &[u64],
     priorities: &BTreeMap<MemberId, i32>,
 ) -> Option<MemberId> {
     let priority = |id: u64| priorities.get(&MemberId(id)).copied().unwrap_or_default();
     let own = priority(status.id);
-    let wanted = able_to_lead(status, full_disks).filter(|id| priority(*id) > own);
+    let wanted = able_to_lead(status, unfit).filter(|id| priority(*id) > own);
     wanted.max_by_key(|id| (priority(*id), *id)).map(MemberId)
 }
 
 /// The other voters that could take over leadership at once.
-pub(crate) fn able_to_lead(status: &GroupStatus, full_disks: &[u64]) -> impl Iterator<Item = u64> {
+pub(crate) fn able_to_lead(status: &GroupStatus, unfit: &[u64]) -> impl Iterator<Item = u64> {
     let able = status.progress.iter().filter(|p| {
         status.conf_state.voters.contains(&p.id)
             && p.heard_ms <= SILENCE_MAX_MS
             && is_caught_up(p, status)
-            && !full_disks.contains(&p.id)
+            && !unfit.contains(&p.id)
             && !p.lost_entries
     });
     able.map(|p| p.id)

@@ -45,8 +45,6 @@ pub(crate) enum CommandResult {
     Bound(TimestampBound),
     /// The first revision that is still readable.
     Compacted(Revision),
-    /// The entry could not be decoded. Nothing was changed.
-    Malformed(String),
 }
 
 /// A window for timestamps, in nanoseconds of wall time: from `start_ns` (inclusive) to `bound_ns` (exclusive).
@@ -95,7 +93,6 @@ impl CommandResult {
                 bound_ns: bound.bound_ns,
             }),
             Self::Compacted(revision) => wire::WireAnswerKind::Compacted(revision.0),
-            Self::Malformed(reason) => wire::WireAnswerKind::Malformed(reason.clone()),
         };
         wire::WireAnswer { kind: Some(kind) }.encode_to_vec().into()
     }
@@ -109,7 +106,6 @@ impl CommandResult {
                 Self::Bound(TimestampBound { start_ns: bound.start_ns, bound_ns: bound.bound_ns })
             }
             wire::WireAnswerKind::Compacted(revision) => Self::Compacted(Revision(revision)),
-            wire::WireAnswerKind::Malformed(reason) => Self::Malformed(reason),
         })
     }
 }
@@ -166,7 +162,6 @@ mod tests {
             CommandResult::Txn(TxnResult { succeeded: true, revision: Revision(3), results }),
             CommandResult::Bound(TimestampBound { start_ns: 1, bound_ns: 2 }),
             CommandResult::Compacted(Revision(8)),
-            CommandResult::Malformed("why".into()),
         ] {
             assert_eq!(CommandResult::decode(&answer.encode()), Ok(answer));
         }

@@ -321,7 +321,6 @@ impl Kv {
         let applied = self.raft.propose(PD_GROUP, Some(term.0), data).boxed().await?;
         match CommandResult::decode(&applied.output).map_err(KvError::Storage)? {
             CommandResult::Fenced { asked, term } => Err(KvError::Fenced { asked, term }),
-            CommandResult::Malformed(reason) => Err(KvError::Storage(reason)),
             answer => Ok(answer),
         }
     }

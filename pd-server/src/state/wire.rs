@@ -92,7 +92,7 @@ pub(super) struct WireKeyValue {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct WireAnswer {
-    #[prost(oneof = "WireAnswerKind", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "WireAnswerKind", tags = "1, 2, 3, 4")]
     pub kind: Option<WireAnswerKind>,
 }
 
@@ -106,8 +106,6 @@ pub(super) enum WireAnswerKind {
     Bound(WireBound),
     #[prost(uint64, tag = "4")]
     Compacted(u64),
-    #[prost(string, tag = "5")]
-    Malformed(String),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

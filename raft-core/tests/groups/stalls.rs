@@ -72,7 +72,7 @@ async fn rule_2_a_stalled_member_with_the_newest_entry_passes_it_on_with_its_lea
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_2_all_groups_that_share_a_stalled_apply_thread_get_another_leader() {
     const IDLE_GROUPS: std::ops::Range<u64> = 100..150;
-    let (cluster, [stalled, second, third]) = three(pd).await;
+    let (cluster, mut members) = three(pd).await;
     for member in &cluster.members {
         let created = IDLE_GROUPS.map(|group| {
             let ledger = Box::new(Ledger::new(Book::open(member.dir.path().join(group.to_string()))));
@@ -81,12 +81,13 @@ async fn rule_2_all_groups_that_share_a_stalled_apply_thread_get_another_leader(
         });
         futures::future::try_join_all(created).await.unwrap();
     }
-    IDLE_GROUPS.for_each(|group| cluster.handle(stalled).campaign(group));
     let leads = |id, group| cluster.handle(id).status(group).unwrap().borrow().role == Role::Leader;
     let all_led_by = |ids: &[u64]| {
         IDLE_GROUPS.into_iter().all(|group| ids.iter().any(|id| leads(*id, group))).then_some(())
     };
     eventually("each group has a leader", || all_led_by(&[1, 2, 3])).await;
+    members.sort_by_cached_key(|id| IDLE_GROUPS.filter(|group| leads(*id, *group)).count());
+    let [second, third, stalled] = members;
     cluster.member(stalled).book.stall();
     eventually("the healthy members lead all groups", || all_led_by(&[second, third])).await;
 }

@@ -3,11 +3,9 @@
 
 use std::time::Duration;
 
-use raft_core::GroupStatus;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::PD_GROUP;
 use crate::leadership::Leadership;
 
 /// How long a client that requires a leader keeps its stream without one. An election takes less.
@@ -21,18 +19,15 @@ pub struct LeaderContact(watch::Receiver<bool>);
 
 impl LeaderContact {
     /// Starts the task that checks for all streams. It ends with the last clone.
-    pub fn start(leadership: Leadership, raft: raft_core::Handle) -> Self {
+    pub fn start(leadership: Leadership) -> Self {
         let (in_contact, receiver) = watch::channel(false);
         tokio::spawn(async move {
-            let mut applied = 0;
             while !in_contact.is_closed() {
                 let has_leader = match leadership.is_leading() {
                     true => leadership.check().is_ok(),
                     false => leadership.has_fresh_heartbeat(),
                 };
-                let applies =
-                    raft.status(PD_GROUP).is_some_and(|status| is_applying(&status.borrow(), &mut applied));
-                let now = has_leader && applies;
+                let now = has_leader && !leadership.is_stalled();
                 in_contact.send_if_modified(|before| std::mem::replace(before, now) != now);
                 sleep(CHECK_INTERVAL).await;
             }
@@ -47,25 +42,5 @@ impl LeaderContact {
                 return;
             }
         }
-    }
-}
-
-/// Whether the state machine has applied all committed entries, or at least one since the last check. `applied` is the
-/// applied index at that check.
-fn is_applying(status: &GroupStatus, applied: &mut u64) -> bool {
-    std::mem::replace(applied, status.applied) < status.applied || status.applied >= status.committed
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_state_machine_may_be_idle_or_slow_but_not_stuck() {
-        let mut before = 0;
-        let checks = [(5, 5), (5, 5), (9, 6), (9, 6), (12, 6), (12, 7)].map(|(committed, applied)| {
-            is_applying(&GroupStatus { committed, applied, ..GroupStatus::default() }, &mut before)
-        });
-        assert_eq!(checks, [true, true, true, false, false, true]);
     }
 }

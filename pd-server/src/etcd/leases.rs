@@ -72,6 +72,11 @@ impl Leases {
         self.0.lock().leases.get(&id).is_some_and(ClientLease::is_alive)
     }
 
+    /// Whether a lease has ended, but was not removed yet.
+    pub(super) fn has_ended(&self, id: i64) -> bool {
+        self.0.lock().leases.get(&id).is_some_and(|lease| !lease.is_alive())
+    }
+
     pub(super) fn len(&self) -> usize {
         self.0.lock().leases.len()
     }
@@ -159,5 +164,10 @@ mod tests {
         leases.mark_ended(7, now);
         assert!(!leases.has(7) && leases.renew(7, now).is_none() && leases.ids().is_empty());
         assert_eq!(leases.take_due(now), [7]);
+        assert!(leases.has_ended(7));
+        leases.remove(7);
+        assert!(!leases.has_ended(7), "it is gone");
+        leases.insert(7, 600, now);
+        assert!(!leases.has_ended(7), "a new lease has its ID");
     }
 }

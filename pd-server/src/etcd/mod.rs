@@ -221,8 +221,11 @@ impl Etcd {
             let mut due = self.leases.take_due(Instant::now());
             while !due.is_empty() {
                 let alone = self.writing.write().await;
-                // While this waited, a client may have revoked a lease and got a new one with the same ID.
-                due.retain(|id| !self.leases.has(*id));
+                // While this waited, a client may have revoked a lease, and may even have a new one with the same ID.
+                due.retain(|id| self.leases.has_ended(*id));
+                if due.is_empty() {
+                    break;
+                }
                 match self.end(&due).await {
                     Ok((_, ended)) => {
                         info!(leases = ended, "leases have ended, because nobody kept them alive");

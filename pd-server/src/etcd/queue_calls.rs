@@ -1,4 +1,4 @@
-//! The calls of `Lock` and `Campaign` that are running. All calls of one lease for one queue share a key, so a call that
+//! The running `Lock` and `Campaign` calls. All calls of one lease for one queue share a key, so a call that
 //! is cancelled may delete the key only if no other call still waits for it, and if its client cannot hold the lock.
 
 use std::collections::HashMap;

@@ -2,12 +2,14 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use axum::BoxError;
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use http::{Request, Response};
 use hyper::body::{Frame, SizeHint};
+use tokio::time::timeout;
 use tonic::Status;
 
 use super::call::Call;
@@ -15,6 +17,10 @@ use crate::access::{AccessError, Caller, KeyAccess, PERMISSIONS_CHANGED, log_ref
 use crate::etcd::Transaction;
 use crate::keys::Keys;
 use crate::state::KeyRange;
+
+/// How long a response waits for this member to read the current users. Without a limit, a member whose state hangs or is
+/// unreadable would hold its clients' streams without an error.
+const USERS_READ_MAX: Duration = Duration::from_secs(10);
 
 /// The refusal of a call.
 pub fn refuse(error: &AccessError) -> Response<Body> {
@@ -44,7 +50,7 @@ pub fn check_lease(keys: &[Bytes], access: KeyAccess) -> Result<(), Status> {
 }
 
 fn check(call: &Call, range: &KeyRange, access: KeyAccess) -> Result<(), Status> {
-    // Without a caller, everybody may do it.
+    // A call without a caller is open to everyone.
     let Some(caller) = call.caller() else { return Ok(()) };
     caller.check_keys(range, access).map_err(|error| {
         log_refusal(call.remote().map(|remote| remote.ip()), "an access to keys", &error);
@@ -63,7 +69,8 @@ fn check(call: &Call, range: &KeyRange, access: KeyAccess) -> Result<(), Status>
 /// `UNAVAILABLE`, so that the client sends its request again and is checked again.
 pub async fn confirm_caller(call: &Call) -> Result<(), Status> {
     if let Some(caller) = call.caller() {
-        caller.catch_up().await;
+        let unreadable = |_| Status::unavailable("this member cannot read its users; try another member");
+        timeout(USERS_READ_MAX, caller.catch_up()).await.map_err(unreadable)?;
     }
     check_not_outdated(call)
 }

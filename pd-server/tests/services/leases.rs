@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pd_server::keys::Keys;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{LeaseRevokeRequest, LeaseTimeToLiveRequest, RangeRequest, WatchCreateRequest};
@@ -52,9 +53,14 @@ async fn the_next_leader_finishes_the_revocation_of_a_large_lease() {
     attach(&before, id, (0..16_000).map(|number| format!("/l/{number:05}"))).await.unwrap();
     let mut first_key =
         watch(before.clone(), WatchCreateRequest { key: "/l/00000".into(), ..Default::default() }).await;
+    let key = Keys::new(server.connect().await.cluster_id).lease(id);
+    let mut record = watch(before.clone(), WatchCreateRequest { key, ..Default::default() }).await;
     tokio::spawn(async move { LeaseClient::new(before).lease_revoke(LeaseRevokeRequest { id }).await });
-    next(&mut first_key).await;
+    let deleted = next(&mut first_key).await.events.remove(0).kv.unwrap();
+    let marked = next(&mut record).await.events.remove(0).kv.unwrap();
     server.restart();
+    // The kill can come after the last entry. This shows that the lease has ended with the first one in any case.
+    assert_eq!((marked.mod_revision, marked.value), (deleted.mod_revision, "0".into()));
 
     let after = channel(&server).await;
     let asked = LeaseTimeToLiveRequest { id, keys: false };

@@ -6,14 +6,18 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::cluster::ports;
 use crate::writes::{again, stock_raw_client};
 
 /// Last values that the old programs reported.
 const CLUSTER_ID: u64 = 7_721_264_668_914_771_732;
 const LAST_ID: u64 = 516;
+/// The member connects to this port until the store has registered its new address.
+const STORE_PORT: u16 = 29_016;
 
 /// Unpacks both data folders into the folder of a cluster with one member and one store.
 pub fn unpack(cluster: &Path) -> Result<()> {
+    ports::hold(STORE_PORT)?;
     unpack_archive("format-1.tar.gz", cluster)
 }
 

@@ -17,6 +17,7 @@ use crate::config::{Config, Flags};
 use crate::metrics::Metrics;
 use crate::pd::Pd;
 
+#[allow(dead_code, reason = "the crate `tests` uses the rest")]
 #[path = "../../../tests/src/cluster/ports.rs"]
 mod ports;
 

@@ -18,6 +18,7 @@ mod leases;
 mod locks;
 mod members;
 mod pages;
+#[allow(dead_code, reason = "the crate `tests` uses the rest")]
 #[path = "../../../tests/src/cluster/ports.rs"]
 mod ports;
 mod resource_groups;

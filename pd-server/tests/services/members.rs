@@ -526,7 +526,8 @@ async fn the_times_of_heartbeats_are_of_the_clock_that_timestamps_follow() {
         let sessions = LeaderSessions::start(Arc::clone(&pd), metrics, stop.clone());
         let session = sessions.serve().await.unwrap();
         if first {
-            let store = metapb::Store { id: 1, address: "127.0.0.1:20160".into(), ..Default::default() };
+            let store =
+                metapb::Store { id: 1, address: ports::store_address(1).unwrap(), ..Default::default() };
             let region = metapb::Region {
                 id: 2,
                 region_epoch: Some(metapb::RegionEpoch { conf_ver: 1, version: 1 }),

@@ -5,6 +5,7 @@ use std::io::Read;
 use pd_server::keys::{self, Keys};
 use pd_server::state::{Op, Txn};
 
+use crate::ports;
 use crate::skewed_group::SkewedGroup;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -12,6 +13,7 @@ async fn a_repeated_takeover_keeps_no_records_of_the_interrupted_one() {
     let (source, mut database) = (tempfile::tempdir().unwrap(), Vec::new());
     let packed = include_bytes!("../../src/take_over/member-snap-db.gz");
     flate2::read::GzDecoder::new(&packed[..]).read_to_end(&mut database).unwrap();
+    ports::move_store(&mut database, "127.0.0.1:20160").unwrap();
     std::fs::create_dir_all(source.path().join("member/snap")).unwrap();
     std::fs::write(source.path().join("member/snap/db"), database).unwrap();
     let mut group = SkewedGroup::new(&[0]);

@@ -5,14 +5,14 @@ use std::collections::btree_map::Entry;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::sync::{Mutex, PoisonError};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use rand::Rng;
 use tokio::net::TcpSocket;
 
 /// Range of ports to choose from. It is below the ports that the system uses for outgoing connections, so that no
-/// connection takes a port before the server starts. It is above the ports in the recordings of tikv/pd, where a member
-/// could be mistaken for a recorded store.
-const RANGE: std::ops::Range<u16> = 21_000..32_000;
+/// connection takes a port before the server starts. It has none of the ports that stores have in recordings and old data
+/// directories.
+const RANGE: std::ops::Range<u16> = 21_000..28_000;
 /// Attempts before giving up. If half of the range is busy, all attempts fail once in 2^64 cases.
 const TRIES: u32 = 64;
 
@@ -60,6 +60,28 @@ pub fn store_address(key: u64) -> Result<String> {
         }
     };
     Ok(socket.local_addr()?.to_string())
+}
+
+/// Replaces the address of a store in the bytes of a file by one from [`store_address`], and returns that.
+pub fn move_store(file: &mut [u8], recorded: &str) -> Result<String> {
+    let address = store_address(0)?;
+    ensure!(address.len() == recorded.len(), "{address} is not as long as {recorded}");
+    let start = file.windows(recorded.len()).position(|bytes| bytes == recorded.as_bytes());
+    let start = start.with_context(|| format!("the file has no store at {recorded}"))?;
+    file[start..start + recorded.len()].copy_from_slice(address.as_bytes());
+    Ok(address)
+}
+
+/// Keeps servers away from a port until this process exits, for a store whose address cannot be replaced. Several tests
+/// can hold the same port.
+pub fn hold(port: u16) -> Result<()> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseport(true)?;
+    socket
+        .bind((Ipv4Addr::LOCALHOST, port).into())
+        .with_context(|| format!("this test needs port {port}"))?;
+    std::mem::forget(socket);
+    Ok(())
 }
 
 #[cfg(test)]

@@ -82,7 +82,7 @@ impl Pd {
     /// Bootstraps the cluster with a store that does not run.
     async fn bootstrap(&self) -> Result<()> {
         let client = pd_client::Client::connect(vec![self.url.clone()]).await?;
-        let store = metapb::Store { id: 1, address: "127.0.0.1:1".into(), ..Default::default() };
+        let store = metapb::Store { id: 1, address: ports::store_address(1)?, ..Default::default() };
         let region = metapb::Region {
             id: 2,
             peers: vec![metapb::Peer { id: 3, store_id: 1, ..Default::default() }],
@@ -187,6 +187,7 @@ async fn the_cluster_of_a_tikv_pd_is_taken_over() -> Result<()> {
     let mut database = Vec::new();
     let packed = include_bytes!("../../../pd-server/src/take_over/member-snap-db.gz");
     flate2::read::GzDecoder::new(&packed[..]).read_to_end(&mut database)?;
+    let address = ports::move_store(&mut database, "127.0.0.1:20160")?;
     let old = pd.folder.path().join("old/member/snap");
     std::fs::create_dir_all(&old)?;
     std::fs::write(old.join("db"), &database)?;
@@ -206,7 +207,7 @@ async fn the_cluster_of_a_tikv_pd_is_taken_over() -> Result<()> {
             "{}",
             client.cluster_id()
         );
-        ensure!(client.get_store(4).await?.0.address == "127.0.0.1:20160", "its stores are known");
+        ensure!(client.get_store(4).await?.0.address == address, "its stores are known");
         ensure!(client.alloc_id().await? > 105_000, "ids go on behind the old ones");
         // The old cluster's timestamps were in the year 2100. New ones continue from there, and the health status shows
         // until when they are ahead.

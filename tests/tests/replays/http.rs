@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
-use tests::cluster::http;
+use tests::cluster::{TIMEOUT, eventually, http};
 use tests::replay::answer::{RecordedAnswer, ServerNames, differences};
 use tests::replay::dynamic::Wire;
 use tests::replay::feed::Feed;
@@ -24,6 +24,8 @@ const RECORDED_CLIENT: &str = "127.0.0.1:2379";
 const RECORDED_PEER: &str = "127.0.0.1:2380";
 const RECORDED_DEFAULT_NAME: &str = "pd-vm";
 
+/// Up to this row, further heartbeats would make Regions hot that were not hot in the recording.
+const HOT_REGIONS_READ: u32 = 108;
 /// Before this row, the recorded tikv/pd got a keyspace. It was still being created when the recording went on.
 const KEYSPACE_CREATED: u32 = 311;
 
@@ -78,11 +80,20 @@ async fn replay(raise: Raise) -> Result<()> {
     let mut feed = Feed::new(record::state()?, server.connect(&wire).await?, cluster_id, raise);
     feed.bootstrap().await?;
     feed.all().await.with_context(|| server.log_tail())?;
+    // The planner notices only at its next tick that all Regions have been reported.
+    eventually("a ready member", TIMEOUT, async || {
+        let (status, ..) = http::send(Method::GET, &format!("{base}/pd/api/v2/ready"), "").await?;
+        ensure!(status.is_success(), "{status}");
+        Ok(())
+    })
+    .await?;
 
     let mut listed: BTreeMap<u32, _> = record::http_differences()?.into_iter().map(|it| (it.n, it)).collect();
     let mut wrong = Vec::new();
     for (index, row) in record::http_rows()?.into_iter().enumerate() {
-        feed.keep_stores_connected(index).await?;
+        if index == 0 || row.n > HOT_REGIONS_READ {
+            feed.keep_stores_connected(index).await?;
+        }
         if row.n == KEYSPACE_CREATED {
             create_keyspace(&server).await?;
         }

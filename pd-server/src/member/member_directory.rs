@@ -347,8 +347,11 @@ impl MemberDirectory {
         if self.folder.record().joins && self.agreement().is_none() {
             return Err(HandshakeRefusal::Joining.to_string());
         }
+        // The agreement can be made between these two reads. In the other order, an identity with an agreement would be
+        // checked against records without it, which name nobody.
+        let ours = self.identity();
         let member_records = self.member_records();
-        check_handshake(&self.identity(), &member_records, &theirs).map_err(|refusal| refusal.to_string())?;
+        check_handshake(&ours, &member_records, &theirs).map_err(|refusal| refusal.to_string())?;
         if theirs.member_id == self.own.id.0 {
             return Ok(());
         }

@@ -111,11 +111,11 @@ async function alike(context, server) {
     ["store/1", "Rate"],
   ]) {
     await go(page, place);
-    const shown = await page
-      .locator(`td[data-head="${head}"]`)
-      .first()
-      .evaluate((it) => getComputedStyle(it, "::before").content);
-    assert.match(shown, new RegExp(head), `${place}: a number without its head`);
+    // The cell is found and read in one step, because an update of the page can replace it.
+    await page.waitForFunction((head) => {
+      const cell = document.querySelector(`td[data-head="${head}"]`);
+      return cell !== null && getComputedStyle(cell, "::before").content.includes(head);
+    }, head);
   }
   await hasNoErrors(watched, "alike");
 }

@@ -54,6 +54,7 @@ generate: ## Rewrite all generated files
 
 .PHONY: lint
 lint: ## Formatting, clippy and the types of the web page, without tests
+	@cargo clippy --version >/dev/null
 	cargo fmt --all --check
 	scripts/lint-ui
 	@$(BUILD_ALL)

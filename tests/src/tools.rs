@@ -12,7 +12,11 @@ use anyhow::{Result, bail};
 ///
 /// If the program is missing and `CI=true`.
 pub fn has(question: &[&str], package: &str) -> Result<bool> {
-    judge(answers(question), question, package, is_ci())
+    if answers(question) {
+        return Ok(true);
+    }
+    eprintln!("skipped: {}", reason_to_skip(question, package, is_ci())?);
+    Ok(false)
 }
 
 /// Whether `CI=true`.
@@ -27,10 +31,7 @@ fn answers(question: &[&str]) -> bool {
     command.status().is_ok_and(|status| status.success())
 }
 
-fn judge(there: bool, question: &[&str], package: &str, is_ci: bool) -> Result<bool> {
-    if there {
-        return Ok(true);
-    }
+fn reason_to_skip(question: &[&str], package: &str, is_ci: bool) -> Result<String> {
     // For `--version`, the name of the program is enough. Otherwise the message quotes the whole command, because only
     // that part of the program may be missing.
     let name = match question {
@@ -41,13 +42,12 @@ fn judge(there: bool, question: &[&str], package: &str, is_ci: bool) -> Result<b
     if is_ci {
         bail!("{line}");
     }
-    eprintln!("skipped: {line}");
-    Ok(false)
+    Ok(line)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{answers, judge};
+    use super::{answers, reason_to_skip};
 
     #[test]
     fn a_missing_program_skips_a_test_and_fails_ci() {
@@ -55,9 +55,8 @@ mod tests {
         assert!(!answers(&question));
         assert!(!answers(&["sh", "-c", "exit 1"]));
         assert!(answers(&["sh", "-c", "exit 0"]));
-        assert!(judge(true, &question, "none", true).unwrap());
-        assert!(!judge(false, &question, "none", false).unwrap());
-        let refused = judge(false, &question, "some-package", true).unwrap_err().to_string();
+        let refused = reason_to_skip(&question, "some-package", true).unwrap_err().to_string();
+        assert_eq!(reason_to_skip(&question, "some-package", false).unwrap(), refused);
         assert_eq!(refused, "no-such-program is missing: install the Debian package some-package");
     }
 }

@@ -32,7 +32,7 @@ struct Arguments {
     /// Run the ignored tests instead of the others
     #[arg(long, requires = "name")]
     ignored: bool,
-    /// How many tests run concurrently [default: one per core]
+    /// How many tests run concurrently [default: one more than there are cores, because many tests wait]
     #[arg(long)]
     jobs: Option<NonZeroUsize>,
     /// How many of the slowest tests are listed at the end
@@ -59,7 +59,7 @@ fn run(arguments: Arguments) -> Result<()> {
     };
     let tests = selection.apply(build.tests()?)?;
     check_free_disk()?;
-    let jobs = arguments.jobs.map_or_else(std::thread::available_parallelism, Ok)?;
+    let jobs = arguments.jobs.unwrap_or(std::thread::available_parallelism()?.saturating_add(1));
     let report = execution::run(&tests, jobs.get())?;
     print!("{}", report.summary(arguments.slowest));
     if report.has_failures() {

@@ -5,10 +5,23 @@ use anyhow::{Result, ensure};
 use crate::build::Test;
 
 /// `make check` leaves these out. They start whole clusters, or take long for another reason.
-const SLOW: &[&str] = &["tests/deploy::", "tests/group::", "tests/interfaces::", "tests/stores::"];
+const SLOW: &[&str] = &[
+    "tests/deploy::",
+    "tests/group::",
+    "tests/interfaces::",
+    "tests/stores::",
+    "tests/repository::simulate::",
+    "pd-server/services::connections::silent_connections_do_not_lock_others_out",
+];
 
 /// The tests that take longest. They start first, so that none of them runs alone at the end.
-const LONGEST: &[&str] = &["tests/interfaces::browser::"];
+const LONGEST: &[&str] = &[
+    "tests/interfaces::browser::",
+    "tests/group::power_cuts::",
+    "tests/deploy::package::",
+    "tests/replays::tidb::",
+    "tests/repository::coverage::",
+];
 
 pub enum Selection {
     All,

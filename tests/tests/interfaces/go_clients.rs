@@ -40,6 +40,9 @@ impl Clients {
         let folder = tempfile::tempdir()?;
         let program = folder.path().join("clients");
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/go");
+        // Tests build one after the other, because concurrent builds would each compile all packages for an empty cache.
+        let one_build = std::fs::File::open(source.join("main.go"))?;
+        one_build.lock()?;
         // An older Go downloads the version that `go.mod` requires.
         let build = Command::new("go")
             .args(["build", "-o"])
@@ -49,6 +52,7 @@ impl Clients {
             .env("GOTOOLCHAIN", "auto")
             .output()
             .await?;
+        drop(one_build);
         ensure!(build.status.success(), "go build: {}", String::from_utf8_lossy(&build.stderr));
         let endpoints = cluster.endpoints();
         let addresses: Vec<&str> = endpoints.iter().map(|url| without_scheme(url)).collect();

@@ -6,8 +6,9 @@ use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
-    AuthUserRevokeRoleRequest, AuthenticateRequest, LeaseKeepAliveRequest, RangeRequest, WatchCreateRequest,
+    AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
+    AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest, AuthenticateRequest, LeaseKeepAliveRequest,
+    RangeRequest, WatchCreateRequest,
 };
 use proto::meta_storagepb::{self, meta_storage_client::MetaStorageClient};
 use proto::v3electionpb::election_client::ElectionClient;
@@ -155,4 +156,20 @@ async fn calls_that_wait_fail_only_if_their_own_user_has_changed() {
         auth.role_add(with_token(&root, AuthRoleAddRequest { name: value.into() })).await.unwrap();
     }
     assert_ends(&mut seen_by_app, "an observer without a role").await;
+}
+
+#[tokio::test]
+async fn a_hashed_password_is_rejected_and_the_old_password_stays_valid() {
+    let server = Server::start();
+    let channel = channel(&server).await;
+    add_user(&channel, "root", "root").await;
+    let change = AuthUserChangePasswordRequest {
+        name: "root".into(),
+        hashed_password: "JDJhJDEwJA==".into(),
+        ..Default::default()
+    };
+    let rejected = AuthClient::new(channel.clone()).user_change_password(change).await.unwrap_err();
+    assert_eq!(rejected.code(), Code::InvalidArgument, "{rejected}");
+    enable(&channel).await;
+    log_in(&channel, "root").await;
 }

@@ -148,6 +148,10 @@ rpcs! { impl Auth for AuthService;
         request: Request<AuthUserChangePasswordRequest>,
     ) -> Result<Response<AuthUserChangePasswordResponse>, Status> {
         let asked = request.into_inner();
+        // etcd would store this bcrypt hash. Ignoring it would leave the user with an empty password.
+        if asked.password.is_empty() && !asked.hashed_password.is_empty() {
+            return Err(Status::invalid_argument("hashedPassword is not supported: send the password itself"));
+        }
         let password = AccessControl::hash(&asked.password).await.map_err(errors::of_users)?;
         self.change(
             move |users| users.set_password(&asked.name, password.clone()),

@@ -199,6 +199,9 @@ async fn stores(State(sessions): State<LeaderSessions>) -> HttpResult {
     }))
 }
 
+/// The period of a bucket report that names none, as the first one after a start of TiKV can. TiKV reports this often.
+const DEFAULT_BUCKET_PERIOD_MS: u64 = 10_000;
+
 #[derive(Serialize)]
 struct BucketView {
     start_key: String,
@@ -240,19 +243,21 @@ fn degrees(planner: &Planner) -> BTreeMap<u64, u64> {
     degrees
 }
 
-/// The buckets with more traffic than the mean bucket of their Region.
+/// The buckets with more traffic than the mean bucket of their Region, with their traffic per second.
 fn hot_buckets(reported: &metapb::Buckets, hot_degree: u64) -> Vec<BucketView> {
     let stats = reported.stats.clone().unwrap_or_default();
-    let count = |counts: &[u64], at: usize| counts.get(at).copied().unwrap_or(0);
+    let period_ms = if reported.period_in_ms == 0 { DEFAULT_BUCKET_PERIOD_MS } else { reported.period_in_ms };
+    let rate =
+        |counts: &[u64], at: usize| counts.get(at).map_or(0, |count| count.saturating_mul(1_000) / period_ms);
     let key = |at: usize| reported.keys.get(at).map_or_else(String::new, hex::encode_upper);
     let bucket = |at: usize| BucketView {
         start_key: key(at),
         end_key: key(at + 1),
         hot_degree,
-        read_bytes: count(&stats.read_bytes, at),
-        read_keys: count(&stats.read_keys, at),
-        write_bytes: count(&stats.write_bytes, at),
-        write_keys: count(&stats.write_keys, at),
+        read_bytes: rate(&stats.read_bytes, at),
+        read_keys: rate(&stats.read_keys, at),
+        write_bytes: rate(&stats.write_bytes, at),
+        write_keys: rate(&stats.write_keys, at),
     };
     // A Region with n buckets has n + 1 keys.
     let buckets: Vec<BucketView> = (0..reported.keys.len().saturating_sub(1)).map(bucket).collect();
@@ -272,19 +277,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hot_part_of_a_region_is_shown() {
+    fn the_hot_part_of_a_region_is_shown_with_its_traffic_per_second() {
         let stats = metapb::BucketStats {
-            read_bytes: vec![10, 900, 10],
-            read_keys: vec![1, 9, 1],
+            read_bytes: vec![20, 1_800, 20],
+            read_keys: vec![2, 18, 2],
             write_bytes: vec![5],
             ..Default::default()
         };
         let keys = [&b"a"[..], b"b", b"c", b""].map(bytes::Bytes::from_static).to_vec();
-        let reported = metapb::Buckets { region_id: 7, keys, stats: Some(stats), ..Default::default() };
+        let reported = metapb::Buckets {
+            region_id: 7,
+            keys,
+            stats: Some(stats),
+            period_in_ms: 2_000,
+            ..Default::default()
+        };
         let hot = hot_buckets(&reported, 4);
         let text = serde_json::to_string(&hot).unwrap();
         let bucket = r#"{"start_key":"62","end_key":"63","hot_degree":4,"read_bytes":900,"read_keys":9,"write_bytes":0,"write_keys":0}"#;
         assert_eq!(text, format!("[{bucket}]"));
+        assert_eq!(hot_buckets(&metapb::Buckets { period_in_ms: 0, ..reported }, 4)[0].read_bytes, 180);
         assert!(hot_buckets(&metapb::Buckets::default(), 1).is_empty());
     }
 

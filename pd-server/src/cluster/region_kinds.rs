@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use scheduler::{PeerRole, Placement, TroubleKinds};
+use semver::Version;
 
 use super::{Cluster, RegionFilter, RegionScan};
 
 /// A Region up to this size, in MiB, counts as empty.
 pub const EMPTY_MIB: u64 = 1;
-/// A Region from this size on, in MiB, counts as too large. By default stores split at this size.
-const OVERSIZED_MIB: u64 = 144;
-/// The same limit as a number of keys.
-const OVERSIZED_KEYS: u64 = 1_440_000;
+/// TiKV derives its limit for the keys of a Region from the limit for the size, with this factor.
+const KEYS_PER_MIB: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RegionKind {
@@ -82,13 +81,31 @@ impl RegionKind {
             Self::OfflinePeer => Arc::new(move |region| region.kinds(&placement).has(TroubleKinds::OFFLINE)),
             Self::Empty => Arc::new(|region| region.size_mib() <= EMPTY_MIB),
             Self::Oversized => {
-                Arc::new(|region| region.size_mib() >= OVERSIZED_MIB || region.keys() >= OVERSIZED_KEYS)
+                let size = region_max_mib(&cluster.stores().cluster_version);
+                Arc::new(move |region| region.size_mib() >= size || region.keys() >= size * KEYS_PER_MIB)
             }
             Self::Undersized => {
                 let size = settings.schedule.max_merge_region_size;
                 let keys = settings.max_merge_region_keys();
                 Arc::new(move |region| region.size_mib() <= size && region.keys() <= keys)
             }
+        }
+    }
+}
+
+/// The size at which stores of this version split a Region by default (`region-max-size`).
+fn region_max_mib(cluster_version: &Version) -> u64 {
+    if (cluster_version.major, cluster_version.minor) >= (8, 4) { 384 } else { 144 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_region_is_oversized_where_stores_of_the_cluster_version_split_it() {
+        for (version, mib) in [("7.5.7", 144), ("8.3.0", 144), ("8.4.0", 384), ("9.0.0-beta.2", 384)] {
+            assert_eq!(region_max_mib(&Version::parse(version).unwrap()), mib, "{version}");
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::server::{PdConnection, Server, TIMEOUT};
 const KEYS: [&str; 5] = ["", "b", "c", "d", ""];
 
 /// A table of four Regions on three stores, all led by store 1. Only a scatter moves them.
-async fn table(server: &Server, pd: &mut PdConnection) -> Heartbeats {
+pub async fn table(server: &Server, pd: &mut PdConnection) -> Heartbeats {
     bootstrap(pd).await;
     let limits = json!({"leader-schedule-limit": 0, "region-schedule-limit": 0, "replica-schedule-limit": 0});
     assert_eq!(server.http_json("POST", "/pd/api/v1/config", &limits).await.0, 200);
@@ -41,7 +41,7 @@ async fn table(server: &Server, pd: &mut PdConnection) -> Heartbeats {
 }
 
 /// A Region of the table. Its first peer leads.
-fn part(nth: usize) -> metapb::Region {
+pub fn part(nth: usize) -> metapb::Region {
     let id = 10 + nth as u64;
     let mut region = region(id, KEYS[nth], KEYS[nth + 1], 3);
     let peer = |store_id| metapb::Peer { id: id * 10 + store_id, store_id, ..Default::default() };

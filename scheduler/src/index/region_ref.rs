@@ -134,6 +134,12 @@ impl<'a> RegionRef<'a> {
         fit.map_or_else(TroubleKinds::default, |fit| fit.kinds())
     }
 
+    /// True when the replicas and the leader are where the placement rules want them, whether they are healthy or not.
+    #[must_use]
+    pub fn follows_rules(&self, placement: &Placement) -> bool {
+        placement.is_followed_by(self.reader, (self.page, self.at), self.names)
+    }
+
     /// A copy of everything that the index knows about the Region.
     #[must_use]
     pub fn view(&self) -> RegionView {

@@ -1,6 +1,7 @@
 //! Queries. They change nothing.
 
 use super::{Planner, StoreProgress};
+use crate::checker;
 use crate::cluster::{
     CheckerName, GroupStores, LimitState, NetworkSlowStore, Pause, SchedulerName, SchedulerState,
 };
@@ -135,6 +136,22 @@ impl Planner {
     #[must_use]
     pub fn explain_region(&self, now: Time, region: RegionId) -> Option<RegionExplanation> {
         explain::explain_region(&self.control, now, region)
+    }
+
+    /// True when the Region needs a replica that no store can take, so that waiting does not help.
+    #[must_use]
+    pub fn lacks_store_for(&self, now: Time, region: RegionId) -> bool {
+        let cluster = &self.control.cluster;
+        let Some(slot) = cluster.index.find(region) else { return false };
+        let view = cluster.index.view(slot);
+        let finds_no_store = |fix| {
+            let mut refusals = Vec::new();
+            let steps = checker::steps_of(fix, cluster, now, slot, &view, &mut refusals);
+            // `NoTarget` is also the error when the stores are only busy.
+            matches!(steps, Err(Refusal::NoTarget { .. })) && !refusals.iter().any(Refusal::may_pass)
+        };
+        self.control.kind(region).is_none()
+            && checker::next_fixes(&view, cluster, now).into_iter().any(finds_no_store)
     }
 
     /// Explains the state of a store. None when the store is unknown.

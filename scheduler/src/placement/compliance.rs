@@ -1,0 +1,47 @@
+//! Judges whether the replicas of a Region are where its placement rules want them. Users wait for this before they
+//! switch a data centre off, so every constraint counts. The health of the replicas does not.
+
+use super::{PeerFit, Place, Placement};
+use crate::index::{Page, RegionReader, StoreSlot};
+use crate::model::{PeerRole, StoreId};
+use crate::operator::TargetRole;
+
+impl Placement {
+    /// True when each place of the rules has a peer in the right role on an allowed store, the Region has no other
+    /// peer, the right peer leads, and no other rules apply to a part of the Region.
+    pub(crate) fn is_followed_by(
+        &self,
+        reader: &RegionReader,
+        (page, at): (&Page, usize),
+        names: &[StoreId],
+    ) -> bool {
+        let written = self.rules.written();
+        if self.rules.are_written() && written.crosses(&page.start_key(at), &page.end_key_of(at)) {
+            return false;
+        }
+        if self.all_voters_stay(page, at) {
+            return true;
+        }
+        let (list, fit) = (self.list(page, at), self.fit(reader, (page, at), names, None));
+        let rule_of = |peer: &PeerFit| peer.rule.and_then(|nth| list.rules.get(nth));
+        // A misplaced voter fills a place until it is replaced, so having a rule is not enough.
+        let is_placed = |(of, store): (&PeerFit, &StoreSlot)| match (of.place, rule_of(of)) {
+            (Place::KeptApart, _) => true,
+            (Place::Kept | Place::ToReplace(_), Some(rule)) => {
+                list.keeps(rule, Some(*store))
+                    && rule.votes() == (of.peer.role == PeerRole::Voter)
+                    && (list.copies.is_none() || rule.is_witness == of.peer.is_witness)
+            }
+            (_, _) => false,
+        };
+        // Unlike the checker, this does not accept another leader while the wanted one cannot take over.
+        let names_leader = list.rules.iter().any(|rule| rule.role == TargetRole::Leader);
+        let leading_role = if names_leader { TargetRole::Leader } else { TargetRole::Voter };
+        let leader_rule = fit.peers().iter().find(|peer| peer.health.leads).and_then(rule_of);
+        !fit.is_joint()
+            && fit.rules().iter().all(|rule| rule.empty == 0)
+            && fit.peers().iter().zip(page.stores(at)).all(is_placed)
+            && (!list.limits_leaders
+                || leader_rule.is_some_and(|rule| rule.role == leading_role && !rule.is_witness))
+    }
+}

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use api::number_text::duration;
 use parking_lot::Mutex;
-use proto::metapb::NodeState;
+use proto::metapb::{NodeState, StoreLabel};
 use scheduler::{
     DISCONNECTED_MS, IdRange, Recovery, RecoveryRequest, RegionMeta, ReplicaReport, StoreHealth, StoreId,
     StorePlan, Time,
@@ -21,7 +21,6 @@ use tracing::{info, warn};
 
 use super::region_scan::RegionScan;
 use super::requests::{CallError, StoreAnswer};
-use super::store_labels::is_tiflash;
 use super::store_refusal::StoreRefusal;
 use super::{Cluster, LeaderSession, NotBootstrapped};
 use crate::author::Author;
@@ -168,7 +167,11 @@ impl Cluster {
             }
         })
         .await?;
-        Ok(StoreAnswer { cluster_version: stores.cluster_version.to_string(), state })
+        Ok(StoreAnswer {
+            cluster_version: stores.cluster_version.to_string(),
+            state,
+            hanging_stores: Vec::new(),
+        })
     }
 
     /// Returns the lost stores and the remaining ones. The flag of a remaining store says whether it can lead.
@@ -188,7 +191,7 @@ impl Cluster {
             let refused = if !stores.table.contains_key(id) {
                 "doesn't exist"
             } else if health(*id) == Some(StoreHealth::StreamClosed) {
-                // The store may have been killed a moment ago, and the health status calls it disconnected.
+                // The store may have been killed a moment ago.
                 let last = summary(*id).and_then(|known| known.last_heartbeat).unwrap_or(now);
                 return Err(RecoveryRefusal::Invalid(may_be_alive(*id, now.ms_since(last))));
             } else if health(*id).is_some_and(StoreHealth::sends_heartbeats) {
@@ -206,7 +209,7 @@ impl Cluster {
             if order.lost.contains(id) || is_silent {
                 lost.push(*id);
             } else {
-                left.insert(StoreId(*id), !is_tiflash(&record.meta.labels));
+                left.insert(StoreId(*id), can_lead(&record.meta.labels));
             }
         }
         if left.is_empty() {
@@ -342,4 +345,21 @@ async fn recover(
     }
     cluster.recovery.is_running.store(false, Ordering::Release);
     cluster.apply_configuration().await;
+}
+
+/// False for all nodes of TiFlash. Its compute nodes register as `tiflash_compute`, and cannot hold a replica at all.
+fn can_lead(labels: &[StoreLabel]) -> bool {
+    !labels.iter().any(|label| label.key == "engine" && label.value.starts_with("tiflash"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_node_of_tiflash_leads_or_gets_a_new_region() {
+        let leads = |key: &str, value: &str| can_lead(&[StoreLabel { key: key.into(), value: value.into() }]);
+        assert!(!leads("engine", "tiflash") && !leads("engine", "tiflash_compute"));
+        assert!(leads("engine", "tikv") && leads("$mode", "cold") && can_lead(&[]));
+    }
 }

@@ -7,7 +7,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::routing::{get, post};
 use bytes::Bytes;
-use scheduler::{Recovery, RecoveryStage, RegionMeta, StageRecord, StorePlan};
+use scheduler::{PeerRole, Recovery, RecoveryStage, RegionMeta, StageRecord, StorePlan};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -164,10 +164,17 @@ fn actions(plan: &StorePlan) -> Vec<String> {
         lines.push(format!("tombstone the peers of regions: {}", list(&plan.tombstones)));
     }
     lines.extend(plan.creates.iter().map(|region| format!("create {}", text(region))));
-    lines.extend(plan.demotes.iter().map(|demotion| {
-        let stores: Vec<_> = demotion.lost.iter().map(|peer| peer.store).collect();
-        format!("region {}: demote the voters on stores {}", demotion.region.id, list(&stores))
-    }));
+    for demotion in &plan.demotes {
+        let stores = |are_learners: bool| -> Vec<_> {
+            let peers = demotion.lost.iter().filter(|peer| (peer.role == PeerRole::Learner) == are_learners);
+            peers.map(|peer| peer.store).collect()
+        };
+        let (region, voters, learners) = (demotion.region.id, stores(false), stores(true));
+        lines.push(format!("region {region}: demote the voters on stores {}", list(&voters)));
+        if !learners.is_empty() {
+            lines.push(format!("region {region}: remove the learners on stores {}", list(&learners)));
+        }
+    }
     shortened(lines)
 }
 

@@ -75,13 +75,22 @@ impl Recovery {
         let mut plans = Plans::new();
         for region in newest.regions() {
             let Some(store) = newest.led_without_majority(region.id) else { continue };
-            let lost = self.ignored_voters(region, store, newest);
+            let mut lost = self.ignored_voters(region, store, newest);
             if !lost.is_empty() {
+                lost.extend(self.destroyed_learners(region, newest));
                 let demotion = Demotion { region: region.clone(), lost };
                 plans.entry(store).or_default().demotes.push(demotion);
             }
         }
         plans
+    }
+
+    /// The learners whose stores are left but no longer have the replica, such as a TiFlash learner that had the newest
+    /// log. A store never creates a destroyed peer again, so the Region has to remove it before it can get a new one there.
+    fn destroyed_learners(&self, region: &RegionMeta, newest: &Newest<'_>) -> Vec<Peer> {
+        let learners = region.peers.iter().filter(|peer| peer.role == PeerRole::Learner);
+        let is_gone = |peer: &&Peer| self.is_left(peer.store) && !newest.has_replica(region.id, peer.store);
+        learners.filter(is_gone).copied().collect()
     }
 
     /// The voters without which the replica on `leader` leads. All of them must be demoted, because they may lack what the

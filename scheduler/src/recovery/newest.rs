@@ -79,6 +79,11 @@ impl<'a> Newest<'a> {
         of_region.iter().find(|(_, replica)| replica.leads_without_majority).map(|(store, _)| *store)
     }
 
+    /// Whether the store has reported a replica of the Region.
+    pub fn has_replica(&self, region: RegionId, store: StoreId) -> bool {
+        self.replicas.get(&region).into_iter().flatten().any(|(on, _)| *on == store)
+    }
+
     /// Whether the Region's replica on this store has lost entries.
     pub fn has_lost_entries(&self, region: RegionId, store: StoreId) -> bool {
         let of_region = self.replicas.get(&region).into_iter().flatten();

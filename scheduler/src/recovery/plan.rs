@@ -66,5 +66,6 @@ pub struct ForceLeaders {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Demotion {
     pub region: RegionMeta,
+    /// The lost voters, followed by learners that were destroyed. TiKV v8.5 removes those learners, and v7.5 ignores them.
     pub lost: Vec<Peer>,
 }

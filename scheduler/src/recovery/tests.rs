@@ -290,6 +290,25 @@ fn a_tiflash_with_the_newest_log_gives_way() {
     let mut recovery = Recovery::start(Time(0), request);
     let stages = [CollectReport, TombstoneTiFlashLearner, ForceLeader, DemoteFailedVoter, Finished];
     assert_eq!(stores.recover(&mut recovery), stages);
+    assert_eq!(demoted(&recovery), [22, 23, 29], "the destroyed learner is named with the lost voters");
+}
+
+#[test]
+fn a_tiflash_that_is_not_ahead_keeps_its_replica() {
+    let mut stopped = region(2, ["", ""], 3, &[1, 2, 3]);
+    stopped.peers.push(Peer::learner(PeerId(29), StoreId(4)));
+    let mut stores = Stores::default().with(1, &stopped, 7).with(4, &stopped, 7);
+    let mut request = stores.request();
+    request.stores.insert(StoreId(4), false);
+    let mut recovery = Recovery::start(Time(0), request);
+    assert_eq!(stores.recover(&mut recovery), [CollectReport, ForceLeader, DemoteFailedVoter, Finished]);
+    assert_eq!(demoted(&recovery), [22, 23]);
+}
+
+/// The IDs of the peers in all demotions.
+fn demoted(recovery: &Recovery) -> Vec<u64> {
+    let plans = recovery.records().iter().flat_map(|record| record.plans.values());
+    plans.flat_map(|plan| &plan.demotes).flat_map(|demotion| &demotion.lost).map(|peer| peer.id.0).collect()
 }
 
 #[test]

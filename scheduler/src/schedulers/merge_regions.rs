@@ -1,7 +1,7 @@
 //! Merges small Regions with a neighbour. If n small Regions lie side by side, all pairs merge at the same time, so that one
 //! Region is left after about log2(n) rounds.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
@@ -9,8 +9,8 @@ use bytes::Bytes;
 use crate::cluster::{Availability, CheckerName, Cluster};
 use crate::config::Config;
 use crate::explain::Subject;
-use crate::index::{Slot, flag};
-use crate::model::Time;
+use crate::index::{Index, Slot, flag};
+use crate::model::{RegionId, Time};
 use crate::operator::{Cause, OperatorController, OperatorKind, start_merge};
 use crate::refusal::Refusal;
 
@@ -21,13 +21,18 @@ const ATTEMPTS_PER_RUN: usize = 256;
 /// The next run reads this many Regions again, because a pair also depends on the Regions beside it.
 const OVERLAP: usize = 3;
 /// Shortest and longest pause after a pass over all Regions that found nothing to merge, in ms. It doubles with each such pass.
-/// The first ones are short, because Regions that have just merged report their size and their peers a moment later.
+/// The first ones are short, because Regions that have just merged report their peers a moment later.
 const IDLE_MS_MIN: u64 = 1_000;
 const IDLE_MS_MAX: u64 = 60_000;
 /// Regions of an affinity group merge while they have at most this many keys per MiB of their size limit.
 const KEYS_PER_MIB: u64 = 10_000;
 /// The age of Regions is known to this part of `split-merge-interval`.
 const AGE_PARTS: u64 = 16;
+/// A Region below this size in KiB is nearly empty. One whose store has not measured it yet counts as exactly this large.
+const NEARLY_EMPTY_KIB: u64 = 1 << 10;
+/// For this long after a merge, in ms, the reported size of the result is not trusted. TiKV keeps reporting the old size of
+/// the target until it has measured the Region again, which takes about 70 s, or longer on a busy store.
+const STALE_SIZE_MS: u64 = 180_000;
 
 #[derive(Debug, Default)]
 pub(super) struct MergeRegions {
@@ -39,6 +44,17 @@ pub(super) struct MergeRegions {
     /// The pause after the last pass.
     idle_ms: u64,
     ages: RegionAges,
+    /// The results of recent merges, by the ID of their target.
+    merged: BTreeMap<RegionId, MergedSize>,
+}
+
+/// The sum of two Regions that merge. Without it, the result would look small and merge again and again.
+#[derive(Debug)]
+struct MergedSize {
+    size_kib: u64,
+    keys: u64,
+    /// When the merge was last seen running.
+    at: Time,
 }
 
 /// What the choice of a pair depends on.
@@ -56,7 +72,9 @@ struct MergeCandidate {
 
 impl MergeCandidate {
     /// True if one of the two is small, and together they stay so small that no store splits them again. Regions of an
-    /// affinity group have a limit of their own, and stores may not split them below it.
+    /// affinity group have a limit of their own, and stores may not split them below it. `other` is the right neighbour.
+    ///
+    /// A nearly empty Region, such as that of a dropped table, fits a neighbour of any size, because it hardly adds to it.
     fn fits(&self, other: &Self, config: &Config) -> bool {
         let (kib, keys) = (config.max_merge_region_kib, config.max_merge_region_keys);
         let is_small = |region: &Self| region.size_kib <= kib && region.keys <= keys;
@@ -69,7 +87,10 @@ impl MergeCandidate {
             && other.is_gathered
             && sum_kib <= group_kib
             && sum_keys <= (group_kib >> 10).saturating_mul(KEYS_PER_MIB);
-        self.is_ready && other.is_ready && (are_small || are_small_for_group)
+        let is_nearly_empty = |region: &Self| is_small(region) && region.size_kib < NEARLY_EMPTY_KIB;
+        // With merges in one direction, the left Region moves even if it is the large one.
+        let adds_nothing = is_nearly_empty(self) || is_nearly_empty(other) && config.enable_two_way_merge;
+        self.is_ready && other.is_ready && (are_small || are_small_for_group || adds_nothing)
     }
 }
 
@@ -84,6 +105,7 @@ impl MergeRegions {
     pub fn run(&mut self, control: &mut OperatorController, now: Time) {
         let interval_ms = control.cluster.config.split_merge_interval_ms;
         self.ages.note(control.ids.next_id(), interval_ms, now);
+        self.forget_merged_sizes(&control.cluster.index, now);
         let may_run = now >= self.run_at
             && control.cluster.config.max_merge_region_kib > 0
             && control.cluster.index.is_complete()
@@ -92,7 +114,7 @@ impl MergeRegions {
         let Some(settled_below) = self.ages.settled_below(interval_ms, now).filter(|_| may_run) else {
             return;
         };
-        let (regions, next) = candidates(&control.cluster, &self.next_key, settled_below);
+        let (regions, next) = candidates(&control.cluster, &self.next_key, settled_below, &self.merged);
         // Without the Region before it, the first one cannot be judged. The run before this one did that.
         let mut at = usize::from(!self.next_key.is_empty());
         let mut attempts = 0;
@@ -112,8 +134,13 @@ impl MergeRegions {
                 return;
             }
             attempts += 1;
-            match merge(control, now, left.slot, right.slot, Cause::MergeRegion) {
+            let goes_right = goes_right(&control.cluster.config, left.size_kib, right.size_kib);
+            let (source, target) = if goes_right { (left, right) } else { (right, left) };
+            match merge_into(control, now, source.slot, target.slot, Cause::MergeRegion) {
                 Ok(()) => {
+                    let (size_kib, keys) = (left.size_kib + right.size_kib, left.keys + right.keys);
+                    let target = control.cluster.index.line(target.slot).id();
+                    self.merged.insert(target, MergedSize { size_kib, keys, at: now });
                     self.has_found = true;
                     at += 2;
                 }
@@ -145,10 +172,26 @@ impl MergeRegions {
             }
         }
     }
+
+    /// Forgets the sums of Regions that their stores have had the time to measure.
+    fn forget_merged_sizes(&mut self, index: &Index, now: Time) {
+        self.merged.retain(|region, merged| {
+            let Some(slot) = index.find(*region) else { return false };
+            if index.line(slot).has(flag::OPERATOR) {
+                merged.at = now;
+            }
+            now.ms_since(merged.at) < STALE_SIZE_MS
+        });
+    }
 }
 
 /// The next Regions from `key` on, and the key after them. None at the end of the key space.
-fn candidates(cluster: &Cluster, key: &[u8], settled_below: u64) -> (Vec<MergeCandidate>, Option<Bytes>) {
+fn candidates(
+    cluster: &Cluster,
+    key: &[u8],
+    settled_below: u64,
+    merged: &BTreeMap<RegionId, MergedSize>,
+) -> (Vec<MergeCandidate>, Option<Bytes>) {
     let (mut slots, mut next) = cluster.index.page_from(key);
     while slots.len() < REGIONS_PER_RUN
         && let Some(key) = next.take()
@@ -167,7 +210,9 @@ fn candidates(cluster: &Cluster, key: &[u8], settled_below: u64) -> (Vec<MergeCa
             && !cluster.unhealthy.contains(line.id());
         let is_gathered = is_ready && is_gathered(cluster, slot);
         let is_new = line.id().0 >= settled_below;
-        MergeCandidate { slot, size_kib, keys: line.keys(), is_ready, is_new, is_gathered }
+        let (sum_kib, sum_keys) = merged.get(&line.id()).map_or((0, 0), |sum| (sum.size_kib, sum.keys));
+        let (size_kib, keys) = (size_kib.max(sum_kib), line.keys().max(sum_keys));
+        MergeCandidate { slot, size_kib, keys, is_ready, is_new, is_gathered }
     };
     (slots.into_iter().map(candidate).collect(), next)
 }
@@ -189,15 +234,31 @@ pub(super) fn merge(
     right: Slot,
     cause: Cause,
 ) -> Result<(), Refusal> {
+    let (index, config) = (&control.cluster.index, &control.cluster.config);
+    let goes_right = goes_right(config, index.weight_kib(left), index.weight_kib(right));
+    let (source, target) = if goes_right { (left, right) } else { (right, left) };
+    merge_into(control, now, source, target, cause)
+}
+
+/// True when the left one of two neighbours with these sizes is the source of their merge.
+const fn goes_right(config: &Config, left_kib: u64, right_kib: u64) -> bool {
+    !config.enable_two_way_merge || left_kib <= right_kib
+}
+
+fn merge_into(
+    control: &mut OperatorController,
+    now: Time,
+    source: Slot,
+    target: Slot,
+    cause: Cause,
+) -> Result<(), Refusal> {
     control.may_start(OperatorKind::Merge)?;
     let (index, config) = (&control.cluster.index, &control.cluster.config);
     if !config.enable_cross_table_merge
-        && table_of(&index.start_key(left)) != table_of(&index.start_key(right))
+        && table_of(&index.start_key(source)) != table_of(&index.start_key(target))
     {
         return Err(Refusal::SwitchedOff("enable-cross-table-merge"));
     }
-    let goes_right = !config.enable_two_way_merge || index.weight_kib(left) <= index.weight_kib(right);
-    let (source, target) = if goes_right { (left, right) } else { (right, left) };
     let (source, target) = (index.line(source).id(), index.line(target).id());
     start_merge(control, now, cause, source, target)?;
     Ok(())

@@ -1,6 +1,8 @@
 //! Merges of small Regions.
 
 use crate::simulated::SimCluster;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use scheduler::{
     Action, CheckerName, Config, Effect, Input, OperatorChange, OperatorKind, OperatorRequest, PlacementRule,
     PlacementRules, Refusal, RegionId, SchedulerName, Step, StoreId, TargetRole,
@@ -34,6 +36,57 @@ fn small_neighbours_merge_until_none_is_left() {
         .operator_log()
         .filter(|event| event.kind == OperatorKind::Merge && matches!(event.what, OperatorChange::Finished));
     assert_eq!(finished.count(), 2 * 32, "each merge has two operators");
+}
+
+fn sizes_mib(cluster: &SimCluster) -> Vec<u64> {
+    cluster.regions.values().map(|region| region.report.size_bytes >> 20).collect()
+}
+
+/// The simulated stores report the old size of the target for 70 s after a merge, as TiKV does.
+#[test]
+fn a_stale_size_after_a_merge_causes_no_further_merge() {
+    let mut cluster = SimCluster::new(soon(), 1, 3);
+    cluster.add_regions(&vec![(vec![1, 2, 3], 50); 32]);
+    cluster.run(300_000);
+    assert_eq!(sizes_mib(&cluster), [100; 16]);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 16, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn no_merge_exceeds_twice_the_size_of_a_small_region(sizes in prop::collection::vec(1..70_u64, 2..24)) {
+        let mut cluster = SimCluster::new(soon(), 1, 3);
+        cluster.add_regions(&sizes.into_iter().map(|size| (vec![1, 2, 3], size)).collect::<Vec<_>>());
+        cluster.run(120_000);
+        assert!(sizes_mib(&cluster).iter().all(|size| *size <= 108), "{:?}", sizes_mib(&cluster));
+    }
+}
+
+/// Dropped tables have left empty Regions between large ones, and on other stores than these.
+#[test]
+fn a_nearly_empty_region_merges_into_a_large_neighbour() {
+    for (enable_two_way_merge, regions_left) in [(true, 2), (false, 3)] {
+        let mut cluster =
+            SimCluster::new(Config { enable_two_way_merge, schedulers: [].into(), ..soon() }, 1, 4);
+        let (large, empty) = ((vec![1, 2, 3], 250), (vec![2, 3, 4], 0));
+        cluster.add_regions(&[large.clone(), empty.clone(), large, empty]);
+        for id in [2, 4] {
+            // TiKV reports 1 byte for an empty Region, and 0 for one that it has not measured.
+            cluster.regions.get_mut(&RegionId(id)).unwrap().report.size_bytes = 1;
+        }
+        cluster.run(120_000);
+        assert_eq!(cluster.regions.len(), regions_left, "{:?}", sizes_mib(&cluster));
+        assert!(cluster.moved_bytes < 1 << 20, "no large Region has moved");
+    }
+}
+
+#[test]
+fn a_region_of_unknown_size_does_not_count_as_empty() {
+    let mut cluster = SimCluster::new(soon(), 1, 3);
+    cluster.add_regions(&[(vec![1, 2, 3], 0), (vec![1, 2, 3], 250)]);
+    cluster.run(60_000);
+    assert_eq!(cluster.regions.len(), 2);
 }
 
 #[test]

@@ -47,12 +47,14 @@ pub fn percentage(part: usize, all: usize) -> u64 {
 
 impl Cluster {
     /// Starts operators that spread the Regions of a group over the stores. Regions that are refused are tried again
-    /// up to `retries` times. The error is `BadRequest` if the name of the group is too long.
+    /// up to `retries` times. Store limits apply to Regions with data unless `skips_limits` is set. The error is
+    /// `BadRequest` if the name of the group is too long.
     pub async fn scatter(
         &self,
         regions: Vec<RegionId>,
         group: &str,
         retries: u64,
+        skips_limits: bool,
     ) -> Result<Scattered, CallError> {
         let requested = regions.len();
         let mut left = regions;
@@ -61,7 +63,7 @@ impl Cluster {
         loop {
             let mut failed: Vec<(RegionId, Refusal)> = Vec::new();
             for region in left {
-                let request = OperatorRequest::Scatter { region, group: group.to_owned() };
+                let request = OperatorRequest::Scatter { region, group: group.to_owned(), skips_limits };
                 request.check()?;
                 match self.add_operator(request).await {
                     Ok(_) | Err(CallError::Planner(Refusal::NothingToDo(_))) => {}

@@ -13,6 +13,9 @@ use super::header::CallRefusal;
 use crate::cluster::operators::kinds;
 use crate::cluster::{Cluster, LeaderSession, OperatorStatus, Scattered, percentage};
 
+/// The words of tikv/pd for an operator that cannot start now.
+const NOT_QUEUED: &str = "operator canceled because cannot add an operator to the execute queue";
+
 /// Starts operators that spread Regions over the stores. The request names one Region, or several of a group.
 pub async fn scatter_region(
     session: Arc<LeaderSession>,
@@ -22,7 +25,7 @@ pub async fn scatter_region(
     let is_single = request.regions_id.is_empty();
     let regions = if is_single { vec![request.region_id] } else { request.regions_id };
     let retries = if is_single { 0 } else { request.retry_limit };
-    let scattered = scatter(&cluster, regions, &request.group, retries).await?;
+    let scattered = scatter(&cluster, regions, &request.group, retries, request.skip_store_limit).await?;
     // As in tikv/pd, an error about the only Region fails the call, but only if the caller can do something about it.
     // TiDB repeats the call for a Region that is not known yet.
     if let (1, [(region, refusal)]) = (scattered.requested, scattered.failed.as_slice()) {
@@ -32,8 +35,16 @@ pub async fn scatter_region(
                 return Err(CallRefusal::Header(wire::ErrorType::RegionNotFound, text));
             }
             (true, Refusal::OperatorRuns(_)) => {
-                let text = "operator canceled because cannot add an operator to the execute queue";
-                return Err(CallRefusal::unknown(text));
+                return Err(CallRefusal::unknown(NOT_QUEUED));
+            }
+            // BR and Lightning decide by the message of the status whether they retry.
+            (true, Refusal::StoreLimit { .. } | Refusal::MovesInFlight { .. }) => {
+                return Err(Status::unknown(format!("{NOT_QUEUED}: {refusal}")).into());
+            }
+            (true, Refusal::Joint(_)) => {
+                return Err(
+                    Status::unknown(format!("region {region} is not fully replicated: {refusal}")).into()
+                );
             }
             (true, refusal) => return Err(Status::unknown(refusal.to_string()).into()),
             (false, Refusal::UnknownRegion(_)) => {
@@ -55,9 +66,10 @@ async fn scatter(
     regions: Vec<u64>,
     group: &str,
     retries: u64,
+    skips_limits: bool,
 ) -> Result<Scattered, CallRefusal> {
     let regions = regions.into_iter().map(RegionId).collect();
-    let scattered = cluster.scatter(regions, group, retries).await?;
+    let scattered = cluster.scatter(regions, group, retries, skips_limits).await?;
     if let Some((region, refusal)) = scattered.failed.first() {
         let (failed, requested) = (scattered.failed.len(), scattered.requested);
         info!(group, failed, requested, first = region.0, reason = %refusal, "regions not scattered");
@@ -118,7 +130,7 @@ pub async fn split_and_scatter_regions(
 ) -> Result<wire::SplitAndScatterRegionsResponse, CallRefusal> {
     let cluster = session.cluster()?;
     let (split_finished_percentage, regions_id) = split(&cluster, request.split_keys).await?;
-    let scattered = scatter(&cluster, regions_id.clone(), &request.group, request.retry_limit).await?;
+    let scattered = scatter(&cluster, regions_id.clone(), &request.group, request.retry_limit, false).await?;
     let scatter_finished_percentage = if regions_id.is_empty() { 0 } else { scattered.finished_percentage() };
     Ok(wire::SplitAndScatterRegionsResponse {
         header: None,

@@ -59,7 +59,7 @@ async fn scatter(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpRes
         (_, _) => return Err(json::bad_request("regions_id, or start_key and end_key, are missing")),
     };
     let retries = input.retry_limit.unwrap_or(RETRIES_DEFAULT);
-    match cluster.scatter(regions, &input.group, retries).await {
+    match cluster.scatter(regions, &input.group, retries, false).await {
         Ok(scattered) => Ok(json::ok(&ScatterView { processed_percentage: scattered.finished_percentage() })),
         Err(CallError::Planner(refusal)) => Err(json::bad_request(refusal.to_string())),
         Err(CallError::Over) => Err(not_leader(&sessions)),

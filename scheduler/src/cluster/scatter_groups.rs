@@ -1,10 +1,13 @@
 //! Remembers for a while where scattered Regions were put. Clients scatter a group one Region at a time, and the group's
 //! key range is unknown, so the next Region is placed by what the stores got of its group before.
+//!
+//! Meanwhile the balance of sizes and leaders leaves these Regions where they are, because a client is about to fill them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::model::{RegionId, StoreId, Time};
+use crate::refusal::Refusal;
 
 /// A group is forgotten this long after its last Region was scattered, in ms. tikv/pd has the same time.
 const GROUP_MS: u64 = 180_000;
@@ -30,6 +33,8 @@ struct Scattered {
     group: Arc<str>,
     stores: Vec<StoreId>,
     leader: StoreId,
+    /// False once a store has joined that the scatter could not consider.
+    is_held: bool,
 }
 
 /// The groups that were scattered recently. A Region belongs to the last group with which it was scattered.
@@ -47,8 +52,28 @@ impl ScatterGroups {
 
     /// True while the balance leaves the Region where the scatter has put it.
     pub fn holds(&self, region: RegionId, now: Time) -> bool {
-        let group = self.regions.get(&region).and_then(|scattered| self.groups.get(&scattered.group));
-        group.is_some_and(|group| !group.is_old(now))
+        self.check_balance(region, now).is_err()
+    }
+
+    /// Checks that no recent scatter keeps the balance from moving the Region. The error is `RecentlyScattered`.
+    pub fn check_balance(&self, region: RegionId, now: Time) -> Result<(), Refusal> {
+        let held = self.regions.get(&region).filter(|scattered| scattered.is_held);
+        let group = held.and_then(|scattered| self.groups.get(&scattered.group));
+        match group.map_or(0, |group| GROUP_MS.saturating_sub(now.ms_since(group.used))) {
+            0 => Ok(()),
+            left_ms => Err(Refusal::RecentlyScattered { region, left_ms }),
+        }
+    }
+
+    /// The Regions that the balance leaves where the scatter has put them.
+    pub fn held(&self, now: Time) -> impl Iterator<Item = RegionId> + '_ {
+        self.regions.keys().copied().filter(move |region| self.holds(*region, now))
+    }
+
+    /// Lets the balance move all Regions again, because a store has joined. Otherwise it would fill that store with other
+    /// Regions only. The Regions still count for their groups.
+    pub fn release_all(&mut self) {
+        self.regions.values_mut().for_each(|scattered| scattered.is_held = false);
     }
 
     /// Prepares to scatter a Region: forgets where it was put before, and all old groups.
@@ -72,7 +97,7 @@ impl ScatterGroups {
             self.forget_oldest();
         }
         let group: Arc<str> = name.into();
-        let scattered = Scattered { group: Arc::clone(&group), stores, leader };
+        let scattered = Scattered { group: Arc::clone(&group), stores, leader, is_held: true };
         let group = self.groups.entry(group).or_default();
         group.count(&scattered, |number| *number += 1);
         group.used = now;

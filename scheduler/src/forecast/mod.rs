@@ -56,6 +56,8 @@ pub struct ForecastInput {
     leaders: StoreMap<u64>,
     /// How fast a store filled up or emptied in the last 10 min. None if no store did.
     measured_bytes_per_s: Option<u64>,
+    /// Number of Regions that the balance leaves alone for now, because they were scattered.
+    recently_scattered: u64,
 }
 
 /// What the planner does after a change.
@@ -80,6 +82,9 @@ pub struct Forecast {
     pub without_majority: u64,
     /// Some of them, at most 20.
     pub named: Vec<UnplacedRegion>,
+    /// Regions that the balance moves only after a few minutes, because they were just scattered. The forecast does not
+    /// wait for that.
+    pub recently_scattered: u64,
 }
 
 /// A store before and after the change.
@@ -129,6 +134,7 @@ impl ForecastInput {
                 .map(|store| (store.meta.id, load(cluster, store.meta.id).leaders))
                 .collect(),
             measured_bytes_per_s: duration::measured_bytes_per_s(progress),
+            recently_scattered: cluster.scattered.held(now).count() as u64,
         }
     }
 
@@ -170,6 +176,8 @@ impl ForecastInput {
             unplaced: trial.cluster().unhealthy.len() as u64,
             without_majority: trial.without_majority(),
             named: trial.unplaced(NAMED_MAX),
+            // A store that joins ends the hold.
+            recently_scattered: if change.joined.is_empty() { self.recently_scattered } else { 0 },
         })
     }
 }

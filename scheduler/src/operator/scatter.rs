@@ -19,8 +19,7 @@ pub(crate) struct Scatter<'a> {
 
 /// The steps that scatter the Region. Empty if it is in the right place already.
 ///
-/// Store limits and the limits for moves in flight do not apply, because a caller waits, and most scattered Regions are
-/// still empty. The error is `BadRequest`, or `NoLeaderTarget` if no store may take the leader.
+/// The error is `BadRequest`, or `NoLeaderTarget` if no store may take the leader.
 pub(crate) fn scatter_steps(
     cluster: &Cluster,
     view: &RegionView,
@@ -29,7 +28,8 @@ pub(crate) fn scatter_steps(
 ) -> Result<Vec<Step>, Refusal> {
     let region = view.meta.id;
     if checker::next_fix(view, cluster, now).is_some() {
-        let text = format!("region {region} does not satisfy its placement rules and is repaired first");
+        // BR and Lightning retry only if the message contains "is not fully replicated".
+        let text = format!("region {region} is not fully replicated, so it is repaired first");
         return Err(Refusal::BadRequest(text.into()));
     }
     let mut plan = Plan { cluster, view, planned: view.clone(), scatter, density: cluster.density(), now };
@@ -53,6 +53,17 @@ pub(crate) fn scatter_steps(
     }
     let targets: Vec<Peer> = plan.planned.meta.peers.iter().map(|peer| plan.target(peer)).collect();
     Ok(build::rearrange(view, &targets, Some(plan.target(&leader))))
+}
+
+/// Checks the steps of a scatter against the limits of the stores. An empty Region always passes, because it copies no
+/// data, and the client that has just created it waits. The error is `StoreLimit` or `MovesInFlight`.
+pub(super) fn check_scatter_limits(
+    cluster: &Cluster,
+    view: &RegionView,
+    steps: &[Step],
+    now: Time,
+) -> Result<(), Refusal> {
+    if view.size_mib() <= 1 { Ok(()) } else { cluster.check_limits(view, steps, view.size_bytes >> 10, now) }
 }
 
 /// The new places of a Region while they are chosen.

@@ -94,7 +94,7 @@ fn the_regions_of_a_group_gather_and_the_balance_leaves_them_there() {
     let region = in_table(&cluster)[0].meta.id;
     let why = cluster.planner.explain_region(cluster.now, region).unwrap();
     assert!(matches!(why.now[..], [Refusal::LabelForbids { .. }]), "{why:?}");
-    let scatter = OperatorRequest::Scatter { region, group: "t".to_owned() };
+    let scatter = OperatorRequest::Scatter { region, group: "t".to_owned(), skips_limits: true };
     assert_eq!(cluster.planner.add_operator(cluster.now, scatter), Err(Refusal::NothingToDo(region)));
 }
 

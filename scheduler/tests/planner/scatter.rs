@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::simulated::SimCluster;
+use crate::simulated::{SimCluster, SimLoad};
 use scheduler::{
-    Cause, Config, Input, KeyRange, OperatorRequest, RangeJob, Refusal, RegionId, SchedulerName, Spread,
-    StoreId,
+    Cause, ClusterChange, Config, Input, KeyRange, OperatorKind, OperatorRequest, RangeJob, Refusal,
+    RegionId, SchedulerName, Spread, StoreId,
 };
 
 const REGIONS: u64 = 60;
@@ -27,7 +27,8 @@ fn quiet() -> Config {
 
 /// Scatters a Region. Returns whether something moves.
 fn scatter(cluster: &mut SimCluster, region: u64, group: &str) -> Result<bool, Refusal> {
-    let request = OperatorRequest::Scatter { region: RegionId(region), group: group.to_owned() };
+    let request =
+        OperatorRequest::Scatter { region: RegionId(region), group: group.to_owned(), skips_limits: false };
     let started = match cluster.planner.add_operator(cluster.now, request) {
         Ok(_) => Ok(true),
         Err(Refusal::NothingToDo(_)) => Ok(false),
@@ -39,7 +40,12 @@ fn scatter(cluster: &mut SimCluster, region: u64, group: &str) -> Result<bool, R
 
 fn scatter_all(cluster: &mut SimCluster, pause_ms: u64) {
     for region in 1..=REGIONS {
-        scatter(cluster, region, "table 1").unwrap();
+        // A Region that the balance is moving has a replica too many, and clients retry it.
+        if scatter(cluster, region, "table 1").is_err() {
+            cluster
+                .run_until(60_000, "the move has ended", |c| c.planner.operator(RegionId(region)).is_none());
+            scatter(cluster, region, "table 1").unwrap();
+        }
         cluster.run(pause_ms);
     }
     cluster.run_until(600_000, "all operators ended", |c| c.planner.operators().next().is_none());
@@ -157,7 +163,54 @@ fn an_unhealthy_region_is_not_scattered() {
     let mut cluster = SimCluster::new(Config { replica_schedule_limit: 0, ..quiet() }, 3, 4);
     cluster.add_regions(&[(vec![1, 2], 1)]);
     cluster.run(1_000);
-    assert!(matches!(scatter(&mut cluster, 1, ""), Err(Refusal::BadRequest(_))));
+    let refusal = scatter(&mut cluster, 1, "").unwrap_err();
+    assert!(
+        refusal.to_string().contains("is not fully replicated"),
+        "BR retries after these words: {refusal}"
+    );
+}
+
+#[test]
+fn store_limits_apply_to_regions_with_data_unless_the_client_skips_them() {
+    let mut cluster = SimCluster::new(quiet(), 3, 6);
+    cluster.add_regions(&vec![(vec![1, 2, 3], 100); 20]);
+    cluster.run(1_000);
+    let (refused, refusal) =
+        (1..=20).find_map(|region| Some((region, scatter(&mut cluster, region, "t").err()?))).unwrap();
+    assert!(matches!(refusal, Refusal::StoreLimit { .. }), "{refusal}");
+    let request =
+        OperatorRequest::Scatter { region: RegionId(refused), group: "t".to_owned(), skips_limits: true };
+    cluster.planner.add_operator(cluster.now, request).unwrap();
+}
+
+#[test]
+fn the_hold_on_scattered_regions_is_explained_and_ends_when_a_store_joins() {
+    let mut cluster = table(Config::default(), 3);
+    scatter_all(&mut cluster, 0);
+    let why = |c: &SimCluster| c.planner.explain_region(c.now, RegionId(1)).unwrap().now;
+    let held = |c: &SimCluster| {
+        let forecast = c.planner.forecast_input(c.now).forecast(&ClusterChange::default(), || true);
+        forecast.unwrap().recently_scattered
+    };
+    assert!(matches!(why(&cluster)[..], [Refusal::RecentlyScattered { .. }]), "{:?}", why(&cluster));
+    assert_eq!(held(&cluster), REGIONS);
+    cluster.add_store(4);
+    cluster.run(1_000);
+    assert_eq!((why(&cluster), held(&cluster)), (Vec::new(), 0));
+    cluster.run_until(120_000, "the new store has scattered Regions", |c| c.holds_any(4));
+}
+
+#[test]
+fn a_scattered_region_that_becomes_hot_is_moved() {
+    let mut cluster = table(Config::default(), 3);
+    scatter_all(&mut cluster, 0);
+    let led: Vec<u64> = (1..=REGIONS).filter(|id| cluster.region(*id).leader.store == StoreId(1)).collect();
+    for id in led {
+        cluster.loads.insert(RegionId(id), SimLoad { read: 1 << 20, written: 0 });
+    }
+    cluster.run_until(90_000, "the hot store is relieved", |c| {
+        c.operator_log().any(|event| event.kind == OperatorKind::HotRegion)
+    });
 }
 
 /// True when the numbers differ by at most one.

@@ -224,7 +224,8 @@ impl Simulation<'_> {
         event.growth.iter().for_each(|growth| put_growth(cluster, growth));
         if let Some([first, last]) = event.scatter {
             for region in (first..=last).map(RegionId) {
-                let request = OperatorRequest::Scatter { region, group: "scenario".to_owned() };
+                let request =
+                    OperatorRequest::Scatter { region, group: "scenario".to_owned(), skips_limits: true };
                 cluster.send(Input::AddOperator(request));
             }
         }

@@ -318,7 +318,6 @@ impl<'a> Relief<'a> {
             !index.line(*slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS)
                 && !self.changed.contains(region)
                 && !cluster.awaits_repair(*region)
-                && !cluster.scattered.holds(*region, self.now)
                 && cluster.check_balance(*slot).is_ok()
                 && !cluster.is_in_spread_range(*slot)
                 && (has_all_lists

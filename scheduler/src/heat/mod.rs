@@ -202,6 +202,28 @@ impl Heat {
         changed.into_iter().for_each(|region| self.update_flag(region, index));
     }
 
+    /// The writes to all learners on a store within `seconds`, by the reports of their leaders. This replaces the totals of
+    /// TiFlash, which counts in other units than the Regions that the balance of load moves.
+    pub fn writes_to_regions(&self, store: StoreId, seconds: u64, index: &Index) -> Traffic {
+        let load = |slot: Slot| {
+            let line = index.line(slot);
+            // The heartbeat after a move covers only a moment, so the mean of a hot Region is more reliable.
+            let mean =
+                || self.holders(slot, index).find_map(|heat| Some(heat.writes.get(line.id())?.load.mean));
+            line.has(flag::HOT).then(mean).flatten().unwrap_or_else(|| {
+                let flow = line.flow();
+                let written =
+                    Traffic { bytes: flow.bytes_written, keys: flow.keys_written, ..Traffic::default() };
+                Load::of(written, line.interval_s())
+            })
+        };
+        let learners = index.store(store).into_iter().flat_map(|lists| lists.role(ListRole::Learner).all(0));
+        let sum =
+            learners.map(load).fold(Load::default(), |sum, load| sum.with(load, |sum, load| sum + load));
+        let during = |rate: f64| (rate * seconds as f64) as u64;
+        Traffic { bytes: during(sum.bytes), keys: during(sum.keys), ..Traffic::default() }
+    }
+
     /// False when the heartbeat shows a hot Region. Most heartbeats need only this comparison.
     pub fn is_cold(&self, report: &RegionReport) -> bool {
         let (least, seconds) = (&self.least_written, report.interval_s.max(1));

@@ -4,7 +4,7 @@ use crate::simulated::{SimCluster, SimLoad, key};
 use scheduler::{
     Config, HotBalance, Input, KeyRange, LabelConstraint, LabelRule, LoadKind, LoadMeasure, OperatorChange,
     OperatorKind, PlacementRule, PlacementRules, Rate, Refusal, RegionId, RegionLabel, RegionLabels,
-    SchedulerName, SchedulerSettings, StoreId, StoreLimit, TargetRole,
+    SchedulerName, SchedulerSettings, StoreId, StoreLimit, StoreTraffic, TargetRole, Traffic,
 };
 
 const MIB: u64 = 1 << 20;
@@ -445,4 +445,24 @@ fn the_reason_against_the_split_of_a_bucket_is_kept() {
     let why = cluster.planner.explain_region(cluster.now, RegionId(7)).unwrap();
     let kept: Vec<Refusal> = why.kept.into_iter().map(|noted| noted.refusal).collect();
     assert_eq!(kept, [Refusal::SwitchedOff("enable-tikv-split-region")]);
+}
+
+#[test]
+fn the_write_load_of_tiflash_is_the_sum_of_its_regions() {
+    let mut cluster = SimCluster::new(Config::default(), 7, 4);
+    cluster.label(4, &[("engine", "tiflash")]);
+    cluster.add_regions(&vec![(vec![1, 2, 3], 1); 4]);
+    let label_constraints = vec![LabelConstraint::is("engine", "tiflash")];
+    let learner =
+        PlacementRule { label_constraints, ..PlacementRule::new("tiflash", "1", TargetRole::Learner, 1) };
+    let rules = vec![PlacementRule::new("pd", "default", TargetRole::Voter, 3), learner];
+    cluster.send(Input::Rules(PlacementRules::new(rules, Vec::new()).unwrap()));
+    cluster.run_until(60_000, "TiFlash has all Regions", |c| c.all_hold(4));
+    cluster.loads.extend((1..=4).map(|id| (RegionId(id), SimLoad { read: 0, written: MIB })));
+    cluster.run(120_000);
+    let written = Traffic { bytes: 5_000 * MIB, ..Traffic::default() };
+    let traffic = StoreTraffic { store: StoreId(4), interval_s: 5, written, ..StoreTraffic::default() };
+    cluster.send(Input::StoreTraffic(traffic));
+    let (.., load) = cluster.planner.store_loads().find(|(store, ..)| *store == StoreId(4)).unwrap();
+    assert!((3.9..4.1).contains(&(load.bytes / MIB as f64)), "{load:?}");
 }

@@ -52,8 +52,11 @@ impl RegionFit {
         }
         // A copy that is down is replaced only after `max-store-down-time`. Meanwhile, a witness gets the data. Copies that
         // are only behind count, so that no further witness gets it while the first one catches up.
+        // TiKV's witness accepts no entries until it has the snapshot, so writes that need its vote pause meanwhile. That
+        // is the price for not leaving the data on a single store for half an hour.
         let copies = || self.peers.iter().filter(|of| self.is_copy(of));
-        let down = copies().filter(|of| of.health.down_s.is_some()).count();
+        // A new leader can report a healthy peer as down, so the store must be silent, too.
+        let down = copies().filter(|of| of.health.down_s.is_some() && of.health.is_silent()).count();
         let coming = self.peers.iter().filter(|of| of.switch == Some(Cause::FixNonWitness)).count();
         if down == 0 || copies().count() - down + coming >= wanted {
             return;

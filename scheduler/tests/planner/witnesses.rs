@@ -176,6 +176,17 @@ fn a_witness_stands_in_for_a_replica_that_is_down_and_the_way_back_waits() {
 }
 
 #[test]
+fn a_stale_down_time_gives_no_data_to_a_witness() {
+    let mut cluster = settled(3, 1);
+    let mut report = cluster.region(1).clone();
+    let healthy = report.meta.peer_on(StoreId(follower(&cluster, false))).unwrap().id;
+    report.down = vec![scheduler::DownPeer { peer: healthy, seconds: 3_600 }];
+    cluster.send(Input::RegionHeartbeat(report));
+    cluster.run(30_000);
+    assert_eq!(started(&cluster, Cause::PromoteWitnessForDown), 0);
+}
+
+#[test]
 fn no_replica_drops_its_data_while_another_one_is_lost() {
     let mut cluster = cluster_of(config(), 3, 1, 3);
     cluster.label(3, &[("disk", "small")]);
@@ -306,7 +317,7 @@ fn a_scatter_does_not_plan_a_witness_for_the_store_of_a_full_replica() {
             cluster.add_store(5);
         }
         cluster.run(5_000);
-        let scatter = OperatorRequest::Scatter { region, group: "table".to_owned() };
+        let scatter = OperatorRequest::Scatter { region, group: "table".to_owned(), skips_limits: true };
         let started = cluster.planner.add_operator(cluster.now, scatter);
         assert!(matches!(started, Ok(_) | Err(Refusal::NothingToDo(_))), "{started:?}");
     }

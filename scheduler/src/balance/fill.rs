@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use super::Targets;
 use super::bins::{Bin, Bins, Scales};
 use super::judge::{SizeChange, beyond_band, is_worth};
-use crate::cluster::{Cluster, check_move, comes_nearer, may_lead};
+use crate::cluster::{Cluster, check_move, comes_nearer};
 use crate::index::{ListRole, RoleList, Slot, StoreSlot, flag};
 use crate::model::{RegionId, StoreId, Time};
 use crate::rules::{ResolvedList, ResolvedRule};
@@ -57,27 +57,20 @@ pub(crate) enum PlanSize {
 }
 
 /// Plans moves that balance sizes. Empty when all stores are close enough to their targets, no allowed move helps, or
-/// the plan gains too little. `moves_leaders` is true when leaders are balanced as well.
+/// the plan gains too little.
 ///
 /// `unfinished` has the first store of each pool whose last plan reached the limit of moves. The next plan brings such a
 /// pool as close to its targets as a single plan would have done.
 pub(crate) fn plan_sizes(
     cluster: &Cluster,
     targets: &Targets,
-    moves_leaders: bool,
     size: PlanSize,
     unfinished: &mut BTreeSet<StoreId>,
     now: Time,
 ) -> Vec<Move> {
-    let bin = |(store, target): (StoreId, u64)| {
-        let leaders = if moves_leaders { signed(cluster.virtual_leaders(store)) } else { 0 };
-        Bin { leaders, ..Bin::of(cluster, store, target) }
-    };
+    let bin = |(store, target): (StoreId, u64)| Bin::of(cluster, store, target);
     let pools = targets.by_pool(cluster, &relieved_stores(cluster), now).into_iter();
-    let mut bins: Vec<Vec<Bin>> = pools.map(|pool| pool.into_iter().map(bin).collect()).collect();
-    if moves_leaders {
-        subtract_shares(&mut bins, cluster, targets, now);
-    }
+    let bins: Vec<Vec<Bin>> = pools.map(|pool| pool.into_iter().map(bin).collect()).collect();
     let mut fill = Fill { cluster, now, moved: Vec::new(), lists: RefCell::default(), checked: Cell::new(0) };
     let continued = std::mem::take(unfinished);
     let mut moves = Vec::new();
@@ -125,10 +118,9 @@ fn plan_pool(fill: &mut Fill<'_>, bins: Vec<Bin>, size: PlanSize, continues: boo
         let filled = fill.next_move(&bins, rotation);
         let Some((slot, next)) = filled.or_else(|| fill.polish_move(bins.all(), rotation)) else { break };
         let weight = signed(next.weight_kib);
-        let leaders = i64::from(cluster.index.role_on(slot, next.from) == Some(ListRole::Leader));
-        let left = bins.add(next.from, -weight, -1, -leaders).map_or(0, Bin::excess);
+        let left = bins.add(next.from, -weight, -1).map_or(0, Bin::excess);
         debug_assert!(filled.is_none() || left >= 0, "the fill takes no more than there is");
-        let over = bins.add(next.to, weight, 1, leaders).map_or(0, Bin::excess);
+        let over = bins.add(next.to, weight, 1).map_or(0, Bin::excess);
         debug_assert!(filled.is_none() || over <= 0, "the fill gives no more than is lacking");
         fill.note_moved(slot);
         moves.push(next);
@@ -168,22 +160,6 @@ pub(crate) fn leads(cluster: &Cluster, planned: &Move) -> bool {
     slot.and_then(|slot| cluster.index.role_on(slot, planned.from)) == Some(ListRole::Leader)
 }
 
-/// Subtracts each store's share of leaders from its number of leaders. If the rules do not limit the leaders, the share
-/// depends on the store's weight and is rounded up. A store that may not lead has no share.
-fn subtract_shares(pools: &mut [Vec<Bin>], cluster: &Cluster, targets: &Targets, now: Time) {
-    let takes_leaders =
-        |bin: &Bin| cluster.stores.get(bin.store).is_some_and(|s| may_lead(cluster, s, now).is_ok());
-    let weight =
-        |bin: &Bin| if takes_leaders(bin) { i128::from(cluster.leader_weight(bin.store).0) } else { 0 };
-    let weights = pools.iter().flatten().map(weight).sum::<i128>().max(1);
-    let leaders: i128 = pools.iter().flatten().map(|bin| i128::from(bin.leaders)).sum();
-    for bin in pools.iter_mut().flatten() {
-        let even = || (leaders * weight(bin) + weights - 1) / weights;
-        let share = targets.leaders(bin.store).map_or_else(even, i128::from);
-        bin.leaders -= i64::try_from(share).unwrap_or(i64::MAX);
-    }
-}
-
 pub(super) struct Fill<'a> {
     pub cluster: &'a Cluster,
     now: Time,
@@ -199,19 +175,13 @@ pub(super) struct Fill<'a> {
 impl Fill<'_> {
     fn next_move(&self, bins: &Bins, rotation: usize) -> Option<Chosen> {
         let deepest = -bins.sinks().next()?.excess();
-        let lacking_leaders = bins.sinks().filter(|b| b.leaders < 0);
-        let (scales, lacks_leaders) = (&bins.scales, lacking_leaders.clone().next().is_some());
+        let scales = &bins.scales;
         let are_sinks_close = bins.sinks().all(Bin::is_close);
         bins.sources().filter(|source| !(are_sinks_close && source.is_close())).find_map(|source| {
             let bound = source.excess().min(deepest);
             let best = |role| self.best_from(source, &bins.sinks(), scales, role, bound, rotation);
-            // A leader that moves takes its leadership along. First move leaders from stores that have too many to
-            // stores that have too few. Otherwise, move a leader only when no follower fits.
-            let leader = (source.leaders > 0 && lacks_leaders)
-                .then(|| self.best_from(source, &lacking_leaders, scales, ListRole::Leader, bound, rotation));
-            let voter =
-                leader.flatten().or_else(|| best(ListRole::Follower)).or_else(|| best(ListRole::Leader));
-            voter.or_else(|| best(ListRole::Learner))
+            // A leader has to transfer its leadership before it moves, so it only moves when no follower fits.
+            [ListRole::Follower, ListRole::Leader, ListRole::Learner].into_iter().find_map(best)
         })
     }
 

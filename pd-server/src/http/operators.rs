@@ -202,7 +202,14 @@ pub(super) fn read(input: &Map<String, Value>) -> Result<OperatorRequest, Unread
         "add-peer" => Ok(OperatorRequest::AddPeer { region: region()?, store: store("store_id", TO)? }),
         "add-learner" => Ok(OperatorRequest::AddLearner { region: region()?, store: store("store_id", TO)? }),
         "remove-peer" => {
-            Ok(OperatorRequest::RemovePeer { region: region()?, store: store("store_id", FROM)? })
+            let (region, store) = (region()?, store("store_id", FROM)?);
+            match input.get("force") {
+                None | Some(Value::Null | Value::Bool(false)) => {
+                    Ok(OperatorRequest::RemovePeer { region, store })
+                }
+                Some(Value::Bool(true)) => Ok(OperatorRequest::ForceRemovePeer { region, store }),
+                Some(_) => Err(missing("force must be true or false")),
+            }
         }
         "split-region" => {
             let region = region()?;
@@ -214,7 +221,9 @@ pub(super) fn read(input: &Map<String, Value>) -> Result<OperatorRequest, Unread
             region: id("source_region_id", "missing region id").map(RegionId)?,
             target: id("target_region_id", "invalid target region id to merge to").map(RegionId)?,
         }),
-        "scatter-region" => Ok(OperatorRequest::Scatter { region: region()?, group: String::new() }),
+        "scatter-region" => {
+            Ok(OperatorRequest::Scatter { region: region()?, group: String::new(), skips_limits: true })
+        }
         plain => Err(match not_here::operator(plain) {
             Some(why) => missing(&format!("operator {why}")),
             None => missing("unknown operator"),

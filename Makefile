@@ -6,6 +6,8 @@ SHELL := /usr/bin/env bash
 ARGS ?=
 CASE ?=
 T ?=
+REAL ?=
+PD ?=
 
 # All commands except `bench` and `package` share one build, so switching between them compiles nothing again. Clippy is
 # its compiler for the crates of this repository, because `cargo clippy` would process them and all dependencies a second
@@ -27,7 +29,7 @@ setup: ## Say what is missing here, and install what the tests need (root on Deb
 	@scripts/setup
 
 .PHONY: playground
-playground: ## A whole cluster on this machine with a load: ARGS="--seconds 90 --chaos", ARGS=--help
+playground: ## A whole cluster on this machine with a load: ARGS="--seconds 90 --chaos", ARGS="--real DIR", ARGS=--help
 	@scripts/setup --check
 	@$(BUILD) --bin pd-server --bin store --bin pd-ctl --bin playground
 	@$(PROGRAMS)/playground $(ARGS)
@@ -40,6 +42,11 @@ check: lint ## The everyday check: formatting, clippy, and all tests that are qu
 test: setup lint ## What CI runs: formatting, clippy, and all tests
 	@$(RUN_TESTS) $(ARGS)
 	$(CARGO) test --workspace --doc --quiet
+
+.PHONY: test-real
+test-real: ## Tests with the real TiKV and TiDB: REAL=DIR or REAL=v8.5.3 (from tiup), PD=tikv-pd, T=name
+	@$(BUILD) --bin pd-server --bin pd-ctl --test real
+	@REAL='$(or $(realpath $(REAL)),$(REAL))' PD='$(PD)' $(CARGO) test --workspace --test real -- --ignored --nocapture --test-threads=1 $(T)
 
 .PHONY: one
 one: ## One test, or all with this text in their name: T=name

@@ -11,6 +11,7 @@ pub mod membership;
 pub mod pages;
 pub mod playground;
 pub mod power_cut;
+pub mod real;
 pub mod replay;
 // The tests of the crate `scheduler` use it, too.
 #[path = "../../scheduler/tests/planner/simulated/mod.rs"]

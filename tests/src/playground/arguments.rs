@@ -18,6 +18,9 @@ pub struct Arguments {
     /// Falsify the records on purpose, to show that the summary detects it
     #[arg(long, value_name = "HOW", requires = "seconds")]
     pub sabotage: Option<Sabotage>,
+    /// Run the real TiKV and TiDB from this directory, or those of a version that tiup has installed, such as v8.5.3
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["chaos", "sabotage", "log_level"])]
+    pub real: Option<String>,
     /// Keep data and logs
     #[arg(long)]
     pub keep: bool,

@@ -8,6 +8,7 @@ mod finish;
 mod load;
 mod play;
 mod probes;
+mod real;
 mod region_count;
 mod schedule;
 mod screen;
@@ -35,7 +36,7 @@ pub async fn run(arguments: Arguments) -> ExitCode {
         Ok(input) => {
             let at_once = stopped(input.stops(), 2);
             tokio::select! {
-                outcome = whole(&screen, &arguments, input) => outcome,
+                outcome = passes(&screen, &arguments, input) => outcome,
                 // Dropping the other future kills every process.
                 () = at_once => Err(anyhow::anyhow!("stopped at once; nothing was checked")),
             }
@@ -44,12 +45,20 @@ pub async fn run(arguments: Arguments) -> ExitCode {
     };
     screen.redraw(Vec::new());
     match outcome {
-        Ok(summary) if summary.broken().is_empty() => ExitCode::SUCCESS,
-        Ok(_) => ExitCode::FAILURE,
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
         Err(error) => {
             screen.print(&format!("{error:#}"));
             ExitCode::FAILURE
         }
+    }
+}
+
+/// Returns whether every check passed.
+async fn passes(screen: &Screen, arguments: &Arguments, input: UserInput) -> Result<bool> {
+    match &arguments.real {
+        Some(source) => Box::pin(real::play(screen, arguments, source, input)).await.map(|()| true),
+        None => Ok(Box::pin(whole(screen, arguments, input)).await?.broken().is_empty()),
     }
 }
 

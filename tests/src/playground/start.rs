@@ -30,19 +30,27 @@ pub struct Up {
     pub poller: ClusterPoller,
 }
 
-/// Creates the cluster's folder and chooses ports.
-pub fn prepare(screen: &Screen, arguments: &Arguments) -> Result<Cluster> {
-    let setup = Setup {
+pub fn setup(arguments: &Arguments) -> Setup {
+    Setup {
         folder: arguments.folder.clone(),
         keep: arguments.keep,
         log_level: arguments.log_level.clone(),
         preferred: Some(PREFERRED),
         ..Setup::new(arguments.members, arguments.stores)
-    };
-    let cluster = Cluster::prepare(setup)?;
+    }
+}
+
+/// Creates the cluster's folder and chooses ports.
+pub fn prepare(screen: &Screen, arguments: &Arguments) -> Result<Cluster> {
+    let cluster = Cluster::prepare(setup(arguments))?;
+    announce(screen, &cluster);
+    Ok(cluster)
+}
+
+/// Prints which ports were busy, and where the files are.
+pub fn announce(screen: &Screen, cluster: &Cluster) {
     cluster.replaced_ports().iter().for_each(|line| screen.print(line));
     screen.print(&format!("data and logs: {}", cluster.folder().display()));
-    Ok(cluster)
 }
 
 /// Starts members, stores and the load.

@@ -1,0 +1,93 @@
+//! Finds the real programs, which this repository neither contains nor builds.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Program {
+    Tikv,
+    Tidb,
+    TikvPd,
+    Br,
+    Lightning,
+    Cdc,
+}
+
+impl Program {
+    /// The name of the tiup component, and that of the file in it.
+    fn component(self) -> (&'static str, &'static str) {
+        match self {
+            Program::Tikv => ("tikv", "tikv-server"),
+            Program::Tidb => ("tidb", "tidb-server"),
+            Program::TikvPd => ("pd", "pd-server"),
+            Program::Br => ("br", "br"),
+            Program::Lightning => ("tidb-lightning", "tidb-lightning"),
+            Program::Cdc => ("cdc", "cdc"),
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Programs {
+    /// All programs are in this directory. tikv/pd is called `tikv-pd-server` there, so that it is not mistaken for ours.
+    Directory(PathBuf),
+    /// The programs are those of one version in tiup's directory of components.
+    Tiup { components: PathBuf, version: String },
+}
+
+impl Programs {
+    /// `source` is a directory, or a version such as `v8.5.3` that tiup has installed.
+    pub fn at(source: &str) -> Result<Programs> {
+        if Path::new(source).is_dir() {
+            return Ok(Programs::Directory(std::path::absolute(source)?));
+        }
+        let is_version = source.strip_prefix('v').is_some_and(|rest| rest.starts_with(char::is_numeric));
+        ensure!(
+            is_version,
+            "{source:?} is neither a directory nor a version. Name a directory with tikv-server and tidb-server, or run \
+             `tiup install tikv:v8.5.3 tidb:v8.5.3` and name v8.5.3"
+        );
+        let home = std::env::var_os("TIUP_HOME").map(PathBuf::from);
+        let home = home.or_else(|| Some(std::env::home_dir()?.join(".tiup"))).context("set TIUP_HOME")?;
+        Ok(Programs::Tiup { components: home.join("components"), version: source.to_owned() })
+    }
+
+    /// Returns the path of a program. If it is missing, the error says how to get it.
+    pub fn path(&self, program: Program) -> Result<PathBuf> {
+        let (component, file) = program.component();
+        let (path, remedy) = match self {
+            Programs::Directory(directory) => (
+                directory.join(if program == Program::TikvPd { "tikv-pd-server" } else { file }),
+                format!(
+                    "Run `tiup install {component}`, and copy {file} from ~/.tiup/components/{component} to that path"
+                ),
+            ),
+            Programs::Tiup { components, version } => (
+                components.join(component).join(version).join(file),
+                format!("Run `tiup install {component}:{version}`"),
+            ),
+        };
+        ensure!(path.is_file(), "{} is missing. {remedy}", path.display());
+        Ok(path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_program_is_reported_with_the_command_that_installs_it() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        std::fs::create_dir_all(directory.path().join("tikv/v8.5.3"))?;
+        std::fs::write(directory.path().join("tikv/v8.5.3/tikv-server"), "")?;
+        let tiup = Programs::Tiup { components: directory.path().into(), version: "v8.5.3".into() };
+        let plain = Programs::at(&directory.path().join("tikv/v8.5.3").to_string_lossy())?;
+        assert_eq!(tiup.path(Program::Tikv)?, plain.path(Program::Tikv)?);
+        assert!(tiup.path(Program::Br).unwrap_err().to_string().ends_with("`tiup install br:v8.5.3`"));
+        assert!(plain.path(Program::TikvPd).unwrap_err().to_string().contains("tikv-pd-server is missing"));
+        assert!(Programs::at("").unwrap_err().to_string().contains("tiup install"));
+        Ok(())
+    }
+}

@@ -1,0 +1,83 @@
+//! A steady load reads a table whose Regions are all led by one store at first.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use tests::real::Scenario;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+const REGIONS: u64 = 12;
+/// The balance is at rest if it changes nothing for this long.
+const REST: Duration = Duration::from_secs(300);
+const RUN_MAX: Duration = Duration::from_secs(1800);
+
+#[tokio::test]
+#[ignore = "needs real programs"]
+async fn the_leaders_of_a_hot_range_are_spread() -> Result<()> {
+    let (scenario, _readers) = spread().await?;
+    scenario.finish().await
+}
+
+#[tokio::test]
+#[ignore = "needs real programs"]
+async fn the_balance_of_hot_regions_comes_to_rest_under_a_steady_load() -> Result<()> {
+    let (scenario, _readers) = spread().await?;
+    let (start, mut last_change, mut changes) = (Instant::now(), Instant::now(), 0);
+    let mut known = leaders(&scenario).await?;
+    while last_change.elapsed() < REST {
+        ensure!(start.elapsed() < RUN_MAX, "the leaders still move after {changes} changes");
+        sleep(Duration::from_secs(2)).await;
+        let now = leaders(&scenario).await?;
+        if now != known {
+            (known, last_change, changes) = (now, Instant::now(), changes + 1);
+        }
+    }
+    eprintln!("at rest after {changes} more changes in {:.0?}: {known:?}", last_change - start);
+    scenario.finish().await
+}
+
+/// Starts the load, and waits until the first store has given away a third of its leaders.
+async fn spread() -> Result<(Scenario, JoinSet<()>)> {
+    let mut options = Scenario::options(1, 3)?;
+    options.tidb_toml = "tikv-client.copr-cache.capacity-mb = 0.0".into();
+    let scenario = Scenario::start_with(options).await?;
+    let (sql, first) = (scenario.sql(), scenario.store_id(0).await?);
+    // From now on, only the load is a reason to move a leader.
+    scenario.pd.run("scheduler remove balance-leader-scheduler").await?;
+    sql.create_table("hot", 100 * REGIONS).await?;
+    sql.split_table("hot", REGIONS).await?;
+    for region in sql.regions_of("hot").await? {
+        scenario.transfer_leader(region, first).await?;
+    }
+    let mut readers = JoinSet::new();
+    readers.spawn(async move {
+        let mut ticks = tokio::time::interval(Duration::from_millis(250));
+        loop {
+            ticks.tick().await;
+            if let Err(error) = sql.run("SELECT SUM(a) FROM hot").await {
+                eprintln!("{error:#}");
+            }
+        }
+    });
+    scenario
+        .until("the leaders to spread", async || {
+            let leaders = leaders(&scenario).await?;
+            let kept = leaders.iter().filter(|store| **store == first).count();
+            ensure!(kept * 3 <= leaders.len() * 2, "{leaders:?}");
+            Ok(())
+        })
+        .await?;
+    Ok((scenario, readers))
+}
+
+/// Returns the store that leads each hot Region.
+async fn leaders(scenario: &Scenario) -> Result<Vec<u64>> {
+    let hot = scenario.sql().regions_of("hot").await?;
+    let regions = scenario.pd.regions().await?;
+    Ok(regions
+        .iter()
+        .filter(|region| hot.contains(&region.id))
+        .map(|region| region.leader.store_id)
+        .collect())
+}

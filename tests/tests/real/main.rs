@@ -1,0 +1,12 @@
+//! Tests with the real TiKV, TiDB and their tools. They are all ignored, because CI does not have these programs, and
+//! `make test-real` runs them.
+
+mod failover;
+mod hot_regions;
+mod recovery;
+mod regions;
+mod scaling;
+mod security;
+mod statements;
+mod store_faults;
+mod tools;

@@ -13,6 +13,8 @@ use crate::config::version;
 
 /// Most peers of a Region that may be split. Heartbeats have the same limit.
 const PEERS_MAX: usize = 64;
+/// Most Regions of a split that the log names.
+const LOGGED_MAX: usize = 64;
 
 /// Allocates the IDs for one new Region.
 pub async fn ask_split(
@@ -92,14 +94,28 @@ async fn grant(
     let epoch = records::epoch(region.region_epoch.as_ref());
     let mut pieces = cluster.ask_split(RegionId(region.id), epoch, u64::from(count)).await?.pieces;
     if !region.peers.is_empty() {
-        for piece in &mut pieces {
-            piece.peers.truncate(region.peers.len());
-            while piece.peers.len() < region.peers.len() {
-                piece.peers.push(PeerId(session.ids().alloc(session.term, 1).await?));
-            }
-        }
+        resize_peers(session, &mut pieces, region.peers.len()).await?;
     }
     Ok(pieces)
+}
+
+/// Gives each new Region this number of peers. The missing IDs are allocated in one step.
+async fn resize_peers(
+    session: &LeaderSession,
+    pieces: &mut [SplitIds],
+    peers: usize,
+) -> Result<(), CallRefusal> {
+    let missing: usize = pieces.iter().map(|piece| peers.saturating_sub(piece.peers.len())).sum();
+    let missing = u32::try_from(missing).map_err(|_| CallRefusal::unknown("the split needs too many IDs"))?;
+    let last = if missing > 0 { session.ids().alloc(session.term, missing).await? } else { 0 };
+    let mut id = last - u64::from(missing);
+    for piece in pieces {
+        piece.peers.resize_with(peers, || {
+            id += 1;
+            PeerId(id)
+        });
+    }
+    Ok(())
 }
 
 /// Refuses a split if the request has an older epoch than the Region that PD knows at this start key.
@@ -127,8 +143,8 @@ pub async fn report_batch_split(
 ) -> Result<wire::ReportBatchSplitResponse, CallRefusal> {
     session.cluster()?;
     check_pieces(&request.regions).map_err(CallRefusal::unknown)?;
-    let ids: Vec<u64> = request.regions.iter().map(|region| region.id).collect();
-    info!(regions = ?ids, "regions split");
+    let ids: Vec<u64> = request.regions.iter().take(LOGGED_MAX).map(|region| region.id).collect();
+    info!(regions = ?ids, count = request.regions.len(), "regions split");
     Ok(wire::ReportBatchSplitResponse::default())
 }
 

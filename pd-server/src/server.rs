@@ -31,7 +31,7 @@ use crate::app_state::AppState;
 use crate::cluster::{LeaderSessions, keep_dr_state_file};
 use crate::config::ServerUrl;
 use crate::connection::{
-    Accepting, LogThrottle, MinReadRate, PrioritizedStream, Priority, take_all_descriptors,
+    Accepting, LogThrottle, MinReadRate, PrioritizedStream, Priority, RefusalWatch, take_all_descriptors,
 };
 use crate::grpc::{Calls, Services};
 use crate::limits::{ClientConnection, READ_REQUESTS_PER_HTTP, ReaderBody, admit_reader, as_reader};
@@ -334,7 +334,9 @@ async fn serve_connection(
                 // It runs in the task of its connection, which may be on the wrong threads for it.
                 priority.until_moved().await;
             }
+            let uri = request.uri().clone();
             let response = front.answer(request, certificate, client).await;
+            let mut refusal = RefusalWatch::begin(uri, remote.ip(), &response);
             // An error of gRPC has only a header. A client whose call is refused may not be a store.
             let is_error = response.is_end_stream();
             if is_read_call && is_error {
@@ -342,12 +344,13 @@ async fn serve_connection(
             } else if is_call_of_store && !is_error {
                 priority.keep_normal();
             }
-            let count = move |frame: &Frame<Bytes>| {
+            let inspect = move |frame: &Frame<Bytes>| {
+                refusal.inspect(frame);
                 if is_read_call && let Some(part) = frame.data_ref() {
                     priority.count_read_answer(part.len());
                 }
             };
-            Ok::<_, Infallible>(response.map(|body| body.inspect_frame(count)))
+            Ok::<_, Infallible>(response.map(|body| body.inspect_frame(inspect)))
         })
     });
     let connection = builder.serve_connection(TokioIo::new(stream), answer);

@@ -9,6 +9,7 @@ mod prioritized_stream;
 mod priority;
 mod protocol_detection;
 mod read_rate;
+mod refusal_log;
 
 pub use accept::Accepting;
 pub use descriptors::take_all as take_all_descriptors;
@@ -16,3 +17,4 @@ pub use log_throttle::LogThrottle;
 pub use prioritized_stream::PrioritizedStream;
 pub use priority::{Priority, is_low_thread};
 pub use read_rate::MinReadRate;
+pub use refusal_log::{RefusalWatch, log_rejection};

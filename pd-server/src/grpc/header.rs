@@ -6,7 +6,9 @@ use proto::pdpb::{self, ErrorType};
 use raft_core::ProposeError;
 use tonic::{Response, Status};
 
+use super::call::Call;
 use crate::cluster::{BootstrapError, CallError, NotBootstrapped, StoreRefusal, WrongCluster};
+use crate::connection::log_rejection;
 use crate::ids::IdError;
 use crate::leadership::{Confirmed, NotLeader};
 use crate::state::KvError;
@@ -193,6 +195,12 @@ pub fn answer_of_any<A: ResponseWithHeader>(
             answer
         }
         Err(CallRefusal::Header(kind, message)) => {
+            // The other types are states that clients expect, such as a cluster that is not bootstrapped.
+            if kind == ErrorType::Unknown {
+                let name = std::any::type_name::<A>().rsplit("::").next().unwrap_or_default();
+                let client = Call::current().remote().map(|remote| remote.ip());
+                log_rejection(name.trim_end_matches("Response"), client, &message);
+            }
             let mut answer = A::default();
             *answer.header_mut() = Some(refused(cluster_id, kind, message));
             answer

@@ -14,6 +14,7 @@ use super::conversions::region_to_wire;
 use super::header::CallRefusal;
 use super::region_queries;
 use crate::cluster::{Cluster, LeaderSession, Routes};
+use crate::connection::log_rejection;
 use crate::regions::Regions;
 
 /// Most Regions in the answer to a scan, which is about 20 MiB. A client that receives this many continues from the
@@ -162,6 +163,10 @@ pub async fn scan(regions: &Routes, mut from: Bytes, end: &[u8], limit: usize) -
         let fresh: Vec<_> = page.into_iter().filter(fresh).collect();
         views.extend(fresh);
         let over = last.is_empty() || (!end.is_empty() && last.as_ref() >= end);
+        if !over && views.len() >= SCAN_MAX {
+            let reason = format!("the range has more than {SCAN_MAX} Regions, so the response is cut");
+            log_rejection("ScanRegions", None, &reason);
+        }
         if over || views.len() >= limit {
             return views;
         }

@@ -37,7 +37,23 @@ pub async fn select(routes: &Routes, limit: usize, select: RegionFilter) -> Resp
     if count <= AT_ONCE_MAX {
         return whole(&first);
     }
-    stream_all(reader, count.min(limit), limit, select)
+    stream_list(reader, RegionScan::new(&[], &[]), count.min(limit), limit, select)
+}
+
+/// All Regions that have keys from `start` up to `end`, in the same form as [`select`].
+pub async fn range(routes: &Routes, start: &[u8], end: &[u8]) -> Response<Body> {
+    let first = routes.scan(start, end, AT_ONCE_MAX + 1);
+    if first.len() <= AT_ONCE_MAX {
+        return whole(&first);
+    }
+    let (reader, mut count) = (routes.reported().clone(), 0);
+    RegionScan::new(start, end)
+        .visit_remaining(&reader, |_| {
+            count += 1;
+            true
+        })
+        .await;
+    stream_list(reader, RegionScan::new(start, end), count, usize::MAX, Arc::new(|_| true))
 }
 
 pub fn all(routes: &Routes) -> Response<Body> {
@@ -45,7 +61,13 @@ pub fn all(routes: &Routes) -> Response<Body> {
         // At most the bootstrapped Region, which has sent no heartbeat yet.
         return whole(&routes.scan(&[], &[], 1));
     }
-    stream_all(routes.reported().clone(), routes.len(), usize::MAX, Arc::new(|_| true))
+    stream_list(
+        routes.reported().clone(),
+        RegionScan::new(&[], &[]),
+        routes.len(),
+        usize::MAX,
+        Arc::new(|_| true),
+    )
 }
 
 /// A list that is already in memory.
@@ -67,11 +89,17 @@ fn head(count: usize) -> String {
     format!("{{\"count\":{count},\"regions\":")
 }
 
-fn stream_all(reader: RegionReader, count: usize, limit: usize, select: RegionFilter) -> Response<Body> {
+fn stream_list(
+    reader: RegionReader,
+    pass: RegionScan,
+    count: usize,
+    limit: usize,
+    select: RegionFilter,
+) -> Response<Body> {
     let listing = Listing {
         reader,
         select,
-        pass: RegionScan::new(&[], &[]),
+        pass,
         head: Some(head(count) + "["),
         left: limit,
         is_first: true,

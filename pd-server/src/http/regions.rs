@@ -92,9 +92,9 @@ async fn count(State(sessions): State<LeaderSessions>) -> Response<Body> {
 /// Regions from one key up to another.
 async fn from_key(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
     let limit = match query.integer("limit", region_rank::LIMIT_DEFAULT) {
-        // 0 or less means "no limit", so our own limit applies.
-        Ok(limit) if limit <= 0 => region_rank::LIMIT_MAX,
-        Ok(limit) => usize::try_from(limit).unwrap_or(usize::MAX).min(region_rank::LIMIT_MAX),
+        // TiDB asks for all Regions of a table in this way, and does not continue a list that was cut.
+        Ok(limit) if limit <= 0 => None,
+        Ok(limit) => Some(usize::try_from(limit).unwrap_or(usize::MAX).min(region_rank::LIMIT_MAX)),
         Err(text) => return Err(json::bad_request(&text)),
     };
     let (start, end) = match (query.key("key"), query.key("end_key")) {
@@ -102,7 +102,10 @@ async fn from_key(State(sessions): State<LeaderSessions>, query: Query) -> HttpR
         (Err(text), _) | (_, Err(text)) => return Err(json::bad_request(&text)),
     };
     let (_, cluster) = bootstrapped(&sessions).await?;
-    Ok(region_list::whole(&cluster.regions().scan(&start, &end, limit)))
+    Ok(match limit {
+        Some(limit) => region_list::whole(&cluster.regions().scan(&start, &end, limit)),
+        None => region_list::range(cluster.regions(), &start, &end).await,
+    })
 }
 
 /// Regions with a replica on a store. `type` selects a role. Returns all of them unless `limit` is set.

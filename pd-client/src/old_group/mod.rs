@@ -35,10 +35,11 @@ use crate::{Error, Result, header};
 
 pub use kind::{KINDS, Kind};
 
-/// Most bytes of one record. A larger one does not fit into a transaction of the new group.
-pub const RECORD_BYTES_MAX: usize = 3 << 18;
-/// Most bytes of all records together. A cluster has a few MiB.
-pub const RECORDS_BYTES_MAX: usize = 256 << 20;
+/// Most bytes of one record, which must fit into a transaction of the new group. The label rule of a table with 8,192
+/// partitions has about 810 KiB.
+pub const RECORD_BYTES_MAX: usize = 5 << 18;
+/// Most bytes of all records together. Most clusters have a few MiB, and placement policies add about 1.5 KiB per table.
+pub const RECORDS_BYTES_MAX: usize = 1 << 30;
 /// Major and minor version of the newest tikv/pd whose records are known.
 pub const NEWEST_VERSION: (u64, u64) = (9, 0);
 

@@ -24,8 +24,8 @@ use crate::redaction::user_data;
 use crate::restore::{RestoredSnapshot, bound_ns, skip_ids};
 use crate::state::{Op, Revision, TXN_BYTES_MAX, TXN_OPERATIONS_MAX};
 
-/// Each record fits into a part of [`Inheritance::parts`].
-const _: () = assert!(RECORD_BYTES_MAX <= TXN_BYTES_MAX / 2);
+/// Each record fits into a transaction together with its condition.
+const _: () = assert!(RECORD_BYTES_MAX + keys::CLUSTER_ID.len() <= TXN_BYTES_MAX);
 
 /// Where a member of tikv/pd keeps its state, below its data folder.
 const DATABASE: &str = "member/snap/db";
@@ -113,7 +113,7 @@ impl Inheritance {
         for (key, value) in &self.records {
             let size = key.len() + value.len();
             let is_full = parts.last().is_some_and(|part| part.len() >= TXN_OPERATIONS_MAX / 2);
-            if is_full || bytes + size > TXN_BYTES_MAX / 2 {
+            if is_full || bytes > 0 && bytes + size > TXN_BYTES_MAX / 2 {
                 parts.push(Vec::new());
                 bytes = 0;
             }
@@ -131,8 +131,11 @@ type Newest = BTreeMap<Bytes, KeyValue>;
 
 fn take(records: &mut Newest, bytes: &mut usize, revision: &[u8], record: &[u8]) -> Result<(), String> {
     let record = KeyValue::decode(record).map_err(|error| format!("a record of etcd is damaged: {error}"))?;
+    // etcd keeps the older versions of a key for some time, but only the newest one counts.
+    if let Some(older) = records.remove(&record.key) {
+        *bytes -= older.key.len() + older.value.len();
+    }
     if revision.len() > REVISION_BYTES {
-        records.remove(&record.key);
         return Ok(());
     }
     // Regions are left out. Stores report them again, and there may be millions.

@@ -88,6 +88,20 @@ fn the_newest_records_are_taken_and_nothing_that_belongs_to_the_old_members() {
 }
 
 #[test]
+fn only_the_newest_version_of_a_record_counts_towards_the_limit() {
+    let (mut records, mut bytes) = (Newest::new(), 0);
+    // This is the size of the label rule of a table with 8,192 partitions.
+    let record = KeyValue { key: "k".into(), value: vec![0; 830_000].into(), ..KeyValue::default() };
+    for _ in 0..3 {
+        take(&mut records, &mut bytes, &[0; REVISION_BYTES], &record.encode_to_vec()).unwrap();
+        assert_eq!(bytes, 830_001);
+    }
+    let deletion = KeyValue { key: record.key, ..KeyValue::default() };
+    take(&mut records, &mut bytes, &[0; REVISION_BYTES + 1], &deletion.encode_to_vec()).unwrap();
+    assert_eq!((records.len(), bytes), (0, 0));
+}
+
+#[test]
 fn a_damaged_file_is_refused() {
     let whole = database();
     for (what, length) in [("empty", 0), ("a beginning", 100), ("half", whole.len() / 2)] {

@@ -15,6 +15,8 @@ use super::value::{ClusterVersion, Flag, ReadableDuration, StringList, hours, mi
 
 /// Most bytes of JSON for the limits of single stores, enough for about 3,000 stores.
 const STORE_LIMIT_BYTES_MAX: usize = 128 << 10;
+/// Most bytes of JSON for the schedulers, enough for a job of `balance-range-scheduler` with a range for each of 8,192 partitions.
+const SCHEDULERS_BYTES_MAX: usize = 1 << 20;
 
 sections! {
     /// The configuration of the PD group. It is replicated, and can change at run time.
@@ -24,6 +26,9 @@ sections! {
         pd_server: PdServer = PdServer::default(), Section, "the members themselves";
         cluster_version: ClusterVersion = ClusterVersion(Version::new(0, 0, 0)), AtOnce,
             "lowest version of all stores; older stores are refused", form: own::cluster_version;
+        reported_version: String = String::new(), AtOnce,
+            "version that PD reports to clients as its own; empty: the cluster version",
+            possible: "a version such as 8.5.3, or empty", form: own::reported_version;
         label_property: Option<LabelProperties> = None, AtOnce,
             "special meanings of store labels; with reject-leader, a store gets no leaders", form: own::label_properties,
             changed_by: Some("use POST /pd/api/v1/config/label-property");
@@ -86,7 +91,7 @@ sections! {
         enable_heartbeat_breakdown_metrics: Flag = Flag(true), Unneeded, "export how long each part of a heartbeat takes";
         enable_heartbeat_concurrent_runner: Flag = Flag(true), Unneeded, "handle parts of heartbeats at the same time";
         schedulers_v2: Vec<SchedulerEntry> = own::default_schedulers(), AtOnce,
-            "the schedulers that run", path: "schedulers".into(), form: own::schedulers,
+            "the schedulers that run", path: "schedulers".into(), form: own::schedulers, bytes_max: SCHEDULERS_BYTES_MAX,
             changed_by: Some("use POST and DELETE /pd/api/v1/schedulers");
         hot_regions_write_interval: ReadableDuration = minutes(10), AtOnce, "interval at which hot Regions are recorded; at least 1 s";
         hot_regions_reserved_days: u64 = 7, AtOnce, "days for which records of hot Regions are shown; 0: none are made";
@@ -106,7 +111,7 @@ sections! {
     /// How many peers a minute a store may get and lose.
     #[derive(Copy)]
     StoreLimit {
-        add_peer: f64 = 15.0, AtOnce, "replicas that may be added to a store per minute, unless it has its own limit", range: "0.001..";
+        add_peer: f64 = 15.0, AtOnce, "replicas that may be added to a store per minute, unless it has its own limit; with the default, a new TiFlash store gets 30", range: "0.001..";
         remove_peer: f64 = 15.0, AtOnce,
             "replicas that may be removed from a store per minute, unless it has its own limit", range: "0.001..";
     }
@@ -263,6 +268,18 @@ impl ClusterConfig {
         match self.schedule.max_merge_region_keys {
             0 => self.schedule.max_merge_region_size.saturating_mul(KEYS_PER_MIB),
             keys => keys,
+        }
+    }
+
+    /// The version that PD reports as its own. Lightning and TiCDC reject a PD that is much newer than they are, and they are
+    /// upgraded together with the stores. So this is the cluster version, once a store has registered.
+    pub fn version_for_clients(&self) -> String {
+        if !self.reported_version.is_empty() {
+            format!("v{}", self.reported_version)
+        } else if self.cluster_version.0 == Version::new(0, 0, 0) {
+            crate::COMPATIBLE_VERSION.to_owned()
+        } else {
+            format!("v{}", self.cluster_version.0)
         }
     }
 

@@ -18,7 +18,7 @@ static ITEMS: LazyLock<Vec<Item>> = LazyLock::new(|| {
     // tikv/pd shows the shared sections between the sections of a member.
     let place = |item: &Item| {
         let section = match item.section() {
-            "schedule" | "replication" | "pd-server" | "cluster-version" => "metric",
+            "schedule" | "replication" | "pd-server" | "cluster-version" | "reported-version" => "metric",
             "label-property" => "security",
             "replication-mode" | "keyspace" | "micro-service" => "dashboard",
             own => own,
@@ -163,13 +163,14 @@ mod tests {
             | ItemKind::Size => 24,
         };
         let whole: usize = replicated().map(|item| item.name.len() + 8 + most(item)).sum();
-        assert!(whole < 256 << 10, "{whole} bytes");
+        // A transaction needs some room for other records, too.
+        assert!(whole < crate::state::TXN_BYTES_MAX - (256 << 10), "{whole} bytes");
         for (name, value) in [
             ("pd-server.metric-storage", serde_json::json!("x".repeat(1_023))),
             ("replication-mode.dr-auto-sync.label-key", serde_json::json!("x".repeat(1_023))),
             ("keyspace.pre-alloc", serde_json::json!(["x".repeat(1_021)])),
             ("keyspace.meta-service-groups", serde_json::json!({"x": "x".repeat(16 << 10)})),
-            ("schedule.schedulers-v2", serde_json::json!([{"type": "x", "args": ["x".repeat(16 << 10)]}])),
+            ("schedule.schedulers-v2", serde_json::json!([{"type": "x", "args": ["x".repeat(1 << 20)]}])),
         ] {
             let refused = named(name).unwrap().accept(&value).unwrap_err().to_string();
             assert!(refused.contains("bytes are kept, not"), "{name}: {refused}");

@@ -13,9 +13,12 @@ use crate::config::value::parse_duration;
 const KEPT_MS: u64 = 7 * 24 * 3_600_000;
 /// Most jobs in the list. Older jobs that are over make way for new ones.
 const JOBS_MAX: usize = 32;
-/// Most key ranges of a job, and most bytes in its name.
-const RANGES_MAX: usize = 16;
-const ALIAS_BYTES_MAX: usize = 64;
+/// Most key ranges of a job. TiDB sends up to one for each partition of a table.
+const RANGES_MAX: usize = 8_192;
+/// Most bytes in the name of a job. TiDB joins the names of the schema, the table and the chosen partitions.
+const ALIAS_BYTES_MAX: usize = 64 << 10;
+/// Jobs that are over also make way if the list has more bytes. It is part of the configuration, whose size is limited.
+const KEPT_BYTES_MAX: usize = 512 << 10;
 
 /// Longest time of a job that names none, as in tikv/pd.
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
@@ -120,6 +123,11 @@ impl RangeJob {
         matches!(self.status, JobStatus::Finished | JobStatus::Cancelled)
     }
 
+    /// Size of the stored job.
+    fn bytes(&self) -> usize {
+        serde_json::to_vec(self).map_or(0, |json| json.len())
+    }
+
     fn end(&mut self, status: JobStatus, now_ms: u64) {
         self.status = status;
         self.start = self.start.or(Some(now_ms));
@@ -167,7 +175,8 @@ impl RangeJobs {
         job.job_id = self.0.iter().map(|job| job.job_id).max().unwrap_or(0).saturating_add(1);
         let now_ms = job.create;
         self.0.retain(|job| job.finish.is_none_or(|at| now_ms.saturating_sub(at) < KEPT_MS));
-        if self.0.len() >= JOBS_MAX
+        while (self.0.len() >= JOBS_MAX
+            || self.0.iter().chain([&job]).map(RangeJob::bytes).sum::<usize>() > KEPT_BYTES_MAX)
             && let Some(oldest) = self.0.iter().position(RangeJob::is_over)
         {
             self.0.remove(oldest);

@@ -23,6 +23,10 @@ pub const SERVICE_LIMITS: &[u8] = b"resource_group/keyspace/service_limits/";
 /// Configuration of the clients' resource control: JSON.
 pub const RESOURCE_GROUP_CONTROLLER: &[u8] = b"resource_group/controller";
 
+/// Start of the names of staged writes, below the root of a cluster. It sorts after the records that are staged, so a restore
+/// from a snapshot file does not give these a later revision than the commit of their change.
+pub const STAGED: &str = "staged/";
+
 /// The keys that are reserved for PD itself, in order. Each end is exclusive.
 const OWN: [Range<&[u8]>; 2] = [b"/pd/"..b"/pd0", b"resource_group/"..b"resource_group0"];
 
@@ -59,12 +63,18 @@ pub fn keyspace_min_start_ts(keyspace_id: u32) -> Bytes {
     Bytes::from(format!("/keyspaces/tidb/{keyspace_id}/tidb/server/minstartts/"))
 }
 
+/// Whether a TiDB server holds its server ID with this key, in any keyspace.
+pub fn is_tidb_server_id(key: &[u8]) -> bool {
+    let directory = key.iter().rposition(|byte| *byte == b'/').map(|end| &key[..end]);
+    directory.is_some_and(|directory| directory.ends_with(b"/tidb/server_id"))
+}
+
 /// The settings of a resource group: protobuf `ResourceGroup`. `None` stands for clients that use no keyspace.
 pub fn resource_group_settings(keyspace_id: Option<u32>, name: &str) -> Bytes {
     resource_group("settings", keyspace_id, name)
 }
 
-/// The tokens of a resource group, which only tikv/pd stores: JSON.
+/// The total consumption of a resource group: JSON. tikv/pd also stores the tokens of the group there.
 pub fn resource_group_states(keyspace_id: Option<u32>, name: &str) -> Bytes {
     resource_group("states", keyspace_id, name)
 }
@@ -375,6 +385,16 @@ impl Keys {
         self.under(&format!("rule_group/{group_id}"))
     }
 
+    /// Prefix of the parts of a large change of placement rules. They exist only until the change is complete.
+    pub fn staged_placement_rules(&self) -> Bytes {
+        self.under(&format!("{STAGED}rules/"))
+    }
+
+    /// The same for label rules and affinity groups.
+    pub fn staged_region_labels(&self) -> Bytes {
+        self.under(&format!("{STAGED}region_label/"))
+    }
+
     /// The record of the leader: protobuf `pdpb.Member`. Each new leader writes it.
     pub fn leader(&self) -> Bytes {
         self.under("leader")
@@ -406,6 +426,11 @@ impl Keys {
     pub fn is_of_this_group(&self, key: &[u8]) -> bool {
         let roots = [self.members(), self.member_name(""), self.removed_members(), self.leases()];
         key == CLUSTER_ID || key == self.leader() || roots.iter().any(|root| key.starts_with(root))
+    }
+
+    /// The ID of the voter with which a member is swapping places: decimal text. tikv/pd does not have this key.
+    pub fn member_replaces(&self, member_id: u64) -> Bytes {
+        self.under(&format!("member/{member_id}/replaces"))
     }
 
     /// The version of a member's program: text.

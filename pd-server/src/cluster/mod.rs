@@ -27,6 +27,7 @@ mod region_labels;
 mod region_scan;
 mod requests;
 mod routes;
+mod rule_writer;
 mod scatter;
 mod scores;
 mod store_changes;
@@ -101,6 +102,7 @@ use owner::{Owner, OwnerParts, TaskContext};
 use placement_rules::PlacementRuleOwner;
 use recovery::UnsafeRecovery;
 use region_labels::RegionLabelOwner;
+use rule_writer::RuleWriter;
 use stores::StoreRecords;
 
 /// The stores as the owner published them. This value never changes: each change is published as a new one.
@@ -187,10 +189,11 @@ impl Cluster {
         let (requests, asked) = mpsc::channel(limits::PLANNER_REQUESTS_MAX);
         let (heartbeats, batches) = mpsc::channel(limits::HEARTBEAT_BATCHES_MAX);
         let owner_load = Arc::new(OwnerLoad::default());
+        let writer = |prefix| RuleWriter::new(pd.kv.clone(), term, pd.members.clone(), prefix);
         let (rules, planned_rules) = PlacementRuleOwner::load(
             pd.kv.clone(),
             keys.clone(),
-            term,
+            writer(keys.staged_placement_rules()),
             pd.replicated_config.clone(),
             requests.clone(),
         )?;
@@ -198,7 +201,7 @@ impl Cluster {
         let labels = RegionLabelOwner::load(
             pd.kv.clone(),
             keys.clone(),
-            term,
+            writer(keys.staged_region_labels()),
             pd.replicated_config.clone(),
             Arc::clone(&pd.clock),
             requests.clone(),

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use scheduler::{LabelsOverlap, PlacementRules, Planner, Refusal, RuleError, Time};
+use scheduler::{LabelsOverlap, PlacementRule, PlacementRules, Planner, Refusal, RuleError, Time};
 use tokio::sync::{Mutex, mpsc};
 use tracing::{error, info, warn};
 
 use super::Cluster;
 use super::requests::{self, CallError, Request};
+use super::rule_writer::RuleWriter;
 use crate::author::Author;
 use crate::config::{ReplicatedConfig, Settings};
 use crate::keys::Keys;
 use crate::placement_rules::{BadRule, RuleRecord, RuleSet, StoredRules, error_text};
 use crate::region_labels::AffinityError;
-use crate::state::{Compare, Kv, KvError, Relation, Target, run_to_completion};
-use crate::term::Term;
+use crate::state::{Compare, Kv, KvError, Relation, Target, compute_in_place, run_to_completion};
 use crate::wall_clock::now_ms;
 
 /// Attempts to write when others change the same records.
@@ -53,7 +53,7 @@ pub enum RuleChangeError {
 pub(super) struct PlacementRuleOwner {
     kv: Kv,
     keys: Keys,
-    term: Term,
+    writer: RuleWriter,
     replicated_config: ReplicatedConfig,
     requests: mpsc::Sender<Request>,
     /// The rules that are stored and that the planner follows.
@@ -61,6 +61,9 @@ pub(super) struct PlacementRuleOwner {
     /// Locked from the check of a change until the planner follows it.
     changing: Mutex<RuleChanges>,
 }
+
+/// The new and changed rules of a change, each as its record and in the form of the planner.
+type ChangedRules = Vec<(Arc<RuleRecord>, PlacementRule)>;
 
 struct RuleChanges {
     stored: StoredRules,
@@ -76,7 +79,7 @@ impl PlacementRuleOwner {
     pub fn load(
         kv: Kv,
         keys: Keys,
-        term: Term,
+        writer: RuleWriter,
         replicated_config: ReplicatedConfig,
         requests: mpsc::Sender<Request>,
     ) -> Result<(PlacementRuleOwner, PlacementRules), KvError> {
@@ -94,7 +97,10 @@ impl PlacementRuleOwner {
         });
         let current = ArcSwap::new(Arc::clone(stored.set()));
         let changing = Mutex::new(RuleChanges { stored, is_enabled, is_followed: true });
-        Ok((PlacementRuleOwner { kv, keys, term, replicated_config, requests, current, changing }, compiled))
+        Ok((
+            PlacementRuleOwner { kv, keys, writer, replicated_config, requests, current, changing },
+            compiled,
+        ))
     }
 
     /// Lets the planner follow `enable-placement-rules`, and the default rule if a change of the configuration has edited
@@ -138,7 +144,7 @@ impl PlacementRuleOwner {
             let settings = self.replicated_config.now();
             let edited = self.edited(changing.stored.set(), &settings, &edit).await?;
             let Some((after, rules)) = edited else { return Ok(()) };
-            let mut txn = changing.stored.txn(&self.keys, &after)?;
+            let mut txn = compute_in_place(|| changing.stored.txn(&self.keys, &after))?;
             if !changing.stored.set().has_rules() {
                 // This stores the default rule for the first time, as it follows from the configuration. So the
                 // configuration must not have changed.
@@ -149,11 +155,16 @@ impl PlacementRuleOwner {
                 });
             }
             changing.is_followed = false;
-            let done = self.kv.long_txn(self.term, txn.clone()).await?;
-            if done.succeeded {
-                log_change(author, changing.stored.set(), &after);
-                changing.stored.written(Arc::clone(&after), &txn, done.revision);
-                self.current.store(after);
+            // A change of the configuration edits the default rule, too.
+            let shared = [self.keys.config(), self.keys.default_placement_rule()];
+            if let Some(written) = self.writer.write(txn, &shared).await? {
+                compute_in_place(|| {
+                    log_change(author, changing.stored.set(), &after);
+                    for (txn, revision) in written {
+                        changing.stored.written(Arc::clone(&after), &txn, revision);
+                    }
+                    self.current.store(after);
+                });
                 self.apply(rules).await?;
                 changing.is_enabled = is_enabled(&settings);
                 changing.is_followed = true;
@@ -172,45 +183,17 @@ impl PlacementRuleOwner {
         settings: &Settings,
         edit: &(impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync),
     ) -> Result<Option<(Arc<RuleSet>, PlacementRules)>, RuleChangeError> {
-        let before = stored.with_default(settings);
-        let mut after = before.clone();
-        edit(&mut after)?;
-        after.count_versions(&before, now_ms() / 1_000);
-        if after == before {
+        let Some((after, changed)) = compute_in_place(|| edit_set(stored, settings, edit))? else {
             return Ok(None);
-        }
-        if !after.has_rules() {
-            return Err(RuleChangeError::NoRule);
-        }
-        if !stored.has_rules() && after.has_same_rules(&before) {
-            // Only groups have changed, so the default rule still follows from the configuration.
-            after.forget_rules();
-        }
-        if let Some(text) = after.exceeded_limit(&before) {
-            return Err(RuleChangeError::TooLarge(text));
-        }
-        self.check(settings, &before, &after).await?;
+        };
+        self.check(changed).await?;
         let after = Arc::new(after);
         let rules = self.compile(Arc::clone(&after), is_enabled(settings)).await?;
         Ok(Some((after, rules)))
     }
 
-    /// Checks the new and changed rules as tikv/pd does when a user sets them.
-    async fn check(
-        &self,
-        settings: &Settings,
-        before: &RuleSet,
-        after: &RuleSet,
-    ) -> Result<(), RuleChangeError> {
-        let has_encoded_keys = matches!(settings.pd_server.key_type.as_str(), "table" | "txn");
-        let mut changed = Vec::new();
-        for record in after.changed_since(before) {
-            let rule = record.to_rule()?;
-            if has_encoded_keys {
-                record.check_encoding()?;
-            }
-            changed.push((Arc::clone(record), rule));
-        }
+    /// Checks the new and changed rules against the stores, as tikv/pd does when a user sets them.
+    async fn check(&self, changed: ChangedRules) -> Result<(), RuleChangeError> {
         let check = move |planner: &mut Planner, _: Time| {
             changed.iter().try_for_each(|(record, rule)| {
                 planner.check_rule(rule).map_err(|error| record.refused(error))
@@ -221,6 +204,7 @@ impl PlacementRuleOwner {
     }
 
     async fn read(&self) -> Result<StoredRules, KvError> {
+        self.writer.finish().await?;
         let keys = self.keys.clone();
         self.kv.off_thread(move |kv| StoredRules::read(kv, &keys)).await
     }
@@ -277,6 +261,41 @@ impl Cluster {
         // Runs to completion even if the client gives up. Otherwise the planner could miss a rule that was stored.
         run_to_completion(async move { rules.change(&author, edit).await }).await?
     }
+}
+
+/// Edits a copy of the rules, and makes the checks that do not depend on the stores. Returns `None` if nothing has changed.
+fn edit_set(
+    stored: &RuleSet,
+    settings: &Settings,
+    edit: &impl Fn(&mut RuleSet) -> Result<(), BadRule>,
+) -> Result<Option<(RuleSet, ChangedRules)>, RuleChangeError> {
+    let before = stored.with_default(settings);
+    let mut after = before.clone();
+    edit(&mut after)?;
+    after.count_versions(&before, now_ms() / 1_000);
+    if after == before {
+        return Ok(None);
+    }
+    if !after.has_rules() {
+        return Err(RuleChangeError::NoRule);
+    }
+    if !stored.has_rules() && after.has_same_rules(&before) {
+        // Only groups have changed, so the default rule still follows from the configuration.
+        after.forget_rules();
+    }
+    if let Some(text) = after.exceeded_limit(&before) {
+        return Err(RuleChangeError::TooLarge(text));
+    }
+    let has_encoded_keys = matches!(settings.pd_server.key_type.as_str(), "table" | "txn");
+    let mut changed = Vec::new();
+    for record in after.changed_since(&before) {
+        let rule = record.to_rule()?;
+        if has_encoded_keys {
+            record.check_encoding()?;
+        }
+        changed.push((Arc::clone(record), rule));
+    }
+    Ok(Some((after, changed)))
 }
 
 fn is_enabled(settings: &Settings) -> bool {

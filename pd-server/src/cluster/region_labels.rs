@@ -12,14 +12,14 @@ use tracing::{error, info, warn};
 
 use super::placement_rules::{ATTEMPTS_MAX, RuleChangeError};
 use super::requests::{self, Request};
+use super::rule_writer::RuleWriter;
 use super::{Cluster, clock};
 use crate::author::Author;
 use crate::config::ReplicatedConfig;
 use crate::keys::Keys;
 use crate::keyspaces::{self, KEYSPACES_MAX, KeyMode, KeyspaceError};
 use crate::region_labels::{LabelSet, StoredLabels};
-use crate::state::{Kv, KvError, run_to_completion};
-use crate::term::Term;
+use crate::state::{Kv, KvError, compute_in_place, run_to_completion};
 use crate::tso::WallClock;
 
 /// Interval in which the leader looks for labels whose time is over, and records the stores that the planner has chosen.
@@ -60,7 +60,7 @@ impl PresentLabels {
 pub(super) struct RegionLabelOwner {
     kv: Kv,
     keys: Keys,
-    term: Term,
+    writer: RuleWriter,
     replicated_config: ReplicatedConfig,
     /// For the time limits, because the next leader reads them.
     wall: Arc<WallClock>,
@@ -92,7 +92,7 @@ impl RegionLabelOwner {
     pub fn load(
         kv: Kv,
         keys: Keys,
-        term: Term,
+        writer: RuleWriter,
         replicated_config: ReplicatedConfig,
         wall: Arc<WallClock>,
         requests: mpsc::Sender<Request>,
@@ -107,7 +107,17 @@ impl RegionLabelOwner {
         });
         let (present, changing) = (ArcSwap::from_pointee(present), Mutex::new(changing));
         let choices = parking_lot::Mutex::default();
-        Ok(RegionLabelOwner { kv, keys, term, replicated_config, wall, requests, present, changing, choices })
+        Ok(RegionLabelOwner {
+            kv,
+            keys,
+            writer,
+            replicated_config,
+            wall,
+            requests,
+            present,
+            changing,
+            choices,
+        })
     }
 
     /// The label rules that hold now.
@@ -176,8 +186,7 @@ impl RegionLabelOwner {
     /// Lets the planner follow the stored rules with the labels that hold now.
     async fn follow(&self, changing: &mut LabelChanges) -> Result<(), RuleChangeError> {
         if !changing.is_followed {
-            let keys = self.keys.clone();
-            *changing = self.kv.off_thread(move |kv| read(kv, &keys)).await?;
+            *changing = self.read().await?;
         }
         let present = self.compile(changing.stored.set(), changing).await?;
         self.send_to_planner(present).await?;
@@ -194,47 +203,65 @@ impl RegionLabelOwner {
         let mut changing = self.changing.lock().await;
         for _ in 0..ATTEMPTS_MAX {
             let before = Arc::clone(changing.stored.set());
-            // The records of ended labels go with this change.
-            let mut after = before.at(now_ms(&self.wall));
-            edit(&mut after, self.wall.ttl_start_ms())?;
-            if after == *before {
-                return Ok(());
-            }
-            let has_encoded_keys =
-                matches!(self.replicated_config.now().pd_server.key_type.as_str(), "table" | "txn");
-            for rule in after.changed_since(&before) {
-                rule.to_rule()?;
-                if has_encoded_keys {
-                    rule.check_encoding()?;
-                }
-            }
-            if let Some(text) = after.exceeded_limit(&before) {
-                return Err(RuleChangeError::TooLarge(text));
-            }
+            let Some(after) = compute_in_place(|| self.edited(&before, &edit))? else { return Ok(()) };
             let present = self.compile(&after, &changing).await?;
-            let txn = changing.stored.txn(&self.keys, &after)?;
+            let txn = compute_in_place(|| changing.stored.txn(&self.keys, &after))?;
             changing.is_followed = false;
-            let done = self.kv.long_txn(self.term, txn.clone()).await?;
-            if done.succeeded {
-                log_change(author, &before, &after);
-                changing.stored.written(Arc::new(after), &txn, done.revision);
+            if let Some(written) = self.writer.write(txn, &[]).await? {
+                compute_in_place(|| {
+                    log_change(author, &before, &after);
+                    for (txn, revision) in written {
+                        changing.stored.written(Arc::clone(&after), &txn, revision);
+                    }
+                });
                 self.send_to_planner(present).await?;
                 changing.is_followed = true;
                 return Ok(());
             }
-            let keys = self.keys.clone();
-            *changing = self.kv.off_thread(move |kv| read(kv, &keys)).await?;
+            *changing = self.read().await?;
         }
         Err(RuleChangeError::Contended)
+    }
+
+    /// Edits a copy of the rules and checks it. Returns `None` if nothing has changed.
+    fn edited(
+        &self,
+        before: &LabelSet,
+        edit: &impl Fn(&mut LabelSet, u64) -> Result<(), RuleChangeError>,
+    ) -> Result<Option<Arc<LabelSet>>, RuleChangeError> {
+        // The records of ended labels go with this change.
+        let mut after = before.at(now_ms(&self.wall));
+        edit(&mut after, self.wall.ttl_start_ms())?;
+        if after == *before {
+            return Ok(None);
+        }
+        let has_encoded_keys =
+            matches!(self.replicated_config.now().pd_server.key_type.as_str(), "table" | "txn");
+        for rule in after.changed_since(before) {
+            rule.to_rule()?;
+            if has_encoded_keys {
+                rule.check_encoding()?;
+            }
+        }
+        if let Some(text) = after.exceeded_limit(before) {
+            return Err(RuleChangeError::TooLarge(text));
+        }
+        Ok(Some(Arc::new(after)))
+    }
+
+    async fn read(&self) -> Result<LabelChanges, KvError> {
+        self.writer.finish().await?;
+        let keys = self.keys.clone();
+        self.kv.off_thread(move |kv| read(kv, &keys)).await
     }
 
     /// Compiles on another thread, because 100,000 rules take longer than a timestamp may wait.
     async fn compile(
         &self,
-        set: &LabelSet,
+        set: &Arc<LabelSet>,
         changing: &LabelChanges,
     ) -> Result<PresentLabels, RuleChangeError> {
-        let (set, keyspaces) = (set.clone(), Arc::clone(&changing.keyspaces));
+        let (set, keyspaces) = (Arc::clone(set), Arc::clone(&changing.keyspaces));
         let (key_mode, now_ms) = (key_mode(&self.replicated_config), now_ms(&self.wall));
         let compile = move |_: &Kv| Ok(PresentLabels::new(&set, &keyspaces, key_mode, now_ms));
         Ok(self.kv.off_thread(compile).await??)

@@ -65,6 +65,9 @@ pub(crate) struct MemberIdentity {
     /// The IDs of removed members, at most [`REMOVED_IDS_MAX`] of them. The first releases leave this empty.
     #[prost(fixed64, repeated, tag = "19")]
     pub removed_ids: Vec<u64>,
+    /// As a new leader, the sender finishes staged writes before it reads the rules. The first releases do not.
+    #[prost(bool, tag = "20")]
+    pub has_staged_writes: bool,
 }
 
 /// Identifies one of the members that have agreed to begin the group.

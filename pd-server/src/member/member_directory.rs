@@ -180,6 +180,7 @@ impl MemberDirectory {
             tls_problem,
             open_access: self.is_open,
             removed_ids: self.recorded.load().removed.keys().take(REMOVED_IDS_MAX).map(|id| id.0).collect(),
+            has_staged_writes: true,
         }
     }
 

@@ -43,6 +43,12 @@ impl Members {
         removed.into_iter().find(|(_, former)| former == name).map(|(id, _)| id)
     }
 
+    /// The name of a member whose last handshake came from a version without staged writes.
+    pub(crate) fn without_staged_writes(&self) -> Option<String> {
+        let mut handshakes = self.directory.handshakes().into_iter();
+        handshakes.find(|(_, record)| !record.identity.has_staged_writes).map(|(name, _)| name)
+    }
+
     /// The states of all members, sorted by ID.
     pub fn states(&self) -> Vec<MemberState> {
         let member_records = self.directory.member_records();

@@ -58,6 +58,21 @@ fn handshakes_of_the_released_version_are_accepted() {
 }
 
 #[test]
+fn a_member_of_the_released_version_prevents_staged_writes_until_it_is_upgraded() {
+    let (directory, _machine, _dir) = upgraded_member();
+    let directory = Arc::new(directory);
+    let members = super::Members::new(Arc::clone(&directory));
+    let released = MemberIdentity::parse(&recorded_bytes("pd-2")).unwrap();
+    let has_staged_writes = directory.identity().has_staged_writes;
+    let upgraded = MemberIdentity { has_staged_writes, ..released.clone() };
+    // The last handshake is that after a rollback.
+    for (identity, older) in [(&released, Some("pd-2")), (&upgraded, None), (&released, Some("pd-2"))] {
+        assert_eq!(directory.handle_handshake(&identity.to_bytes(), None), Ok(()));
+        assert_eq!(members.without_staged_writes().as_deref(), older);
+    }
+}
+
+#[test]
 fn the_released_version_gets_the_bytes_that_it_would_send_itself() {
     let (directory, mut machine, _dir) = upgraded_member();
     let released = recorded_bytes("pd-1");
@@ -65,8 +80,9 @@ fn the_released_version_gets_the_bytes_that_it_would_send_itself() {
     let handshake = || {
         let MemberIdentity { wall_ms, binary_version, program_version, deploy_path, .. } =
             MemberIdentity::parse(&released).unwrap();
-        MemberIdentity { wall_ms, binary_version, program_version, deploy_path, ..directory.identity() }
-            .to_bytes()
+        // The released version skips this field, because it does not know it.
+        let own = MemberIdentity { has_staged_writes: false, ..directory.identity() };
+        MemberIdentity { wall_ms, binary_version, program_version, deploy_path, ..own }.to_bytes()
     };
     assert_eq!(handshake(), released);
 

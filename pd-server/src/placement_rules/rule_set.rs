@@ -9,10 +9,11 @@ use tracing::warn;
 use super::record::{BadRule, Bundle, DEFAULT_GROUP, DEFAULT_ID, GroupRecord, RuleRecord, error_text};
 use crate::config::ClusterConfig;
 
-/// Most placement rules. TiDB sets a few per table with a placement policy or with TiFlash replicas.
-pub const RULES_MAX: usize = 100_000;
+/// Most placement rules and groups. TiDB sets one group and a few rules for each table and partition with a placement policy,
+/// and one more rule for TiFlash replicas. This leaves room for well over 100,000 of them.
+pub const RULES_MAX: usize = 1_000_000;
 /// Most bytes of all rules and groups.
-pub const BYTES_MAX: usize = 64 << 20;
+pub const BYTES_MAX: usize = 512 << 20;
 
 /// The rules and groups of a cluster. A copy is cheap, because it shares the rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -10,9 +10,9 @@ use super::record::LabelRuleRecord;
 use crate::keyspaces::KeyMode;
 
 /// Most label rules, and most affinity groups. TiDB sets one for each table and partition with attributes.
-const RULES_MAX: usize = 100_000;
+const RULES_MAX: usize = 1_000_000;
 /// Most bytes of all rules.
-const BYTES_MAX: usize = 64 << 20;
+const BYTES_MAX: usize = 512 << 20;
 
 /// The label rules and affinity groups of a cluster, by ID. A copy is cheap, because it shares them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

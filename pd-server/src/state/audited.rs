@@ -131,7 +131,7 @@ fn note(trail: &Trail, own: &OwnClusters, key: &[u8], before: Option<&[u8]>, aft
         };
         return trail.note(&user_data(&text(key)), &shown(before), &shown(after));
     };
-    if NOT_NOTED.contains(&name.as_str()) {
+    if NOT_NOTED.contains(&name.as_str()) || name.starts_with(keys::STAGED) {
         return;
     }
     let object = |value: Option<&[u8]>| match value {

@@ -20,6 +20,7 @@ mod machine;
 mod model;
 mod records;
 mod snapshot;
+mod staged;
 mod tables;
 mod txn;
 mod view;
@@ -30,6 +31,7 @@ pub use command::TimestampBound;
 pub use hash::StateHash;
 pub use model::{Event, EventKind, KeyRange, KeyValue, PageLimit, RangeResult, Revision};
 pub use records::RecordRevisions;
+pub use staged::{StagedWrites, Written};
 pub use txn::{Compare, Op, OpResult, Relation, TXN_BYTES_MAX, TXN_OPERATIONS_MAX, Target, Txn, TxnResult};
 pub use view::{StateView, Watch};
 pub use watchers::WatchPosition;
@@ -45,6 +47,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use proto::eraftpb::{ConfChangeSingle, ConfChangeV2};
 use raft_core::{Busy, Durations, ProposeError, Tally};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -333,6 +336,15 @@ pub(crate) async fn run_to_completion<T: Send + 'static>(
 ) -> Result<T, KvError> {
     let change = Trail::current().follow(change);
     tokio::spawn(change).await.map_err(|error| KvError::Storage(format!("a write ended early: {error}")))
+}
+
+/// Runs a long computation on borrowed data. Another thread takes over the other tasks of this one meanwhile, because they
+/// include timestamps.
+pub(crate) fn compute_in_place<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        Ok(_) | Err(_) => work(),
+    }
 }
 
 async fn off_thread<T: Send + 'static>(

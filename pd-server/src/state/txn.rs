@@ -139,17 +139,12 @@ impl Txn {
         Ok(())
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let compares = self.compares.iter().map(|compare| match &compare.target {
             Target::Value(value) => compare.key.len() + value.len(),
             Target::Create(_) | Target::Mod(_) | Target::Version(_) | Target::Lease(_) => compare.key.len(),
         });
-        let ops = self.then.iter().chain(&self.otherwise).map(|op| match op {
-            Op::Put { key, value, .. } => key.len() + value.len(),
-            Op::Delete { range, .. } | Op::Range { range, .. } => {
-                range.start.len() + range.end.as_ref().map_or(0, Bytes::len)
-            }
-        });
+        let ops = self.then.iter().chain(&self.otherwise).map(Op::bytes);
         compares.chain(ops).sum()
     }
 }
@@ -210,6 +205,23 @@ impl Op {
 
     pub fn get(key: impl Into<Bytes>) -> Self {
         Self::Range { range: KeyRange::single(key), limit: 0 }
+    }
+
+    /// The key of the operation, or the first key of its range.
+    pub(crate) fn key(&self) -> &Bytes {
+        match self {
+            Self::Put { key, .. } => key,
+            Self::Delete { range, .. } | Self::Range { range, .. } => &range.start,
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            Self::Put { key, value, .. } => key.len() + value.len(),
+            Self::Delete { range, .. } | Self::Range { range, .. } => {
+                range.start.len() + range.end.as_ref().map_or(0, Bytes::len)
+            }
+        }
     }
 }
 

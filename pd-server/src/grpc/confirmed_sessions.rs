@@ -45,6 +45,12 @@ impl ConfirmedSessions {
         Self { needs_cluster: false, ..self.clone() }
     }
 
+    /// Whether this member runs an unsafe recovery. The result is not confirmed, so it must not be sent to a client.
+    pub fn is_recovering(&self) -> bool {
+        let cluster = self.sessions.current().and_then(|session| session.cluster().ok());
+        cluster.is_some_and(|cluster| cluster.is_recovering())
+    }
+
     /// Runs `work` for a request whose header names the cluster.
     pub async fn lead<Q, A, F>(
         &self,

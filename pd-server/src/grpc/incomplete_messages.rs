@@ -22,15 +22,26 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 pub struct IncompleteMessages {
     budget: &'static Budget,
     within: Duration,
+    /// Size of the largest message that the decoder of the call accepts.
+    bytes_max: usize,
 }
 
 impl Default for IncompleteMessages {
     fn default() -> Self {
-        Self { budget: &limits::INCOMPLETE_MESSAGES, within: limits::RECEIVED_WITHIN }
+        Self {
+            budget: &limits::INCOMPLETE_MESSAGES,
+            within: limits::RECEIVED_WITHIN,
+            bytes_max: limits::MESSAGE_BYTES_MAX,
+        }
     }
 }
 
 impl IncompleteMessages {
+    /// The limits for a call whose messages can have this size.
+    pub fn up_to(bytes_max: usize) -> Self {
+        Self { bytes_max, ..Self::default() }
+    }
+
     /// Applies the limits to the messages of a request. A message that exceeds a limit or takes too long ends its call.
     pub fn limit<B>(self, request: Request<B>) -> Request<LimitedBody<B>> {
         let call = Call::current();
@@ -45,7 +56,7 @@ impl IncompleteMessages {
 
     fn hold(self, call: &Call, bytes: usize) -> Result<IncompleteMessage, Status> {
         // The decoder refuses larger messages.
-        let counted = bytes.min(limits::MESSAGE_BYTES_MAX);
+        let counted = bytes.min(self.bytes_max);
         let full = |max: usize, whose: &str| {
             Status::resource_exhausted(format!(
                 "a message of {bytes} bytes exceeds the memory limit: {} MiB {whose} are in use for incomplete messages; try \
@@ -53,7 +64,9 @@ impl IncompleteMessages {
                 max >> 20
             ))
         };
-        let of_connection = Arc::clone(call.incomplete()).try_acquire_many_owned(limits::permits(counted));
+        // The report of a store can be larger than the whole limit of its connection.
+        let permits = limits::permits(counted.min(limits::MESSAGE_BYTES_MAX));
+        let of_connection = Arc::clone(call.incomplete()).try_acquire_many_owned(permits);
         let of_connection =
             of_connection.map_err(|_| full(limits::INCOMPLETE_BYTES_MAX, "of this connection"))?;
         let in_total = self.budget.try_take(counted).map_err(|over| {

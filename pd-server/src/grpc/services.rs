@@ -38,7 +38,7 @@ use super::{
 };
 use crate::access::Caller;
 use crate::app_state::AppState;
-use crate::limits::MESSAGE_BYTES_MAX;
+use crate::limits::{MESSAGE_BYTES_MAX, REPORT_BYTES_MAX};
 use crate::logging::AuditLog;
 use crate::member::ClusterService;
 
@@ -64,6 +64,7 @@ struct ServiceSet {
     health: HealthServer<HealthService>,
     follower_reads: etcd::FollowerReads,
     forwarder: Forwarder,
+    sessions: ConfirmedSessions,
     calls: Arc<CallCounts>,
     audit: AuditLog,
 }
@@ -98,8 +99,12 @@ impl Services {
         let etcd_auth = etcd::AuthService { sessions: etcd_sessions.clone(), access: app.access.clone() };
         let leader_contact = etcd::LeaderContact::start(app.pd.leadership.clone());
         let etcd_watch = etcd::WatchService { local: Arc::clone(&local), leader_contact };
-        let maintenance =
-            etcd::MaintenanceService { local, raft: app.pd.raft.clone(), ranges: ranges.clone() };
+        let maintenance = etcd::MaintenanceService {
+            local,
+            raft: app.pd.raft.clone(),
+            membership: app.pd.membership.clone(),
+            ranges: ranges.clone(),
+        };
         let diagnostics = diagnostics::DiagnosticsService { log: app.pd.config.log.file.clone() };
         let pd_service = pd::PdService {
             pd: Arc::clone(&app.pd),
@@ -108,13 +113,13 @@ impl Services {
             ranges,
         };
         Self(Arc::new(ServiceSet {
-            pd: PdServer::new(pd_service).max_decoding_message_size(MESSAGE_BYTES_MAX),
+            pd: PdServer::new(pd_service),
             keyspace: KeyspaceServer::new(keyspace::KeyspaceService { sessions: sessions.clone() })
                 .max_decoding_message_size(MESSAGE_BYTES_MAX),
             meta_storage: MetaStorageServer::new(meta_storage).max_decoding_message_size(MESSAGE_BYTES_MAX),
             resource_manager: ResourceManagerServer::new(resource_manager)
                 .max_decoding_message_size(MESSAGE_BYTES_MAX),
-            tso: TsoServer::new(tso_groups::TsoService { sessions })
+            tso: TsoServer::new(tso_groups::TsoService { sessions: sessions.clone() })
                 .max_decoding_message_size(MESSAGE_BYTES_MAX),
             cluster: app.pd.cluster_service.clone().server().max_decoding_message_size(MESSAGE_BYTES_MAX),
             diagnostics: DiagnosticsServer::new(diagnostics).max_decoding_message_size(MESSAGE_BYTES_MAX),
@@ -131,6 +136,7 @@ impl Services {
             health: HealthServer::new(health),
             follower_reads,
             forwarder,
+            sessions,
             calls,
             audit: app.audit.clone(),
         }))
@@ -174,11 +180,16 @@ impl Services {
     async fn answer(&self, request: Request<Incoming>) -> Response<tonic::body::Body> {
         let services = &*self.0;
         let call = Call::current();
-        let request = check_messages(&call, IncompleteMessages::default().limit(request));
+        let has_report =
+            request.uri().path() == "/pdpb.PD/StoreHeartbeat" && services.sessions.is_recovering();
+        let bytes_max = if has_report { REPORT_BYTES_MAX } else { MESSAGE_BYTES_MAX };
+        let request = check_messages(&call, IncompleteMessages::up_to(bytes_max).limit(request));
         let path = request.uri().path();
         let service = path.split('/').nth(1).unwrap_or_default();
         let answered = match service {
-            pd_server::SERVICE_NAME => services.pd.clone().call(request).await,
+            pd_server::SERVICE_NAME => {
+                services.pd.clone().max_decoding_message_size(bytes_max).call(request).await
+            }
             keyspace_server::SERVICE_NAME => services.keyspace.clone().call(request).await,
             meta_storage_server::SERVICE_NAME => services.meta_storage.clone().call(request).await,
             resource_manager_server::SERVICE_NAME => services.resource_manager.clone().call(request).await,

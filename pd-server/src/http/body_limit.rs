@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::Request;
+use axum::extract::{DefaultBodyLimit, Request};
 use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, Response, StatusCode, Version, header};
 use http_body_util::BodyExt;
@@ -13,12 +13,44 @@ use hyper::body::Body as _;
 use tokio::time::timeout;
 
 use super::refusal::refusal;
-use crate::limits::{BODIES, BODY_BYTES_MAX, Budget, OverBudget, RECEIVED_WITHIN};
+use crate::limits::{
+    BODIES, BODY_BYTES_MAX, Budget, BudgetPart, OverBudget, RECEIVED_WITHIN, RULES_BODIES,
+    RULES_BODY_BYTES_MAX, is_reader,
+};
 
 /// Most bytes of a refused body that are read and dropped.
 const DRAINED_BYTES_MAX: usize = 64 << 20;
 /// Longest time for reading a refused body.
 const DRAINED_FOR: Duration = Duration::from_secs(2);
+
+/// Prefixes of the routes to which TiDB sends an entry for each table and partition.
+const RULES_ROUTES: [&str; 5] = [
+    "/pd/api/v1/config/placement-rule",
+    "/pd/api/v1/config/region-label/",
+    "/pd/api/v1/config/rules",
+    "/pd/api/v1/regions/accelerate-schedule/batch",
+    "/pd/api/v2/affinity-groups",
+];
+
+/// The limits for the body of one request.
+#[derive(Clone, Copy)]
+struct BodyLimits {
+    bytes_max: usize,
+    budget: &'static Budget,
+    within: Duration,
+}
+
+/// A large body, which counts against its budget for as long as it is in memory.
+struct CountedBody {
+    bytes: BytesMut,
+    _held: BudgetPart,
+}
+
+impl AsRef<[u8]> for CountedBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
 
 /// Why a body was not read.
 enum BodyError {
@@ -30,20 +62,25 @@ enum BodyError {
 }
 
 /// Returns the request with its complete body, or else the answer to send.
-pub async fn read_body(request: Request) -> Result<http::Request<Bytes>, Response<Body>> {
-    read_body_within(RECEIVED_WITHIN, &BODIES, request).await
+pub async fn read_body(mut request: Request) -> Result<http::Request<Bytes>, Response<Body>> {
+    let mut limits = BodyLimits { bytes_max: BODY_BYTES_MAX, budget: &BODIES, within: RECEIVED_WITHIN };
+    if RULES_ROUTES.iter().any(|route| request.uri().path().starts_with(route)) && !is_reader() {
+        limits = BodyLimits { bytes_max: RULES_BODY_BYTES_MAX, budget: &RULES_BODIES, ..limits };
+        // axum would apply a limit of its own when the handler extracts the body.
+        DefaultBodyLimit::disable().apply(&mut request);
+    }
+    read_body_within(limits, request).await
 }
 
 async fn read_body_within(
-    limit: Duration,
-    budget: &'static Budget,
+    limits: BodyLimits,
     request: Request,
 ) -> Result<http::Request<Bytes>, Response<Body>> {
     let (parts, body) = request.into_parts();
     if body.is_end_stream() {
         return Ok(http::Request::from_parts(parts, Bytes::new()));
     }
-    let unread = match timeout(limit, read(body, budget)).await {
+    let unread = match timeout(limits.within, read(body, limits)).await {
         Ok(Ok(body)) => return Ok(http::Request::from_parts(parts, body)),
         Ok(Err(unread)) => unread,
         Err(_) => BodyError::TooSlow,
@@ -51,7 +88,7 @@ async fn read_body_within(
     let (status, text) = match unread {
         BodyError::TooLarge => (
             StatusCode::PAYLOAD_TOO_LARGE,
-            format!("the body is larger than {} MiB, the most that is taken", BODY_BYTES_MAX >> 20),
+            format!("the body is larger than {} MiB, the most that is taken", limits.bytes_max >> 20),
         ),
         BodyError::NoRoom(over) => (
             StatusCode::TOO_MANY_REQUESTS,
@@ -59,7 +96,7 @@ async fn read_body_within(
         ),
         BodyError::TooSlow => (
             StatusCode::REQUEST_TIMEOUT,
-            format!("the body did not arrive within {limit:?}; nothing was done"),
+            format!("the body did not arrive within {:?}; nothing was done", limits.within),
         ),
         BodyError::BrokenOff(error) => {
             (StatusCode::BAD_REQUEST, format!("the body cannot be read: {error}; nothing was done"))
@@ -74,30 +111,33 @@ async fn read_body_within(
     Err(refused)
 }
 
-async fn read(mut body: Body, budget: &'static Budget) -> Result<Bytes, BodyError> {
-    let taken = take(&mut body, budget).await;
+async fn read(mut body: Body, limits: BodyLimits) -> Result<Bytes, BodyError> {
+    let taken = take(&mut body, limits).await;
     if let Err(BodyError::TooLarge | BodyError::NoRoom(_)) = taken {
         let _ = timeout(DRAINED_FOR, drain(body)).await;
     }
     taken
 }
 
-async fn take(body: &mut Body, budget: &'static Budget) -> Result<Bytes, BodyError> {
-    if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
+async fn take(body: &mut Body, limits: BodyLimits) -> Result<Bytes, BodyError> {
+    if body.size_hint().lower() > limits.bytes_max as u64 {
         return Err(BodyError::TooLarge);
     }
-    let more = |bytes| budget.try_take(bytes).map_err(BodyError::NoRoom);
+    let more = |bytes| limits.budget.try_take(bytes).map_err(BodyError::NoRoom);
     let mut held = more(0)?;
     let mut received = BytesMut::new();
     while let Some(frame) = body.frame().await {
         // A frame without data is a trailer, which no route uses.
         if let Ok(data) = frame.map_err(BodyError::BrokenOff)?.into_data() {
-            if received.len() + data.len() > BODY_BYTES_MAX {
+            if received.len() + data.len() > limits.bytes_max {
                 return Err(BodyError::TooLarge);
             }
             held.merge(more(data.len())?);
             received.extend_from_slice(&data);
         }
+    }
+    if received.len() > BODY_BYTES_MAX {
+        return Ok(Bytes::from_owner(CountedBody { bytes: received, _held: held }));
     }
     Ok(received.freeze())
 }
@@ -132,7 +172,10 @@ mod tests {
 
     async fn refused_with(limit: Duration, budget: &'static Budget, body: Body) -> (StatusCode, String) {
         let request = Request::builder().uri("/pd/api/v1/config").body(body).unwrap();
-        let answer = read_body_within(limit, budget, request).await.unwrap_err();
+        let answer =
+            read_body_within(BodyLimits { bytes_max: BODY_BYTES_MAX, budget, within: limit }, request)
+                .await
+                .unwrap_err();
         assert_eq!(answer.headers()[header::CONNECTION], "close");
         let status = answer.status();
         let text = answer.into_body().collect().await.unwrap().to_bytes();
@@ -171,8 +214,23 @@ mod tests {
             );
         }
         let request = Request::builder().body(Body::from("{}")).unwrap();
-        assert_eq!(read_body_within(RECEIVED_WITHIN, budget, request).await.unwrap().into_body(), "{}");
+        let limits = BodyLimits { bytes_max: BODY_BYTES_MAX, budget, within: RECEIVED_WITHIN };
+        assert_eq!(read_body_within(limits, request).await.unwrap().into_body(), "{}");
         assert_eq!(budget.used(), 1, "all is given back");
+    }
+
+    #[tokio::test]
+    async fn a_large_body_counts_until_it_is_dropped_and_readers_cannot_send_one() {
+        let request = || {
+            let body = Body::from(vec![b' '; BODY_BYTES_MAX + 1]);
+            Request::builder().uri("/pd/api/v1/config/region-label/rules/ids").body(body).unwrap()
+        };
+        let read = read_body(request()).await.unwrap();
+        assert_eq!(RULES_BODIES.used(), BODY_BYTES_MAX + 1);
+        drop(read);
+        assert_eq!(RULES_BODIES.used(), 0);
+        let refused = crate::limits::as_reader(true, read_body(request())).await.unwrap_err();
+        assert_eq!(refused.status(), StatusCode::PAYLOAD_TOO_LARGE);
     }
 
     #[tokio::test]

@@ -5,7 +5,15 @@ use std::fmt::Write;
 
 use serde::de::DeserializeOwned;
 
+use crate::limits::BODY_BYTES_MAX;
 use crate::redaction::user_data;
+use crate::state::compute_in_place;
+
+/// Estimated memory for a parsed object, and for any other value, in bytes.
+const OBJECT_BYTES: usize = 256;
+const VALUE_BYTES: usize = 32;
+/// Most memory for a large parsed body, as a multiple of its size. The requests of TiDB have a factor of 2 to 6.
+const GROWTH_MAX: usize = 10;
 
 /// Why a body is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,12 +34,34 @@ pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Malformed> {
 }
 
 fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Malformed> {
-    // A struct skips fields that it does not know, however deep or damaged they are.
-    let is_json = |parsed| serde_json::from_slice::<serde_json::Value>(body).map(|_| parsed);
-    serde_json::from_slice(body).and_then(is_json).map_err(|error| match Scanner::new(body).find_error() {
+    let malformed = |error: serde_json::Error| match Scanner::new(body).find_error() {
         Some((text, offset)) => Malformed { text, offset: Some(offset) },
         None => Malformed { text: format!("json: {}", error_text(&error)), offset: None },
-    })
+    };
+    if body.len() > BODY_BYTES_MAX {
+        // The second pass below would need many times the memory of such a body.
+        return compute_in_place(|| {
+            check_growth(body)?;
+            serde_json::from_slice(body).map_err(malformed)
+        });
+    }
+    // A struct skips fields that it does not know, however deep or damaged they are.
+    let is_json = |parsed| serde_json::from_slice::<serde_json::Value>(body).map(|_| parsed);
+    serde_json::from_slice(body).and_then(is_json).map_err(malformed)
+}
+
+/// Rejects a body that would need far more memory when it is parsed. For example, each `{}` in a list becomes a whole rule.
+fn check_growth(body: &[u8]) -> Result<(), Malformed> {
+    let parsed_bytes = |byte: &u8| match byte {
+        b'{' => OBJECT_BYTES,
+        b'[' | b',' => VALUE_BYTES,
+        _ => 0,
+    };
+    if body.iter().map(parsed_bytes).sum::<usize>() <= GROWTH_MAX * body.len() {
+        return Ok(());
+    }
+    let text = "the body has too many objects or values for its size; send them in several requests";
+    Err(Malformed { text: text.to_owned(), offset: None })
 }
 
 /// The text of an error of serde_json. It quotes a string that has the wrong type or value, which can be a key.
@@ -294,6 +324,19 @@ mod tests {
             (hidden(text), r#"json: invalid type: string "?", expected a sequence"#),
         ] {
             assert!(text.starts_with(begin), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_large_body_of_empty_objects_is_rejected_before_it_is_parsed() {
+        let list = |entry: &str| format!("[{}]", vec![entry; super::BODY_BYTES_MAX / entry.len()].join(","));
+        for entry in ["{}", r#""""#] {
+            let refused = parse::<Value>(list(entry).as_bytes()).unwrap_err();
+            assert!(refused.text.contains("too many objects or values"), "{refused:?}");
+        }
+        let deletion = r#"{"group_id":"TiDB_DDL_100","group_index":0,"group_override":false,"rules":null}"#;
+        for entry in [deletion, r#""schema/d/t""#] {
+            assert!(parse::<Value>(list(entry).as_bytes()).is_ok(), "{entry}");
         }
     }
 

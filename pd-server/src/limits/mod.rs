@@ -19,7 +19,7 @@ pub use self::budget::{Budget, BudgetPart, Memory, OverBudget, permits};
 pub use self::call_limits::{CallLimit, CallLimited, CallLimits, CallPlace};
 pub use self::client::{ClientConnection, ClientLimited};
 pub use self::pace::Pace;
-pub use self::readers::{ReaderBody, admit_reader, as_reader};
+pub use self::readers::{ReaderBody, admit_reader, as_reader, is_reader};
 
 use self::Amount::{Any, Bytes, Count, PerCpu, Rate, Time, Total};
 
@@ -97,11 +97,19 @@ pub const WATCHES_PER_ADDRESS_MAX: usize = 36 * CALLS_MAX as usize;
 /// Most watches on one stream of etcd's API, so that one connection cannot use them up.
 pub const WATCHES_PER_CALL_MAX: usize = 12 * CALLS_MAX as usize;
 
-/// Largest body of a request, in bytes. The largest that tools send, a set of rules, is far smaller.
+/// Largest body of a request, in bytes, unless it is a list of rules.
 pub const BODY_BYTES_MAX: usize = 1 << 20;
 /// Bytes of bodies that are being received.
 pub static BODIES: Budget = Budget::of_bytes("bodies", 64 * BODY_BYTES_MAX);
-/// Largest message of gRPC, in bytes. The largest real ones have a few MiB, with 65,536 ranges for `BatchScanRegions`.
+/// Largest body with placement rules, label rules, affinity groups or key ranges to check. TiDB sends all tables and partitions
+/// that a statement affects in one request, with about 1 KiB for each.
+pub const RULES_BODY_BYTES_MAX: usize = 256 << 20;
+/// Bytes of such bodies that are being received or handled.
+pub static RULES_BODIES: Budget = Budget::of_bytes("rule-bodies", 2 * RULES_BODY_BYTES_MAX);
+/// Largest store heartbeat during an unsafe recovery, in bytes, because the store lists all its replicas in it. As in tikv/pd,
+/// this is enough for about 300,000 of them.
+pub const REPORT_BYTES_MAX: usize = 150 << 20;
+/// Largest other message of gRPC, in bytes. The largest real ones have a few MiB, with 65,536 ranges for `BatchScanRegions`.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Smaller messages do not count while they arrive. The HTTP/2 window of the connection already limits their total size.
 pub const LARGE_MESSAGE_BYTES: usize = 16 << 10;
@@ -221,7 +229,9 @@ pub static TABLE: &[Limit] = &[
     Limit("speed at which a client must read", Rate(READ_BYTES_MIN, READ_WITHIN), Any, "closed"),
     Limit("time until a client takes the next part of an answer of gRPC", Time(READ_WITHIN), Any, "The call ends."),
     Limit("body of an HTTP request", Bytes(BODY_BYTES_MAX), Total(&BODIES), "413; in total 429"),
+    Limit("body with [rules or key ranges](#large-changes-of-rules)", Bytes(RULES_BODY_BYTES_MAX), Total(&RULES_BODIES), "413; in total 429"),
     Limit("message of gRPC", Bytes(MESSAGE_BYTES_MAX), Any, "refused"),
+    Limit("`StoreHeartbeat` during an unsafe recovery", Bytes(REPORT_BYTES_MAX), Any, "refused"),
     Limit("size from which an incomplete message counts", Bytes(LARGE_MESSAGE_BYTES), Any, "It counts with its full size."),
     Limit("incomplete messages", Bytes(INCOMPLETE_BYTES_MAX), Total(&INCOMPLETE_MESSAGES), "`RESOURCE_EXHAUSTED`"),
     Limit("received data of gRPC that waits", Bytes(CONNECTION_WINDOW_BYTES as usize), Any, "The client waits."),

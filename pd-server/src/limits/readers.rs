@@ -55,7 +55,7 @@ pub fn as_reader<F: Future>(is_reader: bool, work: F) -> TaskLocalFuture<bool, F
 }
 
 /// Whether the current task works for a client that may only read.
-pub(super) fn is_reader() -> bool {
+pub fn is_reader() -> bool {
     IS_READER.try_get().unwrap_or(false)
 }
 

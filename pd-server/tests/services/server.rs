@@ -80,7 +80,7 @@ impl Server {
         self.folder.path().join("data")
     }
 
-    fn log_file(&self) -> PathBuf {
+    pub fn log_file(&self) -> PathBuf {
         self.folder.path().join("pd.log")
     }
 

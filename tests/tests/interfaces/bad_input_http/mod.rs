@@ -18,6 +18,9 @@ use asked::{Asked, WITHOUT_INPUT, filled, is_known_500, reads_a_body};
 const CASES: u32 = 3_000;
 /// One byte more than the size limit of a body.
 const TOO_LARGE: usize = (1 << 20) + 1;
+/// Parts of the routes that accept much larger bodies.
+const WITH_LARGE_BODIES: [&str; 4] =
+    ["/config/placement-rule", "/config/region-label/", "/config/rules", "/accelerate-schedule/batch"];
 /// Depth of nested lists. A recursive parser would overflow its stack at a much lower depth.
 const LEVELS: usize = 10_000;
 
@@ -109,12 +112,14 @@ async fn large_deep_and_broken_bodies_are_refused_by_every_route() -> Result<()>
         let piece = if template.contains("{id}") && template.contains("/store/") { "1" } else { "900001" };
         let path = filled(template, &[piece.to_owned(), "x".to_owned()]);
         for (kind, body) in &bodies {
-            if !reads_a_body(&entry.name) && *kind != "huge" {
+            let is_too_large =
+                *kind == "huge" && !WITH_LARGE_BODIES.iter().any(|part| template.contains(part));
+            if !reads_a_body(&entry.name) && !is_too_large {
                 continue;
             }
             sent += 1;
             let (status, text) = asked.send(method, &path, body.clone()).await?;
-            let wanted = if *kind == "huge" { 413..=413 } else { 400..=499 };
+            let wanted = if is_too_large { 413..=413 } else { 400..=499 };
             let is_known = status == 500 && is_known_500(&entry.name, &text);
             if !wanted.contains(&status) && !is_known {
                 wrong.push(format!("{kind} to {method} {path}: {status} {text}"));

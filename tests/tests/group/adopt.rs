@@ -286,9 +286,9 @@ async fn before_the_fence_nothing_changes_and_after_it_one_can_go_back() -> Resu
     let (report, is_good) = check(&old)?;
     ensure!(!is_good && report["obstacle"].as_str().is_some_and(|why| said.contains(why)), "{report}");
     old.delete(&service);
-    old.put("/tidb/large", &"x".repeat(1 << 20), 0);
+    old.put("/tidb/large", &"x".repeat(5 << 18), 0);
     let said = refusal(cluster.member(0).process_mut())?;
-    ensure!(said.contains("/tidb/large has 1048587 bytes") && !old.is_fenced(), "{said}");
+    ensure!(said.contains("/tidb/large has 1310731 bytes") && !old.is_fenced(), "{said}");
     old.delete("/tidb/large");
     // A refused connection would look like a stopped leader.
     old.advertise(Some(&format!("http://127.0.0.1:{}", ports::free()?)));

@@ -186,10 +186,18 @@ async fn merge_an_emptied_range(loaded: &LoadedCluster) -> Result<()> {
     loaded.wait("the stores split the range", |regions| regions.len() >= before.len() + 3).await?;
     let client = stock_raw_client(&loaded.cluster.endpoints()).await?;
     again(|| client.batch_delete(keys.clone())).await?;
-    // The Regions of the writers have too many keys to merge.
+    // A merge with an old number of keys would count as that large for minutes.
+    eventually("PD knows that the range is empty", TIMEOUT, async || {
+        let stats = loaded.ask(Method::GET, "v1/stats/region?start_key=x", Value::Null).await?;
+        ensure!(stats["storage_keys"] == 0, "{stats}");
+        Ok(())
+    })
+    .await?;
+    // The Regions of the writers have too many keys to merge with each other. The last one absorbs the empty range.
     let merges = json!({"max-merge-region-keys": 2, "split-merge-interval": "1s"});
     loaded.ask(Method::POST, "v1/config", merges).await?;
-    loaded.wait("the Regions of before", |regions| starts(regions) == before).await?;
+    let of_writers: Vec<_> = before.into_iter().filter(|start| start != b"x").collect();
+    loaded.wait("only the Regions of the writers", |regions| starts(regions) == of_writers).await?;
     Ok(())
 }
 

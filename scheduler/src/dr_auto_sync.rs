@@ -32,10 +32,13 @@ pub enum DrState {
 pub struct DataCentre {
     /// Replicas that each Region has here.
     pub replicas: usize,
-    /// The stores with replicas that send heartbeats.
+    /// The stores with voters that send heartbeats.
     pub up: BTreeSet<StoreId>,
-    /// Number of stores with replicas that send none.
+    /// Number of stores with voters that send none.
     pub down: usize,
+    /// The stores that send heartbeats and have no voter, such as TiFlash or a new TiKV. They lead no Region, so a change
+    /// of the state does not wait for their confirmation.
+    pub up_without_voters: BTreeSet<StoreId>,
 }
 
 /// What the leader sees when it decides.
@@ -75,7 +78,7 @@ impl DrState {
         let has_majority =
             (primary.replicas_left() + dr.replicas_left()) * 2 > primary.replicas + dr.replicas;
         let must_go_alone = !is_whole && has_majority && !primary.up.is_empty();
-        let has_other_stores = view.available != primary.up;
+        let has_other_stores = view.available != primary.live();
         let is_known = !primary.up.is_empty() && primary.up.is_subset(&view.confirmed);
         match self {
             DrState::Sync => must_go_alone.then_some(DrState::AsyncWait),
@@ -91,6 +94,13 @@ impl DrState {
 }
 
 impl DataCentre {
+    /// All stores that send heartbeats. While the primary replicates alone, these are its available stores. TiKV drops
+    /// Raft messages to all others, so stores without voters must be listed too.
+    #[must_use]
+    pub fn live(&self) -> BTreeSet<StoreId> {
+        &self.up | &self.up_without_voters
+    }
+
     /// Replicas that a Region has here at least, if each silent store had one.
     fn replicas_left(&self) -> usize {
         self.replicas.saturating_sub(self.down)
@@ -112,11 +122,13 @@ mod tests {
 
     /// Two replicas on the stores 1 and 2, and one on store 3 in DR.
     fn view(primary: &[u64], dr: &[u64]) -> DrView {
-        DrView {
-            primary: DataCentre { replicas: 2, up: stores(primary), down: 2 - primary.len() },
-            dr: DataCentre { replicas: 1, up: stores(dr), down: 1 - dr.len() },
-            ..DrView::default()
-        }
+        let centre = |replicas: usize, up: &[u64]| DataCentre {
+            replicas,
+            up: stores(up),
+            down: replicas - up.len(),
+            ..DataCentre::default()
+        };
+        DrView { primary: centre(2, primary), dr: centre(1, dr), ..DrView::default() }
     }
 
     #[test]
@@ -149,6 +161,18 @@ mod tests {
         assert_eq!(DrState::Async.next(&one), Some(DrState::Async));
         let unknown = DrView { confirmed: BTreeSet::new(), ..one };
         assert_eq!(DrState::Async.next(&unknown), None);
+    }
+
+    #[test]
+    fn a_store_without_voters_becomes_available_and_need_not_confirm() {
+        let mut lost =
+            DrView { available: stores(&[1, 2]), confirmed: stores(&[1, 2]), ..view(&[1, 2], &[]) };
+        lost.primary.up_without_voters = stores(&[4]);
+        assert_eq!(DrState::AsyncWait.next(&lost), Some(DrState::AsyncWait));
+        assert_eq!(DrState::Async.next(&lost), Some(DrState::Async));
+        lost.available = stores(&[1, 2, 4]);
+        assert_eq!(DrState::AsyncWait.next(&lost), Some(DrState::Async));
+        assert_eq!(DrState::Async.next(&lost), None);
     }
 
     #[test]

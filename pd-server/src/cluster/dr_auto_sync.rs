@@ -225,17 +225,20 @@ impl DrLeader {
         let centre = |name: &str, replicas: i64| {
             let replicas = usize::try_from(replicas).unwrap_or(0);
             let mut centre = DataCentre { replicas, ..DataCentre::default() };
-            // Learners do not vote, so stores that have nothing else do not count.
-            for summary in summaries.iter().filter(|summary| summary.region_count > summary.learner_count) {
+            for summary in &summaries {
                 let id = summary.store.0;
                 let Some(record) = stores.table.get(&id).filter(|_| stores.has(id)) else { continue };
                 if label(&record.meta.labels, &config.label_key) != Some(name) {
                     continue;
                 }
                 // Each store gets the full timeout after a change of the leader.
-                if Duration::from_millis(summary.awaited_ms) < config.wait_store_timeout.0 {
+                let is_up = Duration::from_millis(summary.awaited_ms) < config.wait_store_timeout.0;
+                let has_voters = summary.region_count > summary.learner_count;
+                if is_up && has_voters {
                     centre.up.insert(summary.store);
-                } else {
+                } else if is_up {
+                    centre.up_without_voters.insert(summary.store);
+                } else if has_voters {
                     centre.down += 1;
                 }
             }
@@ -297,7 +300,7 @@ impl DrLeader {
         let now = humantime::format_rfc3339_millis(self.now()).to_string();
         let async_start = before.and_then(|(_, before)| before.async_start).unwrap_or_else(|| now.clone());
         let goes_alone = matches!(state, DrState::AsyncWait | DrState::Async);
-        let available = view.primary.up.iter().filter(|_| goes_alone);
+        let available = view.primary.live().into_iter().filter(|_| goes_alone);
         let stored = StoredState {
             state: state.name().to_owned(),
             state_id,

@@ -25,10 +25,10 @@ struct TwoDataCentres {
 }
 
 impl TwoDataCentres {
-    /// Registers a store in both data centres, with one Region on both.
+    /// Registers a store in both data centres, with one Region on both, and an empty store 9 in the primary.
     async fn start(mut pd: PdConnection) -> Self {
         bootstrap(&mut pd).await;
-        for (id, dc) in [(1, "a"), (2, "b")] {
+        for (id, dc) in [(1, "a"), (2, "b"), (9, "a")] {
             let address = ports::store_address(id).unwrap();
             let label = metapb::StoreLabel { key: "dc".into(), value: dc.into() };
             let (first, _) = first_store();
@@ -101,6 +101,16 @@ async fn a_lost_data_centre_is_left_behind_and_synchronized_again() {
     stores.reach(&[1, 2], DrAutoSyncState::Sync).await;
 
     stores.reach(&[1], DrAutoSyncState::Async).await;
+    // TiKV sends Raft messages only to the available stores, so the empty store must be one of them.
+    let until = Instant::now() + TIMEOUT;
+    loop {
+        stores.reach(&[1], DrAutoSyncState::Async).await;
+        if stores.heartbeat(9).await.unwrap().dr_auto_sync.unwrap().available_stores == [1, 9] {
+            break;
+        }
+        assert!(Instant::now() < until, "the empty store does not become available");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
     let (_, text) = server.http("GET", "/pd/api/v1/replication_mode/status").await;
     let shown: Value = serde_json::from_str(&text).unwrap();
     assert_eq!((&shown["mode"], &shown["dr-auto-sync"]["state"]), (&json!("dr-auto-sync"), &json!("async")));

@@ -57,7 +57,8 @@ mod trail;
 pub mod tso;
 mod wall_clock;
 
-/// The version for clients that ask PD for its version. Clients derive from it which features they can use.
+/// The version of tikv/pd whose protocol this program implements. Clients are told the cluster version instead, as soon
+/// as there is one.
 pub const COMPATIBLE_VERSION: &str = "v9.0.0-beta.2";
 
 /// The version of this program, for `--version` and the log.

@@ -1,9 +1,10 @@
-//! The smallest resolved timestamp of all stores. Tools can read at this timestamp. It never falls.
+//! The minimum resolved timestamp of the cluster, at which tools can read. It never decreases.
 
 use std::collections::BTreeMap;
 
 use proto::metapb::NodeState;
 
+use super::store_labels;
 use super::stores::StoreTable;
 
 /// The reports of the stores, and the minimum that is durable.
@@ -18,8 +19,16 @@ pub struct MinResolved {
 pub struct MinResolvedView {
     /// The durable minimum of all stores, or 0 if there is none yet.
     pub cluster: u64,
-    /// The highest timestamp that each store reported since this member became leader.
+    /// The highest timestamp that each store has reported to this leader, or 0 before its first report. Only the stores
+    /// that count for the minimum are listed.
     pub by_store: BTreeMap<u64, u64>,
+}
+
+impl MinResolvedView {
+    /// The timestamp of one store. A store that does not count gets the largest number, which clients skip.
+    pub fn of(&self, store: u64) -> u64 {
+        self.by_store.get(&store).copied().unwrap_or(u64::MAX)
+    }
 }
 
 impl MinResolved {
@@ -34,19 +43,25 @@ impl MinResolved {
         *known = ts.max(*known);
     }
 
-    /// The minimum of all stores that are not removed, if it is higher than the durable one. A store that has not
-    /// reported yet holds it back.
-    pub fn grown(&self, stores: &StoreTable) -> Option<u64> {
-        stores
-            .values()
-            .filter(|record| record.meta.node_state() != NodeState::Removed)
-            .map(|record| self.by_store.get(&record.meta.id).copied().unwrap_or(0))
-            .min()
-            .filter(|least| *least > self.durable)
+    /// The minimum of the stores that count, if it is higher than the durable one. Such a store holds it back until its
+    /// first report.
+    pub fn grown(&self, stores: &StoreTable, leads: impl Fn(u64) -> bool) -> Option<u64> {
+        self.counted(stores, leads).map(|(_, ts)| ts).min().filter(|least| *least > self.durable)
     }
 
-    pub fn view(&self) -> MinResolvedView {
-        MinResolvedView { cluster: self.durable, by_store: self.by_store.clone() }
+    pub fn view(&self, stores: &StoreTable, leads: impl Fn(u64) -> bool) -> MinResolvedView {
+        MinResolvedView { cluster: self.durable, by_store: self.counted(stores, leads).collect() }
+    }
+
+    /// The stores that count, with their timestamps. Only the leader of a Region resolves timestamps, so a store that leads
+    /// none is left out. Otherwise a dead or empty store would stop the minimum. TiFlash never reports one.
+    fn counted(&self, stores: &StoreTable, leads: impl Fn(u64) -> bool) -> impl Iterator<Item = (u64, u64)> {
+        stores
+            .values()
+            .map(|record| &record.meta)
+            .filter(|meta| meta.node_state() != NodeState::Removed && !store_labels::is_tiflash(&meta.labels))
+            .filter(move |meta| leads(meta.id))
+            .map(|meta| (meta.id, self.by_store.get(&meta.id).copied().unwrap_or(0)))
     }
 
     /// Call it once `ts` is durable.
@@ -59,25 +74,29 @@ impl MinResolved {
 mod tests {
     use super::MinResolved;
     use crate::cluster::stores::StoreRecords;
-    use proto::metapb::{NodeState, Store};
+    use proto::metapb::{NodeState, Store, StoreLabel};
     use semver::Version;
 
     #[test]
-    fn it_is_the_least_of_all_living_stores_and_never_falls() {
-        let stores = |removed| {
-            let store = |id| Store { id, ..Default::default() };
-            let mut third = store(3);
-            third.set_node_state(if removed { NodeState::Removed } else { NodeState::Serving });
-            StoreRecords::new(vec![store(1), store(2), third], Version::new(0, 0, 0)).table().clone()
-        };
+    fn only_tikv_stores_that_lead_count_and_the_minimum_never_falls() {
+        let store = |id| Store { id, ..Default::default() };
+        let removed = Store { node_state: NodeState::Removed.into(), ..store(4) };
+        let engine = StoreLabel { key: "engine".into(), value: "tiflash".into() };
+        let tiflash = Store { labels: vec![engine], ..store(5) };
+        let records =
+            StoreRecords::new(vec![store(1), store(2), store(3), removed, tiflash], Version::new(0, 0, 0));
+        let (stores, all_but_3) = (records.table(), |id| id != 3);
         let mut least = MinResolved::new(5);
         least.report(1, 10);
         least.report(2, 20);
-        assert_eq!(least.grown(&stores(false)), None, "store 3 has not reported");
-        assert_eq!(least.grown(&stores(true)), Some(10));
+        assert_eq!(least.grown(stores, |_| true), None, "store 3 leads and has not reported");
+        assert_eq!(least.grown(stores, |_| false), None, "no leader is known");
+        assert_eq!(least.grown(stores, all_but_3), Some(10));
         least.report(1, 8);
-        assert_eq!(least.grown(&stores(true)), Some(10), "a report may not fall");
+        assert_eq!(least.grown(stores, all_but_3), Some(10), "a report may not fall");
         least.persisted(10);
-        assert_eq!(least.grown(&stores(true)), None);
+        assert_eq!(least.grown(stores, all_but_3), None);
+        let view = least.view(stores, all_but_3);
+        assert_eq!([1, 2, 3, 4, 5].map(|id| view.of(id)), [10, 20, u64::MAX, u64::MAX, u64::MAX]);
     }
 }

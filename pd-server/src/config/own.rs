@@ -127,6 +127,10 @@ pub(super) fn cluster_version(value: &Value) -> Result<Value, String> {
     Ok(version.to_string().into())
 }
 
+pub(super) fn reported_version(value: &Value) -> Result<Value, String> {
+    if value == "" { Ok(value.clone()) } else { cluster_version(value) }
+}
+
 fn bounded(found: usize, max: usize) -> Result<(), String> {
     if found > max { Err(format!("at most {max} are kept")) } else { Ok(()) }
 }

@@ -12,8 +12,9 @@ use super::settings::Settings;
 use super::{ClusterConfig, Config, Flags, LogLevel, document, items};
 
 /// Items that are omitted unless they are set. tikv/pd does the same with the first, and does not have the others.
-const LEFT_OUT: [&str; 8] = [
+const LEFT_OUT: [&str; 9] = [
     HALT_SCHEDULING,
+    "reported-version",
     "security.allow-plain-text",
     "security.roles.read",
     "security.roles.operate",

@@ -22,6 +22,9 @@ use crate::state::{Event, EventKind, KeyRange, KeyValue, KvError, Op, Revision, 
 /// Most settings that one call can request by name.
 const NAMES_MAX: usize = 1_024;
 
+/// Longest setting that is also returned as text. The memory budget of a response covers only the payloads.
+const TEXT_BYTES_MAX: usize = 1_024;
+
 /// Writes and deletes settings, either all or none.
 pub async fn store(
     sessions: &ConfirmedSessions,
@@ -71,7 +74,8 @@ pub async fn load(
             if request.names.is_empty() {
                 load_all(ranges, path).await
             } else {
-                load_named(ranges, &path, request.names).await
+                // Clients of v6.5 know neither `config_path` nor `payload`, and read the text in `value`.
+                load_named(ranges, &path, request.names, request.config_path.is_empty()).await
             }
         });
         answer.await?
@@ -91,6 +95,7 @@ async fn load_named(
     ranges: &Ranges,
     path: &str,
     names: Vec<String>,
+    with_text: bool,
 ) -> Result<Response<wire::LoadGlobalConfigResponse>, Status> {
     if names.len() > NAMES_MAX {
         let text = format!("names: {} settings in one call, at most {NAMES_MAX}", names.len());
@@ -99,7 +104,12 @@ async fn load_named(
     let keys = names.iter().map(|name| key(path, name).into()).collect();
     let (found, memory) = ranges.get_all(keys).await.map_err(status)?;
     let item = |(name, found): (String, Option<KeyValue>)| match found {
-        Some(kv) => wire::GlobalConfigItem { name, payload: kv.value, ..Default::default() },
+        Some(kv) => {
+            let text = std::str::from_utf8(&kv.value).ok();
+            let text = text.filter(|text| with_text && text.len() <= TEXT_BYTES_MAX);
+            let value = text.unwrap_or_default().to_owned();
+            wire::GlobalConfigItem { name, value, payload: kv.value, ..Default::default() }
+        }
         None => {
             let error = wire::Error {
                 r#type: ErrorType::GlobalConfigNotFound.into(),

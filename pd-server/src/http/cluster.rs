@@ -15,7 +15,7 @@ use super::path::Path;
 use super::query::{self, Query};
 use super::{AppRoutes, HttpResult, bootstrapped, json, not_leader, units};
 use crate::cluster::{CallError, Cluster, LeaderSession, LeaderSessions};
-use crate::config::format_duration;
+use crate::config::{ReplicatedConfig, format_duration};
 use crate::keys;
 use crate::wall_clock;
 
@@ -137,17 +137,17 @@ async fn is_replicated(cluster: &Cluster) -> Result<bool, CallError> {
 #[derive(Serialize)]
 struct ProcessView {
     build_ts: &'static str,
-    version: &'static str,
+    version: String,
     git_hash: &'static str,
     start_timestamp: i64,
     kernel_type: &'static str,
 }
 
 /// Version and start time of this process. Each member answers for itself.
-async fn process() -> Response<Body> {
+async fn process(State(config): State<ReplicatedConfig>) -> Response<Body> {
     json::ok(&ProcessView {
         build_ts: "",
-        version: crate::COMPATIBLE_VERSION,
+        version: config.now().version_for_clients(),
         git_hash: "",
         start_timestamp: *STARTED_S,
         kernel_type: "Classic",
@@ -175,9 +175,8 @@ async fn min_resolved(State(sessions): State<LeaderSessions>, query: Query) -> H
             Err(text) => return Err(json::bad_request(format!("scope: {text}"))),
         },
     };
-    let of = |id: &u64| seen.by_store.get(id).copied().unwrap_or(0);
-    let least = ids.iter().map(of).min().unwrap_or(0);
-    let stores = ids.iter().map(|id| (id.to_string(), of(id).into())).collect();
+    let least = ids.iter().map(|id| seen.of(*id)).min().unwrap_or(u64::MAX);
+    let stores = ids.iter().map(|id| (id.to_string(), seen.of(*id).into())).collect();
     Ok(json::ok(&min_resolved_view(&session, least, Some(stores))))
 }
 
@@ -190,7 +189,7 @@ async fn min_resolved_of(State(sessions): State<LeaderSessions>, Path(id): Path<
         return Err(json::error(StatusCode::NOT_FOUND, &text));
     }
     let Ok(seen) = cluster.min_resolved().await else { return Err(not_leader(&sessions)) };
-    Ok(json::ok(&min_resolved_view(&session, seen.by_store.get(&id).copied().unwrap_or(0), None)))
+    Ok(json::ok(&min_resolved_view(&session, seen.of(id), None)))
 }
 
 fn min_resolved_view(

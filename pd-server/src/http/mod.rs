@@ -65,7 +65,7 @@ use std::sync::Arc;
 use api::ApiError;
 use axum::Router;
 use axum::body::Body;
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::routing::get;
 use dashboard::answer;
@@ -81,6 +81,7 @@ pub use self::refusal::{refuse, too_many_requests};
 
 use crate::app_state::AppState;
 use crate::cluster::{Cluster, LeaderSession, LeaderSessions};
+use crate::config::ReplicatedConfig;
 use crate::limits::{self, Budget};
 use crate::state::KvError;
 
@@ -202,14 +203,15 @@ fn single_slashes(uri: &Uri) -> Option<Uri> {
 
 #[derive(Serialize)]
 struct VersionView {
-    version: &'static str,
+    version: String,
     build_time: &'static str,
     hash: &'static str,
     branch: &'static str,
 }
 
-async fn version() -> Response<Body> {
-    json::ok(&VersionView { version: crate::COMPATIBLE_VERSION, build_time: "", hash: "", branch: "" })
+async fn version(State(config): State<ReplicatedConfig>) -> Response<Body> {
+    let version = config.now().version_for_clients();
+    json::ok(&VersionView { version, build_time: "", hash: "", branch: "" })
 }
 
 async fn ping() {}

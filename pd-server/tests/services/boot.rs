@@ -7,6 +7,7 @@ use proto::{metapb, pdpb};
 use serde_json::{Value, json};
 use tonic::Code;
 
+use crate::heartbeats::Heartbeats;
 use crate::ports;
 use crate::server::{PdConnection, Server, TIMEOUT};
 
@@ -240,6 +241,9 @@ async fn a_store_boots_step_by_step() {
     let error = pd.client.store_heartbeat(unknown).await.unwrap().into_inner().header.unwrap().error.unwrap();
     assert_eq!((error.r#type(), error.message.as_str()), (pdpb::ErrorType::Unknown, "store 99 not found"));
 
+    // Only a store that leads a Region counts for the minimum resolved timestamp.
+    let region_heartbeats = Heartbeats::open(&mut pd).await;
+    region_heartbeats.send(&first_store().1).await;
     let resolved =
         |store_id| pdpb::ReportMinResolvedTsRequest { header: pd.header(), store_id, min_resolved_ts: 77 };
     let (known, unknown) = (resolved(1), resolved(99));

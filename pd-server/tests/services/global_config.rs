@@ -62,6 +62,8 @@ async fn any_member_stores_loads_and_watches_settings() {
         let items: Vec<_> =
             all.items.iter().map(|item| (item.name.as_str(), item.payload.as_ref())).collect();
         assert_eq!(items, [("/global/config/a", &b"1"[..]), ("/global/config/by_value", &b"text"[..])]);
+        let of_old_client = load(pd, "", &["by_value"]).await.unwrap().items;
+        assert_eq!(of_old_client[0].value, "text", "TiCDC v6.5 sends no path and reads no payload");
         let named = load(pd, PATH, &["a", "nope"]).await.unwrap().items;
         assert_eq!((named[0].name.as_str(), named[0].payload.as_ref()), ("a", &b"1"[..]));
         let error = named[1].error.clone().unwrap();

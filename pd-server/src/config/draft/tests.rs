@@ -283,6 +283,7 @@ fn exactly_the_items_that_act_at_once_reach_the_planner() {
     // do the items of DR Auto-Sync.
     let elsewhere = [
         "cluster-version",
+        "reported-version",
         "schedule.max-store-preparing-time",
         "schedule.hot-region-cache-hits-threshold",
         "schedule.hot-regions-write-interval",

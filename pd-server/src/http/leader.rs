@@ -13,7 +13,7 @@ use super::{json, not_leader};
 use crate::app_state::AppState;
 use crate::cluster::LeaderSessions;
 use crate::leadership::{Leadership, TransferError};
-use crate::member::{MemberId, Members};
+use crate::member::{MemberId, Members, Membership};
 
 pub fn routes() -> Router<AppState> {
     Router::new()
@@ -49,12 +49,11 @@ async fn leader(
 
 /// Answers once leadership is transferred. A leader without other members keeps it, which is no error, as in tikv/pd.
 async fn resign(
-    State(leadership): State<Leadership>,
-    State(members): State<Members>,
+    State(membership): State<Membership>,
     State(sessions): State<LeaderSessions>,
 ) -> Response<Body> {
-    let done = match leadership.transfer(None).await {
-        Err(TransferError::NoTransferee) => Ok(members.own().id),
+    let done = match membership.transfer(None).await {
+        Err(TransferError::NoTransferee) => Ok(membership.members().own().id),
         done => done,
     };
     match done {
@@ -67,7 +66,7 @@ async fn resign(
 
 /// Answers once leadership is transferred.
 async fn transfer(
-    State(leadership): State<Leadership>,
+    State(membership): State<Membership>,
     State(members): State<Members>,
     State(sessions): State<LeaderSessions>,
     Path(name): Path<String>,
@@ -77,7 +76,7 @@ async fn transfer(
         let text = format!("no valid pd to transfer etcd leader: {name} is none of {}", names.join(", "));
         return json::error(StatusCode::INTERNAL_SERVER_ERROR, &text);
     };
-    let done = leadership.transfer(Some(to.id)).await;
+    let done = membership.transfer(Some(to.id)).await;
     answer(&sessions, done, "The transfer command is submitted.")
 }
 

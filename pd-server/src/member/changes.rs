@@ -31,7 +31,7 @@ pub(super) const AGAIN: Duration = Duration::from_millis(20);
 
 /// How long to wait for new answers from members. Before a removal, the remaining voters must answer, and before a
 /// promotion, the new voters. This is the time of many heartbeats.
-pub(super) const SIGN_OF_LIFE_MAX: Duration = Duration::from_secs(1);
+const SIGN_OF_LIFE_MAX: Duration = Duration::from_secs(1);
 
 /// Changes the membership of the group. Cheap to clone.
 #[derive(Clone)]
@@ -113,7 +113,11 @@ impl Membership {
             return member_records.removed.get(&id).cloned().ok_or(MemberChangeError::NotFound);
         };
         let member = known.member.clone();
-        self.check_removal(id).await.map_err(|why| not_removable(why, &member, &member_records))?;
+        match self.check_removal(id).await {
+            // The transfer of leadership promotes this learner.
+            Err(NotRemovable::LastVoter) if self.learner_for_transfer(None).await.is_some() => {}
+            checked => checked.map_err(|why| not_removable(why, &member, &member_records))?,
+        }
         if id == self.members.own().id {
             drop(one);
             return self.remove_own(member).await;
@@ -144,8 +148,20 @@ impl Membership {
         Ok(())
     }
 
+    /// Whether these learners, and a majority of all voters including them, respond to messages sent from now on.
+    pub(super) async fn check_promotion(&self, promoted: &[MemberId]) -> bool {
+        let (begun, since) = (Instant::now(), BootTime::now());
+        while !policy::may_promote(&self.status(), promoted, since) {
+            if begun.elapsed() >= SIGN_OF_LIFE_MAX {
+                return false;
+            }
+            sleep(AGAIN).await;
+        }
+        true
+    }
+
     /// Counts only members that answer messages sent from now on, because one that has just died still looks alive.
-    async fn check_removal(&self, id: MemberId) -> Result<(), NotRemovable> {
+    pub(super) async fn check_removal(&self, id: MemberId) -> Result<(), NotRemovable> {
         let (begun, since) = (Instant::now(), BootTime::now());
         loop {
             let judged = policy::may_remove(&self.status(), id, since);
@@ -164,15 +180,15 @@ impl Membership {
             name: own.name.clone(),
             reason: error.to_string(),
         };
-        let deadline = Instant::now() + CHANGE_MAX;
         info!(name = own.name, "the leader is being removed: it transfers its leadership first");
-        self.leadership.transfer(None).await.map_err(not_transferred)?;
+        self.transfer(None).await.map_err(not_transferred)?;
+        let deadline = Instant::now() + CHANGE_MAX;
         let asked = async {
             loop {
                 match self.leadership.wait_for_leader().await {
                     Some(leader) if leader.id == own.id => {
                         // This member became leader again, perhaps because of its priority.
-                        self.leadership.transfer(None).await.map_err(not_transferred)?;
+                        self.transfer(None).await.map_err(not_transferred)?;
                     }
                     Some(leader) => {
                         match service::ask_to_remove(self.members.directory().tls(), &leader, own.id).await {
@@ -240,7 +256,7 @@ impl Membership {
     }
 
     /// The term in which this member leads, and the keys of the records.
-    async fn lead(&self) -> Result<(Term, Keys), MemberChangeError> {
+    pub(super) async fn lead(&self) -> Result<(Term, Keys), MemberChangeError> {
         let term = self.leadership.serve().await?;
         let cluster_id = self.kv.cluster_id().ok_or(NotLeader)?;
         // A leader that is ready has applied all changes from before its term, but may not have read the records yet.

@@ -1,16 +1,15 @@
-//! The leader's automatic membership tasks. The leader leaves a joint membership and promotes learners that have caught
-//! up. It also transfers leadership to a member with a higher priority, or away from itself if clients cannot reach it.
+//! The leader's automatic membership tasks. The leader leaves a joint membership, ends a swap, and promotes learners that
+//! have caught up. It also transfers leadership to a member with a higher priority, or away from itself if clients cannot reach it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::eraftpb::ConfChangeType;
-use raft_core::BootTime;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use super::change_error::MemberChangeError;
-use super::changes::{AGAIN, Membership, SIGN_OF_LIFE_MAX, is_joint};
+use super::changes::{Membership, is_joint};
 use super::{MemberId, policy};
 use crate::term::Term;
 
@@ -62,20 +61,13 @@ impl Membership {
 
     async fn promote(&self, term: Term) -> Result<(), MemberChangeError> {
         let _one = self.one.lock().await;
-        let status = self.status();
-        if is_joint(&status) {
+        if is_joint(&self.status()) {
             return self.leave_joint(term).await;
         }
-        let promoted = policy::promotions(&status);
-        if promoted.is_empty() {
+        self.end_swap().await?;
+        let promoted = policy::promotions(&self.status());
+        if promoted.is_empty() || !self.check_promotion(&promoted).await {
             return Ok(());
-        }
-        let (begun, since) = (Instant::now(), BootTime::now());
-        while !policy::may_promote(&self.status(), &promoted, since) {
-            if begun.elapsed() >= SIGN_OF_LIFE_MAX {
-                return Ok(());
-            }
-            sleep(AGAIN).await;
         }
         let changes: Vec<_> = promoted.iter().map(|id| (ConfChangeType::AddNode, *id)).collect();
         self.change(term, &changes, None).await?;

@@ -29,6 +29,8 @@ pub(crate) struct RegisteredMember {
     /// Identifies its data folder. Empty while this member does not know it.
     pub incarnation: String,
     pub leader_priority: i32,
+    /// The voter whose place this member takes, while they swap places.
+    pub replaces: Option<MemberId>,
 }
 
 impl MemberRecords {
@@ -66,6 +68,7 @@ impl MemberRecords {
                 "program_version" => member.member.program_version = text,
                 // As in tikv/pd, an unreadable priority counts as 0.
                 "leader_priority" => member.leader_priority = text.parse().unwrap_or_default(),
+                "replaces" => member.replaces = text.parse().ok().map(MemberId),
                 _ => {}
             }
         }
@@ -161,6 +164,15 @@ pub(crate) fn remove(keys: &Keys, member: &Member) -> Txn {
 pub(crate) fn set_priority(keys: &Keys, id: MemberId, priority: i32) -> Txn {
     Txn::of(vec![Op::put(keys.member_leader_priority(id.0), priority.to_string())])
         .when(Compare::absent(keys.removed_member(id.0)))
+}
+
+/// Notes that a promoted learner takes the place of a voter.
+pub(crate) fn begin_swap(keys: &Keys, promoted: MemberId, replaced: MemberId) -> Txn {
+    Txn::of(vec![Op::put(keys.member_replaces(promoted.0), replaced.0.to_string())])
+}
+
+pub(crate) fn end_swap(keys: &Keys, promoted: MemberId) -> Txn {
+    Txn::of(vec![Op::delete(keys.member_replaces(promoted.0))])
 }
 
 /// Writes the leader's record.

@@ -23,6 +23,7 @@ mod released_tests;
 mod service;
 mod start_error;
 mod startup;
+mod transfer;
 mod url_check;
 mod waiting;
 

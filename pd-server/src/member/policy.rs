@@ -96,14 +96,36 @@ pub(crate) fn wanted_leader(
 
 /// The other voters that could take over leadership at once.
 pub(crate) fn able_to_lead(status: &GroupStatus, unfit: &[u64]) -> impl Iterator<Item = u64> {
-    let able = status.progress.iter().filter(|p| {
-        status.conf_state.voters.contains(&p.id)
-            && p.heard_ms <= SILENCE_MAX_MS
-            && is_caught_up(p, status)
-            && !unfit.contains(&p.id)
-            && !p.lost_entries
-    });
-    able.map(|p| p.id)
+    let voters = status.progress.iter().filter(|p| status.conf_state.voters.contains(&p.id));
+    voters.filter(|p| is_fit_to_lead(p, status, unfit)).map(|p| p.id)
+}
+
+/// The learners that could swap places with the leader for a transfer of leadership: `to`, if that is a learner. Without
+/// `to`, a learner is needed only if no other member votes.
+pub(crate) fn learners_for_transfer(
+    status: &GroupStatus,
+    to: Option<MemberId>,
+) -> impl Iterator<Item = &Progress> {
+    let conf = &status.conf_state;
+    let is_wanted = move |id: u64| to.map_or(conf.voters == [status.id], |to| to.0 == id);
+    status.progress.iter().filter(move |p| conf.learners.contains(&p.id) && is_wanted(p.id))
+}
+
+/// The voter that becomes a learner at the end of a swap, so that the number of voters is odd again. A leader never demotes
+/// itself: if the transfer has failed, the promoted member goes back. `None` if another change has made the swap obsolete.
+pub(crate) fn demotion(status: &GroupStatus, promoted: MemberId, replaced: MemberId) -> Option<MemberId> {
+    let voters = &status.conf_state.voters;
+    let is_needed =
+        voters.len().is_multiple_of(2) && voters.contains(&promoted.0) && voters.contains(&replaced.0);
+    is_needed.then_some(if replaced.0 == status.id { promoted } else { replaced })
+}
+
+/// Whether a member could take over leadership immediately, provided that it votes.
+pub(crate) fn is_fit_to_lead(progress: &Progress, status: &GroupStatus, unfit: &[u64]) -> bool {
+    progress.heard_ms <= SILENCE_MAX_MS
+        && is_caught_up(progress, status)
+        && !unfit.contains(&progress.id)
+        && !progress.lost_entries
 }
 
 /// Whether a member has answered a message that this leader sent after `since`.
@@ -218,6 +240,40 @@ mod tests {
             may_remove(&status(&[1, 2], &[], &[(2, 0, 60_000)]), MemberId(2), BootTime(99_900)),
             Ok(())
         );
+    }
+
+    #[test]
+    fn a_learner_is_promoted_for_a_transfer_only_if_it_is_needed_and_fit() {
+        let learner_for_transfer = |status: &GroupStatus, unfit: &[u64], to| {
+            learners_for_transfer(status, to)
+                .find(|p| is_fit_to_lead(p, status, unfit))
+                .map(|p| MemberId(p.id))
+        };
+        let two = status(&[1], &[2], &[(2, 1_000, 10)]);
+        assert_eq!(learner_for_transfer(&two, &[], None), Some(MemberId(2)));
+        assert_eq!(learner_for_transfer(&two, &[2], None), None, "its disk is full");
+        assert_eq!(learner_for_transfer(&status(&[1], &[2], &[(2, 899, 10)]), &[], None), None, "it lags");
+        assert_eq!(
+            learner_for_transfer(&status(&[1], &[2], &[(2, 1_000, 201)]), &[], None),
+            None,
+            "it is silent"
+        );
+        let four = status(&[1, 2, 3], &[4], &[(2, 1_000, 10), (3, 1_000, 10), (4, 1_000, 10)]);
+        assert_eq!(learner_for_transfer(&four, &[], Some(MemberId(4))), Some(MemberId(4)));
+        assert_eq!(learner_for_transfer(&four, &[], Some(MemberId(2))), None);
+        assert_eq!(learner_for_transfer(&four, &[], None), None, "a voter can take over");
+    }
+
+    #[test]
+    fn a_swap_ends_with_an_odd_number_of_voters_that_includes_the_leader() {
+        let demoted = |voters: &[u64], promoted, replaced| {
+            demotion(&status(voters, &[], &[]), MemberId(promoted), MemberId(replaced)).map(|id| id.0)
+        };
+        assert_eq!(demoted(&[1, 2], 1, 2), Some(2), "the transfer has succeeded");
+        assert_eq!(demoted(&[1, 2], 2, 1), Some(2), "the transfer has failed");
+        assert_eq!(demoted(&[1, 2, 3, 4], 4, 2), Some(2), "a third member leads");
+        assert_eq!(demoted(&[1, 2, 3], 1, 2), None, "another member has joined");
+        assert_eq!(demoted(&[1, 3], 1, 2), None, "the replaced member was removed");
     }
 
     #[test]

@@ -85,6 +85,11 @@ impl TestGroup {
                 {
                     sleep(Duration::from_millis(20)).await;
                 }
+                Err(StartError::State(error))
+                    if error.to_string().contains("already open") && begun.elapsed() < DEADLINE =>
+                {
+                    sleep(Duration::from_millis(20)).await;
+                }
                 other => return other,
             }
         }
@@ -659,4 +664,60 @@ async fn a_refusal_leaves_only_from_a_leader() {
     // A call that still waits for something gets the same error.
     let waits = session.during(std::future::pending::<()>());
     assert_eq!(tokio::time::timeout(DEADLINE, waits).await.expect("it waits on"), Err(NotLeader));
+}
+
+/// Transfers leadership from whichever member leads, until the last member leads and the former leader is a learner.
+async fn swap_with_last(members: &[Pd], is_named: bool) {
+    let (begun, last) = (Instant::now(), members.len() - 1);
+    let to = is_named.then(|| members[last].members.own().id);
+    loop {
+        let (leading, _) = leader(members).await;
+        if leading == last {
+            break;
+        }
+        // On a busy machine, the learner may respond too late.
+        let result = members[leading].membership.transfer(to).await;
+        assert!(begun.elapsed() < DEADLINE, "{result:?}");
+    }
+    until("one of the other members is a learner", || {
+        members.iter().all(|member| {
+            let conf = member.raft.status(PD_GROUP).unwrap().borrow().conf_state.clone();
+            (conf.voters.len(), conf.learners.len()) == (last, 1)
+                && conf.voters.contains(&members[last].members.own().id.0)
+        })
+    })
+    .await;
+}
+
+/// These are the steps of a rolling update of two members, and then those of moving a single member to another machine.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_second_member_can_take_over_and_replace_the_first() {
+    let mut group = TestGroup::new(1);
+    let mut members = group.start_all().await;
+    leader(&members).await;
+    members.push(group.join("pd2", &members).await);
+    swap_with_last(&members, false).await;
+    stop_named(&mut members, &["pd1"]).await;
+    write_to_all(&members, "test/without the former leader").await;
+
+    members.push(group.start(0).await.unwrap());
+    let (begun, only_voter) = (Instant::now(), members[0].members.own().id);
+    while let Err(error) = members[leader(&members).await.0].membership.remove(only_voter).await {
+        assert!(begun.elapsed() < DEADLINE, "{error}");
+    }
+    until_voters(&members[1..], 1).await;
+    stop_named(&mut members, &["pd2"]).await;
+    write_to_all(&members, "test/without the removed member").await;
+    stop_named(&mut members, &["pd1"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_fourth_member_swaps_places_with_the_leader() {
+    let mut group = TestGroup::new(3);
+    let mut members = group.start_all().await;
+    leader(&members).await;
+    members.push(group.join("pd4", &members).await);
+    swap_with_last(&members, true).await;
+    write_to_all(&members, "test/after the swap").await;
+    stop_named(&mut members, &["pd1", "pd2", "pd3", "pd4"]).await;
 }

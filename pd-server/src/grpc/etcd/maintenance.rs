@@ -18,7 +18,7 @@ use super::{errors, header};
 use crate::PD_GROUP;
 use crate::grpc::ranges::{self, Ranges};
 use crate::leadership::TransferError;
-use crate::member::MemberId;
+use crate::member::{MemberId, Membership};
 use crate::rpcs::rpcs;
 use crate::state::{Revision, StateHash};
 
@@ -28,6 +28,7 @@ const ETCD_VERSION: &str = "3.5.0";
 pub struct MaintenanceService {
     pub local: Arc<LocalState>,
     pub raft: raft_core::Handle,
+    pub membership: Membership,
     pub ranges: Ranges,
 }
 
@@ -120,7 +121,7 @@ rpcs! { impl Maintenance for MaintenanceService;
             return Err(Status::failed_precondition("etcdserver: bad leader transferee"));
         }
         if to != local.members.own().id {
-            local.leadership.transfer(Some(to)).await.map_err(|error| match error {
+            self.membership.transfer(Some(to)).await.map_err(|error| match error {
                 TransferError::NotLeader(lost) => errors::leader_changed(lost),
                 TransferError::NoTransferee | TransferError::NotTaken(_) => {
                     Status::unavailable(format!("etcdserver: {error}"))

@@ -60,6 +60,7 @@ pub const CALLS: &[(&str, Need)] = &[
     ("/etcdserverpb.Cluster/MemberAdd", MEMBER),
     ("/etcdserverpb.Cluster/MemberList", READ),
     ("/etcdserverpb.Cluster/MemberRemove", ADMIN),
+    ("/etcdserverpb.Cluster/MemberUpdate", ADMIN),
     ("/etcdserverpb.KV/Compact", ADMIN),
     ("/etcdserverpb.KV/DeleteRange", KEYS),
     ("/etcdserverpb.KV/Put", KEYS),

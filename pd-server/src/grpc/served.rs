@@ -30,6 +30,7 @@ pub(crate) const SERVED: &[&str] = &[
     "/etcdserverpb.Cluster/MemberAdd",
     "/etcdserverpb.Cluster/MemberList",
     "/etcdserverpb.Cluster/MemberRemove",
+    "/etcdserverpb.Cluster/MemberUpdate",
     "/etcdserverpb.KV/Compact",
     "/etcdserverpb.KV/DeleteRange",
     "/etcdserverpb.KV/Put",

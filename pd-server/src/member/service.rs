@@ -4,6 +4,7 @@
 //!
 //! Only the peer URLs serve `memberpb.Reads`, with which followers answer linearizable reads.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::cluster_server::{Cluster, ClusterServer};
 use proto::etcdserverpb::{
     self as etcd, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
-    MemberRemoveRequest, MemberRemoveResponse,
+    MemberRemoveRequest, MemberRemoveResponse, MemberUpdateRequest, MemberUpdateResponse,
 };
 use proto::memberpb::reads_server::{Reads, ReadsServer};
 use proto::memberpb::{ReadRevisionRequest, ReadRevisionResponse};
@@ -100,6 +101,27 @@ rpcs! { impl Cluster for ClusterService;
         let membership = self.membership()?;
         membership.remove(MemberId(request.into_inner().id)).await.map_err(|error| refusal(&error))?;
         Ok(Response::new(MemberRemoveResponse {
+            header: Some(header(membership)),
+            members: members(membership),
+        }))
+    }
+
+    /// Confirms the peer URLs that a member has announced, and changes nothing. tiup calls this after it has restarted the
+    /// members with or without TLS.
+    async fn member_update(
+        &self,
+        request: Request<MemberUpdateRequest>,
+    ) -> Result<Response<MemberUpdateResponse>, Status> {
+        let (membership, asked) = (self.membership()?, request.into_inner());
+        let member = membership.members().get(MemberId(asked.id));
+        let Member { name, peer_urls, .. } = member.ok_or_else(|| refusal(&MemberChangeError::NotFound))?;
+        if asked.peer_ur_ls.iter().collect::<BTreeSet<_>>() != peer_urls.iter().collect() {
+            return Err(Status::failed_precondition(format!(
+                "member {name} announces the peer URLs {}; to change them, restart it with other --advertise-peer-urls",
+                peer_urls.join(",")
+            )));
+        }
+        Ok(Response::new(MemberUpdateResponse {
             header: Some(header(membership)),
             members: members(membership),
         }))

@@ -2,7 +2,7 @@
 //! lead, because they would get no timestamps. So the leader asks at each URL which member answers there, after every
 //! announcement and from time to time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use tls::Tls;
 use tokio::time::{Instant, timeout};
 
 use super::changes::Membership;
+use super::members::HEALTHY_MS;
 use super::ping::get;
 use super::service::{ProbeResult, who_answers};
 use super::{Member, MemberId};
@@ -22,6 +23,10 @@ const PAUSE: Duration = Duration::from_secs(30);
 
 /// Pause between two checks while a URL is wrong or may be wrong.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
+
+/// How long a healthy member must be unreachable before its URLs count as wrong. A member that has died still counts as
+/// healthy for [`HEALTHY_MS`].
+const UNREACHED_MIN: Duration = Duration::from_millis(2 * HEALTHY_MS);
 
 /// How long a leader without other members waits for a store to show that its URLs are right. TiKV sends a store
 /// heartbeat every 10 s.
@@ -68,6 +73,41 @@ enum UrlCheckResult {
     Unreached(WrongUrl),
 }
 
+/// What the latest check has found, and the next one must know.
+#[derive(Default)]
+struct UrlFindings {
+    /// The members at whose URL another member responds.
+    taken: BTreeMap<MemberId, WrongUrl>,
+    /// The members that run but cannot be reached, with the time of the first failure.
+    unreached: BTreeMap<MemberId, (Instant, WrongUrl)>,
+}
+
+impl UrlFindings {
+    fn update(&mut self, results: Vec<(MemberId, UrlCheckResult)>, now: Instant) {
+        let mut before = std::mem::take(self);
+        for (id, result) in results {
+            match result {
+                UrlCheckResult::Right => {}
+                // A URL that led to another member stays wrong. That nobody responds is normal for a stopped member.
+                UrlCheckResult::Stopped => self.taken.extend(before.taken.remove_entry(&id)),
+                UrlCheckResult::Taken(url) => {
+                    self.taken.insert(id, url);
+                }
+                UrlCheckResult::Unreached(url) => {
+                    let since = before.unreached.get(&id).map_or(now, |(since, _)| *since);
+                    self.unreached.insert(id, (since, url));
+                }
+            }
+        }
+    }
+
+    /// The wrong URLs, including those that have been unreachable for at least `unreached_min`.
+    fn wrong(&self, now: Instant, unreached_min: Duration) -> BTreeMap<MemberId, WrongUrl> {
+        let lasting = self.unreached.iter().filter(|(_, (since, _))| now - *since >= unreached_min);
+        lasting.map(|(id, (_, url))| (*id, url.clone())).chain(self.taken.clone()).collect()
+    }
+}
+
 /// A member whose client or peer URLs are checked.
 struct UrlCheckTarget<'a> {
     member: &'a Member,
@@ -84,32 +124,16 @@ impl Membership {
         let mut changed = directory.changed();
         // The results of an earlier term may be outdated.
         directory.set_wrong_urls(BTreeMap::new());
-        let (mut suspects, mut former) = (BTreeSet::new(), BTreeMap::new());
+        let mut findings = UrlFindings::default();
         let begun = Instant::now();
         loop {
             changed.borrow_and_update();
             let waits_for_store = directory.others().is_empty() && begun.elapsed() < STORE_WAIT;
-            let (mut wrong, mut unreached) = (BTreeMap::new(), BTreeSet::new());
-            for (id, place) in self.places().await {
-                match place {
-                    UrlCheckResult::Right => {}
-                    // A stopped member keeps the result of its last check.
-                    UrlCheckResult::Stopped => wrong.extend(former.remove_entry(&id)),
-                    UrlCheckResult::Taken(url) => {
-                        wrong.insert(id, url);
-                    }
-                    UrlCheckResult::Unreached(url) => {
-                        unreached.insert(id);
-                        if suspects.contains(&id) && !waits_for_store {
-                            wrong.insert(id, url);
-                        }
-                    }
-                }
-            }
-            let is_urgent = !wrong.is_empty() || !unreached.is_empty();
-            suspects = unreached;
-            former.clone_from(&wrong);
-            directory.set_wrong_urls(wrong);
+            let (results, now) = (self.places().await, Instant::now());
+            findings.update(results, now);
+            let unreached_min = if waits_for_store { Duration::MAX } else { UNREACHED_MIN };
+            directory.set_wrong_urls(findings.wrong(now, unreached_min));
+            let is_urgent = !findings.taken.is_empty() || !findings.unreached.is_empty();
             let pause = if is_urgent { SHORT_PAUSE } else { PAUSE };
             if let Ok(Err(_stopping)) = timeout(pause, changed.changed()).await {
                 return;
@@ -247,6 +271,23 @@ mod tests {
 
     fn member(id: u64, cluster: u64) -> ProbeResult {
         ProbeResult::Member { id: MemberId(id), cluster }
+    }
+
+    #[test]
+    fn a_member_that_dies_is_not_blamed_for_its_urls() {
+        let (mut findings, start) = (UrlFindings::default(), Instant::now());
+        let mut is_wrong_after = |result, ms| {
+            let now = start + Duration::from_millis(ms);
+            findings.update(vec![(MemberId(2), result)], now);
+            !findings.wrong(now, UNREACHED_MIN).is_empty()
+        };
+        let unreached = || UrlCheckResult::Unreached(WrongUrl::example());
+        assert!(!is_wrong_after(unreached(), 0));
+        assert!(!is_wrong_after(unreached(), 1_000), "it may have died just before the first check");
+        assert!(is_wrong_after(unreached(), 2_000));
+        assert!(!is_wrong_after(UrlCheckResult::Stopped, 3_000));
+        assert!(is_wrong_after(UrlCheckResult::Taken(WrongUrl::example()), 4_000));
+        assert!(is_wrong_after(UrlCheckResult::Stopped, 5_000), "its URL leads to another member");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use futures::{StreamExt, stream};
 use proto::debugpb::debug_client::DebugClient;
 use proto::debugpb::{
     GetAllRegionsInStoreRequest, GetClusterInfoRequest, GetMetricsRequest, GetRegionPropertiesRequest,
-    GetStoreInfoRequest, Property, RegionInfoRequest,
+    GetRegionPropertiesResponse, GetStoreInfoRequest, Property, RegionInfoRequest,
 };
 use proto::metapb::Region;
 use proto::raft_serverpb::PeerState;
@@ -30,6 +30,8 @@ const REGIONS_AT_ONCE: usize = 32;
 const NEWEST_STORED: &str = "mvcc.max_ts";
 /// The metric with the highest timestamp that clients have sent. Older versions of TiKV do not have it.
 const NEWEST_SEEN: &str = "tikv_concurrency_manager_max_ts ";
+/// Part of the error with which TiKV rejects `GetRegionProperties` for a Region without data.
+const EMPTY_REGION: &str = "all CFs are empty";
 
 /// The data that one store has reported.
 #[derive(Debug)]
@@ -105,10 +107,10 @@ async fn region(
     let is_removed = local.state() == PeerState::Tombstone;
     let Some(region) = local.region else { return Ok(None) };
     let mut newest = 0;
-    if !is_removed {
+    // TiKV panics if it is asked for the properties of a Region without peers, which is not initialized yet.
+    if !is_removed && !region.peers.is_empty() {
         let asked = client.get_region_properties(GetRegionPropertiesRequest { region_id });
-        let found = unless_gone(answer(asked).await)?;
-        newest = found.map_or(0, |found| newest_stored(&found.props));
+        newest = newest_in(answer(asked).await)?;
     }
     Ok(Some((HeldRegion { region, is_removed }, newest)))
 }
@@ -127,6 +129,15 @@ fn unless_gone<T>(answer: Result<T, Status>) -> Result<Option<T>, Status> {
     }
 }
 
+/// The highest timestamp in the properties of a Region, or 0 if the Region is empty or gone.
+fn newest_in(response: Result<GetRegionPropertiesResponse, Status>) -> Result<u64, Status> {
+    match unless_gone(response) {
+        Ok(found) => Ok(found.map_or(0, |found| newest_stored(&found.props))),
+        Err(status) if status.message().contains(EMPTY_REGION) => Ok(0),
+        Err(status) => Err(status),
+    }
+}
+
 fn newest_stored(properties: &[Property]) -> u64 {
     let found = properties.iter().filter(|property| property.name == NEWEST_STORED);
     found.filter_map(|property| property.value.parse().ok()).max().unwrap_or(0)
@@ -139,7 +150,83 @@ fn newest_seen(metrics: &str) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use proto::debugpb::debug_server::{Debug, DebugServer};
+    use proto::debugpb::{
+        GetAllRegionsInStoreResponse, GetClusterInfoResponse, GetMetricsResponse, GetStoreInfoResponse,
+        RegionInfoResponse,
+    };
+    use proto::metapb::Peer;
+    use proto::raft_serverpb::RegionLocalState;
+    use tonic::Request;
+    use tonic::transport::server::{Server, TcpIncoming};
+
     use super::*;
+
+    /// Responds as TiKV does. Region 1 has data, 2 is empty, 3 has no peers yet, and 4 is damaged.
+    struct Tikv {
+        regions: Vec<u64>,
+    }
+
+    type Reply<T> = Result<Response<T>, Status>;
+
+    #[tonic::async_trait]
+    impl Debug for Tikv {
+        async fn get_cluster_info(&self, _: Request<GetClusterInfoRequest>) -> Reply<GetClusterInfoResponse> {
+            Ok(Response::new(GetClusterInfoResponse { cluster_id: 7 }))
+        }
+
+        async fn get_store_info(&self, _: Request<GetStoreInfoRequest>) -> Reply<GetStoreInfoResponse> {
+            Ok(Response::new(GetStoreInfoResponse { store_id: 5 }))
+        }
+
+        async fn get_metrics(&self, _: Request<GetMetricsRequest>) -> Reply<GetMetricsResponse> {
+            Ok(Response::new(GetMetricsResponse::default()))
+        }
+
+        async fn get_all_regions_in_store(
+            &self,
+            _: Request<GetAllRegionsInStoreRequest>,
+        ) -> Reply<GetAllRegionsInStoreResponse> {
+            Ok(Response::new(GetAllRegionsInStoreResponse { regions: self.regions.clone() }))
+        }
+
+        async fn region_info(&self, request: Request<RegionInfoRequest>) -> Reply<RegionInfoResponse> {
+            let id = request.into_inner().region_id;
+            let peers = if id == 3 { Vec::new() } else { vec![Peer::default()] };
+            let region = Some(Region { id, peers, ..Region::default() });
+            let region_local_state = Some(RegionLocalState { region, ..RegionLocalState::default() });
+            Ok(Response::new(RegionInfoResponse { region_local_state }))
+        }
+
+        async fn get_region_properties(
+            &self,
+            request: Request<GetRegionPropertiesRequest>,
+        ) -> Reply<GetRegionPropertiesResponse> {
+            let props = vec![Property { name: "mvcc.max_ts".into(), value: "99".into() }];
+            match request.into_inner().region_id {
+                1 => Ok(Response::new(GetRegionPropertiesResponse { props })),
+                2 => Err(Status::unknown(r#"Other("[src/range_properties.rs:158]: all CFs are empty")"#)),
+                3 => Err(Status::unavailable("TiKV has panicked")),
+                _ => Err(Status::unknown("Corruption: block checksum mismatch")),
+            }
+        }
+    }
+
+    async fn ask_tikv(regions: Vec<u64>) -> Result<StoreFacts, String> {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let server = Server::builder().add_service(DebugServer::new(Tikv { regions }));
+        tokio::spawn(server.serve_with_incoming(TcpIncoming::from(listener)));
+        ask(&Tls::default(), address).await
+    }
+
+    #[tokio::test]
+    async fn regions_without_data_or_peers_are_no_failure() {
+        let facts = ask_tikv(vec![1, 2, 3]).await.unwrap();
+        assert_eq!((facts.regions.len(), facts.newest_timestamp), (3, 99));
+        let failure = ask_tikv(vec![1, 4]).await.unwrap_err();
+        assert!(failure.contains("Corruption"), "{failure}");
+    }
 
     #[test]
     fn timestamps_are_found_as_tikv_writes_them() {

@@ -1,6 +1,10 @@
 //! The resources that the clients of a resource group have consumed.
 
 use proto::resource_manager::Consumption;
+use serde_json::{Map, Value, json};
+
+/// The field with the consumption in tikv/pd's record of a group's state.
+const CONSUMPTION_FIELD: &str = "ru_consumption";
 
 /// The kind of work for which a client spends resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,9 +14,14 @@ pub enum Work {
     Background,
 }
 
-/// The consumption of a group by kind of work. It never falls.
+/// The consumption of a group. It never decreases.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Consumed([Consumption; 3]);
+pub struct Consumed {
+    /// The total that earlier leaders have saved.
+    earlier: Consumption,
+    /// The consumption in this leader term, by kind of work.
+    by_work: [Consumption; 3],
+}
 
 impl Work {
     pub const ALL: [Work; 3] = [Work::Transactions, Work::Analytics, Work::Background];
@@ -28,52 +37,105 @@ impl Work {
 }
 
 impl Consumed {
-    pub fn of(&self, work: Work) -> &Consumption {
-        &self.0[work as usize]
+    /// Continues from the record of a group's state. Fields that are missing or unreadable count as 0.
+    pub(super) fn from_record(record: &[u8]) -> Self {
+        let record: Value = serde_json::from_slice(record).unwrap_or_default();
+        let (saved, mut earlier) = (&record[CONSUMPTION_FIELD], Consumption::default());
+        let (amounts, counts) = fields(&mut earlier);
+        for (name, amount) in amounts {
+            *amount = saved[name].as_f64().unwrap_or(0.0);
+        }
+        for (name, count) in counts {
+            *count = saved[name].as_u64().unwrap_or(0);
+        }
+        Self { earlier, ..Self::default() }
     }
 
-    pub fn total(&self) -> Consumption {
+    /// The record of a group's state, in tikv/pd's format. It has no tokens, because a new leader starts with full buckets.
+    pub(super) fn record(&self) -> String {
+        let mut total = self.total();
+        let (amounts, counts) = fields(&mut total);
+        let amounts = amounts.map(|(name, amount)| (name.to_owned(), json!(*amount)));
+        let counts = counts.map(|(name, count)| (name.to_owned(), json!(*count)));
+        json!({ CONSUMPTION_FIELD: amounts.into_iter().chain(counts).collect::<Map<_, _>>() }).to_string()
+    }
+
+    /// The consumption for one kind of work in this leader term.
+    pub fn of(&self, work: Work) -> &Consumption {
+        &self.by_work[work as usize]
+    }
+
+    /// The consumption in this leader term. Metrics use it, because their counters start at 0 on each member.
+    pub fn in_this_term(&self) -> Consumption {
         let mut total = Consumption::default();
-        self.0.iter().for_each(|one| add(&mut total, one));
+        self.by_work.iter().for_each(|one| add(&mut total, *one));
+        total
+    }
+
+    /// The consumption since the group was created.
+    pub fn total(&self) -> Consumption {
+        let mut total = self.in_this_term();
+        add(&mut total, self.earlier);
         total
     }
 
     pub fn add(&mut self, work: Work, spent: &Consumption) {
-        add(&mut self.0[work as usize], spent);
+        add(&mut self.by_work[work as usize], *spent);
     }
 }
 
-fn add(total: &mut Consumption, spent: &Consumption) {
-    let numbers = [
-        (&mut total.r_r_u, spent.r_r_u),
-        (&mut total.w_r_u, spent.w_r_u),
-        (&mut total.read_bytes, spent.read_bytes),
-        (&mut total.write_bytes, spent.write_bytes),
-        (&mut total.total_cpu_time_ms, spent.total_cpu_time_ms),
-        (&mut total.sql_layer_cpu_time_ms, spent.sql_layer_cpu_time_ms),
-        (&mut total.kv_read_rpc_count, spent.kv_read_rpc_count),
-        (&mut total.kv_write_rpc_count, spent.kv_write_rpc_count),
-        (&mut total.tikv_r_u_v2, spent.tikv_r_u_v2),
-        (&mut total.tidb_r_u_v2, spent.tidb_r_u_v2),
-        (&mut total.tiflash_r_u_v2, spent.tiflash_r_u_v2),
+type Fields<'a, T, const N: usize> = [(&'static str, &'a mut T); N];
+
+/// All fields with their names in JSON.
+fn fields(of: &mut Consumption) -> (Fields<'_, f64, 11>, Fields<'_, u64, 2>) {
+    let amounts = [
+        ("r_r_u", &mut of.r_r_u),
+        ("w_r_u", &mut of.w_r_u),
+        ("read_bytes", &mut of.read_bytes),
+        ("write_bytes", &mut of.write_bytes),
+        ("total_cpu_time_ms", &mut of.total_cpu_time_ms),
+        ("sql_layer_cpu_time_ms", &mut of.sql_layer_cpu_time_ms),
+        ("kv_read_rpc_count", &mut of.kv_read_rpc_count),
+        ("kv_write_rpc_count", &mut of.kv_write_rpc_count),
+        ("tikv_r_u_v2", &mut of.tikv_r_u_v2),
+        ("tidb_r_u_v2", &mut of.tidb_r_u_v2),
+        ("tiflash_r_u_v2", &mut of.tiflash_r_u_v2),
     ];
-    for (total, spent) in numbers {
+    let counts = [
+        ("read_cross_az_traffic_bytes", &mut of.read_cross_az_traffic_bytes),
+        ("write_cross_az_traffic_bytes", &mut of.write_cross_az_traffic_bytes),
+    ];
+    (amounts, counts)
+}
+
+fn add(total: &mut Consumption, mut spent: Consumption) {
+    let ((amounts, counts), (spent_amounts, spent_counts)) = (fields(total), fields(&mut spent));
+    for ((_, total), (_, spent)) in amounts.into_iter().zip(spent_amounts) {
         // One wrong report must not spoil the sum for ever.
-        if spent.is_finite() && spent > 0.0 {
-            *total = (*total + spent).min(f64::MAX);
+        if spent.is_finite() && *spent > 0.0 {
+            *total = (*total + *spent).min(f64::MAX);
         }
     }
-    for (total, spent) in [
-        (&mut total.read_cross_az_traffic_bytes, spent.read_cross_az_traffic_bytes),
-        (&mut total.write_cross_az_traffic_bytes, spent.write_cross_az_traffic_bytes),
-    ] {
-        *total = total.saturating_add(spent);
+    for ((_, total), (_, spent)) in counts.into_iter().zip(spent_counts) {
+        *total = total.saturating_add(*spent);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_total_continues_from_a_record_of_tikv_pd() {
+        let record = br#"{"r_u":{"tokens":5,"initialized":true},"ru_consumption":{"r_r_u":1.5,"w_r_u":4}}"#;
+        let mut consumed = Consumed::from_record(record);
+        let spent = Consumption { r_r_u: 2.0, read_cross_az_traffic_bytes: 9, ..Default::default() };
+        consumed.add(Work::Background, &spent);
+        let total = Consumption { r_r_u: 3.5, w_r_u: 4.0, ..spent };
+        assert_eq!((consumed.in_this_term(), consumed.total()), (spent, total));
+        assert_eq!(Consumed::from_record(consumed.record().as_bytes()).total(), total);
+        assert_eq!(Consumed::from_record(b"[broken"), Consumed::default());
+    }
 
     #[test]
     fn wrong_reports_do_not_spoil_the_sum() {

@@ -18,6 +18,11 @@ const PRIORITY_MAX: u32 = 16;
 /// Settings have a few hundred bytes. All clients and stores keep them in memory.
 const SETTINGS_BYTES_MAX: usize = 64 << 10;
 
+/// The burst limit of a group that may exceed its rate moderately. TiDB sends it for `BURSTABLE = MODERATED`.
+const MODERATED_BURST: i64 = -2;
+/// Tokens per second that such a group gets in addition to its rate.
+const MODERATED_EXTRA_RATE: u64 = 10_000;
+
 /// The settings of the default group. It has no limit.
 pub fn default_group(keyspace_id: u32) -> ResourceGroup {
     let settings = TokenLimitSettings {
@@ -79,6 +84,10 @@ pub fn check(asked: ResourceGroup) -> Result<(GroupId, ResourceGroup), GroupErro
 /// The limits of a group, if its settings have any.
 pub fn limits(group: &ResourceGroup) -> Option<TokenLimits> {
     let settings = group.r_u_settings.as_ref()?.r_u.as_ref()?.settings.as_ref()?;
+    if settings.burst_limit == MODERATED_BURST {
+        let rate = settings.fill_rate.saturating_add(MODERATED_EXTRA_RATE);
+        return Some(TokenLimits { rate, burst: i64::try_from(rate).unwrap_or(i64::MAX) });
+    }
     Some(TokenLimits { rate: settings.fill_rate, burst: settings.burst_limit })
 }
 

@@ -1,10 +1,12 @@
 //! Resource control: how many request units the clients of a resource group may spend.
 //!
 //! The settings of the groups are in the replicated state, where clients and stores watch them. The leader keeps the
-//! groups in memory, with their tokens and their consumption. A new leader starts with full buckets.
+//! groups in memory, with their tokens and their consumption. It saves the consumption, because people bill by it. Tokens
+//! are not saved, so a new leader starts with full buckets.
 
 mod consumption;
 mod group;
+mod saving;
 mod service_limit;
 mod token_bucket;
 
@@ -13,12 +15,13 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
 use proto::resource_manager::{Consumption, ResourceGroup};
 use raft_core::BootTime;
 use serde_json::{Map, Number, Value};
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{Notify, OwnedMutexGuard};
 use tracing::{info, warn};
 
 use crate::config;
@@ -49,11 +52,11 @@ pub struct GroupView {
     pub settings: ResourceGroup,
     /// The tokens. `None` until a client has asked for some.
     pub tokens: Option<f64>,
-    /// The consumption since this member became leader.
     pub consumed: Consumed,
 }
 
-/// The groups of one leader term.
+/// The groups of one leader term. Cheap to clone.
+#[derive(Clone)]
 pub struct ResourceGroups {
     kv: Kv,
     keys: Keys,
@@ -64,6 +67,8 @@ pub struct ResourceGroups {
     service_limits: Arc<Mutex<ServiceLimits>>,
     /// Locked from the check to the end of a change.
     changing: Arc<tokio::sync::Mutex<()>>,
+    /// Notified when a group has consumption that is not saved yet.
+    unsaved: Arc<Notify>,
 }
 
 type Groups = BTreeMap<GroupId, Group>;
@@ -81,6 +86,8 @@ struct Group {
     /// A client has asked for tokens.
     is_used: bool,
     consumed: Consumed,
+    /// The consumption has grown since it was last saved.
+    is_unsaved: bool,
 }
 
 /// Why a group was not read or changed. tikv/pd's errors have its texts.
@@ -105,6 +112,11 @@ impl GroupId {
     pub fn keyspace(&self) -> Option<u32> {
         (self.keyspace_id != NO_KEYSPACE_ID).then_some(self.keyspace_id)
     }
+
+    /// The key of the group's saved consumption.
+    fn state_key(&self) -> Bytes {
+        keys::resource_group_states(self.keyspace(), &self.name)
+    }
 }
 
 impl StoredGroups {
@@ -118,7 +130,9 @@ impl StoredGroups {
                 match (keys::resource_group_of(&record.key), settings) {
                     (Some((keyspace_id, name)), Ok(settings)) => {
                         let keyspace_id = keyspace_id.unwrap_or(NO_KEYSPACE_ID);
-                        groups.insert(GroupId { keyspace_id, name }, Group::new(settings));
+                        let id = GroupId { keyspace_id, name };
+                        let group = Group::load(kv, &id, settings)?;
+                        groups.insert(id, group);
                     }
                     (_, Ok(_) | Err(_)) => {
                         warn!(key = %String::from_utf8_lossy(&record.key), "record of a resource group is broken");
@@ -139,6 +153,7 @@ impl ResourceGroups {
             groups: Arc::new(Mutex::new(stored.groups)),
             service_limits: Arc::new(Mutex::new(stored.service_limits)),
             changing: Arc::default(),
+            unsaved: Arc::default(),
         }
     }
 
@@ -175,8 +190,8 @@ impl ResourceGroups {
                 return Err(GroupError::Refused(text));
             }
         }
-        let put = vec![put(&id, &settings)];
-        self.commit(alone, put, move |groups| {
+        let ops = vec![put(&id, &settings), Op::delete(id.state_key())];
+        self.commit(alone, ops, move |groups| {
             info!(keyspace = id.keyspace_id, group = id.name, "resource group added");
             groups.insert(id, Group::new(settings));
         })
@@ -215,8 +230,7 @@ impl ResourceGroups {
         }
         let delete = vec![
             Op::delete(keys::resource_group_settings(id.keyspace(), &id.name)),
-            // tikv/pd stores the group's tokens under this key.
-            Op::delete(keys::resource_group_states(id.keyspace(), &id.name)),
+            Op::delete(id.state_key()),
         ];
         let id = id.clone();
         self.commit(alone, delete, move |groups| {
@@ -265,8 +279,11 @@ impl ResourceGroups {
     pub fn consume(&self, id: &GroupId, work: Work, spent: Option<&Consumption>) -> bool {
         let mut groups = self.groups.lock();
         let Some(group) = groups.get_mut(id) else { return false };
-        if let Some(spent) = spent {
+        if let Some(spent) = spent.filter(|spent| **spent != Consumption::default()) {
             group.consumed.add(work, spent);
+            if !std::mem::replace(&mut group.is_unsaved, true) {
+                self.unsaved.notify_one();
+            }
         }
         true
     }
@@ -281,7 +298,10 @@ impl ResourceGroups {
             let keys = self.keys.clone();
             self.kv.off_thread(move |kv| Ok(keyspaces::by_id(kv, &keys, keyspace_id))).await??;
         }
-        self.groups.lock().entry(id).or_insert_with(|| Group::new(default_group(keyspace_id)));
+        let loaded = id.clone();
+        let group =
+            self.kv.off_thread(move |kv| Group::load(kv, &loaded, default_group(keyspace_id))).await?;
+        self.groups.lock().entry(id).or_insert(group);
         Ok(())
     }
 
@@ -344,7 +364,13 @@ impl Group {
     fn new(settings: ResourceGroup) -> Self {
         let bucket = group::limits(&settings).map(|limits| TokenBucket::new(limits, BootTime::now()));
         let settings = ResourceGroup { ru_stats: None, ..settings };
-        Self { settings, bucket, is_used: false, consumed: Consumed::default() }
+        Self { settings, bucket, is_used: false, consumed: Consumed::default(), is_unsaved: false }
+    }
+
+    /// A group with the consumption that earlier leaders have saved. Blocks on the disk.
+    fn load(kv: &Kv, id: &GroupId, settings: ResourceGroup) -> Result<Self, KvError> {
+        let consumed = kv.get(&id.state_key())?.map(|record| Consumed::from_record(&record.value));
+        Ok(Self { consumed: consumed.unwrap_or_default(), ..Self::new(settings) })
     }
 
     fn replace_settings(&mut self, settings: ResourceGroup) {

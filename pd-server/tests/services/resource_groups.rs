@@ -1,6 +1,7 @@
 //! Tests how clients of a resource group share its tokens.
 
 use futures::stream;
+use proto::etcdserverpb::WatchCreateRequest;
 use proto::resource_manager::resource_manager_client::ResourceManagerClient;
 use proto::resource_manager::token_bucket_request::{Request, RequestRu};
 use proto::resource_manager::{self as wire, GroupMode};
@@ -8,6 +9,7 @@ use serde_json::{Value, json};
 use tonic::Code;
 use tonic::transport::Channel;
 
+use crate::etcd::{channel, next, watch};
 use crate::server::Server;
 
 type Client = ResourceManagerClient<Channel>;
@@ -67,6 +69,11 @@ async fn clients_share_the_tokens_of_their_group() {
     assert!(none < 200.0 && trickle_ms > 0, "{none} over {trickle_ms} ms");
     assert_eq!(acquire(&mut client, "free", 1, 1e9).await, (1e9, 0), "no limit");
 
+    add(&mut client, group("moderated", -2)).await.unwrap();
+    assert_eq!(acquire(&mut client, "moderated", 1, 10_001.0).await, (10_001.0, 0), "the rate plus 10,000");
+    let (limited, _) = acquire(&mut client, "moderated", 1, 1e9).await;
+    assert!(limited < 1e6, "{limited}");
+
     let (_, metrics) = server.http("GET", "/metrics").await;
     let spent = "resource_manager_resource_unit_read_request_unit_sum{resource_group=\"batch\",type=\"tp\",keyspace_id=\"\"} 28";
     assert!(metrics.contains(spent), "{metrics}");
@@ -76,6 +83,26 @@ async fn clients_share_the_tokens_of_their_group() {
     server.connect().await;
     let mut client = Client::connect(format!("http://{}", server.client)).await.unwrap();
     assert_eq!(acquire(&mut client, "batch", 2, 900.0).await, (900.0, 0));
+}
+
+#[tokio::test]
+async fn consumption_survives_a_restart() {
+    let mut server = Server::start();
+    server.connect().await;
+    let connection = channel(&server).await;
+    let mut client = Client::new(connection.clone());
+    add(&mut client, group("batch", -1)).await.unwrap();
+    let key = "resource_group/states/batch".into();
+    let mut saves = watch(connection, WatchCreateRequest { key, ..Default::default() }).await;
+    acquire(&mut client, "batch", 1, 1.0).await;
+    next(&mut saves).await;
+
+    server.restart();
+    server.connect().await;
+    acquire(&mut Client::new(channel(&server).await), "batch", 1, 1.0).await;
+    let (_, body) = server.http("GET", "/resource-manager/api/v1/config/group/batch?with_stats=true").await;
+    let shown: Value = serde_json::from_str(&body).unwrap();
+    assert_eq!(shown["ru_consumption"]["r_r_u"].as_f64(), Some(14.0), "{body}");
 }
 
 #[tokio::test]

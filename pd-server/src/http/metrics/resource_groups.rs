@@ -42,7 +42,7 @@ pub fn write(out: &mut Families, groups: &[(GroupId, GroupView)]) {
     let help = "Requests to stores, by reading and writing.";
     let mut family = out.counters("resource_manager_resource_request_count", help);
     for (id, group) in groups {
-        let (total, keyspace) = (group.consumed.total(), keyspace(id));
+        let (total, keyspace) = (group.consumed.in_this_term(), keyspace(id));
         for (kind, count) in [("read", total.kv_read_rpc_count), ("write", total.kv_write_rpc_count)] {
             family.put(&[("resource_group", &id.name), ("type", kind), ("keyspace_id", &keyspace)], count);
         }

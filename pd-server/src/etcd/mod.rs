@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep};
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 pub use leases::RemainingTime;
 pub use queue_calls::QueueCall;
@@ -28,6 +28,7 @@ use self::queue_calls::QueueCalls;
 use self::transaction::TransactionStep;
 use crate::keys::{self, Keys};
 use crate::limits;
+use crate::redaction::user_data;
 use crate::state::{self, Compare, KeyRange, Kv, KvError, Op, Revision, Txn, TxnResult};
 use crate::term::Term;
 
@@ -44,6 +45,11 @@ const ENDED_KEYS_MAX: usize = 4_096;
 const ENDED_BYTES_MAX: usize = 256 << 10;
 /// Interval at which the leader looks for leases that nobody has kept alive.
 const EXPIRY_PAUSE: Duration = Duration::from_millis(500);
+/// Most expired leases that one log line names, and the most bytes of the key that stands for each.
+const LOGGED_LEASES_MAX: usize = 5;
+const LOGGED_KEY_BYTES_MAX: usize = 128;
+/// The time to live that TiDB requests for the lease of its server ID.
+const SERVER_ID_TTL_S: i64 = 12 * 60 * 60;
 
 /// Writes and leases of clients in one leader term.
 pub struct Etcd {
@@ -103,6 +109,7 @@ impl Etcd {
         if let Some(key) = written.iter().find_map(|range| keys::own_in(&range.start, range.end.as_deref())) {
             return Err(TransactionError::OwnRecord(key));
         }
+        self.restore_server_id_lease(&txn).await;
         let memory = limits::TRANSACTIONS.take(txn.bytes()).await;
         self.run_to_completion(|etcd| async move {
             let _memory = memory;
@@ -119,6 +126,21 @@ impl Etcd {
             etcd.resolve(txn).await
         })
         .await
+    }
+
+    /// Grants the lease of a TiDB's server ID again if TiDB writes the ID with a lease that this group does not know.
+    ///
+    /// Leases do not survive a restore or a takeover. TiDB replaces its other leases within a minute, but checks this one
+    /// only every 4 hours. If it started less than 5 minutes before the loss, it would reject all connections until then.
+    async fn restore_server_id_lease(self: &Arc<Self>, txn: &Transaction) {
+        let server_id = txn.attached().find(|(lease, key)| *lease != 0 && keys::is_tidb_server_id(key));
+        let lost = server_id.map(|(lease, _)| lease.cast_signed()).filter(|id| !self.leases.has(*id));
+        // If the grant fails, the transaction reports the missing lease.
+        if let Some(id) = lost
+            && self.grant(id, SERVER_ID_TTL_S).await.is_ok()
+        {
+            info!(lease = id, "restored the lease with which a TiDB server holds its server ID");
+        }
     }
 
     /// Executes a plain transaction that PD has put together. PD's writes to keys that clients may write go through it, too.
@@ -226,9 +248,10 @@ impl Etcd {
                 if due.is_empty() {
                     break;
                 }
+                let first_keys = self.first_keys(&due);
                 match self.end(&due).await {
                     Ok((_, ended)) => {
-                        info!(leases = ended, "leases have ended, because nobody kept them alive");
+                        log_expiry(ended, &first_keys);
                         due.drain(..ended);
                     }
                     Err(error) => {
@@ -240,6 +263,13 @@ impl Etcd {
             }
             sleep(EXPIRY_PAUSE).await;
         }
+    }
+
+    /// The first key of some of these leases, with the position of the lease. Keys usually contain the name of the client.
+    fn first_keys(&self, ids: &[i64]) -> Vec<(usize, Bytes)> {
+        let first_key =
+            |(position, id): (usize, &i64)| Some((position, self.attached(*id).into_iter().next()?));
+        ids.iter().enumerate().filter_map(first_key).take(LOGGED_LEASES_MAX).collect()
     }
 
     /// Deletes the first of these leases with its keys, and as many others as fit into the same log entry. Returns the
@@ -282,5 +312,22 @@ impl Etcd {
         F: Future<Output = Result<T, E>> + Send + 'static,
     {
         state::run_to_completion(write(Arc::clone(self))).await?
+    }
+}
+
+/// Logs that the first `leases` of the due leases have expired. A lease without keys changes nothing for other clients.
+fn log_expiry(leases: usize, first_keys: &[(usize, Bytes)]) {
+    let text = |key: &Bytes| {
+        user_data(&key[..key.len().min(LOGGED_KEY_BYTES_MAX)].escape_ascii().to_string()).into_owned()
+    };
+    let expired = first_keys.iter().filter(|(position, _)| *position < leases);
+    let keys = expired.map(|(_, key)| text(key)).collect::<Vec<_>>().join(", ");
+    if keys.is_empty() {
+        debug!(leases, "leases without keys have expired");
+    } else {
+        info!(
+            leases,
+            keys, "leases have expired because their clients stopped renewing them; their keys were deleted"
+        );
     }
 }

@@ -71,3 +71,35 @@ async fn the_next_leader_finishes_the_revocation_of_a_large_lease() {
     let deleted = async { while kv.range(last_key.clone()).await.unwrap().into_inner().count > 0 {} };
     timeout(TIMEOUT, deleted).await.expect("the remaining keys are deleted");
 }
+
+#[tokio::test]
+async fn the_log_names_a_key_of_an_expired_lease() {
+    let server = Server::with_log_file();
+    let channel = channel(&server).await;
+    let key = "/topology/tidb/10.0.0.7:4000/ttl";
+    // On a busy machine, the lease can expire before it has the key.
+    while attach(&channel, grant(&channel, 2).await, [key.to_owned()].into_iter()).await.is_err() {}
+    let log = server.data_dir().with_file_name("pd.log");
+    let names_key = |line: &str| line.contains("leases have expired") && line.contains(key);
+    let logged = async {
+        while !std::fs::read_to_string(&log).unwrap().lines().any(names_key) {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    };
+    timeout(TIMEOUT, logged).await.expect("the log names the key");
+}
+
+/// After a restore or a takeover, TiDB goes on writing its server ID with a lease of the former group.
+#[tokio::test]
+async fn only_the_lease_of_a_tidb_server_id_is_restored() {
+    let server = Server::start();
+    let channel = channel(&server).await;
+    let put = async |lease, key: &str| attach(&channel, lease, [key.to_owned()].into_iter()).await;
+    assert_eq!(put(71, "/tidb/ddl/fg/owner/47").await.unwrap_err().code(), Code::NotFound);
+    for (id, key) in [(72, "/tidb/server_id/1290"), (73, "/keyspaces/tidb/5/tidb/server_id/8")] {
+        put(id, key).await.unwrap();
+        let asked = LeaseTimeToLiveRequest { id, keys: true };
+        let lease = LeaseClient::new(channel.clone()).lease_time_to_live(asked).await.unwrap().into_inner();
+        assert_eq!((lease.granted_ttl, lease.keys), (12 * 3_600, vec![key.into()]));
+    }
+}

@@ -10,17 +10,18 @@ use prost::Message;
 use proto::metapb;
 use scheduler::{StoreId, StoreWeights};
 use semver::Version;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::Cluster;
 use super::min_resolved::MinResolvedView;
 use super::requests::{CallError, ReplySender, Request};
-use super::store_labels::LabelChange;
+use super::store_labels::{self, LabelChange};
 use super::store_log;
 use super::store_refusal::StoreRefusal;
 use super::stores::StoreRecords;
 use super::weights::WeightChange;
 use crate::author::Author;
+use crate::config::StoreLimit;
 use crate::keys::Keys;
 use crate::state::{Compare, Kv, KvError, Op, Txn};
 use crate::term::Term;
@@ -35,6 +36,8 @@ const WAITING_MAX: usize = 4_096;
 const CLUSTER_VERSION: &str = "cluster-version";
 /// Path of the limits of single stores in the replicated configuration.
 const STORE_LIMITS: [&str; 2] = ["schedule", "store-limit"];
+/// The store limit of a new TiFlash store, in replicas per minute. As in tikv/pd, it is twice the default of TiKV.
+const TIFLASH_STORE_LIMIT: f64 = 30.0;
 
 /// Asks the planner whether a store can be removed. If too few stores would be left for voters, returns their number
 /// and the number that a Region needs.
@@ -128,10 +131,10 @@ impl RecordChange {
 impl Proposal {
     /// Writes the change. Returns `false` if the configuration changed meanwhile.
     pub async fn write(self, kv: &Kv, term: Term, keys: Keys) -> Result<bool, KvError> {
-        let Self { ops, raise, gone } = self;
+        let Self { ops, raise, gone, new_tiflash } = self;
         let mut txn = Txn::of(ops);
-        if raise.is_some() || gone.is_some() {
-            let change = move |kv: &Kv| with_configuration(txn, raise.as_ref(), gone, kv, &keys);
+        if raise.is_some() || gone.is_some() || new_tiflash.is_some() {
+            let change = move |kv: &Kv| with_configuration(txn, raise.as_ref(), gone, new_tiflash, kv, &keys);
             txn = kv.off_thread(change).await?;
         }
         Ok(kv.txn(term, txn).await?.succeeded)
@@ -177,6 +180,8 @@ pub struct Proposal {
     raise: Option<Version>,
     /// The removed store whose store limit is deleted in the same transaction.
     gone: Option<u64>,
+    /// The TiFlash store that registers for the first time, and gets its store limit in the same transaction.
+    new_tiflash: Option<u64>,
 }
 
 #[derive(Default)]
@@ -229,10 +234,12 @@ impl StoreChanges {
         // No other change came in between, so the decision is still valid.
         let decided = self.again.take().or_else(|| self.take_decided(records, too_few_without))?;
         let version = decided.change.meta().map(|meta| records.version_with(meta));
+        let new_store = decided.change.meta().filter(|meta| records.get(meta.id).is_err());
         let proposal = Proposal {
             ops: decided.change.ops(keys),
             raise: version.filter(|version| version != records.cluster_version()),
             gone: decided.change.removed_store(),
+            new_tiflash: new_store.filter(|meta| store_labels::is_tiflash(&meta.labels)).map(|meta| meta.id),
         };
         self.in_flight = Some(decided);
         Some(proposal)
@@ -427,12 +434,13 @@ pub fn read_cluster_version(kv: &Kv, keys: &Keys) -> Result<Version, KvError> {
     }
 }
 
-/// Adds changes of the configuration to `txn`: a higher cluster version, and the removal of a removed store's limit.
-/// The rest of the configuration stays the same. It is not written if neither changes it.
+/// Adds changes of the configuration to `txn`: a higher cluster version, the removal of a removed store's limit, and the
+/// limit of a new TiFlash store. The configuration is written only if one of them changes it.
 fn with_configuration(
     txn: Txn,
     raise: Option<&Version>,
     gone: Option<u64>,
+    new_tiflash: Option<u64>,
     kv: &Kv,
     keys: &Keys,
 ) -> Result<Txn, KvError> {
@@ -444,8 +452,9 @@ fn with_configuration(
     };
     let raised = raise.is_some_and(|version| raise_version(&mut config, version));
     let forgotten = gone.is_some_and(|store| forget_limit(&mut config, store));
+    let limited = new_tiflash.is_some_and(|store| add_tiflash_limit(&mut config, store).is_some());
     let txn = txn.when(Compare::unchanged(keys.config(), found));
-    if raised || forgotten {
+    if raised || forgotten || limited {
         return Ok(txn.then(Op::put(keys.config(), Value::Object(config).to_string())));
     }
     Ok(txn)
@@ -460,6 +469,21 @@ fn raise_version(config: &mut Map<String, Value>, version: &Version) -> bool {
         config.insert(CLUSTER_VERSION.to_owned(), Value::String(version.to_string()));
     }
     rises
+}
+
+/// Gives a TiFlash store its own limit. Returns `None` without a change if the user has set another default for all stores.
+fn add_tiflash_limit(config: &mut Map<String, Value>, store: u64) -> Option<()> {
+    let [section, limits] = STORE_LIMITS;
+    let section = config.entry(section).or_insert_with(|| json!({})).as_object_mut()?;
+    if let Some(default) = section.get("default-store-limit")
+        && serde_json::from_value::<StoreLimit>(default.clone()).ok()? != StoreLimit::default()
+    {
+        return None;
+    }
+    let limit = StoreLimit { add_peer: TIFLASH_STORE_LIMIT, remove_peer: TIFLASH_STORE_LIMIT };
+    let limits = section.entry(limits).or_insert_with(|| json!({})).as_object_mut()?;
+    limits.insert(store.to_string(), json!(limit));
+    Some(())
 }
 
 fn forget_limit(config: &mut Map<String, Value>, store: u64) -> bool {

@@ -13,8 +13,8 @@ use crate::config::label;
 pub const LABELS_MAX: usize = 64;
 /// Most bytes in the keys and values of all labels of a store.
 pub const LABELS_BYTES_MAX: usize = 16 << 10;
-/// The label that names the kind of a store, for example TiFlash.
-const ENGINE: &str = "engine";
+/// The labels that name the kind of a store, for example a write node of TiFlash.
+const KIND_LABELS: [&str; 2] = ["engine", "engine_role"];
 
 /// A change of a store's labels.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,8 +91,8 @@ pub(super) fn check_strict(labels: &[StoreLabel], wanted: &[String]) -> Result<(
         return Err(StoreRefusal::LabelMissing(key.clone()));
     }
     let is_known = |label: &&StoreLabel| {
-        // The kind of a store says nothing about its location, so this label is always allowed.
-        label.key == ENGINE || wanted.iter().any(|key| same(label, key))
+        // The kind of a store says nothing about its location, so these labels are always allowed.
+        KIND_LABELS.contains(&label.key.as_str()) || wanted.iter().any(|key| same(label, key))
     };
     match labels.iter().find(|label| !is_known(label)) {
         Some(label) => Err(StoreRefusal::LabelUnknown(label.key.clone())),
@@ -126,6 +126,16 @@ mod tests {
         assert!(merged(7, &[], &labels(0, 32, &large)).is_err());
         assert!(changed(7, &full, &LabelChange::Replace(labels(0, 65, "v"))).is_err());
         assert_eq!(changed(7, &full, &LabelChange::Replace(labels(0, 2, "w"))).unwrap(), labels(0, 2, "w"));
+    }
+
+    #[test]
+    fn strict_matching_accepts_a_write_node_of_tiflash() {
+        let label = |(key, value): (&str, &str)| StoreLabel { key: key.to_owned(), value: value.to_owned() };
+        let given =
+            [("zone", "z1"), ("engine", "tiflash"), ("engine_role", "write"), ("rack", "r1")].map(label);
+        let wanted = ["zone".to_owned()];
+        assert_eq!(check_strict(&given[..3], &wanted), Ok(()));
+        assert_eq!(check_strict(&given, &wanted), Err(StoreRefusal::LabelUnknown("rack".to_owned())));
     }
 
     /// Such a record can come from a time without this limit.

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use futures::FutureExt;
@@ -13,7 +14,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 use tracing::{error, info, warn};
 
 use super::dr_auto_sync::DrLeader;
-use super::{BadBootstrap, Buckets, CallError, Cluster, bootstrap};
+use super::{BadBootstrap, Buckets, CallError, Cluster, StoreRecord, bootstrap};
 use crate::config::{ConfigChangeError, Draft, ReplicatedConfig, SettingError, Settings};
 use crate::etcd::Etcd;
 use crate::gc::{GcLeader, SafePoints};
@@ -80,6 +81,9 @@ pub struct LeaderSession {
     bootstrapping: Mutex<()>,
     /// Keyspaces for which Regions are being split in the background.
     pub(super) splitting_for: parking_lot::Mutex<BTreeSet<u32>>,
+    begun: Instant,
+    /// See [`LeaderSessions::expected_cluster_id`]. 0 if there is none.
+    expected_cluster_id: AtomicU64,
     over: CancellationToken,
 }
 
@@ -121,6 +125,7 @@ impl LeaderSession {
         let etcd = Arc::new(Etcd::begin(pd.kv.clone(), term, keys.clone())?);
         tokio::spawn(over.clone().run_until_cancelled_owned(Arc::clone(&etcd).expire()));
         let resource_groups = ResourceGroups::new(pd.kv.clone(), keys.clone(), Arc::clone(&etcd), groups);
+        tokio::spawn(over.clone().run_until_cancelled_owned(resource_groups.save_consumption()));
         failed.disarm();
         Ok(Self {
             term,
@@ -134,6 +139,8 @@ impl LeaderSession {
             cluster: ArcSwapOption::empty(),
             bootstrapping: Mutex::new(()),
             splitting_for: parking_lot::Mutex::default(),
+            begun: Instant::now(),
+            expected_cluster_id: AtomicU64::new(0),
             over,
         })
     }
@@ -174,7 +181,22 @@ impl LeaderSession {
 
     /// Checks that a request is meant for this cluster.
     pub fn check_cluster_id(&self, asked: u64) -> Result<(), WrongCluster> {
-        WrongCluster::check(self.cluster_id, asked)
+        WrongCluster::check(self.cluster_id, asked).inspect_err(|_| {
+            let is_empty = self.cluster.load().is_none();
+            if is_empty && asked != 0 && self.expected_cluster_id.swap(asked, Relaxed) == 0 {
+                warn!(
+                    cluster_id = self.cluster_id,
+                    expected = asked,
+                    "stores or clients of another cluster call this empty PD group; if their PD group was lost, restore a \
+                     snapshot of it, or run: pd-ctl recover pd-recovered --cluster-id {asked}"
+                );
+            }
+        })
+    }
+
+    /// The record of a store as gRPC clients see it.
+    pub fn store_for_clients(&self, record: &StoreRecord) -> metapb::Store {
+        record.meta_for_clients(self.begun.elapsed(), self.now_s().saturating_mul(1_000_000_000))
     }
 
     /// Cancelled when the leader term is over. Each call returns a child token, for one stream. Streams check their
@@ -321,6 +343,13 @@ impl LeaderSessions {
         Self { pd, begun, current }
     }
 
+    /// The ID of another cluster for which this leader has received requests while its own cluster was empty. This happens
+    /// if an empty member is started at the URL of a lost group.
+    pub fn expected_cluster_id(&self) -> Option<u64> {
+        let session = self.begun.borrow();
+        Some(session.as_ref()?.expected_cluster_id.load(Relaxed)).filter(|id| *id != 0)
+    }
+
     /// The leader term in which this member may answer now. If the leader is not ready yet, the caller waits up to
     /// [`HOLD_MAX`]. A member that does not lead refuses at once.
     pub async fn serve(&self) -> Result<Arc<LeaderSession>, NotLeader> {
@@ -388,7 +417,11 @@ impl Published {
                 let _one = one;
                 own.start_cluster()
             };
-            let Err(error) = session.pd.kv.off_thread(start).await else { break };
+            let started = async {
+                super::rule_writer::finish_changes(&session.pd.kv, session.term, &session.keys).await?;
+                session.pd.kv.off_thread(start).await
+            };
+            let Err(error) = started.await else { break };
             warn!(term = session.term.0, %error, "the owner of the cluster cannot start; trying again");
             tokio::time::sleep(RETRY).await;
         }

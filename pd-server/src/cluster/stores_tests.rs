@@ -253,3 +253,20 @@ fn the_size_of_a_store_record_is_limited() {
         assert!(matches!(refused, StoreRefusal::TooLarge { .. }), "{refused}");
     }
 }
+
+#[test]
+fn a_new_leader_omits_a_stored_heartbeat_that_may_be_outdated() {
+    const SECOND_NS: i64 = 1_000_000_000;
+    let stored = Store { last_heartbeat: 1_000 * SECOND_NS, ..store(1, "8.5.0") };
+    let mut records = StoreRecords::new(vec![stored], Version::new(8, 5, 0));
+    let shown_s = |records: &StoreRecords, leading_s: u64, now_s: i64| {
+        let leading_for = std::time::Duration::from_secs(leading_s);
+        records.get(1).unwrap().meta_for_clients(leading_for, now_s * SECOND_NS).last_heartbeat / SECOND_NS
+    };
+    assert_eq!(shown_s(&records, 1, 1_270), 0);
+    assert_eq!(shown_s(&records, 1, 1_005), 1_000, "a recent time misleads nobody");
+    assert_eq!(shown_s(&records, 1, 2_000), 1_000, "the time of a live store would have been stored again");
+    assert_eq!(shown_s(&records, 30, 1_270), 1_000, "the store has missed its heartbeats to this leader");
+    records.heartbeat(1_271 * SECOND_NS, StoreStats { store_id: 1, ..Default::default() }).unwrap();
+    assert_eq!(shown_s(&records, 2, 1_272), 1_271);
+}

@@ -141,10 +141,11 @@ impl Book {
 
     /// Reads all keys through a new stock client and checks their values.
     pub async fn check_through_client(&self, endpoints: &[String]) -> Result<()> {
-        let client = stock_raw_client(endpoints).await?;
+        let mut client = stock_raw_client(endpoints).await?;
         let keys: Vec<Vec<u8>> = self.entries.keys().cloned().collect();
         for some in keys.chunks(READ_AT_ONCE) {
-            let pairs = again(|| client.batch_get(some.to_vec())).await.context("reading back")?;
+            let read = |client: RawClient| async move { client.batch_get(some.to_vec()).await };
+            let pairs = with_new_clients(&mut client, endpoints, read).await.context("reading back")?;
             let found: BTreeMap<Vec<u8>, Vec<u8>> =
                 pairs.into_iter().map(|pair| (Vec::from(pair.0), pair.1)).collect();
             for key in some {
@@ -236,15 +237,27 @@ where
     }
 }
 
-/// Writes a value until it is acknowledged.
+/// Like [`again`], for a cluster in which a store may have just died.
 ///
 /// `tikv-client` 0.4 forgets a Region's leader only after it has sent a request there. If it cannot connect to a new leader,
 /// because that store has just died, all its further calls for the Region fail. A new client asks PD again.
-async fn put(client: &mut RawClient, endpoints: &[String], key: &[u8], value: &[u8]) -> Result<()> {
+async fn with_new_clients<T, F>(
+    client: &mut RawClient,
+    endpoints: &[String],
+    call: impl Fn(RawClient) -> F,
+) -> Result<T>
+where
+    F: Future<Output = tikv_client::Result<T>>,
+{
     let began = Instant::now();
     let mut connected = began;
-    while let Err(error) = client.put(key.to_vec(), value.to_vec()).await {
-        ensure!(began.elapsed() < ACKNOWLEDGED_WITHIN, "after {ACKNOWLEDGED_WITHIN:?}: {error}");
+    loop {
+        match call(client.clone()).await {
+            Ok(result) => return Ok(result),
+            Err(error) => {
+                ensure!(began.elapsed() < ACKNOWLEDGED_WITHIN, "after {ACKNOWLEDGED_WITHIN:?}: {error}");
+            }
+        }
         if connected.elapsed() > NEW_CLIENT_AFTER
             && let Ok(other) = stock_raw_client(endpoints).await
         {
@@ -252,7 +265,6 @@ async fn put(client: &mut RawClient, endpoints: &[String], key: &[u8], value: &[
         }
         tokio::time::sleep(RETRY_AFTER).await;
     }
-    Ok(())
 }
 
 async fn write(
@@ -271,7 +283,11 @@ async fn write(
         let key = format!("writer-{writer:02}/{:06}", turn % u64::from(plan.keys_each)).into_bytes();
         let value = value(writer, turn, plan.value_size);
         book.entries.entry(key.clone()).or_default().attempted = Some(value.clone());
-        put(&mut client, &endpoints, &key, &value).await.with_context(|| show(&key))?;
+        let put = |client: RawClient| {
+            let (key, value) = (key.clone(), value.clone());
+            async move { client.put(key, value).await }
+        };
+        with_new_clients(&mut client, &endpoints, put).await.with_context(|| show(&key))?;
         book.entries.insert(key, WriteHistory { acknowledged: Some(value), attempted: None });
         book.acknowledged += 1;
         book.longest_gap = book.longest_gap.max(last.elapsed());

@@ -73,8 +73,11 @@ async fn the_page_in_a_browser() -> Result<()> {
 
 /// Installs the packages of the scripts and returns their folder. `None` if a program is missing.
 async fn ready() -> Result<Option<PathBuf>> {
-    let chromium = std::env::var("CHROMIUM").unwrap_or_else(|_| "/usr/bin/chromium".to_string());
-    for (program, package) in [("node", "nodejs"), ("npm", "npm"), (chromium.as_str(), "chromium")] {
+    let chromium =
+        std::env::var("CHROMIUM").unwrap_or_else(|_| "/usr/bin/chromium-headless-shell".to_string());
+    for (program, package) in
+        [("node", "nodejs"), ("npm", "npm"), (chromium.as_str(), "chromium-headless-shell")]
+    {
         if !tools::has(&[program, "--version"], package)? {
             return Ok(None);
         }

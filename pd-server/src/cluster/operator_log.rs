@@ -1,12 +1,12 @@
-//! The operator log. Each line goes to the log of the process, with fields. The newest lines are also kept in memory.
-//! So is the last operator of each Region, for a while after its end. The log also counts the operators of the last
-//! hour.
+//! The operator log. The log of the process gets one line when an operator ends, and its start and steps only at the level
+//! `debug`. The newest lines of all kinds are kept in memory, and so is the last operator of each Region for a while after its
+//! end. The log also counts the operators of the last hour.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use scheduler::{LastHour, OperatorChange, OperatorEvent, OperatorKind, OperatorView, RegionId, Step, Time};
-use tracing::info;
+use tracing::{debug, info};
 
 use super::operators::{ClockOrigin, OperatorRecord, OperatorStatus};
 
@@ -79,21 +79,19 @@ impl OperatorLog {
         self.count(&event);
         match &event.what {
             OperatorChange::Created(view) => {
-                info!(region, operator, ?kind, reason = %view.cause, steps = %Steps(view), "operator created");
+                debug!(region, operator, ?kind, reason = %view.cause, steps = %Steps(view), "operator created");
                 self.running.insert(event.region, view.clone());
             }
             OperatorChange::StepDone { index, step } => {
-                info!(region, operator, ?kind, index, step = %step_name(step), detail = %step, "operator step done");
+                debug!(region, operator, ?kind, index, %step, "operator step done");
                 if let Some(view) = self.running.get_mut(&event.region) {
                     view.current = index + 1;
                 }
             }
             OperatorChange::Finished => {
-                info!(region, operator, ?kind, "operator finished");
                 self.end(event.region, OperatorStatus::Success, event.at);
             }
             OperatorChange::Ended(reason) => {
-                info!(region, operator, ?kind, %reason, "operator ended");
                 self.end(event.region, OperatorStatus::Ended(reason.clone()), event.at);
             }
         }
@@ -140,6 +138,13 @@ impl OperatorLog {
 
     fn end(&mut self, region: RegionId, status: OperatorStatus, at: Time) {
         let Some(view) = self.running.remove(&region) else { return };
+        let (operator, kind, reason, steps) = (view.id.0, view.kind, view.cause, Steps(&view));
+        let took_ms = at.ms_since(view.created);
+        if let OperatorStatus::Ended(why) = &status {
+            info!(region = region.0, operator, ?kind, %reason, took_ms, %why, %steps, "operator ended");
+        } else {
+            info!(region = region.0, operator, ?kind, %reason, took_ms, %steps, "operator finished");
+        }
         self.forget_old(at);
         let bytes = key_bytes(&view);
         while self.ends.len() >= RECORDS_MAX
@@ -183,29 +188,13 @@ fn key_bytes(view: &OperatorView) -> usize {
     keys.sum()
 }
 
-/// The name of a step in logs, as users of tikv/pd know it.
-fn step_name(step: &Step) -> &'static str {
-    match step {
-        Step::AddLearner(_) => "add-learner",
-        Step::PromoteLearner(_) => "promote-learner",
-        Step::RemovePeer(_) => "remove-peer",
-        Step::SwitchWitness(peer) if peer.is_witness => "become-witness",
-        Step::SwitchWitness(_) => "become-non-witness",
-        Step::TransferLeader { .. } => "transfer-leader",
-        Step::EnterJoint { .. } => "enter-joint",
-        Step::LeaveJoint { .. } => "leave-joint",
-        Step::SplitRegion { .. } => "split-region",
-        Step::MergeRegion { .. } => "merge-region",
-    }
-}
-
 struct Steps<'a>(&'a OperatorView);
 
 impl std::fmt::Display for Steps<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         for (place, step) in self.0.steps.iter().enumerate() {
             let comma = if place == 0 { "" } else { ", " };
-            write!(f, "{comma}{}", step_name(step))?;
+            write!(f, "{comma}{step}")?;
         }
         Ok(())
     }

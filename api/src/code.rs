@@ -170,7 +170,7 @@ codes! {
         "Read its log: it names what the leader waits for, mostly its disk or the clocks of a majority. This wait has no time limit. If it does not end, restart this member: another one takes over.";
     KeysUnroutable, "KEYS_UNROUTABLE", Down,
         "No Region is known for parts of the key space.",
-        "At most 90 s after a leader change, if the new leader did not know all Regions.",
+        "After 10 s. A new leader that does not know all Regions first waits for up to 90 s.",
         "Start the stores that are down: they led these Regions. `pd-ctl region range-holes` lists the key ranges.";
     RegionSilent, "REGION_SILENT", Down,
         "A Region has no leader, although a majority of its stores sends heartbeats. Its keys can neither be read nor written.",
@@ -186,12 +186,16 @@ codes! {
         "Start the store again. If it will not come back, run `pd-ctl store delete ID`.";
     StoreDisconnected, "STORE_DISCONNECTED", Degraded,
         "A store sends no heartbeats.",
-        "After 20 s of silence, or when its heartbeat stream breaks. A new leader reports a store that has never sent it a heartbeat when Region leaders miss its peers, else after 20 s, or after 60 s if no earlier heartbeat is on record.",
+        "After 20 s of silence, or after 15 s if its heartbeat stream has closed. A new leader reports a store that has never sent it a heartbeat when Region leaders miss its peers, else after 20 s, or after 60 s if no earlier heartbeat is on record.",
         "Start the store again, or check its log and the network between it and PD.";
     StoreUnreachable, "STORE_UNREACHABLE", Degraded,
         "A store sends heartbeats, but the leader cannot connect to the address that the store announces, and no replica on it has caught up. The store gets neither replicas nor leaders.",
         "20 s after the start of the store, if the leader reaches another store.",
         "Start the store again with an `--advertise-addr` at which the others reach it, or allow connections to that address.";
+    StoreDamaged, "STORE_DAMAGED", Degraded,
+        "A store reports replicas with damaged data, such as a corrupt SST file. PD removes them and creates new ones. TiKV stops for good if they are still there after an hour.",
+        "With the next heartbeat of the store.",
+        "Check the disk of the store. If the number does not fall, `pd-ctl status` names what blocks the repair, for example another store that is down.";
     PeerDown, "PEER_DOWN", Degraded,
         "Region leaders miss their peers on a store that itself sends heartbeats.",
         "When a Region leader reports it.",
@@ -226,8 +230,8 @@ codes! {
         "If the group was restored, compare its stores and configuration with the cluster first. `pd-ctl plan set halt-scheduling false` shows which replicas PD would move or remove. Then run `pd-ctl config set halt-scheduling false`. A paused checker resumes with `pd-ctl checker resume rule` or `pd-ctl checker resume replica`. If the message names an item of the configuration, it also names the command that resets it. An unsafe recovery resumes scheduling when it ends: `pd-ctl unsafe remove-failed-stores show` has its progress.";
     ScheduleDenied, "SCHEDULE_DENIED", Attention,
         "Label rules with `schedule=deny` keep the Regions of some keys where they are. These Regions are repaired, but neither balanced nor merged.",
-        "At once. This is normal while a tool such as BR works on these keys.",
-        "Nothing, if the label has a time limit: it ends by itself. `pd-ctl config region-label show` lists the rules. If no tool needs a rule, run `pd-ctl config region-label delete ID`.";
+        "Immediately, unless the label has a time limit. Imports, index builds and restores set such labels, which `pd-ctl why region ID` names.",
+        "`pd-ctl config region-label show` lists the rules. If no tool needs a rule, run `pd-ctl config region-label delete ID`.";
     LeadersEvicted, "LEADERS_EVICTED", Attention,
         "`evict-leader-scheduler` names all stores in service, so leaders have no store to go to. They stay where they are, and are not balanced.",
         "At once. This is normal while the only store of a cluster restarts.",
@@ -239,7 +243,7 @@ codes! {
     NotBootstrapped, "NOT_BOOTSTRAPPED", Attention,
         "No store has ever started in this cluster.",
         "At once.",
-        "Start a store with this member's client URL.";
+        "Start a store with this member's client URL. If stores of a lost group call this member, the message names their cluster ID and the command that recovers it.";
     RegionPending, "REGION_PENDING", Attention,
         "Replicas lag so far behind that they need a snapshot, and do not catch up.",
         "After 10 min.",
@@ -256,6 +260,10 @@ codes! {
         "The disk of a store is so full that the store gets no new replicas.",
         "From `low-space-ratio` on (80 % used by default), by the store's last report. A store with less than 8 GiB of own data and more than 8 GiB of free space is not reported.",
         "Add stores or disk space, or find what else fills the disk.";
+    StoreSlow, "STORE_SLOW", Attention,
+        "A store reports a slow disk or network, so PD keeps leaders off it.",
+        "At a slow score of 100, or when its trend or its network scores stand out, and until it has been fast for `recovery-duration` (30 min by default).",
+        "Check the disk and the network of the store. It gets leaders again by itself. `pd-ctl scheduler config evict-slow-store-scheduler` shows the settings.";
     GcHeldBack, "GC_HELD_BACK", Attention,
         "A service, such as a backup or changefeed, or a transaction needs old snapshots. Stores keep all versions since then, so their disks fill and reads get slower.",
         "When the oldest snapshot that is needed is older than 24 h, or when a record of garbage collection cannot be read.",

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::model::{OperatorId, Peer, RegionEpoch, RegionId, RegionMeta, StoreId, Time};
 use crate::operator::{EndReason, OperatorKind, OperatorView, Step};
+use crate::refusal::Refusal;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
@@ -50,8 +51,12 @@ pub enum Action {
     /// `change_peer_v2`. An empty list leaves a joint state, one change is a simple change, and several enter a joint
     /// state.
     ChangePeers(Vec<PeerChange>),
-    /// `transfer_leader` to this peer.
-    TransferLeader(Peer),
+    /// `transfer_leader`.
+    TransferLeader {
+        to: Peer,
+        /// If it is not empty, the leader chooses one of these peers itself. They include `to`.
+        any_of: Vec<Peer>,
+    },
     /// `switch_witnesses` for this peer, which has its new flag.
     SwitchWitness(Peer),
     /// `split_region`.
@@ -120,9 +125,13 @@ pub enum OperatorChange {
     Ended(EndReason),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreEvent {
     /// A store that is being removed has no replicas left. The caller records it as Removed and reports that with
     /// `handle_store_meta`. The planner repeats this event until then.
     TombstoneDue(StoreId),
+    /// The store has become too slow to get leaders, for this reason.
+    Slow(StoreId, Refusal),
+    /// The store no longer counts as slow.
+    NoLongerSlow(StoreId),
 }

@@ -124,6 +124,16 @@ pub enum Refusal {
     /// The store is about to stop, so it gets no leaders.
     #[error("store {0} is about to stop and gets no leaders")]
     StoreStopping(StoreId),
+    /// The store reports damaged replicas, or has not had time to delete their data.
+    #[error("store {0} has damaged data, and gets no replicas until it has deleted that data")]
+    StoreDamaged(StoreId),
+    #[error("store {0} has less than 5 % of its disk free, so it would reject leaders")]
+    AlmostFull(StoreId),
+    /// A leader transfer to the store had no effect a short time ago.
+    #[error("store {store} has ignored a leader transfer, so leaders avoid it for {} more", Lasting(*left_ms))]
+    IgnoredTransfer { store: StoreId, left_ms: u64 },
+    #[error("store {0} is set aside by its label specialUse")]
+    SpecialUse(StoreId),
     /// A user moves all leaders off the store.
     #[error("evict-leader-scheduler keeps leaders off store {0}")]
     LeadersEvicted(StoreId),
@@ -253,6 +263,16 @@ pub enum Refusal {
         /// Time until the interval ends.
         left_ms: u64,
     },
+    /// A client has scattered the Region a short time ago. Repairs and the balance of load ignore this.
+    #[error(
+        "region {region} was just scattered, so the balance leaves it alone for {} more, unless a store joins or the region becomes hot",
+        Lasting(*left_ms)
+    )]
+    RecentlyScattered {
+        region: RegionId,
+        /// Time until the balance may move the Region.
+        left_ms: u64,
+    },
     /// No store may take the replica. The reasons of the single stores come before this one in the list.
     #[error(
         "no store can take a replica of region {region}: {stores} stores were checked, {up} of them are in service{}{}",
@@ -335,6 +355,10 @@ pub enum RefusalKind {
     StoreUnreached,
     StoreBusy,
     StoreStopping,
+    StoreDamaged,
+    AlmostFull,
+    IgnoredTransfer,
+    SpecialUse,
     LeadersEvicted,
     StoreSlow,
     NetworkSlow,
@@ -354,6 +378,7 @@ pub enum RefusalKind {
     PeerUnhealthy,
     NotVoter,
     WitnessInterval,
+    RecentlyScattered,
     NoTarget,
     NoLeaderTarget,
     TooFewHealthy,
@@ -392,6 +417,10 @@ impl Refusal {
             Refusal::StoreUnreached(_) => RefusalKind::StoreUnreached,
             Refusal::StoreBusy(_) => RefusalKind::StoreBusy,
             Refusal::StoreStopping(_) => RefusalKind::StoreStopping,
+            Refusal::StoreDamaged(_) => RefusalKind::StoreDamaged,
+            Refusal::AlmostFull(_) => RefusalKind::AlmostFull,
+            Refusal::IgnoredTransfer { .. } => RefusalKind::IgnoredTransfer,
+            Refusal::SpecialUse(_) => RefusalKind::SpecialUse,
             Refusal::LeadersEvicted(_) => RefusalKind::LeadersEvicted,
             Refusal::StoreSlow { .. } => RefusalKind::StoreSlow,
             Refusal::NetworkSlow(_) => RefusalKind::NetworkSlow,
@@ -411,6 +440,7 @@ impl Refusal {
             Refusal::PeerUnhealthy(_) => RefusalKind::PeerUnhealthy,
             Refusal::NotVoter(_) => RefusalKind::NotVoter,
             Refusal::WitnessInterval { .. } => RefusalKind::WitnessInterval,
+            Refusal::RecentlyScattered { .. } => RefusalKind::RecentlyScattered,
             Refusal::NoTarget { .. } => RefusalKind::NoTarget,
             Refusal::NoLeaderTarget(_) => RefusalKind::NoLeaderTarget,
             Refusal::TooFewHealthy { .. } => RefusalKind::TooFewHealthy,
@@ -428,6 +458,7 @@ impl Refusal {
             Refusal::MovesInFlight { .. }
             | Refusal::StoreLimit { .. }
             | Refusal::StoreBusy(_)
+            | Refusal::StoreDamaged(_)
             | Refusal::Snapshots { .. }
             | Refusal::PendingPeers { .. } => true,
             Refusal::StoreSilent { health, .. } => *health != StoreHealth::Down,
@@ -450,8 +481,9 @@ fn silence(store: StoreId, health: StoreHealth, silent_ms: u64, is_awaited: bool
     if is_awaited && health != StoreHealth::Down {
         return format!("store {store} has not sent its first heartbeat to this leader yet");
     }
-    // Users see a closed stream as a disconnected store.
-    let health = if health == StoreHealth::StreamClosed { StoreHealth::Disconnected } else { health };
+    if health == StoreHealth::StreamClosed {
+        return format!("store {store} has closed its heartbeat stream, and has not reconnected yet");
+    }
     format!("store {store} has sent no heartbeat for {} ({health:?})", Lasting(silent_ms))
 }
 
@@ -506,7 +538,10 @@ fn each(because: &[(RefusalKind, usize)]) -> String {
             RefusalKind::StoreSilent => ("is disconnected", "are disconnected"),
             RefusalKind::StoreUnreached => ("cannot be reached", "cannot be reached"),
             RefusalKind::StoreBusy => ("is busy", "are busy"),
-            RefusalKind::Exclusive => ("is reserved by a label", "are reserved by a label"),
+            RefusalKind::StoreDamaged => ("has damaged data", "have damaged data"),
+            RefusalKind::Exclusive | RefusalKind::SpecialUse => {
+                ("is reserved by a label", "are reserved by a label")
+            }
             RefusalKind::RuleForbids => {
                 ("is not allowed by its placement rule", "are not allowed by its placement rule")
             }

@@ -16,7 +16,7 @@ use scheduler::{
 use semver::Version;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use self::ids::WaitingForIds;
 use super::Stores;
@@ -229,7 +229,7 @@ impl Owner {
         match request {
             Request::Store(store_change) => self.writes.push(*store_change),
             Request::MinResolved(reply) => {
-                let _ = reply.send(self.min_resolved.view());
+                let _ = reply.send(self.min_resolved.view(self.records.table(), |id| self.leads(id)));
             }
             Request::StoreHeartbeat { stats, reply } => {
                 let _ = reply.send(self.store_heartbeat(now, *stats));
@@ -331,12 +331,14 @@ impl Owner {
         let (id, began) = (stats.store_id, Instant::now());
         let (reported, traffic) = (records::store_stats(&stats), records::store_traffic(&stats));
         let scores = records::network_scores(&stats);
+        let damaged = records::damaged_regions(&stats);
         let state = self.records.heartbeat(guarded_ns(&self.wall), stats)?.meta.node_state();
         let taken = self
             .planner
             .handle_store_heartbeat(now, reported)
             .and_then(|()| self.planner.handle_store_traffic(now, &traffic))
-            .and_then(|()| self.planner.handle_network_scores(now, reported.store, &scores));
+            .and_then(|()| self.planner.handle_network_scores(now, reported.store, &scores))
+            .and_then(|()| self.planner.handle_damaged_regions(now, reported.store, &damaged));
         if let Err(refusal) = taken {
             warn!(store = id, %refusal, "the planner and the store records disagree about a store");
         }
@@ -346,7 +348,9 @@ impl Owner {
         self.publish();
         self.metrics.store_heartbeats.inc();
         self.metrics.stores.of(id).store_heartbeats_took.record_time(began.elapsed(), 1);
-        Ok(StoreAnswer { cluster_version: self.records.cluster_version().to_string(), state })
+        let hanging_stores =
+            self.planner.take_hanging_stores(now, reported.store).iter().map(|id| id.0).collect();
+        Ok(StoreAnswer { cluster_version: self.records.cluster_version().to_string(), state, hanging_stores })
     }
 
     fn store_written(&mut self, result: Result<bool, crate::state::KvError>) {
@@ -457,6 +461,12 @@ impl Owner {
                 Effect::Store(StoreEvent::TombstoneDue(store)) => {
                     self.writes.push(StoreChange::SetTombstone(store.0));
                 }
+                Effect::Store(StoreEvent::Slow(store, reason)) => {
+                    warn!(store = store.0, %reason, "store is slow");
+                }
+                Effect::Store(StoreEvent::NoLongerSlow(store)) => {
+                    info!(store = store.0, "store no longer counts as slow");
+                }
                 Effect::RangeJob { job, is_over } => self.record_job(job, is_over),
                 Effect::AffinityStores { group, old, new } => self.labels.note_choice(group, old, new),
             }
@@ -514,11 +524,16 @@ impl Owner {
         }
     }
 
+    /// Whether a store leads at least one Region.
+    fn leads(&self, store: u64) -> bool {
+        self.planner.store_summary(self.now(), StoreId(store)).is_some_and(|summary| summary.leader_count > 0)
+    }
+
     fn keep_min_resolved(&mut self) {
         if self.min_resolved_in_flight {
             return;
         }
-        let Some(ts) = self.min_resolved.grown(self.records.table()) else { return };
+        let Some(ts) = self.min_resolved.grown(self.records.table(), |id| self.leads(id)) else { return };
         self.min_resolved_in_flight = true;
         let tasks = &self.tasks;
         let (kv, term, requests) = (tasks.kv.clone(), tasks.term, tasks.requests.clone());

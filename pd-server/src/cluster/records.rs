@@ -86,6 +86,11 @@ pub fn network_scores(stats: &StoreHeartbeat) -> Vec<(StoreId, u64)> {
     stats.network_slow_scores.iter().map(|(store, score)| (StoreId(*store), *score)).collect()
 }
 
+/// The Regions whose replicas on the store have damaged data.
+pub fn damaged_regions(stats: &StoreHeartbeat) -> Vec<RegionId> {
+    stats.damaged_regions_id.iter().copied().map(RegionId).collect()
+}
+
 /// The traffic in a store heartbeat.
 pub fn store_traffic(stats: &StoreHeartbeat) -> StoreTraffic {
     let queries = queries(stats.query_stats.as_ref());

@@ -61,6 +61,8 @@ pub struct StoreAnswer {
     pub cluster_version: String,
     /// The state that PD decided for the store.
     pub state: metapb::NodeState,
+    /// Stores that may hang. The store wakes the Regions that it shares with them.
+    pub hanging_stores: Vec<u64>,
 }
 
 /// Work on the planner that runs on the owner's thread.

@@ -66,9 +66,11 @@ fn command_to_wire(cluster_id: u64, command: Command) -> pdpb::RegionHeartbeatRe
             });
             message.change_peer_v2 = Some(pdpb::ChangePeerV2 { changes: changes.collect() });
         }
-        Action::TransferLeader(to) => {
-            message.transfer_leader =
-                Some(pdpb::TransferLeader { peer: Some(peer_to_wire(&to)), peers: Vec::new() });
+        Action::TransferLeader { to, any_of } => {
+            message.transfer_leader = Some(pdpb::TransferLeader {
+                peer: Some(peer_to_wire(&to)),
+                peers: any_of.iter().map(peer_to_wire).collect(),
+            });
         }
         Action::SwitchWitness(peer) => {
             let switch = pdpb::SwitchWitness { peer_id: peer.id.0, is_witness: peer.is_witness };

@@ -23,7 +23,8 @@ pub async fn get_store(
     let id = request.store_id;
     let found = stores.table.get(&id);
     let record = found.ok_or_else(|| CallRefusal::unknown(format!("invalid store ID {id}, not found")))?;
-    Ok(wire::GetStoreResponse { header: None, store: Some(record.meta.clone()), stats: record.stats.clone() })
+    let store = Some(session.store_for_clients(record));
+    Ok(wire::GetStoreResponse { header: None, store, stats: record.stats.clone() })
 }
 
 /// Returns all stores, sorted by ID.
@@ -32,10 +33,10 @@ pub async fn get_all_stores(
     request: wire::GetAllStoresRequest,
 ) -> Result<wire::GetAllStoresResponse, CallRefusal> {
     let stores = session.cluster()?.stores();
-    let shown = stores.table.values().map(|record| &record.meta);
+    let shown = stores.table.values().map(|record| session.store_for_clients(record));
     let shown =
         shown.filter(|meta| !(request.exclude_tombstone_stores && meta.node_state() == NodeState::Removed));
-    Ok(wire::GetAllStoresResponse { header: None, stores: shown.cloned().collect() })
+    Ok(wire::GetAllStoresResponse { header: None, stores: shown.collect() })
 }
 
 /// Registers a store or updates its registration.
@@ -75,6 +76,8 @@ pub async fn store_heartbeat(
         replication_status: replication_status(&cluster),
         cluster_version: answer.cluster_version,
         state: answer.state.into(),
+        awaken_regions: (!answer.hanging_stores.is_empty())
+            .then_some(wire::AwakenRegions { abnormal_stores: answer.hanging_stores }),
         recovery_plan: cluster.recovery_plan(store).map(|(step, plan)| recovery::plan_to_wire(step, &plan)),
         ..Default::default()
     })

@@ -63,6 +63,8 @@ fn code(kind: FindingKind) -> Code {
         FindingKind::Halted | FindingKind::RepairsPaused | FindingKind::RepairsOff => Code::SchedulingHalted,
         FindingKind::LeadersEvicted => Code::LeadersEvicted,
         FindingKind::LowSpace => Code::StoreLowSpace,
+        FindingKind::Damaged => Code::StoreDamaged,
+        FindingKind::Slow => Code::StoreSlow,
         FindingKind::Crowded => Code::RegionCrowded,
     }
 }
@@ -218,6 +220,14 @@ fn summary(finding: &Finding) -> String {
                 percent(second)
             )
         }
+        FindingKind::Damaged => {
+            let reports = if one { "reports" } else { "report" };
+            format!("{stores} {reports} damaged data in {}", count(first, "replica"))
+        }
+        FindingKind::Slow => match &finding.reason {
+            Some(reason) if one => reason.to_string(),
+            _ => format!("{stores} {verb} too slow to get leaders"),
+        },
         FindingKind::Crowded => {
             format!(
                 "{regions} {} several replicas in one zone, although another zone has room{reason}",
@@ -333,6 +343,8 @@ fn next_commands(finding: &Finding) -> Vec<String> {
         | FindingKind::RepairsOff
         | FindingKind::LeadersEvicted
         | FindingKind::LowSpace
+        | FindingKind::Damaged
+        | FindingKind::Slow
         | FindingKind::Crowded => {}
     }
     // `max-replicas` has no effect on other rules, nor on a default rule that was edited.

@@ -65,6 +65,10 @@ fn summary(forecast: &Forecast) -> String {
         };
         text += &format!(" in about {}, {basis}", duration(ms));
     }
+    if forecast.recently_scattered > 0 {
+        let regions = count(forecast.recently_scattered, "recently scattered region");
+        text += &format!("; the balance waits up to 3 min before it moves {regions}");
+    }
     if !forecast.is_complete {
         return text + "; the planning took too long, so this is only the first part";
     }
@@ -95,6 +99,7 @@ mod tests {
             unplaced: 0,
             without_majority: 0,
             named: Vec::new(),
+            recently_scattered: 0,
         }
     }
 
@@ -106,6 +111,11 @@ mod tests {
         let moved =
             "45 replicas with 450 MiB are copied to other stores in about 1 m 30 s, within the store limits";
         assert_eq!(to_api(&moving).summary, moved);
+        let held = to_api(&Forecast { recently_scattered: 2, ..moving.clone() }).summary;
+        assert_eq!(
+            held,
+            format!("{moved}; the balance waits up to 3 min before it moves 2 recently scattered regions")
+        );
         let stuck = to_api(&Forecast { unplaced: 1, ..moving.clone() }).summary;
         assert_eq!(stuck, format!("{moved}; 1 region cannot satisfy the placement rules"));
         let ended = to_api(&Forecast { is_complete: false, unplaced: 9, ..moving }).summary;

@@ -85,6 +85,7 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         no_leader_since_ms: monitor.no_leader_since_ms(),
         cluster_id,
         bootstrapped,
+        expected_cluster_id: monitor.sessions.expected_cluster_id(),
         others,
         security: security.collect(),
         uses_tls: pd.config.tls.is_on(),

@@ -312,7 +312,15 @@ impl HealthMonitor {
                     cluster.stores().table.values().filter_map(|r| FailedTombstone::of(r)).collect();
                 let unreached = cluster.reach().reported();
                 let labels = cluster.region_labels();
-                let denying = labels.compiled.rules().iter().filter(|rule| rule.limits_balance());
+                // Imports and restores deny scheduling for a limited time, which needs nobody's attention.
+                let expires = |id: &str| {
+                    labels
+                        .set
+                        .rule(id)
+                        .is_some_and(|rule| rule.labels.iter().all(|label| !label.ttl.is_empty()))
+                };
+                let denying =
+                    labels.compiled.rules().iter().filter(|rule| rule.limits_balance() && !expires(&rule.id));
                 let schedule_denied = denying.map(|rule| rule.id.clone()).collect();
                 let part = ClusterPart {
                     health,

@@ -66,6 +66,10 @@ fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
         | Refusal::StoreUnreached(_)
         | Refusal::StoreBusy(_)
         | Refusal::StoreStopping(_)
+        | Refusal::StoreDamaged(_)
+        | Refusal::AlmostFull(_)
+        | Refusal::IgnoredTransfer { .. }
+        | Refusal::SpecialUse(_)
         | Refusal::LeadersEvicted(_)
         | Refusal::StoreSlow { .. }
         | Refusal::NetworkSlow(_)
@@ -79,6 +83,7 @@ fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
         | Refusal::PeerUnhealthy(_)
         | Refusal::NotVoter(_)
         | Refusal::WitnessInterval { .. }
+        | Refusal::RecentlyScattered { .. }
         | Refusal::NoLeaderTarget(_)
         | Refusal::BadRequest(_) => return (None, None),
     };
@@ -95,6 +100,10 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::StoreUnreached(store)
         | Refusal::StoreBusy(store)
         | Refusal::StoreStopping(store)
+        | Refusal::StoreDamaged(store)
+        | Refusal::AlmostFull(store)
+        | Refusal::IgnoredTransfer { store, .. }
+        | Refusal::SpecialUse(store)
         | Refusal::LeadersEvicted(store)
         | Refusal::StoreSlow { store, .. }
         | Refusal::NetworkSlow(store)
@@ -125,6 +134,7 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::LabelForbids { region, .. }
         | Refusal::TooFewHealthy { region, .. }
         | Refusal::WitnessInterval { region, .. }
+        | Refusal::RecentlyScattered { region, .. }
         | Refusal::TimesOut { region, .. } => (None, Some(*region)),
         Refusal::Halted
         | Refusal::SwitchedOff(_)

@@ -87,6 +87,8 @@ pub struct MemberPart {
     pub cluster_id: Option<u64>,
     /// `None` if the disk does not answer in time.
     pub bootstrapped: Option<bool>,
+    /// The ID of another cluster whose stores or clients have called this member while it was empty.
+    pub expected_cluster_id: Option<u64>,
     pub others: Vec<MemberState>,
     /// How the members protect their connections, by name.
     pub security: BTreeMap<String, MemberSecurity>,
@@ -237,6 +239,14 @@ fn majority(member: &MemberPart) -> Option<String> {
 fn begun(member: &MemberPart) -> Option<Check> {
     if member.bootstrapped != Some(false) || member.leader.is_none() {
         return None;
+    }
+    if let Some(id) = member.expected_cluster_id {
+        let summary = format!(
+            "this PD group is empty, but stores or clients of cluster {id} call it: if their group was lost, stop this one \
+             and restore a snapshot, or recover the cluster without one"
+        );
+        let next = vec![format!("pd-ctl recover pd-recovered --cluster-id {id}")];
+        return Some(Check { count: 1, next, ..bare(Code::NotBootstrapped, summary) });
     }
     let summary = "no store has ever started here: the cluster is empty".to_owned();
     // The command may be run on this machine or on another one. A store on a loopback address works only on this

@@ -205,6 +205,8 @@ fn region_summary(
     wanted: usize,
     lines: &[Reason],
 ) -> String {
+    let only_holds =
+        |r: &Refusal| matches!(r, Refusal::LabelForbids { .. } | Refusal::RecentlyScattered { .. });
     let operator = explanation.operator.as_ref();
     let last = lines.last().map_or(String::new(), |line| format!(": {}", line.text));
     match operator {
@@ -214,8 +216,8 @@ fn region_summary(
             let (cause, steps) = (operator.cause, operator.steps.len());
             format!("region {id}: {cause} is under way, step {step} of {steps}{waits}")
         }
-        // A label that forbids scheduling does not make the Region unhealthy. It has its own line.
-        None if healthy && explanation.now.iter().all(|r| matches!(r, Refusal::LabelForbids { .. })) => {
+        // A label or a scatter that holds the Region in place does not make it unhealthy. Each has its own line.
+        None if healthy && explanation.now.iter().all(only_holds) => {
             format!("region {id} is healthy: {voters} of {wanted} replicas, nothing to do")
         }
         None if healthy => {
@@ -320,7 +322,7 @@ pub fn store(
     }
     let stuck = without_tombstone.is_some() || drain.as_ref().is_some_and(|d| d.stopped.is_some());
     // A store that a label reserves for placement rules is in order.
-    let is_meant = |refusal: &Refusal| matches!(refusal, Refusal::Exclusive { .. });
+    let is_meant = |refusal: &Refusal| matches!(refusal, Refusal::Exclusive { .. } | Refusal::SpecialUse(_));
     let healthy =
         trouble.is_none() && !stuck && explanation.refuses_peers.iter().all(is_meant) && caused.is_empty();
     let own = format!("pd-ctl why store {id}");
@@ -376,8 +378,8 @@ pub fn store(
 
 const fn liveness(health: StoreHealth) -> &'static str {
     match health {
-        StoreHealth::Connected => "Connected",
-        StoreHealth::StreamClosed | StoreHealth::Disconnected | StoreHealth::Unhealthy => "Disconnected",
+        StoreHealth::Connected | StoreHealth::StreamClosed => "Connected",
+        StoreHealth::Disconnected | StoreHealth::Unhealthy => "Disconnected",
         StoreHealth::DownOnRecord | StoreHealth::Down => "Down",
         // A removed store sends no heartbeats.
         StoreHealth::Awaited(_) | StoreHealth::Removed => "Unknown",
@@ -405,6 +407,9 @@ fn store_summary(
             "the drain of store {id} is stuck with nothing left on it: {}",
             without_tombstone.reported()
         );
+    }
+    if drain.is_some_and(|drain| drain.left == 0 && drain.unconfirmed > 0) {
+        return format!("no known region has a replica on store {id}, but it is not a tombstone yet");
     }
     if drain.is_some_and(|drain| drain.left == 0) {
         return format!(
@@ -438,6 +443,12 @@ fn store_summary(
 /// Explains the progress of a drain in one line. The summary says how much is left.
 fn drain_line(drain: &Drain) -> Reason {
     let own = |text| Reason { text, subject: Some(Subject::Store(drain.store.0)), ..Reason::default() };
+    if drain.left == 0 && drain.unconfirmed > 0 {
+        return own(format!(
+            "the store itself still counts {}, so this new leader first gives all regions 90 s to report",
+            count(drain.unconfirmed, "replica")
+        ));
+    }
     if drain.left == 0 {
         return own(format!("it is empty and becomes a tombstone {WITHOUT_TOMBSTONE}"));
     }

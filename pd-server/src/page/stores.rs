@@ -58,11 +58,9 @@ pub fn disk_used(row: &StoreRow) -> Option<u64> {
 
 const fn liveness(health: StoreHealth) -> Liveness {
     match health {
-        StoreHealth::Connected => Liveness::Connected,
+        StoreHealth::Connected | StoreHealth::StreamClosed => Liveness::Connected,
         StoreHealth::Awaited(_) => Liveness::Unknown,
-        StoreHealth::StreamClosed | StoreHealth::Disconnected | StoreHealth::Unhealthy => {
-            Liveness::Disconnected
-        }
+        StoreHealth::Disconnected | StoreHealth::Unhealthy => Liveness::Disconnected,
         StoreHealth::DownOnRecord | StoreHealth::Down | StoreHealth::Removed => Liveness::Down,
     }
 }

@@ -14,10 +14,12 @@ mod group;
 mod health;
 mod heartbeats;
 mod keyspaces;
+mod large_requests;
 mod leases;
 mod locks;
 mod members;
 mod pages;
+mod placement_state;
 #[allow(dead_code, reason = "the crate `tests` uses the rest")]
 #[path = "../../../tests/src/cluster/ports.rs"]
 mod ports;
@@ -30,6 +32,7 @@ mod skewed_group;
 mod take_over;
 mod time_limits;
 mod timestamps;
+mod tools;
 mod unknown_entries;
 mod users;
 mod watch_progress;

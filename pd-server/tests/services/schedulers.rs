@@ -172,3 +172,65 @@ async fn the_hottest_bucket_of_a_large_hot_region_is_split_off() {
     assert_eq!(split.await.unwrap().keys, ["c1", "c2"]);
     stores.report_until("v1/operators?kind=split", "split-bucket-scheduler {", 1).await;
 }
+
+#[tokio::test]
+async fn a_damaged_replica_is_removed_and_reported() {
+    let mut stores = MockStores::start().await;
+    stores.stats[1].damaged_regions_id = vec![FIRST_REGION];
+    stores.report_until("v2/health", "store 2 reports damaged data in 1 replica", 1).await;
+    let removed = timeout(TIMEOUT, async {
+        loop {
+            let answer = stores.heartbeats.answers.message().await.unwrap().unwrap();
+            if let Some(change) = answer.change_peer_v2.and_then(|all| all.changes.into_iter().next()) {
+                return (answer.region_id, change.change_type(), change.peer.unwrap().store_id);
+            }
+        }
+    });
+    assert_eq!(removed.await.unwrap(), (FIRST_REGION, proto::eraftpb::ConfChangeType::RemoveNode, 2));
+}
+
+#[tokio::test]
+async fn a_slow_store_is_reported_and_its_neighbours_wake_their_regions() {
+    let mut stores = MockStores::start().await;
+    stores.stats[0].slow_score = 100;
+    let mut woken = Vec::new();
+    for stats in &stores.stats[..2] {
+        let (header, stats) = (stores.pd.header(), Some(stats.clone()));
+        let request = pdpb::StoreHeartbeatRequest { header, stats, ..Default::default() };
+        let response = stores.pd.client.store_heartbeat(request).await.unwrap().into_inner();
+        woken.push(response.awaken_regions.map(|awaken| awaken.abnormal_stores));
+    }
+    assert_eq!(woken, [None, Some(vec![1])]);
+    stores.report_until("v2/health", "STORE_SLOW", 1).await;
+}
+
+#[tokio::test]
+async fn only_a_forced_removal_goes_below_max_replicas() {
+    let mut stores = MockStores::start().await;
+    stores.report().await;
+    for (region_id, force) in [(FIRST_REGION, false), (FIRST_REGION + 1, true)] {
+        let request = json!({"name": "remove-peer", "region_id": region_id, "store_id": 2, "force": force});
+        stores.post("operators", request).await;
+    }
+    let first_command = timeout(TIMEOUT, async {
+        loop {
+            let answer = stores.heartbeats.answers.message().await.unwrap().unwrap();
+            if answer.change_peer_v2.is_some() {
+                return answer.region_id;
+            }
+        }
+    });
+    assert_eq!(first_command.await.unwrap(), FIRST_REGION + 1);
+}
+
+#[tokio::test]
+async fn a_label_that_denies_scheduling_for_a_limited_time_needs_no_attention() {
+    let mut stores = MockStores::start().await;
+    for (id, ttl) in [("an-import", "5m"), ("by-hand", "")] {
+        let labels = json!([{"key": "schedule", "value": "deny", "ttl": ttl}]);
+        let data = json!([{"start_key": "", "end_key": ""}]);
+        let rule = json!({"id": id, "labels": labels, "rule_type": "key-range", "data": data});
+        stores.post("config/region-label/rule", rule).await;
+    }
+    stores.report_until("v2/health", "label rule by-hand keeps its regions", 1).await;
+}

@@ -160,7 +160,7 @@ impl Basis {
                 store.health(now, config),
                 StoreHealth::Down | StoreHealth::DownOnRecord | StoreHealth::Awaited(OnRecord::Down)
             );
-            if stays && is_down {
+            if stays && (is_down || store.check_general_use().is_err()) {
                 return None;
             }
             let has_leaders = check_has_leaders(cluster, store).is_ok();

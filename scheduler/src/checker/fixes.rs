@@ -123,6 +123,14 @@ fn replace(fit: &RegionFit, role: PeerRole, cause: Cause, fixes: &mut Fixes) {
     for p in fit.peers().iter().filter(|p| p.peer.role == role) {
         let learner = |rule| if role == PeerRole::Voter { ready(fit, rule) } else { None };
         match (p.place, p.rule) {
+            // A lost learner protects nothing, and its store may be the only one that the rule allows, as with one TiFlash.
+            (Place::ToReplace(Cause::ReplaceDownPeer), _)
+                if role == PeerRole::Learner
+                    && cause == Cause::ReplaceDownPeer
+                    && p.health.store.health.sends_heartbeats() =>
+            {
+                fixes.push(PlacementFix::Remove { old: p.peer, cause });
+            }
             (Place::ToReplace(why), Some(rule)) if why == cause => {
                 fixes.push(PlacementFix::Replace { old: p.peer, cause, learner: learner(rule), rule });
             }

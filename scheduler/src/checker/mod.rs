@@ -35,6 +35,8 @@ pub(crate) enum PlacementFix {
     },
     /// Remove a peer without a replacement.
     Remove { old: Peer, cause: Cause },
+    /// Remove a replica that its store reports as damaged. The next repair adds a new one.
+    RemoveDamaged(Peer),
     /// Add a new voter, or a learner if the rule asks for learners.
     Add { rule: usize, votes: bool },
     /// Promote a learner that is ready.
@@ -67,6 +69,7 @@ impl PlacementFix {
             | PlacementFix::LeaveJoint
             | PlacementFix::Split
             | PlacementFix::Remove { .. }
+            | PlacementFix::RemoveDamaged(_)
             | PlacementFix::Promote { .. }
             | PlacementFix::WaitFor { .. }
             | PlacementFix::TransferLeader
@@ -83,9 +86,10 @@ impl PlacementFix {
             PlacementFix::LeaveJoint => &[CheckerName::JointState],
             PlacementFix::Split => &[CheckerName::Split],
             PlacementFix::Promote { .. } => &[CheckerName::Rule, CheckerName::Learner],
-            PlacementFix::Add { .. } | PlacementFix::Replace { .. } | PlacementFix::Remove { .. } => {
-                &[CheckerName::Rule, CheckerName::Replica]
-            }
+            PlacementFix::Add { .. }
+            | PlacementFix::Replace { .. }
+            | PlacementFix::Remove { .. }
+            | PlacementFix::RemoveDamaged(_) => &[CheckerName::Rule, CheckerName::Replica],
             PlacementFix::WaitFor { .. }
             | PlacementFix::TransferLeader
             | PlacementFix::SwitchWitness { .. }
@@ -105,6 +109,7 @@ impl PlacementFix {
             PlacementFix::LeaveJoint
             | PlacementFix::Split
             | PlacementFix::Remove { .. }
+            | PlacementFix::RemoveDamaged(_)
             | PlacementFix::TransferLeader
             | PlacementFix::SwitchWitness { .. }
             | PlacementFix::Demote(_) => None,
@@ -131,6 +136,7 @@ impl PlacementFix {
             }
             PlacementFix::LeaveJoint
             | PlacementFix::Split
+            | PlacementFix::RemoveDamaged(_)
             | PlacementFix::WaitFor { .. }
             | PlacementFix::TransferLeader
             | PlacementFix::SwitchWitness { .. }
@@ -148,10 +154,13 @@ pub(crate) fn next_fix(region: &RegionView, cluster: &Cluster, now: Time) -> Opt
 
 /// The repair of `next_fix`, and behind it the most urgent one of each other rule, and all repairs that belong to no rule.
 /// They may start if the first one has to wait. So a rule that too few stores match does not stop the repairs of others.
-/// The split at labels comes last.
+/// The removal of damaged replicas comes first, and the split at labels last.
 pub(crate) fn next_fixes(region: &RegionView, cluster: &Cluster, now: Time) -> SmallVec<[PlacementFix; 2]> {
     let fit = cluster.fit(region, &[], now);
     let mut next = if fit.is_satisfied() { SmallVec::new() } else { repairs(region, &fit, cluster) };
+    if !fit.is_joint() {
+        next.insert_many(0, cluster.damage.peers(&region.meta).map(PlacementFix::RemoveDamaged));
+    }
     // Labels do not say where replicas belong, so repairs need not wait for this split.
     let crosses_labels = cluster.labels.crosses(&region.meta.start_key, &region.meta.end_key);
     if crosses_labels && !fit.crosses && !fit.is_joint() {

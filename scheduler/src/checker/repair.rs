@@ -5,8 +5,8 @@ use smallvec::SmallVec;
 use super::sender::{order_for_senders, relieve_sender};
 use super::{PlacementFix, recheck};
 use crate::cluster::{
-    Cluster, Opening, choose_any_leader, choose_fitting_leader, choose_next_leader, choose_store, may_lead,
-    may_take, substitutes,
+    Cluster, Opening, choose_any_leader, choose_fitting_leader, choose_next_leader, choose_store,
+    is_good_leader, may_lead, may_take, substitutes,
 };
 use crate::effect::SplitPolicy;
 use crate::explain::Subject;
@@ -111,7 +111,11 @@ fn repair(
     fix: PlacementFix,
     stores: &mut Vec<Refusal>,
 ) -> Result<(), Refusal> {
-    control.may_start(OperatorKind::Replica)?;
+    match control.may_start(OperatorKind::Replica) {
+        // The removal copies no data, and the store fails if it has to wait for long.
+        Err(Refusal::OperatorLimit { .. }) if matches!(fix, PlacementFix::RemoveDamaged(_)) => {}
+        allowed => allowed?,
+    }
     fix.check_allowed(&control.cluster, now)?;
     control.cluster.check_majority(view, now)?;
     let (cause, steps) = steps_of(fix, &control.cluster, now, slot, view, stores)?;
@@ -170,6 +174,12 @@ pub(crate) fn steps_of(
             guard::check_removable(&old, view, cluster, now)?;
             let next = choose_next_leader(cluster, view, old.id, now)?;
             Ok((cause, build::remove(view, old, next)))
+        }
+        PlacementFix::RemoveDamaged(old) => {
+            guard::check_discardable(&old, view, cluster, now)?;
+            let leads = view.leader.id == old.id;
+            let next = leads.then(|| choose_any_leader(cluster, view, old.id, now)).transpose()?;
+            Ok((Cause::RemoveDamagedPeer, build::remove(view, old, next)))
         }
         PlacementFix::Add { votes: true, .. } => {
             Ok((Cause::AddMissingPeer, build::add(IncomingPeer::New(incoming_peer()?))))
@@ -233,7 +243,7 @@ pub(crate) fn replacement(
     new: IncomingPeer,
 ) -> Result<Vec<Step>, Refusal> {
     let next = choose_next_leader(cluster, view, old.id, now).unwrap_or_default();
-    let fitting = next.filter(|next| cluster.leader_fits(view, next.id, now));
+    let fitting = next.filter(|next| is_good_leader(cluster, view, next, now));
     let mut steps = replace_steps(cluster, now, view, old, new, fitting)
         .or_else(|_| replace_steps(cluster, now, view, old, new, next))?;
     relieve_sender(cluster, now, view, old, &mut steps);

@@ -94,7 +94,7 @@ fn recheck_all(slots: &[Slot], cluster: &mut Cluster, keeps_voters: &[bool], now
         if has_operator {
             continue;
         }
-        if is_healthy(cluster, *slot, of_all, keeps_voters) {
+        if is_healthy(cluster, *slot, of_all, keeps_voters) && !cluster.damage.names(id) {
             cluster.unhealthy.remove(id);
             continue;
         }

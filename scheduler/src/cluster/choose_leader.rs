@@ -1,18 +1,36 @@
 //! Chooses the next leader of a Region.
 
+use super::disposition::may_lead_if_needed;
 use super::{Cluster, Store, may_lead};
 use crate::model::{Peer, PeerId, PeerRole, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
 
 /// Chooses the next leader when `leaving` stops leading: a healthy voter that the rules want to lead, if there is one.
-/// Among these, the store that will have the fewest leaders for its weight comes first. The error is `NoLeaderTarget`.
+/// Among these, the store that will have the fewest leaders for its weight comes first. A store that may reject the
+/// leadership is the last resort. The error is `NoLeaderTarget`.
 pub(crate) fn choose_leader(
     cluster: &Cluster,
     region: &RegionView,
     leaving: PeerId,
     now: Time,
 ) -> Result<Peer, Refusal> {
-    leader_on(cluster, region, leaving, now, |store| may_lead(cluster, store, now).is_ok())
+    leader_on(cluster, region, leaving, now, |store| may_lead(cluster, store, now).is_ok()).or_else(|_| {
+        leader_on(cluster, region, leaving, now, |s| may_lead_if_needed(cluster, s, now).is_ok())
+    })
+}
+
+/// True when a chosen leader is no last resort: the rules want it to lead, and its store is likely to accept.
+pub(crate) fn is_good_leader(cluster: &Cluster, region: &RegionView, peer: &Peer, now: Time) -> bool {
+    cluster.leader_fits(region, peer.id, now)
+        && cluster.stores.get(peer.store).is_some_and(|store| may_lead(cluster, store, now).is_ok())
+}
+
+/// All peers that are as suitable to lead as `chosen`, apart from their numbers of leaders.
+pub(crate) fn equal_leaders(cluster: &Cluster, region: &RegionView, chosen: Peer, now: Time) -> Vec<Peer> {
+    let fits = |peer: &Peer| cluster.leader_fits(region, peer.id, now);
+    let others = candidates(cluster, region, region.leader.id, |store| may_lead(cluster, store, now).is_ok());
+    let others = others.filter(|peer| peer.id != chosen.id && (fits(peer) || !fits(&chosen)));
+    std::iter::once(chosen).chain(others).collect()
 }
 
 /// Like `choose_leader`, but only a peer that the rules want to lead. The error is `NoLeaderTarget`.
@@ -64,15 +82,28 @@ fn leader_on(
     now: Time,
     may_lead: impl Fn(&Store) -> bool,
 ) -> Result<Peer, Refusal> {
-    let may = |p: &&Peer| {
+    let least = candidates(cluster, region, leaving, may_lead).min_by_key(|p| {
+        // Among stores that may reject it, those with free space come first, and they take turns.
+        let doubt = |store: &Store| (store.is_almost_full(&cluster.config), store.avoided_until(now));
+        let doubt = cluster.stores.get(p.store).map(doubt);
+        (!cluster.leader_fits(region, p.id, now), doubt, leaders_after_one_more(cluster, p.store), p.store)
+    });
+    least.ok_or(Refusal::NoLeaderTarget(region.meta.id))
+}
+
+/// The healthy voters with data on stores that `may_lead` accepts.
+fn candidates(
+    cluster: &Cluster,
+    region: &RegionView,
+    leaving: PeerId,
+    may_lead: impl Fn(&Store) -> bool,
+) -> impl Iterator<Item = Peer> {
+    region.meta.peers.iter().copied().filter(move |p| {
         p.id != leaving
             && matches!(p.role, PeerRole::Voter | PeerRole::IncomingVoter)
             && !p.is_witness
             && !region.is_unhealthy(p.id)
+            && !cluster.damage.affects(region.meta.id, p.store)
             && cluster.stores.get(p.store).is_some_and(&may_lead)
-    };
-    let least = region.meta.peers.iter().filter(may).min_by_key(|p| {
-        (!cluster.leader_fits(region, p.id, now), leaders_after_one_more(cluster, p.store), p.store)
-    });
-    least.copied().ok_or(Refusal::NoLeaderTarget(region.meta.id))
+    })
 }

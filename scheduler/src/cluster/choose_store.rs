@@ -295,7 +295,6 @@ fn most_frequent(refused: &[Refusal]) -> Vec<(RefusalKind, usize)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::stores::Stream;
     use crate::cluster::test_cluster;
     use crate::index::report;
 
@@ -316,7 +315,7 @@ mod tests {
         let (none, refused) = choose(&cluster);
         assert!(matches!(none, Err(Refusal::NoTarget { stores: 4, up: 4, .. })), "{none:?}");
         assert_eq!(refused, 4);
-        cluster.stores.get_mut(StoreId(1)).unwrap().stream = Stream::Closed;
+        cluster.stores.get_mut(StoreId(1)).unwrap().meta.node_state = NodeState::Removing;
         let (none, _) = choose(&cluster);
         assert!(matches!(none, Err(Refusal::NoTarget { stores: 4, up: 3, .. })), "{none:?}");
     }

@@ -34,6 +34,14 @@ impl Disposition {
 
 /// Checks whether the store may get one more leader.
 pub(crate) fn may_lead(cluster: &Cluster, store: &Store, now: Time) -> Result<(), Refusal> {
+    may_lead_if_needed(cluster, store, now)?;
+    store.check_general_use()?;
+    cluster.damage.check(store.meta.id, now)?;
+    store.check_accepts_leaders(now, &cluster.config)
+}
+
+/// Checks whether the store may get a leader that has to move and has no better place to go.
+pub(super) fn may_lead_if_needed(cluster: &Cluster, store: &Store, now: Time) -> Result<(), Refusal> {
     let id = store.meta.id;
     store.check_serves(now, &cluster.config)?;
     cluster.check_rules(store, &[TargetRole::Leader, TargetRole::Voter])?;
@@ -49,12 +57,7 @@ pub(crate) fn check_has_leaders(cluster: &Cluster, store: &Store) -> Result<(), 
     if cluster.config.evict_leaders.contains_key(&id) {
         return Err(Refusal::LeadersEvicted(id));
     }
-    if let Some(scheduler) = cluster.slow.found_by(id) {
-        return Err(Refusal::StoreSlow { store: id, scheduler });
-    }
-    if cluster.slow.network.slow_store().is_some_and(|slow| slow.store == id) {
-        return Err(Refusal::NetworkSlow(id));
-    }
+    cluster.slow.check(id)?;
     match cluster.config.scheduler_settings.reject_leaders.iter().find(|l| store.meta.labels.contains(l)) {
         Some(label) => {
             Err(Refusal::LeadersRejected { store: id, label: format!("{}={}", label.key, label.value) })
@@ -84,9 +87,11 @@ pub(crate) fn may_give_replica(
 type Filter = fn(&Cluster, &Store, u64, Time) -> Result<(), Refusal>;
 
 /// A store must pass all these filters to get a replica. The first filter that refuses gives the reason.
-const FILTERS: [Filter; 8] = [
+const FILTERS: [Filter; 10] = [
     |cluster, store, _, _| cluster.check_rules(store, &TargetRole::ALL),
     |cluster, store, _, now| store.check_connected(now, &cluster.config),
+    |_, store, _, _| store.check_general_use(),
+    |cluster, store, _, now| cluster.damage.check(store.meta.id, now),
     |_, store, _, _| store.check_idle(),
     |cluster, store, _, _| store.check_space(&cluster.config),
     |cluster, store, _, _| store.check_snapshots(&cluster.config),

@@ -4,9 +4,12 @@
 mod affinity;
 mod choose_leader;
 mod choose_store;
+mod damage;
 mod disposition;
 mod free_locations;
+mod hanging_stores;
 mod limits;
+mod missed_peers;
 mod pauses;
 mod repair_queue;
 mod scatter_groups;
@@ -26,7 +29,8 @@ use smallvec::SmallVec;
 pub(crate) use affinity::Availability;
 pub use affinity::GroupStores;
 pub(crate) use choose_leader::{
-    choose_any_leader, choose_fitting_leader, choose_leader, choose_next_leader, leaders_after_one_more,
+    choose_any_leader, choose_fitting_leader, choose_leader, choose_next_leader, equal_leaders,
+    is_good_leader, leaders_after_one_more,
 };
 pub(crate) use choose_store::{Opening, Vacancy, check_move, choose_store, comes_nearer};
 pub(crate) use disposition::{
@@ -59,9 +63,15 @@ use crate::placement::{
 use crate::refusal::Refusal;
 use crate::rules::{ConfiguredRule, PlacementRules, RegionLabels, ResolvedList, ResolvedRule, ResolvedRules};
 use crate::store_map::StoreMap;
+use damage::Damage;
+use hanging_stores::HangingStores;
 use limits::{Limits, mib};
+use missed_peers::MissedPeers;
 use pauses::Pauses;
 use witness_switches::WitnessSwitches;
+
+/// All Regions report to a new planner within this time in ms. TiKV reports an idle Region within 60 s of a new stream.
+pub(crate) const REGIONS_REPORT_MS: u64 = 90_000;
 
 /// How the running operators will still change a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -126,6 +136,9 @@ pub(crate) struct Cluster {
     pub heat: Heat,
     /// Stores that get no leaders because they are slow.
     pub slow: SlowStores,
+    pub hanging: HangingStores,
+    pub damage: Damage,
+    pub missed: MissedPeers,
     /// Stores that can have the Regions of affinity groups.
     pub group_stores: GroupStores,
     /// Regions whose replicas may not become witnesses yet.
@@ -177,6 +190,9 @@ impl Cluster {
             scattered: ScatterGroups::default(),
             heat: Heat::default(),
             slow: SlowStores::default(),
+            hanging: HangingStores::default(),
+            damage: Damage::default(),
+            missed: MissedPeers::default(),
             group_stores: GroupStores::default(),
             witness_switches: WitnessSwitches::default(),
             rotation,
@@ -251,6 +267,31 @@ impl Cluster {
     pub fn note_writes(&mut self, report: &RegionReport, slot: Slot, now: Time) {
         if !self.heat.is_cold(report) || self.index.line(slot).has(flag::HOT) {
             self.heat.region_reported(report, &self.index, now);
+        }
+    }
+
+    /// Notes which peers the leader misses although their stores are alive. Returns true if one of them now counts as lost.
+    pub fn note_missed_peers(&mut self, report: &RegionReport, now: Time) -> bool {
+        if report.down.is_empty() && self.missed.is_empty() {
+            return false;
+        }
+        let is_alive = |store: &Store| !store.health(now, &self.config).is_silent();
+        let down = report.down.iter().filter_map(|down| report.meta.peer(down.peer));
+        let missed: SmallVec<[PeerId; 2]> = down
+            .filter(|peer| self.stores.get(peer.store).is_none_or(is_alive))
+            .map(|peer| peer.id)
+            .collect();
+        self.missed.report(report.meta.id, &missed, self.config.max_store_down_time_ms, now)
+    }
+
+    /// The replicas that a running store counts while a new planner may still have outdated Regions. Afterwards this is 0,
+    /// because TiKV also counts removed replicas that have not heard of their removal, for up to 20 min.
+    pub fn unconfirmed_replicas(&self, store: &Store, now: Time) -> u64 {
+        let is_new = now.ms_since(self.began) < REGIONS_REPORT_MS;
+        if is_new && store.health(now, &self.config).sends_heartbeats() {
+            store.stats.region_count
+        } else {
+            0
         }
     }
 
@@ -341,6 +382,7 @@ impl Cluster {
         };
         let list = self.rules.list_at(region.start_key);
         let peers = peers.iter().map(on_store);
+        let region = &Reported { confirmed_down: self.missed.confirmed(), ..*region };
         let mut fit = placement::fit(region, list, &self.repair_times(now), peers, under_way);
         fit.crosses = self.rules.written().crosses(region.start_key, region.end_key);
         fit
@@ -375,7 +417,8 @@ impl Cluster {
     pub fn placement(&self, now: Time) -> Placement {
         let stores = self.index.store_ids().iter().map(|id| self.store_status(*id, now));
         let (rules, times) = (Arc::clone(&self.rules), self.repair_times(now));
-        Placement::new(rules, times, stores.collect(), free_locations::zones(self, now))
+        let confirmed_down = Arc::clone(self.missed.confirmed());
+        Placement::new(rules, times, confirmed_down, stores.collect(), free_locations::zones(self, now))
     }
 
     fn repair_times(&self, now: Time) -> RepairTimes {

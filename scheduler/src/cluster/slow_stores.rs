@@ -38,6 +38,15 @@ impl SlowStores {
         self.all.get(&store).map(|slow| slow.by)
     }
 
+    /// Checks that neither the disk nor the network of the store is slow. The error is `StoreSlow` or `NetworkSlow`.
+    pub fn check(&self, store: StoreId) -> Result<(), Refusal> {
+        if let Some(scheduler) = self.found_by(store) {
+            return Err(Refusal::StoreSlow { store, scheduler });
+        }
+        let has_slow_network = self.network.slow_store().is_some_and(|slow| slow.store == store);
+        if has_slow_network { Err(Refusal::NetworkSlow(store)) } else { Ok(()) }
+    }
+
     /// All slow stores, with the scheduler that has found them.
     pub fn iter(&self) -> impl Iterator<Item = (StoreId, SchedulerName)> + '_ {
         self.all.iter().map(|(store, slow)| (*store, slow.by))

@@ -12,6 +12,8 @@ use crate::store_map::StoreMap;
 /// A store without a heartbeat for more than this is disconnected and gets no new replicas or leaders. In ms: two lost
 /// heartbeats.
 pub const DISCONNECTED_MS: u64 = 20_000;
+/// The same time for a store whose stream has closed: one lost heartbeat.
+const DISCONNECTED_WITHOUT_STREAM_MS: u64 = 15_000;
 /// A store without a heartbeat for more than this is unhealthy. In ms.
 const UNHEALTHY_MS: u64 = 600_000;
 /// The recorded time of a store's last heartbeat can be this much older than the real one, in ms. A new planner
@@ -26,6 +28,10 @@ pub(crate) const LEARNING_MS_MAX: u64 = 60_000;
 /// A store with less data than this is not too full while more than this is free on its disk, even if other programs
 /// have filled the rest.
 const SMALL_STORE_BYTES: u64 = 8 << 30;
+/// TiKV rejects leaderships once this part of its disk is used, in per mille.
+const ALMOST_FULL_PER_MILLE: u64 = 950;
+/// A store that has ignored a leader transfer is avoided for this time in ms.
+const AVOIDED_MS: u64 = 60_000;
 
 /// State of a store's stream for Region heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +65,10 @@ pub(crate) struct Store {
     pub is_lost: bool,
     /// True when other processes cannot reach the store at its address.
     pub is_unreached: bool,
+    /// When a leader transfer to the store last had no effect.
+    pub ignored_transfer_at: Option<Time>,
+    /// True from the log line about a slow store to the one about its recovery.
+    pub is_logged_as_slow: bool,
 }
 
 impl Store {
@@ -86,6 +96,8 @@ impl Store {
         // send its first heartbeat to this planner before its replicas are replaced.
         let first_heartbeat_timeout_ms = RECORD_MS_MAX.min(config.max_store_down_time_ms);
         let had_time = !is_new || now.ms_since(self.awaited_since) >= first_heartbeat_timeout_ms;
+        let disconnected_ms =
+            if self.stream == Stream::Closed { DISCONNECTED_WITHOUT_STREAM_MS } else { DISCONNECTED_MS };
         if is_long && had_time {
             StoreHealth::Down
         } else if is_new && now < self.awaited_until() {
@@ -98,7 +110,7 @@ impl Store {
             StoreHealth::DownOnRecord
         } else if silent_ms > UNHEALTHY_MS && had_time {
             StoreHealth::Unhealthy
-        } else if silent_ms > DISCONNECTED_MS || is_new {
+        } else if silent_ms > disconnected_ms || is_new {
             StoreHealth::Disconnected
         } else if self.stream == Stream::Closed {
             StoreHealth::StreamClosed
@@ -168,6 +180,35 @@ impl Store {
     /// The label that reserves the store for replicas of rules that name this label, as in tikv/pd.
     pub fn exclusive_label(&self) -> Option<&StoreLabel> {
         exclusive_label(&self.meta.labels, &[])
+    }
+
+    /// Checks that no label `specialUse` sets the store aside. As in tikv/pd, such a store keeps what it has.
+    pub fn check_general_use(&self) -> Result<(), Refusal> {
+        let is_special = |label: &StoreLabel| {
+            label.key.eq_ignore_ascii_case("specialUse")
+                && matches!(&label.value[..], "reserved" | "hotRegion")
+        };
+        if self.meta.labels.iter().any(is_special) { Err(Refusal::SpecialUse(self.meta.id)) } else { Ok(()) }
+    }
+
+    /// Checks that the store is likely to accept a leadership. TiKV rejects one without telling PD, for example while its disk
+    /// is almost full or it is behind in applying the log.
+    pub fn check_accepts_leaders(&self, now: Time, config: &Config) -> Result<(), Refusal> {
+        let store = self.meta.id;
+        match self.avoided_until(now) {
+            _ if self.is_almost_full(config) => Err(Refusal::AlmostFull(store)),
+            Some(until) => Err(Refusal::IgnoredTransfer { store, left_ms: until.ms_since(now) }),
+            None => Ok(()),
+        }
+    }
+
+    pub fn is_almost_full(&self, config: &Config) -> bool {
+        self.low_space(config).is_some_and(|(used, _)| used >= ALMOST_FULL_PER_MILLE)
+    }
+
+    /// Until when leaders avoid the store because it has ignored a transfer. None if they do not.
+    pub fn avoided_until(&self, now: Time) -> Option<Time> {
+        self.ignored_transfer_at.map(|at| at.after_ms(AVOIDED_MS)).filter(|until| now < *until)
     }
 
     /// Checks that the disk is not too full.
@@ -285,6 +326,8 @@ impl Stores {
                     awaited_since: now,
                     is_lost: false,
                     is_unreached: false,
+                    ignored_transfer_at: None,
+                    is_logged_as_slow: false,
                     meta,
                 };
                 self.by_id.get_or_insert_with(store.meta.id, || store);

@@ -41,6 +41,8 @@ pub enum Input {
     StoreTraffic(StoreTraffic),
     /// See `handle_network_scores`.
     NetworkScores { store: StoreId, scores: Vec<(StoreId, u64)> },
+    /// See `handle_damaged_regions`.
+    DamagedRegions { store: StoreId, regions: Vec<RegionId> },
     /// See `handle_split_key`.
     SplitKey { region: RegionId, key: Bytes },
     /// See `handle_hot_bucket`.
@@ -119,6 +121,9 @@ impl Planner {
             }
             Input::NetworkScores { store, scores } => {
                 answer = self.handle_network_scores(at, store, &scores).map(|()| String::new());
+            }
+            Input::DamagedRegions { store, regions } => {
+                answer = self.handle_damaged_regions(at, store, &regions).map(|()| String::new());
             }
             Input::SplitKey { region, key } => self.handle_split_key(at, region, key),
             Input::HotBucket { region, bucket } => self.handle_hot_bucket(at, region, bucket),

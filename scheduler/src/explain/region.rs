@@ -35,6 +35,9 @@ pub(crate) fn explain_region(
         explanation.is_healthy = true;
         let (balance, merge) = (cluster.check_balance(slot), cluster.check_merge(slot));
         explanation.now.extend(balance.err().or_else(|| merge.err()));
+        if !cluster.is_placed_by_load(slot) {
+            explanation.now.extend(cluster.scattered.check_balance(region, now).err());
+        }
         if explanation.operator.is_none() && cluster.config.enable_location_replacement {
             let crowded = FreeLocations::new(now).crowded_peer(cluster, &view);
             explanation.now.extend(crowded.map(|(.., refusal)| refusal));

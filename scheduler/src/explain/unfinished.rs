@@ -69,7 +69,17 @@ fn drain(control: &OperatorController, now: Time, store: StoreId, checks: usize)
     let stopped = stopped.filter(|stop| stop.regions.len() == stop.looked);
     let for_long = waiting.iter().position(|(_, refusal)| lasts(refusal)).unwrap_or(0);
     let waits = waiting.into_iter().nth(for_long);
-    Drain { store, left, left_bytes, is_judged: knows_stores(&control.cluster, now), stopped, waits }
+    let cluster = &control.cluster;
+    let unconfirmed = cluster.stores.get(store).map_or(0, |known| cluster.unconfirmed_replicas(known, now));
+    Drain {
+        store,
+        left,
+        left_bytes,
+        unconfirmed,
+        is_judged: knows_stores(&control.cluster, now),
+        stopped,
+        waits,
+    }
 }
 
 /// Regions that wait for a repair and are refused for a lasting reason. Regions on drained stores are left out, because
@@ -168,6 +178,8 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::TooFewHealthy { .. }
         | Refusal::NoLeader(_)
         | Refusal::LowSpace { .. }
+        | Refusal::AlmostFull(_)
+        | Refusal::SpecialUse(_)
         | Refusal::StoreLeaves(_)
         | Refusal::StoreSilent { .. }
         | Refusal::Exclusive { .. }
@@ -197,6 +209,8 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::HoldsNoReplica(_)
         | Refusal::StoreBusy(_)
         | Refusal::StoreStopping(_)
+        | Refusal::StoreDamaged(_)
+        | Refusal::IgnoredTransfer { .. }
         | Refusal::LeadersEvicted(_)
         | Refusal::StoreSlow { .. }
         | Refusal::NetworkSlow(_)
@@ -208,6 +222,7 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::MovesInFlight { .. }
         | Refusal::PeerUnhealthy(_)
         | Refusal::WitnessInterval { .. }
+        | Refusal::RecentlyScattered { .. }
         // A label stops no repair.
         | Refusal::LabelForbids { .. }
         | Refusal::BadRequest(_) => false,

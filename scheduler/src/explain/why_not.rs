@@ -40,6 +40,9 @@ pub(crate) fn why_not_store(
     if control.kind(id).is_some() {
         waits.push(Refusal::OperatorRuns(id));
     }
+    if fix.is_none() && !cluster.is_placed_by_load(slot) {
+        waits.extend(cluster.scattered.check_balance(id, now).err());
+    }
     if let (true, Some(fix)) = (needs, fix) {
         waits.extend(control.may_start(OperatorKind::Replica).err());
         waits.extend(fix.check_allowed(cluster, now).err());

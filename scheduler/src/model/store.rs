@@ -44,11 +44,12 @@ impl NodeState {
 pub enum StoreHealth {
     /// The last heartbeat is at most 20 s old.
     Connected,
-    /// Like `Connected`, but the stream for Region heartbeats has closed since, so commands cannot reach the store.
+    /// Like `Connected`, but the stream for Region heartbeats has closed since, so commands cannot reach the store. This is no
+    /// problem to report, because TiKV closes its stream whenever it reconnects.
     StreamClosed,
     /// This planner has received no heartbeat from the store yet, and the store still has time to send one.
     Awaited(OnRecord),
-    /// No heartbeat for more than 20 s.
+    /// No heartbeat for more than 20 s, or for more than 15 s if the stream has closed.
     Disconnected,
     /// No heartbeat for more than 10 min.
     Unhealthy,
@@ -101,10 +102,8 @@ impl StoreHealth {
     #[must_use]
     pub const fn trouble(self) -> Option<StoreTrouble> {
         match self {
-            StoreHealth::Connected | StoreHealth::Awaited(_) => None,
-            StoreHealth::StreamClosed | StoreHealth::Disconnected | StoreHealth::Unhealthy => {
-                Some(StoreTrouble::Disconnected)
-            }
+            StoreHealth::Connected | StoreHealth::StreamClosed | StoreHealth::Awaited(_) => None,
+            StoreHealth::Disconnected | StoreHealth::Unhealthy => Some(StoreTrouble::Disconnected),
             StoreHealth::DownOnRecord | StoreHealth::Down => Some(StoreTrouble::Down),
             StoreHealth::Removed => Some(StoreTrouble::Gone),
         }
@@ -125,7 +124,7 @@ impl StoreHealth {
 /// Why replicas on a store do not count. It has fewer cases than [`StoreHealth`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum StoreTrouble {
-    /// No heartbeat for a short time, or the stream for Region heartbeats has closed.
+    /// No heartbeat for a short time.
     Disconnected,
     /// No heartbeat for `max_store_down_time_ms` or longer.
     Down,

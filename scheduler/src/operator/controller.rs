@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::effect::{Effect, OperatorChange, OperatorEvent};
 use crate::explain::{Notes, Subject};
 use crate::index::{Index, Slot, flag};
-use crate::model::{OperatorId, RegionId, RegionView, StoreHealth, Time};
+use crate::model::{OperatorId, RegionId, RegionView, StoreHealth, StoreId, Time};
 use crate::placement::{PeerFit, Place};
 use crate::refusal::{Lasting, Refusal};
 
@@ -165,7 +165,8 @@ impl OperatorController {
             self.cluster.check_balance(slot)?;
         }
         let weight_kib = self.cluster.weight_kib(slot);
-        if cause.kind() != OperatorKind::Admin {
+        // A store with damaged data fails unless all affected replicas are gone within an hour.
+        if cause.kind() != OperatorKind::Admin && !cause.discards_replica() {
             self.cluster.check_limits(view, &steps, weight_kib, now)?;
         }
         let steps = self.ids.name_new_peers(steps)?;
@@ -194,6 +195,22 @@ impl OperatorController {
         let ended = OperatorChange::Ended(EndReason::Cancelled("on request"));
         self.end(now, gone, vec![ended]);
         Ok(())
+    }
+
+    /// Ends the operator of a Region whose replica on this store has turned out to be damaged. It was planned with a healthy
+    /// replica, and could wait for minutes for a snapshot from or to the damaged one.
+    pub fn make_way_for_damage(&mut self, now: Time, region: RegionId, store: StoreId) {
+        let index = &self.cluster.index;
+        let has_replica = index.find(region).is_some_and(|slot| index.role_on(slot, store).is_some());
+        let is_in_the_way =
+            self.running.get(region).is_some_and(|operator| !operator.cause.discards_replica());
+        if has_replica
+            && is_in_the_way
+            && let Some(running) = self.running.remove(region)
+        {
+            let reason = EndReason::Cancelled("a replica is damaged and its removal goes first");
+            self.end(now, running, vec![OperatorChange::Ended(reason)]);
+        }
     }
 
     /// Cancels all operators. Returns their number.
@@ -316,6 +333,7 @@ impl OperatorController {
         }
         let lost = checker::next_fix(view, &self.cluster, now).filter(|fix| match fix {
             PlacementFix::Add { votes, .. } => *votes,
+            PlacementFix::RemoveDamaged(_) => !operator.cause.discards_replica(),
             PlacementFix::Replace { cause, .. } | PlacementFix::Remove { cause, .. } => {
                 *cause == Cause::ReplaceDownPeer
             }
@@ -338,6 +356,7 @@ impl OperatorController {
         let operator = running.operator;
         let is_finished = changes.contains(&OperatorChange::Finished);
         self.note_witness_switch(&operator, &changes, now);
+        self.note_ignored_transfer(&operator, &changes, now);
         for change in changes {
             let how = match &change {
                 OperatorChange::Finished => Some(format!("{}: finished", operator.cause)),
@@ -367,11 +386,27 @@ impl OperatorController {
     /// witness. Otherwise, the operators for such a store would keep all other repairs waiting.
     fn note_witness_switch(&mut self, operator: &Operator, changes: &[OperatorChange], now: Time) {
         let Some(Step::SwitchWitness(peer)) = operator.steps.last() else { return };
-        let is_late =
-            |change: &OperatorChange| matches!(change, OperatorChange::Ended(EndReason::StepTimedOut { .. }));
-        if !peer.is_witness || changes.iter().any(is_late) {
+        if !peer.is_witness || changes.iter().any(is_timeout) {
             let interval_ms = self.cluster.config.switch_witness_interval_ms;
             self.cluster.witness_switches.note(operator.region, now, interval_ms);
+        }
+    }
+
+    /// Makes the planner avoid a store to which a leader transfer has timed out. The target is not to blame if the leader's own
+    /// store is slow or does not receive commands.
+    fn note_ignored_transfer(&mut self, operator: &Operator, changes: &[OperatorChange], now: Time) {
+        let Some(Step::TransferLeader { from, to }) = operator.steps.get(operator.current) else { return };
+        let cluster = &mut self.cluster;
+        let sender_works = cluster.slow.check(*from).is_ok()
+            && cluster
+                .stores
+                .get(*from)
+                .is_some_and(|s| s.health(now, &cluster.config) == StoreHealth::Connected);
+        if sender_works
+            && changes.iter().any(is_timeout)
+            && let Some(target) = cluster.stores.get_mut(to.store)
+        {
+            target.ignored_transfer_at = Some(now);
         }
     }
 
@@ -412,6 +447,10 @@ impl OperatorController {
             OperatorEvent { at, operator: operator.id, region: operator.region, kind: operator.kind(), what };
         self.effects.push_back(Effect::Operator(event));
     }
+}
+
+const fn is_timeout(change: &OperatorChange) -> bool {
+    matches!(change, OperatorChange::Ended(EndReason::StepTimedOut { .. }))
 }
 
 #[cfg(test)]

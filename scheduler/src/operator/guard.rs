@@ -1,7 +1,7 @@
 //! Checks the cluster before a command is sent. The peers that a step relies on must work, and enough healthy voters
 //! must remain. The checks run again before each command, because stores can fail in between.
 
-use super::{Step, StepBlock, merge};
+use super::{Cause, Step, StepBlock, merge};
 use crate::cluster::{Cluster, check_has_leaders};
 use crate::model::{Peer, PeerId, PeerRole, RegionId, RegionView, StoreHealth, StoreState, Time};
 use crate::placement::{PeerFit, RegionFit};
@@ -75,6 +75,7 @@ pub(super) fn check_pending(step: &Step, region: &RegionView, leader_knows: bool
 /// The error says what the step waits for until its deadline: `TooFewHealthy`, or for a new peer `PeerUnhealthy`,
 /// `StoreLeaves` or `StoreSilent`. A merge has further ones.
 pub(super) fn may_go(
+    cause: Cause,
     step: &Step,
     before: &[Step],
     region: &RegionView,
@@ -92,6 +93,7 @@ pub(super) fn may_go(
         }
         Step::SwitchWitness(_) if step.action(region).is_none() => Ok(()),
         Step::SwitchWitness(peer) => check_switch(peer, region, cluster, now),
+        Step::RemovePeer(old) if cause.discards_replica() => check_discardable(old, region, cluster, now),
         Step::RemovePeer(old) => {
             let fit = cluster.fit(region, &[], now);
             if fit.peer(old.id).is_none_or(|p| p.health.works() != Some(false)) {
@@ -128,13 +130,11 @@ fn check_exchange(coming: usize, demote: &[Peer], region: RegionId, fit: &Region
 fn check_copies(coming: &[Peer], going: &[Peer], region: RegionId, fit: &RegionFit) -> Result<(), Refusal> {
     let Some(wanted) = fit.copies else { return check_last_copy(coming, going, region, fit) };
     let stays = |p: &&PeerFit| going.iter().all(|old| old.id != p.peer.id);
-    let is_sure =
-        |p: &&PeerFit| p.health.works() == Some(true) && p.health.store.health != StoreHealth::StreamClosed;
     if fit.working_copies().all(|p| stays(&p)) {
         return Ok(());
     }
     let coming = coming.iter().filter(|peer| !peer.is_witness).count();
-    let healthy = coming + fit.working_copies().filter(stays).filter(is_sure).count();
+    let healthy = coming + fit.working_copies().filter(stays).filter(|p| surely_works(p)).count();
     let needed = fit.working_copies().count().min(wanted);
     if healthy >= needed { Ok(()) } else { Err(Refusal::TooFewHealthy { region, healthy, needed }) }
 }
@@ -200,17 +200,46 @@ pub(crate) fn check_removable(
         return awaited.map_or(Ok(()), |store| Err(store.silence(now, &cluster.config)));
     }
     check_copies(&[], &[*old], region.meta.id, &fit)?;
-    let others = || fit.peers().iter().filter(|p| p.peer.id != old.id && p.peer.role == PeerRole::Voter);
-    // A store whose stream has just closed may be dead. That is no reason for a repair yet, but a reason to wait.
-    let is_cut_off = |p: &PeerFit| p.health.store.health == StoreHealth::StreamClosed;
-    let healthy = others().filter(|p| p.health.works() == Some(true) && !is_cut_off(p)).count();
-    let majority = others().count() / 2 + 1;
-    let needed = if works == Some(false) { majority } else { fit.wanted.max(majority) };
-    if healthy >= needed {
+    let needed = if works == Some(false) { 0 } else { fit.wanted };
+    check_other_voters(old, needed, region.meta.id, &fit)
+}
+
+/// Checks whether a bad replica may be removed without a replacement. A majority of the other voters must work, and one of
+/// them must have undamaged data. The error is `TooFewHealthy`.
+pub(crate) fn check_discardable(
+    old: &Peer,
+    region: &RegionView,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<(), Refusal> {
+    let (fit, id) = (cluster.fit(region, &[], now), region.meta.id);
+    if fit.peer(old.id).is_none_or(|p| p.peer.role != PeerRole::Voter) {
+        return Ok(());
+    }
+    check_other_voters(old, 0, id, &fit)?;
+    let is_whole =
+        |p: &PeerFit| surely_works(p) && !p.peer.is_witness && !cluster.damage.affects(id, p.peer.store);
+    if other_voters(old, &fit).any(is_whole) {
         Ok(())
     } else {
-        Err(Refusal::TooFewHealthy { region: region.meta.id, healthy, needed })
+        Err(Refusal::TooFewHealthy { region: id, healthy: 0, needed: 1 })
     }
+}
+
+/// Checks that a majority of the voters other than `old` works, and at least `wanted` of them.
+fn check_other_voters(old: &Peer, wanted: usize, region: RegionId, fit: &RegionFit) -> Result<(), Refusal> {
+    let healthy = other_voters(old, fit).filter(|p| surely_works(p)).count();
+    let needed = wanted.max(other_voters(old, fit).count() / 2 + 1);
+    if healthy >= needed { Ok(()) } else { Err(Refusal::TooFewHealthy { region, healthy, needed }) }
+}
+
+fn other_voters<'a>(old: &'a Peer, fit: &'a RegionFit) -> impl Iterator<Item = &'a PeerFit> {
+    fit.peers().iter().filter(|p| p.peer.id != old.id && p.peer.role == PeerRole::Voter)
+}
+
+/// A store whose stream has just closed may be dead. That is no reason for a repair yet, but a reason to wait.
+fn surely_works(peer: &PeerFit) -> bool {
+    peer.health.works() == Some(true) && peer.health.store.health != StoreHealth::StreamClosed
 }
 
 fn check_works(peer: &Peer, region: &RegionView, cluster: &Cluster, now: Time) -> Result<(), Refusal> {

@@ -59,6 +59,8 @@ pub enum Cause {
     LeaveJoint,
     /// A replica has been down for too long.
     ReplaceDownPeer,
+    /// A store reports its replica as damaged.
+    RemoveDamagedPeer,
     /// The store of a replica is being removed.
     ReplaceOfflinePeer,
     /// The placement rules do not allow the store of a replica.
@@ -147,6 +149,8 @@ pub enum Cause {
     AdminAddLearner,
     /// A user removes a replica.
     AdminRemovePeer,
+    /// A user removes a replica, even if fewer remain than the rules require.
+    AdminForceRemovePeer,
     /// A user splits the Region.
     AdminSplitRegion,
     /// A user merges the Region into its neighbour.
@@ -169,12 +173,23 @@ impl Cause {
         )
     }
 
+    /// True when a bad replica is removed before it has a replacement. Only a healthy majority has to remain.
+    pub(crate) const fn discards_replica(self) -> bool {
+        matches!(self, Cause::RemoveDamagedPeer | Cause::AdminForceRemovePeer)
+    }
+
+    /// True when a user has chosen the stores of the operator.
+    pub(crate) const fn is_by_hand(self) -> bool {
+        matches!(self.kind(), OperatorKind::Admin) && !matches!(self, Cause::ScatterRegion)
+    }
+
     /// The kind of operators with this cause.
     #[must_use]
     pub const fn kind(self) -> OperatorKind {
         match self {
             Cause::LeaveJoint
             | Cause::ReplaceDownPeer
+            | Cause::RemoveDamagedPeer
             | Cause::ReplaceOfflinePeer
             | Cause::ReplaceMisplacedPeer
             | Cause::AddMissingPeer
@@ -218,6 +233,7 @@ impl Cause {
             | Cause::AdminAddPeer
             | Cause::AdminAddLearner
             | Cause::AdminRemovePeer
+            | Cause::AdminForceRemovePeer
             | Cause::AdminSplitRegion
             | Cause::AdminMergeRegion
             | Cause::ScatterRegion => OperatorKind::Admin,
@@ -244,6 +260,7 @@ impl fmt::Display for Cause {
         f.write_str(match self {
             Cause::LeaveJoint => "leave-joint-state",
             Cause::ReplaceDownPeer => "replace-rule-down-peer",
+            Cause::RemoveDamagedPeer => "remove-damaged-peer",
             Cause::ReplaceOfflinePeer => "replace-rule-offline-peer",
             Cause::ReplaceMisplacedPeer => "replace-rule-misplaced-peer",
             Cause::AddMissingPeer => "add-rule-peer",
@@ -287,7 +304,7 @@ impl fmt::Display for Cause {
             Cause::AdminMoveRegion => "admin-move-region",
             Cause::AdminAddPeer => "admin-add-peer",
             Cause::AdminAddLearner => "admin-add-learner",
-            Cause::AdminRemovePeer => "admin-remove-peer",
+            Cause::AdminRemovePeer | Cause::AdminForceRemovePeer => "admin-remove-peer",
             Cause::AdminSplitRegion => "admin-split-region",
             Cause::AdminMergeRegion => "admin-merge-region",
             Cause::ScatterRegion => "scatter-region",

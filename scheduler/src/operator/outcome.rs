@@ -47,8 +47,15 @@ pub(crate) fn check_outcome(
         return Ok(());
     }
     let moves_peers = |step: &Step| !matches!(step, Step::SplitRegion { .. } | Step::MergeRegion { .. });
-    let is_by_hand = cause.kind() == OperatorKind::Admin && cause != Cause::ScatterRegion;
-    if is_by_hand || region.meta.is_joint() || !steps.iter().any(moves_peers) {
+    // A lost learner fills its place in name only, and its replacement may need the same store.
+    let drops_lost_learner = cause == Cause::ReplaceDownPeer
+        && matches!(steps, [Step::RemovePeer(old)] if old.role == PeerRole::Learner);
+    if cause.is_by_hand()
+        || cause.discards_replica()
+        || drops_lost_learner
+        || region.meta.is_joint()
+        || !steps.iter().any(moves_peers)
+    {
         return Ok(());
     }
     let (peers, leader) = outcome(region, steps);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::build::{self, IncomingPeer};
 use super::outcome::outcome;
-use super::scatter::{Scatter, scatter_steps};
+use super::scatter::{Scatter, check_scatter_limits, scatter_steps};
 use super::{Cause, OperatorController, OperatorKind, OperatorPlan, Step, guard, start_merge};
 use crate::cluster::{Cluster, choose_next_leader, leaders_after_one_more};
 use crate::effect::SplitPolicy;
@@ -63,6 +63,8 @@ pub enum OperatorRequest {
     AddLearner { region: RegionId, store: StoreId },
     /// Removes a replica.
     RemovePeer { region: RegionId, store: StoreId },
+    /// Removes a replica as long as a healthy majority remains, even if the rules require more replicas.
+    ForceRemovePeer { region: RegionId, store: StoreId },
     /// Moves a replica.
     TransferPeer { region: RegionId, from: StoreId, to: StoreId },
     /// Moves the replicas of a Region to exactly these stores.
@@ -99,6 +101,8 @@ pub enum OperatorRequest {
         region: RegionId,
         /// Any name that the Regions have in common, such as the ID of their table.
         group: String,
+        /// Without this, store limits apply to a Region that has data.
+        skips_limits: bool,
     },
 }
 
@@ -109,6 +113,7 @@ impl OperatorRequest {
             OperatorRequest::AddPeer { region, .. }
             | OperatorRequest::AddLearner { region, .. }
             | OperatorRequest::RemovePeer { region, .. }
+            | OperatorRequest::ForceRemovePeer { region, .. }
             | OperatorRequest::TransferPeer { region, .. }
             | OperatorRequest::TransferRegion { region, .. }
             | OperatorRequest::TransferLeader { region, .. }
@@ -138,6 +143,7 @@ impl OperatorRequest {
             OperatorRequest::AddPeer { .. } => Cause::AdminAddPeer,
             OperatorRequest::AddLearner { .. } => Cause::AdminAddLearner,
             OperatorRequest::RemovePeer { .. } => Cause::AdminRemovePeer,
+            OperatorRequest::ForceRemovePeer { .. } => Cause::AdminForceRemovePeer,
             OperatorRequest::TransferPeer { .. } => Cause::AdminMovePeer,
             OperatorRequest::TransferRegion { .. } => Cause::AdminMoveRegion,
             OperatorRequest::TransferLeader { .. } => Cause::AdminTransferLeader,
@@ -236,6 +242,11 @@ impl Requested<'_> {
                 let next = self.next_leader(old)?;
                 Ok(build::remove(view, old, next))
             }
+            OperatorRequest::ForceRemovePeer { store, .. } => {
+                let old = *view.meta.peer_on(*store).ok_or(Refusal::HoldsNoReplica(*store))?;
+                guard::check_discardable(&old, view, self.cluster, self.now)?;
+                Ok(build::remove(view, old, self.next_leader(old)?))
+            }
             OperatorRequest::TransferPeer { from, to, .. } => {
                 let old = *view.meta.peer_on(*from).ok_or(Refusal::HoldsNoReplica(*from))?;
                 let next = self.next_leader(old).unwrap_or_default();
@@ -263,10 +274,14 @@ impl Requested<'_> {
             }
             // A merge has two operators, which `start_merge` creates.
             OperatorRequest::Merge { .. } => Ok(Vec::new()),
-            OperatorRequest::Scatter { group, .. } => {
+            OperatorRequest::Scatter { group, skips_limits, .. } => {
                 let share = |store| self.cluster.scattered.share(group, store);
                 let scatter = Scatter { share: &share, moves: &|_| true, moves_leader: true };
-                scatter_steps(self.cluster, view, &scatter, self.now)
+                let steps = scatter_steps(self.cluster, view, &scatter, self.now)?;
+                if !skips_limits {
+                    check_scatter_limits(self.cluster, view, &steps, self.now)?;
+                }
+                Ok(steps)
             }
         }
     }

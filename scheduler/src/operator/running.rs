@@ -1,7 +1,7 @@
 //! A running operator: it completes steps, sends commands, and ends when a step becomes impossible.
 
 use super::{Cause, EndReason, Gain, OperatorKind, OperatorView, Step, guard};
-use crate::cluster::{Cluster, Influence};
+use crate::cluster::{Cluster, Influence, equal_leaders};
 use crate::effect::{Action, Command, OperatorChange, SplitPolicy};
 use crate::model::{OperatorId, Peer, PeerId, RegionEpoch, RegionId, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
@@ -15,6 +15,9 @@ const CHECK_AGAIN_MS: u64 = 2_000;
 /// A new leader of a Region reports the other peers as pending until they have answered it. After this time in ms, its
 /// reports are reliable.
 const LEADER_LEARNS_MS: u64 = 5_000;
+/// A store ignores a leader transfer without telling PD. After this time in ms, in which it has received three commands, the
+/// planner gives up and tries another target. If a user has chosen the target, the limit of the step applies instead.
+const TRANSFER_MS: u64 = 8_000;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Operator {
@@ -117,7 +120,7 @@ impl Operator {
             epoch: self.origin,
             size_mib: self.size_mib,
             gain: self.gain,
-            limit_ms: self.steps.iter().map(|s| s.limit_ms(self.size_mib)).fold(0, u64::saturating_add),
+            limit_ms: self.steps.iter().map(|s| self.limit_ms(s)).fold(0, u64::saturating_add),
             steps: self.steps.clone(),
             current: self.current,
             created: self.created,
@@ -137,6 +140,13 @@ impl Operator {
         let mut progress = OperatorProgress::default();
         if (self.led.0, self.led.1) != (region.leader.id, region.term) {
             self.led = (region.leader.id, region.term, now);
+        }
+        // An eviction has succeeded whichever peer took over.
+        if self.cause.evicts()
+            && let Some(Step::TransferLeader { from, to }) = self.steps.get_mut(self.current)
+            && region.leader.store != *from
+        {
+            *to = region.leader;
         }
         while let Some(step) = self.steps.get(self.current) {
             if !step.is_done(region) {
@@ -160,8 +170,9 @@ impl Operator {
             (self.keys_left, self.step_started) = (left, now);
         }
         let leader_knows = now.ms_since(self.led.2) >= LEADER_LEARNS_MS;
-        let may_go = guard::check_pending(step, region, leader_knows)
-            .and_then(|()| guard::may_go(step, &self.steps[..self.current], region, cluster, now));
+        let may_go = guard::check_pending(step, region, leader_knows).and_then(|()| {
+            guard::may_go(self.cause, step, &self.steps[..self.current], region, cluster, now)
+        });
         let waits_for = may_go.err();
         if let Some(reason) = self.end_reason(step, region, cluster, waits_for.as_ref(), now) {
             progress.changes.push(OperatorChange::Ended(reason));
@@ -188,8 +199,15 @@ impl Operator {
 
     /// When the current step times out.
     pub fn step_deadline(&self) -> Time {
-        let limit = self.steps.get(self.current).map_or(0, |s| s.limit_ms(self.size_mib));
+        let limit = self.steps.get(self.current).map_or(0, |s| self.limit_ms(s));
         self.step_started.after_ms(limit)
+    }
+
+    fn limit_ms(&self, step: &Step) -> u64 {
+        match step {
+            Step::TransferLeader { .. } if !self.cause.is_by_hand() => TRANSFER_MS,
+            step => step.limit_ms(self.size_mib),
+        }
     }
 
     /// How the remaining steps will change each store, based on the newest state of the Region.
@@ -267,7 +285,7 @@ impl Operator {
         if let Err(why) = step.check(region).and_then(|()| guard::check_stores(step, before, cluster, now)) {
             return Some(EndReason::StepImpossible { index, why });
         }
-        let limit_ms = step.limit_ms(self.size_mib);
+        let limit_ms = self.limit_ms(step);
         if now.ms_since(self.step_started) < limit_ms {
             return None;
         }
@@ -292,6 +310,9 @@ impl Operator {
         let action = match self.steps.get(self.current)? {
             Step::MergeRegion { source, target, .. } if *source == self.region => {
                 Action::Merge(cluster.index.view(cluster.index.find(*target)?).meta)
+            }
+            Step::TransferLeader { to, .. } if self.cause.evicts() => {
+                Action::TransferLeader { to: *to, any_of: equal_leaders(cluster, region, *to, now) }
             }
             step => step.action(region)?,
         };

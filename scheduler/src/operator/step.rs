@@ -209,9 +209,10 @@ impl Step {
             Step::PromoteLearner(peer) => Some(simple(PeerChangeKind::AddNode, *peer)),
             Step::RemovePeer(peer) => Some(simple(PeerChangeKind::RemoveNode, *peer)),
             Step::SwitchWitness(peer) => (!is_switched(meta, peer)).then_some(Action::SwitchWitness(*peer)),
-            Step::TransferLeader { to, .. } => {
-                Some(Action::TransferLeader(meta.peer(to.id).copied().unwrap_or(*to)))
-            }
+            Step::TransferLeader { to, .. } => Some(Action::TransferLeader {
+                to: meta.peer(to.id).copied().unwrap_or(*to),
+                any_of: Vec::new(),
+            }),
             Step::EnterJoint { promote, demote } => {
                 let up = promote.iter().map(|p| PeerChange { kind: PeerChangeKind::AddNode, peer: *p });
                 let down =
@@ -236,10 +237,10 @@ impl Step {
             Step::AddLearner(_) | Step::SwitchWitness(Peer { is_witness: false, .. }) => {
                 SLOW_MS.max(SLOW_MS_PER_MIB.saturating_mul(size_mib))
             }
+            Step::TransferLeader { .. } => FAST_MS,
             Step::PromoteLearner(_)
             | Step::SwitchWitness(_)
             | Step::RemovePeer(_)
-            | Step::TransferLeader { .. }
             | Step::SplitRegion { .. } => fast,
             Step::EnterJoint { promote, demote } | Step::LeaveJoint { promote, demote } => {
                 fast.saturating_mul(1 + (promote.len() + demote.len()) as u64)

@@ -4,6 +4,7 @@
 //! shows Regions uses a [`Placement`], a copy of the rules and the stores, and gets the same [`RegionFit`].
 //! [`all_voters_stay`] only skips it for the usual healthy Region. Debug builds check that both agree.
 
+mod compliance;
 mod fit;
 mod kinds;
 mod peer;
@@ -27,7 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::index::{Page, RegionReader, StoreSlot, UnhealthyPeers};
-use crate::model::{StoreHealth, StoreId, StoreTrouble};
+use crate::model::{PeerId, StoreHealth, StoreId, StoreTrouble};
 use crate::refusal::Refusal;
 use crate::rules::{ListNo, PlacementRules, ResolvedList, ResolvedRule, ResolvedRules};
 use peer::NOT_YET_KNOWN;
@@ -47,6 +48,8 @@ pub(crate) struct RepairTimes {
 pub struct Placement {
     rules: Arc<ResolvedRules>,
     times: RepairTimes,
+    /// See [`Reported::confirmed_down`].
+    confirmed_down: Arc<BTreeSet<PeerId>>,
     /// Indexed by the store numbers of the index.
     stores: Vec<StoreStatus>,
     /// The answer of [`StoreStatus::keeps_voters`] for each store. Same indexes.
@@ -71,11 +74,12 @@ impl Placement {
     pub(crate) fn new(
         rules: Arc<ResolvedRules>,
         times: RepairTimes,
+        confirmed_down: Arc<BTreeSet<PeerId>>,
         stores: Vec<StoreStatus>,
         zones: Vec<Zones>,
     ) -> Placement {
         let keeps_voters = stores.iter().map(StoreStatus::keeps_voters).collect();
-        Placement { rules, times, keeps_voters, stores, zones }
+        Placement { rules, times, confirmed_down, keeps_voters, stores, zones }
     }
 
     pub(crate) fn store(&self, slot: StoreSlot) -> StoreStatus {
@@ -118,7 +122,9 @@ impl Placement {
             unhealthy_peers.map_or((&[][..], &[][..]), |a| (a.down.as_slice(), a.pending.as_slice()));
         let leader = page.leader(at, names).id;
         let size_mib = u64::from(size_kib.unwrap_or(0)).div_ceil(1 << 10);
-        let region = Reported { leader, down, pending, size_mib, start_key: &[], end_key: &[] };
+        let confirmed_down = &self.confirmed_down;
+        let region =
+            Reported { leader, down, confirmed_down, pending, size_mib, start_key: &[], end_key: &[] };
         fit(&region, self.list(page, at), &self.times, peers, &[])
     }
 

@@ -1,5 +1,7 @@
 //! The health of a peer, from the heartbeats of its Region and its store.
 
+use std::collections::BTreeSet;
+
 use crate::model::{
     DownPeer, OnRecord, Peer, PeerId, RegionReport, RegionView, StoreHealth, StoreTrouble, Time,
 };
@@ -59,12 +61,16 @@ pub(crate) fn keeps_voters(health: StoreHealth, is_offline: bool) -> bool {
 pub(crate) struct Reported<'a> {
     pub leader: PeerId,
     pub down: &'a [DownPeer],
+    /// The peers of all Regions whose reported down time the planner has confirmed itself. Only the fit fills it in.
+    pub confirmed_down: &'a BTreeSet<PeerId>,
     pub pending: &'a [PeerId],
     pub size_mib: u64,
     /// The range of the Region. Only the planner fills it in, to find the rules.
     pub start_key: &'a [u8],
     pub end_key: &'a [u8],
 }
+
+static NO_PEERS: BTreeSet<PeerId> = BTreeSet::new();
 
 impl<'a> From<&'a RegionView> for Reported<'a> {
     fn from(view: &'a RegionView) -> Reported<'a> {
@@ -73,6 +79,7 @@ impl<'a> From<&'a RegionView> for Reported<'a> {
         Reported {
             leader: view.leader.id,
             down: &view.down,
+            confirmed_down: &NO_PEERS,
             pending: &view.pending,
             size_mib,
             start_key,
@@ -88,6 +95,7 @@ impl<'a> From<&'a RegionReport> for Reported<'a> {
         Reported {
             leader: report.leader.id,
             down: &report.down,
+            confirmed_down: &NO_PEERS,
             pending: &report.pending,
             size_mib,
             start_key,
@@ -125,6 +133,8 @@ pub struct PeerHealth {
     pub store: StoreStatus,
     /// For how long the leader has not reached the peer.
     pub down_s: Option<u64>,
+    /// The planner has seen the peer reported as down for `max-store-down-time`.
+    is_confirmed_down: bool,
     /// The peer is so far behind that it needs a snapshot.
     pub is_pending: bool,
     /// The peer is the leader of the Region.
@@ -136,6 +146,7 @@ impl PeerHealth {
         PeerHealth {
             store,
             down_s: region.down.iter().find(|down| down.peer == peer.id).map(|down| down.seconds),
+            is_confirmed_down: region.confirmed_down.contains(&peer.id),
             is_pending: region.pending.contains(&peer.id),
             leads: peer.id == region.leader,
         }
@@ -179,7 +190,11 @@ impl PeerHealth {
 
     /// Why the peer has to leave. None when it stays.
     pub(super) fn must_go(&self, times: &RepairTimes) -> Option<Cause> {
-        let is_missed = self.down_s.is_some_and(|s| s.saturating_mul(1_000) >= times.max_store_down_time_ms);
+        // A new leader can report a healthy peer as down for hours, so the reported time does not count alone.
+        let is_confirmed =
+            self.is_confirmed_down || self.store.health.trouble_of_missed() == Some(StoreTrouble::Down);
+        let is_long = |down_s: u64| down_s.saturating_mul(1_000) >= times.max_store_down_time_ms;
+        let is_missed = is_confirmed && self.down_s.is_some_and(is_long);
         // A leader has just reported its Region, so it is alive even if its store sends no heartbeats.
         if is_missed || self.store.health == StoreHealth::Down && !self.leads {
             Some(Cause::ReplaceDownPeer)

@@ -59,9 +59,10 @@ impl Planner {
         index.put_counters(slot, report, now);
         let unhealthy_peers_changed = index.put_unhealthy_peers(slot, report);
         self.control.cluster.note_writes(report, slot, now);
+        let has_lost_peer = self.control.cluster.note_missed_peers(report, now);
         if self.control.cluster.index.line(slot).has(flag::OPERATOR) {
             self.control.advance(now, slot);
-        } else if unhealthy_peers_changed {
+        } else if unhealthy_peers_changed || has_lost_peer {
             check_region(&mut self.control, now, slot);
         }
         Ok(())
@@ -75,9 +76,11 @@ impl Planner {
         if put.range_changed {
             for region in cluster.index.take_dropped() {
                 cluster.unhealthy.remove(region);
+                cluster.missed.forget(region, now);
             }
         }
         cluster.note_writes(report, put.slot, now);
+        cluster.note_missed_peers(report, now);
         let meta = &report.meta;
         // This heartbeat still reports writes to the former range, so it does not count either.
         if put.range_changed && cluster.index.line(put.slot).has(flag::HOT) {
@@ -85,7 +88,8 @@ impl Planner {
         }
         let is_satisfied = (cluster.is_plainly_satisfied(report, put.slot, now)
             || cluster.fit_peers(&meta.peers, &report.into(), &[], now).is_satisfied())
-            && !cluster.labels.crosses(&meta.start_key, &meta.end_key);
+            && !cluster.labels.crosses(&meta.start_key, &meta.end_key)
+            && !cluster.damage.names(meta.id);
         if self.control.kind(meta.id).is_some() {
             self.control.cluster.index.line(put.slot).set(flag::OPERATOR, true);
             self.control.advance(now, put.slot);

@@ -135,6 +135,7 @@ impl Planner {
         self.control.note_slow_snapshots(now);
         repair_next(&mut self.control, now, REPAIRS_PER_PERIOD);
         self.schedulers.run(&mut self.control, now);
+        self.report_slow_stores();
     }
 
     /// True if nothing can be repaired or balanced now. `quiet_ticks` is the number of calls of `tick` since the last

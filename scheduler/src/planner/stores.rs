@@ -3,13 +3,14 @@
 use bytes::Bytes;
 
 use super::Planner;
-use crate::cluster::{Cluster, Store, Stream};
+use crate::checker::check_region;
+use crate::cluster::{Cluster, SchedulerName, Store, Stream};
 use crate::config::KeyRange;
 use crate::effect::{Effect, StoreEvent};
 use crate::index::StoreLists;
 use crate::model::{
     NodeState, RegionId, StoreHealth, StoreId, StoreMeta, StoreState, StoreStats, StoreTraffic, StoreWeights,
-    Time,
+    Time, is_tiflash_label,
 };
 use crate::refusal::Refusal;
 
@@ -45,6 +46,8 @@ impl Planner {
                 cluster.queue_store(id);
                 cluster.index.forget_led_by(id);
                 cluster.forget_limits(id);
+                cluster.damage.forget(id);
+                cluster.hanging.forget(id);
                 cluster.heat.forget(id, &cluster.index);
                 if let Some(gone) = cluster.stores.get_mut(id) {
                     gone.weights = StoreWeights::default();
@@ -112,6 +115,7 @@ impl Planner {
         }
         let stops = stats.is_stopping && !store.stats.is_stopping;
         if store.last_heartbeat.is_none() && store.recorded_heartbeat.is_none() {
+            self.control.cluster.scattered.release_all();
             self.schedulers.handle_new_store(now);
         }
         store.stats = stats;
@@ -124,6 +128,36 @@ impl Planner {
             // away.
             self.periodic_work_at = now;
         }
+        let cluster = &mut self.control.cluster;
+        let is_slow_by_trend = cluster.slow.found_by(stats.store) == Some(SchedulerName::EvictSlowTrend);
+        cluster.hanging.report(stats.store, stats.slow_score, is_slow_by_trend);
+        Ok(())
+    }
+
+    /// Returns the hanging stores to name in the response to a heartbeat of `receiver`. The receiver then wakes the Regions
+    /// that it shares with them, so that these elect new leaders.
+    pub fn take_hanging_stores(&mut self, now: Time, receiver: StoreId) -> Vec<StoreId> {
+        self.control.cluster.hanging.tell(receiver, now)
+    }
+
+    /// Handles the Regions whose replicas a store reports as damaged with each heartbeat. The error is
+    /// `Refusal::UnknownStore`.
+    pub fn handle_damaged_regions(
+        &mut self,
+        now: Time,
+        store: StoreId,
+        regions: &[RegionId],
+    ) -> Result<(), Refusal> {
+        let control = &mut self.control;
+        control.cluster.stores.get(store).ok_or(Refusal::UnknownStore(store))?;
+        for region in control.cluster.damage.report(store, regions, now) {
+            control.make_way_for_damage(now, region, store);
+        }
+        for region in regions {
+            if let (Some(slot), None) = (control.cluster.index.find(*region), control.kind(*region)) {
+                check_region(control, now, slot);
+            }
+        }
         Ok(())
     }
 
@@ -135,7 +169,12 @@ impl Planner {
         if store.meta.node_state == NodeState::Removed {
             return Err(Refusal::StoreLeaves(traffic.store));
         }
-        cluster.heat.store_reported(traffic, &cluster.index, now);
+        if store.meta.labels.iter().any(|label| is_tiflash_label(&label.key, &label.value)) {
+            let written = cluster.heat.writes_to_regions(traffic.store, traffic.interval_s, &cluster.index);
+            cluster.heat.store_reported(&StoreTraffic { written, ..traffic.clone() }, &cluster.index, now);
+        } else {
+            cluster.heat.store_reported(traffic, &cluster.index, now);
+        }
         Ok(())
     }
 
@@ -194,6 +233,7 @@ impl Planner {
         }
         for store in lost {
             cluster.queue_store(store);
+            cluster.hanging.forget(store);
         }
         if now >= self.tombstone_at {
             let empty: Vec<StoreId> = empty_stores(cluster, now).collect();
@@ -203,18 +243,31 @@ impl Planner {
             }
         }
     }
+
+    /// Reports the stores that have become slow, or no longer are.
+    pub(super) fn report_slow_stores(&mut self) {
+        let cluster = &mut self.control.cluster;
+        let mut events = Vec::new();
+        for store in cluster.stores.iter_mut() {
+            let (id, reason) = (store.meta.id, cluster.slow.check(store.meta.id).err());
+            if std::mem::replace(&mut store.is_logged_as_slow, reason.is_some()) != reason.is_some() {
+                events
+                    .push(reason.map_or(StoreEvent::NoLongerSlow(id), |reason| StoreEvent::Slow(id, reason)));
+            }
+        }
+        events.into_iter().for_each(|event| self.control.send(Effect::Store(event)));
+    }
 }
 
 /// Stores that are being removed and have no replicas left. This is certain only when every key has a Region, because
-/// an unknown Region may have a replica there. The Regions that a new leader knows may be outdated, so a store that
-/// reports replicas itself is left out.
+/// an unknown Region may have a replica there. The Regions that a new leader knows may be outdated, so at first a store
+/// that counts replicas itself is left out.
 fn empty_stores(cluster: &Cluster, now: Time) -> impl Iterator<Item = StoreId> + '_ {
     let index = &cluster.index;
     let is_empty = |id: &StoreId| {
         index.store(*id).map_or(0, StoreLists::count) == 0 && cluster.influence_on(*id).incoming == 0
     };
     let leaving = cluster.stores.iter().filter(|s| s.state() == StoreState::Offline);
-    let reports_none =
-        move |s: &&Store| s.stats.region_count == 0 || !s.health(now, &cluster.config).sends_heartbeats();
+    let reports_none = move |s: &&Store| cluster.unconfirmed_replicas(s, now) == 0;
     leaving.filter(reports_none).map(|s| s.meta.id).filter(move |id| index.is_complete() && is_empty(id))
 }

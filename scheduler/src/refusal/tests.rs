@@ -6,7 +6,7 @@ use super::*;
 use crate::operator::EndReason;
 
 /// All kinds in the order of their declaration.
-const ALL: [RefusalKind; 51] = [
+const ALL: [RefusalKind; 56] = [
     RefusalKind::UnknownRegion,
     RefusalKind::UnknownStore,
     RefusalKind::BadReport,
@@ -33,6 +33,10 @@ const ALL: [RefusalKind; 51] = [
     RefusalKind::StoreUnreached,
     RefusalKind::StoreBusy,
     RefusalKind::StoreStopping,
+    RefusalKind::StoreDamaged,
+    RefusalKind::AlmostFull,
+    RefusalKind::IgnoredTransfer,
+    RefusalKind::SpecialUse,
     RefusalKind::LeadersEvicted,
     RefusalKind::StoreSlow,
     RefusalKind::NetworkSlow,
@@ -52,6 +56,7 @@ const ALL: [RefusalKind; 51] = [
     RefusalKind::PeerUnhealthy,
     RefusalKind::NotVoter,
     RefusalKind::WitnessInterval,
+    RefusalKind::RecentlyScattered,
     RefusalKind::NoTarget,
     RefusalKind::NoLeaderTarget,
     RefusalKind::TooFewHealthy,
@@ -103,6 +108,10 @@ fn example(kind: RefusalKind) -> Refusal {
         RefusalKind::StoreUnreached => Refusal::StoreUnreached(store),
         RefusalKind::StoreBusy => Refusal::StoreBusy(store),
         RefusalKind::StoreStopping => Refusal::StoreStopping(store),
+        RefusalKind::StoreDamaged => Refusal::StoreDamaged(store),
+        RefusalKind::AlmostFull => Refusal::AlmostFull(store),
+        RefusalKind::SpecialUse => Refusal::SpecialUse(store),
+        RefusalKind::IgnoredTransfer => Refusal::IgnoredTransfer { store, left_ms: SOME_MS },
         RefusalKind::LeadersEvicted => Refusal::LeadersEvicted(store),
         RefusalKind::NetworkSlow => Refusal::NetworkSlow(store),
         RefusalKind::StoreSlow => Refusal::StoreSlow { store, scheduler: SchedulerName::EvictSlowStore },
@@ -131,6 +140,7 @@ fn example(kind: RefusalKind) -> Refusal {
         RefusalKind::PeerUnhealthy => Refusal::PeerUnhealthy(PeerId(8)),
         RefusalKind::NotVoter => Refusal::NotVoter(PeerId(8)),
         RefusalKind::WitnessInterval => Refusal::WitnessInterval { region, left_ms: SOME_MS },
+        RefusalKind::RecentlyScattered => Refusal::RecentlyScattered { region, left_ms: SOME_MS },
         RefusalKind::NoTarget => {
             let because = vec![(RefusalKind::StoreBusy, 2), (RefusalKind::SchedulerPaused, 1)];
             Refusal::NoTarget { region, stores: 3, up: 3, because }

@@ -76,8 +76,7 @@ impl BalanceRegion {
             self.planned.clear();
         }
         if may_plan && self.moves.is_empty() && now >= self.plan_at {
-            let moves_leaders = cluster.check_scheduler(SchedulerName::BalanceLeader, now).is_ok();
-            let moves = plan_sizes(cluster, targets, moves_leaders, size, &mut self.unfinished, now);
+            let moves = plan_sizes(cluster, targets, size, &mut self.unfinished, now);
             self.plan_at = now.after_ms(if moves.is_empty() { PLAN_IDLE_MS } else { PLAN_MS });
             cluster.rotation = cluster.rotation.wrapping_add(moves.len());
             (self.planned_at, self.progress_at) = (now, now);

@@ -5,8 +5,8 @@ use smallvec::SmallVec;
 use crate::balance::{Move, Transfer};
 use crate::checker::replace_steps;
 use crate::cluster::{
-    Cluster, check_move, choose_next_leader, comes_nearer, leaders_after_one_more, may_give_leader,
-    may_give_replica, may_lead, may_take,
+    Cluster, check_move, choose_next_leader, comes_nearer, is_good_leader, may_give_leader, may_give_replica,
+    may_lead, may_take,
 };
 use crate::index::{ListRole, Slot, flag};
 use crate::model::{Peer, PeerId, PeerRole, RegionView, StoreId, Time};
@@ -188,16 +188,13 @@ fn move_steps(
     )
 }
 
-/// The remaining replica that leads after `old` has moved to the store `to`. None if `old` does not lead, or if the new
-/// replica is the better leader.
+/// The remaining replica that leads after `old` has moved to the store `to`. None if `old` does not lead, or if only the new
+/// replica is a good leader. The leadership then has to move inside the joint state, which not all stores support.
 fn next_leader(cluster: &Cluster, now: Time, view: &RegionView, old: Peer, to: StoreId) -> Option<Peer> {
     let next = choose_next_leader(cluster, view, old.id, now).unwrap_or_default();
-    // Skip this transfer if the target store will have fewer leaders than `next`: the leadership would soon move there
-    // anyway.
     next.filter(|next| {
-        cluster.stores.get(to).is_none_or(|store| may_lead(cluster, store, now).is_err())
-            || cluster.leader_fits(view, next.id, now)
-                && leaders_after_one_more(cluster, next.store) <= leaders_after_one_more(cluster, to)
+        is_good_leader(cluster, view, next, now)
+            || cluster.stores.get(to).is_none_or(|store| may_lead(cluster, store, now).is_err())
     })
 }
 

@@ -16,6 +16,8 @@ pub const SUBJECTS_MAX: usize = 50;
 /// Every move has pending and leftover peers for a while, and crowded Regions are moved apart. They are reported only
 /// after this time in ms.
 const STAYS_MS: u64 = 10 * 60 * 1000;
+/// The parts of a split Region report one after another, so a hole is reported only after this time in ms.
+const HOLE_STAYS_MS: u64 = 10_000;
 
 /// The single cause of a Region's problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -45,6 +47,8 @@ pub enum FindingKind {
     RegionSilent,
     /// Stores without heartbeats that no Region suffers from.
     StoreSilent(StoreTrouble),
+    /// Stores that report damaged replicas.
+    Damaged,
     /// Drains that cannot continue.
     DrainBlocked,
     /// Repairs that cannot continue.
@@ -62,6 +66,8 @@ pub enum FindingKind {
     LeadersEvicted,
     /// Stores whose disks are too full for new replicas.
     LowSpace,
+    /// Stores that are too slow to get leaders. [`Finding::reason`] has the reason of the first one.
+    Slow,
     /// Regions with several voters in one zone, although another zone has room.
     Crowded,
 }
@@ -94,6 +100,7 @@ pub struct Finding {
     pub subjects: Vec<FindingSubject>,
     /// Two numbers that depend on the kind:
     /// - `LowSpace`: used part and limit of the fullest disk, in per mille.
+    /// - `Damaged`: damaged replicas on all these stores, and 0.
     /// - `TooFewStores`: existing and required stores.
     /// - `RepairsPaused`: time until the pause ends in ms, and 0.
     pub numbers: Option<(u64, u64)>,
@@ -129,6 +136,8 @@ pub struct ClusterHealth {
 #[derive(Debug, Default)]
 pub(super) struct FirstSeen {
     by_what: BTreeMap<What, Time>,
+    /// By the first key of each listed hole.
+    holes: BTreeMap<Bytes, Time>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -136,33 +145,37 @@ enum What {
     Drain(StoreId),
     Repair(RefusalKind),
     LowSpace(StoreId),
+    Damaged(StoreId),
+    Slow(StoreId),
     Halted,
     RepairsOff,
     LeadersEvicted,
     TooFewStores,
-    Holes,
     Crowded,
 }
 
 impl FirstSeen {
     /// Removes findings that are over, and records the time of new ones.
-    pub fn keep(&mut self, input: &SurveyInput, has_holes: bool, has_crowded: bool) {
+    pub fn keep(&mut self, input: &SurveyInput, holes: &[(Bytes, Bytes)], has_crowded: bool) {
         let stopped = input.drains.iter().filter(|d| d.stopped.is_some()).map(|d| What::Drain(d.store));
         let repairs = input.repairs.iter().map(|r| What::Repair(r.refusal.kind()));
         let full = input.stores.iter().filter(|s| s.low_space.is_some()).map(|s| What::LowSpace(s.store));
+        let damaged = input.stores.iter().filter(|s| s.damaged > 0).map(|s| What::Damaged(s.store));
+        let slow = input.stores.iter().filter(|s| s.slow.is_some()).map(|s| What::Slow(s.store));
         let rest = [
             (input.halted, What::Halted),
             (input.repairs_off.is_some(), What::RepairsOff),
             (!input.all_evicted.is_empty(), What::LeadersEvicted),
             (!input.placement.short_rules().is_empty(), What::TooFewStores),
-            (has_holes, What::Holes),
             (has_crowded, What::Crowded),
         ];
         let rest = rest.into_iter().filter(|(is, _)| *is).map(|(_, what)| what);
         let known = std::mem::take(&mut self.by_what);
         let now = input.at;
-        let all = stopped.chain(repairs).chain(full).chain(rest);
+        let all = stopped.chain(repairs).chain(full).chain(damaged).chain(slow).chain(rest);
         self.by_what = all.map(|what| (what, known.get(&what).copied().unwrap_or(now))).collect();
+        let since = |start: &Bytes| self.holes.get(start).copied().unwrap_or(now);
+        self.holes = holes.iter().map(|(start, _)| (start.clone(), since(start))).collect();
     }
 
     fn of(&self, what: What) -> Option<Time> {
@@ -175,11 +188,12 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
     let input = &survey.input;
     let learning = survey.is_learning();
     let mut findings = regions(survey);
-    if survey.hole_count > 0 && !learning {
+    let oldest_hole = survey.first_seen.holes.values().min().copied();
+    if oldest_hole.is_some_and(|since| input.at.ms_since(since) >= HOLE_STAYS_MS) && !learning {
         let range = |(start, end): &(Bytes, Bytes)| FindingSubject::Range(start.clone(), end.clone());
         findings.push(Finding {
             count: survey.hole_count,
-            since: survey.first_seen.of(What::Holes),
+            since: oldest_hole,
             subjects: survey.holes.iter().map(range).collect(),
             ..Finding::of(FindingKind::Holes)
         });
@@ -239,6 +253,8 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
     }
     findings.extend(evicted_leaders(survey));
     findings.extend(full_stores(survey));
+    findings.extend(damaged_stores(survey));
+    findings.extend(slow_stores(survey));
     findings.extend(crowded_regions(survey));
     findings.sort_by_key(|f| f.kind);
     ClusterHealth { at: input.at, learning, began: input.began, heard: heard(survey), findings }
@@ -417,6 +433,29 @@ fn full_stores(survey: &Survey) -> Option<Finding> {
         let finding = found.get_or_insert_with(|| Finding::of(FindingKind::LowSpace));
         count_store(finding, store.store, survey.first_seen.of(What::LowSpace(store.store)));
         finding.numbers = finding.numbers.max(Some(numbers));
+    }
+    found
+}
+
+fn damaged_stores(survey: &Survey) -> Option<Finding> {
+    let mut found: Option<Finding> = None;
+    for store in survey.input.stores.iter().filter(|store| store.damaged > 0) {
+        let finding = found.get_or_insert_with(|| Finding::of(FindingKind::Damaged));
+        count_store(finding, store.store, survey.first_seen.of(What::Damaged(store.store)));
+        finding.numbers.get_or_insert_default().0 += store.damaged;
+    }
+    found
+}
+
+fn slow_stores(survey: &Survey) -> Option<Finding> {
+    let mut found: Option<Finding> = None;
+    for store in survey.input.stores.iter().filter(|store| store.slow.is_some()) {
+        let first = || Finding { reason: store.slow.clone(), ..Finding::of(FindingKind::Slow) };
+        count_store(
+            found.get_or_insert_with(first),
+            store.store,
+            survey.first_seen.of(What::Slow(store.store)),
+        );
     }
     found
 }

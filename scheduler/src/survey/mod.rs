@@ -31,6 +31,7 @@ pub use silent::{REGION_SILENT_MS, leaderless_ms};
 pub(crate) use survey_input::OPERATORS_MAX;
 pub use survey_input::{Drain, RepairStop, SurveyInput, SurveyStore};
 
+use crate::cluster::REGIONS_REPORT_MS;
 use crate::index::{Page, PageNo, RegionReader, UnhealthyPeers};
 use crate::model::RegionId;
 use crate::placement::Placement;
@@ -71,9 +72,6 @@ type Undated = (RegionId, usize, usize);
 
 /// The index of a page that does not exist.
 const NOWHERE: u32 = u32::MAX;
-/// How long a new leader waits for unknown Regions before it reports their keys as holes, in ms. TiKV reports an idle
-/// Region within 60 s of a new stream.
-const REGIONS_MS_MAX: u64 = 90_000;
 /// At most this many holes are listed.
 const HOLES_MAX: usize = 50;
 
@@ -150,7 +148,7 @@ impl Survey {
         date(&mut pages, undated, &left);
         (self.pages, self.places) = (pages, walked_places);
         self.learn();
-        self.first_seen.keep(&self.input, self.hole_count > 0, self.crowded_count > 0);
+        self.first_seen.keep(&self.input, &self.holes, self.crowded_count > 0);
     }
 
     /// All problems, the worst first.
@@ -194,7 +192,7 @@ impl Survey {
     }
 
     fn is_learning(&self) -> bool {
-        !self.learned && self.input.at.ms_since(self.input.began) < REGIONS_MS_MAX
+        !self.learned && self.input.at.ms_since(self.input.began) < REGIONS_REPORT_MS
     }
 }
 

@@ -22,6 +22,10 @@ pub struct SurveyStore {
     pub bytes: u64,
     /// Used part of the disk and its limit, in per mille. None when the disk is not too full.
     pub low_space: Option<(u64, u64)>,
+    /// Number of replicas that the store reports as damaged.
+    pub damaged: u64,
+    /// Why the store is too slow to get leaders, if it is.
+    pub slow: Option<Refusal>,
 }
 
 /// The progress of a store that is being removed.
@@ -32,6 +36,8 @@ pub struct Drain {
     pub left: u64,
     /// Size of these replicas.
     pub left_bytes: u64,
+    /// Replicas that the store counts itself. They delay the tombstone only while a new planner learns the Regions.
+    pub unconfirmed: u64,
     /// True when the planner has learned enough to know what stops the drain.
     pub is_judged: bool,
     /// Why the drain has stopped. None while it continues.

@@ -139,9 +139,29 @@ fn a_new_leader_learns_before_it_reports_holes() {
     let health = scene.health();
     assert!(health.learning && health.findings.is_empty(), "{health:?}");
     assert_eq!(health.heard, ReportProgress { regions_permille: 500, stores: 2, stores_expected: 3 });
-    scene.now = Time(REGIONS_MS_MAX);
+    scene.now = Time(REGIONS_REPORT_MS);
     let health = scene.health();
     assert!(!health.learning);
     let holes = health.findings.iter().find(|f| f.kind == FindingKind::Holes).unwrap();
     assert_eq!(holes.subjects, [FindingSubject::Range(Bytes::from_static(b"m"), Bytes::new())]);
+}
+
+#[test]
+fn the_hole_between_the_reports_of_a_split_is_reported_only_if_it_stays() {
+    let mut scene = Scene::new(3, 1);
+    scene.health();
+    for (version, before, start) in [(6, "", "b"), (7, "b", "d"), (8, "d", "f")] {
+        let left = report(version, before, start, (5, version), &[1, 2, 3]);
+        scene.reports = vec![report(1, start, "", (5, version), &[1, 2, 3])];
+        scene.beat_regions();
+        assert_eq!(scene.health().findings, Vec::new());
+        scene.reports = vec![left];
+        scene.beat_regions();
+        scene.pass(10);
+    }
+    scene.reports = vec![report(1, "h", "", (5, 9), &[1, 2, 3])];
+    scene.beat_regions();
+    scene.health();
+    scene.pass(10);
+    assert_eq!(scene.only().kind, FindingKind::Holes);
 }

@@ -68,8 +68,8 @@ fn a_new_store_gets_its_share() {
     // 60 Regions of 20 MiB are on 3 stores. At most a quarter of the 180 replicas moves, which is 45.
     assert!(cluster.moved_bytes <= 46 * (20 << 20), "{} bytes moved", cluster.moved_bytes);
     let (moves, transfers) = gains(&cluster);
-    assert!(moves > 40 && transfers <= 1, "{moves} moves, {transfers} transfers");
-    // A quarter of the leaders moves together with the replicas.
+    assert!(moves > 40 && transfers >= 14, "{moves} moves, {transfers} transfers");
+    // Only followers move, and then a quarter of the leaders.
     assert!(cluster.transfers <= 16, "{} leaders were transferred", cluster.transfers);
     stays_quiet(&mut cluster);
 }

@@ -39,7 +39,7 @@ fn command(effect: &Effect) -> Option<String> {
             };
             changes.iter().map(change).collect::<Vec<_>>().join(", ")
         }
-        Action::TransferLeader(to) => format!("transfer-leader {}@{}", to.id, to.store),
+        Action::TransferLeader { to, .. } => format!("transfer-leader {}@{}", to.id, to.store),
         Action::SwitchWitness(peer) => format!("switch-witness {}@{}", peer.id, peer.store),
         Action::Split { policy, .. } => format!("split {policy:?}"),
         Action::Merge(target) => format!("merge into {}", target.id),

@@ -24,7 +24,9 @@ fn used_percent(cluster: &SimCluster, store: u64) -> u64 {
 }
 
 fn comes_to_rest(cluster: &mut SimCluster) {
-    cluster.run_until(900_000, "no operator runs", |c| c.planner.operators().next().is_none());
+    cluster.run_until(900_000, "no operator runs", |c| {
+        c.planner.operators().next().is_none() && c.leaders_best()
+    });
     let before = cluster.operators_created();
     cluster.run(90_000);
     assert_eq!(cluster.operators_created(), before, "a quiet cluster stays quiet");

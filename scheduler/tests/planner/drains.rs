@@ -279,8 +279,9 @@ fn least_drain_ms(cluster: &SimCluster) -> u64 {
     (1..=all).map(ms_of_set).max().unwrap()
 }
 
-/// Removes store 1 from a balanced cluster, with all default schedulers.
-fn drains_within_five_percent_of_the_bound(stores: u64, layout: &Layout) {
+/// Removes store 1 from a balanced cluster, with all default schedulers. The bound divides snapshots at will, so a short drain
+/// may exceed it by two whole snapshots, even if that is more than 5 %.
+fn drains_close_to_the_bound(stores: u64, layout: &Layout) {
     let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
     let mut cluster = SimCluster::new(Config { default_store_limit, ..Config::default() }, 1, stores);
     cluster.keeps_log = false;
@@ -293,22 +294,24 @@ fn drains_within_five_percent_of_the_bound(stores: u64, layout: &Layout) {
         cluster.step();
     }
     let ms = cluster.now.ms_since(began);
+    let largest_mib = layout.iter().map(|(_, mib)| *mib).max().unwrap();
+    let allowed_ms = (least_ms * 5 / 100).max(2 * largest_mib * 1_000 / BANDWIDTH_MIB);
     assert!(
-        (least_ms..=least_ms * 105 / 100).contains(&ms),
+        (least_ms..=least_ms + allowed_ms).contains(&ms),
         "{stores} stores: {ms} ms, at least {least_ms} ms"
     );
 }
 
 #[test]
-fn a_drain_of_a_ring_takes_at_most_five_percent_more_than_bandwidth_allows() {
+fn a_drain_of_a_ring_takes_little_more_than_bandwidth_allows() {
     for stores in [5, 6, 9] {
-        drains_within_five_percent_of_the_bound(stores, &ring(stores, stores * 100));
+        drains_close_to_the_bound(stores, &ring(stores, stores * 100));
     }
 }
 
 #[test]
-fn a_drain_of_random_regions_takes_at_most_five_percent_more_than_bandwidth_allows() {
+fn a_drain_of_random_regions_takes_little_more_than_bandwidth_allows() {
     for stores in [5, 6, 9] {
-        drains_within_five_percent_of_the_bound(stores, &random(stores, stores * 100, stores));
+        drains_close_to_the_bound(stores, &random(stores, stores * 100, stores));
     }
 }

@@ -60,7 +60,8 @@ fn a_store_that_joins_a_zone_gets_replicas_of_that_zone_only() {
     add_to_zone(&mut cluster, 7);
     run_apart(&mut cluster, 120_000);
     assert_eq!(sharing(&cluster), 0);
-    let (transfers, least) = (cluster.transfers - transfers, 240 / 7);
+    // The two other stores of the zone share no Region with store 7, so a third of its leaders needs two transfers.
+    let (transfers, least) = (cluster.transfers - transfers, 240 / 7 + 240 / 7 / 3);
     assert!(transfers <= least + 2, "{transfers} leaders were transferred, {least} are enough");
     let sizes = cluster.sizes_mib();
     for store in [1, 4, 7] {

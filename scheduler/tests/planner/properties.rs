@@ -36,6 +36,11 @@ enum Turn {
     Ask(Asked),
     CancelAll,
     Pause(u64),
+    /// A store ignores leader transfers to itself.
+    Refuse(usize),
+    /// The replicas of every third Region on a store are damaged.
+    Damage(usize),
+    ReconnectTwice(usize),
 }
 
 /// An operator that a user requests. The numbers are indices in the lists of Regions and stores.
@@ -72,6 +77,9 @@ fn turn() -> impl Strategy<Value = Turn> {
             .prop_map(|(kind, region, one, other)| Turn::Ask(Asked { kind, region, one, other })),
         Just(Turn::CancelAll),
         (0..20_000u64).prop_map(Turn::Pause),
+        (0..8usize).prop_map(Turn::Refuse),
+        (0..8usize).prop_map(Turn::Damage),
+        (0..8usize).prop_map(Turn::ReconnectTwice),
     ]
 }
 
@@ -114,6 +122,7 @@ fn request(cluster: &SimCluster, up: &[u64], asked: Asked) -> OperatorRequest {
 fn play(start: &Start) -> SimCluster {
     let config = Config { max_replicas: start.replicas, max_store_down_time_ms: 40_000, ..Config::default() };
     let mut cluster = SimCluster::new(config.clone(), start.seed, start.stores);
+    cluster.reports_stale_down_times = true;
     cluster.add_regions(&start.regions);
     // All replicas must exist before a store may fail.
     cluster.run_until(300_000, "all replicated at first", SimCluster::all_replicated);
@@ -128,7 +137,7 @@ fn play(start: &Start) -> SimCluster {
             }
             Turn::Drain(n) if enough => cluster.set_state(up[n % up.len()], NodeState::Removing),
             // A store may fail only if each Region keeps a majority.
-            Turn::Kill(n) if enough && cluster.may_lose(up[n % up.len()]) => {
+            Turn::Kill(n) if enough && !cluster.has_damage() && cluster.may_lose(up[n % up.len()]) => {
                 cluster.kill(up[n % up.len()]);
             }
             Turn::Drain(_) | Turn::Kill(_) => {}
@@ -144,6 +153,14 @@ fn play(start: &Start) -> SimCluster {
             Turn::Wait(ms) => cluster.run(ms),
             // The request may be refused. In any case, no step may make a Region unsafe.
             Turn::Ask(asked) => cluster.send(Input::AddOperator(request(&cluster, &up, asked))),
+            Turn::Refuse(n) => cluster.store(up[n % up.len()]).refuses_leaders = true,
+            // The only replica of a Region cannot be repaired.
+            Turn::Damage(n) if start.replicas > 1 && cluster.all_replicated() && !cluster.has_damage() => {
+                let regions: Vec<u64> = cluster.regions.keys().step_by(3).map(|id| id.0).collect();
+                regions.into_iter().for_each(|region| cluster.damage(up[n % up.len()], region));
+            }
+            Turn::Damage(_) => {}
+            Turn::ReconnectTwice(n) => cluster.reconnect_twice(up[n % up.len()]),
             Turn::CancelAll => cluster.send(Input::CancelAllOperators),
             Turn::Pause(for_ms) => {
                 cluster.send(Input::PauseScheduler { scheduler: SchedulerName::BalanceRegion, for_ms });
@@ -156,6 +173,7 @@ fn play(start: &Start) -> SimCluster {
     let all: Vec<u64> = cluster.stores.keys().map(|s| s.0).collect();
     for store in all {
         cluster.set_full(store, false);
+        cluster.store(store).refuses_leaders = false;
         let weights = StoreWeights::default();
         cluster.send(Input::StoreWeights { store: StoreId(store), weights });
     }
@@ -164,7 +182,10 @@ fn play(start: &Start) -> SimCluster {
 }
 
 fn is_calm(cluster: &SimCluster) -> bool {
-    cluster.planner.operators().next().is_none() && cluster.all_replicated() && cluster.leaders_best()
+    cluster.planner.operators().next().is_none()
+        && cluster.all_replicated()
+        && cluster.leaders_best()
+        && !cluster.has_damage()
 }
 
 proptest! {

@@ -195,6 +195,7 @@ fn play(start: &RuleCase) -> SimCluster {
     };
     let mut cluster = SimCluster::new(config, start.seed, start.stores.len() as u64);
     cluster.splits = true;
+    cluster.reports_stale_down_times = true;
     cluster.bandwidth_mib = start.bandwidth_mib;
     cluster.check_step = Some(check_step);
     for (store, labels) in (1..).zip(&start.stores) {

@@ -2,6 +2,7 @@
 
 mod coverage;
 mod docs;
+mod fields;
 mod fuzz;
 mod layers;
 mod metrics;

@@ -154,6 +154,8 @@ fn findings() -> Vec<Finding> {
         (FindingKind::Halted, Vec::new()),
         (FindingKind::RepairsPaused, Vec::new()),
         (FindingKind::LowSpace, stores()),
+        (FindingKind::Damaged, stores()),
+        (FindingKind::Slow, stores()),
         (FindingKind::Crowded, regions()),
     ];
     let finding = |kind, cause, reason, subjects| Finding {

@@ -112,14 +112,16 @@ fn a_replica_on_a_silent_store_is_reported_with_time_and_limit() {
 }
 
 #[test]
-fn a_store_whose_stream_broke_is_not_connected() {
+fn a_store_whose_stream_has_closed_is_disconnected_once_it_misses_a_heartbeat() {
     let mut planner = planner();
     beat_all(&mut planner, &[1, 2, 3], Time(58_000));
     planner.handle_stream_closed(Time(59_000), StoreId(3));
     let why = store_why(&planner, Time(60_000), 3);
-    let store = why.store.unwrap();
-    assert_eq!((store.liveness.as_str(), store.last_heartbeat_ms), ("Disconnected", Some(1_058_000)));
-    assert!(why.lines[0].text.starts_with("store 3 has sent no heartbeat for 2 s;"), "{:?}", why.lines);
+    assert_eq!(why.store.unwrap().liveness, "Connected");
+    assert!(why.lines[0].text.starts_with("store 3 has closed its heartbeat stream"), "{:?}", why.lines);
+    let why = store_why(&planner, Time(74_000), 3);
+    assert_eq!(why.store.unwrap().liveness, "Disconnected");
+    assert!(why.lines[0].text.starts_with("store 3 has sent no heartbeat for 16 s;"), "{:?}", why.lines);
 }
 
 #[test]
@@ -334,6 +336,9 @@ fn an_empty_store_waits_for_its_tombstone_and_says_why_it_cannot_be_written() {
     put(&mut planner, 4, NodeState::Removing);
     beat_all(&mut planner, &[1, 2, 3, 4], Time(1));
     let why = store_why(&planner, Time(1), 4);
+    assert!(why.lines[0].text.starts_with("the store itself still counts 1 replica"), "{why:?}");
+    beat_all(&mut planner, &[1, 2, 3, 4], Time(90_000));
+    let why = store_why(&planner, Time(90_000), 4);
     assert!(why.summary.starts_with("the drain of store 4 is done: nothing is left on it"), "{why:?}");
     assert!(why.lines[0].text.starts_with("it is empty and becomes a tombstone"), "{why:?}");
     let without_tombstone = FailedTombstone {
@@ -342,7 +347,7 @@ fn an_empty_store_waits_for_its_tombstone_and_says_why_it_cannot_be_written() {
         times: 6,
         error: "state on disk: no space left".to_owned(),
     };
-    let facts = StoreFacts::ask(&planner, Time(1), StoreId(4)).unwrap();
+    let facts = StoreFacts::ask(&planner, Time(90_000), StoreId(4)).unwrap();
     let why = store(facts, Some(&without_tombstone), &[], 1_000_001);
     let reported =
         "the change to tombstone failed 6 times, the last one because: state on disk: no space left";

@@ -92,8 +92,8 @@ const HEARTBEAT_STATES: [&str; 4] =
 
 const fn heartbeat_state(health: StoreHealth) -> Option<&'static str> {
     match health {
-        StoreHealth::Connected => Some("store_up_count"),
-        StoreHealth::StreamClosed | StoreHealth::Disconnected => Some("store_disconnected_count"),
+        StoreHealth::Connected | StoreHealth::StreamClosed => Some("store_up_count"),
+        StoreHealth::Disconnected => Some("store_disconnected_count"),
         StoreHealth::Unhealthy => Some("store_unhealth_count"),
         StoreHealth::DownOnRecord | StoreHealth::Down | StoreHealth::Removed => Some("store_down_count"),
         StoreHealth::Awaited(_) => None,

@@ -56,6 +56,10 @@ impl FromStr for Event {
                 store: StoreId(fields.number("store")?),
                 scores: fields.list("scores", network_score)?,
             },
+            "damaged-regions" => Input::DamagedRegions {
+                store: StoreId(fields.number("store")?),
+                regions: fields.list("regions", |text| number(text).map(RegionId))?,
+            },
             "split-key" => {
                 Input::SplitKey { region: RegionId(fields.number("region")?), key: fields.bytes("key")? }
             }
@@ -287,6 +291,7 @@ impl Fields<'_> {
             "add-peer" => OperatorRequest::AddPeer { region, store: store("store")? },
             "add-learner" => OperatorRequest::AddLearner { region, store: store("store")? },
             "remove-peer" => OperatorRequest::RemovePeer { region, store: store("store")? },
+            "force-remove-peer" => OperatorRequest::ForceRemovePeer { region, store: store("store")? },
             "transfer-peer" => {
                 OperatorRequest::TransferPeer { region, from: store("from")?, to: store("to")? }
             }
@@ -300,7 +305,11 @@ impl Fields<'_> {
                 keys: self.list("keys", unhex)?,
             },
             "merge" => OperatorRequest::Merge { region, target: RegionId(self.number("target")?) },
-            "scatter" => OperatorRequest::Scatter { region, group: utf8(self.text("group"))? },
+            "scatter" => OperatorRequest::Scatter {
+                region,
+                group: utf8(self.text("group"))?,
+                skips_limits: self.number("limited")? == 0,
+            },
             other => return Err(BadEvent::new(format!("`{other}` is no operator"))),
         })
     }

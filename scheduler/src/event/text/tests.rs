@@ -74,6 +74,7 @@ fn every_input_comes_back_as_it_was_written() {
         regions: vec![(RegionId(4), read), (RegionId(5), Traffic::default())],
     }));
     comes_back(Input::NetworkScores { store: StoreId(3), scores: vec![(StoreId(4), 100), (StoreId(5), 0)] });
+    comes_back(Input::DamagedRegions { store: StoreId(3), regions: vec![RegionId(4), RegionId(5)] });
     comes_back(Input::SplitKey { region: RegionId(4), key: Bytes::from_static(b"k") });
     let last = KeyRange { start_key: Bytes::from_static(b"k/,"), end_key: Bytes::new() };
     for bucket in [None, Some(KeyRange::default()), Some(last)] {
@@ -91,12 +92,17 @@ fn every_input_comes_back_as_it_was_written() {
     comes_back(Input::AddOperator(OperatorRequest::AddPeer { region, store }));
     comes_back(Input::AddOperator(OperatorRequest::AddLearner { region, store }));
     comes_back(Input::AddOperator(OperatorRequest::RemovePeer { region, store }));
+    comes_back(Input::AddOperator(OperatorRequest::ForceRemovePeer { region, store }));
     comes_back(Input::AddOperator(OperatorRequest::TransferPeer { region, from: store, to: StoreId(3) }));
     comes_back(Input::AddOperator(OperatorRequest::TransferLeader { region, to: store }));
     let keys = vec![Bytes::from_static(b"k"), Bytes::from_static(b"l")];
     comes_back(Input::AddOperator(OperatorRequest::Split { region, policy: SplitPolicy::UseKey, keys }));
     comes_back(Input::AddOperator(OperatorRequest::Merge { region, target: RegionId(9) }));
-    comes_back(Input::AddOperator(OperatorRequest::Scatter { region, group: "a b".to_owned() }));
+    comes_back(Input::AddOperator(OperatorRequest::Scatter {
+        region,
+        group: "a b".to_owned(),
+        skips_limits: false,
+    }));
     comes_back(Input::CancelOperator(region));
     let targets = vec![(StoreId(1), TargetRole::Leader), (StoreId(2), TargetRole::Learner)];
     comes_back(Input::AddOperator(OperatorRequest::TransferRegion { region, targets }));

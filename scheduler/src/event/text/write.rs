@@ -65,6 +65,10 @@ impl fmt::Display for Event {
                 line.of_id("network-scores", "store", store.0)?;
                 line.list("scores", scores.iter().map(|(other, score)| format!("{other}:{score}")))
             }
+            Input::DamagedRegions { store, regions } => {
+                line.of_id("damaged-regions", "store", store.0)?;
+                line.list("regions", regions.iter().map(ToString::to_string))
+            }
             Input::SplitKey { region, key } => {
                 line.of_id("split-key", "region", region.0)?;
                 line.text("key", &hex(key))
@@ -236,6 +240,7 @@ impl LineWriter<'_, '_> {
             OperatorRequest::AddPeer { store, .. } => ("add-peer", vec![("store", store.0)]),
             OperatorRequest::AddLearner { store, .. } => ("add-learner", vec![("store", store.0)]),
             OperatorRequest::RemovePeer { store, .. } => ("remove-peer", vec![("store", store.0)]),
+            OperatorRequest::ForceRemovePeer { store, .. } => ("force-remove-peer", vec![("store", store.0)]),
             OperatorRequest::TransferPeer { from, to, .. } => {
                 ("transfer-peer", vec![("from", from.0), ("to", to.0)])
             }
@@ -259,10 +264,14 @@ impl LineWriter<'_, '_> {
                 let target = |(store, role): &(StoreId, TargetRole)| format!("{store}:{}", role.name());
                 self.list("targets", targets.iter().map(target))
             }
-            OperatorRequest::Scatter { group, .. } => self.text("group", &hex(group.as_bytes())),
+            OperatorRequest::Scatter { group, skips_limits, .. } => {
+                self.text("group", &hex(group.as_bytes()))?;
+                self.number("limited", u64::from(!skips_limits))
+            }
             OperatorRequest::AddPeer { .. }
             | OperatorRequest::AddLearner { .. }
             | OperatorRequest::RemovePeer { .. }
+            | OperatorRequest::ForceRemovePeer { .. }
             | OperatorRequest::TransferPeer { .. }
             | OperatorRequest::Merge { .. }
             | OperatorRequest::TransferLeader { .. } => Ok(()),

@@ -142,11 +142,12 @@ proptest! {
             // These are found only after some time, which the new survey has not had.
             let stays = |f: &Finding| {
                 let late = [RegionTrouble::Pending, RegionTrouble::Leftover].map(FindingKind::Region);
-                late.contains(&f.kind) || f.kind == FindingKind::RegionSilent
+                late.contains(&f.kind) || matches!(f.kind, FindingKind::RegionSilent | FindingKind::Holes)
             };
             health.findings.into_iter().filter(|f| !stays(f)).map(strip).collect::<Vec<_>>()
         };
         prop_assert_eq!(timeless(kept), timeless(fresh.health()));
+        prop_assert_eq!((scene.survey.hole_count, &scene.survey.holes), (fresh.hole_count, &fresh.holes));
         prop_assert_eq!(scene.survey.regions(), scene.planner.reader().len() as u64);
         for cells in [1, 10, 1000] {
             let map = scene.survey.key_map(&request(cells));

@@ -314,6 +314,7 @@ fn a_second_store_lost_to_a_new_leader_is_a_lost_majority() {
     fresh.beat_regions();
     fresh.pass(20);
     fresh.planner.handle_stream_closed(fresh.now, StoreId(2));
+    fresh.now = fresh.now.after_ms(16_000);
     let health = fresh.health();
     let lost = &health.findings[0];
     assert_eq!((lost.kind, lost.count), (FindingKind::Region(RegionTrouble::NoQuorum), 20), "{health:#?}");

@@ -46,10 +46,14 @@ fn evicted_leaders_are_reported_when_no_store_is_left_for_them() {
 }
 
 #[test]
-fn a_broken_stream_is_reported_at_once() {
+fn a_closed_stream_is_reported_once_a_heartbeat_is_missed() {
     let mut scene = Scene::new(3, 5);
     scene.health();
     scene.planner.handle_stream_closed(scene.now, StoreId(3));
+    scene.stores.retain(|s| *s != 3);
+    scene.pass(10);
+    assert_eq!(scene.health().findings, Vec::new(), "TiKV closes its stream whenever it reconnects");
+    scene.now = scene.now.after_ms(6_000);
     let found = scene.only();
     assert_eq!(found.cause, Some(RegionCause::Store(StoreId(3), StoreTrouble::Disconnected)));
 }
@@ -158,4 +162,15 @@ fn regions_with_two_replicas_in_one_zone_are_reported_while_another_zone_has_roo
     assert_eq!(found.reason, Some(Refusal::SwitchedOff("enable-location-replacement")));
     put(&mut scene, 4, "b");
     assert_eq!(scene.health().findings, Vec::new(), "there is no third zone");
+}
+
+#[test]
+fn a_store_with_damaged_replicas_is_reported_until_they_are_gone() {
+    let mut scene = Scene::new(3, 5);
+    scene.planner.handle_damaged_regions(scene.now, StoreId(2), &[RegionId(1), RegionId(2)]).unwrap();
+    let found = scene.only();
+    assert_eq!((found.kind, found.numbers), (FindingKind::Damaged, Some((2, 0))));
+    assert_eq!(found.subjects, [FindingSubject::Store(StoreId(2))]);
+    scene.planner.handle_damaged_regions(scene.now, StoreId(2), &[]).unwrap();
+    assert_eq!(scene.health().findings, Vec::new());
 }

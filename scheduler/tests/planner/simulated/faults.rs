@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use scheduler::{Config, Input, PeerRole, Rate, RegionId, StoreId, StoreLimit};
+use scheduler::{Config, Input, PeerId, PeerRole, Rate, RegionId, StoreId, StoreLimit};
 
-use super::SimCluster;
+use super::{SimCluster, SimStore};
 
 /// A Region that waits must have a reason after this time in ms, in which the planner has checked it once.
 const EXPLAINED_MS: u64 = 1_500;
@@ -32,6 +32,40 @@ impl SimCluster {
 
     pub fn set_full(&mut self, store: u64, is_full: bool) {
         self.stores.get_mut(&StoreId(store)).unwrap().is_full = is_full;
+    }
+
+    pub fn store(&mut self, store: u64) -> &mut SimStore {
+        self.stores.get_mut(&StoreId(store)).unwrap()
+    }
+
+    /// Closes the stream of a store, as TiKV does when it connects to a new leader twice in a row.
+    pub fn reconnect_twice(&mut self, store: u64) {
+        self.send(Input::StreamOpened(StoreId(store)));
+        self.send(Input::StreamClosed(StoreId(store)));
+    }
+
+    /// Damages the replica of a Region on a store, if there is one.
+    pub fn damage(&mut self, store: u64, region: u64) {
+        let peer = self.region(region).meta.peer_on(StoreId(store)).map(|peer| peer.id);
+        self.store(store).damaged.extend(peer);
+    }
+
+    pub fn has_damage(&self) -> bool {
+        self.stores.values().any(|store| store.alive && !store.damaged.is_empty())
+    }
+
+    /// Sends the damaged Regions of a store heartbeat.
+    pub(super) fn report_damage(&mut self, store: StoreId) {
+        let damaged = &mut self.stores.get_mut(&store).unwrap().damaged;
+        if damaged.is_empty() {
+            return;
+        }
+        let replicas =
+            self.regions.iter().filter_map(|(id, r)| Some((*id, r.report.meta.peer_on(store)?.id)));
+        let (regions, peers): (Vec<RegionId>, BTreeSet<PeerId>) =
+            replicas.filter(|(_, peer)| damaged.contains(peer)).unzip();
+        *damaged = peers;
+        self.send(Input::DamagedRegions { store, regions });
     }
 
     /// Makes followers and learners on the store fall behind.

@@ -30,6 +30,17 @@ const ELECTION_MS: u64 = 5_000;
 const DOWN_AFTER_MS: u64 = 20_000;
 /// A new leader reports all other peers as pending for this time in ms, because it does not know their progress yet.
 const UNSURE_MS: u64 = 300;
+/// The down time that a new leader wrongly reports meanwhile, in seconds.
+const STALE_DOWN_S: u64 = 7_200;
+/// After a merge, the leader reports the old size of the target for this time in ms, as TiKV does.
+const STALE_SIZE_MS: u64 = 70_000;
+
+/// What a leader reports about a merged Region until it has measured it again.
+struct StaleSize {
+    size_bytes: u64,
+    keys: u64,
+    until: Time,
+}
 
 pub struct SimStore {
     pub state: NodeState,
@@ -47,6 +58,12 @@ pub struct SimStore {
     pub is_stopping: bool,
     pub slow_score: u64,
     pub slow_trend: Option<SlowTrend>,
+    /// The store ignores leader transfers to itself, like a TiKV that is behind in applying its log.
+    pub refuses_leaders: bool,
+    /// Replicas with damaged data. The store names their Regions until they are removed.
+    pub damaged: BTreeSet<PeerId>,
+    /// Removed replicas that have not heard of their removal. The store still counts them.
+    pub stale_replicas: u64,
     /// When the store will have received all its snapshots, if the bandwidth is limited.
     receives_until: Time,
     /// The same for the snapshots that it sends.
@@ -70,6 +87,8 @@ pub struct SimCluster {
     pub deaf: bool,
     /// Stores split Regions when the planner commands it.
     pub splits: bool,
+    /// Like TiKV, a new leader first reports a healthy peer as down since it saw this peer being added.
+    pub reports_stale_down_times: bool,
     /// The size estimates of Regions divided by the space that their data takes on disk.
     pub compression: u64,
     /// MiB per second that each store can send, and also receive. None: snapshots do not delay each other.
@@ -77,6 +96,7 @@ pub struct SimCluster {
     /// The load of Regions. Without any, stores report no traffic.
     pub loads: BTreeMap<RegionId, SimLoad>,
     known_loads: load::KnownLoads,
+    stale_sizes: BTreeMap<RegionId, StaleSize>,
     /// The Regions that grow. All others keep their size.
     pub growth: BTreeMap<RegionId, SimGrowth>,
     /// Reported loads vary by up to this many percent.
@@ -138,10 +158,12 @@ impl SimCluster {
             region_interval_ms: 10_000,
             deaf: false,
             splits: false,
+            reports_stale_down_times: false,
             compression: 1,
             bandwidth_mib: None,
             loads: BTreeMap::new(),
             known_loads: load::KnownLoads::default(),
+            stale_sizes: BTreeMap::new(),
             growth: BTreeMap::new(),
             noise_percent: 0,
             log: Vec::new(),
@@ -168,6 +190,9 @@ impl SimCluster {
             is_stopping: false,
             slow_score: 1,
             slow_trend: None,
+            refuses_leaders: false,
+            damaged: BTreeSet::new(),
+            stale_replicas: 0,
             receives_until: Time(0),
             sends_until: Time(0),
         };
@@ -339,7 +364,7 @@ impl SimCluster {
                     store.capacity_bytes.saturating_sub(used_bytes + store.other_bytes)
                 },
                 used_bytes,
-                region_count: held.replicas,
+                region_count: held.replicas + store.stale_replicas,
                 is_stopping: store.is_stopping,
                 slow_score: store.slow_score,
                 slow_trend: store.slow_trend,
@@ -347,6 +372,7 @@ impl SimCluster {
             };
             self.note(Input::StoreHeartbeat(stats));
             self.planner.handle_store_heartbeat(self.now, stats).unwrap();
+            self.report_damage(id);
             if !self.loads.is_empty() {
                 let traffic = self.traffic(id);
                 self.note(Input::StoreTraffic(traffic.clone()));
@@ -393,6 +419,7 @@ impl SimCluster {
     fn region_heartbeats(&mut self) {
         let now = self.now;
         let mut reports = Vec::new();
+        self.stale_sizes.retain(|_, stale| now < stale.until);
         self.regions.visit_due(now, |region| {
             if region.catching_up.values().any(|at| *at <= now) {
                 region.catching_up.retain(|_, at| *at > now);
@@ -406,6 +433,9 @@ impl SimCluster {
             }
             region.heartbeat_at = now.after_ms(self.region_interval_ms);
             let mut report = region.report.clone();
+            if let Some(stale) = self.stale_sizes.get(&report.meta.id) {
+                (report.size_bytes, report.keys) = (stale.size_bytes, stale.keys);
+            }
             let percent = load::noise(self.noise_percent, now, report.meta.id.0);
             self.loads.get(&report.meta.id).copied().unwrap_or_default().report(&mut report, percent);
             let is_behind = |p: &&Peer| {
@@ -421,6 +451,10 @@ impl SimCluster {
                 .filter(|(_, ms)| *ms >= DOWN_AFTER_MS)
                 .map(|(peer, ms)| DownPeer { peer, seconds: ms / 1000 })
                 .collect();
+            if self.reports_stale_down_times && region.sure_at.is_some() && report.down.is_empty() {
+                let newest = report.meta.peers.iter().rfind(|peer| peer.id != report.leader.id);
+                report.down.extend(newest.map(|peer| DownPeer { peer: peer.id, seconds: STALE_DOWN_S }));
+            }
             reports.push(report);
         });
         if self.keeps_log {
@@ -460,7 +494,7 @@ impl SimCluster {
                 }
             }
             // A test that has affinity groups records their stores itself.
-            Effect::Operator(_) | Effect::AffinityStores { .. } => {}
+            Effect::Operator(_) | Effect::AffinityStores { .. } | Effect::Store(_) => {}
         }
         self.effects.push(effect);
     }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use scheduler::{
-    Action, Command, Peer, PeerChange, PeerChangeKind, PeerId, PeerRole, PlacementRule, RegionId, RegionMeta,
-    RegionReport, SplitIds, StoreId, TargetRole, Time,
+    Action, Cause, Command, Peer, PeerChange, PeerChangeKind, PeerId, PeerRole, PlacementRule, RegionId,
+    RegionMeta, RegionReport, SplitIds, StoreId, TargetRole, Time,
 };
 
 use super::regions::data_bytes;
@@ -22,6 +22,10 @@ impl SimCluster {
         let uses_witnesses = self.planner.config().enable_witness;
         let dead: BTreeSet<StoreId> =
             self.stores.iter().filter(|(_, s)| !s.alive).map(|(id, _)| *id).collect();
+        // A bad replica goes without a replacement.
+        let cause = self.planner.operator(command.region).map(|operator| operator.cause);
+        let discards = matches!(cause, Some(Cause::RemoveDamagedPeer | Cause::AdminForceRemovePeer));
+        let (wanted, copies_wanted) = if discards { (1, 1) } else { (wanted, copies_wanted) };
         let region = self.regions.get_mut(&command.region).expect("commands are for regions that exist");
         let report = &mut region.report;
         assert_eq!(command.target.store, command.store, "a command goes to the leader's stream");
@@ -72,11 +76,17 @@ impl SimCluster {
                 report.meta.epoch.conf_ver += 1;
                 receivers.extend((!new.is_witness).then_some(*new));
             }
-            Action::TransferLeader(to) => {
-                let peer = *report.meta.peer(to.id).expect("the target of a transfer is a peer");
+            Action::TransferLeader { to, any_of } => {
+                // TiKV draws one of the peers, and does not try another one if that one refuses.
+                let drawn = any_of.get((now.0 / 100 + command.region.0) as usize % any_of.len().max(1));
+                let peer =
+                    *report.meta.peer(drawn.unwrap_or(to).id).expect("the target of a transfer is a peer");
                 assert!(matches!(peer.role, PeerRole::Voter | PeerRole::IncomingVoter));
                 assert!(!uses_witnesses || !peer.is_witness, "a witness is never chosen to lead");
-                if dead.contains(&peer.store) || region.catching_up.contains_key(&peer.id) {
+                let target = &self.stores[&peer.store];
+                let refuses =
+                    target.refuses_leaders || target.is_full && !self.stores[&command.store].is_full;
+                if refuses || dead.contains(&peer.store) || region.catching_up.contains_key(&peer.id) {
                     return;
                 }
                 self.transfers += 1;
@@ -160,6 +170,9 @@ impl SimCluster {
             into.meta.end_key = from.meta.end_key;
         }
         into.meta.epoch.version = into.meta.epoch.version.max(from.meta.epoch.version) + 1;
+        let until = self.now.after_ms(super::STALE_SIZE_MS);
+        let stale = super::StaleSize { size_bytes: into.size_bytes, keys: into.keys, until };
+        self.stale_sizes.entry(target.id).or_insert(stale).until = until;
         into.size_bytes += from.size_bytes;
         into.keys += from.keys;
         region.heartbeat_at = self.now;

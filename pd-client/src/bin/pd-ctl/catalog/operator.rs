@@ -71,8 +71,13 @@ fn kinds() -> Vec<Command> {
             "remove-peer",
             "<region_id> <from_store_id>",
             "remove a region peer on specified store",
-            Work::Ask(|args| on_store(args, "remove-peer")),
-        ),
+            Work::Ask(remove_peer),
+        )
+        .flag(Flag::switch(
+            "force",
+            None,
+            "remove it even if fewer replicas remain than the rules require",
+        )),
         Command::new(
             "merge-region",
             "<source_region_id> <target_region_id>",
@@ -128,6 +133,14 @@ fn remove(args: &Args) -> Result<ApiRequest, Failure> {
 fn on_store(args: &Args, name: &str) -> Result<ApiRequest, Failure> {
     let [region, store] = args.exactly()?;
     add(name, region, &[("store_id", store)])
+}
+
+fn remove_peer(args: &Args) -> Result<ApiRequest, Failure> {
+    let mut request = on_store(args, "remove-peer")?;
+    if let Some(body) = request.body.as_mut().filter(|_| args.is_set("force")) {
+        body["force"] = json!(true);
+    }
+    Ok(request)
 }
 
 fn add(name: &str, region: &str, ids: &[(&str, &str)]) -> Result<ApiRequest, Failure> {

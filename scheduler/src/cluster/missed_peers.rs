@@ -1,0 +1,57 @@
+//! Measures for how long Region leaders have missed a peer on a store that is alive.
+//!
+//! The time that a leader reports cannot be trusted. A TiKV follower notes when it saw a peer being added, and after an
+//! election it reports this peer as down since then, until the peer first responds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::model::{PeerId, RegionId, Time};
+
+#[derive(Debug, Default)]
+pub(crate) struct MissedPeers {
+    /// The missed peers of each Region, and when the planner first heard of each.
+    since: BTreeMap<RegionId, Vec<(PeerId, Time)>>,
+    /// The peers that all reports have missed for `max-store-down-time`.
+    confirmed: Arc<BTreeSet<PeerId>>,
+}
+
+impl MissedPeers {
+    pub fn is_empty(&self) -> bool {
+        self.since.is_empty()
+    }
+
+    pub fn confirmed(&self) -> &Arc<BTreeSet<PeerId>> {
+        &self.confirmed
+    }
+
+    /// Records the peers that the newest report of a Region misses. Returns true if this confirms the loss of one.
+    pub fn report(&mut self, region: RegionId, missed: &[PeerId], limit_ms: u64, now: Time) -> bool {
+        let mut known = self.since.remove(&region).unwrap_or_default();
+        for (back, _) in known.extract_if(.., |(peer, _)| !missed.contains(peer)) {
+            if self.confirmed.contains(&back) {
+                Arc::make_mut(&mut self.confirmed).remove(&back);
+            }
+        }
+        let mut confirms = false;
+        for peer in missed {
+            match known.iter().find(|(known, _)| known == peer) {
+                None => known.push((*peer, now)),
+                Some((_, since)) if now.ms_since(*since) >= limit_ms && !self.confirmed.contains(peer) => {
+                    Arc::make_mut(&mut self.confirmed).insert(*peer);
+                    confirms = true;
+                }
+                Some(_) => {}
+            }
+        }
+        if !known.is_empty() {
+            self.since.insert(region, known);
+        }
+        confirms
+    }
+
+    /// Drops what is known about a Region that no longer exists.
+    pub fn forget(&mut self, region: RegionId, now: Time) {
+        self.report(region, &[], 0, now);
+    }
+}

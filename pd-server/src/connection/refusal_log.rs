@@ -64,6 +64,10 @@ impl RefusalWatch {
     fn check_grpc_status(&self, headers: &HeaderMap) {
         if headers.get("grpc-status").is_some_and(|code| CODES.iter().any(|logged| code == logged)) {
             let message = headers.get("grpc-message").map_or(&[][..], |message| message.as_bytes());
+            // Streams of reports end with this status when the store closes them.
+            if message == b"EOF" {
+                return;
+            }
             // The message is percent-encoded. This parser would also treat `&`, `=` and `+` specially.
             let message =
                 String::from_utf8_lossy(message).replace('&', "%26").replace('=', "%3D").replace('+', "%2B");

@@ -193,11 +193,15 @@ async fn merge_an_emptied_range(loaded: &LoadedCluster) -> Result<()> {
         Ok(())
     })
     .await?;
-    // The Regions of the writers have too many keys to merge with each other. The last one absorbs the empty range.
+    // The Regions of the writers have too many keys to merge with each other. The last one absorbs the empty range, unless
+    // it is hot.
     let merges = json!({"max-merge-region-keys": 2, "split-merge-interval": "1s"});
     loaded.ask(Method::POST, "v1/config", merges).await?;
     let of_writers: Vec<_> = before.into_iter().filter(|start| start != b"x").collect();
-    loaded.wait("only the Regions of the writers", |regions| starts(regions) == of_writers).await?;
+    let is_merged = |regions: &[PlacedRegion]| {
+        starts(regions).starts_with(&of_writers) && regions.len() <= of_writers.len() + 1
+    };
+    loaded.wait("at most one Region beside those of the writers", is_merged).await?;
     Ok(())
 }
 

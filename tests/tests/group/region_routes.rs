@@ -66,12 +66,20 @@ async fn regions_of_real_stores_stay_known_over_kills() -> Result<()> {
     split_at(&url, keys.iter().skip(each).step_by(each)).await?;
     place_evenly(&cluster, &url).await?;
     split_at(&url, keys.iter().skip(1)).await?;
+    let stores = cluster.client().await?.get_all_stores(false).await?;
     let mut calm = Instant::now();
     eventually("a balanced cluster", 4 * TIMEOUT, async || {
         let health = http::get_json(&format!("{url}/pd/api/v2/health")).await?;
         let operators = http::get_json(&format!("{url}/pd/api/v1/operators")).await?;
         if health["verdict"] != "ok" || operators.as_array().is_some_and(|list| !list.is_empty()) {
             calm = Instant::now();
+        }
+        // After a transfer has timed out on a busy machine, the balance of leaders only pauses. A new leader would resume it.
+        for store in &stores {
+            let why = http::get_json(&format!("{url}/pd/api/v2/why/store/{}", store.id)).await?;
+            if why["lines"].to_string().contains("IgnoredTransfer") {
+                calm = Instant::now();
+            }
         }
         ensure!(calm.elapsed() > BALANCED_AFTER, "{health} {operators}");
         Ok(())

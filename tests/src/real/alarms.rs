@@ -13,7 +13,7 @@ use super::PdCtl;
 
 /// Stands for all codes, while a test destroys most of the cluster on purpose.
 pub const ANY_CODE: &str = "*";
-const SAMPLE_PAUSE: Duration = Duration::from_millis(500);
+const SAMPLE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Sampling stops when this is dropped.
 #[derive(Debug, Default)]
@@ -32,12 +32,27 @@ struct State {
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Check {
-    pub code: String,
+    code: String,
+    cause: Option<Cause>,
     summary: String,
 }
 
+#[derive(Debug, Deserialize)]
+struct Cause {
+    code: String,
+}
+
+impl Check {
+    /// The code of the problem and that of its cause, because some codes appear only as causes.
+    pub fn codes(&self) -> impl Iterator<Item = &str> {
+        [&self.code].into_iter().chain(self.cause.as_ref().map(|cause| &cause.code)).map(String::as_str)
+    }
+}
+
 impl Alarms {
+    /// Takes the samples with this `pd-ctl` from now on.
     pub fn watch(&mut self, pd: PdCtl) {
+        self.task.abort_all();
         let state = self.state.clone();
         self.task.spawn(async move {
             loop {
@@ -47,9 +62,9 @@ impl Alarms {
                     let mut state = state.lock();
                     // The test may have changed its expectation while the sample was taken.
                     expected.extend(&state.expected);
-                    for Check { code, summary } in checks {
-                        if !expected.contains(&ANY_CODE) && !expected.contains(&code.as_str()) {
-                            state.unexpected.entry(code).or_insert(summary);
+                    for check in checks.iter().filter(|_| !expected.contains(&ANY_CODE)) {
+                        for code in check.codes().filter(|code| !expected.contains(code)) {
+                            state.unexpected.entry(code.to_owned()).or_insert(check.summary.clone());
                         }
                     }
                     state.samples += 1;
@@ -84,6 +99,8 @@ pub(super) async fn checks(pd: &PdCtl) -> Vec<Check> {
     let output = pd.output("-o json status").await;
     match output.and_then(|output| Ok(serde_json::from_slice::<Status>(&output.stdout)?)) {
         Ok(status) => status.checks,
-        Err(error) => vec![Check { code: "NO_RESPONSE".to_owned(), summary: format!("{error:#}") }],
+        Err(error) => {
+            vec![Check { code: "NO_RESPONSE".to_owned(), cause: None, summary: format!("{error:#}") }]
+        }
     }
 }

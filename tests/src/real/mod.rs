@@ -76,34 +76,41 @@ impl RealCluster {
     pub fn prepare(options: Options) -> Result<RealCluster> {
         options.programs.path(Program::Tikv)?;
         options.programs.path(Program::Tidb)?;
-        let tikv_pd = options.tikv_pd.then(|| options.programs.path(Program::TikvPd)).transpose()?;
-        let mut group = Cluster::prepare(Setup { stores: 0, ..options.setup.clone() })?;
-        let mut flags = vec!["-u".to_owned(), group.endpoints().join(",")];
-        for index in 0..options.setup.members {
-            let process = group.member(index).process_mut();
-            process.set_scheme(if options.tls.is_some() { "https" } else { "http" });
-            if let Some(program) = &tikv_pd {
-                process.start_mut().program.clone_from(program);
-            }
-        }
+        let group = Cluster::prepare(Setup { stores: 0, ..options.setup.clone() })?;
+        let (mut url, mut tls_flags) = (group.endpoints().join(","), Vec::new());
         if let Some(tls) = &options.tls {
-            flags[1] = flags[1].replace("http://", "https://");
+            url = url.replace("http://", "https://");
             for (flag, file) in [("--cacert", &tls.ca), ("--cert", &tls.cert), ("--key", &tls.key)] {
-                flags.extend([flag.to_owned(), file.display().to_string()]);
+                tls_flags.extend([flag.to_owned(), file.display().to_string()]);
             }
         }
-        let pd = PdCtl { flags, directory: std::path::absolute(group.folder())? };
-        Ok(RealCluster { options, tikv: Vec::new(), tidb: Vec::new(), pd, group })
+        let pd = PdCtl { url, tls_flags, directory: std::path::absolute(group.folder())? };
+        let mut cluster = RealCluster { options, tikv: Vec::new(), tidb: Vec::new(), pd, group };
+        (0..cluster.options.setup.members).try_for_each(|index| cluster.adapt_member(index))?;
+        Ok(cluster)
     }
 
-    /// Starts the members, then TiKV, then one TiDB, and waits until that serves SQL.
+    /// Gives a member the program and the URL scheme that the options ask for.
+    fn adapt_member(&mut self, index: usize) -> Result<()> {
+        let process = self.group.member(index).process_mut();
+        process.set_scheme(if self.options.tls.is_some() { "https" } else { "http" });
+        if self.options.tikv_pd {
+            process.start_mut().program = self.options.programs.path(Program::TikvPd)?;
+        }
+        Ok(())
+    }
+
+    /// Starts the members, TiKV and one TiDB, and waits until all of them serve.
     pub async fn start(&mut self) -> Result<()> {
         self.group.start_members()?;
         self.pd_leader().await?;
         let mut tomls = self.options.tikv_tomls.clone();
         tomls.resize(self.options.setup.stores, "");
-        self.add_tikv(&tomls).await?;
-        self.add_tidb().await.map(drop)
+        // TiDB creates its system tables much faster while they have only one replica.
+        let (first, others) = tomls.split_at_checked(1).context("a cluster needs at least one TiKV")?;
+        self.add_tikv(first).await?;
+        self.add_tidb().await?;
+        self.add_tikv(others).await.map(drop)
     }
 
     /// The directory with all data and logs.
@@ -148,10 +155,19 @@ impl RealCluster {
         Ok(ids)
     }
 
-    /// Starts a TiKV that was stopped, and waits until it serves.
+    /// Starts a TiKV that was stopped, and waits until it serves and PD has received its first heartbeat.
     pub async fn start_tikv(&mut self, index: usize) -> Result<()> {
         self.tikv[index].process.start()?;
-        self.serving(index).await.map(drop)
+        let store = self.serving(index).await?;
+        let last_heartbeat = async || {
+            anyhow::Ok(self.pd.json(&format!("store {store}")).await?["status"]["last_heartbeat_ts"].take())
+        };
+        let old = last_heartbeat().await?;
+        self.until(&format!("a heartbeat of store {store}"), async || {
+            ensure!(last_heartbeat().await? != old, "the last one is from {old}");
+            Ok(())
+        })
+        .await
     }
 
     /// Stops a TiKV with SIGTERM, and starts it again.
@@ -171,6 +187,15 @@ impl RealCluster {
         let mut stores = stores["stores"].as_array().into_iter().flatten().map(|entry| &entry["store"]);
         let store = stores.find(|store| store["address"] == address.as_str());
         store.and_then(|store| store["id"].as_u64()).with_context(|| format!("PD has no store at {address}"))
+    }
+
+    /// Returns the store IDs of all TiKV, in the order in which they were added.
+    pub async fn store_ids(&self) -> Result<Vec<u64>> {
+        let mut ids = Vec::new();
+        for index in 0..self.tikv.len() {
+            ids.push(self.store_id(index).await?);
+        }
+        Ok(ids)
     }
 
     async fn serving(&self, index: usize) -> Result<u64> {

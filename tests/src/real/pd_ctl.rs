@@ -13,8 +13,9 @@ use crate::cluster::binaries;
 
 #[derive(Debug, Clone)]
 pub struct PdCtl {
-    /// The endpoints and the certificates.
-    pub(super) flags: Vec<String>,
+    /// The client URLs of the members, separated by commas.
+    pub(super) url: String,
+    pub(super) tls_flags: Vec<String>,
     /// File names in commands are relative to this directory.
     pub(super) directory: PathBuf,
 }
@@ -26,6 +27,8 @@ pub struct Region {
     pub peers: Vec<Peer>,
     pub leader: Peer,
     pub pending_peers: Vec<Peer>,
+    /// In MiB.
+    pub approximate_size: u64,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -53,7 +56,8 @@ impl PdCtl {
     pub(super) async fn output(&self, line: &str) -> Result<Output> {
         let mut command = Command::new(binaries::pd_ctl()?);
         command
-            .args(&self.flags)
+            .args(["-u", &self.url])
+            .args(&self.tls_flags)
             .args(line.split_whitespace())
             .current_dir(&self.directory)
             .kill_on_drop(true);

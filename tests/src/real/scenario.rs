@@ -51,9 +51,7 @@ impl Scenario {
         cluster.settled(replicas).await?;
         let mut scenario = Scenario { transfers: None, alarms: Alarms::default(), cluster };
         scenario.healthy().await?;
-        if scenario.is_ours() {
-            scenario.alarms.watch(scenario.cluster.pd.clone());
-        }
+        scenario.watch();
         scenario.start_load().await?;
         Ok(scenario)
     }
@@ -61,6 +59,24 @@ impl Scenario {
     /// Whether the members are our server. tikv/pd has no health status.
     pub fn is_ours(&self) -> bool {
         !self.options.tikv_pd
+    }
+
+    fn watch(&mut self) {
+        if self.is_ours() {
+            self.alarms.watch(self.cluster.pd.clone());
+        }
+    }
+
+    /// Lets a new member join, and returns its index. From then on, `pd-ctl` uses only this member.
+    pub async fn join_member(&mut self, name: &str) -> Result<usize> {
+        let urls = self.group.endpoints();
+        let index = self.group.prepare_joining_member(name, &urls)?;
+        self.cluster.adapt_member(index)?;
+        self.group.member(index).start()?;
+        self.cluster.pd.url = self.group.members()[index].client_url();
+        self.pd_leader().await?;
+        self.watch();
+        Ok(index)
     }
 
     /// Allows these health codes until the next call of [`Scenario::healthy`].
@@ -86,7 +102,7 @@ impl Scenario {
         }
         self.until(what, async || {
             let checks = alarms::checks(&self.pd).await;
-            let codes: Vec<&str> = checks.iter().map(|check| check.code.as_str()).collect();
+            let codes: Vec<&str> = checks.iter().flat_map(alarms::Check::codes).collect();
             ensure!(is_reached(&codes), "{checks:?}");
             Ok(())
         })

@@ -15,6 +15,7 @@ storage.reserve-space = "0KiB"
 storage.block-cache.capacity = "128MiB"
 rocksdb.max-open-files = 256
 raftdb.max-open-files = 256
+server.grpc-concurrency = 1
 raftstore.capacity = "10GiB"
 raftstore.pd-heartbeat-tick-interval = "10s"
 raftstore.pd-store-heartbeat-tick-interval = "5s"

@@ -18,8 +18,8 @@ use crate::cluster::{TIMEOUT, eventually};
 const ACCOUNTS: u64 = 64;
 const REGIONS: u64 = 4;
 /// The pauses leave most of a small machine to the cluster.
-const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
-const AUDIT_PAUSE: Duration = Duration::from_secs(1);
+const TRANSFER_PAUSE: Duration = Duration::from_millis(200);
+const AUDIT_PAUSE: Duration = Duration::from_secs(2);
 
 /// The load stops when this is dropped.
 #[derive(Debug)]

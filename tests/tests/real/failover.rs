@@ -31,6 +31,29 @@ async fn sql_continues_when_the_pd_leader_is_frozen() -> Result<()> {
     scenario.finish().await
 }
 
+/// This is how tiup moves a single PD: it scales out by one member, and scales the old one in.
+#[tokio::test]
+#[ignore = "needs real programs"]
+async fn a_single_member_is_replaced_by_a_new_one() -> Result<()> {
+    let mut scenario = Scenario::start(1, 3).await?;
+    scenario.expect(FAILOVER);
+    let new = scenario.join_member("pd-2").await?;
+    scenario
+        .until("the new member to lead", async || {
+            scenario.pd.run("member leader transfer pd-2").await?;
+            ensure!(scenario.pd_leader().await? == new, "the old member still leads");
+            Ok(())
+        })
+        .await?;
+    scenario.progress().await?;
+    scenario.healthy().await?;
+    scenario.expect(FAILOVER);
+    scenario.pd.run("member delete name pd-1").await?;
+    scenario.group.member(0).kill()?;
+    scenario.healthy().await?;
+    scenario.finish().await
+}
+
 /// Follows `docs/take-over.md`.
 #[tokio::test]
 #[ignore = "needs real programs"]

@@ -1,5 +1,7 @@
 //! Splits and merges.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use tests::real::Scenario;
 
@@ -56,6 +58,45 @@ async fn rapid_splits_raise_no_alarm_and_the_empty_regions_merge_again() -> Resu
     region_count(&scenario, "more than 60 Regions", |count| count > 60).await?;
     scenario.pd.run("config set split-merge-interval 1s").await?;
     region_count(&scenario, "at most 10 Regions", |count| count <= 10).await?;
+    scenario.finish().await
+}
+
+/// After a merge, TiKV reports the old size of the target for a while, so the result looks small enough to merge again.
+#[tokio::test]
+#[ignore = "needs real programs"]
+async fn regions_that_have_just_merged_do_not_merge_beyond_the_size_limit() -> Result<()> {
+    let mut options = Scenario::options(1, 1)?;
+    options.setup.store_toml = "raftstore.region-split-check-diff = '1MiB'".into();
+    options.setup.pd_toml = "[schedule]\nmax-merge-region-size = 4".into();
+    let scenario = Scenario::start_with(options).await?;
+    let sql = scenario.sql();
+    sql.create_table("large", 8).await?;
+    sql.split_table("large", 8).await?;
+    sql.run("ALTER TABLE large ADD COLUMN body LONGTEXT").await?;
+    for row in 0..8 {
+        sql.run(&format!("UPDATE large SET body = REPEAT('x', 3400000) WHERE id = {row}000")).await?;
+    }
+    scenario
+        .until("8 Regions of 3 MiB", async || {
+            let regions = scenario.pd.regions().await?;
+            let sizes: Vec<u64> = regions.iter().map(|region| region.approximate_size).collect();
+            ensure!(sizes.iter().filter(|size| **size >= 3).count() == 8, "{sizes:?}");
+            Ok(())
+        })
+        .await?;
+    scenario.pd.run("config set split-merge-interval 1s").await?;
+    let count = async || anyhow::Ok(sql.regions_of("large").await?.len());
+    scenario
+        .until("the merges", async || {
+            ensure!(count().await? <= 6, "the table still has {} Regions", count().await?);
+            Ok(())
+        })
+        .await?;
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    let count = count().await?;
+    eprintln!("8 Regions of 3 MiB have become {count}");
+    // tikv/pd does not limit the size of the result in this way.
+    ensure!(!scenario.is_ours() || count >= 4, "a Region has grown beyond 8 MiB");
     scenario.finish().await
 }
 

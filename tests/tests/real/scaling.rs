@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
-use tests::real::Scenario;
+use anyhow::{Context, Result, ensure};
+use tests::real::{STORE_AWAY, Scenario};
 
 const ZONES: [&str; 3] =
     ["server.labels.zone = 'z1'", "server.labels.zone = 'z2'", "server.labels.zone = 'z3'"];
@@ -21,10 +21,7 @@ async fn three_stores_join_three_and_every_region_stays_in_three_zones() -> Resu
     let scattered = Instant::now();
     scenario.sql().split_table("accounts", 32).await?;
     scenario.settled(3).await?;
-    let mut stores = Vec::new();
-    for index in 0..3 {
-        stores.push(scenario.store_id(index).await?);
-    }
+    let mut stores = scenario.store_ids().await?;
     stores.extend(scenario.add_tikv(&ZONES).await?);
     let zone = |store| stores.iter().position(|id| *id == store).map(|index| index % 3);
 
@@ -62,6 +59,18 @@ async fn a_drained_store_becomes_a_tombstone() -> Result<()> {
     scenario.sql().split_table("accounts", 16).await?;
     scenario.settled(3).await?;
     let store = scenario.store_id(0).await?;
+
+    // The store misses the removal of a replica, and keeps counting it for a while.
+    let regions = scenario.pd.regions().await?;
+    let missed = regions.iter().find(|region| region.is_on(store) && region.leader.store_id != store);
+    let missed = missed.context("the store follows in no Region")?;
+    let spare = scenario.store_ids().await?.into_iter().find(|store| !missed.is_on(*store));
+    scenario.expect(STORE_AWAY);
+    scenario.tikv[0].process.kill()?;
+    scenario.transfer_peer(missed.id, store, spare.context("no spare store")?).await?;
+    scenario.start_tikv(0).await?;
+    scenario.healthy().await?;
+
     if scenario.is_ours() {
         eprintln!("{}", scenario.pd.run(&format!("plan drain {store}")).await?);
     }

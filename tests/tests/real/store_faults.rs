@@ -16,6 +16,12 @@ async fn a_store_with_a_corrupt_sst_file_survives_and_is_repaired_in_a_cluster_o
     let mut options = Scenario::options(1, 3)?;
     options.setup.store_toml = "storage.background-error-recovery-window = '5m'".into();
     let scenario = Scenario::start_with(options).await?;
+    // TiKV can delete a damaged file that spans several Regions only in the default column family, which has the long values.
+    let long_values = "CREATE TABLE texts (id BIGINT PRIMARY KEY, body BLOB); \
+                       INSERT INTO texts SELECT id, RANDOM_BYTES(1000) FROM accounts";
+    scenario.sql().run(long_values).await?;
+    scenario.sql().split_table("texts", 2).await?;
+    scenario.settled(3).await?;
     let (victim, before) = (&scenario.tikv[2], scenario.pd.peer_ids().await?);
     compact(victim).await?;
     let file = newest_sst_file(victim)?;
@@ -40,10 +46,14 @@ async fn a_store_with_a_corrupt_sst_file_survives_and_is_repaired_in_a_cluster_o
     let replaced = before.difference(&scenario.pd.peer_ids().await?).count();
     eprintln!("{replaced} of {} replicas were replaced", before.len());
     ensure!((1..=before.len() / 3).contains(&replaced), "only the damaged replicas are to be replaced");
+    ensure!(
+        scenario.sql().one::<u64>("SELECT SUM(LENGTH(body)) FROM texts").await? == 64_000,
+        "values are missing"
+    );
     scenario.finish().await
 }
 
-/// Rewrites all files of the write column family, as `tikv-ctl compact --bottommost force` does.
+/// Rewrites all files of the default column family, as `tikv-ctl compact --bottommost force` does.
 async fn compact(tikv: &Server) -> Result<()> {
     #[derive(Clone, PartialEq, prost::Message)]
     struct CompactRequest {
@@ -56,7 +66,7 @@ async fn compact(tikv: &Server) -> Result<()> {
         #[prost(int32, tag = "6")]
         bottommost_level_compaction: i32,
     }
-    let request = CompactRequest { db: 1, cf: "write".into(), threads: 1, bottommost_level_compaction: 1 };
+    let request = CompactRequest { db: 1, cf: "default".into(), threads: 1, bottommost_level_compaction: 1 };
     let channel = Endpoint::from_shared(format!("http://{}", tikv.address()))?.connect().await?;
     let mut client = tonic::client::Grpc::new(channel);
     client.ready().await?;
@@ -89,10 +99,7 @@ async fn a_leader_transfer_and_a_rolling_restart_copy_no_replica() -> Result<()>
     sql.create_table("idle", 4).await?;
     sql.split_table("idle", 4).await?;
     scenario.settled(3).await?;
-    let mut stores = Vec::new();
-    for index in 0..4 {
-        stores.push(scenario.store_id(index).await?);
-    }
+    let stores = scenario.store_ids().await?;
     let idle = scenario.pd.region(sql.regions_of("idle").await?[2]).await?;
     let spare = *stores.iter().find(|store| !idle.is_on(**store)).context("no spare store")?;
     let followers: Vec<u64> =

@@ -15,6 +15,8 @@ use crate::trail::cut;
 const STATUSES: [u16; 7] = [400, 408, 409, 413, 429, 500, 503];
 /// The same for gRPC: `UNKNOWN`, `INVALID_ARGUMENT`, `DEADLINE_EXCEEDED`, `RESOURCE_EXHAUSTED` and `OUT_OF_RANGE`.
 const CODES: [&str; 5] = ["2", "3", "4", "8", "11"];
+/// A stream ends with one of these messages when its client closes it or dies, which is no rejection.
+const STREAM_ENDS: [&str; 2] = ["EOF", "h2 protocol error"];
 /// Number of bytes at the start of a reason that are looked at. A reason can quote a large request.
 const REASON_BYTES: usize = 2 << 10;
 /// Reasons that begin with the same number of letters are repetitions of each other.
@@ -62,17 +64,8 @@ impl RefusalWatch {
     }
 
     fn check_grpc_status(&self, headers: &HeaderMap) {
-        if headers.get("grpc-status").is_some_and(|code| CODES.iter().any(|logged| code == logged)) {
-            let message = headers.get("grpc-message").map_or(&[][..], |message| message.as_bytes());
-            // Streams of reports end with this status when the store closes them.
-            if message == b"EOF" {
-                return;
-            }
-            // The message is percent-encoded. This parser would also treat `&`, `=` and `+` specially.
-            let message =
-                String::from_utf8_lossy(message).replace('&', "%26").replace('=', "%3D").replace('+', "%2B");
-            let decoded = url::form_urlencoded::parse(message.as_bytes()).next().unwrap_or_default().0;
-            self.log(decoded.as_bytes());
+        if let Some(reason) = grpc_rejection(headers) {
+            self.log(reason.as_bytes());
         }
     }
 
@@ -82,5 +75,34 @@ impl RefusalWatch {
         let path = path.find("/key/").map_or(path, |at| &path[..at + "/key".len()]);
         let reason = String::from_utf8_lossy(&reason[..reason.len().min(REASON_BYTES)]);
         log_rejection(path, Some(self.client), reason.trim());
+    }
+}
+
+/// Returns the message of a gRPC status that is a rejection.
+fn grpc_rejection(headers: &HeaderMap) -> Option<String> {
+    headers.get("grpc-status").filter(|code| CODES.iter().any(|logged| code == logged))?;
+    let message = headers.get("grpc-message").map_or(&[][..], |message| message.as_bytes());
+    // The message is percent-encoded. This parser would also treat `&`, `=` and `+` specially.
+    let message =
+        String::from_utf8_lossy(message).replace('&', "%26").replace('=', "%3D").replace('+', "%2B");
+    let decoded = url::form_urlencoded::parse(message.as_bytes()).next().unwrap_or_default().0;
+    (!STREAM_ENDS.iter().any(|end| decoded.starts_with(end))).then(|| decoded.into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::Status;
+
+    use super::*;
+
+    #[test]
+    fn the_end_of_a_stream_is_no_rejection() {
+        let rejection = |status: Status| grpc_rejection(status.into_http::<()>().headers());
+        assert_eq!(rejection(Status::unknown("a + b = c & d")).as_deref(), Some("a + b = c & d"));
+        assert_eq!(rejection(Status::unknown("EOF")), None);
+        assert_eq!(
+            rejection(Status::unknown("h2 protocol error: error reading a body from connection")),
+            None
+        );
     }
 }

@@ -5,6 +5,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use tests::real::Scenario;
 
+/// TiKV sends no heartbeats while it applies a split into thousands of Regions, which can take long on a small machine.
+const STORE_STALLS: &[&str] = &["STORE_DISCONNECTED", "REGION_NO_QUORUM"];
+
 #[tokio::test]
 #[ignore = "needs real programs"]
 async fn pre_split_regions_11_gives_2048_regions() -> Result<()> {
@@ -12,6 +15,7 @@ async fn pre_split_regions_11_gives_2048_regions() -> Result<()> {
     let mut options = Scenario::options(1, 1)?;
     options.tidb_toml = "split-table = true".into();
     let scenario = Scenario::start_with(options).await?;
+    scenario.expect(STORE_STALLS);
     scenario.sql().run("CREATE TABLE wide (a INT) SHARD_ROW_ID_BITS = 11 PRE_SPLIT_REGIONS = 11").await?;
     region_count(&scenario, "more than 2,048 Regions", |count| count > 2048).await?;
     scenario
@@ -27,12 +31,13 @@ async fn pre_split_regions_11_gives_2048_regions() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs real programs"]
 async fn tikv_region_status_lists_more_than_10240_regions_of_a_table() -> Result<()> {
-    const REGIONS: u64 = 11_000;
+    const REGIONS: u64 = 10_300;
     let mut options = Scenario::options(1, 1)?;
     options.tidb_toml = format!("split-region-max-num = {REGIONS}");
     let scenario = Scenario::start_with(options).await?;
     let sql = scenario.sql();
     sql.create_table("wide", REGIONS).await?;
+    scenario.expect(STORE_STALLS);
     sql.split_table("wide", REGIONS).await?;
     let query = "SELECT COUNT(DISTINCT region_id) FROM information_schema.tikv_region_status \
                  WHERE table_id = (SELECT tidb_table_id FROM information_schema.tables WHERE table_name = 'wide')";

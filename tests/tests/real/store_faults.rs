@@ -1,5 +1,6 @@
 //! Stores that restart, run out of space, find a corrupt file or lose their second data centre.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use tonic::transport::Endpoint;
 #[ignore = "needs real programs"]
 async fn a_store_with_a_corrupt_sst_file_survives_and_is_repaired_in_a_cluster_of_three() -> Result<()> {
     let mut options = Scenario::options(1, 3)?;
-    options.setup.store_toml = "storage.background-error-recovery-window = '5m'".into();
+    options.setup.store_toml = "storage.background-error-recovery-window = '5m'\n\
+                                [rocksdb.defaultcf]\nenable-compaction-guard = false\ntarget-file-size-base = '16KiB'".into();
     let scenario = Scenario::start_with(options).await?;
     // TiKV can delete a damaged file that spans several Regions only in the default column family, which has the long values.
     let long_values = "CREATE TABLE texts (id BIGINT PRIMARY KEY, body BLOB); \
@@ -24,7 +26,7 @@ async fn a_store_with_a_corrupt_sst_file_survives_and_is_repaired_in_a_cluster_o
     scenario.settled(3).await?;
     let (victim, before) = (&scenario.tikv[2], scenario.pd.peer_ids().await?);
     compact(victim).await?;
-    let file = newest_sst_file(victim)?;
+    let file = inner_sst_file(victim)?;
     scenario.expect(&["STORE_DAMAGED", "REGION_SHORT", "REPAIR_BLOCKED"]);
     // The middle of the file has data blocks. Damage to the index at its end would not be noticed while it is cached.
     let length = file.metadata()?.len();
@@ -75,12 +77,13 @@ async fn compact(tikv: &Server) -> Result<()> {
     Ok(())
 }
 
-fn newest_sst_file(tikv: &Server) -> Result<PathBuf> {
+/// Returns the last but one of the files that a compaction has written. TiKV cannot do without the first one, which has the
+/// store's own records, and the last one can be tiny.
+fn inner_sst_file(tikv: &Server) -> Result<PathBuf> {
     let files = std::fs::read_dir(tikv.directory().join("data/db"))?.flatten().map(|entry| entry.path());
-    files
-        .filter(|file| file.extension().is_some_and(|extension| extension == "sst"))
-        .max()
-        .context("no SST file")
+    let files: BTreeSet<_> =
+        files.filter(|file| file.extension().is_some_and(|extension| extension == "sst")).collect();
+    files.into_iter().nth_back(1).context("too few SST files")
 }
 
 /// A follower remembers when a peer was added. Once it leads, it reports that peer as down since then.

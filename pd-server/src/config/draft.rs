@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
+use scheduler::LimitKind;
 use semver::Version;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -10,12 +11,12 @@ use serde_json::{Map, Value};
 use super::cluster_config::{ClusterConfig, StoreLimit};
 use super::item::Item;
 use super::kind::to_kept;
-use super::own::{LabelProperty, SchedulerEntry, label_meaning};
+use super::own::{LabelProperty, RATE_MIN, SchedulerEntry, label_meaning};
 use super::record::{ItemChange, Temporary, caller};
 use super::setting::SettingError;
 use super::settings::Settings;
 use super::value::ClusterVersion;
-use super::{document, items, version};
+use super::{document, items, temporary_limits, version};
 use crate::COMPATIBLE_VERSION;
 
 /// The new configuration. Dereferences to [`Settings`].
@@ -23,7 +24,7 @@ pub struct Draft {
     /// The configuration before the change.
     before: Settings,
     settings: Settings,
-    touched: BTreeSet<&'static str>,
+    touched: BTreeSet<String>,
     by: String,
     now_ms: u64,
 }
@@ -92,6 +93,29 @@ impl Draft {
         let temporary = Temporary { value: item.accept(value)?, until_ms, by: self.by.clone() };
         self.settings.record.temporary.insert(item.name.clone(), temporary);
         self.touch(item);
+        Ok(())
+    }
+
+    /// Limits stores to `rate` replicas per minute until a time, in ms since 1970. The store `None` means all stores.
+    pub fn limit_stores_until(
+        &mut self,
+        stores: &[Option<u64>],
+        kinds: &[LimitKind],
+        rate: f64,
+        until_ms: u64,
+    ) -> Result<(), SettingError> {
+        if rate < RATE_MIN {
+            return Err(format!("rate should be at least {RATE_MIN}").into());
+        }
+        for store in stores {
+            for kind in kinds {
+                let name = temporary_limits::name(*store, *kind);
+                let temporary = Temporary { value: Value::from(rate), until_ms, by: self.by.clone() };
+                self.settings.record.temporary.insert(name.clone(), temporary);
+                self.touched.insert(name);
+            }
+        }
+        self.settings.update();
         Ok(())
     }
 
@@ -181,8 +205,10 @@ impl Draft {
         if disables_rules && has_tiflash {
             return Err("cannot disable placement rules with TiFlash nodes".to_owned().into());
         }
-        for (store, limit) in &self.schedule.store_limit {
-            if self.before.schedule.store_limit.get(store) != Some(limit) && !is_there(*store) {
+        // A temporary limit can outlast its store, so only the permanent ones count.
+        let (before, after) = (self.before.lasting(), self.lasting());
+        for (store, limit) in &after.schedule.store_limit {
+            if before.schedule.store_limit.get(store) != Some(limit) && !is_there(*store) {
                 return Err(format!("store-limit: store {store} not found").into());
             }
         }
@@ -197,8 +223,8 @@ impl Draft {
     }
 
     /// The names of the changed items. Empty if nothing changed.
-    pub(super) fn touched(&self) -> impl Iterator<Item = &'static str> {
-        self.touched.iter().copied()
+    pub(super) fn touched(&self) -> impl Iterator<Item = &str> {
+        self.touched.iter().map(String::as_str)
     }
 
     pub(super) fn into_settings(self) -> Settings {
@@ -210,7 +236,8 @@ impl Draft {
     fn set_limits(&mut self, item: &Item, limits: &Value) -> Result<(), SettingError> {
         let mut limits: BTreeMap<u64, StoreLimit> =
             BTreeMap::deserialize(item.accept(limits)?).unwrap_or_default();
-        limits.retain(|store, limit| *limit != self.before.store_limit(*store));
+        let before = self.before.lasting();
+        limits.retain(|store, limit| *limit != before.store_limit(*store));
         self.edit(|config| config.schedule.store_limit.extend(limits))
     }
 
@@ -230,7 +257,7 @@ impl Draft {
     }
 
     fn touch(&mut self, item: &'static Item) {
-        self.touched.insert(&item.name);
+        self.touched.insert(item.name.clone());
         self.settings.update();
     }
 }

@@ -35,6 +35,7 @@ mod security;
 mod setting;
 mod settings;
 mod shown;
+mod temporary_limits;
 mod unapplied;
 mod value;
 pub mod version;

@@ -17,7 +17,7 @@ const SCHEDULERS_MAX: usize = 256;
 const LABELS_PER_MEANING_MAX: usize = 64;
 /// Lowest store limit, in peers per minute, and the precision of store limits. 0 would mean "no limit", but a person
 /// who writes 0 wants to stop all moves.
-const RATE_MIN: f64 = 0.001;
+pub(super) const RATE_MIN: f64 = 0.001;
 
 /// An entry in the list of schedulers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,13 +8,14 @@ use serde_json::Value;
 /// Longest stored name of a caller, in bytes. This is enough for a program and its address.
 const CALLER_BYTES_MAX: usize = 128;
 
-/// The record, which is JSON under its own key. Each map has at most one entry per item, which limits its size.
+/// The record, which is JSON under its own key. Each map has at most one entry per item and two per store, which limits
+/// its size.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub struct ConfigRecord {
     /// The last change of each item that was ever changed or set by a file.
     pub changed: BTreeMap<String, ItemChange>,
-    /// Temporary values.
+    /// Temporary values of items, and temporary store limits.
     pub temporary: BTreeMap<String, Temporary>,
 }
 

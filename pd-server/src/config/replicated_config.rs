@@ -87,7 +87,7 @@ struct Checked {
     before: Settings,
     settings: Settings,
     /// The names of the changed items.
-    touched: Vec<&'static str>,
+    touched: Vec<String>,
 }
 
 impl ReplicatedConfig {
@@ -199,7 +199,7 @@ impl ReplicatedConfig {
             let rule = self.default_rule(&keys, before, settings.clone()).await?;
             let txn = records.into_iter().fold(rule, Txn::then);
             if self.write(term, &keys, &found, &settings, txn).await? {
-                let shown = touched.iter().map(|name| match settings.record.temporary.get(*name) {
+                let shown = touched.iter().map(|name| match settings.record.temporary.get(name) {
                     Some(temporary) => {
                         format!("{name} = {} for some time", logged_item(name, &temporary.value))
                     }
@@ -298,7 +298,7 @@ impl ReplicatedConfig {
         let mut draft = Draft::new(before.clone(), by, now_ms);
         edit(&mut draft)?;
         draft.check()?;
-        let touched = draft.touched().collect();
+        let touched = draft.touched().map(str::to_owned).collect();
         Ok(Checked { before, settings: draft.into_settings(), touched })
     }
 

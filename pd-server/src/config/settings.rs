@@ -9,7 +9,7 @@ use tracing::{error, warn};
 use super::cluster_config::ClusterConfig;
 use super::item::Item;
 use super::record::ConfigRecord;
-use super::{document, items};
+use super::{document, items, temporary_limits};
 use crate::state::Revision;
 
 /// The values of a member's file in their stored form, by their names in JSON.
@@ -102,10 +102,11 @@ impl Settings {
             }
         }
         self.in_force = typed(document);
+        temporary_limits::apply(&self.record.temporary, &mut self.in_force);
     }
 
     /// The configuration without temporary values.
-    pub(super) fn lasting(&self) -> ClusterConfig {
+    pub fn lasting(&self) -> ClusterConfig {
         typed(self.kept.clone())
     }
 

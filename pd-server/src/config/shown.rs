@@ -51,10 +51,11 @@ pub fn process_document(
 /// merged.
 pub fn schedule_section(settings: &Settings, stores: &[u64]) -> Map<String, Value> {
     let mut section = settings.section("schedule");
-    let stores = stores.iter().chain(settings.schedule.store_limit.keys());
+    let lasting = settings.lasting();
+    let stores = stores.iter().chain(lasting.schedule.store_limit.keys());
     // tikv/pd sorts the IDs as text.
     let limits: BTreeMap<_, _> =
-        stores.map(|id| (id.to_string(), to_kept(&settings.store_limit(*id)))).collect();
+        stores.map(|id| (id.to_string(), to_kept(&lasting.store_limit(*id)))).collect();
     section.insert("store-limit".to_owned(), limits.into_iter().collect());
     section.insert("max-merge-region-keys".to_owned(), settings.max_merge_region_keys().into());
     if !settings.schedule.halt_scheduling.0 {

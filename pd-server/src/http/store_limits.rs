@@ -31,7 +31,7 @@ pub fn routes() -> AppRoutes {
         .route("/pd/api/v1/store/{id}/weight", post(weigh))
 }
 
-/// The limits of all stores. `include_tombstone` adds removed stores.
+/// The permanent limits of all stores. `include_tombstone` adds removed stores.
 async fn show(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
     let (session, cluster) = bootstrapped(&sessions).await?;
     let asked = query.text("include_tombstone");
@@ -42,7 +42,7 @@ async fn show(State(sessions): State<LeaderSessions>, query: Query) -> HttpResul
             return Err(json::bad_request(format!("strconv.ParseBool: parsing {asked:?}: invalid syntax")));
         }
     };
-    let settings = session.replicated_config().now();
+    let settings = session.replicated_config().now().lasting();
     let stores = cluster.stores();
     let shown = stores.table.values().filter(|r| with_gone || r.meta.node_state() != NodeState::Removed);
     let limits: BTreeMap<String, Value> = shown
@@ -56,11 +56,12 @@ async fn show(State(sessions): State<LeaderSessions>, query: Query) -> HttpResul
     Ok(json::ok(&limits))
 }
 
-/// Sets the limit of one store.
+/// Sets the limit of one store. With `ttlSecond` it is temporary.
 async fn limit_one(
     State(sessions): State<LeaderSessions>,
     headers: HeaderMap,
     Path(id): Path<String>,
+    query: Query,
     body: Bytes,
 ) -> HttpResult {
     let id = query::id(&id).map_err(json::bad_request)?;
@@ -69,31 +70,31 @@ async fn limit_one(
     if let Some(answer) = refuse_unknown(&cluster, id).or_else(|| refuse_version(&session)) {
         return Err(answer);
     }
-    let edit = |draft: &mut Draft| limit(draft, &[id], &wanted);
+    let until_ms = read_expiry_ms(&query, &session).map_err(json::bad_request)?;
+    let edit = |draft: &mut Draft| limit(draft, &[id], &wanted, until_ms);
     Ok(answer(configure(&sessions, &headers, edit).await, "The store's limit is updated."))
 }
 
-/// Sets the limit of all stores, or of the stores with certain labels.
+/// Sets the limit of all stores, or of the stores with certain labels. With `ttlSecond` it is temporary.
 async fn limit_all(
     State(sessions): State<LeaderSessions>,
     headers: HeaderMap,
     query: Query,
     body: Bytes,
 ) -> HttpResult {
-    if query.has("ttlSecond") {
-        return Err(json::bad_request(
-            "ttlSecond is not supported for store limits: they hold until they are set again",
-        ));
-    }
     let wanted = read_limit(&body).map_err(json::bad_request)?;
     let (session, cluster) = bootstrapped(&sessions).await?;
     if let Some(answer) = refuse_version(&session) {
         return Err(answer);
     }
+    let until_ms = read_expiry_ms(&query, &session).map_err(json::bad_request)?;
     let stores = cluster.stores();
     const DONE: &str = "Set store limit successfully.";
     let Some(labels) = &wanted.labels else {
         let edit = |draft: &mut Draft| {
+            if let Some(until_ms) = until_ms {
+                return draft.limit_stores_until(&[None], &wanted.kinds(), wanted.rate, until_ms);
+            }
             draft.edit(|config| {
                 let schedule = &mut config.schedule;
                 schedule.default_store_limit = wanted.on(schedule.default_store_limit);
@@ -109,7 +110,7 @@ async fn limit_all(
     if meant.is_empty() {
         return Err(json::bad_request(nobody(labels)));
     }
-    let edit = |draft: &mut Draft| limit(draft, &meant, &wanted);
+    let edit = |draft: &mut Draft| limit(draft, &meant, &wanted, until_ms);
     Ok(answer(configure(&sessions, &headers, edit).await, DONE))
 }
 
@@ -140,6 +141,10 @@ pub(super) struct StoreLimitRequest {
 }
 
 impl StoreLimitRequest {
+    fn kinds(&self) -> Vec<LimitKind> {
+        self.kind.map_or_else(|| LimitKind::ALL.to_vec(), |kind| vec![kind])
+    }
+
     /// Applies the request to a limit.
     fn on(&self, limit: StoreLimit) -> StoreLimit {
         match self.kind {
@@ -177,6 +182,13 @@ pub(super) fn read_limit(body: &[u8]) -> Result<StoreLimitRequest, String> {
     Ok(StoreLimitRequest { rate: rate.min(RATE_MAX), kind, labels })
 }
 
+/// When the limit expires, in ms since 1970. As in tikv/pd, it is permanent if `ttlSecond` is missing or 0.
+fn read_expiry_ms(query: &Query, session: &LeaderSession) -> Result<Option<u64>, String> {
+    let seconds = query.integer("ttlSecond", 0)?;
+    let seconds = u64::try_from(seconds).map_err(|_| "ttlSecond should be at least 0")?;
+    Ok((seconds > 0).then(|| session.ttl_start_ms().saturating_add(seconds.saturating_mul(1_000))))
+}
+
 pub(super) fn read_weights(body: &[u8]) -> Result<(f64, f64), String> {
     let input: Map<String, Value> = json_body::parse(body).map_err(|malformed| malformed.text)?;
     let read = |name: &str| {
@@ -199,8 +211,17 @@ fn nobody(labels: &BTreeMap<String, String>) -> String {
     format!("no store has the labels {}: no limit is set", reported.join(", "))
 }
 
-/// Gives these stores their own limits.
-fn limit(draft: &mut Draft, stores: &[u64], wanted: &StoreLimitRequest) -> Result<(), SettingError> {
+/// Gives these stores their own limits, which are permanent without `until_ms`.
+fn limit(
+    draft: &mut Draft,
+    stores: &[u64],
+    wanted: &StoreLimitRequest,
+    until_ms: Option<u64>,
+) -> Result<(), SettingError> {
+    if let Some(until_ms) = until_ms {
+        let stores: Vec<Option<u64>> = stores.iter().copied().map(Some).collect();
+        return draft.limit_stores_until(&stores, &wanted.kinds(), wanted.rate, until_ms);
+    }
     draft.edit(|config| {
         for id in stores {
             config.schedule.store_limit.insert(*id, wanted.on(config.store_limit(*id)));

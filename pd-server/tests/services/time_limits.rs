@@ -34,6 +34,28 @@ async fn a_label_from_a_leader_with_a_slow_clock_outlasts_a_failover() {
     group.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn temporary_store_limits_outlast_a_failover_and_leave_the_permanent_ones() {
+    let group = SkewedGroup::start(&[0, 0, 0]).await;
+    bootstrap(&mut group.lead(0).await).await;
+    for (path, limit) in [
+        ("store/1/limit?ttlSecond=1200", json!({"rate": 90, "type": "add-peer"})),
+        ("stores/limit?ttlSecond=1200", json!({"rate": 40})),
+    ] {
+        let (status, body) = request(&group.members[0], "POST", path, &limit).await;
+        assert_eq!(status, 200, "{path}: {body}");
+    }
+    group.lead(1).await;
+    let in_force = group.members[1].pd().replicated_config.now().store_limit(1);
+    assert_eq!((in_force.add_peer, in_force.remove_peer), (90.0, 40.0));
+    for (path, pointer) in [("stores/limit", "/1"), ("config/schedule", "/store-limit/1")] {
+        let (_, body) = request(&group.members[1], "GET", path, &Value::Null).await;
+        let shown: Value = serde_json::from_str(&body).unwrap();
+        assert_eq!(shown.pointer(pointer), Some(&json!({"add-peer": 15, "remove-peer": 15})), "{body}");
+    }
+    group.stop().await;
+}
+
 /// The first member has the system's clock, which is first behind the clocks of the majority and then ahead of them.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_temporary_setting_follows_the_clocks_of_the_majority() {

@@ -241,7 +241,7 @@ async fn refusals_have_the_words_of_the_tools_and_change_nothing() -> Result<()>
         ("/pd/api/v1/store/99/limit", json!({"rate": 1}), 404, "store 99 not found"),
         ("/pd/api/v1/store/x/limit", json!({"rate": 1}), 400, "invalid syntax"),
         ("/pd/api/v1/stores/limit", json!({"rate": 0}), 400, "larger than 0"),
-        ("/pd/api/v1/stores/limit?ttlSecond=5", json!({"rate": 9}), 400, "ttlSecond"),
+        ("/pd/api/v1/stores/limit?ttlSecond=-5", json!({"rate": 9}), 400, "ttlSecond"),
         ("/pd/api/v1/store/99/weight", json!({"leader": 1, "region": 1}), 404, "store 99 not found"),
         ("/pd/api/v1/store/1/weight", json!({"leader": 1}), 400, "region weight unset"),
         (

@@ -344,6 +344,24 @@ fn a_value_that_this_version_cannot_use_stays_until_the_item_is_set() {
 }
 
 #[test]
+fn temporary_store_limits_override_the_permanent_ones_until_they_expire() {
+    let mut draft = draft();
+    set_store_limit(&mut draft, 2, StoreLimit { add_peer: 5.0, remove_peer: 6.0 }).unwrap();
+    draft.limit_stores_until(&[Some(1)], &[LimitKind::AddPeer], 90.0, 5_000).unwrap();
+    draft.limit_stores_until(&[None], &LimitKind::ALL, 40.0, 3_000).unwrap();
+    assert!(draft.limit_stores_until(&[None], &LimitKind::ALL, 0.0001, 3_000).is_err());
+    assert!(draft.judge_by_stores(|store| store == 2, None, false).is_ok(), "store 1 may be removed");
+    let settings = draft.into_settings();
+    let limits_at = |now_ms| {
+        let read = read_back(&settings, now_ms);
+        [1, 2, 3].map(|store| read.store_limit(store)).map(|limit| (limit.add_peer, limit.remove_peer))
+    };
+    assert_eq!(limits_at(2_999), [(90.0, 40.0), (40.0, 40.0), (40.0, 40.0)]);
+    assert_eq!(limits_at(3_000), [(90.0, 15.0), (5.0, 6.0), (15.0, 15.0)]);
+    assert_eq!(limits_at(5_000), [(15.0, 15.0), (5.0, 6.0), (15.0, 15.0)]);
+}
+
+#[test]
 fn an_unusable_store_limit_leaves_everything_else_in_force() {
     let limits = json!({
         "4": {"add-peer": "fast"},

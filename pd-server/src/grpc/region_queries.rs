@@ -19,7 +19,7 @@ use super::call::Call;
 use super::confirmed_sessions::ConfirmedSessions;
 use super::conversions::{epoch_to_wire, peer_to_wire, region_to_wire};
 use super::header::{self, CallRefusal, RequestWithHeader};
-use super::regions::{REGION_BYTES, RegionSource, limit, scan};
+use super::regions::{REGION_BYTES, RegionSource, check_length, limit, scan};
 use super::unread::UNREAD;
 use crate::cluster::{Cluster, LeaderSession};
 use crate::limits::{AnswerMemory, QUERIES_PER_REQUEST};
@@ -275,6 +275,7 @@ pub async fn batch_scan_regions(
         }
         views.extend(found.into_iter().filter(|view| Some(view.meta.id) != again).take(left));
     }
+    check_length(views.len())?;
     let regions = views.iter().map(|view| {
         let mut region = region_to_wire(view);
         // Clients consider an answer without a leader damaged.

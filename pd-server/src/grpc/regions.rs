@@ -14,11 +14,9 @@ use super::conversions::region_to_wire;
 use super::header::CallRefusal;
 use super::region_queries;
 use crate::cluster::{Cluster, LeaderSession, Routes};
-use crate::connection::log_rejection;
 use crate::regions::Regions;
 
-/// Most Regions in the answer to a scan, which is about 20 MiB. A client that receives this many continues from the
-/// last end key, as it does with a limit of its own.
+/// Most Regions in the answer to a scan, which is about 20 MiB.
 pub const SCAN_MAX: usize = 100_000;
 /// Estimated size in bytes of a Region in an answer, with keys of usual length and three peers.
 pub const REGION_BYTES: usize = 200;
@@ -132,6 +130,7 @@ pub async fn scan_regions(
     } else {
         scan(known.routes(), request.start_key, &request.end_key, limit).await
     };
+    check_length(views.len())?;
     let mut answer = wire::ScanRegionsResponse::default();
     for view in &views {
         let region = region_to_wire(view);
@@ -142,9 +141,22 @@ pub async fn scan_regions(
     Ok(answer)
 }
 
-/// Most Regions that a scan returns, for the limit in the request.
+/// Most Regions that a scan reads, for the limit in the request. It can be one more than a response holds, so that
+/// [`check_length`] notices a range that is too large.
 pub fn limit(asked: i32) -> usize {
-    usize::try_from(asked).ok().filter(|limit| *limit > 0).map_or(SCAN_MAX, |limit| limit.min(SCAN_MAX))
+    usize::try_from(asked).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX).min(SCAN_MAX + 1)
+}
+
+/// Rejects a scan that has found too many Regions. TiDB and BR scan without a limit and assume that the response is
+/// complete, so they would silently miss the rest of a truncated one.
+pub fn check_length(found: usize) -> Result<(), CallRefusal> {
+    if found > SCAN_MAX {
+        return Err(CallRefusal::unknown(format!(
+            "the scan exceeds the limit of {SCAN_MAX} Regions per response: set a limit of at most {SCAN_MAX}, and \
+             continue from the last end key"
+        )));
+    }
+    Ok(())
 }
 
 /// Estimated size in bytes of the answer to a scan that finds as many Regions as requested.
@@ -163,14 +175,25 @@ pub async fn scan(regions: &Routes, mut from: Bytes, end: &[u8], limit: usize) -
         let fresh: Vec<_> = page.into_iter().filter(fresh).collect();
         views.extend(fresh);
         let over = last.is_empty() || (!end.is_empty() && last.as_ref() >= end);
-        if !over && views.len() >= SCAN_MAX {
-            let reason = format!("the range has more than {SCAN_MAX} Regions, so the response is cut");
-            log_rejection("ScanRegions", None, &reason);
-        }
         if over || views.len() >= limit {
             return views;
         }
         from = last;
         tokio::task::yield_now().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SCAN_MAX, check_length, limit};
+
+    #[test]
+    fn a_scan_is_rejected_instead_of_truncated_below_the_limit_of_the_client() {
+        let is_served = |asked: i32, in_range: usize| check_length(in_range.min(limit(asked))).is_ok();
+        for asked in [-1, 0, 100_001, i32::MAX] {
+            assert!(is_served(asked, SCAN_MAX), "{asked}");
+            assert!(!is_served(asked, SCAN_MAX + 1), "{asked}");
+        }
+        assert!(is_served(100_000, 2 * SCAN_MAX));
     }
 }

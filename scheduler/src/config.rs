@@ -40,8 +40,8 @@ pub struct Config {
     pub affinity_schedule_limit: usize,
     /// At most this many operators that move witnesses run at a time.
     pub witness_schedule_limit: usize,
-    /// True: the planner follows `is_witness` of placement rules. False: it treats witnesses like full replicas, except that it
-    /// gives them no leadership.
+    /// True: the planner follows `is_witness` of placement rules. False: it turns witnesses into full replicas. Until then, they
+    /// count like full replicas, but get no leadership.
     pub enable_witness: bool,
     /// After a witness became a full replica, no replica of its Region becomes a witness for this time, in ms.
     pub switch_witness_interval_ms: u64,

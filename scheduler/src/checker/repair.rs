@@ -192,7 +192,7 @@ pub(crate) fn steps_of(
         }
         PlacementFix::WaitFor { learner, .. } => Err(Refusal::PeerUnhealthy(learner)),
         PlacementFix::TransferLeader => {
-            let to = if cluster.config.is_witness(&view.leader) {
+            let to = if view.leader.is_witness {
                 choose_any_leader(cluster, view, view.leader.id, now)?
             } else {
                 choose_fitting_leader(cluster, view, now)?

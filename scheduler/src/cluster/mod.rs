@@ -393,9 +393,7 @@ impl Cluster {
     pub fn is_plainly_satisfied(&self, report: &RegionReport, slot: Slot, now: Time) -> bool {
         let RegionMeta { start_key, end_key, peers, .. } = &report.meta;
         let are_healthy = report.down.is_empty() && report.pending.is_empty();
-        if !are_healthy
-            || peers.iter().any(|peer| peer.role != PeerRole::Voter || self.config.is_witness(peer))
-        {
+        if !are_healthy || peers.iter().any(|peer| peer.role != PeerRole::Voter || peer.is_witness) {
             return false;
         }
         let voters: SmallVec<[StoreSlot; 4]> =

@@ -269,10 +269,10 @@ impl Index {
         KeyRange { start_key: page.start_key(at), end_key: page.end_key_of(at) }
     }
 
-    /// The numbers of the Region's stores, if all its peers are voters outside a joint change, and none is listed as a witness.
+    /// The numbers of the Region's stores, if all its peers are voters outside a joint change, and none is a witness.
     pub fn plain_voters(&self, slot: Slot) -> Option<&[StoreSlot]> {
         let (page, at) = self.page_of(slot);
-        page.plain_voters(at).filter(|_| !(self.lists_witnesses && page.has_witness(at)))
+        page.plain_voters(at).filter(|_| !page.has_witness(at))
     }
 
     /// A copy of everything that the index knows about the Region.

@@ -270,7 +270,7 @@ impl OperatorController {
             self.end(now, running, vec![OperatorChange::Ended(reason)]);
             return;
         }
-        if step.and_then(Step::receiver).is_some() && self.cluster.config.is_witness(&view.leader) {
+        if step.and_then(Step::receiver).is_some() && view.leader.is_witness {
             let reason = EndReason::Cancelled("a witness leads the region and has no data to send");
             self.end(now, running, vec![OperatorChange::Ended(reason)]);
             return;

@@ -30,7 +30,7 @@ impl Placement {
             (Place::Kept | Place::ToReplace(_), Some(rule)) => {
                 list.keeps(rule, Some(*store))
                     && rule.votes() == (of.peer.role == PeerRole::Voter)
-                    && (list.copies.is_none() || rule.is_witness == of.peer.is_witness)
+                    && rule.is_witness == of.peer.is_witness
             }
             (_, _) => false,
         };

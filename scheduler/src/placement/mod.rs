@@ -236,8 +236,7 @@ impl Placement {
     fn all_voters_stay(&self, page: &Page, at: usize) -> bool {
         let keeps_voters = |slot: StoreSlot| self.keeps_voters.get(usize::from(slot.0)) == Some(&true);
         let stay = |voters: &[StoreSlot]| {
-            let list = self.list(page, at);
-            all_voters_stay(voters, list, keeps_voters) && !(list.copies.is_some() && page.has_witness(at))
+            all_voters_stay(voters, self.list(page, at), keeps_voters) && !page.has_witness(at)
         };
         page.plain_voters(at).is_some_and(stay)
     }

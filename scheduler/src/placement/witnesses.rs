@@ -14,7 +14,7 @@ impl RegionFit {
 
     /// True when the leader has no data, so that it can neither answer reads nor send snapshots.
     pub(crate) fn is_led_by_witness(&self) -> bool {
-        self.copies.is_some() && self.peers.iter().any(|p| p.health.leads && p.peer.is_witness)
+        self.peers.iter().any(|p| p.health.leads && p.peer.is_witness)
     }
 
     /// The voters that store data and are not known to fail.
@@ -40,8 +40,8 @@ impl RegionFit {
     }
 
     /// Marks the peers that have to become witnesses or full replicas. All peers have their places already.
+    /// Without `enable-witness`, no rule asks for a witness, so all of them become full replicas.
     pub(super) fn judge_witnesses(&mut self) {
-        let Some(wanted) = self.copies else { return };
         self.leader_fits &= !self.is_led_by_witness();
         for of in self.peers.iter_mut().filter(|of| of.place == Place::Kept) {
             of.switch = match (of.peer.is_witness, of.rule.is_some_and(|nth| self.rules[nth].is_witness)) {
@@ -50,6 +50,7 @@ impl RegionFit {
                 (true, true) | (false, false) => None,
             };
         }
+        let Some(wanted) = self.copies else { return };
         // A copy that is down is replaced only after `max-store-down-time`. Meanwhile, a witness gets the data. Copies that
         // are only behind count, so that no further witness gets it while the first one catches up.
         // TiKV's witness accepts no entries until it has the snapshot, so writes that need its vote pause meanwhile. That

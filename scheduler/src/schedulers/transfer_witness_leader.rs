@@ -1,5 +1,5 @@
 //! Moves leaders from witnesses to full replicas. A witness can win an election, but it has no data to answer reads.
-//! With `enable-witness`, the checker does this at once, also without this scheduler.
+//! The rule checker does this immediately, so this scheduler matters only while repairs are paused or have to wait.
 
 use bytes::Bytes;
 

@@ -2,7 +2,8 @@
 
 use crate::simulated::SimCluster;
 use scheduler::{
-    Config, Measure, OperatorChange, OperatorKind, Rate, RegionId, SchedulerName, StoreId, StoreLimit,
+    CheckerName, Config, Input, Measure, OperatorChange, OperatorKind, Rate, RegionId, SchedulerName,
+    StoreId, StoreLimit,
 };
 
 /// A configuration without store limits, so that they do not slow down the balance.
@@ -217,6 +218,8 @@ fn each_leader_moves_once_while_replicas_leave_its_store() {
 fn regions_with_witnesses_do_not_stop_the_leader_balance() {
     let mut cluster = SimCluster::new(unlimited(), 7, 3);
     cluster.add_regions(&(0..9).map(|_| (vec![1, 2, 3], 20)).collect::<Vec<_>>());
+    // Otherwise, the rule checker would turn the witnesses into full replicas.
+    cluster.send(Input::PauseChecker { checker: CheckerName::Rule, for_ms: 600_000 });
     // No other peer can lead these three Regions.
     for id in (1..=3).map(RegionId) {
         let region = cluster.regions.get_mut(&id).unwrap();
@@ -229,6 +232,8 @@ fn regions_with_witnesses_do_not_stop_the_leader_balance() {
 fn witnesses_are_evened_out_and_stay_witnesses() {
     let schedulers = [SchedulerName::BalanceWitness].into();
     let mut cluster = SimCluster::new(Config { schedulers, ..unlimited() }, 7, 4);
+    // Otherwise, the rule checker would turn the witnesses into full replicas.
+    cluster.send(Input::PauseChecker { checker: CheckerName::Rule, for_ms: 600_000 });
     cluster.add_regions(&(0..12).map(|_| (vec![1, 2, 3], 20)).collect::<Vec<_>>());
     for region in cluster.regions.values_mut() {
         let peers = region.report.meta.peers.iter_mut();

@@ -414,6 +414,8 @@ fn a_cluster_without_a_common_store_left_says_so() {
 #[test]
 fn a_witness_passes_the_leadership_on_to_a_full_replica() {
     let mut cluster = even(8);
+    // Otherwise, the rule checker would transfer the leadership first.
+    cluster.send(Input::PauseChecker { checker: scheduler::CheckerName::Rule, for_ms: 600_000 });
     let region = cluster.regions.get_mut(&RegionId(1)).unwrap();
     let leader = region.report.leader.id;
     for peer in region.report.meta.peers.iter_mut().filter(|peer| peer.id == leader) {

@@ -3,8 +3,9 @@
 
 use crate::simulated::SimCluster;
 use scheduler::{
-    Cause, ClusterChange, Config, Input, LabelConstraint, NodeState, OperatorChange, OperatorRequest, Peer,
-    PeerRole, PlacementRule, PlacementRules, Rate, Refusal, RegionId, StoreId, StoreLimit, TargetRole,
+    Cause, CheckerName, ClusterChange, Config, Input, LabelConstraint, NodeState, OperatorChange,
+    OperatorRequest, Peer, PeerRole, PlacementRule, PlacementRules, Rate, Refusal, RegionId, StoreId,
+    StoreLimit, TargetRole,
 };
 
 const REGION_MIB: u64 = 60;
@@ -30,6 +31,10 @@ fn witness() -> PlacementRule {
 
 fn set(cluster: &mut SimCluster, rules: Vec<PlacementRule>) {
     cluster.send(Input::Rules(PlacementRules::new(rules, Vec::new()).unwrap()));
+}
+
+fn pause_repairs(cluster: &mut SimCluster, for_ms: u64) {
+    cluster.send(Input::PauseChecker { checker: CheckerName::Rule, for_ms });
 }
 
 /// Regions with this many full replicas, spread over all stores.
@@ -98,6 +103,7 @@ fn replicas_become_witnesses_only_with_the_setting_and_weigh_as_empty_regions() 
     assert!(cluster.sizes_even(), "{:?}", cluster.sizes_mib());
     assert_eq!(planned_mib(&cluster), 30 * (2 * REGION_MIB + 1));
 
+    pause_repairs(&mut cluster, 120_000);
     cluster.send(Input::Config(Config { enable_witness: false, ..config() }));
     cluster.run(60_000);
     assert_eq!((cluster.operators_created(), planned_mib(&cluster)), (30, 30 * 3 * REGION_MIB));
@@ -106,8 +112,27 @@ fn replicas_become_witnesses_only_with_the_setting_and_weigh_as_empty_regions() 
 }
 
 #[test]
+fn witnesses_become_full_replicas_when_the_setting_is_switched_off() {
+    let mut cluster = settled(3, 6);
+    cluster.send(Input::Config(Config { enable_witness: false, ..config() }));
+    cluster.run_until(120_000, "no witness is left", |c| all_have(c, 3, 0));
+    assert_eq!(started(&cluster, Cause::FixNonWitness), 6);
+}
+
+#[test]
+fn without_the_setting_a_leading_witness_transfers_the_leadership_and_gets_the_data() {
+    let mut cluster = SimCluster::new(Config { enable_witness: false, ..config() }, 7, 3);
+    cluster.add_regions(&[(vec![1, 2, 3], REGION_MIB)]);
+    change_peer(&mut cluster, 1, 1, PeerRole::Voter, true);
+    cluster.regions.get_mut(&RegionId(1)).unwrap().report.leader.is_witness = true;
+    cluster.run_until(120_000, "no witness is left", |c| all_have(c, 3, 0));
+    assert_eq!(started(&cluster, Cause::FixLeaderRole), 1);
+}
+
+#[test]
 fn the_last_full_replica_stays_also_without_the_setting() {
     let mut cluster = settled(3, 6);
+    pause_repairs(&mut cluster, 70_000);
     cluster.send(Input::Config(Config { enable_witness: false, leader_schedule_limit: 0, ..config() }));
     for region in cluster.regions.values_mut() {
         region.report.leader = *region.report.meta.peers.iter().find(|peer| peer.is_witness).unwrap();
@@ -333,6 +358,7 @@ fn a_forecast_elects_a_full_replica_when_the_leader_is_lost() {
         set(&mut cluster, vec![voters(2), witness()]);
         cluster.add_regions(&[(vec![1, 2, 3], REGION_MIB)]);
         change_peer(&mut cluster, 1, 2, PeerRole::Voter, true);
+        pause_repairs(&mut cluster, 60_000);
         cluster.run(5_000);
         let change = ClusterChange { lost: vec![StoreId(1)], ..ClusterChange::default() };
         let forecast = cluster.planner.forecast_input(cluster.now).forecast(&change, || true).unwrap();

@@ -34,8 +34,16 @@ impl Disposition {
 
 /// Checks whether the store may get one more leader.
 pub(crate) fn may_lead(cluster: &Cluster, store: &Store, now: Time) -> Result<(), Refusal> {
+    may_lead_hot(cluster, store, now)?;
+    store.check_general_use()
+}
+
+/// Like [`may_lead`], for the balance of hot Regions, which may also use the stores that are set aside for it.
+pub(crate) fn may_lead_hot(cluster: &Cluster, store: &Store, now: Time) -> Result<(), Refusal> {
     may_lead_if_needed(cluster, store, now)?;
-    store.check_general_use()?;
+    if !store.is_for_hot_regions() {
+        store.check_general_use()?;
+    }
     cluster.damage.check(store.meta.id, now)?;
     store.check_accepts_leaders(now, &cluster.config)
 }
@@ -111,6 +119,19 @@ const FILTERS: [Filter; 10] = [
 /// Checks whether the store may get a replica of this weight now. The error is that of the first filter that refuses.
 pub(crate) fn may_take(cluster: &Cluster, store: &Store, weight_kib: u64, now: Time) -> Result<(), Refusal> {
     FILTERS.iter().try_for_each(|filter| filter(cluster, store, weight_kib, now))
+}
+
+/// Like [`may_take`], for the balance of hot Regions, which may also use the stores that are set aside for it.
+pub(crate) fn may_take_hot(
+    cluster: &Cluster,
+    store: &Store,
+    weight_kib: u64,
+    now: Time,
+) -> Result<(), Refusal> {
+    FILTERS.iter().try_for_each(|filter| match filter(cluster, store, weight_kib, now) {
+        Err(Refusal::SpecialUse(_)) if store.is_for_hot_regions() => Ok(()),
+        checked => checked,
+    })
 }
 
 /// All reasons why the store may not get a replica of this weight now, in the order of the filters.

@@ -35,7 +35,7 @@ pub(crate) use choose_leader::{
 pub(crate) use choose_store::{Opening, Vacancy, check_move, choose_store, comes_nearer};
 pub(crate) use disposition::{
     Disposition, all_refusals, check_has_leaders, check_senders, may_give_leader, may_give_replica, may_lead,
-    may_take, sends_little,
+    may_lead_hot, may_take, may_take_hot, sends_little,
 };
 pub(crate) use free_locations::FreeLocations;
 pub use limits::LimitState;

@@ -191,6 +191,14 @@ impl Store {
         if self.meta.labels.iter().any(is_special) { Err(Refusal::SpecialUse(self.meta.id)) } else { Ok(()) }
     }
 
+    /// True when the label `specialUse` sets the store aside for the balance of hot Regions.
+    pub fn is_for_hot_regions(&self) -> bool {
+        self.meta
+            .labels
+            .iter()
+            .any(|label| label.key.eq_ignore_ascii_case("specialUse") && label.value == "hotRegion")
+    }
+
     /// Checks that the store is likely to accept a leadership. TiKV rejects one without telling PD, for example while its disk
     /// is almost full or it is behind in applying the log.
     pub fn check_accepts_leaders(&self, now: Time, config: &Config) -> Result<(), Refusal> {

@@ -75,6 +75,35 @@ fn stores_with_hot_writes_give_replicas_away() {
     assert!(cluster.sizes_even(), "{:?}", cluster.sizes_mib());
 }
 
+#[test]
+fn a_store_for_hot_regions_gets_only_their_replicas() {
+    let mut cluster = cluster(Config { max_merge_region_kib: 0, ..Config::default() }, 60);
+    for (store, special_use) in [(7, "hotRegion"), (8, "reserved")] {
+        cluster.add_store(store);
+        cluster.label(store, &[("specialUse", special_use)]);
+    }
+    let on = |c: &SimCluster, store: u64| -> Vec<u64> {
+        (1..=60).filter(|id| c.region(*id).meta.peer_on(StoreId(store)).is_some()).collect()
+    };
+    let hot: Vec<u64> = on(&cluster, 1).into_iter().take(12).collect();
+    cluster.loads.extend(hot.iter().map(|id| (RegionId(*id), SimLoad { read: 0, written: 2 * MIB })));
+    cluster.run_until(600_000, "store 7 has a replica", |c| c.holds_any(7));
+    cluster.run(120_000);
+    assert!(on(&cluster, 7).iter().all(|id| hot.contains(id)) && !cluster.holds_any(8));
+}
+
+#[test]
+fn a_store_for_hot_regions_gets_only_their_leaders() {
+    let mut cluster = SimCluster::new(Config { max_merge_region_kib: 0, ..Config::default() }, 7, 3);
+    cluster.label(3, &[("specialUse", "hotRegion")]);
+    cluster.add_regions(&vec![(vec![1, 2, 3], 20); 60]);
+    cluster.loads.extend((1..=12).map(|id| (RegionId(id), SimLoad { read: MIB, written: 0 })));
+    let is_led = |c: &SimCluster, id: u64| c.region(id).leader.store == StoreId(3);
+    cluster.run_until(600_000, "store 3 leads a hot Region", |c| (1..=12).any(|id| is_led(c, id)));
+    cluster.run(60_000);
+    assert!(!(13..=60).any(|id| is_led(&cluster, id)));
+}
+
 /// One Region of store 1 has all reads, and its leader reports buckets.
 fn with_one_hot_region(splits: bool, ms: u64) -> SimCluster {
     let mut cluster = cluster(Config::default(), 60);

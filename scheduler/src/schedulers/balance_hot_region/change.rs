@@ -1,11 +1,10 @@
 //! A change of one hot Region: its leadership moves, or one of its replicas, or it is split.
 
-use crate::checker::replace_steps;
-use crate::cluster::{Cluster, check_move, may_give_leader, may_lead, may_take};
+use crate::cluster::{Cluster, check_move, may_give_leader, may_lead_hot, may_take_hot};
 use crate::effect::SplitPolicy;
 use crate::index::{Slot, flag};
 use crate::model::{LoadKind, Peer, PeerId, PeerRole, RegionId, RegionView, StoreId, Time};
-use crate::operator::build::IncomingPeer;
+use crate::operator::build::{self, IncomingPeer};
 use crate::operator::{Cause, Step, check_outcome};
 use crate::refusal::Refusal;
 
@@ -67,7 +66,7 @@ impl HotChange {
         check_outcome(self.cause(), &steps, &view, cluster, now)?;
         if self.action == HotAction::MoveReplica {
             let store = cluster.stores.get(self.to).ok_or(Refusal::UnknownStore(self.to))?;
-            may_take(cluster, store, cluster.weight_kib(slot), now)?;
+            may_take_hot(cluster, store, cluster.weight_kib(slot), now)?;
         }
         Ok((slot, view, steps))
     }
@@ -81,7 +80,7 @@ impl HotChange {
             return Err(Refusal::NotVoter(to.id));
         }
         let store = cluster.stores.get(self.to).ok_or(Refusal::UnknownStore(self.to))?;
-        may_lead(cluster, store, now)?;
+        may_lead_hot(cluster, store, now)?;
         Ok(Step::TransferLeader { from: self.from, to })
     }
 
@@ -108,8 +107,12 @@ impl HotChange {
         }
         check_move(cluster, view, self.from, self.to, now)?;
         // The plan counts on the whole load of the replica, so no other replica may take over the leadership.
+        if view.leader.id == old.id {
+            let store = cluster.stores.get(self.to).ok_or(Refusal::UnknownStore(self.to))?;
+            may_lead_hot(cluster, store, now)?;
+        }
         let new = IncomingPeer::New(Peer::learner(PeerId(0), self.to));
-        replace_steps(cluster, now, view, old, new, None)
+        Ok(build::replace(view, old, new, None))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Schedulers: list, add, remove, pause and diagnose them.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -73,14 +74,10 @@ struct PausedView {
 /// start and end of a pause.
 async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
     let (session, cluster) = bootstrapped(&sessions).await?;
-    let Ok((states, now)) = states(&cluster).await else { return Err(not_leader(&sessions)) };
     let entries = session.replicated_config().now().schedule.schedulers_v2.clone();
+    let Ok((states, now)) = states(&cluster, &entries).await else { return Err(not_leader(&sessions)) };
     let names = |wanted: fn(&SchedulerState) -> bool| -> Vec<String> {
-        states
-            .iter()
-            .filter(|(_, state)| wanted(state))
-            .flat_map(|(name, _)| listed(*name, &entries))
-            .collect()
+        states.iter().filter(|(_, state)| wanted(state)).map(|(name, _)| name.clone()).collect()
     };
     let status = query.text("status");
     Ok(match input::plain(&status).as_str() {
@@ -96,12 +93,11 @@ async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResul
                 let ns = now_ns.saturating_add(ahead * 1_000_000).saturating_sub(behind * 1_000_000);
                 units::time(Duration::from_secs(ns / 1_000_000_000))
             };
-            let view = |(scheduler, state): &(SchedulerName, SchedulerState)| {
-                let SchedulerState::Paused(Pause { since, until }) = *state else { return Vec::new() };
-                let view = |name| PausedView { name, paused_at: wall(since), resume_at: wall(until) };
-                listed(*scheduler, &entries).into_iter().map(view).collect()
+            let view = |(name, state): &(String, SchedulerState)| {
+                let SchedulerState::Paused(Pause { since, until }) = *state else { return None };
+                Some(PausedView { name: name.clone(), paused_at: wall(since), resume_at: wall(until) })
             };
-            json::ok(&states.iter().flat_map(view).collect::<Vec<_>>())
+            json::ok(&states.iter().filter_map(view).collect::<Vec<_>>())
         }
         _ => json::bad_request(format!("unknown scheduler status {status:?}: paused or disabled")),
     })
@@ -187,15 +183,23 @@ async fn switch(
     (changed, was_other.load(Relaxed))
 }
 
-/// Pauses one scheduler, or `all`, for `delay` seconds. 0 resumes.
+/// Pauses one scheduler, one range of `scatter-range-scheduler`, or `all`, for `delay` seconds. 0 resumes.
 async fn pause(State(sessions): State<LeaderSessions>, Path(name): Path<String>, body: Bytes) -> HttpResult {
     let delay = read_delay(&body).map_err(json::bad_request)?;
     let (_, cluster) = bootstrapped(&sessions).await?;
-    // A pause applies to all key ranges of a scheduler.
-    let asked =
-        named(&name).filter(|(scheduler, part)| part.is_empty() || !leader_stores::names_stores(*scheduler));
-    let (asked, all) = (asked.map(|(scheduler, _)| scheduler), input::same(&name, "all"));
+    let range = match named(&name) {
+        Some((SchedulerName::ScatterRange, range)) if !range.is_empty() => Some(range.to_owned()),
+        _ => None,
+    };
+    let (asked, all) = (SchedulerName::of_name(&name), input::same(&name, "all"));
     let work = move |planner: &mut Planner, now| {
+        if let Some(range) = range.as_deref() {
+            let exists = planner.scatter_ranges(now).any(|(known, _)| known == range);
+            if exists {
+                planner.pause_scatter_range(now, range, delay * 1_000);
+            }
+            return exists;
+        }
         let is_meant = |(scheduler, state): &(SchedulerName, SchedulerState)| {
             *state != SchedulerState::Removed && (all || Some(*scheduler) == asked)
         };
@@ -268,10 +272,25 @@ fn blocking_reason(planner: &Planner, scheduler: SchedulerName, stores: &[u64], 
     stores.iter().find_map(refusal).unwrap_or_default()
 }
 
+/// The states of the schedulers under their listed names, and the planner's time.
 async fn states(
     cluster: &Cluster,
-) -> Result<(Vec<(SchedulerName, SchedulerState)>, Time), crate::cluster::CallError> {
-    cluster.plan(|planner, now| (planner.schedulers(now).collect(), now)).await
+    entries: &[SchedulerEntry],
+) -> Result<(Vec<(String, SchedulerState)>, Time), crate::cluster::CallError> {
+    let read = |planner: &mut Planner, now: Time| {
+        let ranges: BTreeMap<String, SchedulerState> =
+            planner.scatter_ranges(now).map(|(name, state)| (name.to_owned(), state)).collect();
+        (planner.schedulers(now).collect::<Vec<_>>(), ranges, now)
+    };
+    let (schedulers, ranges, now) = cluster.plan(read).await?;
+    let mut states = Vec::new();
+    for (scheduler, state) in schedulers {
+        for name in listed(scheduler, entries) {
+            let of_range = named(&name).and_then(|(_, range)| ranges.get(range)).copied();
+            states.push((name, of_range.unwrap_or(state)));
+        }
+    }
+    Ok((states, now))
 }
 
 /// Adds a scheduler with these settings to the configuration, or removes it. The default schedulers stay in the list and are

@@ -144,6 +144,26 @@ async fn a_store_with_a_slow_network_is_listed_and_loses_its_leaders() {
 }
 
 #[tokio::test]
+async fn ranges_are_paused_and_resumed_one_by_one() {
+    let stores = MockStores::start().await;
+    for (name, start, end) in [("one", "b", "d"), ("two", "d", "f")] {
+        let range = json!({"name": "scatter-range-scheduler", "start_key": start, "end_key": end, "range_name": name});
+        stores.post("schedulers", range).await;
+    }
+    let paused = async |stores: &MockStores| {
+        let (_, text) = stores.server.http("GET", "/pd/api/v1/schedulers?status=paused").await;
+        serde_json::from_str::<Value>(&text).unwrap()
+    };
+    stores.post("schedulers/scatter-range-scheduler-one", json!({"delay": 600})).await;
+    assert_eq!(paused(&stores).await, json!(["scatter-range-scheduler-one"]));
+    stores.post("schedulers/scatter-range-scheduler", json!({"delay": 600})).await;
+    stores.post("schedulers/scatter-range-scheduler-one", json!({"delay": 0})).await;
+    assert_eq!(paused(&stores).await, json!(["scatter-range-scheduler-two"]));
+    let unknown = "/pd/api/v1/schedulers/scatter-range-scheduler-three";
+    assert_eq!(stores.server.http_json("POST", unknown, &json!({"delay": 600})).await.0, 500);
+}
+
+#[tokio::test]
 async fn the_hottest_bucket_of_a_large_hot_region_is_split_off() {
     let mut stores = MockStores::start().await;
     stores.post("config", json!({"max-movable-hot-peer-size": 4})).await;

@@ -208,6 +208,7 @@ impl Cluster {
         self.stores.set_location_labels(&config.location_labels);
         self.heat.set_rates_min(config.scheduler_settings.hot_rates_min);
         self.index.list_witnesses(config.enable_witness);
+        self.pauses.retain_ranges(|name| config.scheduler_settings.scatter_ranges.contains_key(name));
         self.config = config;
         self.resolve_rules(Arc::clone(self.rules.written()));
     }
@@ -469,6 +470,16 @@ impl Cluster {
             return SchedulerState::Removed;
         }
         self.pauses.scheduler(name, now).map_or(SchedulerState::Runs, SchedulerState::Paused)
+    }
+
+    /// The state of one range of `scatter-range-scheduler`.
+    pub fn range_state(&self, name: &str, now: Time) -> SchedulerState {
+        if !self.config.schedulers.contains(&SchedulerName::ScatterRange)
+            || !self.config.scheduler_settings.scatter_ranges.contains_key(name)
+        {
+            return SchedulerState::Removed;
+        }
+        self.pauses.range(name, now).map_or(SchedulerState::Runs, SchedulerState::Paused)
     }
 
     /// Checks whether the scheduler may create operators now. The error is `Halted`, `SchedulerRemoved` or

@@ -80,6 +80,8 @@ pub enum SchedulerState {
 #[derive(Debug, Default)]
 pub(crate) struct Pauses {
     schedulers: BTreeMap<SchedulerName, Pause>,
+    /// Single ranges of `scatter-range-scheduler`, by name. An entry overrides the pause of the whole scheduler.
+    ranges: BTreeMap<String, Pause>,
     checkers: BTreeMap<CheckerName, Pause>,
 }
 
@@ -88,13 +90,31 @@ impl Pauses {
         self.schedulers.get(&name).copied().filter(|pause| now < pause.until)
     }
 
+    pub fn range(&self, name: &str, now: Time) -> Option<Pause> {
+        let pause = self.ranges.get(name).or_else(|| self.schedulers.get(&SchedulerName::ScatterRange));
+        pause.copied().filter(|pause| now < pause.until)
+    }
+
     pub fn checker(&self, name: CheckerName, now: Time) -> Option<Pause> {
         self.checkers.get(&name).copied().filter(|pause| now < pause.until)
     }
 
     /// `for_ms` 0 ends the pause.
     pub fn pause_scheduler(&mut self, name: SchedulerName, now: Time, for_ms: u64) {
+        if name == SchedulerName::ScatterRange {
+            self.ranges.clear();
+        }
         self.schedulers.insert(name, Pause { since: now, until: now.after_ms(for_ms) });
+    }
+
+    /// `for_ms` 0 ends the pause.
+    pub fn pause_range(&mut self, name: &str, now: Time, for_ms: u64) {
+        self.ranges.insert(name.to_owned(), Pause { since: now, until: now.after_ms(for_ms) });
+    }
+
+    /// Forgets the pauses of removed ranges, so that a new range with the same name runs.
+    pub fn retain_ranges(&mut self, exists: impl Fn(&str) -> bool) {
+        self.ranges.retain(|name, _| exists(name));
     }
 
     /// `for_ms` 0 ends the pause.

@@ -92,6 +92,12 @@ pub enum Input {
         /// Length of the pause in ms.
         for_ms: u64,
     },
+    /// See `pause_scatter_range`.
+    PauseScatterRange {
+        range: String,
+        /// Length of the pause in ms.
+        for_ms: u64,
+    },
     /// See `pause_checker`.
     PauseChecker {
         checker: CheckerName,
@@ -156,6 +162,7 @@ impl Planner {
                 answer = self.handle_store_reach(at, store, is_reached).map(|()| String::new());
             }
             Input::PauseScheduler { scheduler, for_ms } => self.pause_scheduler(at, scheduler, for_ms),
+            Input::PauseScatterRange { range, for_ms } => self.pause_scatter_range(at, &range, for_ms),
             Input::PauseChecker { checker, for_ms } => self.pause_checker(at, checker, for_ms),
             Input::Tick => self.tick(at),
         }

@@ -69,6 +69,13 @@ impl Planner {
         all.filter(|(name, state)| name.is_default() || *state != SchedulerState::Removed)
     }
 
+    /// The names of the ranges of `scatter-range-scheduler`, with their states.
+    pub fn scatter_ranges(&self, now: Time) -> impl Iterator<Item = (&str, SchedulerState)> + '_ {
+        let cluster = &self.control.cluster;
+        let names = cluster.config.scheduler_settings.scatter_ranges.keys();
+        names.map(move |name| (name.as_str(), cluster.range_state(name, now)))
+    }
+
     /// The stores that must lose their leaders, with the schedulers that move them away. A store with a slow network is
     /// in [`Planner::network_slow_store`] instead.
     pub fn evicted_stores(&self) -> impl Iterator<Item = (SchedulerName, StoreId)> {

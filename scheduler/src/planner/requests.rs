@@ -97,6 +97,12 @@ impl Planner {
         self.replan(now);
     }
 
+    /// Like [`Planner::pause_scheduler`], for one range of `scatter-range-scheduler`.
+    pub fn pause_scatter_range(&mut self, now: Time, range: &str, for_ms: u64) {
+        self.control.cluster.pauses.pause_range(range, now, for_ms);
+        self.periodic_work_at = now;
+    }
+
     /// Pauses a checker for `for_ms`. 0 ends the pause. Running operators continue. The pause ends with this planner.
     pub fn pause_checker(&mut self, now: Time, checker: CheckerName, for_ms: u64) {
         self.control.cluster.pauses.pause_checker(checker, now, for_ms);

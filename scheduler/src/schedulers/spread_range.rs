@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::cluster::{Cluster, GroupShare, SchedulerName, may_give_leader, may_take};
+use crate::cluster::{Cluster, GroupShare, SchedulerName, SchedulerState, may_give_leader, may_take};
 use crate::config::{KeyRange, Spread};
 use crate::effect::Effect;
 use crate::explain::Subject;
@@ -68,13 +68,15 @@ impl SpreadRange {
     pub fn run(&mut self, control: &mut OperatorController, now: Time) {
         let settings = &control.cluster.config.scheduler_settings;
         let mut targets = Vec::new();
-        if control.cluster.check_scheduler(SchedulerName::ScatterRange, now).is_ok() {
-            targets.extend(settings.scatter_ranges.iter().map(|(name, range)| Target {
-                name: format!("range {name}"),
-                ranges: vec![range.clone()],
-                spread: Spread::All,
-                cause: Cause::ScatterRange,
-            }));
+        for (name, range) in &settings.scatter_ranges {
+            if control.cluster.range_state(name, now) == SchedulerState::Runs {
+                targets.push(Target {
+                    name: format!("range {name}"),
+                    ranges: vec![range.clone()],
+                    spread: Spread::All,
+                    cause: Cause::ScatterRange,
+                });
+            }
         }
         let job = settings.range_jobs.first().cloned();
         if job.is_none() {

@@ -238,6 +238,29 @@ fn a_range_is_kept_spread_and_the_balance_leaves_it_so() {
 }
 
 #[test]
+fn a_paused_range_stays_while_another_one_is_spread() {
+    let mut cluster = table(quiet(), 6);
+    let middle = cluster.region(REGIONS / 2).meta.end_key.clone();
+    let mut config = quiet();
+    config.schedulers.insert(SchedulerName::ScatterRange);
+    config.scheduler_settings.scatter_ranges = BTreeMap::from([
+        ("a".to_owned(), KeyRange { end_key: middle.clone(), ..KeyRange::default() }),
+        ("b".to_owned(), KeyRange { start_key: middle.clone(), ..KeyRange::default() }),
+    ]);
+    cluster.send(Input::Config(config));
+    cluster.send(Input::PauseScatterRange { range: "a".to_owned(), for_ms: 3_600_000 });
+    let has_moved = |c: &SimCluster, is_in_a: bool| {
+        let mut metas = c.regions.values().map(|region| &region.report.meta);
+        metas.any(|meta| (meta.start_key < middle) == is_in_a && meta.peer_on(StoreId(4)).is_some())
+    };
+    cluster.run_until(600_000, "a Region of range b has moved", |c| has_moved(c, false));
+    cluster.run(60_000);
+    assert!(!has_moved(&cluster, true));
+    cluster.send(Input::PauseScheduler { scheduler: SchedulerName::ScatterRange, for_ms: 0 });
+    cluster.run_until(600_000, "a Region of range a has moved", |c| has_moved(c, true));
+}
+
+#[test]
 fn a_job_spreads_leaders_and_ends() {
     let mut cluster = table(quiet(), 6);
     let mut config = quiet();

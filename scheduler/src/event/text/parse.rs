@@ -100,6 +100,9 @@ impl FromStr for Event {
                 scheduler: scheduler(fields.text("scheduler"))?,
                 for_ms: fields.number("for")?,
             },
+            "pause-scatter-range" => {
+                Input::PauseScatterRange { range: utf8(fields.text("range"))?, for_ms: fields.number("for")? }
+            }
             "pause-checker" => Input::PauseChecker {
                 checker: checker(fields.text("checker"))?,
                 for_ms: fields.number("for")?,

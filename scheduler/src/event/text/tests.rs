@@ -111,6 +111,7 @@ fn every_input_comes_back_as_it_was_written() {
     comes_back(Input::StoreWeights { store, weights });
     let scheduler = SchedulerName::BalanceLeader;
     comes_back(Input::PauseScheduler { scheduler, for_ms: 30_000 });
+    comes_back(Input::PauseScatterRange { range: "a b".to_owned(), for_ms: 30_000 });
     comes_back(Input::PauseChecker { checker: CheckerName::Rule, for_ms: 0 });
     let range = KeyRange { start_key: Bytes::from_static(b"a:,\xff"), end_key: Bytes::from_static(b"b") };
     let limit = StoreLimit { add_peer: Rate(7), remove_peer: Rate::UNLIMITED };

@@ -86,6 +86,11 @@ impl fmt::Display for Event {
                 line.text("scheduler", scheduler.name())?;
                 line.number("for", *for_ms)
             }
+            Input::PauseScatterRange { range, for_ms } => {
+                line.name("pause-scatter-range")?;
+                line.text("range", &hex(range.as_bytes()))?;
+                line.number("for", *for_ms)
+            }
             Input::PauseChecker { checker, for_ms } => {
                 line.name("pause-checker")?;
                 line.text("checker", checker.name())?;

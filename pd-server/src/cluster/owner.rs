@@ -155,6 +155,7 @@ impl Owner {
         for (store, weights) in weights {
             owner.weigh(store, weights);
         }
+        owner.restore_running_job();
         // The rules come after the stores, because the planner looks up the stores of each rule.
         let now = owner.now();
         owner.planner.handle_rules(now, rules);
@@ -471,6 +472,15 @@ impl Owner {
                 Effect::AffinityStores { group, old, new } => self.labels.note_choice(group, old, new),
             }
         }
+    }
+
+    /// Tells the planner when an earlier leader began the running job of `balance-range-scheduler`.
+    fn restore_running_job(&mut self) {
+        let jobs = RangeJobs::read(&self.tasks.replicated_config.now().schedule.schedulers_v2);
+        let Some((job, start_ms)) = jobs.unwrap_or_default().running() else { return };
+        let start_ns = i64::try_from(start_ms).unwrap_or(i64::MAX).saturating_mul(1_000_000);
+        let (now, began) = (self.now(), self.clock.time(start_ns));
+        self.planner.handle_recorded_job(now, job, began);
     }
 
     /// Records in the configuration that a job of `balance-range-scheduler` has begun or is over. The planner repeats the

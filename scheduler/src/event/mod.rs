@@ -74,6 +74,8 @@ pub enum Input {
     CancelAllOperators,
     /// See `handle_store_weights`.
     StoreWeights { store: StoreId, weights: StoreWeights },
+    /// See `handle_recorded_job`.
+    RecordedJob { job: u64, began: Time },
     /// See `handle_recorded_heartbeat`.
     RecordedHeartbeat {
         store: StoreId,
@@ -155,6 +157,7 @@ impl Planner {
             Input::StoreWeights { store, weights } => {
                 answer = self.handle_store_weights(at, store, weights).map(|()| String::new());
             }
+            Input::RecordedJob { job, began } => self.handle_recorded_job(at, job, began),
             Input::RecordedHeartbeat { store, heard } => {
                 answer = self.handle_recorded_heartbeat(at, store, heard).map(|()| String::new());
             }

@@ -97,6 +97,12 @@ impl Planner {
         self.replan(now);
     }
 
+    /// Handles the start of a job of `balance-range-scheduler` that an earlier planner began, so that its timeout counts from
+    /// then. The configuration must already have the job.
+    pub fn handle_recorded_job(&mut self, now: Time, job: u64, began: Time) {
+        self.schedulers.resume_job(job, began.min(now));
+    }
+
     /// Adds IDs to the pool. `Effect::NeedIds` requests them, and `Refusal::IdsLacking` shows that they are missing.
     pub fn handle_ids(&mut self, now: Time, ids: IdRange) {
         self.control.ids.add(ids);

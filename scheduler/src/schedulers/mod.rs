@@ -93,6 +93,11 @@ impl Schedulers {
             || may_start(OperatorKind::Affinity) && self.groups.is_under_way()
     }
 
+    /// See [`SpreadRange::resume_job`].
+    pub fn resume_job(&mut self, job: u64, began: Time) {
+        self.ranges.resume_job(job, began);
+    }
+
     /// Makes new plans where they are due, and starts operators.
     pub fn run(&mut self, control: &mut OperatorController, now: Time) {
         self.preparation.advance(control, now);

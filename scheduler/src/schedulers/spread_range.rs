@@ -64,6 +64,11 @@ impl SpreadRange {
         self.passes.values().any(|pass| pass.moves || pass.nth > 0 || pass.next_key.is_some())
     }
 
+    /// Counts the timeout of a job from its start under an earlier planner.
+    pub fn resume_job(&mut self, job: u64, began: Time) {
+        self.job = Some((job, began));
+    }
+
     /// Looks at the next Regions of each range, and starts moves within the limits.
     pub fn run(&mut self, control: &mut OperatorController, now: Time) {
         let settings = &control.cluster.config.scheduler_settings;

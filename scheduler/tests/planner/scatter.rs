@@ -282,6 +282,25 @@ fn a_job_spreads_leaders_and_ends() {
 }
 
 #[test]
+fn the_timeout_of_a_job_counts_from_its_start_under_an_earlier_leader() {
+    // Without operators, only the timeout ends the job.
+    let mut config = Config { region_schedule_limit: 0, ..quiet() };
+    let mut cluster = table(config.clone(), 6);
+    let began = cluster.now;
+    cluster.run(100_000);
+    config.schedulers.insert(SchedulerName::BalanceRange);
+    let ranges = vec![KeyRange::default()];
+    config.scheduler_settings.range_jobs =
+        vec![RangeJob { id: 1, ranges, spread: Spread::Leaders, timeout_ms: 120_000 }];
+    cluster.send(Input::Config(config));
+    cluster.send(Input::RecordedJob { job: 1, began });
+    let is_over = |c: &SimCluster| c.planner.config().scheduler_settings.range_jobs.is_empty();
+    cluster.run(10_000);
+    assert!(!is_over(&cluster));
+    cluster.run_until(30_000, "the job has timed out", is_over);
+}
+
+#[test]
 fn a_job_runs_although_an_earlier_one_had_its_id() {
     let mut cluster = table(quiet(), 6);
     for spread in [Spread::Learners { on_tiflash: true }, Spread::Replicas { on_tiflash: false }] {

@@ -209,6 +209,12 @@ impl RangeJobs {
         }
     }
 
+    /// The ID and the start of the job that runs.
+    pub fn running(&self) -> Option<(u64, u64)> {
+        let job = self.0.iter().find(|job| !job.is_over())?;
+        Some((job.job_id, job.start?))
+    }
+
     /// The jobs that are not over, for the planner.
     pub(super) fn planned(&self) -> Vec<scheduler::RangeJob> {
         let planned = |job: &RangeJob| scheduler::RangeJob {
@@ -253,7 +259,9 @@ mod tests {
         jobs.put_into(&mut entries);
         assert_eq!(RangeJobs::read(&entries), Ok(jobs.clone()));
         jobs.advance(1, false, 5);
+        assert_eq!(jobs.running(), Some((1, 5)));
         jobs.advance(1, true, 9);
+        assert_eq!(jobs.running(), None);
         assert_eq!(
             (jobs.0[0].start, jobs.0[0].finish, jobs.0[0].status),
             (Some(5), Some(9), JobStatus::Finished)

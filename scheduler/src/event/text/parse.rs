@@ -92,6 +92,9 @@ impl FromStr for Event {
                 store: StoreId(fields.number("store")?),
                 is_reached: fields.number("reached")? != 0,
             },
+            "job-began-before" => {
+                Input::RecordedJob { job: fields.number("job")?, began: Time(fields.number("began")?) }
+            }
             "store-heard-before" => Input::RecordedHeartbeat {
                 store: StoreId(fields.number("store")?),
                 heard: Time(fields.number("heard")?),

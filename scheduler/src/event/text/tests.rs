@@ -80,6 +80,7 @@ fn every_input_comes_back_as_it_was_written() {
     for bucket in [None, Some(KeyRange::default()), Some(last)] {
         comes_back(Input::HotBucket { region: RegionId(4), bucket });
     }
+    comes_back(Input::RecordedJob { job: 3, began: Time(1_000) });
     comes_back(Input::RecordedHeartbeat { store: StoreId(3), heard: Time(1_000) });
     comes_back(Input::StoreReach { store: StoreId(3), is_reached: false });
     comes_back(Input::StreamOpened(StoreId(1)));

@@ -57,6 +57,10 @@ impl fmt::Display for Event {
                 line.number("leader", weights.leader.0)?;
                 line.number("region", weights.region.0)
             }
+            Input::RecordedJob { job, began } => {
+                line.of_id("job-began-before", "job", *job)?;
+                line.number("began", began.0)
+            }
             Input::RecordedHeartbeat { store, heard } => {
                 line.of_id("store-heard-before", "store", store.0)?;
                 line.number("heard", heard.0)

@@ -131,7 +131,7 @@ pub struct SchedulerSettings {
     pub hot_region_stores: Vec<StoreId>,
     /// `shuffle-hot-region-scheduler` moves a hot Region while fewer than this many are moving.
     pub shuffled_hot_regions: usize,
-    /// `split-bucket-scheduler` splits a Region that was hot in at least this many reports in a row.
+    /// `split-bucket-scheduler` splits off buckets with at least this hot degree.
     pub split_bucket_degree: u64,
     /// At most this many of its operators run at a time.
     pub split_bucket_limit: usize,

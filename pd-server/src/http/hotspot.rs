@@ -7,7 +7,6 @@ use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
 use bytes::Bytes;
-use proto::metapb;
 use scheduler::{HotPeer, Load, LoadKind, Planner, RegionId, Time};
 use serde::Serialize;
 
@@ -199,9 +198,6 @@ async fn stores(State(sessions): State<LeaderSessions>) -> HttpResult {
     }))
 }
 
-/// The period of a bucket report that names none, as the first one after a start of TiKV can. TiKV reports this often.
-const DEFAULT_BUCKET_PERIOD_MS: u64 = 10_000;
-
 #[derive(Serialize)]
 struct BucketView {
     start_key: String,
@@ -217,53 +213,38 @@ struct BucketView {
 async fn buckets(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
     let asked = ids(&query, "region_id").map_err(json::bad_request)?;
     let (session, cluster) = bootstrapped(&sessions).await?;
-    let Ok(hot) = cluster.plan(|planner, _| degrees(planner)).await else {
+    let Ok(hot) = cluster.plan(|planner, _| hot_regions(planner)).await else {
         return Err(not_leader(&sessions));
     };
-    let wanted = if asked.is_empty() { hot.keys().copied().collect() } else { asked };
-    let view = |region: u64| {
-        let reported = session.buckets.get(RegionId(region))?;
-        let views = hot_buckets(&reported, hot.get(&region).copied().unwrap_or(0));
-        (!views.is_empty()).then(|| (region.to_string(), views))
-    };
-    Ok(json::ok(&wanted.into_iter().filter_map(view).collect::<BTreeMap<_, _>>()))
-}
-
-/// The hot Regions, each with the number of reports for which it has been hot.
-fn degrees(planner: &Planner) -> BTreeMap<u64, u64> {
-    let mut degrees = BTreeMap::new();
-    for (store, ..) in planner.store_loads() {
-        for peer in
-            [LoadKind::Read, LoadKind::Write].into_iter().flat_map(|kind| planner.hot_peers(store, kind))
-        {
-            let degree: &mut u64 = degrees.entry(peer.region.0).or_default();
-            *degree = peer.reports.max(*degree);
+    let wanted = if asked.is_empty() { hot } else { asked };
+    let degree_min = session.replicated_config().now().schedule.hot_region_cache_hits_threshold;
+    let mut views: BTreeMap<String, Vec<BucketView>> = BTreeMap::new();
+    for region in wanted {
+        for bucket in session.buckets.hot(RegionId(region), degree_min) {
+            let [read_bytes, read_keys, write_bytes, write_keys] = bucket.rates;
+            views.entry(region.to_string()).or_default().push(BucketView {
+                start_key: hex::encode_upper(&bucket.range.start_key),
+                end_key: hex::encode_upper(&bucket.range.end_key),
+                hot_degree: bucket.degree,
+                read_bytes,
+                read_keys,
+                write_bytes,
+                write_keys,
+            });
         }
     }
-    degrees
+    Ok(json::ok(&views))
 }
 
-/// The buckets with more traffic than the mean bucket of their Region, with their traffic per second.
-fn hot_buckets(reported: &metapb::Buckets, hot_degree: u64) -> Vec<BucketView> {
-    let stats = reported.stats.clone().unwrap_or_default();
-    let period_ms = if reported.period_in_ms == 0 { DEFAULT_BUCKET_PERIOD_MS } else { reported.period_in_ms };
-    let rate =
-        |counts: &[u64], at: usize| counts.get(at).map_or(0, |count| count.saturating_mul(1_000) / period_ms);
-    let key = |at: usize| reported.keys.get(at).map_or_else(String::new, hex::encode_upper);
-    let bucket = |at: usize| BucketView {
-        start_key: key(at),
-        end_key: key(at + 1),
-        hot_degree,
-        read_bytes: rate(&stats.read_bytes, at),
-        read_keys: rate(&stats.read_keys, at),
-        write_bytes: rate(&stats.write_bytes, at),
-        write_keys: rate(&stats.write_keys, at),
-    };
-    // A Region with n buckets has n + 1 keys.
-    let buckets: Vec<BucketView> = (0..reported.keys.len().saturating_sub(1)).map(bucket).collect();
-    let bytes = |bucket: &BucketView| u128::from(bucket.read_bytes) + u128::from(bucket.write_bytes);
-    let (total, len) = (buckets.iter().map(bytes).sum::<u128>(), buckets.len() as u128);
-    buckets.into_iter().filter(|bucket| bytes(bucket) * len > total).collect()
+/// The IDs of the Regions that are hot on any store.
+fn hot_regions(planner: &Planner) -> BTreeSet<u64> {
+    let mut regions = BTreeSet::new();
+    for (store, ..) in planner.store_loads() {
+        let peers =
+            [LoadKind::Read, LoadKind::Write].into_iter().flat_map(|kind| planner.hot_peers(store, kind));
+        regions.extend(peers.map(|peer| peer.region.0));
+    }
+    regions
 }
 
 /// The IDs in a parameter that can be repeated.
@@ -275,30 +256,6 @@ fn ids(query: &Query, name: &str) -> Result<BTreeSet<u64>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_hot_part_of_a_region_is_shown_with_its_traffic_per_second() {
-        let stats = metapb::BucketStats {
-            read_bytes: vec![20, 1_800, 20],
-            read_keys: vec![2, 18, 2],
-            write_bytes: vec![5],
-            ..Default::default()
-        };
-        let keys = [&b"a"[..], b"b", b"c", b""].map(bytes::Bytes::from_static).to_vec();
-        let reported = metapb::Buckets {
-            region_id: 7,
-            keys,
-            stats: Some(stats),
-            period_in_ms: 2_000,
-            ..Default::default()
-        };
-        let hot = hot_buckets(&reported, 4);
-        let text = serde_json::to_string(&hot).unwrap();
-        let bucket = r#"{"start_key":"62","end_key":"63","hot_degree":4,"read_bytes":900,"read_keys":9,"write_bytes":0,"write_keys":0}"#;
-        assert_eq!(text, format!("[{bucket}]"));
-        assert_eq!(hot_buckets(&metapb::Buckets { period_in_ms: 0, ..reported }, 4)[0].read_bytes, 180);
-        assert!(hot_buckets(&metapb::Buckets::default(), 1).is_empty());
-    }
 
     #[test]
     fn a_wrong_id_is_named() {

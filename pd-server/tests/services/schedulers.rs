@@ -173,7 +173,7 @@ async fn the_hottest_bucket_of_a_large_hot_region_is_split_off() {
     first.interval = Some(pdpb::TimeInterval { start_timestamp: 0, end_timestamp: 10 });
     first.bytes_read = 1 << 30;
     first.peer_stats = vec![pdpb::PeerStat { region_id, read_bytes: 1 << 30, ..Default::default() }];
-    let stats = metapb::BucketStats { read_bytes: vec![10, 900, 10], ..Default::default() };
+    let stats = metapb::BucketStats { read_bytes: vec![10, 900_000, 10], ..Default::default() };
     let keys = ["b", "c1", "c2", "d"].map(Into::into).to_vec();
     let buckets = Some(metapb::Buckets { region_id, keys, stats: Some(stats), ..Default::default() });
     let report = pdpb::ReportBucketsRequest { header: stores.pd.header(), buckets, ..Default::default() };
@@ -191,6 +191,11 @@ async fn the_hottest_bucket_of_a_large_hot_region_is_split_off() {
     });
     assert_eq!(split.await.unwrap().keys, ["c1", "c2"]);
     stores.report_until("v1/operators?kind=split", "split-bucket-scheduler {", 1).await;
+    let listed =
+        stores.report_until(&format!("v1/hotspot/buckets?region_id={region_id}"), "hot_degree", 1).await;
+    let listed: Value = serde_json::from_str(&listed).unwrap();
+    let bucket = &listed[region_id.to_string()][0];
+    assert!(bucket["start_key"] == "6331" && bucket["read_bytes"] == 90_000, "{listed}");
 }
 
 #[tokio::test]

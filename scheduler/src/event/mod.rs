@@ -46,7 +46,7 @@ pub enum Input {
     /// See `handle_split_key`.
     SplitKey { region: RegionId, key: Bytes },
     /// See `handle_hot_bucket`.
-    HotBucket { region: RegionId, bucket: Option<KeyRange> },
+    HotBucket { region: RegionId, bucket: Option<(KeyRange, u64)> },
     /// See `handle_stream_opened`.
     StreamOpened(StoreId),
     /// See `handle_stream_closed`.

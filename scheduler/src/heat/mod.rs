@@ -57,8 +57,8 @@ pub(crate) struct Heat {
     /// Keys at which hot Regions can be split. `None` after an attempt: if the store refuses the split, other changes get
     /// their turn. An entry lasts while the Region is hot and keeps its range.
     split_keys: BTreeMap<RegionId, Option<Bytes>>,
-    /// The same for the keys of the bucket with the most traffic.
-    hot_buckets: BTreeMap<RegionId, Option<KeyRange>>,
+    /// The same for the keys and the hot degree of the hottest bucket.
+    hot_buckets: BTreeMap<RegionId, Option<(KeyRange, u64)>>,
     /// Regions that were moved for their load, with the last time at which they had an operator.
     moved: BTreeMap<RegionId, Time>,
 }
@@ -276,8 +276,8 @@ impl Heat {
         self.split_keys.insert(region, None);
     }
 
-    /// Notes the bucket with the most traffic in a hot Region. None: no bucket has more traffic than the others.
-    pub fn set_hot_bucket(&mut self, region: RegionId, bucket: Option<KeyRange>, index: &Index) {
+    /// Notes the hottest bucket of a hot Region, with its hot degree. None: no bucket is hotter than the others.
+    pub fn set_hot_bucket(&mut self, region: RegionId, bucket: Option<(KeyRange, u64)>, index: &Index) {
         let is_hot = index.find(region).is_some_and(|slot| index.line(slot).has(flag::HOT));
         if self.hot_buckets.get(&region) == Some(&None) {
             return;
@@ -289,7 +289,7 @@ impl Heat {
     }
 
     /// The hottest buckets of hot Regions, without those that were tried already.
-    pub fn hot_buckets(&self) -> impl Iterator<Item = (RegionId, &KeyRange)> + '_ {
+    pub fn hot_buckets(&self) -> impl Iterator<Item = (RegionId, &(KeyRange, u64))> + '_ {
         self.hot_buckets.iter().filter_map(|(region, bucket)| Some((*region, bucket.as_ref()?)))
     }
 
@@ -317,13 +317,6 @@ impl Heat {
             let tables = [&heat.reads, &heat.writes].into_iter();
             tables.filter_map(|table| table.get(region)).any(|hot| hot.load.reports >= REPORTS_MIN)
         })
-    }
-
-    /// The number of reports in a row in which the Region was hot, on the store where this number is highest.
-    pub fn hot_degree(&self, slot: Slot, index: &Index) -> u64 {
-        let region = index.line(slot).id();
-        let tables = self.holders(slot, index).flat_map(|heat| [&heat.reads, &heat.writes]);
-        tables.filter_map(|table| table.get(region)).map(|hot| hot.load.reports).max().unwrap_or(0)
     }
 
     /// The total load of a store. None until two reports show it as it is after the last changes.

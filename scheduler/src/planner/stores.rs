@@ -199,9 +199,9 @@ impl Planner {
         cluster.heat.set_split_key(region, key, &cluster.index);
     }
 
-    /// Handles the keys of the bucket with the most traffic in a Region. None: no bucket has more traffic than the others. The
+    /// Handles the keys and the hot degree of the hottest bucket of a Region. None: no bucket is hotter than the others. The
     /// planner keeps them only for hot Regions, where `split-bucket-scheduler` splits the bucket off.
-    pub fn handle_hot_bucket(&mut self, _now: Time, region: RegionId, bucket: Option<KeyRange>) {
+    pub fn handle_hot_bucket(&mut self, _now: Time, region: RegionId, bucket: Option<(KeyRange, u64)>) {
         let cluster = &mut self.control.cluster;
         cluster.heat.set_hot_bucket(region, bucket, &cluster.index);
     }

@@ -17,7 +17,7 @@ use crate::refusal::Refusal;
 /// Regions that one run tries to split. The next run tries others.
 const ATTEMPTS_MAX: usize = 256;
 
-/// Starts splits up to `split-limit`. The Region that has been hot for the longest time comes first.
+/// Starts splits up to `split-limit`. The bucket with the highest hot degree comes first.
 pub(super) fn split_buckets(control: &mut OperatorController, now: Time) {
     if control.cluster.check_scheduler(SchedulerName::SplitBucket, now).is_err()
         || control.may_start(OperatorKind::Split).is_err()
@@ -49,7 +49,7 @@ pub(super) fn split_buckets(control: &mut OperatorController, now: Time) {
     }
 }
 
-/// A Region that is large enough, has been hot for long enough, and has no operator.
+/// A Region that is large enough and has no operator, with a bucket that has been hot for long enough.
 struct SplitCandidate {
     region: RegionId,
     slot: Slot,
@@ -59,17 +59,16 @@ struct SplitCandidate {
 
 fn candidates(cluster: &Cluster) -> Vec<SplitCandidate> {
     let (config, index) = (&cluster.config, &cluster.index);
-    let candidate = |(region, bucket): (RegionId, &KeyRange)| {
+    let candidate = |(region, (bucket, degree)): (RegionId, &(KeyRange, u64))| {
         let is_large =
             |slot: &Slot| cluster.weight_kib(*slot).div_ceil(1024) > config.max_movable_hot_peer_mib;
         let slot =
             index.find(region).filter(is_large).filter(|slot| !index.line(*slot).has(flag::OPERATOR))?;
-        let degree = cluster.heat.hot_degree(slot, index);
-        (degree >= config.scheduler_settings.split_bucket_degree).then(|| SplitCandidate {
+        (*degree >= config.scheduler_settings.split_bucket_degree).then(|| SplitCandidate {
             region,
             slot,
             bucket: bucket.clone(),
-            degree,
+            degree: *degree,
         })
     };
     cluster.heat.hot_buckets().filter_map(candidate).collect()

@@ -405,9 +405,14 @@ fn with_hot_regions(config: Config, hot: &[u64]) -> SimCluster {
     cluster
 }
 
+/// Reports a bucket with the hot degree that is enough by default.
 fn report_hot_bucket(cluster: &mut SimCluster, region: u64, start_key: &str, end_key: &str) {
+    report_bucket(cluster, region, start_key, end_key, 3);
+}
+
+fn report_bucket(cluster: &mut SimCluster, region: u64, start_key: &str, end_key: &str, degree: u64) {
     let bucket = KeyRange { start_key: start_key.to_owned().into(), end_key: end_key.to_owned().into() };
-    cluster.send(Input::HotBucket { region: RegionId(region), bucket: Some(bucket) });
+    cluster.send(Input::HotBucket { region: RegionId(region), bucket: Some((bucket, degree)) });
 }
 
 fn has_range(cluster: &SimCluster, start_key: &str, end_key: &str) -> bool {
@@ -420,9 +425,10 @@ fn the_hottest_bucket_is_split_off_after_enough_reports() {
     let settings = SchedulerSettings { split_bucket_degree: 8, ..SchedulerSettings::default() };
     let mut cluster = with_hot_regions(splitting_buckets(settings), &[1, 7, 60]);
     let buckets = [(1, "", "a"), (7, "k000006a", "k000006b"), (60, "x", "")];
-    buckets.iter().for_each(|(region, start, end)| report_hot_bucket(&mut cluster, *region, start, end));
-    cluster.run(20_000);
-    assert_eq!(cluster.operators_created(), 0);
+    buckets.iter().for_each(|(region, start, end)| report_bucket(&mut cluster, *region, start, end, 7));
+    cluster.run(120_000);
+    assert_eq!(cluster.operators_created(), 0, "it does not count how long the Regions have been hot");
+    buckets.iter().for_each(|(region, start, end)| report_bucket(&mut cluster, *region, start, end, 8));
     cluster.run(120_000);
     assert!(buckets.iter().all(|(_, start, end)| has_range(&cluster, start, end)));
     assert_eq!((cluster.regions.len(), cluster.operators_created()), (64, 3));

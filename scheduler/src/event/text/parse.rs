@@ -65,7 +65,11 @@ impl FromStr for Event {
             }
             "hot-bucket" => Input::HotBucket {
                 region: RegionId(fields.number("region")?),
-                bucket: fields.list("bucket", key_range)?.into_iter().next(),
+                bucket: fields
+                    .list("bucket", key_range)?
+                    .into_iter()
+                    .next()
+                    .zip(Some(fields.number("degree")?)),
             },
             "stream-opened" => Input::StreamOpened(StoreId(fields.number("store")?)),
             "stream-closed" => Input::StreamClosed(StoreId(fields.number("store")?)),

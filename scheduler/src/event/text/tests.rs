@@ -77,7 +77,7 @@ fn every_input_comes_back_as_it_was_written() {
     comes_back(Input::DamagedRegions { store: StoreId(3), regions: vec![RegionId(4), RegionId(5)] });
     comes_back(Input::SplitKey { region: RegionId(4), key: Bytes::from_static(b"k") });
     let last = KeyRange { start_key: Bytes::from_static(b"k/,"), end_key: Bytes::new() };
-    for bucket in [None, Some(KeyRange::default()), Some(last)] {
+    for bucket in [None, Some((KeyRange::default(), 0)), Some((last, 3))] {
         comes_back(Input::HotBucket { region: RegionId(4), bucket });
     }
     comes_back(Input::RecordedJob { job: 3, began: Time(1_000) });

@@ -79,7 +79,8 @@ impl fmt::Display for Event {
             }
             Input::HotBucket { region, bucket } => {
                 line.of_id("hot-bucket", "region", region.0)?;
-                line.list("bucket", bucket.iter().map(key_range_text))
+                line.list("bucket", bucket.iter().map(|(range, _)| key_range_text(range)))?;
+                line.number("degree", bucket.as_ref().map_or(0, |(_, degree)| *degree))
             }
             Input::StoreReach { store, is_reached } => {
                 line.of_id("store-reach", "store", store.0)?;

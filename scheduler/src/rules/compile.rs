@@ -126,33 +126,34 @@ impl PlacementRules {
     /// The key ranges whose Regions must be checked after these rules have replaced `old`: their rule list has
     /// changed, or they must be split.
     pub(crate) fn changed_since(&self, old: &PlacementRules) -> Vec<KeyRange> {
-        let starts = |rules: &PlacementRules| {
-            rules.segments.iter().map(|s| s.start_key.clone()).collect::<BTreeSet<_>>()
-        };
-        let (new_keys, old_keys) = (starts(self), starts(old));
-        let mut keys: Vec<&Bytes> = new_keys.union(&old_keys).collect();
-        let first = Bytes::new();
-        if keys.first().is_none_or(|key| !key.is_empty()) {
-            keys.insert(0, &first);
-        }
+        // This runs on the planner's thread for each new table, so it walks through both lists only once.
+        let (mut new_rest, mut old_rest) = (self.segments.iter().peekable(), old.segments.iter().peekable());
+        let (mut new_list, mut old_list) = (ListNo::CONFIGURED, ListNo::CONFIGURED);
         let mut changed: Vec<KeyRange> = Vec::new();
-        for (at, key) in keys.iter().enumerate() {
-            let end_key = keys.get(at + 1).map_or_else(Bytes::new, |end| (*end).clone());
-            let is_cut = new_keys.contains(*key) && !old_keys.contains(*key);
-            if self.content_at(key) == old.content_at(key) && !is_cut {
-                continue;
-            }
-            match changed.last_mut().filter(|last| last.end_key == **key) {
-                Some(last) => last.end_key = end_key,
-                None => changed.push(KeyRange { start_key: (*key).clone(), end_key }),
+        let first = Bytes::new();
+        let mut next = Some(&first);
+        while let Some(key) = next {
+            let new_segment = new_rest.next_if(|segment| segment.start_key == key);
+            let old_segment = old_rest.next_if(|segment| segment.start_key == key);
+            new_list = new_segment.map_or(new_list, |segment| segment.list);
+            old_list = old_segment.map_or(old_list, |segment| segment.list);
+            let following = [new_rest.peek().copied(), old_rest.peek().copied()];
+            next = following.into_iter().flatten().map(|segment| &segment.start_key).min();
+            let is_cut = new_segment.is_some() && old_segment.is_none();
+            if is_cut || self.content(new_list) != old.content(old_list) {
+                let end_key = next.cloned().unwrap_or_default();
+                match changed.last_mut().filter(|last| last.end_key == key) {
+                    Some(last) => last.end_key = end_key,
+                    None => changed.push(KeyRange { start_key: key.clone(), end_key }),
+                }
             }
         }
         changed
     }
 
-    /// The rule list of a key. None when the configured one applies.
-    fn content_at(&self, key: &[u8]) -> Option<&Vec<RuleContent>> {
-        self.lists.get(self.list_at(key).index().checked_sub(1)?)
+    /// The rules of a list. None for the configured one.
+    fn content(&self, list: ListNo) -> Option<&Vec<RuleContent>> {
+        self.lists.get(list.index().checked_sub(1)?)
     }
 
     pub(crate) fn crosses(&self, start_key: &[u8], end_key: &[u8]) -> bool {

@@ -125,10 +125,13 @@ pub(crate) fn rearrange(region: &RegionView, targets: &[Peer], next_leader: Opti
         (_, _) => {
             let is_joint = promote.len() + demote.len() > 1;
             steps.push(Step::EnterJoint { promote: promote.clone(), demote: demote.clone() });
+            // Only a leader that is demoted has to hand over inside the joint state.
+            let (inside, after) = if stays_voter(&region.leader) { (None, inside) } else { (inside, None) };
             steps.extend(inside);
             if is_joint {
                 steps.push(Step::LeaveJoint { promote, demote });
             }
+            steps.extend(after);
         }
     }
     let goes = |p: &&Peer| !targets.iter().any(|t| t.store == p.store);

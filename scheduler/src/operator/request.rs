@@ -14,7 +14,7 @@ use crate::index::REGION_PEERS_MAX;
 use crate::model::{OperatorId, Peer, PeerId, PeerRole, RegionId, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
 
-/// Most split keys per request. A store splits at about ten keys at a time. The time limit starts again after each
+/// Most split keys per request. A store may split at only some of them per command. The time limit starts again after each
 /// split.
 const SPLIT_KEYS_MAX: u64 = 1_024;
 /// Most bytes in the name of a group that is scattered. TiDB uses the table's ID.

@@ -164,7 +164,7 @@ impl Operator {
             progress.over = true;
             return progress;
         };
-        // A store splits at a few keys at a time. The time limit of the step starts again after each split.
+        // A store may split at only some of the keys. The time limit of the step starts again after each split.
         let left = step.keys_left(&region.meta);
         if left < self.keys_left {
             (self.keys_left, self.step_started) = (left, now);

@@ -100,7 +100,7 @@ impl Step {
                     && promote.iter().all(|p| role_of(meta, p) == Some(PeerRole::Voter))
                     && demote.iter().all(|p| matches!(role_of(meta, p), Some(PeerRole::Learner) | None))
             }
-            // A store splits at a few keys at a time. The command is repeated until no key is left inside the range.
+            // A store may split at only some of the keys. The command is repeated until no key is left inside the range.
             Step::SplitRegion { policy: SplitPolicy::UseKey, .. } => self.keys_left(meta) == 0,
             Step::SplitRegion {
                 policy: SplitPolicy::Scan | SplitPolicy::Approximate,

@@ -88,7 +88,7 @@ async fn read_body_within(
     let (status, text) = match unread {
         BodyError::TooLarge => (
             StatusCode::PAYLOAD_TOO_LARGE,
-            format!("the body is larger than {} MiB, the most that is taken", limits.bytes_max >> 20),
+            format!("request body exceeds the limit of {} MiB", limits.bytes_max >> 20),
         ),
         BodyError::NoRoom(over) => (
             StatusCode::TOO_MANY_REQUESTS,
@@ -192,7 +192,7 @@ mod tests {
         for large in [one_too_many, Body::from(vec![b' '; BODY_BYTES_MAX + 1])] {
             let (status, text) = refused(RECEIVED_WITHIN, large).await;
             assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE);
-            assert_eq!(text, "the body is larger than 1 MiB, the most that is taken\n");
+            assert_eq!(text, "request body exceeds the limit of 1 MiB\n");
         }
 
         let broken = parts(vec![half(), Err(std::io::Error::other("gone"))]);

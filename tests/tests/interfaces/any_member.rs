@@ -140,8 +140,7 @@ async fn refused_in_the_words_of_the_route(urls: &[String]) -> Result<()> {
         // Bodies without a content length, one of which is incomplete.
         let (status, text) = post_chunked(url, &[&vec![b' '; BODY_BYTES_MAX], b" "], true).await?;
         ensure!(
-            status == "HTTP/1.1 413 Payload Too Large"
-                && text == "the body is larger than 1 MiB, the most that is taken\n",
+            status == "HTTP/1.1 413 Payload Too Large" && text == "request body exceeds the limit of 1 MiB\n",
             "{status} {text}"
         );
         let (status, text) = post_chunked(url, &[b"{\"leader-schedule-limit\": 5}"], true).await?;

@@ -150,6 +150,24 @@ async fn the_first_region_is_known_before_its_first_heartbeat() {
     }
 }
 
+/// BR would skip a store whose last heartbeat looks old.
+#[tokio::test]
+async fn a_new_leader_omits_a_stored_heartbeat_time_that_may_be_outdated() {
+    let mut server = Server::start();
+    let mut pd = server.connect().await;
+    bootstrap(&mut pd).await;
+    let stats = Some(pdpb::StoreStats { store_id: 1, ..Default::default() });
+    let request = pdpb::StoreHeartbeatRequest { header: pd.header(), stats, ..Default::default() };
+    pd.client.store_heartbeat(request).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(scheduler::DISCONNECTED_MS)).await;
+    server.restart();
+    let mut pd = server.connect().await;
+    let request = pdpb::GetAllStoresRequest { header: pd.header(), ..Default::default() };
+    assert_eq!(pd.client.get_all_stores(request).await.unwrap().into_inner().stores[0].last_heartbeat, 0);
+    let (_, shown) = server.http("GET", "/pd/api/v1/store/1").await;
+    assert!(shown.contains("last_heartbeat_ts"), "the time was not stored: {shown}");
+}
+
 #[tokio::test]
 async fn a_store_boots_step_by_step() {
     let mut server = Server::start();

@@ -3,9 +3,9 @@
 
 use crate::simulated::SimCluster;
 use scheduler::{
-    Cause, Config, Input, KeyRange, OperatorChange, OperatorKind, OperatorRequest, Peer, PeerId, PeerRole,
-    Rate, Refusal, RefusalKind, RegionId, SchedulerName, SchedulerSettings, SlowTrend, StoreId, StoreLabel,
-    StoreLimit, TroubleKinds,
+    Cause, Config, Effect, Input, KeyRange, OperatorChange, OperatorKind, OperatorRequest, Peer, PeerId,
+    PeerRole, Rate, Refusal, RefusalKind, RegionId, SchedulerName, SchedulerSettings, SlowTrend, StoreEvent,
+    StoreId, StoreLabel, StoreLimit, TroubleKinds,
 };
 
 fn unlimited() -> Config {
@@ -143,6 +143,12 @@ fn slow_stores_lose_their_leaders_up_to_the_ratio_and_get_them_back() {
     cluster.run(40_000);
     assert_eq!(led_by(&cluster, 1) + led_by(&cluster, 3), 0, "they may become slow again");
     cluster.run_until(120_000, "leaders within one", SimCluster::leaders_within_one);
+    let logged = cluster.effects.iter().filter_map(|effect| match effect {
+        Effect::Store(StoreEvent::Slow(id, _)) if *id == store => Some("slow"),
+        Effect::Store(StoreEvent::NoLongerSlow(id)) if *id == store => Some("no longer slow"),
+        _ => None,
+    });
+    assert_eq!(logged.collect::<Vec<_>>(), ["slow", "no longer slow"]);
 }
 
 #[test]

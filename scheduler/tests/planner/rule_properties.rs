@@ -49,6 +49,11 @@ enum RuleEvent {
     Kill(usize),
     FailOver(u64),
     Wait(u64),
+    /// A store ignores leader transfers to itself until the last turn.
+    Refuse(usize),
+    /// The replicas of every third Region on a store are damaged.
+    Damage(usize),
+    ReconnectTwice(usize),
 }
 
 fn labels() -> impl Strategy<Value = LabelValues> {
@@ -111,6 +116,9 @@ fn turn() -> impl Strategy<Value = RuleEvent> {
         1 => (0..9usize).prop_map(RuleEvent::Kill),
         1 => any::<u64>().prop_map(RuleEvent::FailOver),
         3 => (0..80u64).prop_map(|s| RuleEvent::Wait(s * 500)),
+        1 => (0..9usize).prop_map(RuleEvent::Refuse),
+        1 => (0..9usize).prop_map(RuleEvent::Damage),
+        1 => (0..9usize).prop_map(RuleEvent::ReconnectTwice),
     ]
 }
 
@@ -220,10 +228,16 @@ fn play(start: &RuleCase) -> SimCluster {
                 label(&mut cluster, next, *labels);
             }
             RuleEvent::Drain(n) if enough => cluster.set_state(up[n % up.len()], NodeState::Removing),
-            RuleEvent::Kill(n) if enough && cluster.may_lose(up[n % up.len()]) => {
+            RuleEvent::Kill(n) if enough && !cluster.has_damage() && cluster.may_lose(up[n % up.len()]) => {
                 cluster.kill(up[n % up.len()]);
             }
-            RuleEvent::Drain(_) | RuleEvent::Kill(_) => {}
+            RuleEvent::Damage(n) if !cluster.has_damage() && cluster.may_lose(up[n % up.len()]) => {
+                let regions: Vec<u64> = cluster.regions.keys().step_by(3).map(|id| id.0).collect();
+                regions.into_iter().for_each(|region| cluster.damage(up[n % up.len()], region));
+            }
+            RuleEvent::Drain(_) | RuleEvent::Kill(_) | RuleEvent::Damage(_) => {}
+            RuleEvent::Refuse(n) => cluster.store(up[n % up.len()]).refuses_leaders = true,
+            RuleEvent::ReconnectTwice(n) => cluster.reconnect_twice(up[n % up.len()]),
             RuleEvent::FailOver(seed) => cluster.fail_over(*seed),
             RuleEvent::Wait(ms) => cluster.run(*ms),
         }
@@ -234,6 +248,7 @@ fn play(start: &RuleCase) -> SimCluster {
         }
     }
     cluster.check_explained();
+    cluster.stores.values_mut().for_each(|store| store.refuses_leaders = false);
     cluster
 }
 

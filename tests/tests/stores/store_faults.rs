@@ -200,6 +200,10 @@ async fn has_a_vote(client: &Client, store: u64) -> Result<()> {
 /// Checks that an operator has replaced a peer through a joint state, and has finished.
 fn operators_replaced_by_joint_changes(cluster: &Cluster) -> Result<()> {
     let log = cluster.members()[0].process().log_text()?;
+    ensure!(
+        !log.contains("operator created") && !log.contains("operator step"),
+        "an operator has several lines"
+    );
     let replacing: Vec<&str> = log.lines().filter(|line| line.contains("reason=replace-")).collect();
     let is_joint =
         |line: &&str| ["operator finished", "enter-joint", "leave-joint"].iter().all(|s| line.contains(s));

@@ -176,6 +176,10 @@ pub fn check_step(cluster: &SimCluster, before: &SimRegion) {
     let is_same_range = |after: &&SimRegion| after.report.meta.epoch.version == old.epoch.version;
     let Some(after) = cluster.regions.get(&id).filter(is_same_range) else { return };
     let Some(rules) = rules_of(cluster, old) else { return };
+    // A damaged replica is removed before it is replaced, whatever the rules say.
+    if old.peers.iter().any(|peer| cluster.stores[&peer.store].damaged.contains(&peer.id)) {
+        return;
+    }
     let check = |holds: bool, property: &str| {
         let describe = |region: &SimRegion| {
             let peers = region.report.meta.peers.iter().map(|peer| {

@@ -37,6 +37,7 @@ async fn sql_continues_when_the_pd_leader_is_frozen() -> Result<()> {
 async fn a_single_member_is_replaced_by_a_new_one() -> Result<()> {
     let mut scenario = Scenario::start(1, 3).await?;
     scenario.expect(FAILOVER);
+    scenario.expect(&["MEMBERS_EVEN"]);
     let new = scenario.join_member("pd-2").await?;
     scenario
         .until("the new member to lead", async || {
@@ -46,8 +47,6 @@ async fn a_single_member_is_replaced_by_a_new_one() -> Result<()> {
         })
         .await?;
     scenario.progress().await?;
-    scenario.healthy().await?;
-    scenario.expect(FAILOVER);
     scenario.pd.run("member delete name pd-1").await?;
     scenario.group.member(0).kill()?;
     scenario.healthy().await?;

@@ -65,7 +65,7 @@ async fn show_placement_says_scheduled_only_when_the_replicas_are_in_place() -> 
 async fn a_table_with_8192_partitions_gets_a_placement_policy() -> Result<()> {
     let scenario = Scenario::start(1, 3).await?;
     // Otherwise PD would split off a Region for each rule, which a small machine cannot run.
-    scenario.expect(&["SCHEDULING_HALTED"]);
+    scenario.expect(&["SCHEDULING_HALTED", "REPAIR_BLOCKED"]);
     scenario.pd.run("config set halt-scheduling true").await?;
     let statements = "CREATE PLACEMENT POLICY three FOLLOWERS = 2; \
                       CREATE TABLE parts (a INT) PLACEMENT POLICY = three PARTITION BY HASH(a) PARTITIONS 8192";

@@ -71,9 +71,13 @@ async fn rapid_splits_raise_no_alarm_and_the_empty_regions_merge_again() -> Resu
 #[ignore = "needs real programs"]
 async fn regions_that_have_just_merged_do_not_merge_beyond_the_size_limit() -> Result<()> {
     let mut options = Scenario::options(1, 1)?;
-    // TiKV measures a Region accurately only after its data has left the memtable.
-    options.setup.store_toml =
-        "raftstore.region-split-check-diff = '1MiB'\nrocksdb.defaultcf.write-buffer-size = '1MiB'".into();
+    // These settings let TiKV measure such small Regions accurately.
+    let measuring = "
+        raftstore.region-split-check-diff = '1MiB'
+        rocksdb.titan.enabled = false
+        rocksdb.defaultcf.write-buffer-size = '1MiB'
+        rocksdb.defaultcf.prop-size-index-distance = 65536";
+    options.setup.store_toml = measuring.into();
     options.setup.pd_toml = "[schedule]\nmax-merge-region-size = 4".into();
     let scenario = Scenario::start_with(options).await?;
     let sql = scenario.sql();

@@ -42,7 +42,6 @@ use crate::metrics::Metrics;
 use crate::state::{Kv, Op, Txn};
 use crate::term::Term;
 use crate::tso::WallClock;
-use crate::wall_clock;
 
 /// Most requests handled in one round, before the loop looks at other kinds of events again.
 const ROUND_REQUESTS: usize = 256;
@@ -487,12 +486,14 @@ impl Owner {
     /// end if this fails.
     fn record_job(&self, job: u64, is_over: bool) {
         let (replicated_config, term) = (self.tasks.replicated_config.clone(), self.tasks.term);
+        // The next leader counts the timeout of the job from this time.
+        let now_ms = self.wall.ttl_start_ms();
         self.tasks.runtime.spawn(async move {
             let edit = |draft: &mut Draft| {
                 let mut entries = draft.schedule.schedulers_v2.clone();
                 let before = RangeJobs::read(&entries)?;
                 let mut jobs = before.clone();
-                jobs.advance(job, is_over, wall_clock::now_ms());
+                jobs.advance(job, is_over, now_ms);
                 if jobs == before {
                     // A user has cancelled the job, or removed the scheduler.
                     return Ok(());

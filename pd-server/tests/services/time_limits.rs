@@ -1,11 +1,15 @@
 //! Tests that Region labels and temporary settings last for their TTL, although one member's clock is wrong.
 
+use std::time::Instant;
+
 use pd_server::keys::Keys;
+use proto::pdpb;
 use serde_json::{Value, json};
 
 use crate::boot::bootstrap;
-use crate::server::send;
-use crate::skewed_group::{SkewedGroup, SkewedMember};
+use crate::heartbeats::{Heartbeats, region};
+use crate::server::{TIMEOUT, send};
+use crate::skewed_group::{POLL, SkewedGroup, SkewedMember};
 
 /// Longer than the TTLs in these tests.
 const SKEW_MS: i64 = 3_600_000;
@@ -53,6 +57,37 @@ async fn temporary_store_limits_outlast_a_failover_and_leave_the_permanent_ones(
         let shown: Value = serde_json::from_str(&body).unwrap();
         assert_eq!(shown.pointer(pointer), Some(&json!({"add-peer": 15, "remove-peer": 15})), "{body}");
     }
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_times_of_a_range_job_follow_the_clocks_of_the_majority() {
+    let group = SkewedGroup::start(&[0, SKEW_MS, SKEW_MS]).await;
+    let mut pd = group.lead(0).await;
+    bootstrap(&mut pd).await;
+    let job = json!({
+        "name": "balance-range-scheduler", "engine": "tikv", "rule": "leader-scatter", "alias": "t",
+        "start-key": "", "end-key": "",
+    });
+    let (status, body) = request(&group.members[0], "POST", "schedulers", &job).await;
+    assert_eq!(status, 200, "{body}");
+    let (heartbeats, until) = (Heartbeats::open(&mut pd).await, Instant::now() + TIMEOUT);
+    let recorded_ms = loop {
+        heartbeats.send(&region(2, "", "", 5)).await;
+        let stats = Some(pdpb::StoreStats { store_id: 1, ..Default::default() });
+        let heartbeat = pdpb::StoreHeartbeatRequest { header: pd.header(), stats, ..Default::default() };
+        pd.client.store_heartbeat(heartbeat).await.unwrap();
+        let config = group.members[0].pd().replicated_config.now();
+        let entry = config.schedule.schedulers_v2.iter().find(|entry| entry.kind == "balance-range");
+        let jobs: Value = serde_json::from_str(&entry.unwrap().args_payload).unwrap();
+        if let Some(time) = jobs[0]["start"].as_i64().or_else(|| jobs[0]["finish"].as_i64()) {
+            break time;
+        }
+        assert!(Instant::now() < until, "the job does not begin: {jobs}");
+        tokio::time::sleep(POLL).await;
+    };
+    let age_ms = group.members[2].pd().clock.now_ms() - recorded_ms;
+    assert!(age_ms < SKEW_MS / 2, "by the clocks of the majority, the job began {age_ms} ms ago");
     group.stop().await;
 }
 

@@ -378,6 +378,9 @@ fn settings_without_effect_are_listed_with_their_values() {
     ];
     assert_eq!(reported, expected);
     assert!(Settings::first(&Stated::new()).unapplied().is_empty(), "what nobody set");
+    let adopted =
+        "schedule.split-scatter-schedule-limit = 0\npd-server.dashboard-address = 'http://10.0.0.1:2379'";
+    assert_eq!(Settings::first(&load("", adopted).unwrap().stated).unapplied(), [], "what tikv/pd set");
 }
 
 #[test]

@@ -26,7 +26,7 @@ pub struct Unapplied {
 /// The part of a chosen value that has no effect. `None` if the value is the default or has its full effect.
 pub(super) fn unapplied(item: &Item, value: &Value) -> Option<Value> {
     let is_empty = value.as_str() == Some("") || value.as_object().is_some_and(serde_json::Map::is_empty);
-    if *value == item.default || is_empty {
+    if *value == item.default || is_empty || is_chosen_by_tikv_pd(item, value) {
         return None;
     }
     if item.name == SCHEDULERS {
@@ -43,6 +43,17 @@ pub(super) fn unapplied(item: &Item, value: &Value) -> Option<Value> {
         return Some(others).filter(|others| !others.is_empty()).map(Value::Object);
     }
     (item.effect == ItemEffect::NotYet).then(|| value.clone())
+}
+
+/// Whether an adopted cluster can have this value although no user has set it. Neither value asks for something that is missing.
+fn is_chosen_by_tikv_pd(item: &Item, value: &Value) -> bool {
+    match item.name.as_str() {
+        // This is the default of v8.5, and it switches the feature off.
+        "schedule.split-scatter-schedule-limit" => *value == 0,
+        // tikv/pd replaces `auto` with the URL of a member.
+        "pd-server.dashboard-address" => value.as_str().is_some_and(|url| url.starts_with("http")),
+        _ => false,
+    }
 }
 
 /// Schedulers in the list that do not exist here, except the default ones.

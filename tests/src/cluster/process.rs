@@ -90,7 +90,12 @@ impl Process {
                 .open(&self.start.log)
                 .with_context(|| format!("opening {}", self.start.log.display()))
         };
-        let child = Command::new(&self.start.program)
+        let mut command = Command::new(&self.start.program);
+        // TiKV would use a proxy even for loopback.
+        for proxy in ["http_proxy", "https_proxy", "grpc_proxy", "all_proxy"] {
+            command.env_remove(proxy).env_remove(proxy.to_uppercase());
+        }
+        let child = command
             .args(&self.start.arguments)
             .current_dir(&self.start.folder)
             .stdin(Stdio::null())

@@ -159,7 +159,7 @@ async fn a_new_leader_omits_a_stored_heartbeat_time_that_may_be_outdated() {
     let stats = Some(pdpb::StoreStats { store_id: 1, ..Default::default() });
     let request = pdpb::StoreHeartbeatRequest { header: pd.header(), stats, ..Default::default() };
     pd.client.store_heartbeat(request).await.unwrap();
-    tokio::time::sleep(Duration::from_millis(scheduler::DISCONNECTED_MS)).await;
+    tokio::time::sleep(Duration::from_millis(scheduler::DISCONNECTED_MS + 2_000)).await;
     server.restart();
     let mut pd = server.connect().await;
     let request = pdpb::GetAllStoresRequest { header: pd.header(), ..Default::default() };

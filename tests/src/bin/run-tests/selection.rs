@@ -12,6 +12,7 @@ const SLOW: &[&str] = &[
     "tests/stores::",
     "tests/repository::simulate::",
     "pd-server/services::connections::silent_connections_do_not_lock_others_out",
+    "pd-server/services::boot::a_new_leader_omits_a_stored_heartbeat_time_that_may_be_outdated",
 ];
 
 /// The tests that take longest. They start first, so that none of them runs alone at the end.

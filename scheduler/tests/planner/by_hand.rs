@@ -263,7 +263,7 @@ fn a_split_names_at_most_a_thousand_keys() {
     ask(1_024).unwrap();
 }
 
-/// Stores split at only a few keys at a time, from left to right.
+/// The simulated stores split at only a few keys at a time, from left to right.
 #[test]
 fn a_split_is_asked_for_until_no_key_is_left_inside() {
     let mut cluster = cluster_of(3, &[1, 2, 3]);

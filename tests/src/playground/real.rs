@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use tokio::time::timeout;
 
 use super::arguments::Arguments;
 use super::screen::{Screen, UserInput, stopped};
 use super::start;
-use crate::cluster::Setup;
+use crate::cluster::{Setup, TIMEOUT};
 use crate::real::{Options, Programs, RealCluster, Transfers};
 
 pub async fn play(screen: &Screen, arguments: &Arguments, source: &str, input: UserInput) -> Result<()> {
@@ -31,6 +32,8 @@ pub async fn play(screen: &Screen, arguments: &Arguments, source: &str, input: U
         () = tokio::time::sleep(arguments.seconds.map_or(Duration::MAX, Duration::from_secs)) => {}
         () = stopped(input.stops(), 1) => {}
     }
-    screen.print(&transfers.finish().await?.to_string());
+    cluster.ensure_no_crash()?;
+    let tally = timeout(TIMEOUT, transfers.finish()).await.context("the load makes no progress")??;
+    screen.print(&tally.to_string());
     cluster.passed()
 }

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use tokio::task::JoinSet;
 
 use super::PdCtl;
+use crate::cluster::TIMEOUT;
 
 /// Stands for all codes, while a test destroys most of the cluster on purpose.
 pub const ANY_CODE: &str = "*";
@@ -96,8 +97,11 @@ pub(super) async fn checks(pd: &PdCtl) -> Vec<Check> {
     struct Status {
         checks: Vec<Check>,
     }
-    let output = pd.output("-o json status").await;
-    match output.and_then(|output| Ok(serde_json::from_slice::<Status>(&output.stdout)?)) {
+    let sample = async {
+        let output = tokio::time::timeout(TIMEOUT, pd.output("-o json status")).await??;
+        anyhow::Ok(serde_json::from_slice::<Status>(&output.stdout)?)
+    };
+    match sample.await {
         Ok(status) => status.checks,
         Err(error) => {
             vec![Check { code: "NO_RESPONSE".to_owned(), cause: None, summary: format!("{error:#}") }]

@@ -287,9 +287,14 @@ impl RealCluster {
         self.group.members().iter().map(crate::cluster::Member::process).chain(servers)
     }
 
+    /// Fails if a server has exited by itself.
+    pub fn ensure_no_crash(&self) -> Result<()> {
+        self.processes().find_map(Process::premature_end).map_or(Ok(()), |crash| Err(anyhow!(crash)))
+    }
+
     /// Fails if a server has crashed. Otherwise it stops the cluster, and removes its files unless they are to be kept.
     pub fn passed(self) -> Result<()> {
-        self.processes().find_map(Process::premature_end).map_or(Ok(()), |crash| Err(anyhow!(crash)))?;
+        self.ensure_no_crash()?;
         drop((self.tidb, self.tikv));
         self.group.passed()
     }

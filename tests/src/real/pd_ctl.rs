@@ -8,7 +8,9 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::process::Command;
+use tokio::time::timeout;
 
+use super::DEADLINE;
 use crate::cluster::binaries;
 
 #[derive(Debug, Clone)]
@@ -61,7 +63,8 @@ impl PdCtl {
             .args(line.split_whitespace())
             .current_dir(&self.directory)
             .kill_on_drop(true);
-        Ok(command.env_remove("PD_USER").env_remove("PD_TOKEN").output().await?)
+        let output = command.env_remove("PD_USER").env_remove("PD_TOKEN").output();
+        Ok(timeout(DEADLINE, output).await.with_context(|| format!("pd-ctl {line}"))??)
     }
 
     /// Runs a command that must succeed, and returns its output.

@@ -67,6 +67,14 @@ impl Scenario {
         }
     }
 
+    /// Notes that our server has replaced tikv/pd, and samples its health status once that is healthy.
+    pub async fn adopted(&mut self) -> Result<()> {
+        self.options.tikv_pd = false;
+        self.healthy().await?;
+        self.watch();
+        Ok(())
+    }
+
     /// Lets a new member join, and returns its index. From then on, `pd-ctl` uses only this member.
     pub async fn join_member(&mut self, name: &str) -> Result<usize> {
         let urls = self.group.endpoints();

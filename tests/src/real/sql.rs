@@ -3,6 +3,9 @@
 use anyhow::{Context, Result};
 use mysql_async::prelude::{FromRow, Queryable};
 use mysql_async::{Conn, OptsBuilder, Row};
+use tokio::time::timeout;
+
+use super::DEADLINE;
 
 /// Each call uses a new connection, so a restart of TiDB needs no handling.
 #[derive(Debug, Clone, Copy)]
@@ -15,7 +18,7 @@ impl Sql {
     pub async fn connect(self) -> Result<Conn> {
         let options =
             OptsBuilder::default().ip_or_hostname("127.0.0.1").tcp_port(self.port).prefer_socket(false);
-        Ok(Conn::new(options.user(Some("root")).db_name(Some("test"))).await?)
+        Ok(timeout(DEADLINE, Conn::new(options.user(Some("root")).db_name(Some("test")))).await??)
     }
 
     /// Executes statements that are separated by semicolons in one session, and returns the rows of the last one.
@@ -23,10 +26,9 @@ impl Sql {
         let mut connection = self.connect().await?;
         let mut rows = Vec::new();
         for statement in statements.split(';') {
-            rows = connection
-                .query::<Row, _>(statement)
-                .await
-                .with_context(|| format!("{:.200}", statement.trim()))?;
+            let outcome =
+                async { anyhow::Ok(timeout(DEADLINE, connection.query::<Row, _>(statement)).await??) };
+            rows = outcome.await.with_context(|| format!("{:.200}", statement.trim()))?;
         }
         connection.disconnect().await?;
         rows.into_iter().map(|row| Ok(T::from_row_opt(row)?)).collect()

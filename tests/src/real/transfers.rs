@@ -56,7 +56,7 @@ impl Transfers {
         tasks.spawn(async move {
             loop {
                 // Reads may fail during a fault. Only wrong data counts, and `audit` records that.
-                let _ = audit(sql, &audited).await;
+                let _ = timeout(TIMEOUT, audit(sql, &audited)).await;
                 sleep(AUDIT_PAUSE).await;
             }
         });

@@ -57,41 +57,55 @@ async fn a_single_member_is_replaced_by_a_new_one() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs real programs"]
 async fn our_pd_adopts_a_running_tikv_pd() -> Result<()> {
-    let mut options = Scenario::options(1, 3)?;
+    let mut options = Scenario::options(3, 3)?;
     options.tikv_pd = true;
     let mut scenario = Scenario::start_with(options).await?;
-    scenario.sql().run("CREATE RESOURCE GROUP tenant RU_PER_SEC = 100").await?;
+    let statements = "CREATE RESOURCE GROUP tenant RU_PER_SEC = 100; CREATE PLACEMENT POLICY three FOLLOWERS = 2; \
+                      ALTER TABLE accounts PLACEMENT POLICY = three; ALTER TABLE accounts ATTRIBUTES = 'merge_option=deny'";
+    scenario.sql().run(statements).await?;
     scenario.pd.run("config set leader-schedule-limit 7").await?;
-    let old = scenario.group.members()[0].client_url();
+    scenario.pd.run(&format!("scheduler add evict-leader-scheduler {}", scenario.store_id(2).await?)).await?;
+    let old = scenario.group.endpoints();
 
-    let first = scenario.group.prepare_joining_member("new-1", std::slice::from_ref(&old))?;
-    let member = scenario.group.member(first);
-    let arguments = &mut member.process_mut().start_mut().arguments;
-    arguments.iter_mut().filter(|word| *word == "--join").for_each(|word| "--adopt".clone_into(word));
-    member.start()?;
-    let new = member.client_url();
+    let new =
+        start_new_member(&mut scenario, "new-1", &old[0], |_| ["--join", "--adopt"].map(str::to_owned))?;
     scenario.until("the new member", async || http::get(&format!("{new}/readyz")).await).await?;
-
-    // Clients find the new group through a member at the old URL.
-    scenario.group.member(0).kill()?;
-    let second = scenario.group.prepare_joining_member("new-2", std::slice::from_ref(&new))?;
-    let member = scenario.group.member(second);
-    let own = member.client_url();
-    member
-        .process_mut()
-        .start_mut()
-        .arguments
-        .iter_mut()
-        .filter(|word| **word == own)
-        .for_each(|word| word.clone_from(&old));
-    member.start()?;
+    (0..old.len()).try_for_each(|index| scenario.group.member(index).kill())?;
+    // Clients find the new group through members at the old URLs.
+    for (name, url) in [("new-2", &old[0]), ("new-3", &old[1])] {
+        start_new_member(&mut scenario, name, &new, |own| [own, url.clone()])?;
+        scenario.until(name, async || http::get(&format!("{url}/readyz")).await).await?;
+    }
 
     scenario.progress().await?;
+    scenario.adopted().await?;
     scenario.settled(3).await?;
-    ensure!(
-        scenario.pd.json("config show schedule").await?["leader-schedule-limit"] == 7,
-        "the setting is lost"
-    );
-    http::get(&format!("{new}/resource-manager/api/v1/config/group/tenant")).await?;
+    for (path, text) in [
+        ("pd/api/v1/config/schedule", "\"leader-schedule-limit\":7"),
+        ("pd/api/v1/config/rules", "TiDB_DDL_"),
+        ("pd/api/v1/config/region-label/rules", "merge_option"),
+        ("pd/api/v1/schedulers", "evict-leader-scheduler"),
+        ("resource-manager/api/v1/config/groups", "tenant"),
+    ] {
+        let found = http::get_json(&format!("{new}/{path}")).await?.to_string();
+        ensure!(found.contains(text), "{path} lacks {text}: {found}");
+    }
     scenario.finish().await
+}
+
+/// Starts a member that joins at `url`, and returns its client URL. From that URL, `change` derives one word of the command line
+/// and its replacement.
+fn start_new_member(
+    scenario: &mut Scenario,
+    name: &str,
+    url: &str,
+    change: impl FnOnce(String) -> [String; 2],
+) -> Result<String> {
+    let index = scenario.group.prepare_joining_member(name, &[url.to_owned()])?;
+    let member = scenario.group.member(index);
+    let [from, to] = change(member.client_url());
+    let words = member.process_mut().start_mut().arguments.iter_mut();
+    words.filter(|word| **word == from).for_each(|word| word.clone_from(&to));
+    member.start()?;
+    Ok(member.client_url())
 }

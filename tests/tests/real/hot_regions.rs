@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use tests::real::Scenario;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -22,11 +22,14 @@ async fn the_leaders_of_a_hot_range_are_spread() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs real programs"]
 async fn the_balance_of_hot_regions_comes_to_rest_under_a_steady_load() -> Result<()> {
-    let (scenario, _readers) = spread().await?;
+    let (scenario, mut readers) = spread().await?;
     let (start, mut last_change, mut changes) = (Instant::now(), Instant::now(), 0);
     let mut known = leaders(&scenario).await?;
     while last_change.elapsed() < REST {
         ensure!(start.elapsed() < RUN_MAX, "the leaders still move after {changes} changes");
+        if let Some(ended) = readers.try_join_next() {
+            return ended?.context("the load has failed");
+        }
         sleep(Duration::from_secs(2)).await;
         let now = leaders(&scenario).await?;
         if now != known {
@@ -38,7 +41,7 @@ async fn the_balance_of_hot_regions_comes_to_rest_under_a_steady_load() -> Resul
 }
 
 /// Starts the load, and waits until the first store has given away a third of its leaders.
-async fn spread() -> Result<(Scenario, JoinSet<()>)> {
+async fn spread() -> Result<(Scenario, JoinSet<Result<()>>)> {
     let mut options = Scenario::options(1, 3)?;
     options.tidb_toml = "tikv-client.copr-cache.capacity-mb = 0.0".into();
     let scenario = Scenario::start_with(options).await?;
@@ -55,9 +58,7 @@ async fn spread() -> Result<(Scenario, JoinSet<()>)> {
         let mut ticks = tokio::time::interval(Duration::from_millis(250));
         loop {
             ticks.tick().await;
-            if let Err(error) = sql.run("SELECT SUM(a) FROM hot").await {
-                eprintln!("{error:#}");
-            }
+            sql.run("SELECT SUM(a) FROM hot").await?;
         }
     });
     scenario

@@ -17,6 +17,11 @@ async fn three_stores_join_three_and_every_region_stays_in_three_zones() -> Resu
     let mut options = Scenario::options(1, 3)?;
     options.tikv_tomls = ZONES.to_vec();
     options.setup.pd_toml = "[replication]\nlocation-labels = ['zone']".into();
+    if options.tikv_pd {
+        // With its defaults, tikv/pd does not balance such small Regions on such small disks.
+        options.setup.pd_toml +=
+            "\n[schedule]\nregion-score-formula-version = 'v1'\ntolerant-size-ratio = 1.0";
+    }
     let mut scenario = Scenario::start_with(options).await?;
     let scattered = Instant::now();
     scenario.sql().split_table("accounts", 32).await?;

@@ -135,7 +135,7 @@ async fn a_resource_group_is_limited_and_its_consumption_survives_a_failover() -
     let after = consumed(&scenario).await?;
     let rate = (after - before) / start.elapsed().as_secs_f64();
     eprintln!("the group consumed {rate:.0} RU/s");
-    ensure!(rate > 0.0 && rate < 130.0, "the limit is 100 RU/s");
+    ensure!((50.0..130.0).contains(&rate), "the limit is 100 RU/s");
 
     // PD saves the consumption once a minute.
     tokio::time::sleep(Duration::from_secs(70)).await;

@@ -47,7 +47,7 @@ async fn a_store_with_a_corrupt_sst_file_survives_and_is_repaired_in_a_cluster_o
     scenario.healthy().await?;
     let replaced = before.difference(&scenario.pd.peer_ids().await?).count();
     eprintln!("{replaced} of {} replicas were replaced", before.len());
-    ensure!((1..=before.len() / 3).contains(&replaced), "only the damaged replicas are to be replaced");
+    ensure!((1..before.len() / 3).contains(&replaced), "only the damaged replicas are to be replaced");
     ensure!(
         scenario.sql().one::<u64>("SELECT SUM(LENGTH(body)) FROM texts").await? == 64_000,
         "values are missing"

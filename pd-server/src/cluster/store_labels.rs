@@ -21,6 +21,7 @@ const KIND_LABELS: [&str; 2] = ["engine", "engine_role"];
 pub enum LabelChange {
     /// Add these labels. A label replaces one with the same key, and an empty value deletes it.
     Merge(Vec<StoreLabel>),
+    /// Replace all labels except `engine`, which only the store itself sets.
     Replace(Vec<StoreLabel>),
     /// Delete the label with this key.
     Delete(String),
@@ -34,7 +35,10 @@ pub(super) fn changed(
 ) -> Result<Vec<StoreLabel>, StoreRefusal> {
     match change {
         LabelChange::Merge(given) => merged(id, labels, given),
-        LabelChange::Replace(given) => merged(id, &[], given),
+        LabelChange::Replace(given) => {
+            let engine: Vec<_> = labels.iter().filter(|label| label.key == "engine").cloned().collect();
+            merged(id, &engine, given)
+        }
         LabelChange::Delete(key) => {
             let left: Vec<_> =
                 labels.iter().filter(|label| !label.key.eq_ignore_ascii_case(key)).cloned().collect();

@@ -11,7 +11,8 @@ use http::Response;
 use scheduler::KeyRange;
 use serde::Deserialize;
 
-use super::{AppRoutes, HttpResult, bootstrapped, json, json_body, not_leader, query};
+use super::query::{self, Query};
+use super::{AppRoutes, HttpResult, bootstrapped, json, json_body, not_leader};
 use crate::cluster::LeaderSessions;
 use crate::redaction::user_data;
 
@@ -46,18 +47,18 @@ impl RangeInput {
     }
 }
 
-async fn check_one(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
+async fn check_one(State(sessions): State<LeaderSessions>, query: Query, body: Bytes) -> HttpResult {
     let input: RangeInput =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
-    check(&sessions, vec![input.range().map_err(json::bad_request)?]).await?;
+    check(&sessions, &query, vec![input.range().map_err(json::bad_request)?]).await?;
     Ok(json::text(format!("Accelerate regions scheduling in a given range {}", input.text())))
 }
 
-async fn check_several(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
+async fn check_several(State(sessions): State<LeaderSessions>, query: Query, body: Bytes) -> HttpResult {
     let inputs: Vec<RangeInput> =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
     let ranges: Result<Vec<KeyRange>, String> = inputs.iter().map(RangeInput::range).collect();
-    check(&sessions, ranges.map_err(json::bad_request)?).await?;
+    check(&sessions, &query, ranges.map_err(json::bad_request)?).await?;
     let mut text = "Accelerate regions scheduling in given ranges: ".to_owned();
     for input in &inputs {
         // Writing to a string cannot fail.
@@ -66,7 +67,13 @@ async fn check_several(State(sessions): State<LeaderSessions>, body: Bytes) -> H
     Ok(json::text(text))
 }
 
-async fn check(sessions: &LeaderSessions, ranges: Vec<KeyRange>) -> Result<(), Response<Body>> {
+async fn check(
+    sessions: &LeaderSessions,
+    query: &Query,
+    ranges: Vec<KeyRange>,
+) -> Result<(), Response<Body>> {
+    // The planner checks whole ranges, so `limit` only has to be a number.
+    query.integer("limit", 0).map_err(json::bad_request)?;
     let (_, cluster) = bootstrapped(sessions).await?;
     let asked = cluster.plan(move |planner, now| planner.check_soon(now, ranges)).await;
     asked.map_err(|_| not_leader(sessions))

@@ -8,7 +8,7 @@ use http::StatusCode;
 use serde_json::{Map, Value};
 use tracing::info;
 
-use super::{AppRoutes, HttpResult, json, json_body, leading, markers, not_written};
+use super::{AppRoutes, HttpResult, json, json_body, leading, markers, not_written, query};
 use crate::cluster::LeaderSessions;
 use crate::config::LogLevel;
 use crate::ids::IdError;
@@ -36,9 +36,9 @@ async fn set_log_level(body: Bytes) -> HttpResult {
 /// Moves timestamps forward. A tool that restores a backup does this, so that new timestamps are above the restored ones.
 async fn reset_ts(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
     let input: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
-    let ts = input.get("tso").and_then(Value::as_str).and_then(|ts| ts.parse().ok());
+    let ts = json_body::field(&input, "tso").and_then(Value::as_str).and_then(|ts| query::id(ts).ok());
     let ts = ts.ok_or_else(|| json::bad_request("invalid tso value"))?;
-    let forced = input.get("force-use-larger").map_or(Some(false), Value::as_bool);
+    let forced = json_body::field(&input, "force-use-larger").map_or(Some(false), Value::as_bool);
     let forced = forced.ok_or_else(|| json::bad_request("invalid force-use-larger value"))?;
     let session = leading(&sessions).await?;
     let gap_max = session.replicated_config().now().pd_server.max_gap_reset_ts.0;
@@ -54,14 +54,14 @@ async fn reset_ts(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpRe
 /// Raises the last ID for a tool that restores a backup with the IDs of its stores and Regions. All later IDs are above it.
 async fn raise_ids(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
     let input: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
-    let Some(text) = input.get("id").and_then(Value::as_str).filter(|text| !text.is_empty()) else {
+    let Some(text) = json_body::field(&input, "id").and_then(Value::as_str).filter(|text| !text.is_empty())
+    else {
         return Err(json::bad_request(
             "invalid id value: id must be a number as text, such as {\"id\": \"1000\"}",
         ));
     };
-    let id = text
-        .parse::<u64>()
-        .map_err(|_| json::bad_request(format!("id: {text:?} is not a number of 64 bits")))?;
+    let id =
+        query::id(text).map_err(|_| json::bad_request(format!("id: {text:?} is not a number of 64 bits")))?;
     let session = leading(&sessions).await?;
     if !markers::is_snapshot_recovering(&session).await.map_err(json::failed)? {
         let text = "can only recover alloc id when recovering mark marked";

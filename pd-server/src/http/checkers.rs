@@ -51,16 +51,13 @@ async fn pause(State(sessions): State<LeaderSessions>, Path(name): Path<String>,
 /// Reads the seconds from `{"delay": 30}`.
 pub fn read_delay(body: &[u8]) -> Result<u64, String> {
     let input: Map<String, Value> = json_body::parse(body).map_err(|malformed| malformed.text)?;
-    let delay = input.get("delay").and_then(Value::as_f64).ok_or("missing pause time")?;
+    let given = json_body::field(&input, "delay");
+    let delay = given.and_then(Value::as_f64).ok_or("missing pause time")?;
     if delay < 0.0 {
         return Err("delay cannot be negative".to_owned());
     }
-    // Fractions of a second are dropped, as in tikv/pd. The cast saturates.
-    let delay = delay as u64;
-    if delay > PAUSE_MAX_S {
-        return Err(format!("delay is to be at most {PAUSE_MAX_S} seconds"));
-    }
-    Ok(delay)
+    let delay = given.and_then(Value::as_u64).filter(|delay| *delay <= PAUSE_MAX_S);
+    delay.ok_or_else(|| format!("delay must be a whole number of seconds, at most {PAUSE_MAX_S}"))
 }
 
 fn unknown(name: &str) -> Response<Body> {

@@ -40,7 +40,7 @@ pub fn json_body(data: &[u8]) {
 pub fn operator_body(data: &[u8]) {
     let _ = checkers::read_delay(data);
     if let Ok(input) = serde_json::from_slice::<Map<String, Value>>(data) {
-        let _ = operators::read(&input);
+        let _ = operators::read(&input, true);
     }
 }
 

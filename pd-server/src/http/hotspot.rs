@@ -75,7 +75,7 @@ async fn regions(State(sessions): State<LeaderSessions>, query: Query, kind: Loa
     let asked = ids(&query, "store_id").map_err(json::bad_request)?;
     let (_, cluster) = bootstrapped(&sessions).await?;
     let known = cluster.stores();
-    if let Some(unknown) = asked.iter().find(|id| !known.has(**id)) {
+    if let Some(unknown) = asked.iter().find(|id| !known.table.contains_key(*id)) {
         return Err(json::failed(format!("[PD:core:ErrStoreNotFound]store {unknown} not found")));
     }
     let hot = cluster.hot_stores(kind, asked).await;

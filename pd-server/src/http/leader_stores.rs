@@ -14,7 +14,7 @@ use super::config::{answer, configure};
 use super::path::Path;
 use super::schedulers::NOT_FOUND;
 use super::stores::refused;
-use super::{AppRoutes, HttpResult, bootstrapped, json, not_found, query};
+use super::{AppRoutes, HttpResult, bootstrapped, json, json_body, not_found, query};
 use crate::cluster::{CallError, LeaderSessions, StoreRefusal};
 use crate::config::Draft;
 use crate::config::schedulers::{HexRange, LeaderStores};
@@ -42,7 +42,7 @@ struct LeaderStoresRequest {
 impl LeaderStoresRequest {
     /// Reads `store_id`, `ranges` and `batch`. Other fields are ignored, as in tikv/pd.
     fn read(input: &Map<String, Value>) -> Result<LeaderStoresRequest, String> {
-        let field = |name| input.get(name).filter(|value| !value.is_null());
+        let field = |name: &str| json_body::field(input, name).filter(|value| !value.is_null());
         let whole =
             |value: &Value| value.as_u64().ok_or_else(|| format!("store_id {value} is no store's id"));
         let store = field("store_id").map(whole).transpose()?;
@@ -63,7 +63,8 @@ impl LeaderStoresRequest {
 fn read_ranges(value: &Value) -> Result<Vec<HexRange>, String> {
     const EXPECTED: &str =
         "ranges: a list of objects with start-key and end-key in hex, or of keys in pairs, is expected";
-    if let Ok(ranges) = Vec::<HexRange>::deserialize(value) {
+    // A misspelt field is an error, because the range would cover all keys without it.
+    if let Ok(ranges) = api::json::read_strict::<Vec<HexRange>>(value.to_string().as_bytes()) {
         return Ok(if ranges.is_empty() { vec![HexRange::default()] } else { ranges });
     }
     let keys = Vec::<String>::deserialize(value).map_err(|_| EXPECTED)?;
@@ -82,7 +83,7 @@ pub async fn add(
     scheduler: SchedulerName,
     input: &Map<String, Value>,
 ) -> HttpResult {
-    if !input.contains_key("store_id") {
+    if json_body::field(input, "store_id").is_none() {
         return Err(json::bad_request("missing store id"));
     }
     apply(sessions, headers, scheduler, input).await
@@ -188,7 +189,7 @@ mod tests {
     fn ranges_are_read_as_they_are_shown_and_as_keys() {
         let range = HexRange { start_key: "61FF".into(), end_key: String::new() };
         let wanted = LeaderStoresRequest { store: Some(2), ranges: Some(vec![range]), batch: Some(10) };
-        for ranges in [r#"[{"start-key": "61FF"}]"#, r#"["a%FF", ""]"#] {
+        for ranges in [r#"[{"start-key": "61FF"}]"#, r#"[{"Start-Key": "61FF"}]"#, r#"["a%FF", ""]"#] {
             let input = format!(r#"{{"name": "x", "store_id": 2, "ranges": {ranges}, "batch": 10}}"#);
             assert_eq!(read(&input).as_ref(), Ok(&wanted), "{input}");
         }
@@ -202,6 +203,7 @@ mod tests {
             (r#"{"batch": 11}"#, "[1, 10]"),
             (r#"{"ranges": []}"#, "store_id is missing"),
             (r#"{"store_id": 1, "ranges": ["a"]}"#, "in pairs"),
+            (r#"{"store_id": 1, "ranges": [{"start": "61"}]}"#, "start-key and end-key"),
             (r#"{"store_id": 1, "ranges": 7}"#, "start-key and end-key"),
         ] {
             let refused = read(input).unwrap_err();

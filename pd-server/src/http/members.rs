@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::leader_connection::nothing_done;
 use super::path::Path;
-use super::{HttpResult, json, json_body, not_leader, not_written};
+use super::{HttpResult, json, json_body, not_leader, not_written, query};
 use crate::app_state::AppState;
 use crate::cluster::LeaderSessions;
 use crate::config::Config;
@@ -160,9 +160,7 @@ async fn delete_by_id(
     State(sessions): State<LeaderSessions>,
     Path(text): Path<String>,
 ) -> HttpResult {
-    let Ok(id) = text.parse() else {
-        return Err(json::bad_request(format!("strconv.ParseUint: parsing {text:?}: invalid syntax")));
-    };
+    let id = query::id(&text).map_err(json::bad_request)?;
     membership.remove(MemberId(id)).await.map_err(|error| refused(&sessions, &error))?;
     Ok(json::ok(&format!("removed, pd: {id}")))
 }
@@ -180,7 +178,7 @@ async fn set_property(
     };
     let properties: serde_json::Map<String, serde_json::Value> =
         json_body::parse(&body).map_err(json::bad_body)?;
-    let Some(value) = properties.get(LEADER_PRIORITY) else { return Ok(json::ok(&"success")) };
+    let Some(value) = json_body::field(&properties, LEADER_PRIORITY) else { return Ok(json::ok(&"success")) };
     let Some(priority) = integer(value) else { return Err(json::bad_request("bad format leader priority")) };
     Ok(match membership.set_priority(id, priority).await {
         Ok(()) => json::ok(&"success"),

@@ -45,6 +45,7 @@ mod region_view;
 mod regions;
 mod resource_group_json;
 mod resource_groups;
+mod route_labels;
 mod rules;
 mod scatter;
 mod scheduler_config;
@@ -57,7 +58,6 @@ mod store_limits;
 mod store_view;
 mod stores;
 mod units;
-mod unsupported;
 mod v2;
 
 use std::sync::Arc;

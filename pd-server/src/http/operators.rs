@@ -11,9 +11,7 @@ use serde_json::{Map, Value};
 
 use super::path::Path;
 use super::query::{self, Query};
-use super::{
-    AppRoutes, HttpResult, bootstrapped, json, json_body, not_leader, operator_text, unsupported as not_here,
-};
+use super::{AppRoutes, HttpResult, bootstrapped, json, json_body, not_leader, operator_text, scatter};
 use crate::cluster::operators::kind_bits;
 use crate::cluster::{CallError, LeaderSessions, OperatorRecord};
 use crate::redaction::user_data;
@@ -142,8 +140,13 @@ async fn cancel_all(State(sessions): State<LeaderSessions>) -> HttpResult {
 async fn create(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
     let input: Map<String, Value> =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
-    let request = match read(&input) {
+    let name = json_body::field(&input, "name").and_then(Value::as_str);
+    if name.is_some_and(|name| input::same(name, "scatter-regions")) {
+        return scatter::create_operators(&sessions, &body).await;
+    }
+    let (session, cluster) = bootstrapped(&sessions).await?;
+    let has_rules = session.replicated_config().now().replication.enable_placement_rules.0;
+    let request = match read(&input, has_rules) {
         Ok(request) => request,
         Err(Unreadable(status, text)) => return Err(json::error(status, &text)),
     };
@@ -179,9 +182,14 @@ fn refused(text: String) -> Unreadable {
     Unreadable(StatusCode::INTERNAL_SERVER_ERROR, text)
 }
 
-pub(super) fn read(input: &Map<String, Value>) -> Result<OperatorRequest, Unreadable> {
-    let name = input.get("name").and_then(Value::as_str).ok_or_else(|| missing("missing operator name"))?;
-    let id = |field: &str, text: &str| input.get(field).and_then(integer).ok_or_else(|| missing(text));
+/// Reads a request for one operator. `has_rules` says whether placement rules are enabled.
+pub(super) fn read(input: &Map<String, Value>, has_rules: bool) -> Result<OperatorRequest, Unreadable> {
+    let name = json_body::field(input, "name")
+        .and_then(Value::as_str)
+        .ok_or_else(|| missing("missing operator name"))?;
+    let id = |field: &str, text: &str| {
+        json_body::field(input, field).and_then(query::whole_number).ok_or_else(|| missing(text))
+    };
     let region = || id("region_id", "missing region id").map(RegionId);
     let store = |field, text| id(field, text).map(StoreId);
     const FROM: &str = "invalid store id to transfer peer from";
@@ -196,14 +204,15 @@ pub(super) fn read(input: &Map<String, Value>) -> Result<OperatorRequest, Unread
             from: store("from_store_id", FROM)?,
             to: store("to_store_id", TO)?,
         }),
-        "transfer-region" => {
-            Ok(OperatorRequest::TransferRegion { region: region()?, targets: read_targets(input)? })
-        }
+        "transfer-region" => Ok(OperatorRequest::TransferRegion {
+            region: region()?,
+            targets: read_targets(input, has_rules)?,
+        }),
         "add-peer" => Ok(OperatorRequest::AddPeer { region: region()?, store: store("store_id", TO)? }),
         "add-learner" => Ok(OperatorRequest::AddLearner { region: region()?, store: store("store_id", TO)? }),
         "remove-peer" => {
             let (region, store) = (region()?, store("store_id", FROM)?);
-            match input.get("force") {
+            match json_body::field(input, "force") {
                 None | Some(Value::Null | Value::Bool(false)) => {
                     Ok(OperatorRequest::RemovePeer { region, store })
                 }
@@ -213,7 +222,7 @@ pub(super) fn read(input: &Map<String, Value>) -> Result<OperatorRequest, Unread
         }
         "split-region" => {
             let region = region()?;
-            let policy = input.get("policy").and_then(Value::as_str);
+            let policy = json_body::field(input, "policy").and_then(Value::as_str);
             let (policy, keys) = read_split(policy.ok_or_else(|| missing("missing split policy"))?, input)?;
             Ok(OperatorRequest::Split { region, policy, keys })
         }
@@ -222,28 +231,26 @@ pub(super) fn read(input: &Map<String, Value>) -> Result<OperatorRequest, Unread
             target: id("target_region_id", "invalid target region id to merge to").map(RegionId)?,
         }),
         "scatter-region" => {
-            Ok(OperatorRequest::Scatter { region: region()?, group: String::new(), skips_limits: true })
+            let group = json_body::field(input, "group").and_then(Value::as_str).unwrap_or_default();
+            Ok(OperatorRequest::Scatter { region: region()?, group: group.to_owned(), skips_limits: true })
         }
-        plain => Err(match not_here::operator(plain) {
-            Some(why) => missing(&format!("operator {why}")),
-            None => missing("unknown operator"),
-        }),
+        _ => Err(missing("unknown operator")),
     }
 }
 
-/// Reads an ID. Some tools send IDs as floating-point numbers.
-fn integer(value: &Value) -> Option<u64> {
-    let float = || value.as_f64().filter(|f| f.fract() == 0.0 && (0.0..9.0e15).contains(f)).map(|f| f as u64);
-    value.as_u64().or_else(float)
-}
-
-fn read_targets(input: &Map<String, Value>) -> Result<Vec<(StoreId, TargetRole)>, Unreadable> {
+fn read_targets(
+    input: &Map<String, Value>,
+    has_rules: bool,
+) -> Result<Vec<(StoreId, TargetRole)>, Unreadable> {
     const STORES: &str = "invalid store ids to transfer region to";
-    let stores = input.get("to_store_ids").and_then(Value::as_array).filter(|stores| !stores.is_empty());
-    let stores: Option<Vec<u64>> = stores.and_then(|stores| stores.iter().map(integer).collect());
-    let stores = stores.ok_or_else(|| missing(STORES))?;
-    let roles = input.get("peer_roles").and_then(Value::as_array).filter(|roles| !roles.is_empty());
+    let stores = json_body::field(input, "to_store_ids").and_then(query::whole_numbers);
+    let stores = stores.filter(|stores| !stores.is_empty()).ok_or_else(|| missing(STORES))?;
+    let roles =
+        json_body::field(input, "peer_roles").and_then(Value::as_array).filter(|roles| !roles.is_empty());
     let Some(roles) = roles else {
+        if !has_rules {
+            return Ok(stores.into_iter().map(|store| (StoreId(store), TargetRole::Voter)).collect());
+        }
         return Err(refused(
             "transfer region without peer role is not supported when placement rules enabled".to_owned(),
         ));
@@ -268,21 +275,20 @@ fn read_split(policy: &str, input: &Map<String, Value>) -> Result<(SplitPolicy, 
         "usekey" => SplitPolicy::UseKey,
         _ => return Err(refused(format!("check policy {policy} is not supported"))),
     };
-    let keys = match (policy, input.get("keys")) {
-        // Other policies do not use keys, so they are not checked.
-        (SplitPolicy::Scan | SplitPolicy::Approximate, _)
-        | (SplitPolicy::UseKey, None | Some(Value::Null)) => {
-            return Ok((policy, Vec::new()));
-        }
-        (SplitPolicy::UseKey, Some(keys)) => keys.as_array().ok_or_else(|| missing("bad format keys"))?,
+    let keys: Option<Vec<&str>> = match json_body::field(input, "keys") {
+        None | Some(Value::Null) => Some(Vec::new()),
+        Some(keys) => keys.as_array().and_then(|keys| keys.iter().map(Value::as_str).collect()),
     };
-    let key = |key: &Value| {
-        let text = key.as_str().ok_or_else(|| missing("bad format keys"))?;
+    let keys = keys.ok_or_else(|| missing("bad format keys"))?;
+    if policy != SplitPolicy::UseKey {
+        return Ok((policy, Vec::new()));
+    }
+    let key = |text: &str| {
         let bytes = hex::decode(text)
             .map_err(|_| refused(format!("split key {} is not in hex format", user_data(text))))?;
         Ok(Bytes::from(bytes))
     };
-    let keys = keys.iter().map(key).collect::<Result<Vec<Bytes>, Unreadable>>()?;
+    let keys = keys.into_iter().map(key).collect::<Result<Vec<Bytes>, Unreadable>>()?;
     let bytes: usize = keys.iter().map(Bytes::len).sum();
     if bytes > SPLIT_BYTES_MAX {
         return Err(missing(&format!("split keys of {bytes} bytes, at most {SPLIT_BYTES_MAX} together")));
@@ -329,7 +335,7 @@ mod tests {
 
     fn asked(input: Value) -> Result<OperatorRequest, (u16, String)> {
         let Value::Object(input) = input else { panic!("an object") };
-        read(&input).map_err(|Unreadable(status, text)| (status.as_u16(), text))
+        read(&input, true).map_err(|Unreadable(status, text)| (status.as_u16(), text))
     }
 
     #[test]
@@ -378,7 +384,9 @@ mod tests {
             bad(json!({"name": "add-peer", "region_id": 1, "store_id": "2"})),
             text("invalid store id to transfer peer to")
         );
-        assert!(bad(json!({"name": "scatter-regions"})).1.contains("scatter-regions does not exist here"));
+        let scatter =
+            OperatorRequest::Scatter { region: RegionId(1), group: "t".to_owned(), skips_limits: true };
+        assert_eq!(asked(json!({"Name": "scatter-region", "Region_ID": 1, "group": "t"})), Ok(scatter));
         let merge = |source, target| json!({"name": "merge-region", "source_region_id": source, "target_region_id": target});
         assert_eq!(bad(merge(json!(null), json!(2))), text("missing region id"));
         assert_eq!(bad(merge(json!(1), json!("2"))), text("invalid target region id to merge to"));
@@ -421,13 +429,21 @@ mod tests {
             let mut input: Map<String, Value> =
                 fields.iter().map(|field| (*field).to_owned()).zip(values).collect();
             input.insert("name".to_owned(), json!(name));
-            match read(&input) {
+            match read(&input, true) {
                 Ok(request) => prop_assert!(request.cause().to_string().starts_with("admin-")),
                 Err(Unreadable(status, text)) => {
                     prop_assert!(matches!(status.as_u16(), 400 | 500) && !text.is_empty());
                 }
             }
         }
+    }
+
+    #[test]
+    fn without_placement_rules_the_targets_are_voters_by_default() {
+        let input = json!({"name": "transfer-region", "region_id": 1, "to_store_ids": [2, 3]});
+        let targets = vec![(StoreId(2), TargetRole::Voter), (StoreId(3), TargetRole::Voter)];
+        let request = read(input.as_object().unwrap(), false).unwrap();
+        assert_eq!(request, OperatorRequest::TransferRegion { region: RegionId(1), targets });
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
+use serde_json::Value;
 
 use crate::placement_rules;
 
@@ -124,6 +125,17 @@ pub fn id(text: &str) -> Result<u64, String> {
         return Err(format!("strconv.ParseUint: parsing {text:?}: invalid syntax"));
     }
     text.parse().map_err(|error| number_error("ParseUint", text, &error))
+}
+
+/// Reads an ID or a count from a JSON body. tikv/pd reads these as floating-point numbers, so tools may send `3.0`.
+pub fn whole_number(value: &Value) -> Option<u64> {
+    let float = || value.as_f64().filter(|f| f.fract() == 0.0 && (0.0..9.0e15).contains(f)).map(|f| f as u64);
+    value.as_u64().or_else(float)
+}
+
+/// Reads a list of IDs from a JSON body.
+pub fn whole_numbers(value: &Value) -> Option<Vec<u64>> {
+    value.as_array()?.iter().map(whole_number).collect()
 }
 
 fn number_error(what: &str, text: &str, error: &std::num::ParseIntError) -> String {

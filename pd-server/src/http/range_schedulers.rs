@@ -56,6 +56,41 @@ pub async fn add_range(
     Ok(answer(configure(sessions, headers, edit).await, CREATED))
 }
 
+/// Changes the keys of a range. As in tikv/pd, they are not escaped here, and a missing key stays as it is.
+pub async fn change_range(
+    sessions: &LeaderSessions,
+    headers: &HeaderMap,
+    name: &str,
+    input: &Map<String, Value>,
+) -> HttpResult {
+    if optional_text(input, "range-name").map_err(json::bad_request)?.is_some_and(|given| given != name) {
+        return Err(json::bad_request("range-name cannot be changed: remove the scheduler and add it again"));
+    }
+    let start_key = optional_text(input, "start-key").map_err(json::bad_request)?;
+    let end_key = optional_text(input, "end-key").map_err(json::bad_request)?;
+    let was_there = Mutex::new(false);
+    let edit = |draft: &mut Draft| {
+        let mut entries = draft.schedule.schedulers_v2.clone();
+        let found = ScatterRange::read(&entries)?.into_iter().find(|range| range.range_name == name);
+        *was_there.lock() = found.is_some();
+        let Some(before) = found else { return Ok(()) };
+        let range = ScatterRange {
+            range_name: before.range_name,
+            start_key: start_key.map_or(before.start_key, hex::encode_upper),
+            end_key: end_key.map_or(before.end_key, hex::encode_upper),
+        };
+        range.check()?;
+        ScatterRange::remove_from(&mut entries, name);
+        range.add_to(&mut entries);
+        draft.set_schedulers(&entries)
+    };
+    match configure(sessions, headers, edit).await {
+        Ok(Some(())) if *was_there.lock() => Ok(json::ok(&Value::Null)),
+        Ok(Some(())) => Err(not_found()),
+        changed => Ok(answer(changed, "")),
+    }
+}
+
 /// Ends the spread of a key range. Its Regions stay where they are until the balance moves them.
 pub async fn remove_range(sessions: &LeaderSessions, headers: &HeaderMap, name: &str) -> HttpResult {
     bootstrapped(sessions).await?;
@@ -140,10 +175,14 @@ fn has_jobs(name: &str) -> bool {
 }
 
 fn text<'a>(input: &'a Map<String, Value>, name: &str) -> Result<&'a str, String> {
-    match input.get(name) {
-        Some(Value::String(text)) => Ok(text),
+    optional_text(input, name)?.ok_or_else(|| format!("{name} is missing"))
+}
+
+fn optional_text<'a>(input: &'a Map<String, Value>, name: &str) -> Result<Option<&'a str>, String> {
+    match json_body::field(input, name) {
+        Some(Value::String(text)) => Ok(Some(text.as_str())),
         Some(other) => Err(format!("{name} should be text, not {}", user_data(&other.to_string()))),
-        None => Err(format!("{name} is missing")),
+        None => Ok(None),
     }
 }
 
@@ -158,7 +197,7 @@ fn read_job(input: &Map<String, Value>, now_ms: u64) -> Result<RangeJob, String>
         return Err(format!("start-key has {} keys and end-key has {}", starts.len(), ends.len()));
     }
     let ranges = starts.into_iter().zip(ends).map(|(start_key, end_key)| HexRange { end_key, start_key });
-    let timeout = if input.contains_key("timeout") { text(input, "timeout")? } else { "" };
+    let timeout = optional_text(input, "timeout")?.unwrap_or_default();
     let goal = (text(input, "rule")?, text(input, "engine")?);
     RangeJob::new(goal, text(input, "alias")?, timeout, ranges.collect(), now_ms)
 }

@@ -17,6 +17,9 @@ use crate::grpc;
 use crate::leadership::Leadership;
 use crate::member::{Members, Waiting};
 
+/// The names under which `exclude` skips the check for a leader: ours, tikv/pd's and etcd's.
+const LEADER_CHECK: [&str; 3] = ["leader", "etcd-linearizable-read", "linearizable_read"];
+
 /// The routes of a member that has not joined its group yet. It is alive and answers a ping. It is not ready, and says
 /// what it waits for. All other requests are refused with the same text.
 pub fn routes_before_start(waiting: Waiting) -> Router {
@@ -121,10 +124,11 @@ async fn ready(
     get,
     path = "/pd/api/v2/livez",
     tag = "probes",
+    params(("verbose" = Option<String>, Query, description = "Lists the checks that passed")),
     responses((status = 200, description = "It does", body = String, content_type = "text/plain"))
 )]
-async fn alive() -> Response<Body> {
-    words(StatusCode::OK, "ok\n")
+async fn alive(query: Query) -> Response<Body> {
+    passed(&query, "[+]process ok\n")
 }
 
 /// This member knows a leader that can serve, and keeps up with applying its log.
@@ -132,14 +136,25 @@ async fn alive() -> Response<Body> {
     get,
     path = "/pd/api/v2/readyz",
     tag = "probes",
+    params(
+        ("verbose" = Option<String>, Query, description = "Lists the checks that passed"),
+        ("exclude" = Option<String>, Query, description = "With `leader`, a member is also ready without a leader"),
+    ),
     responses(
         (status = 200, description = "It is", body = String, content_type = "text/plain"),
         (status = 503, description = "None is, or this member is stalled or not in its group", body = String, content_type = "text/plain"),
     )
 )]
-async fn has_leader(State(members): State<Members>, State(leadership): State<Leadership>) -> Response<Body> {
-    match unfit(&members, &leadership).await {
-        None => words(StatusCode::OK, "ok\n"),
+async fn has_leader(
+    State(members): State<Members>,
+    State(leadership): State<Leadership>,
+    query: Query,
+) -> Response<Body> {
+    let needs_leader =
+        !query.all("exclude").any(|name| LEADER_CHECK.iter().any(|check| check.as_bytes() == name));
+    match unfit(&members, &leadership, needs_leader).await {
+        None if needs_leader => passed(&query, "[+]leader ok\n[+]member ok\n"),
+        None => passed(&query, "[+]member ok\n"),
         Some(Unfit::Member(text)) => not_ready(&text),
         Some(Unfit::NoLeader) => {
             words(StatusCode::SERVICE_UNAVAILABLE, "[-]leader failed: no leader that can serve is known\n")
@@ -153,9 +168,14 @@ struct ReadinessView<'a> {
     reason: &'a str,
 }
 
-/// The same in the form of etcd, which tikv/pd embeds.
-async fn health(State(members): State<Members>, State(leadership): State<Leadership>) -> Response<Body> {
-    match unfit(&members, &leadership).await {
+/// The same in the form of etcd, which tikv/pd embeds. With `serializable=true`, a member is healthy without a leader.
+async fn health(
+    State(members): State<Members>,
+    State(leadership): State<Leadership>,
+    query: Query,
+) -> Response<Body> {
+    let needs_leader = query.text("serializable") != "true";
+    match unfit(&members, &leadership, needs_leader).await {
         None => health_answer(StatusCode::OK, &ReadinessView { health: "true", reason: "" }),
         Some(Unfit::Member(text)) => unhealthy(&text),
         Some(Unfit::NoLeader) => unhealthy("RAFT NO LEADER"),
@@ -175,7 +195,7 @@ enum Unfit {
     NoLeader,
 }
 
-async fn unfit(members: &Members, leadership: &Leadership) -> Option<Unfit> {
+async fn unfit(members: &Members, leadership: &Leadership, needs_leader: bool) -> Option<Unfit> {
     // This comes first, because a member that left its group may still know the leader.
     if let Some(membership_end) = members.ended_membership() {
         return Some(Unfit::Member(membership_end.text));
@@ -183,8 +203,12 @@ async fn unfit(members: &Members, leadership: &Leadership) -> Option<Unfit> {
     if leadership.is_stalled() {
         return Some(Unfit::Member("the state machine of this member is stalled; check its disk".to_owned()));
     }
-    let leader = leadership.wait_for_leader().await;
-    leader.is_none().then_some(Unfit::NoLeader)
+    (needs_leader && leadership.wait_for_leader().await.is_none()).then_some(Unfit::NoLeader)
+}
+
+/// The response of a probe that has passed. With `verbose`, it starts with the lines in `checks`.
+fn passed(query: &Query, checks: &str) -> Response<Body> {
+    words(StatusCode::OK, if query.has("verbose") { format!("{checks}ok\n") } else { "ok\n".to_owned() })
 }
 
 fn not_ready(reason: &str) -> Response<Body> {

@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::stores::refused;
-use super::{AppRoutes, HttpResult, bootstrapped, json, json_body, units};
+use super::{AppRoutes, HttpResult, bootstrapped, json, json_body, query, units};
 use crate::author::Author;
 use crate::cluster::{LeaderSessions, RecoveryOrder, RecoveryRefusal, TimedRecovery};
 use crate::redaction;
@@ -47,7 +47,7 @@ async fn abort(State(sessions): State<LeaderSessions>) -> HttpResult {
     let (_, cluster) = bootstrapped(&sessions).await?;
     match cluster.abort_recovery().await {
         Ok(true) => Ok(json::ok(&"Request has been accepted.")),
-        Ok(false) => Err(json::failed("no unsafe recovery is running")),
+        Ok(false) => Err(json::bad_request("no unsafe recovery is running")),
         Err(error) => Err(refused(&error, &sessions)),
     }
 }
@@ -62,31 +62,39 @@ async fn show(State(sessions): State<LeaderSessions>) -> HttpResult {
 }
 
 fn read(input: &Map<String, Value>) -> Result<RecoveryOrder, String> {
-    let wrong = |field: &str, what: &str| {
-        format!("{field}: {} is not {what}", input.get(field).unwrap_or(&Value::Null))
-    };
-    let flag = |field: &str| {
-        let value = input.get(field).map_or(Some(false), Value::as_bool);
-        value.ok_or_else(|| wrong(field, "true or false"))
+    let wrong = |field: &str, value: &Value, what: &str| format!("{field}: {value} is not {what}");
+    let flag = |field: &str| match option(input, field)? {
+        Some(value) => value.as_bool().ok_or_else(|| wrong(field, value, "true or false")),
+        None => Ok(false),
     };
     let time = |field: &str, default: u64| {
-        let value = input.get(field).map_or(Some(default), Value::as_u64);
-        let value = value.filter(|seconds| (1..=TIMEOUT_MAX_S).contains(seconds));
+        let Some(value) = option(input, field)? else { return Ok(Duration::from_secs(default)) };
+        let seconds = query::whole_number(value).filter(|seconds| (1..=TIMEOUT_MAX_S).contains(seconds));
         let what = format!("a number of seconds from 1 to {TIMEOUT_MAX_S}");
-        value.map(Duration::from_secs).ok_or_else(|| wrong(field, &what))
+        seconds.map(Duration::from_secs).ok_or_else(|| wrong(field, value, &what))
     };
-    let stores = match input.get("stores") {
-        None | Some(Value::Null) => Some(Vec::new()),
-        Some(given) => given.as_array().cloned(),
+    let lost = match option(input, "stores")? {
+        None | Some(Value::Null) => Vec::new(),
+        Some(value) => {
+            query::whole_numbers(value).ok_or_else(|| wrong("stores", value, "a list of store IDs"))?
+        }
     };
-    let lost = stores.and_then(|stores| stores.iter().map(Value::as_u64).collect());
     Ok(RecoveryOrder {
-        lost: lost.ok_or_else(|| wrong("stores", "a list of store IDs"))?,
+        lost: lost.into_iter().collect(),
         auto_detect: flag("auto-detect")?,
         timeout: time("timeout", TIMEOUT_S)?,
         plan_timeout: time("plan-execution-timeout", PLAN_TIMEOUT_S)?,
         keeps_old_replicas: !flag("disable-paranoid-check")?,
     })
+}
+
+/// Finds an option, whose name may be written with `-` or `_`, but only once.
+fn option<'a>(input: &'a Map<String, Value>, field: &str) -> Result<Option<&'a Value>, String> {
+    let mut found = input.iter().filter(|(name, _)| input::same(name, field));
+    match (found.next(), found.next()) {
+        (first, None) => Ok(first.map(|(_, value)| value)),
+        _ => Err(format!("{field} is specified multiple times")),
+    }
 }
 
 /// A stage as tools for tikv/pd know it.
@@ -262,6 +270,11 @@ mod tests {
         assert_eq!(given.lost, BTreeSet::from([4, 5]));
         assert_eq!((given.timeout.as_secs(), given.plan_timeout.as_secs()), (600, 60));
         assert!(!given.auto_detect && given.keeps_old_replicas);
+        let aliased = json!({"Stores": [4.0], "plan_execution_timeout": 9, "disable_paranoid_check": true});
+        let given = order(aliased).unwrap();
+        assert_eq!((given.lost.len(), given.plan_timeout.as_secs(), given.keeps_old_replicas), (1, 9, false));
+        let twice = order(json!({"plan_execution_timeout": 9, "plan-execution-timeout": 9})).unwrap_err();
+        assert_eq!(twice, "plan-execution-timeout is specified multiple times");
         for (field, value) in [
             ("stores", json!(["4"])),
             ("stores", json!(4)),

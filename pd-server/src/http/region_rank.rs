@@ -15,7 +15,7 @@ use super::{AppRoutes, HttpResult, bootstrapped, json, region_list};
 use crate::cluster::{LeaderSessions, RegionScan};
 
 /// Default number of Regions in a list.
-pub const LIMIT_DEFAULT: i64 = 16;
+const LIMIT_DEFAULT: i64 = 16;
 /// Most Regions in a list.
 pub const LIMIT_MAX: usize = 10_240;
 /// Most bars in a histogram. Nobody could read more, so they are refused.

@@ -34,6 +34,9 @@ pub fn routes() -> AppRoutes {
 
 /// One Region by its id.
 async fn by_id(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> Response<Body> {
+    if query::id(&id) == Ok(0) {
+        return json::bad_request("[PD:region:ErrRegionInvalidID]invalid region id 0");
+    }
     match find(&sessions, &id).await {
         Ok(view) => region_list::one(&view),
         Err(answer) => answer,
@@ -89,14 +92,15 @@ async fn count(State(sessions): State<LeaderSessions>) -> Response<Body> {
     }
 }
 
+/// The `limit` of a scan, or `None` if it is 0 or negative. TiDB asks for all Regions of a table in this way, and does not
+/// continue a list that was cut.
+fn scan_limit(query: &Query) -> Result<Option<usize>, String> {
+    region_rank::limit(query).map(|limit| (limit > 0).then_some(limit))
+}
+
 /// Regions from one key up to another.
 async fn from_key(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
-    let limit = match query.integer("limit", region_rank::LIMIT_DEFAULT) {
-        // TiDB asks for all Regions of a table in this way, and does not continue a list that was cut.
-        Ok(limit) if limit <= 0 => None,
-        Ok(limit) => Some(usize::try_from(limit).unwrap_or(usize::MAX).min(region_rank::LIMIT_MAX)),
-        Err(text) => return Err(json::bad_request(&text)),
-    };
+    let limit = scan_limit(&query).map_err(json::bad_request)?;
     let (start, end) = match (query.key("key"), query.key("end_key")) {
         (Ok(start), Ok(end)) => (start, end),
         (Err(text), _) | (_, Err(text)) => return Err(json::bad_request(&text)),
@@ -154,7 +158,7 @@ async fn of_keyspace(
     query: Query,
 ) -> HttpResult {
     let id = query::id(&id).map_err(json::bad_request)?;
-    let limit = region_rank::limit(&query).map_err(json::bad_request)?;
+    let limit = scan_limit(&query).map_err(json::bad_request)?;
     let (session, cluster) = bootstrapped(&sessions).await?;
     let known = match u32::try_from(id) {
         Ok(id) => session.keyspaces().find(KeyspaceRef::Id(id)).await,
@@ -164,9 +168,16 @@ async fn of_keyspace(
         KeyspaceError::NotFound => json::bad_request(format!("keyspace {id}: {error}")),
         error => json::failed(error),
     })?;
+    let ranges = [KeyMode::Raw, KeyMode::Txn].map(|mode| keyspaces::range(mode, keyspace.id));
+    let Some(limit) = limit else {
+        let overlaps: RegionFilter = Arc::new(move |region| {
+            let (start, end) = (region.start_key(), region.end_key());
+            ranges.iter().any(|keys| start < keys.end && (end.is_empty() || keys.start < end))
+        });
+        return Ok(region_list::select(cluster.regions(), usize::MAX, overlaps).await);
+    };
     let mut views: Vec<RegionView> = Vec::new();
-    for mode in [KeyMode::Raw, KeyMode::Txn] {
-        let keys = keyspaces::range(mode, keyspace.id);
+    for keys in ranges {
         for view in cluster.regions().scan(&keys.start, &keys.end, limit - views.len()) {
             if views.iter().all(|seen| seen.meta.id != view.meta.id) {
                 views.push(view);

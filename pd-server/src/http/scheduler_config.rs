@@ -12,9 +12,11 @@ use serde_json::{Map, Value};
 
 use super::config::{answer, configure};
 use super::path::Path;
-use super::range_schedulers::job_view;
+use super::range_schedulers::{change_range, job_view};
 use super::schedulers::{listed, named};
-use super::{AppRoutes, HttpResult, bootstrapped, json, json_body, leader_stores, not_found, not_leader};
+use super::{
+    AppRoutes, HttpResult, bootstrapped, json, json_body, leader_stores, not_found, not_leader, query,
+};
 use crate::cluster::{Cluster, LeaderSession, LeaderSessions};
 use crate::config::Draft;
 use crate::config::schedulers::{self, LeaderStores, RangeJobs, ScatterRange};
@@ -95,10 +97,13 @@ async fn change(
     Path(name): Path<String>,
     body: Bytes,
 ) -> HttpResult {
-    let input: Map<String, Value> =
-        json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
+    let input = read_settings(&body).map_err(json::bad_request)?;
     let (session, _) = bootstrapped(&sessions).await?;
+    if let Some((SchedulerName::ScatterRange, range)) = named(&name) {
+        return change_range(&sessions, &headers, range, &input).await;
+    }
     let scheduler = present(&session, &name).ok_or_else(not_found)?;
+    check_required(scheduler, &input).map_err(json::bad_request)?;
     match scheduler {
         SchedulerName::EvictLeader | SchedulerName::GrantLeader => {
             leader_stores::apply(&sessions, &headers, scheduler, &input).await
@@ -111,6 +116,38 @@ async fn change(
             apply(&sessions, &headers, scheduler, &input, "Config updated.").await
         }
         _ => apply(&sessions, &headers, scheduler, &input, UPDATED).await,
+    }
+}
+
+/// Reads the fields of a request about a scheduler. As in tikv/pd, `null` counts as missing, and `3.0` means 3.
+pub(super) fn read_settings(body: &[u8]) -> Result<Map<String, Value>, String> {
+    let mut input: Map<String, Value> = json_body::parse(body).map_err(|malformed| malformed.text)?;
+    input.retain(|_, value| !value.is_null());
+    for value in input.values_mut() {
+        if let Some(number) = query::whole_number(value) {
+            *value = number.into();
+        }
+    }
+    Ok(input)
+}
+
+/// Rejects a change that lacks a setting which tikv/pd requires.
+fn check_required(scheduler: SchedulerName, input: &Map<String, Value>) -> Result<(), String> {
+    let required: &[&str] = match scheduler {
+        SchedulerName::BalanceHotRegion | SchedulerName::BalanceLeader | SchedulerName::BalanceWitness
+            if input.is_empty() =>
+        {
+            return Err("Config item is not found: the request names no setting".to_owned());
+        }
+        SchedulerName::EvictSlowTrend => &["recovery-duration"],
+        SchedulerName::GrantHotRegion => &["store-id", "store-leader-id"],
+        SchedulerName::GrantLeader => &["store_id"],
+        SchedulerName::ShuffleHotRegion => &["limit"],
+        _ => &[],
+    };
+    match required.iter().find(|name| !input.keys().any(|given| input::same(given, name))) {
+        Some(name) => Err(format!("{name} is missing: {scheduler} requires it")),
+        None => Ok(()),
     }
 }
 
@@ -129,11 +166,12 @@ async fn change_roles(
     Path(name): Path<String>,
     body: Bytes,
 ) -> HttpResult {
-    let roles: Value = json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
+    let roles: Vec<String> =
+        json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
     let (session, _) = bootstrapped(&sessions).await?;
     let scheduler = present(&session, &name).filter(|scheduler| *scheduler == SchedulerName::ShuffleRegion);
     let scheduler = scheduler.ok_or_else(not_found)?;
-    let input = Map::from_iter([("roles".to_owned(), roles)]);
+    let input = Map::from_iter([("roles".to_owned(), Value::from(roles))]);
     apply(&sessions, &headers, scheduler, &input, UPDATED).await
 }
 

@@ -19,8 +19,8 @@ use super::config::{answer, configure};
 use super::path::Path;
 use super::query::Query;
 use super::{
-    AppRoutes, HttpResult, bootstrapped, json, json_body, leader_stores, not_leader, range_schedulers, units,
-    unsupported,
+    AppRoutes, HttpResult, bootstrapped, json, json_body, leader_stores, not_leader, range_schedulers,
+    scheduler_config, units,
 };
 use crate::cluster::{Cluster, LeaderSessions};
 use crate::config::schedulers::{self, ScatterRange};
@@ -105,14 +105,15 @@ async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResul
 
 /// Adds a scheduler.
 async fn add(State(sessions): State<LeaderSessions>, headers: HeaderMap, body: Bytes) -> HttpResult {
-    let input: Map<String, Value> =
-        json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
-    let Some(name) = input.get("name").and_then(Value::as_str) else {
+    let input = scheduler_config::read_settings(&body).map_err(json::bad_request)?;
+    let Some(name) = json_body::field(&input, "name").and_then(Value::as_str) else {
         return Err(json::bad_request("missing scheduler name"));
     };
     bootstrapped(&sessions).await?;
     let Some(scheduler) = SchedulerName::of_name(name) else {
-        return Err(json::bad_request(format!("unknown scheduler: {}", unsupported::no_scheduler(name))));
+        let exist = SchedulerName::ALL.map(SchedulerName::name).join(", ");
+        let text = format!("unknown scheduler: {name} does not exist here; those that exist: {exist}");
+        return Err(json::bad_request(text));
     };
     match scheduler {
         SchedulerName::EvictLeader | SchedulerName::GrantLeader => {

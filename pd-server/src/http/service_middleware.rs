@@ -9,7 +9,7 @@ use http::Response;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::{AppRoutes, HttpResult, json, json_body, leading, not_written};
+use super::{AppRoutes, HttpResult, json, json_body, leading, not_written, route_labels};
 use crate::cluster::LeaderSessions;
 use crate::config::Flag;
 use crate::limits::CallLimit;
@@ -28,7 +28,7 @@ pub fn routes() -> AppRoutes {
 struct LimitChange {
     /// `path` or `label`.
     r#type: String,
-    /// The name of a call, or the method and the path of a route.
+    /// The name of a call, the method and the path of a route, or tikv/pd's label for a route.
     label: String,
     method: String,
     path: String,
@@ -73,10 +73,11 @@ async fn limit_route(
     body: Bytes,
 ) -> HttpResult {
     let asked = read(&body).map_err(json::bad_request)?;
+    let labelled = route_labels::route(&asked.label);
     let (method, path) = match &*input::plain(&asked.r#type) {
         "path" if asked.path.is_empty() => return Err(json::bad_request("path: it is missing")),
         "path" => (&*asked.method, &*asked.path),
-        "label" => asked.label.split_once(' ').ok_or_else(|| {
+        "label" => labelled.as_ref().unwrap_or(&asked.label).split_once(' ').ok_or_else(|| {
             let text = format!(
                 "label: {:?} is no route; write method and path, such as \"GET /pd/api/v1/regions\"",
                 asked.label

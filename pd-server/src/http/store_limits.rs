@@ -15,7 +15,7 @@ use serde_json::{Map, Number, Value};
 use super::config::{answer, configure};
 use super::path::Path;
 use super::query::{self, Query};
-use super::stores::refused;
+use super::stores::{read_labels, refused};
 use super::{AppRoutes, HttpResult, bootstrapped, json, json_body};
 use crate::author::Author;
 use crate::cluster::{Cluster, LeaderSession, LeaderSessions, StoreRefusal, WeightChange};
@@ -34,6 +34,9 @@ pub fn routes() -> AppRoutes {
 /// The permanent limits of all stores. `include_tombstone` adds removed stores.
 async fn show(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
     let (session, cluster) = bootstrapped(&sessions).await?;
+    if let Some(answer) = refuse_version(&session, "get") {
+        return Err(answer);
+    }
     let asked = query.text("include_tombstone");
     let with_gone = match input::boolean(&asked) {
         Some(with_gone) => with_gone,
@@ -67,7 +70,7 @@ async fn limit_one(
     let id = query::id(&id).map_err(json::bad_request)?;
     let wanted = read_limit(&body).map_err(json::bad_request)?;
     let (session, cluster) = bootstrapped(&sessions).await?;
-    if let Some(answer) = refuse_unknown(&cluster, id).or_else(|| refuse_version(&session)) {
+    if let Some(answer) = refuse_unknown(&cluster, id).or_else(|| refuse_version(&session, "set")) {
         return Err(answer);
     }
     let until_ms = read_expiry_ms(&query, &session).map_err(json::bad_request)?;
@@ -75,7 +78,7 @@ async fn limit_one(
     Ok(answer(configure(&sessions, &headers, edit).await, "The store's limit is updated."))
 }
 
-/// Sets the limit of all stores, or of the stores with certain labels. With `ttlSecond` it is temporary.
+/// Sets the limit of all stores, or of the stores that have any of the given labels. With `ttlSecond` it is temporary.
 async fn limit_all(
     State(sessions): State<LeaderSessions>,
     headers: HeaderMap,
@@ -84,7 +87,7 @@ async fn limit_all(
 ) -> HttpResult {
     let wanted = read_limit(&body).map_err(json::bad_request)?;
     let (session, cluster) = bootstrapped(&sessions).await?;
-    if let Some(answer) = refuse_version(&session) {
+    if let Some(answer) = refuse_version(&session, "set") {
         return Err(answer);
     }
     let until_ms = read_expiry_ms(&query, &session).map_err(json::bad_request)?;
@@ -106,7 +109,8 @@ async fn limit_all(
         return Ok(answer(configure(&sessions, &headers, edit).await, DONE));
     };
     let meant = stores.table.values().filter(|r| r.meta.node_state() != NodeState::Removed);
-    let meant: Vec<u64> = meant.filter(|r| has_labels(&r.meta, labels)).map(|r| r.meta.id).collect();
+    let meant: Vec<u64> =
+        meant.filter(|r| labels.iter().any(|label| has_label(&r.meta, label))).map(|r| r.meta.id).collect();
     if meant.is_empty() {
         return Err(json::bad_request(nobody(labels)));
     }
@@ -137,7 +141,7 @@ pub(super) struct StoreLimitRequest {
     rate: f64,
     /// `None` means both kinds.
     kind: Option<LimitKind>,
-    labels: Option<BTreeMap<String, String>>,
+    labels: Option<Vec<metapb::StoreLabel>>,
 }
 
 impl StoreLimitRequest {
@@ -157,26 +161,24 @@ impl StoreLimitRequest {
 
 pub(super) fn read_limit(body: &[u8]) -> Result<StoreLimitRequest, String> {
     let input: Map<String, Value> = json_body::parse(body).map_err(|malformed| malformed.text)?;
-    let rate = input.get("rate").ok_or("rate unset")?.as_f64().ok_or("bad format rate")?;
+    let rate = json_body::field(&input, "rate").ok_or("rate unset")?.as_f64().ok_or("bad format rate")?;
     if rate <= 0.0 {
         return Err("invalid rate which should be larger than 0".to_owned());
     }
-    let kind = match input.get("type") {
-        None | Some(Value::Null) => None,
+    let kind = match json_body::field(&input, "type") {
+        None => None,
+        // As in tikv/pd, an empty type differs from a missing one.
+        Some(Value::String(kind)) if kind.is_empty() => Some(LimitKind::AddPeer),
         Some(kind) => {
             let found = kind.as_str().and_then(LimitKind::of_name);
             Some(found.ok_or_else(|| format!("unknown type {kind}: add-peer or remove-peer"))?)
         }
     };
-    let labels = match input.get("labels") {
-        None | Some(Value::Null) => None,
-        Some(labels) => {
-            let labels = labels.as_object().filter(|labels| labels.values().all(Value::is_string));
-            let labels = labels.ok_or("bad format labels: an object of texts is wanted")?;
-            let text = |(key, value): (&String, &Value)| {
-                (key.clone(), value.as_str().unwrap_or_default().to_owned())
-            };
-            Some(labels.iter().map(text).collect::<BTreeMap<_, _>>()).filter(|labels| !labels.is_empty())
+    let labels = match json_body::field(&input, "labels") {
+        None => None,
+        Some(Value::Object(labels)) if !labels.is_empty() => Some(read_labels(labels.clone())?),
+        Some(_) => {
+            return Err("labels must be an object with at least one label; omit it for all stores".to_owned());
         }
     };
     Ok(StoreLimitRequest { rate: rate.min(RATE_MAX), kind, labels })
@@ -192,22 +194,24 @@ fn read_expiry_ms(query: &Query, session: &LeaderSession) -> Result<Option<u64>,
 pub(super) fn read_weights(body: &[u8]) -> Result<(f64, f64), String> {
     let input: Map<String, Value> = json_body::parse(body).map_err(|malformed| malformed.text)?;
     let read = |name: &str| {
-        let value = input.get(name).ok_or_else(|| format!("{name} weight unset"))?;
+        let value = json_body::field(&input, name).ok_or_else(|| format!("{name} weight unset"))?;
         let weight = value.as_f64().filter(|weight| (0.0..=1e6).contains(weight));
         weight.ok_or_else(|| format!("bad format {name} weight: a number from 0 to 1000000 is wanted"))
     };
     Ok((read("leader")?, read("region")?))
 }
 
-fn has_labels(store: &metapb::Store, wanted: &BTreeMap<String, String>) -> bool {
-    wanted.iter().all(|(key, value)| {
-        store.labels.iter().any(|label| label.key.eq_ignore_ascii_case(key) && label.value == *value)
-    })
+/// TiKV reports no engine, so `engine=tikv` also matches the stores without that label.
+fn has_label(store: &metapb::Store, wanted: &metapb::StoreLabel) -> bool {
+    match store.labels.iter().find(|label| label.key.eq_ignore_ascii_case(&wanted.key)) {
+        Some(label) => label.value == wanted.value,
+        None => wanted.key.eq_ignore_ascii_case("engine") && wanted.value == "tikv",
+    }
 }
 
-/// The error text if no store has these labels.
-fn nobody(labels: &BTreeMap<String, String>) -> String {
-    let reported: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+/// The error text if no store has any of these labels.
+fn nobody(labels: &[metapb::StoreLabel]) -> String {
+    let reported: Vec<String> = labels.iter().map(|label| format!("{}={}", label.key, label.value)).collect();
     format!("no store has the labels {}: no limit is set", reported.join(", "))
 }
 
@@ -240,11 +244,11 @@ fn refuse_unknown(cluster: &Cluster, id: u64) -> Option<Response<Body>> {
     })
 }
 
-/// Only limits of version 1 can be set.
-fn refuse_version(session: &LeaderSession) -> Option<Response<Body>> {
+/// Only limits of version 1 can be shown and set. `verb` is `get` or `set`.
+fn refuse_version(session: &LeaderSession, verb: &str) -> Option<Response<Body>> {
     let version = session.replicated_config().now().schedule.store_limit_version.clone();
     (version == "v2")
-        .then(|| json::bad_request(format!("current store limit version:{version} not support set limit")))
+        .then(|| json::bad_request(format!("current store limit version:{version} not support {verb} limit")))
 }
 
 /// A rate as JSON. A whole number has no fraction.
@@ -263,7 +267,7 @@ mod tests {
     #[test]
     fn limits_are_read_or_named_wrong() {
         let wanted = read_limit(br#"{"rate": 30, "labels": {"zone": "z1"}}"#).unwrap();
-        assert_eq!(wanted.labels.as_ref().unwrap()["zone"], "z1");
+        assert_eq!(wanted.labels.as_ref().unwrap()[0].value, "z1");
         let before = StoreLimit { add_peer: 15.0, remove_peer: 16.0 };
         assert_eq!(wanted.on(before), StoreLimit { add_peer: 30.0, remove_peer: 30.0 });
         let add = read_limit(br#"{"rate": 0.5, "type": "add-peer"}"#).unwrap();
@@ -274,7 +278,10 @@ mod tests {
             (r#"{"rate": -5, "type": "add-peer"}"#, "invalid rate which should be larger than 0"),
             (r#"{"rate": 0}"#, "invalid rate which should be larger than 0"),
             (r#"{"rate": 1, "type": "bogus"}"#, "unknown type \"bogus\": add-peer or remove-peer"),
-            (r#"{"rate": 1, "labels": [1]}"#, "bad format labels: an object of texts is wanted"),
+            (
+                r#"{"rate": 1, "labels": [1]}"#,
+                "labels must be an object with at least one label; omit it for all stores",
+            ),
         ] {
             assert_eq!(read_limit(body.as_bytes()).unwrap_err(), text, "{body}");
         }

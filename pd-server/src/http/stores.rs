@@ -58,7 +58,13 @@ async fn stores(State(sessions): State<LeaderSessions>, query: Query) -> HttpRes
     let mut states = Vec::new();
     for value in query.all("state") {
         match query::integer(&String::from_utf8_lossy(value)) {
-            Ok(state) => states.push(state),
+            Ok(state) if i32::try_from(state).is_ok_and(|state| StoreState::try_from(state).is_ok()) => {
+                states.push(state);
+            }
+            Ok(state) => {
+                let text = format!("unknown StoreState: {state}; use 0 (Up), 1 (Offline) or 2 (Tombstone)");
+                return Err(json::bad_request(text));
+            }
             Err(text) => return Err(json::error(StatusCode::INTERNAL_SERVER_ERROR, &text)),
         }
     }
@@ -79,7 +85,7 @@ enum StoreFilter {
 
 /// The state names of `stores/check`.
 const CHECKED: [(&str, StoreFilter); 9] = [
-    ("Up", StoreFilter::Decided(&[NodeState::Preparing, NodeState::Serving])),
+    ("Up", StoreFilter::Alive("Up")),
     ("Preparing", StoreFilter::Decided(&[NodeState::Preparing])),
     ("Serving", StoreFilter::Decided(&[NodeState::Serving])),
     ("Offline", StoreFilter::Decided(&[NodeState::Removing])),
@@ -90,24 +96,22 @@ const CHECKED: [(&str, StoreFilter); 9] = [
     ("Down", StoreFilter::Alive("Down")),
 ];
 
-/// Stores in the states with the given names. By default, all stores that are not removed.
+/// Stores in the states with the given names. By default, all stores, including tombstones.
 async fn check(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
     let mut wanted = Vec::new();
-    for value in query.all("state") {
+    for value in query.all("state").filter(|value| !value.is_empty()) {
         let name = String::from_utf8_lossy(value);
         match input::choose(&name, &CHECKED) {
             Some(state) => wanted.push(state),
             None => return Err(json::bad_request(format!("unknown StoreState: {name}"))),
         }
     }
-    if wanted.is_empty() {
-        wanted.push(StoreFilter::Decided(&[NodeState::Preparing, NodeState::Serving, NodeState::Removing]));
-    }
     show(&sessions, |record, summary| {
-        wanted.iter().any(|wanted| match wanted {
-            StoreFilter::Decided(states) => states.contains(&record.meta.node_state()),
-            StoreFilter::Alive(name) => state_name(&record.meta, summary) == *name,
-        })
+        wanted.is_empty()
+            || wanted.iter().any(|wanted| match wanted {
+                StoreFilter::Decided(states) => states.contains(&record.meta.node_state()),
+                StoreFilter::Alive(name) => state_name(&record.meta, summary) == *name,
+            })
     })
     .await
 }
@@ -182,7 +186,7 @@ async fn set_state(
     Ok(json::ok(&"The store's state is updated."))
 }
 
-/// Adds labels to a store. With `force`, they replace all existing labels.
+/// Adds labels to a store. With `force`, they replace all existing labels except `engine`.
 async fn set_labels(
     State(sessions): State<LeaderSessions>,
     Path(id): Path<String>,
@@ -194,6 +198,7 @@ async fn set_labels(
     let alone = query.flag("force").map_err(json::bad_request)?;
     let given: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
     let labels = read_labels(given).map_err(json::bad_request)?;
+    labels.iter().try_for_each(|label| check_not_engine(&label.key)).map_err(json::bad_input)?;
     let change = if alone { LabelChange::Replace(labels) } else { LabelChange::Merge(labels) };
     relabel(&sessions, id, change, author, "The store's label is updated.").await
 }
@@ -210,8 +215,17 @@ async fn delete_label(
     if let Err(text) = label::check_key(&key) {
         return Err(json::bad_request(&text));
     }
+    check_not_engine(&key).map_err(json::bad_input)?;
     let done = format!("The label {key} is deleted for store {id}.");
     relabel(&sessions, id, LabelChange::Delete(key), author, &done).await
+}
+
+/// Only a store itself says whether it is TiKV or TiFlash, because a wrong engine sends it replicas that it cannot serve.
+fn check_not_engine(key: &str) -> Result<(), String> {
+    if key.eq_ignore_ascii_case("engine") {
+        return Err(format!("label key {key:?} is reserved: a store reports its engine when it registers"));
+    }
+    Ok(())
 }
 
 async fn relabel(
@@ -259,8 +273,10 @@ pub(super) fn read_labels(given: Map<String, Value>) -> Result<Vec<metapb::Store
     }
     let read = |(key, value): (String, Value)| {
         label::check_key(&key)?;
-        let Value::String(value) = value else {
-            return Err(format!("label {key}: the value must be a string, not {value}"));
+        let value = match value {
+            Value::String(value) => value,
+            Value::Null => String::new(),
+            other => return Err(format!("label {key}: the value must be a string, not {other}")),
         };
         label::check_value(&value)?;
         Ok(metapb::StoreLabel { key, value })

@@ -293,7 +293,7 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
     let saved: Value = serde_json::from_str(&std::fs::read_to_string(bundles)?)?;
     ensure!(saved == http::get_json(&format!("{base}/pd/api/v1/config/placement-rule")).await?, "{saved}");
     // If the shell reads from a pipe, it ends at `exit`.
-    let (code, printed) = typed(&base, &["-i"], "store check up\nexit\nstore\n")?;
+    let (code, printed) = typed(&base, &["-i"], "store\nexit\nstore\n")?;
     ensure!(code == Some(0) && printed.matches("\"count\": 6").count() == 1, "{code:?} {printed}");
     server.passed()
 }

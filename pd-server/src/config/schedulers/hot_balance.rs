@@ -27,6 +27,20 @@ pub(super) fn planned(settings: &Map<String, Value>) -> HotBalance {
     }
 }
 
+/// Rejects new values that tikv/pd rejects. Values that are already stored stay in force.
+pub(super) fn check_new(name: &str, value: &Value) -> Result<(), String> {
+    let is_of_leader = |measure: &LoadMeasure| matches!(measure, LoadMeasure::Queries | LoadMeasure::Cpu);
+    match name {
+        "pending-weight" if value.as_f64().is_some_and(|weight| weight < 1.0) => {
+            Err(format!("{name}: a number of at least 1 is expected, not {value}"))
+        }
+        "write-peer-priorities" if measures_in(value).is_some_and(|all| all.iter().any(is_of_leader)) => {
+            Err(format!("{name}: only byte and key are possible, because only the leader executes queries"))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// The measures that a user has chosen. Empty for the default list, with which all measures count.
 fn priorities(settings: &Map<String, Value>, name: &str) -> Vec<LoadMeasure> {
     let defaults = shown(&[], SchedulerName::BalanceHotRegion, &[]);

@@ -322,7 +322,11 @@ pub fn change(
             .iter()
             .find(|(known, _)| input::same(known, name))
             .ok_or_else(|| format!("Config item is not found: {name}"))?;
-        after.insert((*name).to_owned(), form.accept(name, value)?);
+        let value = form.accept(name, value)?;
+        if scheduler == SchedulerName::BalanceHotRegion {
+            hot_balance::check_new(name, &value)?;
+        }
+        after.insert((*name).to_owned(), value);
     }
     for entry in entries.iter_mut().filter(|entry| entry.kind == scheduler.kind()) {
         entry.args_payload = Value::Object(after.clone()).to_string();
@@ -481,7 +485,7 @@ mod tests {
         let hot = SchedulerName::BalanceHotRegion;
         let mut entries = listed(hot);
         let input = json!({
-            "min-hot-byte-rate": 2_000, "read-priorities": "query,byte", "write-peer-priorities": ["cpu"],
+            "min-hot-byte-rate": 2_000, "read-priorities": "query,byte", "write-peer-priorities": ["key"],
             "strict-picking-store": false, "rank-formula-version": "v1", "history-sample-interval": "1m",
             "split-thresholds": 0.5, "forbid-rw-type": "Read",
         });

@@ -105,6 +105,9 @@ impl RangeJob {
             "" => TIMEOUT,
             text => parse_duration(text).map_err(|error| format!("timeout: {error}"))?,
         };
+        if timeout.is_zero() {
+            return Err("timeout must be positive".to_owned());
+        }
         Ok(Self {
             job_id: 0,
             rule: input::choose(rule, &rules).ok_or_else(wrong_rule)?,

@@ -22,9 +22,8 @@ use tokio::time::sleep;
 const HALTED: &str = "[schedule]\nhalt-scheduling = true\n";
 
 /// Errors that tikv/pd answers with status 500. They are in the recording, or are similar errors on the same routes.
-const KNOWN_500: [(&str, &str); 21] = [
+const KNOWN_500: [(&str, &str); 20] = [
     ("POST /pd/api/v1/admin/unsafe/remove-failed-stores", "ErrUnsafeRecoveryInvalidInput"),
-    ("POST /pd/api/v1/admin/unsafe/remove-failed-stores/abort", "no unsafe recovery is running"),
     ("GET /pd/api/v1/stores", "strconv.Atoi"),
     ("GET /pd/api/v1/operators/", "[PD:operator:ErrOperatorNotFound]"),
     ("DELETE /pd/api/v1/operators/", "[PD:operator:ErrOperatorNotFound]"),

@@ -72,8 +72,8 @@ pub use operator::{
     TargetRole,
 };
 pub use placement::{
-    PeerFit, PeerHealth, PeerState, Place, Placement, RegionFit, RuleFit, StoreStatus, Surplus, TroubleKinds,
-    Voters,
+    PeerFit, PeerHealth, PeerState, Place, Placement, RegionFit, RuleFit, Shortage, StoreStatus, Surplus,
+    TroubleKinds, Voters,
 };
 pub use planner::{Planner, SplitGrant, SplitIds, StoreProgress};
 pub use recovery::{
@@ -86,6 +86,7 @@ pub use rules::{
     AffinityGroup, ConstraintOp, LabelConstraint, LabelRule, LabelsOverlap, PlacementRule, PlacementRules,
     RegionLabel, RegionLabels, RuleError, RuleGroup, RuleName,
 };
+pub use schedulers::MergeObstacle;
 pub use survey::{
     By, Cell, CellTrouble, ClusterHealth, Drain, Finding, FindingKind, FindingSubject, KeyMap, MapRequest,
     REGION_SILENT_MS, RegionCause, RegionTrouble, RepairStop, ReportProgress, StoreLoss, Survey, SurveyInput,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::cluster::{CheckerName, SchedulerName};
 use crate::model::{LimitKind, PeerId, Rate, RegionEpoch, RegionId, StoreHealth, StoreId};
+use crate::placement::Shortage;
 use crate::rules::RuleName;
 
 #[cfg(test)]
@@ -173,14 +174,9 @@ pub enum Refusal {
         /// The rule whose place the replica would fill.
         rule: Arc<RuleName>,
     },
-    /// Too few stores match a placement rule.
-    #[error("placement rule {rule} needs {needed} stores, {stores} in service match it")]
-    TooFewStores {
-        rule: Arc<RuleName>,
-        /// Matching stores in service.
-        stores: usize,
-        needed: usize,
-    },
+    /// The stores in service cannot satisfy a placement rule.
+    #[error("{0}")]
+    TooFewStores(Box<Shortage>),
     /// An operator would violate the placement rules of the Region more than before, or add too many replicas.
     #[error("region {region} would {what}")]
     BreaksRules {
@@ -277,7 +273,7 @@ pub enum Refusal {
     #[error(
         "no store can take a replica of region {region}: {stores} stores were checked, {up} of them are in service{}{}",
         each(because),
-        another_store(*stores, because)
+        another_store(*stores, because, needs.as_deref())
     )]
     NoTarget {
         region: RegionId,
@@ -287,6 +283,9 @@ pub enum Refusal {
         up: usize,
         /// Number of stores by reason, the most frequent first.
         because: Vec<(RefusalKind, usize)>,
+        /// A sentence that names the rule, and the labels that a new store needs. None when the configured rule applies and
+        /// accepts any store.
+        needs: Option<Box<str>>,
     },
     /// No other voter may become leader.
     #[error("no other voter of region {0} can lead")]
@@ -428,7 +427,7 @@ impl Refusal {
             Refusal::LeadersGranted(_) => RefusalKind::LeadersGranted,
             Refusal::Exclusive { .. } => RefusalKind::Exclusive,
             Refusal::RuleForbids { .. } => RefusalKind::RuleForbids,
-            Refusal::TooFewStores { .. } => RefusalKind::TooFewStores,
+            Refusal::TooFewStores(_) => RefusalKind::TooFewStores,
             Refusal::BreaksRules { .. } => RefusalKind::BreaksRules,
             Refusal::LabelForbids { .. } => RefusalKind::LabelForbids,
             Refusal::SharesLocation { .. } => RefusalKind::SharesLocation,
@@ -524,9 +523,10 @@ impl fmt::Display for RefusalKind {
     }
 }
 
-/// The remedy if each store already holds a replica of the Region.
-fn another_store(stores: usize, because: &[(RefusalKind, usize)]) -> &'static str {
-    if because.contains(&(RefusalKind::HoldsReplica, stores)) { "; start another store" } else { "" }
+/// Says which store would help. If any store would, it says so only when each store already holds a replica of the Region.
+fn another_store(stores: usize, because: &[(RefusalKind, usize)], needs: Option<&str>) -> String {
+    let all_hold = because.contains(&(RefusalKind::HoldsReplica, stores));
+    needs.or(all_hold.then_some("start another store")).map_or_else(String::new, |text| format!("; {text}"))
 }
 
 /// Lists the reasons of stores: `; 2 hold a replica of it, 1 is too full`.

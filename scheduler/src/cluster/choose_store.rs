@@ -1,6 +1,7 @@
 //! Chooses the store for a new replica of a Region.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::{Cluster, Store, may_take};
 use crate::config::KeyRange;
@@ -9,7 +10,7 @@ use crate::model::{NodeState, RegionView, StoreId, StoreState, Time};
 use crate::operator::Cause;
 use crate::placement::{self, PeerFit, RegionFit};
 use crate::refusal::{Refusal, RefusalKind};
-use crate::rules::ResolvedRule;
+use crate::rules::{ResolvedRule, RuleName};
 
 /// How good a store is for a new replica: the crowding of its location, a full disk, a store outside the affinity group, and
 /// its load after the move. The lowest rank is the best.
@@ -71,7 +72,10 @@ pub(crate) fn check_move(
         return Err(Refusal::BreaksRules { region: region.meta.id, what });
     }
     let nth = if list.is_configured { Some(0) } else { placed.rule };
-    let rule = nth.and_then(|nth| list.rules.get(nth)).ok_or(Refusal::PeerUnhealthy(placed.peer.id))?;
+    let Some(rule) = nth.and_then(|nth| list.rules.get(nth)) else {
+        let what = "move a replica that has no place in its placement rules";
+        return Err(Refusal::BreaksRules { region: region.meta.id, what });
+    };
     let slot = |id| cluster.index.slot_of(id).ok_or(Refusal::UnknownStore(id));
     let (from, to) = (slot(old)?, slot(new)?);
     let labels = cluster.stores.get(new).map_or(&[][..], |store| &store.meta.labels);
@@ -134,9 +138,9 @@ pub(crate) fn choose_store(
     now: Time,
     refused: &mut Vec<Refusal>,
 ) -> Result<StoreId, Refusal> {
-    let Opening { vacancy, rule } = opening.into();
+    let Opening { vacancy, rule: nth } = opening.into();
     let list = cluster.rules_of(region);
-    let rule = list.rules.get(rule).unwrap_or(&list.rules[0]);
+    let rule = list.rules.get(nth).unwrap_or(&list.rules[0]);
     let weight_kib = if rule.is_witness { ListRole::Witness.weight_kib(weight_kib) } else { weight_kib };
     let mut best: Option<(StoreRank, u64, StoreId)> = None;
     let mut later: Option<Refusal> = None;
@@ -197,22 +201,73 @@ pub(crate) fn choose_store(
         (None, Some(later)) => Err(later),
         (None, None) => {
             let stores = || cluster.stores.iter().filter(|s| s.meta.node_state != NodeState::Removed);
-            refused.extend(stores().filter_map(|store| forbidden(cluster, region, rule, store)));
+            let name = rule_name(cluster, region, nth);
+            refused.extend(stores().filter_map(|store| forbidden(cluster, region, (rule, &name), store)));
             let because = most_frequent(&refused[refused_before..]);
             let is_up = |store: &&Store| {
                 store.state() == StoreState::Up && store.health(now, &cluster.config).trouble().is_none()
             };
             let (stores, up) = (stores().count(), stores().filter(is_up).count());
-            Err(Refusal::NoTarget { region: region.meta.id, stores, up, because })
+            let location = place.needed_location(cluster);
+            let is_any_store = list.is_configured && location.is_none();
+            let needs = (!is_any_store).then(|| needed_store(rule, &name, location));
+            Err(Refusal::NoTarget { region: region.meta.id, stores, up, because, needs })
         }
     }
 }
 
+/// Checks that the rule of an opening allows the store and its location, as [`choose_store`] does.
+pub(crate) fn check_opening(
+    cluster: &Cluster,
+    region: &RegionView,
+    Opening { vacancy, rule: nth }: Opening,
+    store: &Store,
+    now: Time,
+) -> Result<(), Refusal> {
+    let list = cluster.rules_of(region);
+    let rule = list.rules.get(nth).unwrap_or(&list.rules[0]);
+    if let Some(refusal) = forbidden(cluster, region, (rule, &rule_name(cluster, region, nth)), store) {
+        return Err(refusal);
+    }
+    let slot = cluster.index.slot_of(store.meta.id).ok_or(Refusal::UnknownStore(store.meta.id))?;
+    let fit = cluster.fit(region, &[], now);
+    let others = others(cluster, &fit, vacancy);
+    let compared: Vec<StoreSlot> = cluster.neighbours(&fit, list, rule).collect();
+    let place = VacantPlace { rule, vacancy, others: &others, compared: &compared };
+    place.check_location(cluster, slot)
+}
+
+/// The name of one of the Region's rules. Equal rules of different key ranges share a resolved rule, which has the name of
+/// only the first one.
+fn rule_name(cluster: &Cluster, region: &RegionView, nth: usize) -> Arc<RuleName> {
+    Arc::new(cluster.rules.written().name_at(&region.meta.start_key, nth))
+}
+
 /// The refusal of a store that the rule does not allow. None for other stores.
-fn forbidden(cluster: &Cluster, region: &RegionView, rule: &ResolvedRule, store: &Store) -> Option<Refusal> {
+fn forbidden(
+    cluster: &Cluster,
+    region: &RegionView,
+    (rule, name): (&ResolvedRule, &Arc<RuleName>),
+    store: &Store,
+) -> Option<Refusal> {
     let id = store.meta.id;
-    let refusal = rule.check_store((id, cluster.index.slot_of(id)?), &store.meta.labels).err()?;
-    Some(if region.meta.peer_on(id).is_some() { Refusal::HoldsReplica(id) } else { refusal })
+    Some(match rule.check_store((id, cluster.index.slot_of(id)?), &store.meta.labels).err()? {
+        _ if region.meta.peer_on(id).is_some() => Refusal::HoldsReplica(id),
+        Refusal::RuleForbids { .. } => Refusal::RuleForbids { store: id, rule: Arc::clone(name) },
+        refusal => refusal,
+    })
+}
+
+/// Says which store a rule needs. `location` comes from [`VacantPlace::needed_location`].
+fn needed_store(rule: &ResolvedRule, name: &RuleName, location: Option<String>) -> Box<str> {
+    let labels = rule.needed_labels().map_or_else(String::new, |labels| format!(" with {labels}"));
+    let location = location.unwrap_or_default();
+    let otherwise = if rule.is_for_tiflash() {
+        ", unless you remove the TiFlash replicas of the table (ALTER TABLE ... SET TIFLASH REPLICA 0) or the rule"
+    } else {
+        ""
+    };
+    format!("placement rule {name} needs another store{labels}{location}{otherwise}").into()
 }
 
 /// The stores of the replicas that stay. A store that is down for good does not count: its replica protects nothing, so
@@ -254,6 +309,29 @@ impl VacantPlace<'_> {
             }
             (Vacancy::Crowded(_), Some(old)) => self.check_less_crowded(cluster, (old, new)),
             (_, _) => self.check_isolation(cluster, new),
+        }
+    }
+
+    /// Describes a location that passes `check_location`, as a clause that follows "a store". None when all locations pass.
+    fn needed_location(&self, cluster: &Cluster) -> Option<String> {
+        match self.vacancy {
+            Vacancy::Leaving(store) => {
+                let old = cluster.index.slot_of(store)?;
+                let holders = self
+                    .compared
+                    .iter()
+                    .filter(|holder| **holder != old && self.rule.compares(old, **holder));
+                let level = holders.map(|holder| self.rule.shared(old, *holder)).min()?;
+                (level < self.rule.label_count()).then(|| {
+                    let label = self.rule.label(level);
+                    format!(" whose {label} is that of store {store} or has no replica of the region")
+                })
+            }
+            Vacancy::Missing | Vacancy::Lost(_) => {
+                let label = self.rule.isolation_level()?;
+                Some(format!(" whose {label} has no other replica of the region (isolation-level)"))
+            }
+            Vacancy::Crowded(_) => None,
         }
     }
 

@@ -32,7 +32,7 @@ pub(crate) use choose_leader::{
     choose_any_leader, choose_fitting_leader, choose_leader, choose_next_leader, equal_leaders,
     is_good_leader, leaders_after_one_more,
 };
-pub(crate) use choose_store::{Opening, Vacancy, check_move, choose_store, comes_nearer};
+pub(crate) use choose_store::{Opening, Vacancy, check_move, check_opening, choose_store, comes_nearer};
 pub(crate) use disposition::{
     Disposition, all_refusals, check_has_leaders, check_senders, may_give_leader, may_give_replica, may_lead,
     may_lead_hot, may_take, may_take_hot, sends_little,

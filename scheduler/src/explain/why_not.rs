@@ -2,12 +2,14 @@
 
 use super::{StoreChoice, StoreFit};
 use crate::checker::{self, PlacementFix};
-use crate::cluster::{all_refusals, check_senders, choose_store};
+use crate::cluster::{
+    Cluster, Opening, Store, Vacancy, all_refusals, check_opening, check_senders, choose_store, substitutes,
+};
 use crate::model::{Peer, PeerId, RegionView, StoreId, Time};
 use crate::operator::build::IncomingPeer;
 use crate::operator::{OperatorController, OperatorKind, Step};
 use crate::placement::RegionFit;
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, RefusalKind};
 
 /// How the peers of a Region fit its rule.
 pub(crate) fn region_fit(control: &OperatorController, now: Time, region: &RegionView) -> RegionFit {
@@ -36,6 +38,11 @@ pub(crate) fn why_not_store(
     let fix = checker::next_fix(region, cluster, now);
     let opening = fix.and_then(|fix| fix.opening());
     let needs = opening.is_some();
+    // A store that no rule at all allows has its refusal already.
+    let is_by_rule = |r: &Refusal| matches!(r.kind(), RefusalKind::Exclusive | RefusalKind::RuleForbids);
+    if !holds && !refuses.iter().any(is_by_rule) {
+        refuses.extend(refused_by_rules(cluster, region, opening, known, now));
+    }
     let mut waits = Vec::new();
     if control.kind(id).is_some() {
         waits.push(Refusal::OperatorRuns(id));
@@ -69,6 +76,26 @@ pub(crate) fn why_not_store(
         holds_bytes: cluster.virtual_weight_kib(store) << 10,
         target_bytes,
     }))
+}
+
+/// Why the rules of this Region keep a new replica off the store. `opening` is the place that a repair has to fill.
+fn refused_by_rules(
+    cluster: &Cluster,
+    region: &RegionView,
+    opening: Option<Opening>,
+    store: &Store,
+    now: Time,
+) -> Option<Refusal> {
+    let check = |opening| check_opening(cluster, region, opening, store, now);
+    let Some(opening) = opening else {
+        // The balance may move any replica, so its location is not known yet, and any rule will do.
+        let slot = cluster.index.slot_of(store.meta.id)?;
+        let is_allowed = cluster.rules_of(region).rules.iter().any(|rule| rule.allows(slot));
+        return if is_allowed { None } else { check(Opening::from(Vacancy::Missing)).err() };
+    };
+    let refusal = check(opening).err()?;
+    let mut others = substitutes(cluster, region, opening.rule, now).into_iter();
+    others.all(|rule| check(Opening { rule, ..opening }).is_err()).then_some(refusal)
 }
 
 #[cfg(test)]

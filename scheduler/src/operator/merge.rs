@@ -5,6 +5,7 @@
 use super::{Cause, OperatorController, OperatorKind, OperatorPlan, Step, build};
 use crate::checker;
 use crate::cluster::{Cluster, leaders_after_one_more};
+use crate::index::Slot;
 use crate::model::{OperatorId, Peer, PeerId, PeerRole, RegionId, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
 
@@ -23,20 +24,7 @@ pub(crate) fn start_merge(
     let cluster = &control.cluster;
     let find = |region| cluster.index.find(region).ok_or(Refusal::UnknownRegion(region));
     let (from_slot, into_slot) = (find(source)?, find(target)?);
-    let (from, into) = (cluster.index.view(from_slot), cluster.index.view(into_slot));
-    check_neighbours(cluster, &from, &into)?;
-    for region in [&from, &into] {
-        check_healthy(region)?;
-        if checker::next_fix(region, cluster, now).is_some() {
-            let text = format!("region {} does not satisfy its placement rules", region.meta.id);
-            return Err(Refusal::BadRequest(text.into()));
-        }
-    }
-    if cause.kind() != OperatorKind::Admin {
-        cluster.check_merge(from_slot)?;
-        cluster.check_merge(into_slot)?;
-        check_store_merges(cluster, &into)?;
-    }
+    let (from, into) = check_merge(cluster, now, cause, from_slot, into_slot)?;
     let mut steps = moves(cluster, &from, &into);
     let moves_ms = steps.iter().map(|step| step.limit_ms(from.size_mib())).fold(0, u64::saturating_add);
     let merge = |wait_ms| {
@@ -56,6 +44,31 @@ pub(crate) fn start_merge(
         return Err(refusal);
     }
     Ok(id)
+}
+
+/// Checks whether two Regions may begin to merge, and returns them.
+pub(crate) fn check_merge(
+    cluster: &Cluster,
+    now: Time,
+    cause: Cause,
+    source: Slot,
+    target: Slot,
+) -> Result<(RegionView, RegionView), Refusal> {
+    let (from, into) = (cluster.index.view(source), cluster.index.view(target));
+    check_neighbours(cluster, &from, &into)?;
+    for region in [&from, &into] {
+        check_healthy(region)?;
+        if checker::next_fix(region, cluster, now).is_some() {
+            let text = format!("region {} does not satisfy its placement rules", region.meta.id);
+            return Err(Refusal::BadRequest(text.into()));
+        }
+    }
+    if cause.kind() != OperatorKind::Admin {
+        cluster.check_merge(source)?;
+        cluster.check_merge(target)?;
+        check_store_merges(cluster, &into)?;
+    }
+    Ok((from, into))
 }
 
 /// Checks whether the leader of the source may receive the command now: both Regions are healthy, and on the same stores.

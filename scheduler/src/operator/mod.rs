@@ -19,7 +19,7 @@ use std::fmt;
 pub(crate) use controller::{OperatorController, OperatorPlan};
 pub use gain::{Gain, Measure};
 pub use id_pool::IdRange;
-pub(crate) use merge::start_merge;
+pub(crate) use merge::{check_merge, start_merge};
 pub(crate) use outcome::{check_outcome, outcome};
 pub(crate) use request::start_requested;
 pub use request::{OperatorRequest, TargetRole};

@@ -10,6 +10,7 @@ mod kinds;
 mod peer;
 mod places;
 mod seating;
+mod shortage;
 #[cfg(test)]
 mod tests;
 mod witnesses;
@@ -20,16 +21,15 @@ pub(crate) use fit::{PeerOnStore, fit};
 pub use kinds::TroubleKinds;
 pub use peer::{PeerHealth, PeerState, StoreStatus};
 pub(crate) use peer::{Reported, keeps_voters};
+pub use shortage::Shortage;
 pub(crate) use zones::Zones;
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::index::{Page, RegionReader, StoreSlot, UnhealthyPeers};
-use crate::model::{PeerId, StoreHealth, StoreId, StoreTrouble};
-use crate::refusal::Refusal;
+use crate::model::{PeerId, StoreHealth, StoreId};
 use crate::rules::{ListNo, PlacementRules, ResolvedList, ResolvedRule, ResolvedRules};
 use peer::NOT_YET_KNOWN;
 
@@ -140,68 +140,6 @@ impl Placement {
         self.rules.written()
     }
 
-    /// A refusal for each rule that too few stores match. The rule that lacks most stores comes first.
-    pub(crate) fn short_rules(&self) -> Vec<Refusal> {
-        let refusal = |(rule, stores, needed): (&ResolvedRule, usize, usize)| Refusal::TooFewStores {
-            rule: Arc::clone(&rule.name),
-            stores,
-            needed,
-        };
-        let mut short: Vec<_> = self.short().collect();
-        short.sort_by_key(|(_, there, wanted)| Reverse(wanted - there));
-        // Rules with the same name are in several lists.
-        let mut names = BTreeSet::new();
-        short.into_iter().filter(|(rule, ..)| names.insert(Arc::clone(&rule.name))).map(refusal).collect()
-    }
-
-    /// A refusal for the rule of this key that lacks most stores. Only rules for voters count. None when enough stores
-    /// match each of them.
-    pub(crate) fn short_rule_at(&self, key: &[u8]) -> Option<Refusal> {
-        let rules = self.rules.list_at(key).rules.iter().enumerate().filter(|(_, rule)| rule.votes());
-        let short = rules.filter_map(|(nth, rule)| Some((nth, self.shortage(rule)?)));
-        let (nth, (stores, needed)) = short.max_by_key(|(_, (there, wanted))| wanted - there)?;
-        let rule = Arc::new(self.written_rules().name_at(key, nth));
-        Some(Refusal::TooFewStores { rule, stores, needed })
-    }
-
-    /// By the number of the rule list: true when too few stores match one of its rules for voters.
-    pub(crate) fn short_lists(&self) -> Vec<bool> {
-        let is_short = |rule: &ResolvedRule| rule.votes() && self.shortage(rule).is_some();
-        self.rules.all().iter().map(|list| list.rules.iter().any(is_short)).collect()
-    }
-
-    fn short(&self) -> impl Iterator<Item = (&ResolvedRule, usize, usize)> {
-        let rules = self.rules.in_use().iter().flat_map(|list| &list.rules);
-        rules.filter_map(move |rule| {
-            let (there, wanted) = self.shortage(rule)?;
-            Some((rule, there, wanted))
-        })
-    }
-
-    /// Number of stores that can hold the replicas of the rule permanently, and the number that the rule requires. None
-    /// when there are enough.
-    fn shortage(&self, rule: &ResolvedRule) -> Option<(usize, usize)> {
-        let there = self.count_stores(rule, StoreStatus::keeps_voters, None);
-        (there < rule.count).then_some((there, rule.count))
-    }
-
-    /// Number of stores that could hold the replicas of a rule if the store at this index were removed, and the
-    /// number that the rule requires. None when there would be enough, or when the store holds no such replicas
-    /// anyway.
-    ///
-    /// Disconnected stores count, because most of them are back before a removal ends.
-    pub(crate) fn too_few_stores_without(&self, at: usize) -> Option<(usize, usize)> {
-        let is_there = |s: &StoreStatus| {
-            let health = s.health.trouble();
-            matches!(health, None | Some(StoreTrouble::Disconnected)) && !s.is_offline
-        };
-        let without = StoreSlot(u16::try_from(at).ok()?);
-        let rules =
-            self.rules.in_use().iter().flat_map(|list| &list.rules).filter(|rule| rule.allows(without));
-        let counted = rules.map(|rule| (self.count_stores(rule, is_there, Some(without)), rule.count));
-        counted.filter(|(left, wanted)| left < wanted).max_by_key(|(left, wanted)| wanted - left)
-    }
-
     /// The placement after this store is removed.
     pub(crate) fn without(&self, slot: StoreSlot) -> Placement {
         let mut left = self.clone();
@@ -212,16 +150,6 @@ impl Placement {
             gone.health = StoreHealth::Removed;
         }
         left
-    }
-
-    fn count_stores(
-        &self,
-        rule: &ResolvedRule,
-        counts: impl Fn(&StoreStatus) -> bool,
-        without: Option<StoreSlot>,
-    ) -> usize {
-        let stores = rule.stores().filter(|store| Some(*store) != without);
-        stores.filter_map(|store| self.stores.get(usize::from(store.0))).filter(|s| counts(s)).count()
     }
 
     fn list(&self, page: &Page, at: usize) -> &ResolvedList {

@@ -54,6 +54,7 @@ impl<'a> Seating<'a> {
         self.seat_role(peers, PeerRole::Learner);
         if self.list.limits_leaders {
             self.seat_leader(peers);
+            self.seat_next_leader(peers);
             fit.leader_fits = self.leader_fits(peers);
         }
         if self.list.mixes_locations {
@@ -213,6 +214,33 @@ impl<'a> Seating<'a> {
         self.matches_witnesses = false;
     }
 
+    /// If a place for the leader is empty, moves a peer that could lead there from another rule. So when rules compete for a
+    /// store, the rule that decides about the leader gets it, and a follower is missing instead.
+    fn seat_next_leader(&mut self, peers: &mut [PeerFit]) {
+        let list = self.list;
+        for role in [TargetRole::Leader, TargetRole::Voter] {
+            let is_meant = |nth: usize| list.rules[nth].role == role && !list.rules[nth].is_witness;
+            if peers
+                .iter()
+                .any(|peer| peer.rule.is_some_and(is_meant) && (peer.health.leads || can_lead(peer)))
+            {
+                return;
+            }
+            for (at, peer) in peers.iter_mut().enumerate().filter(|(_, peer)| can_lead(peer)) {
+                let Some(old) = peer.rule.filter(|old| !list.rules[*old].is_witness) else { continue };
+                let is_open = |nth: &usize| {
+                    is_meant(*nth) && self.free[*nth] > 0 && list.keeps(&list.rules[*nth], self.slots[at])
+                };
+                if let Some(new) = (0..list.rules.len()).find(is_open) {
+                    self.free[old] += 1;
+                    self.free[new] -= 1;
+                    peer.rule = Some(new);
+                    return;
+                }
+            }
+        }
+    }
+
     fn exchange(&mut self, peers: &mut [PeerFit], at: usize, old: usize, new: usize) -> bool {
         peers[at].rule = None;
         self.free[old] += 1;
@@ -263,10 +291,6 @@ impl<'a> Seating<'a> {
         let rule = |peer: &PeerFit| peer.rule.map(|nth| &self.list.rules[nth]);
         let role = |peer: &PeerFit| rule(peer).filter(|rule| !rule.is_witness).map(|rule| rule.role);
         let Some(leader) = peers.iter().find(|peer| peer.health.leads) else { return true };
-        let can_lead = |peer: &PeerFit| {
-            let is_full_voter = peer.peer.role == PeerRole::Voter && !peer.peer.is_witness;
-            is_full_voter && peer.must_go.is_none() && peer.health.works() == Some(true)
-        };
         let has = |wanted| peers.iter().any(|peer| role(peer) == Some(wanted) && can_lead(peer));
         match role(leader) {
             // The leader cannot become a witness, so even a follower is better.
@@ -278,4 +302,10 @@ impl<'a> Seating<'a> {
             }
         }
     }
+}
+
+/// True for a working voter with data that stays on its store.
+fn can_lead(peer: &PeerFit) -> bool {
+    let is_full_voter = peer.peer.role == PeerRole::Voter && !peer.peer.is_witness;
+    is_full_voter && peer.must_go.is_none() && peer.health.works() == Some(true)
 }

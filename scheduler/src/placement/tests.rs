@@ -122,7 +122,10 @@ fn all_that_stands_against_a_store_is_reported() {
 
 #[test]
 fn a_store_can_be_removed_if_the_others_can_hold_all_voters() {
-    let without_the_first = |peers| planner(peers, true).0.too_few_stores_without(NOW, StoreId(1));
+    let too_few = |planner: &Planner| {
+        planner.too_few_stores_without(NOW, StoreId(1)).map(|shortage| (shortage.stores, shortage.needed))
+    };
+    let without_the_first = |peers| too_few(&planner(peers, true).0);
     assert_eq!(without_the_first("v v v v"), None);
     assert_eq!(without_the_first("v v v v?"), None, "it may come back");
     assert_eq!(without_the_first("v v v v!"), Some((2, 3)));
@@ -131,7 +134,7 @@ fn a_store_can_be_removed_if_the_others_can_hold_all_voters() {
     let label = StoreLabel { key: "engine".to_owned(), value: "tiflash".to_owned() };
     let reserved = StoreMeta { id: StoreId(4), labels: vec![label], ..StoreMeta::default() };
     planner.handle_store_meta(NOW, reserved).unwrap();
-    assert_eq!(planner.too_few_stores_without(NOW, StoreId(1)), Some((2, 3)));
+    assert_eq!(too_few(&planner), Some((2, 3)));
     planner
         .handle_store_meta(
             NOW,

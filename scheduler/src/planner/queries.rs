@@ -11,10 +11,10 @@ use crate::forecast::ForecastInput;
 use crate::heat::HotPeer;
 use crate::model::{Load, LoadKind, RegionId, RegionView, StoreId, Time};
 use crate::operator::{OperatorKind, OperatorView};
-use crate::placement::{Placement, RegionFit};
+use crate::placement::{Placement, RegionFit, Shortage};
 use crate::refusal::{Refusal, RefusalKind};
 use crate::rules::Location;
-use crate::schedulers::evictions_by_own_state;
+use crate::schedulers::{MergeObstacle, evictions_by_own_state};
 use crate::survey::{Drain, SurveyInput, SurveyStore};
 
 impl Planner {
@@ -124,13 +124,11 @@ impl Planner {
         Location::isolation_score(&locations.iter().collect::<Vec<_>>())
     }
 
-    /// Number of stores that could hold voters if this store were removed, and the number that the rule requires. None
-    /// when there would be enough.
+    /// The rule for voters that too few stores would match if this store were removed. None when enough would be left.
     #[must_use]
-    pub fn too_few_stores_without(&self, now: Time, store: StoreId) -> Option<(usize, usize)> {
+    pub fn too_few_stores_without(&self, now: Time, store: StoreId) -> Option<Shortage> {
         let cluster = &self.control.cluster;
-        let at = cluster.index.store_ids().iter().position(|id| *id == store)?;
-        cluster.placement(now).too_few_stores_without(at)
+        cluster.placement(now).too_few_stores_without(cluster.index.slot_of(store)?)
     }
 
     /// A copy of the rule and the stores. Readers use it to check Regions without calling the planner for each.
@@ -143,6 +141,12 @@ impl Planner {
     #[must_use]
     pub fn explain_region(&self, now: Time, region: RegionId) -> Option<RegionExplanation> {
         explain::explain_region(&self.control, now, region)
+    }
+
+    /// Why a small Region merges with none of its neighbours. Empty when it can merge, is not small or has no neighbour.
+    #[must_use]
+    pub fn merge_obstacles(&self, now: Time, region: RegionId) -> Vec<MergeObstacle> {
+        self.schedulers.merge_obstacles(&self.control, now, region)
     }
 
     /// True when the Region needs a replica that no store can take, so that waiting does not help.

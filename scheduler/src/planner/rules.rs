@@ -62,7 +62,7 @@ impl Planner {
         if is_matched { Ok(()) } else { Err(RuleError::NoStore(rule.name())) }
     }
 
-    /// The rules that too few stores match. The error texts name the rule, the stores in service, and the stores needed.
+    /// The rules that the stores in service cannot satisfy, alone or together. Each text names the labels that a new store needs.
     #[must_use]
     pub fn short_rules(&self, now: Time) -> Vec<Refusal> {
         self.placement(now).short_rules()

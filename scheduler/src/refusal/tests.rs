@@ -119,7 +119,7 @@ fn example(kind: RefusalKind) -> Refusal {
         RefusalKind::LeadersGranted => Refusal::LeadersGranted(store),
         RefusalKind::Exclusive => Refusal::Exclusive { store, label: "engine=tiflash".to_owned() },
         RefusalKind::RuleForbids => Refusal::RuleForbids { store, rule: Arc::default() },
-        RefusalKind::TooFewStores => Refusal::TooFewStores { rule: Arc::default(), stores: 1, needed: 3 },
+        RefusalKind::TooFewStores => Refusal::TooFewStores(Box::default()),
         RefusalKind::BreaksRules => Refusal::BreaksRules { region, what: "lose a replica" },
         RefusalKind::LabelForbids => {
             Refusal::LabelForbids { region, rule: "br".to_owned(), effect: "schedule=deny" }
@@ -143,7 +143,7 @@ fn example(kind: RefusalKind) -> Refusal {
         RefusalKind::RecentlyScattered => Refusal::RecentlyScattered { region, left_ms: SOME_MS },
         RefusalKind::NoTarget => {
             let because = vec![(RefusalKind::StoreBusy, 2), (RefusalKind::SchedulerPaused, 1)];
-            Refusal::NoTarget { region, stores: 3, up: 3, because }
+            Refusal::NoTarget { region, stores: 3, up: 3, because, needs: None }
         }
         RefusalKind::NoLeaderTarget => Refusal::NoLeaderTarget(region),
         RefusalKind::TooFewHealthy => Refusal::TooFewHealthy { region, healthy: 1, needed: 2 },

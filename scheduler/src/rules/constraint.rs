@@ -1,5 +1,7 @@
 //! Conditions on the labels of a store.
 
+use std::fmt;
+
 use crate::model::StoreLabel;
 
 /// How a constraint compares a label.
@@ -62,6 +64,20 @@ impl LabelConstraint {
             ConstraintOp::NotIn => value.is_none_or(|value| !self.values.contains(value)),
             ConstraintOp::Exists => value.is_some(),
             ConstraintOp::NotExists => value.is_none(),
+        }
+    }
+}
+
+/// What a store needs to satisfy the constraint. It reads well after "a store with".
+impl fmt::Display for LabelConstraint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (key, values) = (&self.key, self.values.join(", "));
+        match self.op {
+            ConstraintOp::In if self.values.len() == 1 => write!(f, "{key}={values}"),
+            ConstraintOp::In => write!(f, "{key} in ({values})"),
+            ConstraintOp::NotIn => write!(f, "{key} not in ({values})"),
+            ConstraintOp::Exists => write!(f, "the label {key}"),
+            ConstraintOp::NotExists => write!(f, "no label {key}"),
         }
     }
 }

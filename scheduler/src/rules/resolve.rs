@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::store_set::StoreSet;
-use super::{ListNo, Location, PlacementRules, RuleContent, RuleName, exclusive_label, matches_all};
+use super::{
+    LabelConstraint, ListNo, Location, PlacementRules, RuleContent, RuleName, exclusive_label, matches_all,
+};
 use crate::index::StoreSlot;
 use crate::model::{StoreId, StoreLabel};
 use crate::operator::TargetRole;
@@ -58,6 +60,7 @@ pub(crate) struct ResolvedRule {
     pub count: usize,
     /// A new replica must not share this many of the first location labels with another one. 0: it may.
     pub isolation_levels: usize,
+    constraints: Vec<LabelConstraint>,
     stores: StoreSet,
     locations: Arc<Locations>,
 }
@@ -173,12 +176,12 @@ impl ResolvedRules {
         if slot.is_some_and(|slot| rules.any(|rule| rule.allows(slot))) {
             return Ok(());
         }
-        Err(refusal(store, labels, first))
+        Err(refusal(store, exclusive_label(labels, &[]), first))
     }
 }
 
-fn refusal(store: StoreId, labels: &[StoreLabel], rule: Option<&ResolvedRule>) -> Refusal {
-    match (exclusive_label(labels, &[]), rule) {
+fn refusal(store: StoreId, reserved_by: Option<&StoreLabel>, rule: Option<&ResolvedRule>) -> Refusal {
+    match (reserved_by, rule) {
         (Some(label), _) => Refusal::Exclusive { store, label: format!("{}={}", label.key, label.value) },
         (None, rule) => Refusal::RuleForbids {
             store,
@@ -250,7 +253,26 @@ impl ResolvedRule {
         (store, slot): (StoreId, StoreSlot),
         labels: &[StoreLabel],
     ) -> Result<(), Refusal> {
-        if self.allows(slot) { Ok(()) } else { Err(refusal(store, labels, Some(self))) }
+        if self.allows(slot) {
+            return Ok(());
+        }
+        Err(refusal(store, exclusive_label(labels, &self.constraints), Some(self)))
+    }
+
+    /// The labels that a store needs, such as `zone=a and disk=ssd`. None for a rule without constraints.
+    pub fn needed_labels(&self) -> Option<String> {
+        let each: Vec<String> = self.constraints.iter().map(ToString::to_string).collect();
+        (!each.is_empty()).then(|| each.join(" and "))
+    }
+
+    /// True when the rule asks for TiFlash replicas.
+    pub fn is_for_tiflash(&self) -> bool {
+        !self.votes() && self.constraints.contains(&LabelConstraint::is("engine", "tiflash"))
+    }
+
+    /// The location label in which all replicas must differ.
+    pub fn isolation_level(&self) -> Option<String> {
+        self.isolation_levels.checked_sub(1).map(|level| self.label(level))
     }
 
     pub fn has_locations(&self) -> bool {
@@ -331,6 +353,7 @@ impl Resolver<'_> {
             count: content.count,
             // An unknown level means the widest label, as in tikv/pd.
             isolation_levels: if is_isolated { level.unwrap_or(0) + 1 } else { 0 },
+            constraints: content.label_constraints.clone(),
             stores: self.stores.iter().map(allows).collect(),
             locations: self.locations(&content.location_labels),
         }

@@ -1,6 +1,10 @@
 //! Merges small Regions with a neighbour. If n small Regions lie side by side, all pairs merge at the same time, so that one
 //! Region is left after about log2(n) rounds.
 
+mod obstacle;
+
+pub use obstacle::MergeObstacle;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -28,7 +32,7 @@ const IDLE_MS_MAX: u64 = 60_000;
 const KEYS_PER_MIB: u64 = 10_000;
 /// The age of Regions is known to this part of `split-merge-interval`.
 const AGE_PARTS: u64 = 16;
-/// A Region below this size in KiB is nearly empty. One whose store has not measured it yet counts as exactly this large.
+/// A Region up to this size in KiB is nearly empty, as in tikv/pd.
 const NEARLY_EMPTY_KIB: u64 = 1 << 10;
 /// For this long after a merge, in ms, the reported size of the result is not trusted. TiKV keeps reporting the old size of
 /// the target until it has measured the Region again, which takes about 70 s, or longer on a busy store.
@@ -71,15 +75,47 @@ struct MergeCandidate {
 }
 
 impl MergeCandidate {
+    fn of(
+        cluster: &Cluster,
+        slot: Slot,
+        settled_below: u64,
+        merged: &BTreeMap<RegionId, MergedSize>,
+    ) -> Self {
+        let line = cluster.index.line(slot);
+        let size_kib = u64::from(line.size_kib.load(Relaxed));
+        // A Region that never reported its size may be large.
+        let is_ready = size_kib > 0
+            && !line.has(flag::OPERATOR | flag::UNHEALTHY_PEERS)
+            && !cluster.is_placed_by_load(slot)
+            && !cluster.unhealthy.contains(line.id());
+        let is_gathered = is_ready && is_gathered(cluster, slot);
+        let is_new = line.id().0 >= settled_below;
+        let (sum_kib, sum_keys) = merged.get(&line.id()).map_or((0, 0), |sum| (sum.size_kib, sum.keys));
+        let (size_kib, keys) = (size_kib.max(sum_kib), line.keys().max(sum_keys));
+        MergeCandidate { slot, size_kib, keys, is_ready, is_new, is_gathered }
+    }
+
+    fn is_small(&self, config: &Config) -> bool {
+        self.size_kib <= config.max_merge_region_kib && self.keys <= config.max_merge_region_keys
+    }
+
+    /// False until the store has measured the Region. Meanwhile, the index counts it as 1 MiB without any keys.
+    fn is_measured(&self) -> bool {
+        self.size_kib > 0 && (self.size_kib, self.keys) != (NEARLY_EMPTY_KIB, 0)
+    }
+
+    fn is_nearly_empty(&self, config: &Config) -> bool {
+        self.is_small(config) && self.size_kib <= NEARLY_EMPTY_KIB && self.is_measured()
+    }
+
     /// True if one of the two is small, and together they stay so small that no store splits them again. Regions of an
     /// affinity group have a limit of their own, and stores may not split them below it. `other` is the right neighbour.
     ///
     /// A nearly empty Region, such as that of a dropped table, fits a neighbour of any size, because it hardly adds to it.
     fn fits(&self, other: &Self, config: &Config) -> bool {
         let (kib, keys) = (config.max_merge_region_kib, config.max_merge_region_keys);
-        let is_small = |region: &Self| region.size_kib <= kib && region.keys <= keys;
         let (sum_kib, sum_keys) = (self.size_kib + other.size_kib, self.keys + other.keys);
-        let are_small = (is_small(self) || is_small(other))
+        let are_small = (self.is_small(config) || other.is_small(config))
             && sum_kib <= kib.saturating_mul(2)
             && sum_keys <= keys.saturating_mul(2);
         let group_kib = config.max_affinity_merge_region_kib;
@@ -87,9 +123,9 @@ impl MergeCandidate {
             && other.is_gathered
             && sum_kib <= group_kib
             && sum_keys <= (group_kib >> 10).saturating_mul(KEYS_PER_MIB);
-        let is_nearly_empty = |region: &Self| is_small(region) && region.size_kib < NEARLY_EMPTY_KIB;
         // With merges in one direction, the left Region moves even if it is the large one.
-        let adds_nothing = is_nearly_empty(self) || is_nearly_empty(other) && config.enable_two_way_merge;
+        let adds_nothing =
+            self.is_nearly_empty(config) || other.is_nearly_empty(config) && config.enable_two_way_merge;
         self.is_ready && other.is_ready && (are_small || are_small_for_group || adds_nothing)
     }
 }
@@ -200,20 +236,7 @@ fn candidates(
         slots.extend(more);
         next = after;
     }
-    let candidate = |slot| {
-        let line = cluster.index.line(slot);
-        let size_kib = u64::from(line.size_kib.load(Relaxed));
-        // A Region that never reported its size may be large.
-        let is_ready = size_kib > 0
-            && !line.has(flag::OPERATOR | flag::UNHEALTHY_PEERS)
-            && !cluster.is_placed_by_load(slot)
-            && !cluster.unhealthy.contains(line.id());
-        let is_gathered = is_ready && is_gathered(cluster, slot);
-        let is_new = line.id().0 >= settled_below;
-        let (sum_kib, sum_keys) = merged.get(&line.id()).map_or((0, 0), |sum| (sum.size_kib, sum.keys));
-        let (size_kib, keys) = (size_kib.max(sum_kib), line.keys().max(sum_keys));
-        MergeCandidate { slot, size_kib, keys, is_ready, is_new, is_gathered }
-    };
+    let candidate = |slot| MergeCandidate::of(cluster, slot, settled_below, merged);
     (slots.into_iter().map(candidate).collect(), next)
 }
 
@@ -253,14 +276,21 @@ fn merge_into(
     cause: Cause,
 ) -> Result<(), Refusal> {
     control.may_start(OperatorKind::Merge)?;
-    let (index, config) = (&control.cluster.index, &control.cluster.config);
-    if !config.enable_cross_table_merge
-        && table_of(&index.start_key(source)) != table_of(&index.start_key(target))
+    check_tables(&control.cluster, source, target)?;
+    let index = &control.cluster.index;
+    let (source, target) = (index.line(source).id(), index.line(target).id());
+    start_merge(control, now, cause, source, target)?;
+    Ok(())
+}
+
+/// Checks that two Regions belong to the same table, unless `enable-cross-table-merge` is on.
+fn check_tables(cluster: &Cluster, one: Slot, other: Slot) -> Result<(), Refusal> {
+    let index = &cluster.index;
+    if !cluster.config.enable_cross_table_merge
+        && table_of(&index.start_key(one)) != table_of(&index.start_key(other))
     {
         return Err(Refusal::SwitchedOff("enable-cross-table-merge"));
     }
-    let (source, target) = (index.line(source).id(), index.line(target).id());
-    start_merge(control, now, cause, source, target)?;
     Ok(())
 }
 

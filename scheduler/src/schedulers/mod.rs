@@ -28,6 +28,7 @@ use evict_leader::{evict_leaders, evictions};
 use gather_groups::GatherGroups;
 use grant_hot_region::grant_hot_regions;
 use grant_leader::grant_leaders;
+pub use merge_regions::MergeObstacle;
 use merge_regions::MergeRegions;
 use preparation::Preparation;
 use shuffle::Shuffle;
@@ -39,7 +40,7 @@ use transfer_witness_leader::TransferWitnessLeader;
 
 use crate::balance::{Move, Targets};
 use crate::cluster::Cluster;
-use crate::model::{StoreId, Time};
+use crate::model::{RegionId, StoreId, Time};
 use crate::operator::{OperatorController, OperatorKind};
 
 /// The state of all schedulers.
@@ -165,6 +166,16 @@ impl Schedulers {
         self.regions.drop_plan();
         self.leaders.drop_plan();
         self.hot.drop_plan();
+    }
+
+    /// See [`MergeRegions::obstacles`].
+    pub fn merge_obstacles(
+        &self,
+        control: &OperatorController,
+        now: Time,
+        region: RegionId,
+    ) -> Vec<MergeObstacle> {
+        self.merges.obstacles(control, now, region)
     }
 
     /// Size that the balance aims for, in bytes. None before the balance may run, or when the store takes no part in

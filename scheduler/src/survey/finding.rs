@@ -212,14 +212,15 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
         input.repairs.iter().filter(|stop| !few_reported || stop.refusal.kind() != RefusalKind::NoTarget);
     findings.extend(repairs.map(|stop| blocked_repair(stop, survey)));
     let short_rule = input.placement.short_rules().into_iter().next();
-    if let Some(Refusal::TooFewStores { stores, needed, .. }) = short_rule
+    if let Some(Refusal::TooFewStores(shortage)) = &short_rule
         && !few_reported
         && !learning
         && blamed.is_empty()
         && !all_are_silent
     {
+        let (stores, needed) = (shortage.stores, shortage.needed);
         findings.push(Finding {
-            count: (needed - stores) as u64,
+            count: needed.saturating_sub(stores) as u64,
             since: survey.first_seen.of(What::TooFewStores),
             reason: short_rule,
             numbers: Some((stores as u64, needed as u64)),

@@ -4,8 +4,8 @@ use crate::simulated::SimCluster;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use scheduler::{
-    Action, CheckerName, Config, Effect, Input, OperatorChange, OperatorKind, OperatorRequest, PlacementRule,
-    PlacementRules, Refusal, RegionId, SchedulerName, Step, StoreId, TargetRole,
+    Action, CheckerName, Config, Effect, Input, MergeObstacle, OperatorChange, OperatorKind, OperatorRequest,
+    PlacementRule, PlacementRules, Refusal, RegionId, SchedulerName, Step, StoreId, TargetRole,
 };
 
 /// `count` Regions of this size, spread over four stores.
@@ -55,7 +55,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 16, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_merge_exceeds_twice_the_size_of_a_small_region(sizes in prop::collection::vec(1..70_u64, 2..24)) {
+    fn no_merge_exceeds_twice_the_size_of_a_small_region(sizes in prop::collection::vec(2..70_u64, 2..24)) {
         let mut cluster = SimCluster::new(soon(), 1, 3);
         cluster.add_regions(&sizes.into_iter().map(|size| (vec![1, 2, 3], size)).collect::<Vec<_>>());
         cluster.run(120_000);
@@ -85,8 +85,53 @@ fn a_nearly_empty_region_merges_into_a_large_neighbour() {
 fn a_region_of_unknown_size_does_not_count_as_empty() {
     let mut cluster = SimCluster::new(soon(), 1, 3);
     cluster.add_regions(&[(vec![1, 2, 3], 0), (vec![1, 2, 3], 250)]);
+    // TiKV reports neither a size nor keys for it.
+    cluster.regions.get_mut(&RegionId(1)).unwrap().report.keys = 0;
     cluster.run(60_000);
     assert_eq!(cluster.regions.len(), 2);
+    assert_eq!(
+        cluster.planner.merge_obstacles(cluster.now, RegionId(1)),
+        [MergeObstacle::Unmeasured(RegionId(1))]
+    );
+}
+
+/// Regions of these sizes in MiB, on the same three stores.
+fn side_by_side(config: Config, sizes_mib: &[u64]) -> SimCluster {
+    let mut cluster = SimCluster::new(Config { schedulers: [].into(), ..config }, 1, 3);
+    cluster.add_regions(&sizes_mib.iter().map(|size| (vec![1, 2, 3], *size)).collect::<Vec<_>>());
+    cluster
+}
+
+#[test]
+fn a_region_of_1_mib_merges_between_large_neighbours() {
+    let mut cluster = side_by_side(soon(), &[120, 1, 120]);
+    cluster.run_until(60_000, "two regions", |c| c.regions.len() == 2);
+}
+
+#[test]
+fn a_small_region_that_does_not_merge_has_a_reason() {
+    let obstacles = |config: Config, sizes_mib: &[u64]| {
+        let mut cluster = side_by_side(config, sizes_mib);
+        cluster.run(30_000);
+        assert_eq!(cluster.regions.len(), sizes_mib.len());
+        let obstacles = cluster.planner.merge_obstacles(cluster.now, RegionId(2));
+        obstacles.iter().map(ToString::to_string).collect::<Vec<_>>()
+    };
+    let too_large = obstacles(soon(), &[120, 10, 130]);
+    assert_eq!(too_large.len(), 2, "{too_large:?}");
+    assert!(too_large[0].starts_with("regions 1 and 2 have 130 MiB"), "{too_large:?}");
+    assert!(too_large[1].contains("the limit is 108 MiB"), "{too_large:?}");
+    assert!(obstacles(soon(), &[120, 120]).is_empty(), "it is not small");
+    for (config, cause) in [
+        (Config { enable_two_way_merge: false, ..soon() }, "enable-one-way-merge"),
+        (Config { max_merge_region_kib: 0, ..soon() }, "max-merge-region-size is 0"),
+        (Config { merge_schedule_limit: 0, ..soon() }, "merge-schedule-limit"),
+        (Config { split_merge_interval_ms: 60_000, ..soon() }, "split-merge-interval"),
+        (Config { halt_scheduling: true, ..soon() }, "halted"),
+    ] {
+        let reported = obstacles(config, &[120, 1]);
+        assert!(reported.len() == 1 && reported[0].contains(cause), "{cause}: {reported:?}");
+    }
 }
 
 #[test]

@@ -221,7 +221,8 @@ fn a_rule_that_too_few_stores_match_is_reported_and_stops_no_other_repair() {
     assert!(cluster.all_hold(9), "one learner is better than none");
     let short: Vec<String> =
         cluster.planner.short_rules(cluster.now).iter().map(ToString::to_string).collect();
-    assert_eq!(short, ["placement rule table/tiflash needs 2 stores, 1 in service match it"]);
+    let reported = "placement rule table/tiflash needs 2 stores, 1 in service match it; a new store needs engine=tiflash";
+    assert_eq!(short, [reported]);
     let why = cluster.planner.explain_region(cluster.now, RegionId(1)).unwrap();
     assert!(matches!(why.now.last(), Some(Refusal::NoTarget { .. })), "{why:?}");
     assert!(!why.is_healthy);
@@ -509,4 +510,95 @@ fn a_replaced_voter_stays_as_the_learner_that_its_region_lacks() {
             assert!(cluster.holds_any(4), "the only working TiFlash has lost the Region");
         }
     }
+}
+
+/// Gives the stores these zones, beginning with store 1.
+fn in_zones(cluster: &mut SimCluster, zones: &[&str]) {
+    for (store, zone) in (1..).zip(zones) {
+        cluster.label(store, &[("zone", *zone)]);
+    }
+}
+
+fn short_rules(cluster: &SimCluster) -> Vec<String> {
+    cluster.planner.short_rules(cluster.now).iter().map(ToString::to_string).collect()
+}
+
+/// The refusal that sums up why the Region is not repaired.
+fn last_refusal(cluster: &SimCluster, region: u64) -> String {
+    cluster.planner.explain_region(cluster.now, RegionId(region)).unwrap().now.last().unwrap().to_string()
+}
+
+#[test]
+fn rules_that_compete_for_a_store_are_named_and_leaders_follow_their_rule_meanwhile() {
+    for role in [TargetRole::Leader, TargetRole::Voter] {
+        let mut cluster = cluster_of(3, 6);
+        in_zones(&mut cluster, &["a", "b", "c"]);
+        let rules = vec![
+            rule("lead", role, 1, ("zone", "a")),
+            rule("follow-a", TargetRole::Follower, 1, ("zone", "a")),
+            rule("follow-c", TargetRole::Follower, 1, ("zone", "c")),
+        ];
+        set(&mut cluster, overriding(rules));
+        let reported = "placement rules table/follow-a and table/lead need 2 different stores together, 1 in service \
+                        match them; a new store needs zone=a";
+        assert_eq!(short_rules(&cluster), [reported]);
+        let follows_rule = |c: &SimCluster| c.regions.values().all(|r| r.report.leader.store == StoreId(1));
+        cluster.run_until(60_000, "all leaders are in zone a", follows_rule);
+        stays_quiet(&mut cluster);
+        assert!(follows_rule(&cluster));
+        let why = last_refusal(&cluster, 1);
+        assert!(why.ends_with("placement rule table/follow-a needs another store with zone=a"), "{why}");
+        cluster.add_store(4);
+        cluster.label(4, &[("zone", "a")]);
+        settle(&mut cluster, 120_000);
+        assert!(short_rules(&cluster).is_empty() && !cluster.holds_any(2));
+    }
+}
+
+#[test]
+fn rules_that_can_share_out_their_stores_are_not_reported() {
+    let mut cluster = cluster_of(4, 1);
+    in_zones(&mut cluster, &["a", "b", "b", "b"]);
+    set(&mut cluster, with_default(vec![rule("one", TargetRole::Voter, 1, ("zone", "a"))]));
+    assert!(short_rules(&cluster).is_empty());
+}
+
+#[test]
+fn an_isolation_level_that_the_stores_cannot_satisfy_is_named() {
+    let mut cluster = SimCluster::new(unlimited(), 7, 3);
+    in_zones(&mut cluster, &["a", "b", "b"]);
+    let (location_labels, isolation_level) = (vec!["zone".to_owned()], "zone".to_owned());
+    set(&mut cluster, overriding(vec![PlacementRule { location_labels, isolation_level, ..default_rule() }]));
+    cluster.add_regions(&[(vec![1, 2], 10)]);
+    cluster.run(15_000);
+    let short = short_rules(&cluster);
+    assert!(short[0].ends_with("have 2; a new store needs another value of zone"), "{short:?}");
+    let why = last_refusal(&cluster, 1);
+    assert!(why.ends_with("whose zone has no other replica of the region (isolation-level)"), "{why}");
+    let view = cluster.planner.reader().get_by_id(RegionId(1)).unwrap();
+    let fit = cluster.planner.why_not_store(cluster.now, &view, StoreId(3)).unwrap().unwrap();
+    assert!(matches!(fit.refuses[..], [Refusal::SharesLocation { .. }]), "{fit:?}");
+}
+
+/// The tables have equal rules, which the planner stores only once.
+#[test]
+fn the_removal_of_the_last_tiflash_store_waits_for_the_rules_and_names_them() {
+    let mut cluster = cluster_of(3, 3);
+    cluster.add_store(9);
+    cluster.label(9, &[("engine", "tiflash")]);
+    let first = PlacementRule { id: "t1".to_owned(), end_key: "k000001".into(), ..tiflash(1) };
+    let last = PlacementRule { id: "t3".to_owned(), start_key: "k000002".into(), ..tiflash(1) };
+    set(&mut cluster, with_default(vec![first, last]));
+    settle(&mut cluster, 60_000);
+    assert_eq!(cluster.planner.too_few_stores_without(cluster.now, StoreId(9)), None);
+    cluster.set_state(9, NodeState::Removing);
+    cluster.run(30_000);
+    assert!(cluster.holds_any(9));
+    let why = last_refusal(&cluster, 3);
+    assert!(
+        why.contains("rule table/t3 needs another store with engine=tiflash, unless you remove"),
+        "{why}"
+    );
+    set(&mut cluster, with_default(Vec::new()));
+    cluster.run_until(60_000, "store 9 is a tombstone", |c| c.tombstones.contains(&StoreId(9)));
 }

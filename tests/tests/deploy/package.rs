@@ -22,6 +22,8 @@ async fn the_packages_install_and_run() -> Result<()> {
     }
     let directory = tempfile::tempdir()?;
     let package = Package::build(directory.path())?;
+    let depends = run(Command::new("dpkg-deb").arg("--field").arg(&package.debian).arg("Depends"))?;
+    ensure!(depends.contains("libssl3"), "the package does not depend on OpenSSL: {depends}");
     the_tarball_has_the_files_of_the_debian_package(&package).context("the tarball")?;
     installed_units_and_manual_pages_are_valid(&package).context("units and manual pages")?;
     an_upgrade_keeps_changed_configuration_and_a_purge_keeps_data(&package).context("upgrade and purge")?;

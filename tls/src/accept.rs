@@ -11,7 +11,9 @@ use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 use tracing::{debug, warn};
 
-use crate::configs::{REFUSED_NAME, ServerConfigs};
+use crate::configs::ServerConfigs;
+use crate::explanation::reworded;
+use crate::verifier::REFUSED_NAME;
 use crate::{Socket, Stream, Tls};
 
 /// The first byte of each TLS connection. No request of HTTP starts with it.
@@ -48,12 +50,13 @@ impl Tls {
     /// Starts to serve a connection, within `limit`. Returns `None` if the client is refused. The log then names it, once a
     /// minute for each address and reason.
     pub async fn accept(&self, stream: TcpStream, limit: Duration) -> Option<Stream> {
-        let client = stream.peer_addr().ok();
+        let peer = crate::peer_address(&stream).ok();
+        let client = || peer.map_or_else(String::new, |peer| peer.to_string());
         let refusal = match timeout(limit, self.open(stream)).await {
             Ok(Ok(stream)) => return Some(stream),
             Ok(Err(refusal)) => refusal,
             Err(_) => {
-                debug!(?client, "a client has not begun to speak in time");
+                debug!(client = client(), "a client has not begun to speak in time");
                 return None;
             }
         };
@@ -66,14 +69,13 @@ impl Tls {
                 format!("its common name {name:?} is not in cert-allowed-cn"),
             ),
             Refusal::Handshake(error) => {
-                ("a client is refused by TLS, or refuses this server", error.to_string())
+                ("a client is refused by TLS, or refuses this server", reworded(error).to_string())
             }
         };
         // Each connection has another port.
-        let address = client.map_or_else(String::new, |client| client.ip().to_string());
+        let address = peer.map_or_else(String::new, |peer| peer.ip().to_string());
         if self.0.throttle.is_due(message, &format!("{address} {reason}")) {
-            let client = client.map_or_else(String::new, |client| client.to_string());
-            warn!(client, reason, "{message}");
+            warn!(client = client(), reason, "{message}");
         }
         None
     }

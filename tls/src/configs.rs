@@ -3,31 +3,29 @@
 use std::fmt::Display;
 use std::fs::File;
 use std::io::Read;
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::sync::Arc;
 
+use openssl::x509::X509;
 use rustls::client::Resumption;
-use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::{self, kx_group};
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ClientHello, NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::{ClientHello, NoServerSessionStorage};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS12;
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
-    ServerConfig, SignatureScheme,
-};
+use rustls::{CertificateError, ClientConfig, Error, ServerConfig};
 
-use crate::common_name::common_name;
+use crate::authorities::{Authorities, Usage};
+use crate::explanation::{self, ACCEPTED_KEYS};
 use crate::settings::{Settings, SettingsError, TlsFile};
+use crate::verifier::Verifier;
+use crate::{certificate, signatures};
 
 /// Most bytes of a file. One with all authorities of a Linux system has 250 KiB.
 const FILE_BYTES_MAX: u64 = 4 << 20;
-/// A certificate is reported this long before it expires.
-const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 86_400);
+/// A certificate is reported this many days before it expires.
+const EXPIRY_NOTICE_DAYS: u64 = 14;
 
 /// The protocol on a connection that is opened. A server may serve several on one port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,9 +40,11 @@ pub struct Configs {
     pub server: Option<ServerConfigs>,
     grpc: Arc<ClientConfig>,
     http1: Arc<ClientConfig>,
-    clients: Arc<AllowedClients>,
+    verifier: Arc<Verifier>,
     /// The program's own certificate with its chain, and its key.
     identity: Option<Arc<CertifiedKey>>,
+    /// The verified chain from a server's own certificate to its CA. Empty for a program that only connects.
+    own_chain: Vec<X509>,
 }
 
 /// What a server uses, depending on the key exchanges that a client offers.
@@ -69,15 +69,11 @@ impl Configs {
     pub fn read(settings: &Settings, is_server: bool) -> Result<Self, SettingsError> {
         settings.check(is_server)?;
         let provider = Arc::new(provider());
-        let roots = Arc::new(roots(settings)?);
-        let identity = identity(settings, &provider)?;
+        let authorities = Authorities::parse(&certificates(settings, TlsFile::Ca)?)
+            .ok_or_else(|| settings.unusable(TlsFile::Ca, "a certificate in it is damaged"))?;
+        let verifier = Arc::new(Verifier { authorities, allowed_names: settings.allowed_names.clone() });
+        let identity = identity(settings)?;
         let unusable = |error: &dyn Display| settings.unusable(TlsFile::Ca, error.to_string());
-        let authorities =
-            WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build();
-        let clients = Arc::new(AllowedClients {
-            authorities: authorities.map_err(|error| unusable(&error))?,
-            names: settings.allowed_names.clone(),
-        });
 
         let client = ClientConfig::builder_with_provider(provider.clone());
         let client = match settings.allow_plain_text {
@@ -85,25 +81,30 @@ impl Configs {
             true => client.with_protocol_versions(&[&TLS12]),
             false => client.with_safe_default_protocol_versions(),
         };
-        let client = client.map_err(|error| unusable(&error))?.with_root_certificates(roots);
+        let client = client.map_err(|error| unusable(&error))?;
+        let client = client.dangerous().with_custom_certificate_verifier(verifier.clone());
         let client = match &identity {
             Some(identity) => {
                 client.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity.clone())))
             }
             None => client.with_no_client_auth(),
         };
-        let server = identity.as_ref().map(|identity| servers(&provider, &clients, identity));
+        let server = identity.as_ref().map(|identity| servers(&provider, &verifier, identity));
         let server = server.transpose().map_err(|error| unusable(&error))?;
-        let configs = Self {
+        let mut configs = Self {
             server,
             grpc: Arc::new(for_protocol(client.clone(), b"h2")),
             http1: Arc::new(for_protocol(client, b"http/1.1")),
-            clients,
+            verifier,
             identity,
+            own_chain: Vec::new(),
         };
         if is_server {
-            let accepted = configs.check_own(UnixTime::now());
-            accepted.map_err(|error| settings.unusable(TlsFile::Cert, refusal(settings, &error)))?;
+            configs.own_chain = configs.verify_own(settings, Usage::Client)?;
+            // While plain text is allowed, clients fall back to it if they reject the certificate.
+            if !settings.allow_plain_text {
+                configs.verify_own(settings, Usage::Server(None))?;
+            }
         }
         Ok(configs)
     }
@@ -118,35 +119,49 @@ impl Configs {
     /// Whether a client with this certificate and chain could connect at that time.
     pub fn accepts(&self, chain: &[CertificateDer<'_>], at: UnixTime) -> bool {
         let Some((own, others)) = chain.split_first() else { return false };
-        self.clients.verify_client_cert(own, others, at).is_ok()
+        self.verifier.verify(own, others, Usage::Client, at).is_ok()
     }
 
     /// The common name of the program's own certificate.
     pub fn own_name(&self) -> Option<String> {
-        common_name(self.identity.as_ref()?.cert.first()?)
+        let own = certificate::parse(self.identity.as_ref()?.cert.first()?).ok()?;
+        certificate::common_name(&own)
     }
 
-    /// Says when the program's own certificate expires, if that is soon.
+    /// Says when a server's own certificate or one of its CAs expires, if that is soon.
     pub fn expiry(&self, settings: &Settings) -> Option<String> {
-        let now = Duration::from_secs(UnixTime::now().as_secs());
-        let checked = self.check_own(UnixTime::since_unix_epoch(now + EXPIRY_NOTICE));
-        let Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) = checked
-        else {
-            return None;
-        };
+        let chain = self.own_chain.iter().enumerate();
+        let (left, depth) =
+            chain.filter_map(|(depth, link)| Some((certificate::seconds_left(link)?, depth))).min()?;
         let path = settings.cert.display();
-        Some(match not_after.as_secs().checked_sub(now.as_secs()) {
-            Some(left) => format!("{path}: the certificate expires within {} d", left.div_ceil(86_400)),
-            None => format!("{path}: the certificate has expired"),
-        })
+        let subject = if depth == 0 { "the certificate" } else { "the certificate's CA" };
+        match u64::try_from(left).map(|left| left.div_ceil(86_400)) {
+            Ok(days) if days > EXPIRY_NOTICE_DAYS => None,
+            Ok(days) => Some(format!("{path}: {subject} expires within {days} d")),
+            Err(_) => Some(format!("{path}: {subject} has expired")),
+        }
     }
 
-    /// Whether a server with the same settings accepts this program's certificate at that time.
-    fn check_own(&self, at: UnixTime) -> Result<(), Error> {
-        match self.identity.as_ref().and_then(|identity| identity.cert.split_first()) {
-            Some((own, chain)) => self.clients.verify_client_cert(own, chain, at).map(drop),
-            None => Ok(()),
-        }
+    /// Says which certificates a server with the same CA file would reject, as far as this program's files show.
+    pub fn warnings(&self, settings: &Settings) -> Vec<String> {
+        let of_ca = self.verifier.authorities.has_unusable_key().then(|| {
+            let reason = format!(
+                "the key of a CA in it is too weak or of an unsupported kind; reissue the certificates of that CA from one \
+                 with {ACCEPTED_KEYS}"
+            );
+            settings.unusable(TlsFile::Ca, reason)
+        });
+        let own = self.verify_own(settings, Usage::Client).err();
+        own.into_iter().chain(of_ca).map(|error| error.to_string()).collect()
+    }
+
+    /// Verifies this program's certificate as another program with the same settings would, and returns its chain.
+    pub fn verify_own(&self, settings: &Settings, usage: Usage<'_>) -> Result<Vec<X509>, SettingsError> {
+        let Some((own, others)) = self.identity.as_ref().and_then(|identity| identity.cert.split_first())
+        else {
+            return Ok(Vec::new());
+        };
+        self.verifier.verify(own, others, usage, UnixTime::now()).map_err(|error| rejected(settings, &error))
     }
 }
 
@@ -167,21 +182,22 @@ fn for_protocol(mut client: ClientConfig, protocol: &[u8]) -> ClientConfig {
 
 fn servers(
     provider: &CryptoProvider,
-    clients: &Arc<AllowedClients>,
+    verifier: &Arc<Verifier>,
     identity: &Arc<CertifiedKey>,
 ) -> Result<ServerConfigs, Error> {
-    let with = |provider| server(Arc::new(provider), Arc::clone(clients), Arc::clone(identity)).map(Arc::new);
+    let with =
+        |provider| server(Arc::new(provider), Arc::clone(verifier), Arc::clone(identity)).map(Arc::new);
     let usual = CryptoProvider { kx_groups: vec![kx_group::X25519, kx_group::SECP256R1], ..provider.clone() };
     Ok(ServerConfigs { usual: with(usual)?, with_p384: with(provider.clone())? })
 }
 
 fn server(
     provider: Arc<CryptoProvider>,
-    clients: Arc<AllowedClients>,
+    verifier: Arc<Verifier>,
     identity: Arc<CertifiedKey>,
 ) -> Result<ServerConfig, Error> {
     let server = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    let server = server.with_client_cert_verifier(clients);
+    let server = server.with_client_cert_verifier(verifier);
     let mut server = server.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     // Clients of gRPC offer only `h2`. All others get HTTP/1.1, also if they prefer HTTP/2.
     server.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
@@ -190,121 +206,28 @@ fn server(
     Ok(server)
 }
 
-tokio::task_local! {
-    /// Receives the common name of a client that is refused because of this name. The error of `rustls` cannot contain it.
-    pub static REFUSED_NAME: Arc<OnceLock<String>>;
-}
-
-/// Accepts clients whose certificate comes from a trusted authority and has an allowed name.
-#[derive(Debug)]
-struct AllowedClients {
-    authorities: Arc<dyn ClientCertVerifier>,
-    names: Vec<String>,
-}
-
-impl ClientCertVerifier for AllowedClients {
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.authorities.root_hint_subjects()
-    }
-
-    fn verify_client_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        let verified = self.authorities.verify_client_cert(end_entity, intermediates, now)?;
-        let is_allowed =
-            self.names.is_empty() || common_name(end_entity).is_some_and(|name| self.names.contains(&name));
-        match is_allowed {
-            true => Ok(verified),
-            false => {
-                let name = common_name(end_entity).unwrap_or_default();
-                // This fails if the certificate is checked outside of a handshake. Then nobody needs the name.
-                let _ = REFUSED_NAME.try_with(|refused| refused.set(name));
-                Err(CertificateError::ApplicationVerificationFailure.into())
-            }
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.authorities.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.authorities.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.authorities.supported_verify_schemes()
-    }
-}
-
-/// Why a server would not accept its own certificate.
-fn refusal(settings: &Settings, error: &Error) -> String {
-    let Error::InvalidCertificate(reason) = error else { return error.to_string() };
-    match reason {
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "the certificate has expired".to_owned()
-        }
-        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "the certificate is not valid yet; is this machine's clock right?".to_owned()
-        }
-        CertificateError::UnknownIssuer => {
-            format!("the certificate does not come from an authority in {}", settings.ca.display())
-        }
-        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "the certificate is not for clients, but this program is a client, too".to_owned()
-        }
-        CertificateError::ApplicationVerificationFailure => {
-            format!("the certificate's common name is none of {}", settings.allowed_names.join(", "))
-        }
-        other => format!("the certificate is not valid: {other}"),
-    }
-}
-
-fn roots(settings: &Settings) -> Result<RootCertStore, SettingsError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(settings, TlsFile::Ca)? {
-        roots
-            .add(certificate)
-            .map_err(|_| settings.unusable(TlsFile::Ca, "a certificate in it is damaged"))?;
-    }
-    Ok(roots)
+/// Why others would reject this program's certificate.
+fn rejected(settings: &Settings, error: &CertificateError) -> SettingsError {
+    settings.unusable(TlsFile::Cert, explanation::of_certificate(error))
 }
 
 /// The program's own certificate and key, if it has them.
-fn identity(
-    settings: &Settings,
-    provider: &CryptoProvider,
-) -> Result<Option<Arc<CertifiedKey>>, SettingsError> {
+fn identity(settings: &Settings) -> Result<Option<Arc<CertifiedKey>>, SettingsError> {
     if settings.cert.as_os_str().is_empty() {
         return Ok(None);
     }
     let (chain, key) = (certificates(settings, TlsFile::Cert)?, private_key(settings)?);
-    let identity = CertifiedKey::from_der(chain, key, provider).map_err(|error| match error {
-        Error::InvalidCertificate(_) => settings.unusable(TlsFile::Cert, refusal(settings, &error)),
-        Error::InconsistentKeys(_) => {
-            let reason = format!("it is not the key of the certificate in {}", settings.cert.display());
-            settings.unusable(TlsFile::Key, reason)
-        }
-        // The error itself says less.
-        _ => settings.unusable(
-            TlsFile::Key,
-            "this kind of key cannot be used; RSA with 2,048 to 4,096 bits, P-256, P-384 and Ed25519 can",
-        ),
+    let own = chain.first().ok_or(CertificateError::BadEncoding).and_then(|own| certificate::parse(own));
+    let public =
+        own.and_then(|own| signatures::public_key(&own)).map_err(|error| rejected(settings, &error))?;
+    let key = signatures::signing_key(&key).ok_or_else(|| {
+        settings.unusable(TlsFile::Key, format!("it is damaged, or it is not {ACCEPTED_KEYS}"))
     })?;
-    Ok(Some(Arc::new(identity)))
+    if !signatures::is_pair(key.as_ref(), &public) {
+        let reason = format!("it is not the key of the certificate in {}", settings.cert.display());
+        return Err(settings.unusable(TlsFile::Key, reason));
+    }
+    Ok(Some(Arc::new(CertifiedKey::new(chain, key))))
 }
 
 /// The certificates in a file, at least one.

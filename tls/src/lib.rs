@@ -7,17 +7,26 @@
 //!
 //! The files decide, not the scheme of a URL: a process with certificates uses TLS for all connections. This crate does not
 //! know what a client may do. [`Tls::distrust`] says when an open connection should end.
+//!
+//! `rustls` speaks the protocol, and the system's OpenSSL verifies certificates and signatures. [`listen()`] and [`dial()`]
+//! give addresses the meaning that they have in Go.
 
 mod accept;
-mod common_name;
+mod authorities;
+mod certificate;
 mod configs;
 mod connect;
+mod dial;
 mod distrust;
+mod explanation;
 mod follow_files;
+mod listen;
 mod log_throttle;
 mod settings;
+mod signatures;
 mod socket;
 mod stream;
+mod verifier;
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -27,12 +36,15 @@ use parking_lot::Mutex;
 
 pub use configs::Protocol;
 pub use connect::{Connector, without_scheme};
+pub use dial::dial;
 pub use follow_files::FileStamp;
+pub use listen::{is_wildcard, listen, peer_address};
 pub use log_throttle::LogThrottle;
 pub use settings::{Settings, SettingsError, TlsFile};
 pub use socket::Socket;
 pub use stream::Stream;
 
+use authorities::Usage;
 use configs::Configs;
 use follow_files::FileStamps;
 
@@ -108,6 +120,24 @@ impl Tls {
     pub fn problem(&self) -> Option<String> {
         let problem = self.0.problem.lock().clone();
         problem.or_else(|| self.configs()?.expiry(&self.0.settings))
+    }
+
+    /// Says which certificates a member with the same CA file would reject: this program's own, or all of one CA. Each text
+    /// names the file.
+    pub fn warnings(&self) -> Vec<String> {
+        self.configs().map(|configs| configs.warnings(&self.0.settings)).unwrap_or_default()
+    }
+
+    /// Checks that clients accept this program's certificate when they connect to `host:port`.
+    ///
+    /// # Errors
+    /// The certificate is not valid for the host.
+    pub fn check_own_address(&self, address: &str) -> Result<(), SettingsError> {
+        let Some(configs) = self.configs() else { return Ok(()) };
+        let settings = &self.0.settings;
+        let host = connect::server_name(address)
+            .map_err(|error| settings.unusable(TlsFile::Cert, error.to_string()))?;
+        configs.verify_own(settings, Usage::Server(Some(&host))).map(drop)
     }
 
     /// From now on, a new certificate is used only if it has one of these common names, which the user has listed in

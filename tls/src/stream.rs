@@ -10,8 +10,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-use crate::Socket;
-use crate::common_name::common_name;
+use crate::explanation::reworded;
+use crate::{Socket, certificate};
 
 /// An open connection.
 #[derive(Debug)]
@@ -33,7 +33,10 @@ impl Stream {
     pub fn peer_name(&self) -> Option<String> {
         match self {
             Self::Plain(_) => None,
-            Self::Tls(stream) => common_name(stream.get_ref().1.peer_certificates()?.first()?),
+            Self::Tls(stream) => {
+                let peer = certificate::parse(stream.get_ref().1.peer_certificates()?.first()?).ok()?;
+                certificate::common_name(&peer)
+            }
         }
     }
 
@@ -56,7 +59,8 @@ impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
-            Self::Tls(stream) => Pin::new(stream).poll_read(cx, buf),
+            // With TLS 1.3, a client learns only here that the server rejects its certificate.
+            Self::Tls(stream) => Pin::new(stream).poll_read(cx, buf).map_err(reworded),
         }
     }
 }

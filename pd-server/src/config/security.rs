@@ -104,3 +104,26 @@ pub(super) fn check_own<'a>(
         None => Ok(()),
     }
 }
+
+/// Rejects a certificate that lacks the host of an advertised URL, because nobody could connect there. A member that
+/// already has data needs only one of its hosts, so that a URL which nobody uses does not keep it from starting again.
+pub(super) fn check_hosts<'a>(
+    tls: &Tls,
+    advertised: impl IntoIterator<Item = &'a ServerUrl>,
+    is_new: bool,
+) -> Result<(), ConfigError> {
+    // Others fall back to plain text if they reject the certificate.
+    if tls.allows_plain_text() {
+        return Ok(());
+    }
+    let check = |url: &ServerUrl| {
+        tls.check_own_address(&url.address()).map_err(|error| {
+            wrong("security.cert-path", format!("{error}, or advertise a URL other than {url}"))
+        })
+    };
+    let results: Vec<_> = advertised.into_iter().map(check).collect();
+    if !is_new && results.iter().any(Result::is_ok) {
+        return Ok(());
+    }
+    results.into_iter().collect()
+}

@@ -2,6 +2,7 @@
 //! text to TLS and back. Also what each role may do.
 
 mod each_call;
+mod forms;
 mod kubernetes;
 mod priority;
 mod settings;
@@ -313,11 +314,11 @@ async fn certificates_that_do_not_fit_are_refused() -> Result<()> {
         eventually("the port is open", TIMEOUT, async || Ok(accepted.connect(&port, Protocol::Grpc).await?))
             .await?;
         for (alert, refused) in [
-            ("CertificateExpired", expired.clone()),
-            ("CertificateExpired", not_valid_yet.clone()),
-            ("UnknownCA", foreign.clone()),
-            ("AccessDenied", ours.issue("stranger", "stranger", VALID)?),
-            ("CertificateRequired", none.clone()),
+            ("it has expired or is not valid yet", expired.clone()),
+            ("it has expired or is not valid yet", not_valid_yet.clone()),
+            ("not signed by a CA that is trusted there", foreign.clone()),
+            ("its common name is not allowed", ours.issue("stranger", "stranger", VALID)?),
+            ("requires a client certificate", none.clone()),
         ] {
             // With TLS 1.3, the client learns of the refusal when it reads.
             let mut stream = Tls::client(refused)?.connect(&port, Protocol::Grpc).await?;
@@ -336,7 +337,7 @@ async fn certificates_that_do_not_fit_are_refused() -> Result<()> {
     let elsewhere = url.replace("127.0.0.1", "localhost");
     let distrustful = Settings { ca: theirs.certificate(), ..client.clone() };
     for (client, url, reason) in
-        [(client, &elsewhere, "not valid for name"), (distrustful, &url, "UnknownIssuer")]
+        [(client, &elsewhere, "not valid for localhost"), (distrustful, &url, "not signed by a trusted CA")]
     {
         let refused = get(&Tls::client(client)?, url).await.err().context("the member is accepted")?;
         ensure!(format!("{refused:#}").contains(reason), "{refused:#}");
@@ -347,7 +348,7 @@ async fn certificates_that_do_not_fit_are_refused() -> Result<()> {
     for (files, reason) in [
         (expired, "the certificate has expired"),
         (not_valid_yet, "not valid yet"),
-        (foreign, "does not come from an authority"),
+        (foreign, "not signed by a trusted CA"),
         (mixed, "is not the key of the certificate"),
     ] {
         let mut member = Command::new(binaries::pd_server()?);

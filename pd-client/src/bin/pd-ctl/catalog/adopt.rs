@@ -59,7 +59,8 @@ async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
     }));
     rows.retain(|row| row.count > 0);
     let members = old.members().iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
-    let text = text(old.cluster_id(), &members, obstacle.as_deref(), &rows);
+    let warnings = tls.warnings();
+    let text = text(old.cluster_id(), &members, obstacle.as_deref(), &warnings, &rows);
     let row = |row: &Row| match row.left_out {
         None => json!({"kind": row.name, "count": row.count}),
         Some(reason) => json!({"kind": row.name, "count": row.count, "reason": reason}),
@@ -70,6 +71,7 @@ async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
     let answer = json!({
         "cluster_id": old.cluster_id(),
         "obstacle": obstacle,
+        "warnings": warnings,
         "goes_along": part(true),
         "stays_behind": part(false),
     });
@@ -89,11 +91,14 @@ async fn regions(http: &Http) -> Result<u64, Failure> {
     })
 }
 
-fn text(cluster_id: u64, members: &str, obstacle: Option<&str>, rows: &[Row]) -> String {
+fn text(cluster_id: u64, members: &str, obstacle: Option<&str>, warnings: &[String], rows: &[Row]) -> String {
     let mut text = match obstacle {
         None => format!("Cluster {cluster_id} of {members} can be taken over.\n"),
         Some(obstacle) => format!("Cluster {cluster_id} of {members} cannot be taken over: {obstacle}.\n"),
     };
+    for warning in warnings {
+        text.push_str(&format!("Warning: the new group will not accept {warning}.\n"));
+    }
     let width = rows.iter().map(|row| row.name.len()).max().unwrap_or(0);
     for (title, is_taken) in [("goes along", true), ("stays behind", false)] {
         let mut rows = rows.iter().filter(|row| row.left_out.is_none() == is_taken).peekable();
@@ -119,12 +124,17 @@ mod tests {
             Row { name: "stores", count: 4, left_out: None },
             Row { name: "members and leader", count: 2, left_out: Some("The new group has its own.") },
         ];
-        let good = text(7, "a, b", None, &rows);
+        let good = text(7, "a, b", None, &[], &rows);
         assert_eq!(
             good,
             "Cluster 7 of a, b can be taken over.\n\ngoes along:\n  stores                      4\n\
              \nstays behind:\n  members and leader          2  The new group has its own.\n"
         );
-        assert!(text(7, "a", Some("no"), &[]).ends_with("cannot be taken over: no.\n"));
+        assert!(text(7, "a", Some("no"), &[], &[]).ends_with("cannot be taken over: no.\n"));
+        let warned = text(7, "a", None, &["ops.pem: reissue it".to_owned()], &[]);
+        assert!(
+            warned.ends_with("Warning: the new group will not accept ops.pem: reissue it.\n"),
+            "{warned}"
+        );
     }
 }

@@ -10,6 +10,7 @@ mod body_limit;
 mod checkers;
 mod cluster;
 mod config;
+pub(crate) mod etcd_gateway;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
 mod gc;

@@ -1,49 +1,71 @@
 //! `--jq`: filters an answer in the language of jq. The machine does not need a `jq` program.
+//!
+//! The library jaq evaluates the filter. Where it differs from jq, `jq/definitions.jq` and [`rewrite`] make up for that.
 
+mod rewrite;
+
+use jaq_core::load::parse::{Def, Term};
 use jaq_core::load::{self, Arena, File, Loader};
 use jaq_core::native::{bome, run, v};
 use jaq_core::{Compiler, Ctx, ValT, Vars, data, unwrap_valr};
-use jaq_json::{Error, Val, read};
+use jaq_json::{Error, Num, Val, read};
 
 use crate::failure::Failure;
 
 type JqData = data::JustLut<Val>;
 
-/// Functions of jq that the library lacks, written in jq's language. Unlike jq, `@csv` puts `'` before a text
-/// that a spreadsheet would take for a formula, because labels and names come from others.
-const DEFINITIONS: &str = r#"
-def table_field(quoted): if isstring then quoted elif . == null then "" elif isarray or isobject then
-  error("\(type) (\(tojson)) is not valid in a row") else tostring end;
-def table_row(quoted; $between): if isarray then map(table_field(quoted)) | join($between) else
-  error("\(type) (\(tojson)) is no row: only an array is one") end;
-def no_formula: if [startswith("=", "+", "-", "@", "\t", "\r")] | any then "'" + . else . end;
-def @csv: table_row("\"" + (no_formula | split("\"") | join("\"\"")) + "\""; ",");
-def @tsv: table_row(split("\\") | join("\\\\") | split("\t") | join("\\t") | split("\n") | join("\\n")
-  | split("\r") | join("\\r"); "\t");
-"#;
+const DEFINITIONS: &str = include_str!("jq/definitions.jq");
+
+/// jq prints whole numbers below this one without an exponent.
+const WHOLE_MAX: f64 = 1e17;
 
 /// Filters JSON. The result has one compact value per line, as `jq -c` prints it.
 pub fn filter(code: &str, json: &str) -> Result<String, Failure> {
     let input = read::parse_single(json.as_bytes())
         .map_err(|error| Failure::local(format!("the answer is no JSON: {error}\n")))?;
+    let wrong = || Failure::typed(format!("--jq: {code:?} is no filter of jq's language\n"));
+    let mut body = load::parse(code, |parser| parser.term()).ok_or_else(wrong)?;
+    rewrite::rewrite(&mut body);
+    // The loader accepts a parsed filter only as a definition.
+    let main = Def { name: "_main", args: vec!["$ENV"], body };
+    let lines = json.matches('\n').count().to_string();
     let own = load::parse(DEFINITIONS, |parser| parser.defs()).unwrap_or_default();
-    let defs = jaq_core::defs().chain(jaq_std::defs()).chain(jaq_json::defs()).chain(own);
+    let mut defs: Vec<Def<&str>> =
+        jaq_core::defs().chain(jaq_std::defs()).chain(jaq_json::defs()).chain(own).collect();
+    defs.extend([Def { name: "input_line_number", args: Vec::new(), body: Term::Num(lines.as_str()) }, main]);
     // The library's `env` ends the process if a variable is not valid UTF-8.
     let library = jaq_core::funs().chain(jaq_std::funs()).filter(|(name, ..)| *name != "env");
-    let funs = library.chain(jaq_json::funs()).chain([run::<JqData>(("env", v(0), |_| bome(environment())))]);
+    let funs = library.chain(jaq_json::funs()).chain([
+        run::<JqData>(("env", v(0), |_| bome(environment()))),
+        run::<JqData>(("_plain", v(0), |call| bome(Ok(plain(&call.1))))),
+    ]);
     let arena = Arena::default();
-    let wrong = || Failure::typed(format!("--jq: {code:?} is no filter of jq's language\n"));
-    let modules = Loader::new(defs).load(&arena, File { code, path: () }).map_err(|_| wrong())?;
-    let compiler = Compiler::default().with_funs(funs).with_global_vars(["$ENV"]);
-    let program = compiler.compile(modules).map_err(|_| wrong())?;
+    let call = File { code: "_main(env)", path: () };
+    let modules = Loader::new(defs).load(&arena, call).map_err(|_| wrong())?;
+    let program = Compiler::default().with_funs(funs).compile(modules).map_err(|_| wrong())?;
     let failed = |error: Error| Failure::typed(format!("--jq: {error}\n"));
-    let context = Ctx::<JqData>::new(&program.lut, Vars::new([environment().map_err(failed)?]));
+    let context = Ctx::<JqData>::new(&program.lut, Vars::new([]));
     let mut shown = String::new();
     for value in program.id.run((context, input)).map(unwrap_valr) {
-        shown.push_str(&value.map_err(failed)?.to_string());
+        shown.push_str(&plain(&value.map_err(failed)?).to_string());
         shown.push('\n');
     }
     Ok(shown)
+}
+
+/// The value with its numbers as jq prints them: whole numbers have no fraction, and NaN and infinity become valid JSON.
+fn plain(value: &Val) -> Val {
+    match value {
+        Val::Arr(items) => items.iter().map(plain).collect(),
+        Val::Obj(fields) => Val::obj(fields.iter().map(|(key, field)| (key.clone(), plain(field))).collect()),
+        Val::Num(Num::Float(_) | Num::Dec(_)) => match jaq_std::ValT::as_f64(value) {
+            Some(number) if number.is_nan() => Val::Null,
+            Some(number) if number.is_infinite() => Val::from(f64::MAX.copysign(number)),
+            Some(number) if number.fract() == 0.0 && number.abs() < WHOLE_MAX => Val::from(number as isize),
+            _ => value.clone(),
+        },
+        _ => value.clone(),
+    }
 }
 
 /// The environment variables. Invalid UTF-8 becomes replacement characters.
@@ -62,6 +84,28 @@ mod tests {
             r#"{"stores": [{"store": {"address": "a:1", "id": 1}}, {"store": {"address": "b:1", "id": 2}}]}"#;
         let shown = filter(".stores[].store|{id,address}", stores).unwrap();
         assert_eq!(shown, "{\"id\":1,\"address\":\"a:1\"}\n{\"id\":2,\"address\":\"b:1\"}\n");
+    }
+
+    #[test]
+    fn filters_print_what_jq_prints() {
+        for case in include_str!("jq/cases.tsv").lines().filter(|line| !line.starts_with('#')) {
+            let (code, expected) = case.split_once('\t').unwrap();
+            let shown = filter(code, include_str!("jq/input.json")).unwrap_or_else(|failure| failure.words);
+            assert_eq!(shown.trim_end().replace('\n', " "), expected, "{code}");
+        }
+    }
+
+    #[test]
+    fn the_additions_of_jq_1_7_work() {
+        for (code, shown) in [
+            ("pick(.a[1], .c.d)", r#"{"a":[null,2],"c":{"d":null}}"#),
+            // PingCAP's manual has this form. jq 1.6 wrongly lets the last comparison decide.
+            ("[1, 30, 31] | any(. == (30, 32))", "true"),
+            (".a[] |= select(. == 3) | .a", "[3]"),
+            ("[.a[0] - 3 | abs, if . > 0 then 0 end]", "[2,-2]"),
+        ] {
+            assert_eq!(filter(code, r#"{"a": [1, 2, 3], "b": 4}"#).unwrap().trim_end(), shown, "{code}");
+        }
     }
 
     #[test]

@@ -64,7 +64,7 @@ const SERVED: [(&str, &[&str]); 2] = [
 pub async fn bind(name: &str, address: &str) -> std::io::Result<(TcpListener, SocketAddr)> {
     let named =
         |error: std::io::Error| std::io::Error::new(error.kind(), format!("{name} {address}: {error}"));
-    let listener = TcpListener::bind(address).await.map_err(named)?;
+    let listener = tls::listen(address).await.map_err(named)?;
     let local = listener.local_addr().map_err(named)?;
     Ok((listener, local))
 }
@@ -101,6 +101,7 @@ pub async fn serve(listener: TcpListener, tls: Tls, app: Router, stop: Cancellat
             Some(_) = connections.join_next() => {}
             accepted = listener.accept() => match accepted {
                 Ok((stream, from)) => {
+                    let from = tls::peer_address(&stream).unwrap_or(from);
                     connections.spawn(connection(stream, tls.clone(), from, app.clone()));
                 }
                 Err(error) => {

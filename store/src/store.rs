@@ -104,7 +104,11 @@ impl Prepared {
         };
         let address = with_port(&config.advertise_addr, bound.port());
         let status_address =
-            status.as_ref().map_or(String::new(), |(_, at)| with_port(&config.status_addr, at.port()));
+            status.as_ref().map_or(String::new(), |(_, at)| match address.rsplit_once(':') {
+                // Others cannot connect to a wildcard, but it includes the advertised host.
+                Some((host, _)) if tls::is_wildcard(&config.status_addr) => format!("{host}:{}", at.port()),
+                _ => with_port(&config.status_addr, at.port()),
+            });
         let status = status.map(|(listener, _)| listener);
         Ok(Self { config, dir, listener, status, address, status_address })
     }

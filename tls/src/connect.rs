@@ -8,7 +8,6 @@ use std::time::Duration;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Error};
@@ -16,7 +15,7 @@ use tower::Service;
 use tracing::warn;
 
 use crate::configs::{Configs, Protocol};
-use crate::{Socket, Stream, Tls};
+use crate::{Socket, Stream, Tls, dial};
 
 /// Longest time for a connection of gRPC, unless its endpoint has a lower limit.
 const CHANNEL_CONNECT_MAX: Duration = Duration::from_secs(30);
@@ -116,10 +115,17 @@ pub fn without_scheme(url: &str) -> &str {
 }
 
 async fn open(address: &str) -> io::Result<Socket> {
-    let stream = TcpStream::connect(address).await?;
+    let stream = dial(address).await?;
     // Otherwise a small message waits for the acknowledgement of the one before.
     stream.set_nodelay(true)?;
     Ok(Socket(stream))
+}
+
+/// The name that the certificate of the server at `host:port` must have.
+pub fn server_name(address: &str) -> io::Result<ServerName<'static>> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let name = ServerName::try_from(host.trim_start_matches('[').trim_end_matches(']').to_owned());
+    name.map_err(|error| io::Error::new(ErrorKind::InvalidInput, format!("{host}: {error}")))
 }
 
 async fn handshake(
@@ -128,9 +134,7 @@ async fn handshake(
     protocol: Protocol,
     stream: Socket,
 ) -> io::Result<Stream> {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let name = ServerName::try_from(host.trim_start_matches('[').trim_end_matches(']').to_owned());
-    let name = name.map_err(|error| io::Error::new(ErrorKind::InvalidInput, format!("{host}: {error}")))?;
+    let name = server_name(address)?;
     let connected = TlsConnector::from(configs.client(protocol)).connect(name, stream).await;
     connected.map(|stream| Stream::Tls(Box::new(stream.into()))).map_err(|error| explained(&error))
 }
@@ -142,7 +146,8 @@ fn explained(error: &io::Error) -> io::Error {
     let text = match cause {
         Some(rustls::Error::InvalidMessage(_)) => "the server does not speak TLS".to_owned(),
         None if is_closed => "the server has closed the connection: perhaps it does not speak TLS".to_owned(),
-        _ => format!("TLS: {error}"),
+        Some(cause) => format!("TLS: {}", crate::explanation::of_error(cause)),
+        None => format!("TLS: {error}"),
     };
     io::Error::new(error.kind(), text)
 }

@@ -24,7 +24,6 @@ use proto::mvccpb::KeyValue;
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{GetMembersRequest, Member, TsoRequest};
 use tls::Tls;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -280,7 +279,7 @@ impl OldGroup {
     async fn timestamp_of(&self, member: &Member) -> Timestamps {
         for address in member.client_urls.iter().filter_map(|url| Address::parse(url, &self.tls).ok()) {
             let host = tls::without_scheme(address.as_str());
-            let reached = timeout(TIMESTAMP_MAX, TcpStream::connect(host)).await;
+            let reached = timeout(TIMESTAMP_MAX, tls::dial(host)).await;
             if matches!(&reached, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused) {
                 continue;
             }

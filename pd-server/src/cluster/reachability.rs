@@ -14,7 +14,6 @@ use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use proto::metapb::{self, NodeState};
 use scheduler::StoreId;
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
@@ -203,7 +202,7 @@ async fn fault(announced: &Announcement) -> Option<(String, String)> {
         return Some(("an empty address".to_owned(), "it has announced none".to_owned()));
     }
     for address in &announced.addresses {
-        let reason = match timeout(CONNECT_MAX, TcpStream::connect(address)).await {
+        let reason = match timeout(CONNECT_MAX, tls::dial(address)).await {
             Ok(Ok(_)) => continue,
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no connection within {} s", CONNECT_MAX.as_secs()),

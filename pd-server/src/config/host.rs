@@ -29,12 +29,13 @@ impl Host {
 
     /// The URL at which other machines reach a listener on `url`.
     pub fn found_at(&self, url: &ServerUrl) -> ServerUrl {
-        match url.unspecified() {
-            None => url.clone(),
-            Some(IpAddr::V4(_)) => url.at(self.v4.unwrap_or(Ipv4Addr::LOCALHOST.into())),
-            // An IPv6 listener also accepts IPv4 connections.
-            Some(IpAddr::V6(_)) => url.at(self.v4.or(self.v6).unwrap_or(Ipv6Addr::LOCALHOST.into())),
+        if !url.is_wildcard() {
+            return url.clone();
         }
+        // A wildcard serves both families. Pods of IPv6-only clusters can have a link-local IPv4 address for outgoing
+        // connections, which other pods do not reach.
+        let routable = self.v4.filter(|ip| !matches!(ip, IpAddr::V4(ip) if ip.is_link_local()));
+        url.at(routable.or(self.v6).or(self.v4).unwrap_or(Ipv4Addr::LOCALHOST.into()))
     }
 }
 
@@ -89,7 +90,16 @@ mod tests {
         let alone = Host { name: "here".into(), v4: None, v6: None };
         let found = |url: &str| alone.found_at(&ServerUrl::parse(url).unwrap()).to_string();
         assert_eq!(found("http://0.0.0.0:1"), "http://127.0.0.1:1");
-        assert_eq!(found("http://[::]:1"), "http://[::1]:1");
+        assert_eq!(found("http://[::]:1"), "http://127.0.0.1:1");
         assert_eq!(found("http://a:1"), "http://a:1");
+    }
+
+    #[test]
+    fn a_machine_in_an_ipv6_only_network_is_found_at_its_ipv6_address() {
+        for v4 in [None, "169.254.172.2".parse().ok()] {
+            let host = Host { name: "here".into(), v4, v6: "2001:db8::7".parse().ok() };
+            let found = host.found_at(&ServerUrl::parse("http://0.0.0.0:1").unwrap());
+            assert_eq!(found.to_string(), "http://[2001:db8::7]:1");
+        }
     }
 }

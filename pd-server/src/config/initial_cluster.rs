@@ -1,5 +1,6 @@
 //! Reads `initial-cluster`, the list of the first members of a group.
 
+use super::advertised::dialled;
 use super::value::items;
 use super::{MEMBERS_MAX, ServerUrl, check_name, join_urls};
 
@@ -20,10 +21,10 @@ pub(super) fn parse(text: &str) -> Result<Vec<InitialMember>, String> {
             .ok_or_else(|| format!("{item:?} is not of the form name=http://host:port"))?;
         check_name(name)?;
         let url = ServerUrl::parse(url)?;
-        if url.is_in(&seen) {
+        if dialled(&url).is_in(&seen) {
             return Err(format!("{url} is listed twice"));
         }
-        seen.push(url.clone());
+        seen.push(dialled(&url));
         match members.iter_mut().find(|member| member.name == name) {
             Some(member) => member.peer_urls.push(url),
             None => members.push(InitialMember { name: name.to_owned(), peer_urls: vec![url] }),
@@ -35,11 +36,13 @@ pub(super) fn parse(text: &str) -> Result<Vec<InitialMember>, String> {
     Ok(members)
 }
 
-/// Checks that this member is in the list, with the peer URLs that it advertises.
+/// Checks that this member is in the list, with the peer URLs that it advertises. `is_given` says whether these come
+/// from `advertise-peer-urls`.
 pub(super) fn check_own_place(
     members: &[InitialMember],
     name: &str,
     advertised: &[ServerUrl],
+    is_given: bool,
 ) -> Result<(), String> {
     let own = members.iter().find(|member| member.name == name).ok_or_else(|| {
         let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
@@ -54,11 +57,14 @@ pub(super) fn check_own_place(
     if are_among(listed, advertised) && are_among(advertised, listed) {
         return Ok(());
     }
-    Err(format!(
-        "it has {name} at {}, but advertise-peer-urls are {}; they must be the same",
-        join_urls(listed),
-        join_urls(advertised),
-    ))
+    let (listed, advertised) = (join_urls(listed), join_urls(advertised));
+    Err(if is_given {
+        format!("it has {name} at {listed}, but advertise-peer-urls are {advertised}; they must be the same")
+    } else {
+        format!(
+            "it has {name} at {listed}, but this member announces {advertised}; correct the list, or add --advertise-peer-urls {listed}"
+        )
+    })
 }
 
 pub(super) fn join(members: &[InitialMember]) -> String {

@@ -6,6 +6,7 @@
 //! effect here, the log names it once at the start, with its value. Unknown keys are refused by name. Every item is
 //! defined once, as a field of [`MemberConfig`] or [`ClusterConfig`].
 
+mod advertised;
 mod cluster_config;
 mod controller;
 mod document;
@@ -155,6 +156,11 @@ impl Config {
         self.rules.is_none() && self.client_urls.iter().any(|url| !address::is_local(&url.to_string()))
     }
 
+    /// Whether this member serves etcd's JSON gateway.
+    pub fn has_etcd_gateway(&self) -> bool {
+        self.own.enable_grpc_gateway
+    }
+
     fn resolve(flags: &Flags, file: &File, host: &Host) -> Result<Self, ConfigError> {
         let stated = file.stated();
         check_protections(&stated)?;
@@ -184,19 +190,39 @@ impl Config {
         let at_default = |address: &str| format!("{}://{address}", tls.scheme());
         let client_urls = urls("client-urls", &own.client_urls, &at_default(DEFAULT_CLIENT_URLS))?;
         let peer_urls = urls("peer-urls", &own.peer_urls, &at_default(DEFAULT_PEER_URLS))?;
-        let advertised = |key: &str, given: &Option<String>, listening: &[ServerUrl]| {
-            let found: Vec<_> = listening.iter().map(|url| host.found_at(url)).collect();
-            let urls = urls(key, given, &join_urls(&found))?;
-            match urls.iter().find(|url| url.unspecified().is_some()) {
-                Some(url) => {
-                    Err(wrong(key, format!("nobody can connect to {url}; name this machine's host")))
-                }
-                None => Ok(urls),
-            }
+        let join = match own.join.as_str() {
+            "" if !flagged.contains_key("join") => Vec::new(),
+            text => ServerUrl::parse_list(text).map_err(|reason| wrong("join", reason))?,
         };
-        let advertise_client_urls =
-            advertised("advertise-client-urls", &own.advertise_client_urls, &client_urls)?;
-        let advertise_peer_urls = advertised("advertise-peer-urls", &own.advertise_peer_urls, &peer_urls)?;
+        let listed = own.initial_cluster.as_deref().map(initial_cluster::parse).transpose();
+        let mut listed = listed.map_err(|reason| wrong("initial-cluster", reason))?;
+        let members = listed.as_deref().unwrap_or_default();
+        let other_members = advertised::other_members(members, &name, &join);
+        advertised::check_reachable(members.iter().flat_map(|member| &member.peer_urls), &other_members)
+            .map_err(|reason| wrong("initial-cluster", reason))?;
+        let advertise = |key: &str, text: &str| {
+            let urls = ServerUrl::parse_list(text).map_err(|reason| wrong(key, reason))?;
+            advertised::check_reachable(&urls, &other_members).map_err(|reason| wrong(key, reason))?;
+            Ok::<_, ConfigError>(advertised::all_dialled(&urls))
+        };
+        // Each list comes with the setting that it follows from, so that errors name a setting that the user has given.
+        let (client_key, advertise_client_urls) = match &own.advertise_client_urls {
+            Some(text) => ("advertise-client-urls", advertise("advertise-client-urls", text)?),
+            None => ("client-urls", advertised::by_default(&client_urls, host)),
+        };
+        let own_entry = members.iter().find(|member| member.name == name);
+        let dialled = advertised::all_dialled(&peer_urls);
+        let (peer_key, advertise_peer_urls) = match &own.advertise_peer_urls {
+            Some(text) => ("advertise-peer-urls", advertise("advertise-peer-urls", text)?),
+            // `initial-cluster` may repeat the wildcard of `peer-urls`.
+            None if own_entry.is_some_and(|entry| advertised::all_dialled(&entry.peer_urls) == dialled) => {
+                ("peer-urls", dialled)
+            }
+            None => ("peer-urls", advertised::by_default(&peer_urls, host)),
+        };
+        for member in listed.iter_mut().flatten() {
+            member.peer_urls = advertised::all_dialled(&member.peer_urls);
+        }
         // Refuses a URL that is in another list, too.
         let apart = |key: &str, urls: &[ServerUrl], others: &[ServerUrl], reason: &str| {
             let both = urls.iter().find(|url| url.is_in(others));
@@ -205,17 +231,11 @@ impl Config {
         let is_for_clients = "a client URL of this member; members find each other at peer URLs";
         let is_for_members = "a peer URL of this member; name the URL for clients";
         apart("peer-urls", &client_urls, &peer_urls, "also a client URL; they need ports of their own")?;
-        apart("advertise-client-urls", &advertise_client_urls, &peer_urls, is_for_members)?;
-        apart("advertise-peer-urls", &advertise_peer_urls, &client_urls, is_for_clients)?;
-        let join = match own.join.as_str() {
-            "" if !flagged.contains_key("join") => Vec::new(),
-            text => ServerUrl::parse_list(text).map_err(|reason| wrong("join", reason))?,
-        };
+        apart(client_key, &advertise_client_urls, &peer_urls, is_for_members)?;
+        apart(peer_key, &advertise_peer_urls, &client_urls, is_for_clients)?;
         let alone = || vec![InitialMember { name: name.clone(), peer_urls: advertise_peer_urls.clone() }];
-        let initial_cluster = match &own.initial_cluster {
-            Some(text) => {
-                let listed =
-                    initial_cluster::parse(text).map_err(|reason| wrong("initial-cluster", reason))?;
+        let initial_cluster = match listed {
+            Some(listed) => {
                 let is_listed = listed.iter().any(|member| member.name == name);
                 if is_listed && listed.len() == 1 && !join.is_empty() {
                     // While the existing group cannot be reached, no other member would prevent this one from starting
@@ -228,7 +248,8 @@ impl Config {
             }
             None => alone(),
         };
-        initial_cluster::check_own_place(&initial_cluster, &name, &advertise_peer_urls)
+        let is_advertised = own.advertise_peer_urls.is_some();
+        initial_cluster::check_own_place(&initial_cluster, &name, &advertise_peer_urls, is_advertised)
             .map_err(|reason| wrong("initial-cluster", reason))?;
         let for_clients = [client_urls.as_slice(), &advertise_client_urls].concat();
         for member in &initial_cluster {
@@ -263,8 +284,8 @@ impl Config {
         let owned = [
             ("client-urls", &client_urls),
             ("peer-urls", &peer_urls),
-            ("advertise-client-urls", &advertise_client_urls),
-            ("advertise-peer-urls", &advertise_peer_urls),
+            (client_key, &advertise_client_urls),
+            (peer_key, &advertise_peer_urls),
         ];
         for (key, urls) in owned {
             security::check_https(&tls, key, urls)?;
@@ -274,6 +295,8 @@ impl Config {
         security::check_https(&tls, "initial-cluster", first_members)?;
         security::check_https(&tls, "join", &join)?;
         security::check_https(&tls, "--adopt", &adopt)?;
+        let announced = advertise_client_urls.iter().chain(&advertise_peer_urls);
+        security::check_hosts(&tls, announced, data_folder::DataFolder::is_new(&data_dir))?;
         let log = LogConfig::read(flags, &own.log)?;
         log.check_place(&data_dir).map_err(|reason| wrong("log.file.filename", reason))?;
         let mut without_effect = file.without_effect();
@@ -302,8 +325,8 @@ impl Config {
         Ok(Self {
             name,
             data_dir,
-            client_urls,
-            peer_urls,
+            client_urls: advertised::to_bind(&client_urls),
+            peer_urls: advertised::to_bind(&peer_urls),
             advertise_client_urls,
             advertise_peer_urls,
             initial_cluster,

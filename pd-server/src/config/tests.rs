@@ -109,6 +109,31 @@ fn a_member_that_listens_on_all_addresses_advertises_that_of_the_machine() {
 }
 
 #[test]
+fn a_wildcard_that_others_connect_to_means_the_loopback_address() {
+    let listening = "--name pd --client-urls http://0.0.0.0:2379 --peer-urls http://0.0.0.0:2380";
+    for more in [
+        "--advertise-client-urls=http://0.0.0.0:2379 --advertise-peer-urls=http://0.0.0.0:2380",
+        "--advertise-client-urls=http://127.0.0.1:2379 --initial-cluster=pd=http://0.0.0.0:2380",
+        "--advertise-client-urls=http://:2379 --advertise-peer-urls=http://[::]:2380 --initial-cluster=pd=http://[::]:2380",
+        "--advertise-client-urls=http://[::]:2379 --initial-cluster=pd=http://0.0.0.0:2380,b=http://0.0.0.0:2382",
+    ] {
+        let config = load(&format!("{listening} {more}"), "").unwrap();
+        assert_eq!(texts(&config.advertise_client_urls), ["http://127.0.0.1:2379"], "{more}");
+        assert_eq!(texts(&config.advertise_peer_urls), ["http://127.0.0.1:2380"], "{more}");
+        assert_eq!(config.initial_cluster[0].peer_urls, config.advertise_peer_urls, "{more}");
+    }
+}
+
+#[test]
+fn a_wildcard_is_the_only_socket_on_its_port() {
+    let urls = "http://[::1]:2379,http://0.0.0.0:2379,http://[::]:2379,http://[::1]:2381";
+    let config = load(&format!("--client-urls {urls}"), "").unwrap();
+    assert_eq!(texts(&config.client_urls), ["http://0.0.0.0:2379", "http://[::1]:2381"]);
+    let advertised = ["http://[::1]:2379", "http://10.0.0.7:2379", "http://[::1]:2381"];
+    assert_eq!(texts(&config.advertise_client_urls), advertised);
+}
+
+#[test]
 fn protections_that_are_not_asked_for_are_not_missed() {
     let file = "[security]\ncacert-path = ''\ncert-path = ''\nkey-path = ''\ncert-allowed-cn = ['example.com']\n\
                 [security.encryption]\ndata-encryption-method = 'plaintext'";
@@ -198,14 +223,24 @@ fn errors_name_the_item_and_the_expected_value() {
         ("--adopt https://10.0.0.1:2379", "", "--adopt: https://10.0.0.1:2379 needs TLS"),
         ("--peer-urls http://127.0.0.1:2379", "", "is also a client URL"),
         (
-            "--advertise-client-urls http://0.0.0.0:1",
+            "--advertise-client-urls http://0.0.0.0:1 --join http://10.0.0.1:2379",
             "",
-            "advertise-client-urls: nobody can connect to http://0.0",
+            "advertise-client-urls: other machines cannot connect to http://0.0",
         ),
         (
-            "--advertise-peer-urls http://[::]:1",
+            "--advertise-peer-urls http://[::]:1 --join http://10.0.0.1:2379",
             "",
-            "advertise-peer-urls: nobody can connect to http://[::]:1",
+            "advertise-peer-urls: other machines cannot connect to http://[::]:1",
+        ),
+        (
+            "--name a --peer-urls http://0.0.0.0:1 --initial-cluster a=http://0.0.0.0:1,b=http://b:1",
+            "",
+            "initial-cluster: other machines cannot connect to http://0.0.0.0:1",
+        ),
+        (
+            "--name a --advertise-peer-urls http://a:1 --initial-cluster a=http://a:9",
+            "",
+            "it has a at http://a:9, but advertise-peer-urls are http://a:1",
         ),
         (
             "",
@@ -252,7 +287,7 @@ fn errors_name_the_item_and_the_expected_value() {
         (
             "--name a --initial-cluster a=http://127.0.0.1:9",
             "",
-            "it has a at http://127.0.0.1:9, but advertise-peer-urls are http://127.0.0.1:2380",
+            "it has a at http://127.0.0.1:9, but this member announces http://127.0.0.1:2380",
         ),
         ("--name a --initial-cluster a=http://127.0.0.1:2380,b=http://127.0.0.1:2380", "", "is listed twice"),
         ("--name a --initial-cluster a=http://127.0.0.1:2380,b=http://localhost:2380", "", "is listed twice"),

@@ -65,7 +65,9 @@ pub struct ServerUrl {
 impl ServerUrl {
     pub fn parse(text: &str) -> Result<Self, String> {
         let wrong = |what: &str| format!("{text:?}: {what}; a URL like http://127.0.0.1:2379 is expected");
-        let url = url::Url::parse(text).map_err(|e| wrong(&e.to_string()))?;
+        // An empty host is a wildcard, but the parser does not accept it.
+        let url =
+            url::Url::parse(&text.replacen("://:", "://0.0.0.0:", 1)).map_err(|e| wrong(&e.to_string()))?;
         let (is_https, default_port) = match url.scheme() {
             "http" => (false, 80),
             "https" => (true, 443),
@@ -100,6 +102,10 @@ impl ServerUrl {
         format!("{}:{}", self.host, self.port)
     }
 
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
     pub fn is_https(&self) -> bool {
         self.is_https
     }
@@ -118,11 +124,9 @@ impl ServerUrl {
         Self { is_https: self.is_https, host, port: self.port }
     }
 
-    /// The address, if it means all addresses of the machine, such as 0.0.0.0. A server can listen on it, but no client
-    /// can connect to it.
-    pub fn unspecified(&self) -> Option<IpAddr> {
-        let bare = self.host.trim_start_matches('[').trim_end_matches(']');
-        bare.parse().ok().filter(IpAddr::is_unspecified)
+    /// Whether the host stands for all addresses of the machine, such as 0.0.0.0.
+    pub fn is_wildcard(&self) -> bool {
+        tls::is_wildcard(&self.address())
     }
 }
 
@@ -279,16 +283,17 @@ mod tests {
         );
         assert_eq!(ServerUrl::parse("http://[::1]:80/").unwrap().address(), "[::1]:80");
         assert_eq!(ServerUrl::parse("https://pd:443/").unwrap().to_string(), "https://pd:443");
-        assert!(ServerUrl::parse("http://0.0.0.0:1").unwrap().unspecified().is_some());
-        assert!(ServerUrl::parse("http://[::]:1").unwrap().unspecified().is_some());
-        assert!(url.unspecified().is_none());
+        for wildcard in ["http://0.0.0.0:1", "http://[::]:1", "http://:1"] {
+            assert!(ServerUrl::parse(wildcard).unwrap().is_wildcard(), "{wildcard}");
+        }
+        assert!(!url.is_wildcard());
         for (text, reason) in [
             ("127.0.0.1:2379", "relative URL"),
             ("localhost:2379", "scheme \"localhost\""),
             ("", "relative URL"),
             ("http://127.0.0.1", "port is missing"),
             ("http://127.0.0.1:0", "port is missing"),
-            ("http://:2379", "empty host"),
+            ("http://", "empty host"),
             ("http://127.0.0.1:99999", "port"),
             ("https://127.0.0.1", "port is missing"),
             ("unix://localhost:1", "scheme \"unix\""),

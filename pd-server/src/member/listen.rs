@@ -36,7 +36,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) async fn bind(url: &ServerUrl, kind: &str) -> io::Result<TcpListener> {
     let begun = Instant::now();
     loop {
-        match TcpListener::bind(url.address()).await {
+        match tls::listen(&url.address()).await {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && begun.elapsed() < FREED_MAX => {
                 sleep(RETRY_PAUSE).await;
             }
@@ -136,7 +136,10 @@ async fn open(
     let certificate = stream.peer_name();
     if rules.is_some_and(|rules| !rules.is_member(certificate.as_deref())) {
         if refused.lock().is_due() {
-            warn!(?certificate, "refused at a peer URL: the certificate is not in security.roles.member");
+            warn!(
+                certificate = certificate.unwrap_or_default(),
+                "refused at a peer URL: the certificate is not in security.roles.member"
+            );
         }
         return None;
     }

@@ -43,7 +43,7 @@ pub(super) fn check_newcomer(
     for url in newcomer.peer_urls.iter().chain(&newcomer.client_urls) {
         // All clients receive these URLs, so they must be usable.
         match ServerUrl::parse(url) {
-            Ok(url) if url.unspecified().is_some() => {
+            Ok(url) if url.is_wildcard() => {
                 return unwanted(format!(
                     "member {} advertises {url}, which nobody can connect to: start it with --advertise-client-urls and \
                      --advertise-peer-urls that name its host",

@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn errors_name_the_thing() {
-        let unreachable = "advertise-addr: nobody can connect to `0.0.0.0:20160`";
+        let unreachable = "addr: nobody can connect to `0.0.0.0:20160`; set advertise-addr";
         let cases: [(&[&str], &str, &str); 18] = [
             (&[], "[server]\nadr = 'a:1'", "adr"),
             (&[], "[raftstore]\ncapacity = 'big'", "`big` is no size"),

@@ -5,7 +5,7 @@ mod file;
 mod flags;
 mod readable;
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::Ipv6Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -129,7 +129,7 @@ impl NodeConfig {
             for (name, address) in [("addr", &store.addr), ("advertise-addr", &store.advertise_addr)] {
                 check_address(name, address)?;
             }
-            check_reachable(&store.advertise_addr)?;
+            check_reachable(store)?;
             if !store.status_addr.is_empty() {
                 check_address("status-addr", &store.status_addr)?;
             }
@@ -190,22 +190,23 @@ fn check_address(name: &str, address: &str) -> Result<(), ConfigError> {
     }
 }
 
-/// Whether this is a host name or an IP address. IPv6 addresses need brackets.
+/// Whether this is a host name or an IP address. IPv6 addresses need brackets, and an empty host is a wildcard.
 fn is_host(host: &str) -> bool {
     if let Some(address) = host.strip_prefix('[') {
         return address.strip_suffix(']').is_some_and(|address| address.parse::<Ipv6Addr>().is_ok());
     }
-    !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+    host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
 }
 
-/// Refuses `0.0.0.0` and `::`. If PD gave out such an address, stores and clients would connect to their own machine.
-fn check_reachable(address: &str) -> Result<(), ConfigError> {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let bare = host.trim_start_matches('[').trim_end_matches(']');
-    if bare.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
+/// Rejects a wildcard as the advertised address, as TiKV does. If PD gave it out, stores and clients would connect to their
+/// own machine.
+fn check_reachable(store: &StoreConfig) -> Result<(), ConfigError> {
+    let address = &store.advertise_addr;
+    if tls::is_wildcard(address) {
+        let setting = if *address == store.addr { "addr" } else { "advertise-addr" };
         return Err(ConfigError(format!(
-            "advertise-addr: nobody can connect to `{address}`; name the address by which others reach this store, for \
-             example 10.0.0.1:20160"
+            "{setting}: nobody can connect to `{address}`; set advertise-addr to the address by which others reach this \
+             store, for example 10.0.0.1:20160"
         )));
     }
     Ok(())

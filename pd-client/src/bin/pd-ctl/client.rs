@@ -84,7 +84,9 @@ fn endpoint(part: &str) -> Result<String, Failure> {
             ));
         }
     };
-    let authority = authority.trim_end_matches('/');
+    // An empty host means this machine, as it does in Go.
+    let default_host = if authority.starts_with(':') { "127.0.0.1" } else { "" };
+    let authority = format!("{default_host}{}", authority.trim_end_matches('/'));
     let parsed = url::Url::parse(&format!("http://{authority}"));
     match parsed {
         Ok(url) if url.host_str().is_some_and(|host| !host.is_empty()) && url.query().is_none() => {

@@ -27,6 +27,8 @@ const RANGE: &str = "/etcdserverpb.KV/Range";
 const WAITING_MAX: usize = 16_384;
 /// Longest wait for the leader's response. The group replaces a silent leader in about this time.
 const RESPONSE_MAX: Duration = Duration::from_millis(500);
+/// Longest time for connecting to the leader. Its addresses share this time, so that each of them is tried.
+const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// Longest wait until this member has applied the leader's revision. A member that lags more forwards its reads.
 const APPLIED_WITHIN: Duration = Duration::from_millis(200);
 
@@ -109,7 +111,8 @@ impl ReadRevisionClient {
         let (local, directory) = (&self.local, self.local.members.directory());
         let address = directory.address(local.leadership.state().leader?.id.0)?;
         if self.connected.as_ref().is_none_or(|(to, _)| *to != address) {
-            let endpoint = directory.tls().endpoint(&address).ok()?.tcp_nodelay(true);
+            let endpoint =
+                directory.tls().endpoint(&address).ok()?.connect_timeout(CONNECT_MAX).tcp_nodelay(true);
             self.connected = Some((address, ReadsClient::new(directory.tls().lazy_channel(&endpoint))));
         }
         let (address, client) = self.connected.as_mut()?;

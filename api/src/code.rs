@@ -221,9 +221,9 @@ codes! {
         "When the reason does not go away with time alone.",
         "`pd-ctl why region ID` has the reason with its number and limit. Raise the limit or add what is missing.";
     RuleUnsatisfiable, "RULE_UNSATISFIABLE", Blocked,
-        "The placement rule asks for more replicas than there are stores in service.",
+        "The stores in service cannot satisfy a placement rule: too few match it, they are in too few locations for its isolation level, or other rules need the same stores.",
         "At once.",
-        "Start more stores, or run `pd-ctl config set max-replicas N`. This changes the default rule. For other rules, see `pd-ctl config placement-rules show`.";
+        "Start a store with the labels that the message names, or run `pd-ctl config set max-replicas N`. This changes the default rule. For other rules, see `pd-ctl config placement-rules show`.";
     SchedulingHalted, "SCHEDULING_HALTED", Attention,
         "`halt-scheduling` is on, or an unsafe recovery runs: nothing is repaired or balanced, and no split is granted. Or the rule or replica checker is paused: no replica is replaced. Or lost replicas are not replaced, because `replica-schedule-limit` is 0, or `enable-make-up-replica` or `enable-remove-down-replica` is off.",
         "At once.",

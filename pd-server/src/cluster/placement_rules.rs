@@ -221,7 +221,7 @@ impl PlacementRuleOwner {
         };
         let short: Vec<Refusal> = requests::plan(&self.requests, follow).await?;
         for refusal in short {
-            warn!(%refusal, "too few stores match a placement rule");
+            warn!(%refusal, "the stores in service cannot satisfy a placement rule");
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use prost::Message;
 use proto::metapb;
-use scheduler::{StoreId, StoreWeights};
+use scheduler::{Shortage, StoreId, StoreWeights};
 use semver::Version;
 use serde_json::{Map, Value, json};
 
@@ -39,9 +39,8 @@ const STORE_LIMITS: [&str; 2] = ["schedule", "store-limit"];
 /// The store limit of a new TiFlash store, in replicas per minute. As in tikv/pd, it is twice the default of TiKV.
 const TIFLASH_STORE_LIMIT: f64 = 30.0;
 
-/// Asks the planner whether a store can be removed. If too few stores would be left for voters, returns their number
-/// and the number that a Region needs.
-type TooFewWithout<'a> = &'a dyn Fn(u64) -> Option<(usize, usize)>;
+/// Asks the planner whether a store can be removed. Returns the rule for voters that would have too few stores, if any.
+type TooFewWithout<'a> = &'a dyn Fn(u64) -> Option<Shortage>;
 
 pub struct Requester {
     /// For the log.

@@ -1,5 +1,6 @@
 //! Why a change of a store is refused.
 
+use scheduler::Shortage;
 use semver::Version;
 
 use super::store_labels::{LABELS_BYTES_MAX, LABELS_MAX};
@@ -76,18 +77,23 @@ pub enum StoreRefusal {
     /// With `strictly-match-label` a store may have only the location labels.
     #[error("key matching the label was not found in the PD, store label key: {0} ")]
     LabelUnknown(String),
-    /// The removal would leave fewer stores than a Region has replicas.
+    /// The removal would leave fewer stores than a placement rule has voters.
     #[error(
-        "[PD:cluster:ErrStoresNotEnough]can not remove store {id} since the number of up stores would be {left} while \
-         need {need}; start another store first, or, only if the data of store {id} is lost for good, run \
-         `pd-ctl store delete {id} --lost`"
+        "[PD:cluster:ErrStoresNotEnough]can not remove store {id} since the number of up stores would be {} while \
+         need {}; placement rule {} asks for that many voters, so start another store{} first, or, only if the data of \
+         store {id} is lost for good, run `pd-ctl store delete {id} --lost`",
+        shortage.stores,
+        shortage.needed,
+        shortage.rule,
+        with_labels(shortage)
     )]
     NotEnough {
         /// The store to be removed.
         id: u64,
-        /// Stores that would remain.
-        left: usize,
-        /// Replicas of each Region.
-        need: usize,
+        shortage: Box<Shortage>,
     },
+}
+
+fn with_labels(shortage: &Shortage) -> String {
+    shortage.labels.as_ref().map_or_else(String::new, |labels| format!(" with {labels}"))
 }

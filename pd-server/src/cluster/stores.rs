@@ -8,6 +8,7 @@ use std::time::Duration;
 use prost::Message;
 use proto::metapb::{self, NodeState, StoreState};
 use proto::pdpb;
+use scheduler::Shortage;
 use semver::Version;
 
 use super::store_labels;
@@ -178,13 +179,12 @@ impl StoreRecords {
 
     /// Starts the removal of a store. Returns the record to write, or `None` if the removal has already started.
     ///
-    /// `too_few` is set if too few stores would be left for voters. It has their number and the number that a Region
-    /// needs.
+    /// `too_few` is the placement rule for voters that would have too few stores, if there is one.
     pub fn remove(
         &self,
         id: u64,
         destroyed: bool,
-        too_few: Option<(usize, usize)>,
+        too_few: Option<Shortage>,
     ) -> Result<Option<metapb::Store>, StoreRefusal> {
         let meta = &self.get(id)?.meta;
         match meta.node_state() {
@@ -193,8 +193,8 @@ impl StoreRecords {
             NodeState::Removing if meta.physically_destroyed => return Err(StoreRefusal::Destroyed(id)),
             NodeState::Removing => {}
             NodeState::Preparing | NodeState::Serving => {
-                if let Some((left, need)) = too_few.filter(|_| !destroyed) {
-                    return Err(StoreRefusal::NotEnough { id, left, need });
+                if let Some(shortage) = too_few.filter(|_| !destroyed) {
+                    return Err(StoreRefusal::NotEnough { id, shortage: Box::new(shortage) });
                 }
             }
         }

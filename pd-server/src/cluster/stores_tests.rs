@@ -3,6 +3,7 @@
 use super::{HEARTBEAT_PERSIST_INTERVAL, LabelChange, StoreRecords, StoreRefusal};
 use proto::metapb::{NodeState, Store, StoreLabel, StoreState};
 use proto::pdpb::StoreStats;
+use scheduler::{RuleName, Shortage};
 use semver::Version;
 
 fn store(id: u64, version: &str) -> Store {
@@ -76,7 +77,7 @@ fn the_cluster_version_is_the_least_and_never_falls() {
     let version = records.version_with(&newer);
     assert_eq!(version.to_string(), "8.5.0");
     records.install(newer);
-    let leaving = records.remove(1, true, Some((2, 3))).unwrap().unwrap();
+    let leaving = records.remove(1, true, Some(Shortage::default())).unwrap().unwrap();
     records.install(leaving);
     let removed_record = records.set_tombstone(1).unwrap();
     assert_eq!(records.version_with(&removed_record).to_string(), "9.0.0");
@@ -85,8 +86,12 @@ fn the_cluster_version_is_the_least_and_never_falls() {
 #[test]
 fn a_store_goes_from_preparing_to_removed_and_does_not_come_back() {
     let mut records = records(&[1, 2, 3]);
-    let refused = records.remove(1, false, Some((2, 3))).unwrap_err();
-    assert_eq!(refused, StoreRefusal::NotEnough { id: 1, left: 2, need: 3 });
+    let rule = RuleName { group_id: "t".to_owned(), id: "ssd".to_owned() };
+    let shortage =
+        Shortage { rule, stores: 2, needed: 3, labels: Some("disk=ssd".to_owned()), ..Shortage::default() };
+    let refused = records.remove(1, false, Some(shortage)).unwrap_err().to_string();
+    let named = "would be 2 while need 3; placement rule t/ssd asks for that many voters, so start another store with disk=ssd";
+    assert!(refused.contains(named), "{refused}");
     assert!(records.set_tombstone(1).is_none());
     let serving = records.serve(1).unwrap();
     records.install(serving);
@@ -185,7 +190,7 @@ fn a_leaving_store_may_stay_unless_its_data_is_gone() {
     records.install(leaving);
     let back = records.back_up(1).unwrap().unwrap();
     assert_eq!((back.state(), back.node_state()), (StoreState::Up, NodeState::Serving));
-    let destroyed = records.remove(1, true, Some((2, 3))).unwrap().unwrap();
+    let destroyed = records.remove(1, true, Some(Shortage::default())).unwrap().unwrap();
     records.install(destroyed);
     assert_eq!(records.back_up(1), Err(StoreRefusal::Destroyed(1)));
     assert_eq!(records.purge(1), Err(StoreRefusal::NotRemoved(1)));

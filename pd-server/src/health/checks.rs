@@ -3,7 +3,8 @@
 use api::number_text::{bytes, count, duration, percent};
 use api::{Check, CheckCause, Code, Subject};
 use scheduler::{
-    Finding, FindingKind, FindingSubject, Refusal, RegionCause, RegionTrouble, StoreId, StoreTrouble,
+    Finding, FindingKind, FindingSubject, Refusal, RegionCause, RegionTrouble, Shortage, StoreId,
+    StoreTrouble,
 };
 
 use super::reason::{RESUME_SCHEDULING, during_recovery, remedies};
@@ -92,7 +93,8 @@ fn cause(finding: &Finding) -> Option<CheckCause> {
             return Some(CheckCause { code: Code::StoreDisconnected, subject: None });
         }
         RegionCause::TooFewStores => {
-            let rule = unsatisfied_user_rule(finding).unwrap_or_else(|| DEFAULT_RULE.to_owned());
+            let rule = rule_shortage(finding)
+                .map_or_else(|| DEFAULT_RULE.to_owned(), |shortage| shortage.rule.to_string());
             (Code::RuleUnsatisfiable, Subject::Rule(rule))
         }
         RegionCause::Halted => return Some(CheckCause { code: Code::SchedulingHalted, subject: None }),
@@ -101,10 +103,12 @@ fn cause(finding: &Finding) -> Option<CheckCause> {
     Some(CheckCause { code, subject: Some(subject) })
 }
 
-/// The placement rule that too few stores match. `None` if it is the default rule.
-fn unsatisfied_user_rule(finding: &Finding) -> Option<String> {
-    let Some(Refusal::TooFewStores { rule, .. }) = &finding.reason else { return None };
-    Some(rule.to_string()).filter(|rule| rule != DEFAULT_RULE)
+/// The placement rule that has too few stores. `None` if the cluster only has fewer stores than the default rule has replicas.
+fn rule_shortage(finding: &Finding) -> Option<&Shortage> {
+    let Some(Refusal::TooFewStores(shortage)) = &finding.reason else { return None };
+    let takes_any_store = shortage.labels.is_none() && shortage.isolation_level.is_none();
+    let is_plain = takes_any_store && shortage.rivals.is_empty() && shortage.rule.to_string() == DEFAULT_RULE;
+    if is_plain { None } else { Some(shortage.as_ref()) }
 }
 
 fn subject(subject: &FindingSubject) -> Subject {
@@ -187,12 +191,8 @@ fn summary(finding: &Finding) -> String {
         FindingKind::RepairBlocked => {
             format!("{regions} {} not repaired{reason}", if one { "is" } else { "are" })
         }
-        FindingKind::TooFewStores => match unsatisfied_user_rule(finding) {
-            Some(rule) => {
-                let (replicas, stores) = (count(second, "replica"), count(first, "store"));
-                let matches = if first == 1 { "matches" } else { "match" };
-                format!("rule {rule} asks for {replicas}, and {stores} in service {matches} it")
-            }
+        FindingKind::TooFewStores => match rule_shortage(finding) {
+            Some(shortage) => shortage.to_string(),
             None => format!("the rule asks for {second} replicas, and {} in service", is_are(first, "store")),
         },
         FindingKind::Halted => "scheduling is halted: nothing is repaired, balanced or split".to_owned(),
@@ -278,12 +278,8 @@ fn because(finding: &Finding) -> String {
         RegionCause::AllStores(stores) => {
             format!(" because none of the {} is connected", count(stores, "store"))
         }
-        RegionCause::TooFewStores => match unsatisfied_user_rule(finding) {
-            Some(rule) => {
-                format!(
-                    " because too few stores in service match rule {rule}: start more, or change the rule"
-                )
-            }
+        RegionCause::TooFewStores => match rule_shortage(finding) {
+            Some(shortage) => format!(" because {shortage}"),
             None => {
                 " because too few stores are in service: start more, or lower max-replicas (if the default \
                      placement rule was edited, lower its count instead)"
@@ -320,7 +316,7 @@ fn next_commands(finding: &Finding) -> Vec<String> {
         Some(RegionCause::Halted) => commands.extend(RESUME_SCHEDULING.map(str::to_owned)),
         Some(RegionCause::Store(..) | RegionCause::PeerDown(_) | RegionCause::FirstReplicas) | None => {}
     }
-    let user_rule = unsatisfied_user_rule(finding);
+    let shortage = rule_shortage(finding);
     match finding.kind {
         FindingKind::Halted => commands.extend(RESUME_SCHEDULING.map(str::to_owned)),
         FindingKind::RepairsPaused => {
@@ -330,7 +326,7 @@ fn next_commands(finding: &Finding) -> Vec<String> {
             commands.push("pd-ctl store".to_owned());
             // Suggests lowering `max-replicas`. The alternative, starting more stores, has no command.
             let stores = finding.numbers.map_or(0, |(in_service, _)| in_service);
-            let is_lowered = stores > 0 && user_rule.is_none();
+            let is_lowered = stores > 0 && shortage.is_none();
             commands.extend(is_lowered.then(|| format!("pd-ctl config set max-replicas {stores}")));
         }
         // Holes come from Regions whose leaders were on stores that are down.
@@ -350,7 +346,7 @@ fn next_commands(finding: &Finding) -> Vec<String> {
     // `max-replicas` has no effect on other rules, nor on a default rule that was edited.
     let lacks_stores =
         finding.kind == FindingKind::TooFewStores || finding.cause == Some(RegionCause::TooFewStores);
-    if lacks_stores || user_rule.is_some() {
+    if lacks_stores || shortage.is_some() {
         commands.push("pd-ctl config placement-rules show".to_owned());
     }
     // Adds the commands that resolve the planner's refusal, unless they are already in the list.
@@ -364,8 +360,6 @@ fn next_commands(finding: &Finding) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use api::Severity;
     use scheduler::{ClusterHealth, RegionId, RuleName, StoreId, Time};
 
@@ -467,8 +461,9 @@ mod tests {
     #[test]
     fn a_rule_that_too_few_stores_match_is_named() {
         let short = |rule: (&str, &str), cause, kind| {
-            let rule = Arc::new(RuleName { group_id: rule.0.to_owned(), id: rule.1.to_owned() });
-            let reason = Some(Refusal::TooFewStores { rule, stores: 1, needed: 3 });
+            let rule = RuleName { group_id: rule.0.to_owned(), id: rule.1.to_owned() };
+            let shortage = Shortage { rule, stores: 1, needed: 3, ..Shortage::default() };
+            let reason = Some(Refusal::TooFewStores(Box::new(shortage)));
             checked(Finding { cause, reason, ..finding(kind) })
         };
         let blamed = |rule: &str| {
@@ -477,7 +472,11 @@ mod tests {
         let (regions, cause) = (FindingKind::Region(RegionTrouble::Short), Some(RegionCause::TooFewStores));
         let check = short(("table", "ssd"), cause, regions);
         assert_eq!(check.cause, blamed("table/ssd"));
-        assert!(check.summary.contains("match rule table/ssd"), "{}", check.summary);
+        assert!(
+            check.summary.contains("because placement rule table/ssd needs 3 stores"),
+            "{}",
+            check.summary
+        );
         let next = ["pd-ctl why region 7", "pd-ctl store", "pd-ctl config placement-rules show"];
         assert_eq!(check.next, next);
         let check = short(("pd", "default"), cause, regions);
@@ -485,8 +484,19 @@ mod tests {
         assert!(check.summary.contains("lower max-replicas"), "{}", check.summary);
         assert_eq!(check.next, next);
         let check = short(("table", "ssd"), None, FindingKind::TooFewStores);
-        let reported = "rule table/ssd asks for 3 replicas, and 1 store in service matches it";
+        let reported = "placement rule table/ssd needs 3 stores, 1 in service match it";
         assert_eq!(check.summary, reported);
+        assert!(!check.next.iter().any(|command| command.contains("max-replicas")), "{:?}", check.next);
+    }
+
+    #[test]
+    fn a_default_rule_that_lacks_a_zone_is_not_told_to_lower_max_replicas() {
+        let rule = RuleName { group_id: "pd".to_owned(), id: "default".to_owned() };
+        let isolation_level = Some("zone".to_owned());
+        let shortage = Shortage { rule, stores: 1, needed: 3, isolation_level, ..Shortage::default() };
+        let reason = Some(Refusal::TooFewStores(Box::new(shortage)));
+        let check = checked(Finding { reason, ..finding(FindingKind::TooFewStores) });
+        assert!(check.summary.ends_with("a new store needs another value of zone"), "{}", check.summary);
         assert!(!check.next.iter().any(|command| command.contains("max-replicas")), "{:?}", check.next);
     }
 

@@ -40,7 +40,7 @@ fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
             (*available, *needed)
         }
         Refusal::TooFewHealthy { healthy, needed, .. } => (*healthy as u64, *needed as u64),
-        Refusal::TooFewStores { stores, needed, .. } => (*stores as u64, *needed as u64),
+        Refusal::TooFewStores(shortage) => (shortage.stores as u64, shortage.needed as u64),
         Refusal::NoTarget { stores, up, .. } => (*up as u64, *stores as u64),
         Refusal::NotPrepared { reported, known, .. } => (*known, *reported),
         Refusal::StaleTerm { given, known, .. } => (*given, *known),
@@ -146,7 +146,7 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::OperatorLimit { .. }
         | Refusal::PeerUnhealthy(_)
         | Refusal::NotVoter(_)
-        | Refusal::TooFewStores { .. }
+        | Refusal::TooFewStores(_)
         | Refusal::Full { .. }
         | Refusal::BadRequest(_) => (None, None),
     };

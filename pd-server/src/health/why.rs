@@ -1,9 +1,9 @@
 use api::number_text::{bytes, count, duration};
 use api::{Check, Code, Health, Reason, Subject, Why, WhyLimit, WhyOperator, WhyRegion, WhyStore};
 use scheduler::{
-    Drain, LimitState, NodeState, OperatorView, PeerFit, PeerRole, PeerState, Planner, REGION_SILENT_MS,
-    Refusal, RegionExplanation, RegionFit, RegionId, RegionView, StoreExplanation, StoreHealth, StoreId,
-    StoreStatus, StoreTrouble, SurveyStore, Time, Voters, leaderless_ms,
+    Drain, LimitState, MergeObstacle, NodeState, OperatorView, PeerFit, PeerRole, PeerState, Planner,
+    REGION_SILENT_MS, Refusal, RegionExplanation, RegionFit, RegionId, RegionView, StoreExplanation,
+    StoreHealth, StoreId, StoreStatus, StoreTrouble, SurveyStore, Time, Voters, leaderless_ms,
 };
 
 use super::failed_tombstones::FailedTombstone;
@@ -21,6 +21,7 @@ pub struct RegionFacts {
     now: Time,
     explanation: RegionExplanation,
     fit: RegionFit,
+    merge_obstacles: Vec<MergeObstacle>,
     max_store_down_ms: u64,
 }
 
@@ -42,6 +43,7 @@ impl RegionFacts {
             now,
             explanation,
             fit: planner.region_fit(now, region),
+            merge_obstacles: planner.merge_obstacles(now, region.meta.id),
             max_store_down_ms: planner.config().max_store_down_time_ms,
         })
     }
@@ -75,7 +77,7 @@ impl Clock {
 
 /// Explains the state of a Region. `wall_ms` is the current wall time, in ms since 1970.
 pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
-    let RegionFacts { now, explanation, fit, max_store_down_ms } = facts;
+    let RegionFacts { now, explanation, fit, merge_obstacles, max_store_down_ms } = facts;
     let lost = Some(fit.voters()).filter(|voters| !voters.has_majority);
     let clock = Clock { now, wall_ms };
     let id = view.meta.id;
@@ -96,14 +98,19 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
         next.extend(remedies(&explanation.now));
     }
     next.push(format!("pd-ctl region {id}"));
+    let summary = match (&lost, silent_ms) {
+        (Some(lost), _) => without_majority(id, &fit, lost),
+        (None, Some(ms)) => without_leader(view, ms),
+        (None, None) => region_summary(id, &explanation, healthy, voters, fit.wanted, &lines),
+    };
+    // A repair or another operator comes before any merge.
+    if healthy && explanation.operator.is_none() {
+        lines.extend(merge_obstacles.iter().filter_map(|obstacle| merge_line(obstacle, &explanation.now)));
+    }
     Why {
         as_of_ms: wall_ms,
         subject: Subject::Region(id.0),
-        summary: match (&lost, silent_ms) {
-            (Some(lost), _) => without_majority(id, &fit, lost),
-            (None, Some(ms)) => without_leader(view, ms),
-            (None, None) => region_summary(id, &explanation, healthy, voters, fit.wanted, &lines),
-        },
+        summary,
         healthy,
         may_take: None,
         lines,
@@ -126,6 +133,16 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
         }),
         store: None,
         operator: explanation.operator.as_ref().map(|operator| why_operator(operator, clock)),
+    }
+}
+
+/// Says why a small Region does not merge. `None` if the reason is among `listed` already.
+fn merge_line(obstacle: &MergeObstacle, listed: &[Refusal]) -> Option<Reason> {
+    let text = format!("it is small, but does not merge: {obstacle}");
+    match obstacle {
+        MergeObstacle::Refused(refusal) if listed.contains(refusal) => None,
+        MergeObstacle::Refused(refusal) => Some(Reason { text, ..reason(refusal) }),
+        _ => Some(Reason { text, ..Reason::default() }),
     }
 }
 
@@ -436,7 +453,9 @@ fn store_summary(
             let why = lines.first().map_or(String::new(), |line| format!("; {}", line.text));
             format!("store {id} holds {holds}, {held} of the {} that are its share{why}", bytes(target))
         }
-        (None, None) => format!("store {id} holds {holds}; the balance has not begun yet"),
+        (None, None) => format!(
+            "store {id} holds {holds}; the balance has not begun yet, or the store takes no part in it"
+        ),
     }
 }
 

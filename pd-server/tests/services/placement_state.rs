@@ -142,3 +142,32 @@ async fn the_distribution_of_a_table_has_engines_and_traffic() {
     let plain = wait_for(&server, "stats/region", |_| true).await;
     assert_eq!(plain.get("store_engine"), None);
 }
+
+#[tokio::test]
+async fn rules_that_lack_a_store_name_its_labels_and_the_last_tiflash_store_can_be_removed() {
+    let server = Server::start();
+    let mut pd = server.connect().await;
+    let _heartbeats = table(&server, &mut pd).await;
+    for (id, zone) in [(2, "a"), (3, "c")] {
+        put_store(&mut pd, id, "zone", zone).await;
+    }
+    put_store(&mut pd, 4, "engine", "tiflash").await;
+    let tiflash = json!({"group_id": "tiflash", "id": "table-45-r", "index": 120, "role": "learner", "count": 1,
+        "start_key": "7480000000000000ff2d5f720000000000fa", "end_key": "7480000000000000ff2e00000000000000f8",
+        "label_constraints": [{"key": "engine", "op": "in", "values": ["tiflash"]}]});
+    let (status, body) = server.http_json("POST", "/pd/api/v1/config/rule", &tiflash).await;
+    assert_eq!(status, 200, "{body}");
+
+    let bundle = json!({"group_id": "pd", "rules": [
+        {"id": "lead", "role": "leader", "count": 1, "label_constraints": zone("in", "a")},
+        {"id": "follow-a", "role": "follower", "count": 1, "label_constraints": zone("in", "a")},
+        {"id": "follow-c", "role": "follower", "count": 1, "label_constraints": zone("in", "c")}]});
+    let (status, body) = server.http_json("POST", "/pd/api/v1/config/placement-rule/pd", &bundle).await;
+    let warning = "Warning: placement rules pd/follow-a and pd/lead need 2 different stores together";
+    assert!(status == 200 && body.contains(warning) && body.contains("a new store needs zone=a"), "{body}");
+
+    let (status, body) = server.http("DELETE", "/pd/api/v1/store/3").await;
+    assert!(status == 400 && body.contains("rule pd/follow-c") && body.contains("with zone=c"), "{body}");
+    let (status, body) = server.http("DELETE", "/pd/api/v1/store/4").await;
+    assert_eq!(status, 200, "{body}");
+}

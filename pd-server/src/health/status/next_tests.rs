@@ -3,7 +3,7 @@
 
 use scheduler::{
     CheckerName, DrState, Finding, FindingKind, FindingSubject, LimitKind, Rate, Refusal, RegionCause,
-    RegionId, RegionTrouble, RuleName, SchedulerName, StoreId, StoreTrouble,
+    RegionId, RegionTrouble, RuleName, SchedulerName, Shortage, StoreId, StoreTrouble,
 };
 
 use super::tests::{leader, of_version, unprotected, whole};
@@ -174,8 +174,9 @@ fn findings() -> Vec<Finding> {
     let others = others.map(|(kind, subjects)| finding(kind, None, None, subjects));
     let blocked =
         refusals().map(|refusal| finding(FindingKind::RepairBlocked, None, Some(refusal), regions()));
-    let rule = Arc::new(RuleName { group_id: "table".into(), id: "ssd".into() });
-    let refusal = Refusal::TooFewStores { rule, stores: 1, needed: 3 };
+    let rule = RuleName { group_id: "table".into(), id: "ssd".into() };
+    let refusal =
+        Refusal::TooFewStores(Box::new(Shortage { rule, stores: 1, needed: 3, ..Shortage::default() }));
     let short_rule = finding(FindingKind::TooFewStores, None, Some(refusal), Vec::new());
     let off = Some(Refusal::SwitchedOff("enable-make-up-replica"));
     let repairs_off = finding(FindingKind::RepairsOff, None, off, Vec::new());
@@ -192,7 +193,7 @@ fn refusals() -> [Refusal; 16] {
     let (item, kind) = ("replica-schedule-limit", LimitKind::AddPeer);
     [
         Refusal::Halted,
-        Refusal::NoTarget { region, stores: 3, up: 3, because: Vec::new() },
+        Refusal::NoTarget { region, stores: 3, up: 3, because: Vec::new(), needs: None },
         Refusal::SwitchedOff("enable-make-up-replica"),
         Refusal::CheckerPaused { checker, left_ms: 1 },
         Refusal::SchedulerPaused { scheduler, left_ms: 1 },

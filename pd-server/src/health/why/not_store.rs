@@ -41,6 +41,9 @@ fn summary(of: &str, fit: &StoreFit) -> String {
         ([], []) if fit.chosen.is_some_and(|chosen| chosen.store == store) => {
             format!("store {store} is where the next replica of {of} goes")
         }
+        ([], []) if fit.needs_replica && fit.chosen.is_none() => {
+            format!("store {store} may take a replica of {of}, and no store is chosen yet")
+        }
         ([], []) if fit.needs_replica => {
             format!("store {store} may take a replica of {of}, and another store is chosen first")
         }
@@ -61,10 +64,16 @@ fn preference(fit: &StoreFit) -> Option<Reason> {
             return None;
         }
         let (its, own) = (bytes(chosen.holds_bytes), bytes(fit.holds_bytes));
-        let text = format!(
-            "store {} is chosen first: for its weight it holds less ({its}, not {own})",
-            chosen.store
-        );
+        let because = if !fit.refuses.is_empty() {
+            String::new()
+        } else if chosen.holds_bytes <= fit.holds_bytes {
+            format!(": for its weight it holds less ({its}, not {own})")
+        } else {
+            format!(
+                " although it holds more ({its}, not {own}): its location, free disk space, affinity group or weight is better"
+            )
+        };
+        let text = format!("store {} is chosen first{because}", chosen.store);
         return line(text, Some(chosen.holds_bytes));
     }
     let target = fit.target_bytes.filter(|_| !fit.needs_replica)?;

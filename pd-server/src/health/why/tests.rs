@@ -1,6 +1,9 @@
 //! Tests of the answers that people read.
 
-use scheduler::{Config, NodeState, Peer, RegionEpoch, RegionMeta, RegionReport, StoreMeta, StoreStats};
+use scheduler::{
+    Config, LabelConstraint, NodeState, Peer, PlacementRule, PlacementRules, RegionEpoch, RegionMeta,
+    RegionReport, StoreLabel, StoreMeta, StoreStats, TargetRole,
+};
 
 use super::*;
 use crate::health::status::bare;
@@ -455,4 +458,71 @@ fn another_store_is_chosen_first() {
     );
     let chosen = waits.lines.last().unwrap();
     assert!(chosen.text.starts_with("store 4 is chosen first: for its weight it holds less"), "{chosen:?}");
+}
+
+/// Stores 1 to 3 are in the zones a, b and c, and each rule asks for one replica in a zone.
+fn with_zone_rules(rules: &[(&str, TargetRole, &str)]) -> Planner {
+    let mut planner = planner();
+    for (id, zone) in [(1, "a"), (2, "b"), (3, "c")] {
+        let labels = vec![StoreLabel { key: "zone".to_owned(), value: zone.to_owned() }];
+        let meta =
+            StoreMeta { id: StoreId(id), node_state: NodeState::Serving, labels, ..StoreMeta::default() };
+        planner.handle_store_meta(Time(0), meta).unwrap();
+    }
+    let rule = |(id, role, zone): &(&str, TargetRole, &str)| PlacementRule {
+        label_constraints: vec![LabelConstraint::is("zone", zone)],
+        ..PlacementRule::new("pd", id, *role, 1)
+    };
+    planner.handle_rules(Time(0), PlacementRules::new(rules.iter().map(rule).collect(), Vec::new()).unwrap());
+    planner
+}
+
+#[test]
+fn a_replica_that_no_rule_allows_is_not_said_to_be_on_a_store_that_is_being_removed() {
+    let (leader, follower) = (TargetRole::Leader, TargetRole::Follower);
+    let mut planner =
+        with_zone_rules(&[("lead", leader, "a"), ("follow-a", follower, "a"), ("follow-c", follower, "c")]);
+    let why = region_why(&planner, Time(1));
+    assert!(!format!("{why:?}").contains("being removed"), "{why:?}");
+    assert!(why.summary.ends_with("rule pd/follow-a needs another store with zone=a"), "{}", why.summary);
+    let misplaced = &why.region.unwrap().peers[1];
+    assert!(
+        misplaced.fit.ends_with("no placement rule with an empty place allows its store"),
+        "{misplaced:?}"
+    );
+
+    // Another rule allows a store in zone c, but the repair needs one in zone a.
+    let labels = vec![StoreLabel { key: "zone".to_owned(), value: "c".to_owned() }];
+    let meta = StoreMeta { id: StoreId(4), node_state: NodeState::Serving, labels, ..StoreMeta::default() };
+    planner.handle_store_meta(Time(1), meta).unwrap();
+    beat(&mut planner, 4, Time(1), 1 << 39);
+    let reported = "store 4 gets no replica of region 7: placement rule pd/follow-a does not allow store 4";
+    assert_eq!(why_not(&planner, Time(1), 4).summary, reported);
+}
+
+#[test]
+fn a_voter_that_becomes_a_learner_is_not_said_to_be_in_a_joint_change() {
+    let (voter, learner) = (TargetRole::Voter, TargetRole::Learner);
+    let planner = with_zone_rules(&[("a", voter, "a"), ("b", voter, "b"), ("c", learner, "c")]);
+    let region = region_why(&planner, Time(1)).region.unwrap();
+    assert!(region.peers[2].fit.ends_with("asks for a learner on its store"), "{region:?}");
+}
+
+#[test]
+fn a_small_region_says_why_it_does_not_merge() {
+    let mut planner = planner();
+    let (mut left, mut right) = (report(), report());
+    (left.meta.end_key, left.meta.epoch.version) = ("m".into(), 2);
+    (right.meta.id, right.meta.start_key, right.meta.epoch.version) = (RegionId(8), "m".into(), 2);
+    for peer in &mut right.meta.peers {
+        peer.id.0 += 10;
+    }
+    right.leader = right.meta.peers[0];
+    for half in [left, right] {
+        planner.handle_region_heartbeat(Time(1), &half).unwrap();
+    }
+    let why = region_why(&planner, Time(1));
+    assert!(why.healthy && why.lines.len() == 1, "{why:?}");
+    let text = &why.lines[0].text;
+    assert!(text.contains("does not merge") && text.contains("split-merge-interval"), "{text}");
 }

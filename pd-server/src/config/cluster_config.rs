@@ -188,8 +188,25 @@ sections! {
 }
 
 impl ReplicationMode {
+    /// Whether DR Auto-Sync is in force, which requires that both data centres are described.
     pub fn is_dr_auto_sync(&self) -> bool {
-        self.replication_mode == "dr-auto-sync"
+        self.replication_mode == "dr-auto-sync" && self.missing_setting().is_none()
+    }
+
+    /// The first setting that the selected mode still needs.
+    pub(super) fn missing_setting(&self) -> Option<&'static str> {
+        if self.replication_mode != "dr-auto-sync" {
+            return None;
+        }
+        let DrAutoSync { label_key, primary, dr, primary_replicas, dr_replicas, .. } = &self.dr_auto_sync;
+        let missing = [
+            ("label-key", label_key.is_empty()),
+            ("primary", primary.is_empty()),
+            ("dr", dr.is_empty()),
+            ("primary-replicas", *primary_replicas == 0),
+            ("dr-replicas", *dr_replicas == 0),
+        ];
+        missing.into_iter().find(|(_, is_missing)| *is_missing).map(|(name, _)| name)
     }
 
     /// Whether the data centres are the same ones. After a change, they are not known to be in sync.
@@ -201,26 +218,17 @@ impl ReplicationMode {
         centres(self) == centres(other)
     }
 
-    /// Checks that DR Auto-Sync has what it needs.
-    fn validate(&self) -> Result<(), SettingError> {
-        if !self.is_dr_auto_sync() {
-            return Ok(());
-        }
-        let DrAutoSync { label_key, primary, dr, primary_replicas, dr_replicas, .. } = &self.dr_auto_sync;
-        let missing = [
-            ("label-key", label_key.is_empty()),
-            ("primary", primary.is_empty()),
-            ("dr", dr.is_empty()),
-            ("primary-replicas", *primary_replicas == 0),
-            ("dr-replicas", *dr_replicas == 0),
-        ];
-        if let Some((item, _)) = missing.into_iter().find(|(_, is_missing)| *is_missing) {
+    /// Checks the settings of DR Auto-Sync. The mode may be selected before the data centres are described, as in
+    /// PingCAP's manual. But once it is in force, clearing a setting must not switch it off unnoticed.
+    fn validate(&self, before: &Self) -> Result<(), SettingError> {
+        if let Some(name) = self.missing_setting().filter(|_| before.is_dr_auto_sync()) {
             let text = format!(
-                "replication-mode dr-auto-sync needs {item}: set replication-mode.dr-auto-sync.{item} first"
+                "replication-mode dr-auto-sync needs {name}: to switch it off, set replication-mode to majority"
             );
             return Err(text.into());
         }
-        if primary == dr {
+        let DrAutoSync { primary, dr, .. } = &self.dr_auto_sync;
+        if self.is_dr_auto_sync() && primary == dr {
             return Err(format!("dr should be another data centre than primary, not {dr:?}, too").into());
         }
         Ok(())
@@ -251,7 +259,7 @@ impl ClusterConfig {
             return Err("low-space-ratio should be larger than high-space-ratio".to_owned().into());
         }
         if self.replication_mode != before.replication_mode {
-            self.replication_mode.validate()?;
+            self.replication_mode.validate(&before.replication_mode)?;
         }
         Ok(())
     }

@@ -73,6 +73,11 @@ impl Settings {
             Some(Unapplied { name: &item.name, value: logged(&value), undo: self.undo(item) })
         };
         let mut all: Vec<Unapplied> = items::replicated().filter_map(reported).collect();
+        all.extend(self.replication_mode.missing_setting().map(|missing| Unapplied {
+            name: "replication-mode.replication-mode",
+            value: format!("dr-auto-sync (until replication-mode.dr-auto-sync.{missing} is set)"),
+            undo: vec!["pd-ctl config set replication-mode majority".to_owned()],
+        }));
         all.reverse();
         all
     }

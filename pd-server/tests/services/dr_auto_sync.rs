@@ -88,7 +88,7 @@ async fn a_lost_data_centre_is_left_behind_and_synchronized_again() {
     let server = Server::start();
     let mut stores = TwoDataCentres::start(server.connect().await).await;
     let (status, text) = server.http_json("POST", CONFIG, &json!({"replication-mode": "dr-auto-sync"})).await;
-    assert!(status == 400 && text.contains("needs label-key"), "{status} {text}");
+    assert_eq!(status, 200, "the mode may be selected first: {text}");
     let config = json!({
         "replication-mode": "dr-auto-sync",
         "dr-auto-sync": {
@@ -98,6 +98,8 @@ async fn a_lost_data_centre_is_left_behind_and_synchronized_again() {
     });
     let (status, text) = server.http_json("POST", CONFIG, &config).await;
     assert_eq!(status, 200, "{text}");
+    let (status, text) = server.http_json("POST", CONFIG, &json!({"dr-auto-sync": {"label-key": ""}})).await;
+    assert!(status == 400 && text.contains("needs label-key"), "{status} {text}");
     stores.reach(&[1, 2], DrAutoSyncState::Sync).await;
 
     stores.reach(&[1], DrAutoSyncState::Async).await;

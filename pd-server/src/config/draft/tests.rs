@@ -32,6 +32,17 @@ fn read_back(settings: &Settings, now_ms: u64) -> Settings {
 }
 
 #[test]
+fn dr_auto_sync_is_reported_as_unapplied_until_the_data_centres_are_described() {
+    let mut draft = draft();
+    draft.set("replication-mode.replication-mode", &json!("dr-auto-sync")).unwrap();
+    draft.check().unwrap();
+    let read = read_back(&draft.into_settings(), 1_000);
+    assert!(!read.replication_mode.is_dr_auto_sync());
+    let unapplied = read.unapplied();
+    assert!(unapplied.iter().any(|setting| setting.value.contains("label-key")), "{unapplied:?}");
+}
+
+#[test]
 fn items_are_set_by_their_whole_name_or_its_last_part() {
     let mut draft = draft();
     for (name, value) in [

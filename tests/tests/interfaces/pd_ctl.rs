@@ -188,7 +188,7 @@ fn wrong_commands_end_with_an_error_status() -> Result<()> {
         (&["-o", "xml", "store"], "json or table"),
         (&["-u", "127.0.0.1:1", "store"], "no member answered"),
         (&["tso", "abc"], "should be a number"),
-        (&["microservice", "primary"], "not there yet"),
+        (&["microservice", "primary"], "not supported here: pd-server runs all services"),
     ] {
         let output = run(words)?;
         let all = format!("{}{}", text(&output.stdout), text(&output.stderr));

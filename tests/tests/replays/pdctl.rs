@@ -275,7 +275,7 @@ fn not_there(ours: &Output) -> Vec<String> {
     let said = format!("{}{stderr}", String::from_utf8_lossy(&ours.stdout));
     let is_reported = said.contains("unknown command \"")
         && stderr.contains("hint: tikv/pd has `")
-        && stderr.contains("not there yet");
+        && stderr.contains("not supported here");
     if is_reported && ours.status.code() == Some(1) {
         return Vec::new();
     }

@@ -18,6 +18,8 @@ pub struct Command {
     pub about: &'static str,
     /// The command to use instead. It is printed before the answer.
     pub deprecated: Option<&'static str>,
+    /// Whether a word such as `-1` is an argument instead of a flag.
+    pub accepts_negative: bool,
     pub flags: Vec<Flag>,
     pub children: Vec<Command>,
     pub work: Work,
@@ -41,15 +43,28 @@ pub type Flow = Pin<Box<dyn Future<Output = Result<Answer, Failure>>>>;
 pub struct Flag {
     pub name: &'static str,
     pub short: Option<char>,
+    /// Its name in older versions of tikv/pd, which is still accepted.
+    pub former_name: Option<&'static str>,
     /// The type of its value. `None` for a switch.
     pub value: Option<&'static str>,
+    /// Whether repeated values are joined with commas.
+    pub is_list: bool,
     pub default: Option<&'static str>,
     pub about: &'static str,
 }
 
 impl Command {
     pub fn new(name: &'static str, usage: &'static str, about: &'static str, work: Work) -> Command {
-        Command { name, usage, about, deprecated: None, flags: Vec::new(), children: Vec::new(), work }
+        Command {
+            name,
+            usage,
+            about,
+            deprecated: None,
+            accepts_negative: false,
+            flags: Vec::new(),
+            children: Vec::new(),
+            work,
+        }
     }
 
     /// A command that only has subcommands.
@@ -70,6 +85,13 @@ impl Command {
         self
     }
 
+    /// Adds a flag to the command and to all subcommands that it has so far.
+    #[must_use]
+    pub fn persistent_flag(mut self, flag: Flag) -> Command {
+        self.children = self.children.into_iter().map(|child| child.persistent_flag(flag)).collect();
+        self.flag(flag)
+    }
+
     /// Marks the command as deprecated in favour of `other`.
     #[must_use]
     pub fn instead(self, other: &'static str) -> Command {
@@ -78,6 +100,11 @@ impl Command {
 
     pub fn child(&self, name: &str) -> Option<&Command> {
         self.children.iter().find(|child| child.name == name)
+    }
+
+    /// The command that a path of names leads to.
+    pub fn at(&self, path: &[&str]) -> &Command {
+        path.iter().fold(self, |command, name| command.child(name).unwrap_or(command))
     }
 
     /// Whether the command does something without a subcommand.
@@ -89,11 +116,16 @@ impl Command {
 impl Flag {
     /// A flag without a value.
     pub const fn switch(name: &'static str, short: Option<char>, about: &'static str) -> Flag {
-        Flag { name, short, value: None, default: None, about }
+        Flag { name, short, former_name: None, value: None, is_list: false, default: None, about }
     }
 
     pub const fn text(name: &'static str, default: Option<&'static str>, about: &'static str) -> Flag {
-        Flag { name, short: None, value: Some("string"), default, about }
+        Flag { value: Some("string"), default, ..Flag::switch(name, None, about) }
+    }
+
+    /// A flag with several values, which the user separates by commas or passes by repeating the flag.
+    pub const fn list(name: &'static str, about: &'static str) -> Flag {
+        Flag { is_list: true, ..Flag::text(name, None, about) }
     }
 }
 

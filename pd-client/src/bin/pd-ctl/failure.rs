@@ -100,7 +100,7 @@ impl Failure {
                     .to_owned()
             }
             FailureKind::Refused(_) | FailureKind::NoEndpoint
-                if self.says(&["serves TLS only", "CertificateRequired"]) =>
+                if self.says(&["serves TLS only", "requires a client certificate"]) =>
             {
                 "this member needs TLS: name the files by --cacert, --cert and --key".to_owned()
             }
@@ -126,7 +126,7 @@ impl Failure {
                 format!("nothing was changed; {}", list(root))
             }
             FailureKind::Refused(_) => list(root).to_owned(),
-            FailureKind::NoEndpoint if self.says(&["AccessDenied"]) => {
+            FailureKind::NoEndpoint if self.says(&["its common name is not allowed"]) => {
                 "a member runs there, but refuses the common name of your certificate: add it to `cert-allowed-cn` in the member's file, or name another certificate by --cert and --key"
                     .to_owned()
             }
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn a_refused_caller_is_told_what_it_lacks() {
-        let words = "no member answered: https://a:1: received fatal alert: AccessDenied\n";
+        let words = "no member answered: https://a:1: the other side rejects this program's certificate: its common name is not allowed\n";
         let advice = Failure { kind: FailureKind::NoEndpoint, ..Failure::local(words) }.advice_for("status");
         assert!(advice.contains("cert-allowed-cn"), "{advice}");
         let words =

@@ -5,13 +5,13 @@ use crate::parser::{GLOBAL_FLAGS, ROOT_FLAGS};
 
 /// The whole help of a command. `path` leads from the root to the command.
 pub fn of(root: &Command, path: &[&str]) -> String {
-    let about = at(root, path).about;
+    let about = root.at(path).about;
     format!("{about}\n\n{}", usage(root, path))
 }
 
 /// The help without its first line. It is shown after a wrong command.
 pub fn usage(root: &Command, path: &[&str]) -> String {
-    let command = at(root, path);
+    let command = root.at(path);
     let full = std::iter::once(root.name).chain(path.iter().copied()).collect::<Vec<_>>().join(" ");
     let mut text = "Usage:\n".to_owned();
     if command.runs() {
@@ -43,10 +43,6 @@ pub fn usage(root: &Command, path: &[&str]) -> String {
         text.push_str(&format!("\nUse \"{full} [command] --help\" for more information about a command.\n"));
     }
     text
-}
-
-fn at<'a>(root: &'a Command, path: &[&str]) -> &'a Command {
-    path.iter().fold(root, |command, name| command.child(name).unwrap_or(command))
 }
 
 /// With `help`, the flags are sorted. The global flags keep their order, in which the address of PD is last, as in the

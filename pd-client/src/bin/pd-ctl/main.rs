@@ -17,6 +17,7 @@ mod request;
 mod run;
 mod session;
 mod shell;
+mod standard_input;
 mod table;
 mod top;
 mod units;

@@ -1,10 +1,16 @@
-//! Parses the command line with the commands of the catalog. The errors have the same text as in tikv/pd's `pd-ctl`.
+//! Parses a command line as cobra does, the library of tikv/pd's `pd-ctl`, and with the same error messages.
+//!
+//! clap does not do the parsing, because it binds each flag to the command in front of it. cobra first finds the
+//! command, and then reads that command's flags from anywhere in the line.
 
-use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, ArgAction, ArgMatches};
+#[cfg(test)]
+mod tests;
+mod unknown;
+
+use clap::{Arg, ArgAction};
 
 use crate::command::{Args, Command, Flag};
-use crate::failure::{Failure, Shows};
+use crate::failure::Failure;
 use crate::unsupported;
 
 /// Address of PD if the user gives none.
@@ -31,6 +37,12 @@ pub const ROOT_FLAGS: [Flag; 2] = [
     Flag::switch("version", Some('V'), "Print version information and exit."),
 ];
 
+/// Flags that every command accepts, unless it uses the letter itself. They are not listed with the global flags.
+const UNLISTED_FLAGS: [Flag; 2] = [
+    Flag::switch("help", Some('h'), "show the help"),
+    Flag::switch("detach", Some('d'), "run without the shell, which is the default"),
+];
+
 /// A parsed command line.
 #[derive(Debug)]
 pub struct Typed {
@@ -40,7 +52,148 @@ pub struct Typed {
     pub help: bool,
 }
 
-/// The catalog as a clap command, for parsing and completions.
+/// Parses the words after the program's name. An error comes with the path of the command that does not accept them.
+pub fn parse(root: &Command, words: &[String]) -> Result<Typed, (Vec<&'static str>, Failure)> {
+    let (path, rest) = find_command(root, words);
+    match arguments(root, &path, &rest) {
+        Ok(mut args) => Ok(Typed { path, help: args.flags.remove("help").is_some(), args }),
+        Err(failure) => Err((path, failure)),
+    }
+}
+
+/// Separates the path of the command from the other words. It ends at the first argument that is not a subcommand.
+fn find_command<'a>(root: &Command, words: &'a [String]) -> (Vec<&'static str>, Vec<&'a str>) {
+    let (mut command, mut path, mut rest) = (root, Vec::new(), Vec::new());
+    let mut words = words.iter().map(String::as_str);
+    while let Some(word) = words.next() {
+        if let Some(child) = command.child(word) {
+            path.push(child.name);
+            command = child;
+            continue;
+        }
+        rest.push(word);
+        if word == "--" || !is_flag(command, word) {
+            break;
+        }
+        // The flag may belong to a subcommand that is still to come.
+        let mut possible = GLOBAL_FLAGS.to_vec();
+        add_flags_beneath(command, &mut possible);
+        possible.extend(UNLISTED_FLAGS);
+        let given = flags_in(word, &possible).unwrap_or_default();
+        if given.last().is_some_and(|(flag, value)| flag.value.is_some() && value.is_none()) {
+            rest.extend(words.next());
+        }
+    }
+    rest.extend(words);
+    (path, rest)
+}
+
+fn add_flags_beneath(command: &Command, flags: &mut Vec<Flag>) {
+    flags.extend_from_slice(&command.flags);
+    for child in &command.children {
+        add_flags_beneath(child, flags);
+    }
+}
+
+/// Reads the flags and the arguments of the command at `path`.
+fn arguments(root: &Command, path: &[&'static str], words: &[&str]) -> Result<Args, Failure> {
+    let command = root.at(path);
+    let mut known = [command.flags.as_slice(), GLOBAL_FLAGS.as_slice(), UNLISTED_FLAGS.as_slice()].concat();
+    if path.is_empty() {
+        known.extend(ROOT_FLAGS);
+    }
+    let (mut args, mut reads_flags) = (Args::default(), true);
+    let mut words = words.iter().copied();
+    while let Some(word) = words.next() {
+        if reads_flags && word == "--" {
+            reads_flags = false;
+        } else if reads_flags && is_flag(command, word) {
+            for (flag, value) in flags_in(word, &known)? {
+                let value = match (flag.value, value) {
+                    (None, None) => "true",
+                    (_, Some(value)) => value,
+                    (Some(_), None) => words.next().ok_or_else(|| missing_value(&flag, word))?,
+                };
+                set(&mut args, &flag, value)?;
+            }
+        } else if command.runs() && unsupported::reason(path, word).is_none() {
+            args.words.push(word.to_owned());
+        } else {
+            return Err(unknown::command(root, path, word));
+        }
+    }
+    // The global flags get no defaults here, because the environment comes before them.
+    for flag in &command.flags {
+        if let Some(default) = flag.default {
+            args.flags.entry(flag.name.to_owned()).or_insert_with(|| default.to_owned());
+        }
+    }
+    Ok(args)
+}
+
+fn is_flag(command: &Command, word: &str) -> bool {
+    word.len() > 1 && word.starts_with('-') && !(command.accepts_negative && word.parse::<i64>().is_ok())
+}
+
+/// The flags in one word, each with its value if the word contains it: `--name`, `--name=value`, `-u`, `-uvalue`,
+/// `-u=value`, or several switches such as `-fr`.
+fn flags_in<'a>(word: &'a str, known: &[Flag]) -> Result<Vec<(Flag, Option<&'a str>)>, Failure> {
+    if let Some(long) = word.strip_prefix("--") {
+        let (name, value) = long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value)));
+        let flag = known.iter().find(|flag| flag.name == name || flag.former_name == Some(name));
+        let flag = flag.ok_or_else(|| wrong_flag(format!("unknown flag: --{name}\n")))?;
+        return Ok(vec![(*flag, value)]);
+    }
+    let mut given = Vec::new();
+    let mut letters = word.strip_prefix('-').unwrap_or(word).chars();
+    while let Some(letter) = letters.next() {
+        let rest = letters.as_str();
+        let flag = known.iter().find(|flag| flag.short == Some(letter));
+        let flag = flag
+            .ok_or_else(|| wrong_flag(format!("unknown shorthand flag: '{letter}' in -{letter}{rest}\n")))?;
+        let value = rest.strip_prefix('=').or((flag.value.is_some() && !rest.is_empty()).then_some(rest));
+        given.push((*flag, value));
+        if value.is_some() {
+            break;
+        }
+    }
+    Ok(given)
+}
+
+/// Stores the value of a flag. If the flag is repeated, the last value counts, unless the flag is a list.
+fn set(args: &mut Args, flag: &Flag, value: &str) -> Result<(), Failure> {
+    let name = flag.name.to_owned();
+    let earlier = args.flags.remove(&name);
+    let stored = match (flag.value, earlier) {
+        (None, _) => {
+            let invalid = || {
+                wrong_flag(format!(
+                    "invalid argument {value:?} for \"--{name}\" flag: expected true or false\n"
+                ))
+            };
+            input::boolean(value).ok_or_else(invalid)?.then(String::new)
+        }
+        (Some(_), Some(earlier)) if flag.is_list => Some(format!("{earlier},{value}")),
+        (Some(_), _) => Some(value.to_owned()),
+    };
+    args.flags.extend(stored.map(|stored| (name, stored)));
+    Ok(())
+}
+
+fn missing_value(flag: &Flag, word: &str) -> Failure {
+    wrong_flag(match flag.short {
+        Some(letter) if !word.starts_with("--") => {
+            format!("flag needs an argument: '{letter}' in -{letter}\n")
+        }
+        _ => format!("flag needs an argument: {word}\n"),
+    })
+}
+
+fn wrong_flag(words: String) -> Failure {
+    Failure { words, ..Failure::usage() }
+}
+
+/// The catalog as a clap command, for completions, suggestions and the manual page.
 pub fn clap_of(root: &Command) -> clap::Command {
     let mut command = of(root);
     for flag in ROOT_FLAGS {
@@ -50,27 +203,6 @@ pub fn clap_of(root: &Command) -> clap::Command {
         command = command.arg(arg(&flag).global(true));
     }
     command.arg(Arg::new("help").short('h').long("help").action(ArgAction::SetTrue).global(true))
-}
-
-/// Parses the words after the program's name. An error comes with the path of the command that does not accept them.
-pub fn parse(root: &'static Command, words: &[String]) -> Result<Typed, (Vec<&'static str>, Failure)> {
-    let argv = std::iter::once(root.name.to_owned()).chain(words.iter().cloned());
-    let matches = clap_of(root).try_get_matches_from(argv);
-    let matches = matches.map_err(|error| usage_error(root, words, &error))?;
-    let mut typed = Typed { path: Vec::new(), args: Args::default(), help: false };
-    let (mut command, mut at) = (root, &matches);
-    loop {
-        take_flags(command, at, &mut typed);
-        let Some((name, beneath)) = at.subcommand() else { break };
-        // clap only knows the names in the catalog, so this always succeeds.
-        let Some(child) = command.child(name) else { break };
-        typed.path.push(child.name);
-        (command, at) = (child, beneath);
-    }
-    if let Ok(Some(words)) = at.try_get_many::<String>("words") {
-        typed.args.words = words.cloned().collect();
-    }
-    Ok(typed)
 }
 
 fn of(command: &Command) -> clap::Command {
@@ -97,167 +229,5 @@ fn arg(flag: &Flag) -> Arg {
     match flag.value {
         Some(_) => arg.action(ArgAction::Set),
         None => arg.action(ArgAction::SetTrue),
-    }
-}
-
-fn take_flags(command: &Command, matches: &ArgMatches, typed: &mut Typed) {
-    let known = command.flags.iter().chain(&ROOT_FLAGS).chain(&GLOBAL_FLAGS);
-    for flag in known {
-        let given = match flag.value {
-            Some(_) => matches.try_get_one::<String>(flag.name).ok().flatten().cloned(),
-            None => {
-                let set = matches.try_get_one::<bool>(flag.name).ok().flatten();
-                set.filter(|set| **set).map(|_| String::new())
-            }
-        };
-        // `--pd` gets no default here, because `PD_ADDR` comes before the default.
-        let default = flag.default.filter(|_| flag.name != "pd").map(str::to_owned);
-        if let Some(value) = given {
-            typed.args.flags.insert(flag.name.to_owned(), value);
-        } else if let Some(value) = default {
-            typed.args.flags.entry(flag.name.to_owned()).or_insert(value);
-        }
-    }
-    typed.help |= matches.try_get_one::<bool>("help").ok().flatten().copied().unwrap_or(false);
-}
-
-/// Converts clap's error into the text of tikv/pd's tool.
-fn usage_error(
-    root: &'static Command,
-    words: &[String],
-    error: &clap::Error,
-) -> (Vec<&'static str>, Failure) {
-    let path = path_of(root, words);
-    let full = std::iter::once(root.name).chain(path.iter().copied()).collect::<Vec<_>>().join(" ");
-    let context = |kind| match error.get(kind) {
-        Some(ContextValue::String(text)) => Some(text.clone()),
-        Some(ContextValue::Strings(texts)) => texts.first().cloned(),
-        _ => None,
-    };
-    let wrong_flag = context(ContextKind::InvalidArg).unwrap_or_default();
-    let failure = match error.kind() {
-        ErrorKind::InvalidSubcommand => unknown(
-            root,
-            &full,
-            &path,
-            &context(ContextKind::InvalidSubcommand).unwrap_or_default(),
-            &suggestions(error),
-        ),
-        ErrorKind::UnknownArgument if wrong_flag.starts_with('-') => {
-            let text = match wrong_flag.strip_prefix("--") {
-                Some(_) => format!("unknown flag: {wrong_flag}\n"),
-                None => {
-                    let letter = wrong_flag.chars().nth(1).unwrap_or('-');
-                    let typed = words.iter().find(|word| word.starts_with(&wrong_flag));
-                    format!("unknown shorthand flag: '{letter}' in {}\n", typed.unwrap_or(&wrong_flag))
-                }
-            };
-            Failure { words: text, ..Failure::usage() }
-        }
-        ErrorKind::UnknownArgument => unknown(root, &full, &path, &wrong_flag, &[]),
-        _ => {
-            let first = error.to_string().lines().next().unwrap_or_default().to_owned();
-            Failure { words: format!("{first}\n"), ..Failure::usage() }
-        }
-    };
-    (path, failure)
-}
-
-/// Similar commands that clap suggests.
-fn suggestions(error: &clap::Error) -> Vec<String> {
-    match error.get(ContextKind::SuggestedSubcommand) {
-        Some(ContextValue::String(one)) => vec![one.clone()],
-        Some(ContextValue::Strings(many)) => many.clone(),
-        _ => Vec::new(),
-    }
-}
-
-/// The error for an unknown command. The text is tikv/pd's. Below the top level, the help of the group is shown, too.
-fn unknown(root: &Command, full: &str, path: &[&'static str], word: &str, similar: &[String]) -> Failure {
-    let words = format!("unknown command \"{word}\" for \"{full}\"\n");
-    // People rarely mistype the first letter. The most similar names are at the end.
-    let initial = |text: &str| text.chars().next();
-    let likely = || similar.iter().rev().filter(|similar| initial(similar) == initial(word));
-    let similar = likely().find(|similar| similar.starts_with(word)).or_else(|| likely().next());
-    // People also leave out the group of a command.
-    let mut elsewhere = Vec::new();
-    find_named(root, root.name, word, &mut elsewhere);
-    let advice = match similar {
-        // The command exists in tikv/pd, so the user did not mean another one.
-        _ if unsupported::is_of_tikv(path, word) => unsupported::advice(&format!("{full} {word}")),
-        _ if elsewhere.len() == 1 => format!("did you mean `{}`?", elsewhere.concat()),
-        Some(similar) => format!("did you mean `{full} {similar}`?"),
-        None => format!("`{full} --help` lists the commands"),
-    };
-    let shows = if path.is_empty() { Shows::Words } else { Shows::Help };
-    Failure { shows, ..Failure::typed(words) }.advise(advice)
-}
-
-/// Adds all commands beneath `command` whose last word is `word`, each with its path. `full` is the path of `command`.
-fn find_named(command: &Command, full: &str, word: &str, found: &mut Vec<String>) {
-    for child in &command.children {
-        let path = format!("{full} {}", child.name);
-        find_named(child, &path, word, found);
-        if child.name == word {
-            found.push(path);
-        }
-    }
-}
-
-/// The path of commands that the words name, up to the first word that is not a subcommand.
-fn path_of(root: &'static Command, words: &[String]) -> Vec<&'static str> {
-    let (mut command, mut path) = (root, Vec::new());
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
-        if let Some(child) = command.child(word) {
-            path.push(child.name);
-            command = child;
-        } else if word.starts_with('-') {
-            if takes_next(command, word) {
-                words.next();
-            }
-        } else {
-            break;
-        }
-    }
-    path
-}
-
-/// Whether the next word is the value of this flag.
-fn takes_next(command: &Command, word: &str) -> bool {
-    let is_typed = |flag: &&Flag| {
-        word.strip_prefix("--") == Some(flag.name)
-            || flag.short.is_some_and(|short| word.strip_prefix('-') == Some(short.to_string().as_str()))
-    };
-    let mut known = command.flags.iter().chain(&ROOT_FLAGS).chain(&GLOBAL_FLAGS);
-    known.find(is_typed).is_some_and(|flag| flag.value.is_some())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{parse, path_of};
-    use crate::catalog::ROOT;
-
-    #[test]
-    fn a_command_without_its_group_is_found() {
-        let advice = |word: &str| parse(&ROOT, &[word.to_owned()]).unwrap_err().1.advice.unwrap();
-        for name in ["placement-rules", "region-label"] {
-            assert_eq!(advice(name), format!("did you mean `pd-ctl config {name}`?"));
-        }
-        assert_eq!(advice("stor"), "did you mean `pd-ctl store`?");
-    }
-
-    #[test]
-    fn the_path_ends_where_a_word_is_no_command() {
-        let path = |line: &str| {
-            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-            path_of(&ROOT, &words).join(" ")
-        };
-        assert_eq!(path("hot store"), "hot store");
-        assert_eq!(path("plugin load x"), "");
-        assert_eq!(path("-u http://h:1 scheduler add bogus config"), "scheduler add");
-        assert_eq!(path("--pd=http://h:1 config show nope"), "config show");
-        assert_eq!(path("-u store region check bogus"), "region check");
-        assert_eq!(path("-i config set label-property x"), "config set label-property");
     }
 }

@@ -110,10 +110,10 @@ impl ApiRequest {
         ApiRequest { columns: Some(columns), ..self }
     }
 
-    /// Sets a jq filter, if one is given.
+    /// Sets a jq filter, if one is given that is not empty.
     #[must_use]
     pub fn filtered(self, jq: Option<&str>) -> ApiRequest {
-        ApiRequest { jq: jq.map(str::to_owned), ..self }
+        ApiRequest { jq: jq.filter(|jq| !jq.is_empty()).map(str::to_owned), ..self }
     }
 
     /// Sends the request. If no member answers or one refuses, the error has the same text as in tikv/pd.

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use pd_client::Credentials;
 use tls::{Tls, TlsFile};
+use tokio::runtime::Runtime;
 
 use crate::answer::{Answer, Form};
 use crate::catalog::ROOT;
@@ -17,9 +18,9 @@ use crate::failure::{FAILED, Failure, Shows};
 use crate::parser::{self, DEFAULT_PD, Typed};
 use crate::session::Session;
 use crate::units::plain_lines;
-use crate::{help, shell};
+use crate::{help, shell, standard_input};
 
-/// Runs one command, or the shell. Returns the exit code.
+/// Runs one command, the commands on standard input, or the shell. Returns the exit code.
 pub fn program(words: &[String]) -> u8 {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -32,18 +33,53 @@ pub fn program(words: &[String]) -> u8 {
         Ok(typed) => typed,
         Err((path, failure)) => return report(&path, &failure),
     };
-    if typed.args.is_set("version") && typed.path.is_empty() {
+    // tikv/pd's tool reads standard input in every case. A complete command does not do that here, because it would
+    // consume the input of a `while read` loop, or wait for a pipe that stays open.
+    let is_complete = ROOT.at(&typed.path).runs()
+        || typed.help
+        || typed.args.is_set("version")
+        || typed.args.is_set("interact");
+    let lines = if is_complete { Ok(Vec::new()) } else { standard_input::lines() };
+    match lines {
+        Ok(lines) if lines.is_empty() => start(&runtime, typed),
+        Ok(lines) => run_lines(&runtime, words, &lines),
+        Err(error) => report(
+            &[],
+            &Failure::typed(format!("cannot read standard input: {error}\n"))
+                .advise("pass the command as arguments, or as UTF-8 text on standard input"),
+        ),
+    }
+}
+
+/// Runs each line as if it followed the words of the command line. The first failure stops the run, because later lines
+/// may depend on that command.
+fn run_lines(runtime: &Runtime, words: &[String], lines: &[Vec<String>]) -> u8 {
+    for line in lines {
+        let code = match parser::parse(&ROOT, &[words, line.as_slice()].concat()) {
+            Ok(typed) if typed.path == ["exit"] => break,
+            Ok(typed) => start(runtime, typed),
+            Err((path, failure)) => report(&path, &failure),
+        };
+        if code != 0 {
+            return code;
+        }
+    }
+    0
+}
+
+fn start(runtime: &Runtime, typed: Typed) -> u8 {
+    if typed.args.is_set("version") {
         return show(&[], &format!("Release Version: {}\n", env!("CARGO_PKG_VERSION")), 0);
     }
-    if typed.args.is_set("interact") && typed.path.is_empty() {
-        return shell::run(&runtime, &typed.args);
+    if typed.args.is_set("interact") {
+        return shell::run(runtime, &typed.args);
     }
     runtime.block_on(execute(typed))
 }
 
 /// Runs a command. Returns the exit code.
 pub async fn execute(typed: Typed) -> u8 {
-    let command = typed.path.iter().fold(&*ROOT, |command, name| command.child(name).unwrap_or(command));
+    let command = ROOT.at(&typed.path);
     if typed.help {
         return show(&typed.path, &help::of(&ROOT, &typed.path), 0);
     }
@@ -87,7 +123,9 @@ async fn answer(command: &Command, args: Args, path: &[&'static str], form: Form
 pub fn session(args: &Args, form: Form) -> Result<Session, Failure> {
     let from_environment = std::env::var("PD_ADDR").ok();
     let list = args.flag("pd").or(from_environment.as_deref()).unwrap_or(DEFAULT_PD);
-    let http = Http::new(client::endpoints(list)?).over(tls(args)?)?.with_credentials(credentials(args)?);
+    let endpoints = client::endpoints(list)?;
+    let tls = tls(args, &endpoints)?;
+    let http = Http::new(endpoints).over(tls)?.with_credentials(credentials(args)?);
     Ok(Session { http: Arc::new(http), form })
 }
 
@@ -131,9 +169,15 @@ fn ask_password(user: &str) -> Result<String, Failure> {
 }
 
 /// Reads the certificates that the flags name. Without any, there is no TLS.
-fn tls(args: &Args) -> Result<Tls, Failure> {
-    let path = |flag: &str| PathBuf::from(args.flag(flag).unwrap_or_default());
-    let (ca, cert, key) = (path("cacert"), path("cert"), path("key"));
+///
+/// tikv/pd's environment variables count only for `https://` addresses, because other programs use the same names.
+fn tls(args: &Args, endpoints: &[String]) -> Result<Tls, Failure> {
+    let is_https = endpoints.iter().any(|endpoint| endpoint.starts_with("https://"));
+    let path = |flag: &str, variable: &str| {
+        let from_environment = std::env::var_os(variable).filter(|_| is_https).map(PathBuf::from);
+        args.flag(flag).map(PathBuf::from).or(from_environment).unwrap_or_default()
+    };
+    let (ca, cert, key) = (path("cacert", "CA_PATH"), path("cert", "CERT_PATH"), path("key", "KEY_PATH"));
     Tls::client(tls::Settings { ca, cert, key, ..tls::Settings::default() }).map_err(|error| {
         let flag = match error.file() {
             TlsFile::Ca => "--cacert",

@@ -35,13 +35,27 @@ const NOISY: [&str; 14] = [
 const SERVICE_MIDDLEWARE: &str = "/pd/api/v1/service-middleware/config";
 
 /// Scripts for tikv/pd pass this flag, so it is accepted. It has no effect, because every answer comes from PD.
-pub const FROM_PD: Flag = Flag::switch("from_pd", None, "read data from PD rather than microservice");
+pub const FROM_PD: Flag = Flag {
+    former_name: Some("from_api_server"),
+    ..Flag::switch("from_pd", None, "read data from PD rather than microservice")
+};
 
 pub fn command() -> Command {
+    // PingCAP's manual abbreviates the name.
+    let abbreviated =
+        Command { name: "placement", ..placement::command() }.instead("use placement-rules instead");
     Command::group(
         "config",
         "tune pd configs",
-        vec![show(), set(), delete(), affinity::command(), placement::command(), region_label::command()],
+        vec![
+            show(),
+            set(),
+            delete(),
+            affinity::command(),
+            placement::command(),
+            abbreviated,
+            region_label::command(),
+        ],
     )
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pd_client::{Client, Options};
-use proto::pdpb::{GcState, keyspace_scope::Keyspace};
+use proto::pdpb::{GcState, GlobalGcBarrierInfo, keyspace_scope::Keyspace};
 use serde::Serialize;
 
 use super::keyspace_range::KEYSPACE_MAX;
@@ -79,6 +79,8 @@ struct KeyspaceView {
     txn_safe_point: u64,
     gc_safe_point: u64,
     gc_barriers: Vec<BarrierView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    global_gc_barriers: Option<Vec<BarrierView>>,
 }
 
 #[derive(Debug, Serialize)]
@@ -102,6 +104,12 @@ async fn of_keyspace(session: Session, args: Args) -> Result<Answer, Failure> {
     let state = client.get_gc_state(id).await.map_err(|error| failed(&error))?;
     let StateView { keyspace_id, is_keyspace_level_gc, txn_safe_point, gc_safe_point, gc_barriers } =
         view(state, args.is_set("include-expired"));
+    let global_gc_barriers = if args.is_set("exclude-global-barriers") {
+        None
+    } else {
+        let (_, global) = client.get_all_gc_states().await.map_err(|error| failed(&error))?;
+        Some(global_view(global, args.is_set("include-expired")))
+    };
     shown(&KeyspaceView {
         requested_keyspace_id: id,
         effective_keyspace_id: keyspace_id,
@@ -109,6 +117,7 @@ async fn of_keyspace(session: Session, args: Args) -> Result<Answer, Failure> {
         txn_safe_point,
         gc_safe_point,
         gc_barriers,
+        global_gc_barriers,
     })
 }
 
@@ -124,17 +133,18 @@ async fn of_all(session: Session, args: Args) -> Result<Answer, Failure> {
         .filter(|state| state.is_keyspace_level_gc || state.keyspace_id == NO_KEYSPACE)
         .collect();
     gc_states.sort_by_key(|state| state.keyspace_id);
-    let barriers =
-        global.into_iter().map(|barrier| (barrier.barrier_id, barrier.barrier_ts, barrier.ttl_seconds));
     let global_gc_barriers =
-        (!args.is_set("exclude-global-barriers")).then(|| sorted(barriers, with_expired));
+        (!args.is_set("exclude-global-barriers")).then(|| global_view(global, with_expired));
     shown(&AllView { gc_states, global_gc_barriers })
 }
 
 async fn connect(session: &Session, args: &Args) -> Result<Client, Failure> {
     let timeout = args.flag("timeout").unwrap_or("30s");
-    let Ok(call_timeout) = humantime::parse_duration(timeout) else {
-        return Err(Failure::typed(format!("--timeout: {timeout:?} is no duration, such as 30s\n")));
+    let Some(call_timeout) = humantime::parse_duration(timeout).ok().filter(|timeout| !timeout.is_zero())
+    else {
+        return Err(Failure::typed(format!(
+            "--timeout: {timeout:?} is not a positive duration, such as 30s\n"
+        )));
     };
     let options = Options { call_timeout: call_timeout.max(Duration::from_millis(1)), ..Options::default() };
     let tls = session.http.tls().clone();
@@ -168,6 +178,14 @@ fn view(state: GcState, with_expired: bool) -> StateView {
         gc_safe_point: state.gc_safe_point,
         gc_barriers: sorted(barriers, with_expired),
     }
+}
+
+fn global_view(barriers: Vec<GlobalGcBarrierInfo>, with_expired: bool) -> Vec<BarrierView> {
+    let barriers = barriers.into_iter();
+    sorted(
+        barriers.map(|barrier| (barrier.barrier_id, barrier.barrier_ts, barrier.ttl_seconds)),
+        with_expired,
+    )
 }
 
 /// Sorts barriers by their timestamps, the one that blocks first.

@@ -1,5 +1,5 @@
-//! All commands, with one file per noun. Commands of tikv/pd's `pd-ctl` are missing if the server does not support them
-//! yet.
+//! All commands, with one file per noun. The module `unsupported` lists the commands of tikv/pd's `pd-ctl` that are
+//! missing.
 
 mod adopt;
 mod affinity;

@@ -113,6 +113,9 @@ fn show(args: &Args) -> Result<ApiRequest, Failure> {
 }
 
 fn check(args: &Args) -> Result<ApiRequest, Failure> {
+    if args.words.is_empty() {
+        return show(args);
+    }
     let [region] = args.exactly()?;
     Ok(ApiRequest::get(format!("/pd/api/v1/operators/{}", escaped(region))))
 }
@@ -189,6 +192,10 @@ fn split(args: &Args) -> Result<ApiRequest, Failure> {
     let mut body = json!({ "name": "split-region", "region_id": number(region)? });
     let policy = input::plain(args.flag("policy").unwrap_or_default());
     body["policy"] = match policy.as_str() {
+        "scan" | "approximate" if args.flag("keys").is_some_and(|keys| !keys.is_empty()) => {
+            return Err(Failure::typed(format!("--keys has no effect with the policy {policy}\n"))
+                .advise("add --policy=usekey to split at these keys"));
+        }
         "scan" | "approximate" => json!(policy),
         "usekey" => {
             let keys: Vec<Value> =
@@ -206,7 +213,7 @@ fn split(args: &Args) -> Result<ApiRequest, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::transfer_region;
+    use super::{split, transfer_region};
     use crate::command::Args;
     use serde_json::json;
 
@@ -220,6 +227,17 @@ mod tests {
         assert_eq!(body, json!({"name": "transfer-region", "region_id": 105, "to_store_ids": [2, 3]}));
         let body = transfer_region(&typed(&["105", "2", "leader", "3", "Follower"])).unwrap().body.unwrap();
         assert_eq!(body["peer_roles"], json!(["leader", "follower"]));
+    }
+
+    #[test]
+    fn split_keys_are_never_ignored() {
+        let with_keys = |policy: &str| {
+            let flags =
+                [("policy", policy), ("keys", "74")].map(|(name, value)| (name.to_owned(), value.to_owned()));
+            split(&Args { flags: flags.into(), ..typed(&["105"]) })
+        };
+        assert_eq!(with_keys("usekey").unwrap().body.unwrap()["keys"], json!(["74"]));
+        assert!(with_keys("scan").unwrap_err().words.contains("--keys"));
     }
 
     #[test]

@@ -15,6 +15,9 @@ use crate::table::REGIONS;
 
 pub const JQ: Flag = Flag::text("jq", None, "jq query");
 
+const NO_FORWARD: Flag =
+    Flag::switch("no-forward", None, "ask the member itself, even if it is not the leader");
+
 /// Number of Regions in each page of `scan`.
 const PAGE: usize = 1024;
 
@@ -24,18 +27,21 @@ const TOP: u64 = 16;
 const STATES: &str = "[miss-peer|extra-peer|down-peer|learner-peer|pending-peer|offline-peer|empty-region|oversized-region|undersized-region|hist-size|hist-keys]";
 
 pub fn command() -> Command {
+    let keys = Command::new(
+        "keys",
+        "[--format=raw|encode|hex] <start_key> <end_key> <limit>",
+        "show regions from the start key",
+        Work::Ask(by_keys),
+    );
     let mut beneath = vec![
         Command::new("key", "[--format=raw|encode|hex] <key>", "show the region with key", Work::Ask(by_key))
             .flag(FORMAT),
-        Command::new(
-            "keys",
-            "[--format=raw|encode|hex] <start_key> <end_key> <limit>",
-            "show regions from the start key",
-            Work::Ask(by_keys),
-        )
-        .flag(FORMAT),
+        Command { accepts_negative: true, ..keys }.flag(FORMAT),
         Command::new("check", STATES, "show the region with check specific status", Work::Ask(check))
             .flag(JQ),
+        // PingCAP's manual for TiFlash has this spelling.
+        Command::new("check-down-peer", "", "show the regions with down peers", Work::Ask(check_down_peer))
+            .instead("use region check down-peer instead"),
         Command::new(
             "sibling",
             "<region_id>",
@@ -81,8 +87,8 @@ pub fn command() -> Command {
         Work::Ask(regions),
     )
     .flag(JQ)
-    .flag(Flag::switch("no-forward", None, "ask the member itself, which may be no leader"))
     .with(beneath)
+    .persistent_flag(NO_FORWARD)
 }
 
 fn tops() -> Vec<Command> {
@@ -106,14 +112,13 @@ fn regions(args: &Args) -> Result<ApiRequest, Failure> {
         None => "/pd/api/v1/regions".to_owned(),
         Some(id) => format!("/pd/api/v1/region/id/{}", number_or(id, "region_id should be a number")?),
     };
-    let ask = list(path, "Failed to get region: ").filtered(args.flag("jq"));
-    Ok(ApiRequest { own: args.is_set("no-forward"), ..ask })
+    Ok(list(args, path, "Failed to get region: ").filtered(args.flag("jq")))
 }
 
 fn by_key(args: &Args) -> Result<ApiRequest, Failure> {
     let [text] = args.exactly()?;
     let key = hex::encode_upper(key(args, text)?);
-    Ok(list(format!("/pd/api/v1/region/key/{key}?format=hex"), "Failed to get region: "))
+    Ok(list(args, format!("/pd/api/v1/region/key/{key}?format=hex"), "Failed to get region: "))
 }
 
 fn by_keys(args: &Args) -> Result<ApiRequest, Failure> {
@@ -124,9 +129,11 @@ fn by_keys(args: &Args) -> Result<ApiRequest, Failure> {
         path.push_str(&format!("&end_key={}", hex::encode_upper(key(args, end)?)));
     }
     if let Some(limit) = args.word(2) {
-        path.push_str(&format!("&limit={}", number_or(limit, "limit should be a number")?));
+        // -1 means no limit.
+        let limit: i64 = limit.parse().map_err(|_| Failure::typed("limit should be a number\n"))?;
+        path.push_str(&format!("&limit={limit}"));
     }
-    Ok(list(path, "Failed to get region: "))
+    Ok(list(args, path, "Failed to get region: "))
 }
 
 fn check(args: &Args) -> Result<ApiRequest, Failure> {
@@ -142,13 +149,18 @@ fn check(args: &Args) -> Result<ApiRequest, Failure> {
         None => String::new(),
     };
     let path = format!("/pd/api/v1/regions/check/{}{bound}", escaped(&input::plain(state)));
-    Ok(list(path, "Failed to get region: ").filtered(args.flag("jq")))
+    Ok(list(args, path, "Failed to get region: ").filtered(args.flag("jq")))
+}
+
+fn check_down_peer(args: &Args) -> Result<ApiRequest, Failure> {
+    args.exactly::<0>()?;
+    check(&Args { words: vec!["down-peer".to_owned()], flags: args.flags.clone() })
 }
 
 fn sibling(args: &Args) -> Result<ApiRequest, Failure> {
     let [id] = args.exactly()?;
     let id = number_or(id, "region_id should be a number")?;
-    Ok(list(format!("/pd/api/v1/regions/sibling/{id}"), "Failed to get region sibling: "))
+    Ok(list(args, format!("/pd/api/v1/regions/sibling/{id}"), "Failed to get region sibling: "))
 }
 
 fn of_store(args: &Args) -> Result<ApiRequest, Failure> {
@@ -160,6 +172,7 @@ fn of_store(args: &Args) -> Result<ApiRequest, Failure> {
         Failure::typed(format!("unknown type {typed}\n")).advise("types are all, leader, learner and pending")
     })?;
     Ok(list(
+        args,
         format!("/pd/api/v1/regions/store/{id}?type={kind}"),
         "Failed to get regions with the given storeID: ",
     ))
@@ -167,7 +180,7 @@ fn of_store(args: &Args) -> Result<ApiRequest, Failure> {
 
 fn holes(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    Ok(ApiRequest::get("/pd/api/v1/regions/range-holes").with_error_prefix("Failed to get range holes: "))
+    Ok(get(args, "/pd/api/v1/regions/range-holes".to_owned(), "Failed to get range holes: "))
 }
 
 fn of_keyspace(args: &Args) -> Result<ApiRequest, Failure> {
@@ -184,13 +197,13 @@ fn of_keyspace(args: &Args) -> Result<ApiRequest, Failure> {
     let limit = limit.map(|limit| number_or(limit, "limit should be a number")).transpose()?;
     let Some(table) = table else {
         let limit = limit.map(|limit| format!("?limit={limit}")).unwrap_or_default();
-        return Ok(list(format!("/pd/api/v1/regions/keyspace/id/{id}{limit}"), failed));
+        return Ok(list(args, format!("/pd/api/v1/regions/keyspace/id/{id}{limit}"), failed));
     };
     let table = table.parse().map_err(|_| Failure::typed("table-id should be a number\n"))?;
     let (start, end) = keyspace_range::table_bounds(id, table);
     let (start, end) = (hex::encode_upper(start), hex::encode_upper(end));
     let limit = limit.map(|limit| format!("&limit={limit}")).unwrap_or_default();
-    Ok(list(format!("/pd/api/v1/regions/key?key={start}&end_key={end}&format=hex{limit}"), failed))
+    Ok(list(args, format!("/pd/api/v1/regions/key?key={start}&end_key={end}&format=hex{limit}"), failed))
 }
 
 fn by_flow(args: &Args, direction: &str) -> Result<ApiRequest, Failure> {
@@ -206,7 +219,7 @@ fn by(args: &Args, order: &str, at: usize) -> Result<ApiRequest, Failure> {
     args.at_most(at + 1)?;
     let limit = args.word(at).map_or(Ok(TOP), |limit| number_or(limit, "limit should be a number"))?;
     let path = format!("/pd/api/v1/regions/{order}?limit={limit}");
-    Ok(list(path, "Failed to get regions: ").filtered(args.flag("jq")))
+    Ok(list(args, path, "Failed to get regions: ").filtered(args.flag("jq")))
 }
 
 /// Requests and prints one page after another. So neither PD nor `pd-ctl` holds all Regions at once, unless `-o` is
@@ -214,13 +227,14 @@ fn by(args: &Args, order: &str, at: usize) -> Result<ApiRequest, Failure> {
 async fn scan(session: Session, args: Args) -> Result<Answer, Failure> {
     args.exactly::<0>()?;
     let mut start = String::new();
+    let filter = args.flag("jq").filter(|filter| !filter.is_empty());
     // As in tikv/pd's tool, the pages are printed one after another. With `-o`, the answer is one list.
-    let is_listed = session.form != Form::Usual && args.flag("jq").is_none();
+    let is_listed = session.form != Form::Usual && filter.is_none();
     let (mut listed, mut shown) = (Vec::new(), String::new());
     loop {
         let path = format!("/pd/api/v1/regions/key?key={start}&format=hex&limit={PAGE}");
-        let page = ApiRequest::get(path).with_error_prefix("Failed to scan regions: ").send(&session).await?;
-        let filtered = args.flag("jq").map(|filter| jq::filter(filter, &page.text)).transpose()?;
+        let page = get(&args, path, "Failed to scan regions: ").send(&session).await?;
+        let filtered = filter.map(|filter| jq::filter(filter, &page.text)).transpose()?;
         let mut is_read = true;
         if session.form == Form::Usual {
             is_read = print(filtered.as_ref().unwrap_or(&page.text))?;
@@ -248,13 +262,18 @@ async fn scan(session: Session, args: Args) -> Result<Answer, Failure> {
     Ok(Answer::json(list.to_string(), Some(&REGIONS)))
 }
 
-fn list(path: String, failed: &str) -> ApiRequest {
-    ApiRequest::get(path).with_error_prefix(failed).columns(&REGIONS)
+fn list(args: &Args, path: String, failed: &str) -> ApiRequest {
+    get(args, path, failed).columns(&REGIONS)
+}
+
+/// A request of a `region` command, which the member does not forward if `--no-forward` is given.
+pub(super) fn get(args: &Args, path: String, failed: &str) -> ApiRequest {
+    ApiRequest { own: args.is_set(NO_FORWARD.name), ..ApiRequest::get(path).with_error_prefix(failed) }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{by_flow, check};
+    use super::{by_flow, by_keys, check, holes, of_store};
     use crate::command::Args;
 
     fn typed(words: &[&str]) -> Args {
@@ -268,6 +287,21 @@ mod tests {
         assert_eq!(path(&["byte", "2"]), "/pd/api/v1/regions/readflow?limit=2");
         assert_eq!(path(&["query", "2"]), "/pd/api/v1/regions/readquery?limit=2");
         assert_eq!(by_flow(&typed(&["abc"]), "read").unwrap_err().words, "limit should be a number\n");
+    }
+
+    #[test]
+    fn subcommands_ask_the_member_itself_on_request() {
+        let direct = |words: &[&str]| Args {
+            flags: [("no-forward".to_owned(), String::new())].into(),
+            ..typed(words)
+        };
+        assert!(of_store(&direct(&["1"])).unwrap().own && holes(&direct(&[])).unwrap().own);
+        assert!(!of_store(&typed(&["1"])).unwrap().own);
+    }
+
+    #[test]
+    fn a_range_can_be_listed_without_a_limit() {
+        assert!(by_keys(&typed(&["61", "7A", "-1"])).unwrap().path.ends_with("&limit=-1"));
     }
 
     #[test]

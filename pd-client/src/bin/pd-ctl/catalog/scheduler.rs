@@ -192,24 +192,20 @@ fn config() -> Command {
                 Work::Ask(|args| delete_store(args, GRANT_LEADER)),
             ),
         ]),
-        Command::group(
-            SHUFFLE_REGION,
-            "shuffle-region-scheduler config",
-            vec![
-                Command::new(
-                    "show-roles",
-                    "",
-                    "show affected roles (leader, follower, learner)",
-                    Work::Ask(roles),
-                ),
-                Command::new(
-                    "set-roles",
-                    "[leader,][follower,][learner]",
-                    "set affected roles",
-                    Work::Ask(set_roles),
-                ),
-            ],
-        ),
+        Command::new(SHUFFLE_REGION, "", "shuffle-region-scheduler config", Work::Ask(roles)).with(vec![
+            Command::new(
+                "show-roles",
+                "",
+                "show affected roles (leader, follower, learner)",
+                Work::Ask(roles),
+            ),
+            Command::new(
+                "set-roles",
+                "[leader,][follower,][learner]",
+                "set affected roles",
+                Work::Ask(set_roles),
+            ),
+        ]),
     ]);
     Command::group("config", "config a scheduler", schedulers)
 }
@@ -260,7 +256,8 @@ fn remove(args: &Args) -> Result<ApiRequest, Failure> {
 
 fn pause(args: &Args) -> Result<ApiRequest, Failure> {
     let [name, seconds] = args.exactly()?;
-    let Ok(seconds) = seconds.parse::<u64>() else { return Err(Failure::usage()) };
+    // A delay of 0 would resume the scheduler.
+    let Ok(seconds @ 1..) = seconds.parse::<u64>() else { return Err(Failure::usage()) };
     Ok(delay(name, seconds))
 }
 
@@ -345,7 +342,8 @@ fn roles(args: &Args) -> Result<ApiRequest, Failure> {
 
 fn set_roles(args: &Args) -> Result<ApiRequest, Failure> {
     let [roles] = args.exactly()?;
-    let roles: Vec<&str> = roles.split(',').filter(|role| !role.is_empty()).collect();
+    let roles: Vec<String> =
+        roles.split(',').filter(|role| !role.is_empty()).map(str::to_lowercase).collect();
     let path = format!("/pd/api/v1/scheduler-config/{SHUFFLE_REGION}/roles");
     Ok(ApiRequest::post(path, json!(roles)).show(Show::Done))
 }

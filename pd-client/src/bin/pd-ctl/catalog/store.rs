@@ -12,7 +12,7 @@ use crate::request::{ApiRequest, Show, escaped};
 use crate::session::Session;
 use crate::table::STORES;
 
-const STATE: Flag = Flag::text("state", None, "state filter, such as Up,Offline,Tombstone");
+const STATE: Flag = Flag::list("state", "state filter, such as Up,Offline,Tombstone");
 const LOST: Flag = Flag::switch(
     "lost",
     None,
@@ -86,8 +86,12 @@ pub fn command() -> Command {
 
 /// The command `stores`, which older scripts use.
 pub fn deprecated() -> Command {
-    let mut beneath = store_limit::deprecated();
-    beneath.push(
+    let (show_limit, set_limit) = store_limit::deprecated();
+    let beneath = vec![
+        Command::new("show", "", "show the stores", Work::Ask(stores))
+            .instead("use store [limit] instead")
+            .with(vec![show_limit]),
+        Command::group("set", "set stores", vec![set_limit]),
         Command::new(
             "remove-tombstone",
             "",
@@ -95,15 +99,17 @@ pub fn deprecated() -> Command {
             Work::Ask(remove_tombstone),
         )
         .instead("use store remove-tombstone instead"),
-    );
+    ];
     Command::new("stores", "", "store status", Work::Ask(stores))
+        .flag(JQ)
+        .flag(STATE)
         .instead("use store command instead")
         .with(beneath)
 }
 
 fn stores(args: &Args) -> Result<ApiRequest, Failure> {
     args.at_most(1)?;
-    let path = match (args.word(0), args.flag("state")) {
+    let path = match (args.word(0), args.flag("state").filter(|states| !states.is_empty())) {
         (Some(id), _) => format!("/pd/api/v1/store/{}", number_or(id, NO_NUMBER)?),
         (None, None) => "/pd/api/v1/stores".to_owned(),
         (None, Some(states)) => {
@@ -213,7 +219,8 @@ fn label(args: &Args) -> Result<ApiRequest, Failure> {
         let ask = ApiRequest::post(path, json!(key));
         return Ok(ApiRequest { method: Method::DELETE, ..ask.show(Show::RawServerText) });
     }
-    let labels = pairs(words)?;
+    // PingCAP's manual removes all labels with `--force` alone.
+    let labels = if words.is_empty() && args.is_set("force") { Map::new() } else { pairs(words)? };
     let force = if args.is_set("force") || args.is_set("rewrite") { "?force=true" } else { "" };
     Ok(ApiRequest::post(format!("{path}{force}"), Value::Object(labels)))
 }
@@ -227,9 +234,10 @@ fn pairs(words: &[String]) -> Result<Map<String, Value>, Failure> {
         _ => Some(words.chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect()),
     };
     match labels {
-        Some(labels) => {
-            Ok(labels.into_iter().map(|(key, value)| (key.to_owned(), Value::from(value))).collect())
-        }
+        Some(labels) => Ok(labels
+            .into_iter()
+            .map(|(key, value)| (key.trim().to_owned(), Value::from(value.trim())))
+            .collect()),
         None => Err(Failure {
             on_stderr: true,
             ..Failure::typed("Failed: invalid arguments, expect <key> <value> [key value]...\n")
@@ -276,7 +284,7 @@ mod tests {
     #[test]
     fn labels_in_both_spellings() {
         assert_eq!(
-            pairs(&words(&["a=1", "b=x=y"])).unwrap(),
+            pairs(&words(&["a = 1", "b=x=y"])).unwrap(),
             pairs(&words(&["a", "1", "b", "x=y"])).unwrap()
         );
         for wrong in [&[][..], &["zone"], &["a", "1", "b"]] {

@@ -12,26 +12,14 @@ pub fn command() -> Command {
     Command::new("limit", USAGE, "show or set a store's rate limit", Work::Ask(limit))
 }
 
-/// The old forms of the command, under `stores`.
-pub fn deprecated() -> Vec<Command> {
-    vec![
-        Command::group(
-            "show",
-            "show the stores",
-            vec![
-                Command::new("limit", "<type>", "show the stores' limit", Work::Ask(show))
-                    .instead("use store limit instead"),
-            ],
-        ),
-        Command::group(
-            "set",
-            "set stores",
-            vec![
-                Command::new("limit", "<rate> [<type>]", "set all store's rate limit", Work::Ask(set_all))
-                    .instead("use store limit all <rate> instead"),
-            ],
-        ),
-    ]
+/// The old forms of the command: `stores show limit` and `stores set limit`.
+pub fn deprecated() -> (Command, Command) {
+    (
+        Command::new("limit", "<type>", "show the stores' limit", Work::Ask(show))
+            .instead("use store limit instead"),
+        Command::new("limit", "<rate> [<type>]", "set all store's rate limit", Work::Ask(set_all))
+            .instead("use store limit all <rate> instead"),
+    )
 }
 
 fn limit(args: &Args) -> Result<ApiRequest, Failure> {

@@ -34,14 +34,14 @@ async fn find(session: Session, args: Args) -> Result<Answer, Failure> {
     let (mut start, mut scanned, mut results) = (String::new(), 0, Vec::new());
     loop {
         let path = format!("/pd/api/v1/regions/key?key={start}&format=hex&limit={limit}");
-        let page = json_of(&session, path).await?;
+        let page = json_of(&session, &args, path).await?;
         let regions = page["regions"].as_array().map(Vec::as_slice).unwrap_or_default();
         scanned += regions.len();
         for region in regions {
             let end = region["end_key"].as_str().unwrap_or_default();
             let Some(table) = table_of_invalid_key(end) else { continue };
             let (status, description) = if args.is_set("auto-fix") {
-                merge(&session, &region["id"], end).await
+                merge(&session, &args, &region["id"], end).await
             } else {
                 ("merge_skipped", String::new())
             };
@@ -68,16 +68,16 @@ async fn find(session: Session, args: Args) -> Result<Answer, Failure> {
     Ok(Answer::json(format!("{found:#}"), None))
 }
 
-async fn json_of(session: &Session, path: String) -> Result<Value, Failure> {
-    let answer = ApiRequest::get(path).with_error_prefix("Error during region scan: ").send(session).await?;
+async fn json_of(session: &Session, args: &Args, path: String) -> Result<Value, Failure> {
+    let answer = super::region::get(args, path, "Error during region scan: ").send(session).await?;
     serde_json::from_str(&answer.text)
         .map_err(|error| Failure::local(format!("Error during region scan: {error}\n")))
 }
 
 /// Requests the merge of a Region into the next one, which begins at `end`. Returns the status and its description.
-async fn merge(session: &Session, region: &Value, end: &str) -> (&'static str, String) {
+async fn merge(session: &Session, args: &Args, region: &Value, end: &str) -> (&'static str, String) {
     let request = async {
-        let next = json_of(session, format!("/pd/api/v1/region/key/{end}?format=hex")).await?;
+        let next = json_of(session, args, format!("/pd/api/v1/region/key/{end}?format=hex")).await?;
         let target = &next["id"];
         let body = json!({ "name": "merge-region", "source_region_id": region, "target_region_id": target });
         ApiRequest::post("/pd/api/v1/operators", body).send(session).await?;

@@ -21,22 +21,6 @@ pub fn command() -> Command {
         "unsafe operations",
         vec![
             remove
-                .flag(Flag::text("timeout", Some("300"), "longest time of the recovery, in seconds"))
-                .flag(Flag::text(
-                    "plan-execution-timeout",
-                    Some("60"),
-                    "time after which a store gets its plan again, in seconds",
-                ))
-                .flag(Flag::switch(
-                    "disable-paranoid-check",
-                    None,
-                    "remove old replicas that have keys of lost regions",
-                ))
-                .flag(Flag::switch(
-                    "auto-detect",
-                    None,
-                    "give up all stores that send no heartbeats, and recover regions with damaged logs",
-                ))
                 .with(vec![
                     Command::new(
                         "show",
@@ -45,7 +29,27 @@ pub fn command() -> Command {
                         Work::Ask(show),
                     ),
                     Command::new("abort", "", "abort the recovery", Work::Ask(abort)),
-                ]),
+                ])
+                .persistent_flag(Flag::text(
+                    "timeout",
+                    Some("300"),
+                    "longest time of the recovery, in seconds",
+                ))
+                .persistent_flag(Flag::text(
+                    "plan-execution-timeout",
+                    Some("60"),
+                    "time after which a store gets its plan again, in seconds",
+                ))
+                .persistent_flag(Flag::switch(
+                    "disable-paranoid-check",
+                    None,
+                    "remove old replicas that have keys of lost regions",
+                ))
+                .persistent_flag(Flag::switch(
+                    "auto-detect",
+                    None,
+                    "give up all stores that send no heartbeats, and recover regions with damaged logs",
+                )),
         ],
     )
 }

@@ -1,0 +1,53 @@
+//! The error for a word that is not a command, with advice on what the user may have meant.
+
+use clap::error::{ContextKind, ContextValue};
+
+use super::clap_of;
+use crate::command::Command;
+use crate::failure::{Failure, Shows};
+use crate::unsupported;
+
+/// The text is tikv/pd's. Below the top level, the help of the group is shown, too.
+pub fn command(root: &Command, path: &[&'static str], word: &str) -> Failure {
+    let full = std::iter::once(root.name).chain(path.iter().copied()).collect::<Vec<_>>().join(" ");
+    let words = format!("unknown command \"{word}\" for \"{full}\"\n");
+    // People also leave out the group of a command.
+    let mut elsewhere = Vec::new();
+    find_named(root, root.name, word, &mut elsewhere);
+    let advice = match (unsupported::reason(path, word), similar(root.at(path), word)) {
+        (Some(reason), _) => format!("tikv/pd has `{full} {word}`, but it is not supported here: {reason}"),
+        _ if elsewhere.len() == 1 => format!("did you mean `{}`?", elsewhere.concat()),
+        (None, Some(similar)) => format!("did you mean `{full} {similar}`?"),
+        (None, None) => format!("`{full} --help` lists the commands"),
+    };
+    let shows = if path.is_empty() { Shows::Words } else { Shows::Help };
+    Failure { shows, ..Failure::typed(words) }.advise(advice)
+}
+
+/// The subcommand of `group` that clap finds most similar to the word.
+fn similar(group: &Command, word: &str) -> Option<String> {
+    let error = clap_of(group).try_get_matches_from([group.name, word]).err()?;
+    let names = match error.get(ContextKind::SuggestedSubcommand)? {
+        ContextValue::String(one) => std::slice::from_ref(one),
+        ContextValue::Strings(many) => many.as_slice(),
+        _ => return None,
+    };
+    // People rarely mistype the first letter. The most similar names are at the end.
+    let is_likely = |name: &&String| {
+        name.chars().next() == word.chars().next()
+            && group.child(name).is_some_and(|child| child.deprecated.is_none())
+    };
+    let likely: Vec<&String> = names.iter().rev().filter(is_likely).collect();
+    likely.iter().find(|name| name.starts_with(word)).or(likely.first()).copied().cloned()
+}
+
+/// Adds all commands beneath `command` whose last word is `word`, each with its path. `full` is the path of `command`.
+fn find_named(command: &Command, full: &str, word: &str, found: &mut Vec<String>) {
+    for child in command.children.iter().filter(|child| child.deprecated.is_none()) {
+        let path = format!("{full} {}", child.name);
+        find_named(child, &path, word, found);
+        if child.name == word {
+            found.push(path);
+        }
+    }
+}

@@ -1,5 +1,5 @@
 //! The types of our own HTTP API, under `/pd/api/v2`, with one module per resource. The server, the web page, `pd-ctl` and
-//! the OpenAPI document use them.
+//! the OpenAPI document use them. The module [`json`] holds the decoder for request bodies and for the files of `pd-ctl`.
 //!
 //! Times are in milliseconds since 1970 (`_ms`). Unknown values are `null`, never 0. IDs of members and of the cluster
 //! are strings, because they are random 64-bit numbers, and numbers in a browser are exact only up to 53 bits.
@@ -15,6 +15,7 @@ mod config;
 mod error;
 mod forecast;
 mod health;
+pub mod json;
 mod loss;
 mod map;
 mod member;

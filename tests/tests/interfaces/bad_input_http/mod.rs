@@ -98,7 +98,7 @@ async fn large_deep_and_broken_bodies_are_refused_by_every_route() -> Result<()>
         ("huge", vec![b' '; TOO_LARGE]),
         ("deep", deep),
         ("open", b"[".repeat(LEVELS)),
-        ("not UTF-8", b"{\"name\": \"\xff\"}".to_vec()),
+        ("not UTF-8", b"{\"name\": \xff}".to_vec()),
         ("cut", b"{\"name\": \"x".to_vec()),
     ];
     let (mut sent, mut wrong) = (0, Vec::new());

@@ -56,7 +56,7 @@ const CASES_BY_NAME: &[Case] = &[
     ("POST", "schedulers/balance-leader-scheduler", "{\"delay\": \"x\"}", 400, &["pause time"]),
     ("POST", "checker/rule", "{\"delay\": -1}", 400, &["delay"]),
     ("POST", "store/1/label", "{\"zone\": 7}", 400, &["zone"]),
-    ("POST", "store/1/label", "[]", 400, &["sequence", "map"]),
+    ("POST", "store/1/label", "[]", 400, &["list", "object"]),
     ("POST", "store/1/weight", "{\"leader\": 1}", 400, &["region"]),
     ("POST", "store/1/weight", "{\"leader\": -1, \"region\": 1}", 400, &["leader"]),
     ("POST", "store/1/limit", "{\"rate\": \"x\", \"type\": \"add-peer\"}", 400, &["rate"]),

@@ -8,6 +8,13 @@ use super::{document, items};
 /// The section that defines the items.
 const SECTION: &str = "controller.";
 
+/// Finds the setting of the controller that a request for the whole configuration names, and returns its name within the
+/// section. As in tikv/pd, the section may be omitted, and nested settings are not found.
+pub fn controller_setting(name: &str) -> Option<&'static str> {
+    let item = items::named(name).or_else(|| items::named(&format!("{SECTION}{name}")))?;
+    item.name.strip_prefix(SECTION).filter(|setting| !setting.contains('.'))
+}
+
 /// Changes items in the record, all or none. An item may have its full name, nested or with dots, or only its last part.
 pub fn change_controller(
     record: &mut Map<String, Value>,

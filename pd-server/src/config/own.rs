@@ -55,6 +55,9 @@ pub(super) fn default_schedulers() -> Vec<SchedulerEntry> {
 }
 
 pub(super) fn store_limits(value: &Value) -> Result<Value, String> {
+    // The only strings in a valid value are store IDs and field names, which match in any letter case.
+    let value: &Value =
+        &serde_json::from_str::<Value>(&value.to_string().to_ascii_lowercase()).unwrap_or_default();
     // Both values are required here. A list such as [5, 5] has them in the order add-peer, remove-peer.
     let is_whole = |limit: &Value| match limit {
         Value::Array(pair) => pair.len() == 2,
@@ -72,7 +75,8 @@ pub(super) fn store_limits(value: &Value) -> Result<Value, String> {
 
 pub(super) fn schedulers(value: &Value) -> Result<Value, String> {
     let form = "a list of objects with type, and args, disable and args-payload where needed, is expected";
-    let mut entries: Vec<SchedulerEntry> = Vec::deserialize(value).map_err(|_| form)?;
+    let text = value.is_array().then(|| value.to_string()).ok_or(form)?;
+    let mut entries: Vec<SchedulerEntry> = api::json::read(text.as_bytes()).map_err(|_| form)?;
     entries.iter_mut().for_each(|entry| entry.kind = input::plain(&entry.kind));
     bounded(entries.len(), SCHEDULERS_MAX)?;
     let hidden = entries.iter().find_map(|entry| Some((&entry.kind, input::invisible(&entry.kind)?)));

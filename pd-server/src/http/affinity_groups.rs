@@ -68,27 +68,27 @@ struct DeletedView<'a> {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct RangeBody {
-    start_key: Option<String>,
-    end_key: Option<String>,
+    start_key: String,
+    end_key: String,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct RangesBody {
-    ranges: Option<Vec<RangeBody>>,
+    ranges: Vec<RangeBody>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct NewGroupsBody {
-    affinity_groups: Option<BTreeMap<String, RangesBody>>,
+    affinity_groups: BTreeMap<String, RangesBody>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct DeleteBody {
-    ids: Option<Vec<String>>,
-    force: Option<bool>,
+    ids: Vec<String>,
+    force: bool,
 }
 
 /// Key ranges that are added to a group, or removed from it.
@@ -96,30 +96,30 @@ struct DeleteBody {
 #[serde(default)]
 struct RangesOfGroup {
     id: String,
-    ranges: Option<Vec<RangeBody>>,
+    ranges: Vec<RangeBody>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct RangesChange {
-    add: Option<Vec<RangesOfGroup>>,
-    remove: Option<Vec<RangesOfGroup>>,
+    add: Vec<RangesOfGroup>,
+    remove: Vec<RangesOfGroup>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct StoresBody {
-    leader_store_id: Option<u64>,
-    voter_store_ids: Option<Vec<u64>>,
+    leader_store_id: u64,
+    voter_store_ids: Vec<u64>,
 }
 
 /// All groups, or those with the IDs in the query. Unknown ones are left out.
 async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
-    let given = query.all("ids").filter(|id| !id.is_empty());
-    let ids: BTreeSet<String> = given.map(|id| String::from_utf8_lossy(id).into_owned()).collect();
+    let given = query.all("ids").map(|id| String::from_utf8_lossy(id).trim().to_owned());
+    let ids: BTreeSet<String> = given.filter(|id| !id.is_empty()).collect();
     ids.iter().try_for_each(|id| AffinityGroupRecord::check_id(id)).map_err(|error| wrong(&error))?;
     let (_, cluster) = bootstrapped(&sessions).await?;
-    several(&sessions, &cluster, Some(&ids).filter(|ids| !ids.is_empty())).await
+    several(&sessions, &cluster, query.has("ids").then_some(&ids)).await
 }
 
 async fn one(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> HttpResult {
@@ -137,15 +137,17 @@ async fn create(
 ) -> HttpResult {
     if query.has("delete") {
         let DeleteBody { ids, force } = read(&body).map_err(malformed)?;
-        let (ids, force) = (ids.unwrap_or_default(), force.unwrap_or_default());
         let deleted = json::v2_style(StatusCode::OK, &DeletedView { deleted: &ids });
         change(&sessions, author, move |set, _| set.delete_groups(&ids, force)).await?;
         return Ok(deleted);
     }
     let NewGroupsBody { affinity_groups } = read(&body).map_err(malformed)?;
+    if query.get("skip_exist_check").is_some_and(<[u8]>::is_empty) {
+        return Err(malformed("skip_exist_check needs the value true or false".to_owned()));
+    }
     let skips_existing = boolean(&query, "skip_exist_check").map_err(malformed)?;
     let mut groups = GroupRanges::new();
-    for (id, body) in affinity_groups.unwrap_or_default() {
+    for (id, body) in affinity_groups {
         groups.insert(id, ranges(body.ranges).map_err(malformed)?);
     }
     let ids: BTreeSet<String> = groups.keys().cloned().collect();
@@ -171,8 +173,7 @@ async fn place(
     author: Author,
     body: Bytes,
 ) -> HttpResult {
-    let StoresBody { leader_store_id, voter_store_ids } = read(&body).map_err(malformed)?;
-    let (leader, voters) = (leader_store_id.unwrap_or_default(), voter_store_ids.unwrap_or_default());
+    let StoresBody { leader_store_id: leader, voter_store_ids: voters } = read(&body).map_err(malformed)?;
     let (_, cluster) = bootstrapped(&sessions).await?;
     let stores = cluster.stores();
     if let Some(unknown) = voters.iter().find(|store| !stores.has(**store)) {
@@ -253,23 +254,28 @@ fn boolean(query: &Query, name: &str) -> Result<bool, String> {
     input::boolean(&given).ok_or_else(|| format!("{name}={given} is neither true nor false"))
 }
 
-fn by_group(changes: Option<Vec<RangesOfGroup>>) -> Result<GroupRanges, String> {
+fn by_group(changes: Vec<RangesOfGroup>) -> Result<GroupRanges, String> {
     let mut groups = GroupRanges::new();
-    for RangesOfGroup { id, ranges: given } in changes.unwrap_or_default() {
+    for RangesOfGroup { id, ranges: given } in changes {
         groups.entry(id).or_default().extend(ranges(given)?);
     }
     Ok(groups)
 }
 
-fn ranges(given: Option<Vec<RangeBody>>) -> Result<Vec<KeyRangeRecord>, String> {
-    let key = |given: Option<String>| {
-        let decoded = STANDARD.decode(given.unwrap_or_default());
-        decoded.map(hex::encode).map_err(|error| format!("a key is no base64: {error}"))
+fn ranges(given: Vec<RangeBody>) -> Result<Vec<KeyRangeRecord>, String> {
+    let key = |given: String| {
+        STANDARD.decode(given).map(hex::encode).map_err(|error| format!("a key is no base64: {error}"))
     };
     let range = |range: RangeBody| -> Result<KeyRangeRecord, String> {
-        Ok(KeyRangeRecord { start_key: key(range.start_key)?, end_key: key(range.end_key)? })
+        let (start_key, end_key) = (key(range.start_key)?, key(range.end_key)?);
+        if start_key.is_empty() != end_key.is_empty() {
+            return Err(
+                "a key range needs both start_key and end_key, or neither to cover all keys".to_owned()
+            );
+        }
+        Ok(KeyRangeRecord { start_key, end_key })
     };
-    given.unwrap_or_default().into_iter().map(range).collect()
+    given.into_iter().map(range).collect()
 }
 
 #[cfg(test)]
@@ -278,16 +284,18 @@ mod tests {
 
     #[test]
     fn keys_are_base64_and_the_ranges_of_a_group_belong_together() {
-        let body = br#"{"add": [{"id": "t", "ranges": [{"start_key": "YQ==", "end_key": null}]},
-            {"id": "t", "ranges": [{"end_key": "YQ=="}]}, {"id": "u"}]}"#;
+        let body = br#"{"add": [{"id": "t", "ranges": [{"start_key": "YQ==", "End_Key": "Yg=="}]},
+            {"id": "t", "ranges": [{"end_key": null}]}, {"id": "u"}]}"#;
         let RangesChange { add, remove } = read(body).unwrap();
         let groups = by_group(add).unwrap();
         let keys = |range: &KeyRangeRecord| (range.start_key.clone(), range.end_key.clone());
         let keys: Vec<_> = groups["t"].iter().map(keys).collect();
-        assert_eq!(keys, [("61".to_owned(), String::new()), (String::new(), "61".to_owned())]);
-        assert!(groups["u"].is_empty() && remove.is_none());
-        let wrong = RangeBody { start_key: Some("?".to_owned()), end_key: None };
-        assert!(ranges(Some(vec![wrong])).unwrap_err().contains("no base64"));
+        assert_eq!(keys, [("61".to_owned(), "62".to_owned()), (String::new(), String::new())]);
+        assert!(groups["u"].is_empty() && remove.is_empty());
+        for (start_key, expected) in [("?", "no base64"), ("YQ==", "both start_key and end_key")] {
+            let wrong = RangeBody { start_key: start_key.to_owned(), end_key: String::new() };
+            assert!(ranges(vec![wrong]).unwrap_err().contains(expected));
+        }
     }
 
     #[test]

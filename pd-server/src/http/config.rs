@@ -16,11 +16,11 @@ use tracing::info;
 
 use super::leader_connection::nothing_done;
 use super::query::Query;
-use super::{AppRoutes, HttpResult, json, json_body, not_leader, not_written};
+use super::{AppRoutes, HttpResult, json, json_body, not_leader, not_written, resource_groups};
 use crate::cluster::LeaderSessions;
 use crate::config::{
     Config, ConfigChangeError, Draft, LabelProperty, LogLevel, ReplicatedConfig, SettingError, Settings,
-    default_document, process_document, schedule_section, version,
+    change_controller, controller_setting, default_document, process_document, schedule_section, version,
 };
 use crate::keys::Keys;
 use crate::logging;
@@ -108,7 +108,17 @@ async fn change(
         return Ok(answer(configure(&sessions, &headers, edit).await, UPDATED));
     }
     // The log level belongs to this process and is not replicated. It changes after everything else.
-    let (levels, replicated): (Vec<_>, Vec<_>) = items.iter().partition(|(name, _)| is_log(name));
+    let (levels, others): (Vec<_>, Vec<_>) = items.iter().partition(|(name, _)| is_log(name));
+    // The settings of the resource controller have a record of their own, so they are checked before anything is written.
+    let (mut controller, mut replicated) = (Map::new(), Vec::new());
+    for (name, value) in others {
+        if let Some(setting) = controller_setting(name) {
+            controller.insert(setting.to_owned(), value.clone());
+        } else {
+            replicated.push((name, value));
+        }
+    }
+    change_controller(&mut Map::new(), &controller).map_err(json::bad_request)?;
     let mut level = None;
     for (name, value) in levels {
         match read_level(name, value) {
@@ -122,6 +132,10 @@ async fn change(
         if !matches!(changed, Ok(Some(()))) {
             return Ok(answer(changed, UPDATED));
         }
+    }
+    if !controller.is_empty() {
+        let session = sessions.serve().await.map_err(|_| not_leader(&sessions))?;
+        session.resource_groups.change_controller(&controller).await.map_err(resource_groups::refused)?;
     }
     if let Some(level) = level {
         logging::set_level(level);
@@ -184,7 +198,7 @@ async fn change_cluster_version(
     body: Bytes,
 ) -> HttpResult {
     let fields: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
-    let text = match fields.get("cluster-version") {
+    let text = match json_body::field(&fields, "cluster-version") {
         Some(Value::String(text)) => text,
         Some(other) => return Err(json::bad_input(format!("cluster-version should be text, not {other}"))),
         None => return Err(json::bad_input("not set cluster-version")),
@@ -210,7 +224,7 @@ async fn change_label_property(
     let fields: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
     let mut texts = [("type", ""), ("action", ""), ("label-key", ""), ("label-value", "")];
     for (name, text) in &mut texts {
-        match fields.get(*name) {
+        match json_body::field(&fields, name) {
             Some(Value::String(given)) if !given.is_empty() => *text = given,
             Some(Value::String(_)) | None => return Err(json::bad_request(format!("{name} is missing"))),
             Some(other) => return Err(json::bad_input(format!("{name} should be text, not {other}"))),

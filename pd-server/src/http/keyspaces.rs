@@ -67,16 +67,14 @@ struct Page {
 }
 
 async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
-    let number = |name: &str| match query.text(name) {
-        text if text.is_empty() => Ok(0),
-        text => {
-            text.parse::<u32>().map_err(|_| format!("strconv.ParseUint: parsing {text:?}: invalid syntax"))
-        }
+    let start = match query.text("page_token") {
+        token if token.is_empty() => 0,
+        token => u32::try_from(query::id(&token).map_err(wrong)?)
+            .map_err(|_| wrong(format!("page_token {token} is too large for a keyspace ID")))?,
     };
-    let start = number("page_token").map_err(wrong)?;
-    let limit = match number("limit").map_err(wrong)? {
-        0 => KEYSPACES_MAX,
-        limit => KEYSPACES_MAX.min(limit as usize),
+    let limit = match usize::try_from(query.integer("limit", 0).map_err(wrong)?) {
+        Ok(0) | Err(_) => KEYSPACES_MAX,
+        Ok(limit) => KEYSPACES_MAX.min(limit),
     };
     let (session, _) = bootstrapped(&sessions).await?;
     let mut found =
@@ -91,13 +89,22 @@ async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResul
     ))
 }
 
-async fn by_name(State(sessions): State<LeaderSessions>, Path(name): Path<String>) -> HttpResult {
+async fn by_name(
+    State(sessions): State<LeaderSessions>,
+    Path(name): Path<String>,
+    query: Query,
+) -> HttpResult {
+    if query.text("force_refresh_group_id") == "true" {
+        // There are no keyspace groups. tikv/pd's pd-ctl recognizes this text and asks again without the parameter.
+        let text = "keyspace group manager is not initialized";
+        return Err(json::v2_style(StatusCode::INTERNAL_SERVER_ERROR, &text));
+    }
     one(&sessions, KeyspaceRef::Name(name)).await
 }
 
 /// A keyspace can have the name `id`.
-async fn named_id(State(sessions): State<LeaderSessions>) -> HttpResult {
-    one(&sessions, KeyspaceRef::Name("id".to_owned())).await
+async fn named_id(sessions: State<LeaderSessions>, query: Query) -> HttpResult {
+    by_name(sessions, Path("id".to_owned()), query).await
 }
 
 async fn by_id(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> HttpResult {
@@ -117,7 +124,7 @@ struct CreateBody {
     #[serde(default)]
     name: String,
     #[serde(default)]
-    config: Option<BTreeMap<String, String>>,
+    config: BTreeMap<String, String>,
 }
 
 async fn create(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
@@ -143,7 +150,7 @@ async fn create_with_id(State(sessions): State<LeaderSessions>, body: Bytes) -> 
 async fn created(sessions: &LeaderSessions, id: Option<u32>, body: CreateBody) -> HttpResult {
     let CreateBody { name, config } = body;
     let (session, _) = bootstrapped(sessions).await?;
-    match session.create_keyspace(id, name, config.unwrap_or_default()).await {
+    match session.create_keyspace(id, name, config).await {
         Ok(keyspace) => Ok(shown(sessions, Ok(keyspace))),
         Err(KeyspaceCreationError::Keyspace(error)) => Err(refused(sessions, &error)),
         Err(KeyspaceCreationError::Call(CallError::Over)) => Err(not_leader(sessions)),
@@ -158,10 +165,10 @@ async fn created(sessions: &LeaderSessions, id: Option<u32>, body: CreateBody) -
 struct ConfigBody {
     /// `null` removes a setting.
     #[serde(default)]
-    config: Option<BTreeMap<String, Option<String>>>,
+    config: BTreeMap<String, Option<String>>,
     /// `null` means that a setting must not exist.
     #[serde(default)]
-    preconditions: Option<BTreeMap<String, Option<String>>>,
+    preconditions: BTreeMap<String, Option<String>>,
 }
 
 async fn configure(
@@ -169,10 +176,10 @@ async fn configure(
     Path(name): Path<String>,
     body: Bytes,
 ) -> HttpResult {
-    let body: ConfigBody = json_body::parse(&body).map_err(|malformed| wrong(malformed.text))?;
-    let (changes, expected) = (body.config.unwrap_or_default(), body.preconditions.unwrap_or_default());
+    let ConfigBody { config, preconditions } =
+        json_body::parse(&body).map_err(|malformed| wrong(malformed.text))?;
     let (session, _) = bootstrapped(&sessions).await?;
-    let edit = |keyspace: &mut Keyspace| keyspace.configure(&changes, &expected);
+    let edit = |keyspace: &mut Keyspace| keyspace.configure(&config, &preconditions);
     Ok(shown(&sessions, session.keyspaces().change(KeyspaceRef::Name(name), edit).await))
 }
 

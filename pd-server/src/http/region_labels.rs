@@ -33,9 +33,9 @@ pub fn routes() -> AppRoutes {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct RulesChange {
-    sets: Option<Vec<LabelRuleRecord>>,
+    sets: Vec<LabelRuleRecord>,
     /// The IDs of rules. It is no error if there is no such rule.
-    deletes: Option<Vec<String>>,
+    deletes: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -85,7 +85,8 @@ async fn change(
 async fn set_rule(State(sessions): State<LeaderSessions>, author: Author, body: Bytes) -> HttpResult {
     let rule: LabelRuleRecord = json_body::parse(&body).map_err(json::bad_body)?;
     let done = json::ok(&"Update region label rule successfully.");
-    let edit = move |set: &mut LabelSet, now_ms| {
+    let edit = move |set: &mut LabelSet, now_ms| -> Result<(), RuleChangeError> {
+        rule.check_expiry(now_ms)?;
         set.set(rule.clone().begun(now_ms));
         Ok(())
     };
@@ -94,13 +95,13 @@ async fn set_rule(State(sessions): State<LeaderSessions>, author: Author, body: 
 
 async fn change_rules(State(sessions): State<LeaderSessions>, author: Author, body: Bytes) -> HttpResult {
     let RulesChange { sets, deletes } = json_body::parse(&body).map_err(json::bad_body)?;
-    let (sets, deletes) = (sets.unwrap_or_default(), deletes.unwrap_or_default());
     let done = json::ok(&"Update region label rules successfully.");
-    let edit = move |set: &mut LabelSet, now_ms| {
+    let edit = move |set: &mut LabelSet, now_ms| -> Result<(), RuleChangeError> {
         for id in &deletes {
             set.delete(id);
         }
         for rule in &sets {
+            rule.check_expiry(now_ms)?;
             set.set(rule.clone().begun(now_ms));
         }
         Ok(())

@@ -1,32 +1,41 @@
 //! A resource group as JSON, in the form of tikv/pd. Numbers that are 0 are left out.
+//!
+//! A request may also use the JSON mapping of protobuf, which has camel case, names for enums and strings for integers.
+
+use std::str::FromStr;
 
 use proto::resource_manager::{self as wire, keyspace_id_value::Keyspace};
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Map, Value};
 
+use super::json_body;
 use crate::resource_control::GroupView;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupJson {
     name: String,
+    #[serde(deserialize_with = "group_mode")]
     mode: i32,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(alias = "rUSettings", skip_serializing_if = "Option::is_none")]
     r_u_settings: Option<RequestUnits>,
+    #[serde(deserialize_with = "integer")]
     priority: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(alias = "runawaySettings", skip_serializing_if = "Option::is_none")]
     runaway_settings: Option<Runaway>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(alias = "backgroundSettings", skip_serializing_if = "Option::is_none")]
     background_settings: Option<Background>,
     #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
     ru_consumption: Option<Consumption>,
-    #[serde(skip_serializing)]
-    keyspace_id: Option<KeyspaceId>,
+    #[serde(alias = "keyspaceId", deserialize_with = "keyspace_id", skip_serializing)]
+    keyspace_id: Option<u32>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct RequestUnits {
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(alias = "rU", skip_serializing_if = "Option::is_none")]
     r_u: Option<Bucket>,
 }
 
@@ -42,11 +51,11 @@ struct Bucket {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Limits {
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(alias = "fillRate", deserialize_with = "integer", skip_serializing_if = "is_zero")]
     fill_rate: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(alias = "burstLimit", deserialize_with = "integer", skip_serializing_if = "is_zero")]
     burst_limit: i64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(alias = "maxTokens", skip_serializing_if = "is_zero")]
     max_tokens: f64,
 }
 
@@ -63,40 +72,40 @@ struct BucketState {
 struct Runaway {
     #[serde(skip_serializing_if = "Option::is_none")]
     rule: Option<RunawayRule>,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(deserialize_with = "runaway_action", skip_serializing_if = "is_zero")]
     action: i32,
     #[serde(skip_serializing_if = "Option::is_none")]
     watch: Option<RunawayWatch>,
-    #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(alias = "switchGroupName", skip_serializing_if = "String::is_empty")]
     switch_group_name: String,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct RunawayRule {
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(alias = "execElapsedTimeMs", deserialize_with = "integer", skip_serializing_if = "is_zero")]
     exec_elapsed_time_ms: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(alias = "processedKeys", deserialize_with = "integer", skip_serializing_if = "is_zero")]
     processed_keys: i64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(alias = "requestUnit", deserialize_with = "integer", skip_serializing_if = "is_zero")]
     request_unit: i64,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct RunawayWatch {
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(alias = "lastingDurationMs", deserialize_with = "integer", skip_serializing_if = "is_zero")]
     lasting_duration_ms: i64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(deserialize_with = "watch_type", skip_serializing_if = "is_zero")]
     r#type: i32,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Background {
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(alias = "jobTypes", skip_serializing_if = "Vec::is_empty")]
     job_types: Vec<String>,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(alias = "utilizationLimit", deserialize_with = "integer", skip_serializing_if = "is_zero")]
     utilization_limit: u64,
 }
 
@@ -118,12 +127,6 @@ struct Consumption {
     kv_read_rpc_count: f64,
     #[serde(skip_serializing_if = "is_zero")]
     kv_write_rpc_count: f64,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct KeyspaceId {
-    value: u32,
 }
 
 impl GroupJson {
@@ -187,7 +190,7 @@ impl From<GroupJson> for wire::ResourceGroup {
             }),
             keyspace_id: group
                 .keyspace_id
-                .map(|id| wire::KeyspaceIdValue { keyspace: Some(Keyspace::Value(id.value)) }),
+                .map(|id| wire::KeyspaceIdValue { keyspace: Some(Keyspace::Value(id)) }),
             ..Self::default()
         }
     }
@@ -229,6 +232,50 @@ impl From<Runaway> for wire::RunawaySettings {
     }
 }
 
+/// Reads an integer that is written as a number or as a string.
+fn integer<'de, D: Deserializer<'de>, T: FromStr>(reader: D) -> Result<T, D::Error> {
+    let parsed = match Value::deserialize(reader)? {
+        Value::String(text) => text.parse(),
+        other => other.to_string().parse(),
+    };
+    parsed.map_err(|_| D::Error::custom("expected an integer within the range of this field"))
+}
+
+/// Reads an enum that is written as a number or as a name.
+fn enum_number<'de, D: Deserializer<'de>, T: Into<i32>>(
+    reader: D,
+    of_name: fn(&str) -> Option<T>,
+) -> Result<i32, D::Error> {
+    let value = Value::deserialize(reader)?;
+    let number = match value.as_str() {
+        Some(name) => of_name(name).map(Into::into),
+        None => value.as_i64().and_then(|number| i32::try_from(number).ok()),
+    };
+    number.ok_or_else(|| D::Error::custom("expected the number or the protobuf name of a value"))
+}
+
+fn group_mode<'de, D: Deserializer<'de>>(reader: D) -> Result<i32, D::Error> {
+    enum_number(reader, wire::GroupMode::from_str_name)
+}
+
+fn runaway_action<'de, D: Deserializer<'de>>(reader: D) -> Result<i32, D::Error> {
+    enum_number(reader, wire::RunawayAction::from_str_name)
+}
+
+fn watch_type<'de, D: Deserializer<'de>>(reader: D) -> Result<i32, D::Error> {
+    enum_number(reader, wire::RunawayWatchType::from_str_name)
+}
+
+/// Reads `{"value": 7}`. Go writes `{}` for the keyspace 0, but an object with only other fields must not select it.
+fn keyspace_id<'de, D: Deserializer<'de>>(reader: D) -> Result<Option<u32>, D::Error> {
+    let fields = Map::<String, Value>::deserialize(reader)?;
+    match json_body::field(&fields, "value") {
+        Some(value) => integer(value).map(Some).map_err(D::Error::custom),
+        None if fields.is_empty() => Ok(Some(0)),
+        None => Err(D::Error::missing_field("value")),
+    }
+}
+
 fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
     *number == T::default()
 }
@@ -252,5 +299,19 @@ mod tests {
         let mut sent: serde_json::Value = serde_json::from_str(sent).unwrap();
         sent.as_object_mut().unwrap().remove("keyspace_id");
         assert_eq!(shown, sent);
+    }
+
+    #[test]
+    fn the_json_mapping_of_protobuf_means_the_same() {
+        let read = |text: &str| json_body::parse::<GroupJson>(text.as_bytes()).map(wire::ResourceGroup::from);
+        let usual = r#"{"mode":1,"r_u_settings":{"r_u":{"settings":{"fill_rate":1000,"burst_limit":-1}}},
+            "runaway_settings":{"action":3,"watch":{"type":1}},"keyspace_id":{"value":7}}"#;
+        let protobuf = r#"{"mode":"RUMode","rUSettings":{"rU":{"settings":{"fillRate":"1000","burstLimit":"-1"}}},
+            "runawaySettings":{"action":"Kill","watch":{"type":"Exact"}},"keyspaceId":{"Value":"7"}}"#;
+        assert_eq!(read(protobuf).unwrap(), read(usual).unwrap());
+        for wrong in [r#"{"mode":"x"}"#, r#"{"priority":1.5}"#, r#"{"keyspace_id":{"keyspace_identity":{}}}"#]
+        {
+            assert!(read(wrong).is_err(), "{wrong}");
+        }
     }
 }

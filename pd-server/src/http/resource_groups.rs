@@ -30,7 +30,7 @@ async fn groups(State(sessions): State<LeaderSessions>, query: Query) -> HttpRes
     let session = sessions.serve().await.map_err(|_| not_leader(&sessions))?;
     let keyspace_id = keyspace_id(&session, &query).await?;
     let groups = session.resource_groups.list(keyspace_id).await.map_err(refused)?;
-    let with_stats = query.flag("with_stats").map_err(wrong)?;
+    let with_stats = wants_stats(&query);
     let shown: Vec<GroupJson> = groups.into_iter().map(|group| GroupJson::of(group, with_stats)).collect();
     Ok(json::v2_style(StatusCode::OK, &shown))
 }
@@ -39,7 +39,12 @@ async fn group(State(sessions): State<LeaderSessions>, Path(name): Path<String>,
     let session = sessions.serve().await.map_err(|_| not_leader(&sessions))?;
     let id = GroupId { keyspace_id: keyspace_id(&session, &query).await?, name };
     let group = session.resource_groups.get(&id).await.map_err(refused)?;
-    Ok(json::v2_style(StatusCode::OK, &GroupJson::of(group, query.flag("with_stats").map_err(wrong)?)))
+    Ok(json::v2_style(StatusCode::OK, &GroupJson::of(group, wants_stats(&query))))
+}
+
+/// As in tikv/pd, any other value than true means false.
+fn wants_stats(query: &Query) -> bool {
+    query.flag("with_stats").unwrap_or(false)
 }
 
 async fn add(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {

@@ -44,13 +44,10 @@ pub struct LabelRecord {
     pub start_at: String,
 }
 
-/// Keys in hex, as the client wrote them.
+/// Keys in hex, as the client wrote them. Both are required, because a misspelled one would widen the range.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct KeyRangeRecord {
-    #[serde(deserialize_with = "or_default")]
     pub start_key: String,
-    #[serde(deserialize_with = "or_default")]
     pub end_key: String,
 }
 
@@ -125,6 +122,14 @@ impl LabelRuleRecord {
             // An affinity group is read from its own record.
             affinity: None,
         })
+    }
+
+    /// Rejects a rule whose labels have all expired, because setting it would only delete the rule with the same ID.
+    pub fn check_expiry(&self, now_ms: u64) -> Result<(), BadRule> {
+        if !self.labels.is_empty() && self.at(now_ms).is_none() {
+            return Err(self.wrong("labels", "region label with expired ttl"));
+        }
+        Ok(())
     }
 
     /// Checks that the keys are encoded as TiDB does it.

@@ -28,12 +28,10 @@ use crate::state::run_to_completion;
 /// Most rules that an answer names because too few stores match them.
 const SHORT_RULES_MAX: usize = 8;
 
-/// One step of a batch.
+/// What one step of a batch does with its rule. The fields of the rule are in the same object.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 struct RuleOperation {
-    #[serde(flatten)]
-    rule: RuleRecord,
     /// `add` or `del`.
     action: String,
     /// For `del`: delete all rules of the group whose ID begins with `id`.
@@ -157,8 +155,8 @@ pub async fn set_rule(change: RuleChange, body: Bytes) -> HttpResult {
 }
 
 pub async fn set_rules(change: RuleChange, body: Bytes) -> HttpResult {
-    let rules: Option<Vec<RuleRecord>> = json_body::parse(&body).map_err(json::bad_body)?;
-    set(change, rules.unwrap_or_default(), "Update rules successfully.").await
+    let rules: Vec<RuleRecord> = json_body::parse(&body).map_err(json::bad_body)?;
+    set(change, rules, "Update rules successfully.").await
 }
 
 async fn set(change: RuleChange, rules: Vec<RuleRecord>, done: &'static str) -> HttpResult {
@@ -184,15 +182,16 @@ async fn set(change: RuleChange, rules: Vec<RuleRecord>, done: &'static str) -> 
 }
 
 pub async fn batch(change: RuleChange, body: Bytes) -> HttpResult {
-    let operations: Option<Vec<RuleOperation>> = json_body::parse(&body).map_err(json::bad_body)?;
-    let operations = operations.unwrap_or_default();
-    let is_unknown = |operation: &&RuleOperation| !matches!(&*input::plain(&operation.action), "add" | "del");
-    if let Some(unknown) = operations.iter().find(is_unknown) {
-        let text = format!("action {:?} of rule {}: add or del", unknown.action, unknown.rule.name());
-        return Err(json::bad_request(text));
+    // The body is read twice, because the decoder cannot see the fields of a flattened struct.
+    let rules: Vec<RuleRecord> = json_body::parse(&body).map_err(json::bad_body)?;
+    let operations: Vec<RuleOperation> = json_body::parse(&body).map_err(json::bad_body)?;
+    for (rule, RuleOperation { action, .. }) in rules.iter().zip(&operations) {
+        if !matches!(&*input::plain(action), "add" | "del") {
+            return Err(json::bad_request(format!("action {action:?} of rule {}: add or del", rule.name())));
+        }
     }
     let edit = move |set: &mut RuleSet| {
-        for RuleOperation { rule, action, delete_by_id_prefix } in &operations {
+        for (rule, RuleOperation { action, delete_by_id_prefix }) in rules.iter().zip(&operations) {
             match (&*input::plain(action), delete_by_id_prefix) {
                 ("add", _) => set.set_rule(rule.clone()),
                 (_, true) => set.delete_rules(&rule.group_id, &rule.id),
@@ -232,8 +231,7 @@ pub async fn reset_group(change: RuleChange, Path(id): Path<String>) -> HttpResu
 pub async fn set_bundles(change: RuleChange, query: Query, body: Bytes) -> HttpResult {
     // A value that is not understood must not delete all other rules.
     let is_partial = query.flag("partial").map_err(json::bad_request)?;
-    let bundles: Option<Vec<Bundle>> = json_body::parse(&body).map_err(json::bad_body)?;
-    let bundles = bundles.unwrap_or_default();
+    let bundles: Vec<Bundle> = json_body::parse(&body).map_err(json::bad_body)?;
     let edit = move |set: &mut RuleSet| set.set_bundles(&bundles, is_partial);
     change.make("Update rules and groups successfully.", edit).await
 }

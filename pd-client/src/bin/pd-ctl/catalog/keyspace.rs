@@ -37,29 +37,27 @@ fn show() -> Command {
                 "<name>",
                 "show keyspace metadata specified by keyspace name",
                 Work::Ask(show_name),
-            ),
+            )
+            .flag(Flag::switch(
+                "force_refresh_group_id",
+                None,
+                "has no effect, because there are no keyspace groups",
+            )),
         ],
     )
 }
 
 fn create() -> Command {
-    Command::new("create", "<keyspace-name>", "create a keyspace", Work::Ask(ask_create)).flag(Flag::text(
-        "config",
-        None,
-        "settings of the keyspace: k1=v1,k2=v2, or a JSON object",
-    ))
+    Command::new("create", "<keyspace-name>", "create a keyspace", Work::Ask(ask_create))
+        .flag(Flag::list("config", "settings of the keyspace: k1=v1,k2=v2, or a JSON object"))
 }
 
 fn configure() -> Command {
     Command::new("update-config", "<keyspace-name>", "update keyspace config", Work::Ask(ask_configure))
-        .flag(Flag::text("remove", None, "settings to remove: k1,k2"))
-        .flag(Flag::text("update", None, "settings to set: k1=v1,k2=v2"))
-        .flag(Flag::text(
-            "expect",
-            None,
-            "change nothing unless these settings have these values: k1=v1,k2=v2",
-        ))
-        .flag(Flag::text("expect-absent", None, "change nothing unless these settings are absent: k1,k2"))
+        .flag(Flag::list("remove", "settings to remove: k1,k2"))
+        .flag(Flag::list("update", "settings to set: k1=v1,k2=v2"))
+        .flag(Flag::list("expect", "change nothing unless these settings have these values: k1=v1,k2=v2"))
+        .flag(Flag::list("expect-absent", "change nothing unless these settings are absent: k1,k2"))
 }
 
 fn state() -> Command {
@@ -120,9 +118,8 @@ fn named(name: &str) -> ApiRequest {
 fn ask_create(args: &Args) -> Result<ApiRequest, Failure> {
     let [name] = args.exactly()?;
     let config = match args.flag("config") {
-        Some(text) if text.trim_start().starts_with('{') => {
-            serde_json::from_str(text).map_err(|error| Failure::typed(format!("--config: {error}\n")))?
-        }
+        Some(text) if text.trim_start().starts_with('{') => api::json::read(text.as_bytes())
+            .map_err(|error| Failure::typed(format!("--config: {error}\n")))?,
         text => pairs("config", text)?,
     };
     let body = json!({ "name": name, "config": config });

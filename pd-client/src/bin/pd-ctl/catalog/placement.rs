@@ -1,6 +1,8 @@
 //! `config placement-rules`: shows and changes placement rules.
 
-use std::path::Path;
+pub(super) mod rule_file;
+
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -17,6 +19,9 @@ const REGION: Flag = Flag::text("region", None, "region id");
 const OUT: Flag = Flag::text("out", Some("rules.json"), "the filename contains rules");
 
 const REGEXP: Flag = Flag::switch("regexp", None, "match group id by regular expression");
+
+/// The server compiles all rules before it responds to a change, which takes long if there are rules for many tables.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub fn command() -> Command {
     Command::group(
@@ -76,12 +81,13 @@ pub fn command() -> Command {
                         "get",
                         "<id>",
                         "get rule group config and its rules by group id",
-                        Work::Ask(bundle),
+                        Work::Flow(|session, args| Box::pin(get_bundle(session, args))),
                     )
+                    .flag(Flag::text("out", None, "the output file"))
                     .flag(FROM_PD),
                     Command::new(
                         "set",
-                        "",
+                        "[id]",
                         "set rule group config and its rules from file",
                         Work::Ask(set_bundle),
                     )
@@ -137,7 +143,7 @@ fn switch(args: &Args, on: bool) -> Result<ApiRequest, Failure> {
 
 fn show(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    let path = match (args.flag("group"), args.flag("id"), args.flag("region")) {
+    let path = match (given(args, "group"), given(args, "id"), given(args, "region")) {
         (None, None, None) => "rules".to_owned(),
         (Some(group), None, None) => format!("rules/group/{}", escaped(group)),
         (Some(group), Some(id), None) => format!("rule/{}/{}", escaped(group), escaped(id)),
@@ -158,12 +164,17 @@ fn show(args: &Args) -> Result<ApiRequest, Failure> {
 }
 
 async fn load(session: Session, args: Args) -> Result<Answer, Failure> {
-    save(show(&args)?.send(&session).await?, &args)
+    let mut answer = show(&args)?.send(&session).await?;
+    if given(&args, "id").is_some() && given(&args, "out").is_some() {
+        // `save` reads a list.
+        answer.text = format!("[\n{}\n]", answer.text.trim_end());
+    }
+    write_out(answer, &args, "rules")
 }
 
 async fn load_bundles(session: Session, args: Args) -> Result<Answer, Failure> {
     args.exactly::<0>()?;
-    save(ApiRequest::get("/pd/api/v1/config/placement-rule").send(&session).await?, &args)
+    write_out(ApiRequest::get("/pd/api/v1/config/placement-rule").send(&session).await?, &args, "rule group")
 }
 
 fn groups(args: &Args) -> Result<ApiRequest, Failure> {
@@ -174,31 +185,16 @@ fn groups(args: &Args) -> Result<ApiRequest, Failure> {
     }))
 }
 
-fn bundle(args: &Args) -> Result<ApiRequest, Failure> {
+async fn get_bundle(session: Session, args: Args) -> Result<Answer, Failure> {
     let [id] = args.exactly()?;
-    Ok(ApiRequest::get(format!("/pd/api/v1/config/placement-rule/{}", escaped(id))))
+    let get = ApiRequest::get(format!("/pd/api/v1/config/placement-rule/{}", escaped(id)));
+    write_out(get.send(&session).await?, &args, "rule group")
 }
 
 /// Sets the rules in a file.
 fn save_rules(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    let (file, rules) = read(args, "rules.json")?;
-    Ok(ApiRequest::post("/pd/api/v1/config/rules/batch", steps(&file, rules)?))
-}
-
-/// The steps that set the rules of a file. A rule with count 0 is deleted, as in tikv/pd.
-pub fn steps(file: &str, rules: Value) -> Result<Value, Failure> {
-    let Value::Array(mut rules) = rules else {
-        return Err(Failure::local(format!("{file} has no list of rules\n")));
-    };
-    for rule in &mut rules {
-        let Some(fields) = rule.as_object_mut() else {
-            return Err(Failure::local(format!("{file}: {rule} is no rule\n")));
-        };
-        let is_deleted = fields.get("count").is_none_or(|count| *count == 0);
-        fields.insert("action".to_owned(), json!(if is_deleted { "del" } else { "add" }));
-    }
-    Ok(Value::Array(rules))
+    Ok(save("rules/batch", rule_file::batch(args.flag("in").unwrap_or_default())?))
 }
 
 fn set_group(args: &Args) -> Result<ApiRequest, Failure> {
@@ -212,21 +208,37 @@ fn set_group(args: &Args) -> Result<ApiRequest, Failure> {
     Ok(ApiRequest::post("/pd/api/v1/config/rule_group", body))
 }
 
+/// Replaces the group in a file. Its ID can also be an argument, as in PingCAP's manual.
 fn set_bundle(args: &Args) -> Result<ApiRequest, Failure> {
-    args.exactly::<0>()?;
-    let (file, bundle) = read(args, "group.json")?;
-    let Some(id) = bundle["group_id"].as_str().filter(|id| !id.is_empty()) else {
-        return Err(Failure::local(format!("{file} has no group_id\n")));
+    args.at_most(1)?;
+    let file = args.flag("in").unwrap_or_default();
+    let bundle = rule_file::bundle(file)?;
+    let id = match (args.word(0), bundle.group_id.as_str()) {
+        (None, "") => {
+            let failure = Failure::local(format!("{file} has no group_id\n"));
+            return Err(failure.advise("add the field, or name the group: `rule-bundle set ID`"));
+        }
+        (Some(id), "") | (None, id) => id,
+        (Some(id), in_file) if id == in_file => id,
+        (Some(id), in_file) => {
+            let failure = Failure::typed(format!("{file} contains the group {in_file}, not {id}\n"));
+            return Err(
+                failure.advise("nothing was changed; correct group_id in the file, or omit the argument")
+            );
+        }
     };
-    let path = format!("/pd/api/v1/config/placement-rule/{}", escaped(id));
-    Ok(ApiRequest::post(path, bundle))
+    Ok(save(&format!("placement-rule/{}", escaped(id)), json!(bundle)))
 }
 
 fn save_bundles(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
-    let (_, bundles) = read(args, "rules.json")?;
+    let bundles = rule_file::bundles(args.flag("in").unwrap_or_default())?;
     let partial = if args.is_set("partial") { "?partial=true" } else { "" };
-    Ok(ApiRequest::post(format!("/pd/api/v1/config/placement-rule{partial}"), bundles))
+    Ok(save(&format!("placement-rule{partial}"), json!(bundles)))
+}
+
+fn save(route: &str, body: Value) -> ApiRequest {
+    ApiRequest { timeout: Some(SAVE_TIMEOUT), ..ApiRequest::post(format!("/pd/api/v1/config/{route}"), body) }
 }
 
 fn delete_bundle(args: &Args) -> Result<ApiRequest, Failure> {
@@ -236,26 +248,16 @@ fn delete_bundle(args: &Args) -> Result<ApiRequest, Failure> {
     Ok(ApiRequest::delete(path).show(Show::Body))
 }
 
-/// Reads JSON from the file that `--in` names. Also returns the name of the file.
-fn read(args: &Args, default: &str) -> Result<(String, Value), Failure> {
-    let file = args.flag("in").unwrap_or(default);
-    let value = parsed(file).map_err(|failure| failure.advise("name a file by --in FILE"))?;
-    Ok((file.to_owned(), value))
+/// The value of a flag. As in tikv/pd, an empty value counts as none.
+fn given<'a>(args: &'a Args, flag: &str) -> Option<&'a str> {
+    args.flag(flag).filter(|value| !value.is_empty())
 }
 
-/// Reads JSON from a file.
-pub fn parsed(file: &str) -> Result<Value, Failure> {
-    let wrong = |why: String| Failure::local(format!("{file}: {why}\n"));
-    let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
-    let text = input::decode(&bytes).map_err(|error| wrong(error.to_string()))?;
-    serde_json::from_str(&text).map_err(|error| wrong(error.to_string()))
-}
-
-fn save(answer: Answer, args: &Args) -> Result<Answer, Failure> {
-    let file = Path::new(args.flag("out").unwrap_or("rules.json"));
-    let text = answer.text.trim_end();
-    std::fs::write(file, text).map_err(|error| {
-        Failure::local(format!("{}: {error}\n", file.display())).advise("choose another file by --out FILE")
+/// Writes a response to the file that `--out` names, or returns it for printing if there is no such file.
+fn write_out(answer: Answer, args: &Args, what: &str) -> Result<Answer, Failure> {
+    let Some(file) = given(args, "out") else { return Ok(answer) };
+    std::fs::write(file, answer.text.trim_end()).map_err(|error| {
+        Failure::local(format!("{file}: {error}\n")).advise("choose another file by --out FILE")
     })?;
-    Ok(Answer::words(format!("rules saved to file {}\n", file.display())))
+    Ok(Answer::words(format!("{what} saved to file {file}\n")))
 }

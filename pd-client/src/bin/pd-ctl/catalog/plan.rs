@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::{Forecast, ForecastStore};
 
-use super::placement;
+use super::placement::rule_file;
 use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
 use crate::failure::Failure;
@@ -95,7 +95,7 @@ async fn set(session: Session, args: Args) -> Result<Answer, Failure> {
 /// The file has the form of `config placement-rules save`.
 async fn rule(session: Session, args: Args) -> Result<Answer, Failure> {
     let [file] = args.exactly()?;
-    let steps = placement::steps(file, placement::parsed(file)?)?;
+    let steps = rule_file::batch(file)?;
     let request = ApiRequest::post("/pd/api/v1/config/rules/batch?dry-run=1", steps);
     show(&session, request.show(Show::Body), &[]).await
 }

@@ -1,6 +1,6 @@
 //! `resource-manager`: the configuration of the clients' resource control.
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Number, Value};
 
 use crate::command::{Args, Command, Work};
 use crate::failure::Failure;
@@ -29,7 +29,10 @@ fn show(args: &Args) -> Result<ApiRequest, Failure> {
 
 fn set(args: &Args) -> Result<ApiRequest, Failure> {
     let [item, value] = args.exactly()?;
-    let change = Map::from_iter([(item.to_owned(), Value::from(value))]);
+    // As in tikv/pd's tool, a value that looks like a number is sent as a number.
+    let number = value.parse::<f64>().ok().and_then(Number::from_f64);
+    let change =
+        Map::from_iter([(item.to_owned(), number.map_or_else(|| Value::from(value), Value::Number))]);
     let post = ApiRequest::post(CONTROLLER, Value::Object(change)).show(Show::Done);
     Ok(post.with_error_prefix("Failed to set the controller config: "))
 }

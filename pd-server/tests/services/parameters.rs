@@ -76,6 +76,12 @@ const REGIONS: &[Case] = &[
 ];
 
 const SCHEDULERS: &[Case] = &[
+    (
+        "POST scheduler-config/balance-hot-region-scheduler/config",
+        r#"{"max-zombie-rounds": 1.5}"#,
+        400,
+        "whole",
+    ),
     ("POST checker/merge", r#"{"delay": 0.5}"#, 400, "whole number"),
     ("POST checker/merge", r#"{"Delay": 600}"#, 200, "Pause"),
     ("POST schedulers", r#"{"name": "evict-leader-scheduler", "store_id": null}"#, 400, "missing store id"),

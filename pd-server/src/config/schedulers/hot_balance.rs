@@ -34,6 +34,9 @@ pub(super) fn check_new(name: &str, value: &Value) -> Result<(), String> {
         "pending-weight" if value.as_f64().is_some_and(|weight| weight < 1.0) => {
             Err(format!("{name}: a number of at least 1 is expected, not {value}"))
         }
+        "max-peer-number" | "max-zombie-rounds" if value.as_i64().is_none() => {
+            Err(format!("{name}: a whole number is expected, not {value}"))
+        }
         "write-peer-priorities" if measures_in(value).is_some_and(|all| all.iter().any(is_of_leader)) => {
             Err(format!("{name}: only byte and key are possible, because only the leader executes queries"))
         }

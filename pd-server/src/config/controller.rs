@@ -33,6 +33,10 @@ pub fn change_controller(
             })
         };
         let item = items::shown().find(is_asked).ok_or_else(|| format!("config item {name} not found"))?;
+        if value.is_null() {
+            // As in tikv/pd, null changes nothing.
+            continue;
+        }
         let value = item.accept(value).map_err(|error| error.to_string())?;
         document::put(&mut changed, item.name.trim_start_matches(SECTION), value);
     }

@@ -198,18 +198,20 @@ impl ResourceGroups {
         .await
     }
 
-    /// Replaces the settings of a group. Its clients keep their tokens.
+    /// Replaces the settings of a group. Its clients keep their tokens, and it keeps its limits if the request has none.
     pub async fn modify(&self, asked: ResourceGroup) -> Result<(), GroupError> {
         let id = GroupId { keyspace_id: keyspace_id(asked.keyspace_id), name: asked.name.clone() };
         self.begin_keyspace(id.keyspace_id).await?;
         let alone = self.alone().await;
-        if !self.groups.lock().contains_key(&id) {
-            return Err(GroupError::NotFound(id.name));
-        }
-        let (id, settings) = group::check(asked)?;
+        let before = self.groups.lock().get(&id).map(|group| group.settings.r_u_settings.clone());
+        let Some(limits_before) = before else { return Err(GroupError::NotFound(id.name)) };
+        let (id, mut settings) = group::check(asked)?;
         if settings.r_u_settings.is_none() {
             let text = "invalid resource group settings, RU mode should set RU settings";
             return Err(GroupError::Refused(text.to_owned()));
+        }
+        if group::limits(&settings).is_none() && limits_before.is_some() {
+            settings.r_u_settings = limits_before;
         }
         let put = vec![put(&id, &settings)];
         self.commit(alone, put, move |groups| {

@@ -97,6 +97,22 @@ async fn fields_match_in_any_letter_case() {
 }
 
 #[tokio::test]
+async fn a_resource_group_keeps_its_limits_if_a_change_has_none() {
+    let server = bootstrapped().await;
+    let path = "/resource-manager/api/v1/config/group";
+    let limits = json!({"r_u": {"settings": {"fill_rate": 5}}});
+    for (method, priority, limits) in
+        [("POST", 1, limits), ("PUT", 2, json!({})), ("PUT", 3, json!({"r_u": {}}))]
+    {
+        let group = json!({"name": "g", "mode": 1, "priority": priority, "r_u_settings": limits});
+        assert_eq!(server.http_json(method, path, &group).await.0, 200);
+        let shown = get(&server, &format!("{path}/g")).await;
+        assert_eq!(shown["priority"], priority);
+        assert_eq!(shown["r_u_settings"]["r_u"]["settings"]["fill_rate"], 5, "{group}");
+    }
+}
+
+#[tokio::test]
 async fn missing_fields_and_wrong_parameters_are_rejected() {
     let server = bootstrapped().await;
     let label_rule = |label: Value, range: Value| {

@@ -2,6 +2,7 @@
 //! which threads serve them, and when they are closed.
 
 mod accept;
+mod authority;
 mod descriptors;
 mod give_way;
 mod log_throttle;
@@ -12,6 +13,7 @@ mod read_rate;
 mod refusal_log;
 
 pub use accept::Accepting;
+pub use authority::AuthorityRepair;
 pub use descriptors::take_all as take_all_descriptors;
 pub use log_throttle::LogThrottle;
 pub use prioritized_stream::PrioritizedStream;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Sleep;
 
 /// The first bytes of an HTTP/2 connection.
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Exists until the protocol is known.
 pub struct ProtocolDetection {

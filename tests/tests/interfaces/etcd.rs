@@ -21,7 +21,6 @@ use proto::v3electionpb::{CampaignRequest, LeaderRequest, ResignRequest};
 use tests::cluster::{Cluster, Setup, TIMEOUT, eventually};
 use tests::etcd::{self, Answer, EtcdClient, History, Operation, Random, Recorder, Watched};
 use tests::tools;
-use tests::writes::without_scheme;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 use tokio::task::JoinSet;
@@ -346,7 +345,7 @@ async fn etcdctl(url: &str, arguments: &[&str], input: &str) -> Result<String> {
 
 fn tool(url: &str, arguments: &[&str]) -> Command {
     let mut tool = Command::new("etcdctl");
-    tool.args(["--endpoints", without_scheme(url)]).args(arguments).env("ETCDCTL_API", "3");
+    tool.args(["--endpoints", url]).args(arguments).env("ETCDCTL_API", "3");
     tool.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     tool
 }
@@ -413,15 +412,21 @@ async fn etcdctl_works_with_any_member() -> Result<()> {
     ensure!(won[1].as_deref() == Some("me"), "{won:?}");
 
     ensure!(run("endpoint hashkv", "").await?.contains(", "), "no hash");
-    run("endpoint health", "").await?;
-    run("defrag", "").await?;
+    // For these commands, etcdctl 3.4 sends the URL of each member as `:authority`.
+    for command in ["endpoint status", "endpoint hashkv", "defrag"] {
+        let output = run(&format!("{command} --cluster"), "").await?;
+        ensure!(cluster.endpoints().iter().all(|url| output.contains(url.as_str())), "{command}: {output}");
+    }
+    run("endpoint health --cluster", "").await?;
+    etcdctl(&format!("{url}/"), &["defrag"], "").await?;
+    let directory = tempfile::tempdir()?;
+    let snapshot = directory.path().join("snapshot.db").display().to_string();
+    etcdctl(&url, &["snapshot", "save", &snapshot], "").await?;
     let target = &cluster.members()[(leader + 1) % 3];
     let members = run("member list", "").await?;
     let line = members.lines().find(|line| line.contains(target.name())).context("the member")?;
     let id = line.split(',').next().context("its ID")?.to_owned();
-    let all = cluster.endpoints();
-    let all: Vec<&str> = all.iter().map(|url| without_scheme(url)).collect();
-    etcdctl(&all.join(","), &["move-leader", &id], "").await?;
+    etcdctl(&cluster.endpoints().join(","), &["move-leader", &id], "").await?;
     ensure!(cluster.wait_for_pd_leader().await? == (leader + 1) % 3, "the leadership was not transferred");
     cluster.passed()
 }

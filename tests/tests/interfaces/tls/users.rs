@@ -12,13 +12,15 @@ use tls::Tls;
 use super::{ROLES, channel, connect, prepare};
 
 /// Each step has the name of a certificate, a command, and a part of its output. `stranger` has no role.
-const STEPS: [(&str, &str, &str); 26] = [
+const STEPS: [(&str, &str, &str); 28] = [
     ("operate", "user add root:r00t-secret", "this needs the role admin"),
     ("admin", "user add root:r00t-secret", "User root created"),
     ("admin", "user grant-role root root", "is granted"),
     ("admin", "user add alice:first-secret", "User alice created"),
     ("admin", "user grant-role alice operate", "is granted"),
+    ("admin", "endpoint status --cluster -w json", "\"dbSize\":"),
     ("admin", "auth enable", "Authentication Enabled"),
+    ("stranger", "--user root:r00t-secret defrag", "Finished defragmenting"),
     ("stranger", "put /other/1 v", "has no role"),
     ("stranger", "--user alice:first-secret put /other/1 v", "OK"),
     ("stranger", "--user alice:first-secret user list", "this needs the role admin"),

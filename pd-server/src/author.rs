@@ -11,7 +11,7 @@ use crate::config::caller;
 use crate::trail::Trail;
 
 /// Header with the name of the caller.
-const CALLER: HeaderName = HeaderName::from_static("x-caller-id");
+pub const CALLER: HeaderName = HeaderName::from_static("x-caller-id");
 /// Header with the clients for which a proxy or another member forwards a request.
 pub const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// Most bytes of the list of addresses.

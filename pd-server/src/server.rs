@@ -1,4 +1,5 @@
-//! The client port. It serves gRPC (HTTP/2 with prior knowledge) and HTTP/1 on one socket.
+//! The client port. It serves gRPC (HTTP/2 with prior knowledge) and HTTP/1 on one socket. Requests to etcd's JSON
+//! gateway arrive over HTTP/1 and continue as gRPC calls.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -12,7 +13,7 @@ use axum::body::Body;
 use axum::extract::ConnectInfo;
 use bytes::Bytes;
 use futures::FutureExt;
-use http_body_util::BodyExt as _;
+use http_body_util::{BodyExt as _, Either};
 use hyper::body::{Body as _, Frame, Incoming};
 use hyper::service::service_fn;
 use hyper::{Request, Response, Uri, Version};
@@ -31,9 +32,11 @@ use crate::app_state::AppState;
 use crate::cluster::{LeaderSessions, keep_dr_state_file};
 use crate::config::ServerUrl;
 use crate::connection::{
-    Accepting, LogThrottle, MinReadRate, PrioritizedStream, Priority, RefusalWatch, take_all_descriptors,
+    Accepting, AuthorityRepair, LogThrottle, MinReadRate, PrioritizedStream, Priority, RefusalWatch,
+    take_all_descriptors,
 };
 use crate::grpc::{Calls, Services};
+use crate::http::etcd_gateway::{self, GatewayCall};
 use crate::limits::{ClientConnection, READ_REQUESTS_PER_HTTP, ReaderBody, admit_reader, as_reader};
 use crate::member::Waiting;
 use crate::metrics::Metrics;
@@ -67,20 +70,38 @@ struct Front {
     access: Option<AccessControl>,
     /// `None` while the member is not in its group.
     middleware: Option<ServiceMiddleware>,
+    has_etcd_gateway: bool,
 }
 
 impl Front {
-    /// HTTP/2 serves only gRPC, and gRPC is not available over HTTP/1. A page in a browser can send writes over HTTP/1
-    /// without a preflight request. The limits for all other answers work only with HTTP/1.
-    ///
-    /// This is the one place that checks what a client may do. `certificate` is the common name of its certificate.
-    async fn answer(
+    /// Handles a request to etcd's JSON gateway as the gRPC call that it stands for.
+    async fn answer_gateway(
         self: Arc<Self>,
         mut request: Request<Incoming>,
         certificate: Option<Arc<str>>,
         client: Arc<ClientConnection>,
     ) -> Response<Body> {
-        let is_grpc = request.version() == Version::HTTP_2;
+        let call = match GatewayCall::begin(&mut request) {
+            Ok(call) => call,
+            Err(refused) => return *refused,
+        };
+        let result = self.answer(request, Some(&call), certificate, client).await;
+        call.respond(result)
+    }
+
+    /// HTTP/2 serves only gRPC, because the limits for all other responses work only with HTTP/1. Over HTTP/1, a call can
+    /// arrive only through the `gateway`, which rejects web pages: they can send such writes without a preflight request.
+    ///
+    /// This is the one place that checks what a client may do. `certificate` is the common name of its certificate.
+    async fn answer(
+        self: Arc<Self>,
+        mut request: Request<Incoming>,
+        gateway: Option<&GatewayCall>,
+        certificate: Option<Arc<str>>,
+        client: Arc<ClientConnection>,
+    ) -> Response<Body> {
+        let is_http2 = request.version() == Version::HTTP_2;
+        let is_grpc = is_http2 || gateway.is_some();
         if is_grpc && !grpc::is_call(&request) {
             return grpc::no_call();
         }
@@ -121,7 +142,7 @@ impl Front {
             && !access::returns_timestamps(request.uri().path());
         let mut reader_place = None;
         if is_reader {
-            let requests = if is_grpc { 1 } else { READ_REQUESTS_PER_HTTP };
+            let requests = if is_http2 { 1 } else { READ_REQUESTS_PER_HTTP };
             match Box::pin(admit_reader(requests)).await {
                 Ok(place) => reader_place = Some(place),
                 Err(refused) => return too_many_requests(is_grpc, request.uri(), &refused),
@@ -135,7 +156,16 @@ impl Front {
             Err(refused) => return too_many_requests(is_grpc, request.uri(), &refused),
         };
         let response = match self.services.as_ref().filter(|_| is_grpc) {
-            Some(services) => as_reader(is_reader, services.call(request)).await,
+            Some(services) => {
+                let call = match gateway {
+                    None => request.map(Either::Left),
+                    Some(gateway) => match Box::pin(as_reader(is_reader, gateway.read_body(request))).await {
+                        Ok(call) => call.map(Either::Right),
+                        Err(refused) => return refused,
+                    },
+                };
+                as_reader(is_reader, services.call(call)).await
+            }
             None => match as_reader(is_reader, self.router.clone().call(request)).await {
                 Ok(response) => response,
                 Err(never) => match never {},
@@ -200,6 +230,7 @@ pub async fn run(pd: Arc<Pd>, listeners: Listeners, stop: CancellationToken) -> 
         router,
         access: Some(app.access.clone()),
         middleware: Some(app.middleware.clone()),
+        has_etcd_gateway: app.pd.config.has_etcd_gateway(),
     };
     for listener in &listeners.listeners {
         info!(address = %listener.local_addr()?, "serving clients");
@@ -216,8 +247,13 @@ pub async fn run(pd: Arc<Pd>, listeners: Listeners, stop: CancellationToken) -> 
 /// Answers until `stop` is cancelled, while the member is not in its group yet. Probes learn that it is alive and what
 /// it waits for. Other clients learn that it does not serve yet.
 pub async fn run_before_start(listeners: Listeners, waiting: Waiting, stop: CancellationToken) {
-    let front =
-        Front { services: None, router: http::routes_before_start(waiting), access: None, middleware: None };
+    let front = Front {
+        services: None,
+        router: http::routes_before_start(waiting),
+        access: None,
+        middleware: None,
+        has_etcd_gateway: false,
+    };
     serve(listeners, front, stop).await;
 }
 
@@ -299,8 +335,9 @@ async fn serve_connection(
     let client = Arc::new(client);
     let calls =
         Calls::of(Some(remote), certificate.clone(), Some(Arc::clone(&client)), Some(priority.clone()));
-    let stream = MinReadRate::new(PrioritizedStream::new(stream, priority.clone()), opened);
-    let mut builder = auto::Builder::new(calls);
+    let stream =
+        AuthorityRepair::new(MinReadRate::new(PrioritizedStream::new(stream, priority.clone()), opened));
+    let mut builder = auto::Builder::new(calls.clone());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(limits::HEADER_WITHIN);
     builder
         .http2()
@@ -319,7 +356,10 @@ async fn serve_connection(
         if is_grpc {
             priority.begin_call(is_read_call);
         } else {
-            priority.begin_request(access::only_reads(request.method(), request.uri()));
+            priority.begin_request(match etcd_gateway::call_path(request.uri()) {
+                Some(path) => access::call_only_reads(path),
+                None => access::only_reads(request.method(), request.uri()),
+            });
             // A gRPC call gets both from its connection.
             let extensions = request.extensions_mut();
             extensions.insert(ConnectInfo(remote));
@@ -327,6 +367,8 @@ async fn serve_connection(
                 extensions.insert(ClientCertificate(Arc::clone(name)));
             }
         }
+        let is_for_gateway = !is_grpc && front.has_etcd_gateway && etcd_gateway::has_path(request.uri());
+        let gateway_calls = is_for_gateway.then(|| calls.clone());
         let priority = priority.clone();
         // Boxed, because hyper and tokio move it several times, and it has some KiB.
         Box::pin(async move {
@@ -335,7 +377,13 @@ async fn serve_connection(
                 priority.until_moved().await;
             }
             let uri = request.uri().clone();
-            let response = front.answer(request, certificate, client).await;
+            let response = match gateway_calls {
+                // Boxed, so that other requests need no memory for it.
+                Some(calls) => {
+                    Box::pin(calls.scope(front.answer_gateway(request, certificate, client))).await
+                }
+                None => front.answer(request, None, certificate, client).await,
+            };
             let mut refusal = RefusalWatch::begin(uri, remote.ip(), &response);
             // An error of gRPC has only a header. A client whose call is refused may not be a store.
             let is_error = response.is_end_stream();

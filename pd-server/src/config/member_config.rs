@@ -16,7 +16,7 @@ sections! {
         name: Option<String> = None, AtStart, "the member's name, unique in its group";
         data_dir: Option<String> = None, AtStart, "folder for all data of the member";
         force_new_cluster: bool = false, NotYet, "start as a new group with one member";
-        enable_grpc_gateway: bool = true, NotYet, "serve etcd's JSON gateway";
+        enable_grpc_gateway: bool = true, AtStart, "serve etcd's JSON gateway";
         initial_cluster: Option<String> = None, AtStart, "the members at the first start; later, their URLs are tried while no leader is known";
         initial_cluster_state: String = "new".into(), NotYet,
             "whether the group is new at the first start", range: "new|existing";

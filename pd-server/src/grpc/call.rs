@@ -6,11 +6,15 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use futures::FutureExt;
+use http_body_util::{Either, Full};
+use hyper::body::Incoming;
 use hyper::rt::Executor;
 use tls::Tls;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::AbortHandle;
+use tokio::task::futures::TaskLocalFuture;
 use tonic::Status;
 
 use super::forward::{self, ForwardChannel};
@@ -21,6 +25,9 @@ use crate::limits::{self, ClientConnection};
 tokio::task_local! {
     static CALL: Call;
 }
+
+/// The messages of a call, either from an HTTP/2 stream or from etcd's JSON gateway.
+pub type CallBody = Either<Incoming, Full<Bytes>>;
 
 /// Starts the calls of one connection.
 #[derive(Clone)]
@@ -111,6 +118,12 @@ where
 }
 
 impl Calls {
+    /// Runs a call that arrived over HTTP/1 in the task of its connection. [`Call::end`] has no effect on it, because
+    /// such a connection is closed as a whole if its client stops reading.
+    pub fn scope<F: Future>(&self, work: F) -> TaskLocalFuture<Call, F> {
+        CALL.scope(self.call(), work)
+    }
+
     fn call(&self) -> Call {
         let connection = Arc::clone(&self.0);
         Call(Arc::new(CallState {
@@ -123,7 +136,7 @@ impl Calls {
 }
 
 impl Call {
-    /// The call that is being served. A call that did not come over HTTP/2 counts as a connection of its own.
+    /// The call that is being served. Work outside of any call counts as a connection of its own.
     pub fn current() -> Self {
         CALL.try_with(Self::clone).unwrap_or_else(|_| Calls::default().call())
     }

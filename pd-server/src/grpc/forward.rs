@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use http::uri::{Authority, Scheme};
 use http::{HeaderMap, HeaderValue, Request, Response, Uri, Version};
-use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tls::{Connector, Protocol, Tls, without_scheme};
@@ -20,7 +19,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tracing::debug;
 
-use super::call::Call;
+use super::call::{Call, CallBody};
 use super::{header, small_writes};
 use crate::access;
 use crate::author::{Author, FORWARDED_FOR};
@@ -151,7 +150,7 @@ impl Forwarder {
     /// Too many calls are already being forwarded, or the leader cannot be reached.
     pub async fn forward(
         &self,
-        mut request: Request<Incoming>,
+        mut request: Request<CallBody>,
         to: Authority,
     ) -> Result<Response<Body>, Status> {
         let call = Call::current();

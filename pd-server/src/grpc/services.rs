@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use http::{Request, Response};
-use hyper::body::Incoming;
 use proto::diagnosticspb::diagnostics_server::{self, DiagnosticsServer};
 use proto::etcdserverpb::auth_server::{self, AuthServer};
 use proto::etcdserverpb::cluster_server::{self, ClusterServer};
@@ -27,7 +26,7 @@ use tower::Service as _;
 
 use super::access::{check_messages, confirm_caller};
 use super::audit::AuditedCall;
-use super::call::Call;
+use super::call::{Call, CallBody};
 use super::call_counts::CallCounts;
 use super::confirmed_sessions::ConfirmedSessions;
 use super::forward::Forwarder;
@@ -142,7 +141,7 @@ impl Services {
         }))
     }
 
-    pub async fn call(&self, mut request: Request<Incoming>) -> Response<Body> {
+    pub async fn call(&self, mut request: Request<CallBody>) -> Response<Body> {
         // If the client disconnects before there is an answer, this future is dropped, and with it the watch.
         let Some(watch) = self.0.calls.begin(request.uri().path()) else {
             return served::unimplemented(request.uri().path());
@@ -177,7 +176,7 @@ impl Services {
     }
 
     /// Calls the service that the path names.
-    async fn answer(&self, request: Request<Incoming>) -> Response<tonic::body::Body> {
+    async fn answer(&self, request: Request<CallBody>) -> Response<tonic::body::Body> {
         let services = &*self.0;
         let call = Call::current();
         let has_report =

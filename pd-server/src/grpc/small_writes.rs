@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::{Request, Response};
 use http_body_util::{BodyExt, BodyStream, Full, StreamBody};
-use hyper::body::{Body as _, Frame, Incoming};
+use hyper::body::{Body as _, Frame};
 use prost::Message;
 use proto::etcdserverpb::request_op::Request as Operation;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
@@ -16,7 +16,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::StdError;
 
-use super::call::Call;
+use super::call::{Call, CallBody};
 use super::forward::ForwardChannel;
 use crate::access::Caller;
 use crate::limits::{BudgetPart, LARGE_MESSAGE_BYTES, RECEIVED_WITHIN};
@@ -39,7 +39,7 @@ const WRITES: [(&str, HasSmallAnswer); 3] = [
 ///
 /// # Errors
 /// That part does not arrive.
-pub async fn recognize(call: &Call, request: Request<Incoming>) -> Result<(Request<Body>, bool), Status> {
+pub async fn recognize(call: &Call, request: Request<CallBody>) -> Result<(Request<Body>, bool), Status> {
     let write = WRITES.iter().find(|(path, _)| *path == request.uri().path());
     // Writes of readers do not use the shared connection. Otherwise the leader would apply the limits of readers to it.
     let Some((_, has_small_answer)) = write.filter(|_| !call.caller().is_some_and(Caller::is_reader)) else {

@@ -19,7 +19,7 @@ use crate::member::Members;
 const FETCHED_BY: &str = "sec-fetch-site";
 
 /// Returns the refusal for a request with which a page would change something.
-pub fn refuse_writes(request: &Request) -> Option<Response<Body>> {
+pub fn refuse_writes<B>(request: &Request<B>) -> Option<Response<Body>> {
     let text = "a page in a browser may change nothing here: use pd-ctl, or a tool that sends no Origin";
     let is_refused = !request.method().is_safe() && is_of_a_page(request.headers());
     is_refused.then(|| refusal(request.uri(), StatusCode::FORBIDDEN, text))

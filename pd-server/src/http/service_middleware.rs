@@ -6,10 +6,11 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use bytes::Bytes;
 use http::Response;
-use serde::Deserialize;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
-use super::{AppRoutes, HttpResult, json, json_body, leading, not_written, route_labels};
+use super::{AppRoutes, HttpResult, json, json_body, leading, not_written, query, route_labels};
 use crate::cluster::LeaderSessions;
 use crate::config::Flag;
 use crate::limits::CallLimit;
@@ -33,7 +34,13 @@ struct LimitChange {
     method: String,
     path: String,
     qps: Option<f64>,
+    #[serde(deserialize_with = "whole_number")]
     concurrency: Option<u64>,
+}
+
+fn whole_number<'de, D: Deserializer<'de>>(reader: D) -> Result<Option<u64>, D::Error> {
+    let number = query::whole_number(&Value::deserialize(reader)?);
+    number.map(Some).ok_or_else(|| D::Error::custom("a whole number of at least 0 is expected"))
 }
 
 async fn show(State(middleware): State<ServiceMiddleware>) -> Response<Body> {
@@ -52,6 +59,9 @@ async fn switch(
     for (name, value) in asked {
         if MiddlewareConfig::default().switch(&name).is_none() {
             return Err(json::bad_request(format!("config item {name} not found")));
+        }
+        if value.is_null() {
+            continue;
         }
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let flag = Flag::try_from(text).map_err(|reason| json::bad_request(format!("{name}: {reason}")))?;
@@ -76,6 +86,9 @@ async fn limit_route(
     let labelled = route_labels::route(&asked.label);
     let (method, path) = match &*input::plain(&asked.r#type) {
         "path" if asked.path.is_empty() => return Err(json::bad_request("path: it is missing")),
+        "path" if asked.method.is_empty() => {
+            return Err(json::bad_request(format!("path: {} needs a method, such as GET", asked.path)));
+        }
         "path" => (&*asked.method, &*asked.path),
         "label" => labelled.as_ref().unwrap_or(&asked.label).split_once(' ').ok_or_else(|| {
             let text = format!(
@@ -86,7 +99,6 @@ async fn limit_route(
         })?,
         other => return Err(json::bad_request(format!("type: {other:?} is none of path and label"))),
     };
-    let method = if method.is_empty() { "GET" } else { method };
     let target = LimitTarget::route(method, path).ok_or_else(|| {
         json::bad_request(format!("path: {method} {path} is no route that can have a limit"))
     })?;

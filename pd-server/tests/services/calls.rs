@@ -42,7 +42,7 @@ async fn calls_are_refused_beyond_the_limits_that_users_set() {
         ),
         (
             "/rate-limit",
-            json!({"type": "Path", "path": "/pd/api/v1/version", "qps": once}),
+            json!({"type": "Path", "method": "GET", "path": "/pd/api/v1/version", "qps": once}),
             200,
             "Rate limiter",
         ),

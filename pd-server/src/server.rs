@@ -291,7 +291,7 @@ async fn accept(
             stream = accepting.next(&listener) => stream,
         };
         // Without an address, the client has gone already.
-        let Ok(remote) = stream.peer_addr() else { continue };
+        let Ok(remote) = tls::peer_address(&stream) else { continue };
         let Some(client) = ClientConnection::open(remote.ip(), &stop) else {
             if crowded.is_due() {
                 warn!(client = %remote.ip(), "too many connections from one address: new ones are closed");

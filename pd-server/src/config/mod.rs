@@ -50,7 +50,7 @@ use tls::Tls;
 
 pub use self::log::{LogConfig, LogFormat, LogLevel, Rotation};
 pub use cluster_config::{ClusterConfig, StoreLimit};
-pub(crate) use controller::change_controller;
+pub(crate) use controller::{change_controller, controller_setting};
 pub use draft::Draft;
 pub use flags::Flags;
 pub use initial_cluster::InitialMember;

@@ -9,16 +9,19 @@ mod diagnostics;
 mod disk;
 mod dr_auto_sync;
 mod etcd;
+mod etcd_gateway;
 mod global_config;
 mod group;
 mod health;
 mod heartbeats;
+mod json_requests;
 mod keyspaces;
 mod large_requests;
 mod leases;
 mod locks;
 mod members;
 mod pages;
+mod parameters;
 mod placement_state;
 #[allow(dead_code, reason = "the crate `tests` uses the rest")]
 #[path = "../../../tests/src/cluster/ports.rs"]

@@ -1,5 +1,6 @@
 //! The life of a PD group: members start, join, fail and leave, and a group is restored or taken over.
 
+mod addresses;
 mod adopt;
 mod bad_starts;
 mod full_disk;

@@ -17,6 +17,7 @@ mod meta_storage;
 mod mutes;
 mod pd_ctl;
 mod pd_tools;
+mod rule_files;
 mod schemathesis;
 mod tls;
 mod unrecorded;

@@ -169,7 +169,7 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
         (&["--version"], 0, "Release Version: "),
         (&["ping"], 0, "time: "),
         (&["config", "placement-rules", "load", "--out", &rules], 0, "rules saved to file"),
-        (&["config", "placement-rules", "rule-bundle", "load", "--out", &bundles], 0, "rules saved to file"),
+        (&["config", "placement-rules", "rule-bundle", "load", "--out", &bundles], 0, "group saved to file"),
         (
             &["config", "placement-rules", "save", "--in", &rules],
             0,

@@ -3,5 +3,6 @@
 mod grpc;
 mod http;
 mod pdctl;
+mod pdctl_manuals;
 mod tidb;
 mod tikv;

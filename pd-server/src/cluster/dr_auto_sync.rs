@@ -11,7 +11,7 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proto::metapb::StoreLabel;
-use scheduler::{DataCentre, DrState, DrView, RegionRef, StoreId};
+use scheduler::{DataCentre, DrState, DrView, PlacementRule, RegionRef, StoreId, TargetRole};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -222,8 +222,8 @@ impl DrLeader {
     ) -> Result<DrView, CallError> {
         let config = &settings.replication_mode.dr_auto_sync;
         let (summaries, stores) = (self.cluster.summaries().await?, self.cluster.stores());
-        let centre = |name: &str, replicas: i64| {
-            let replicas = usize::try_from(replicas).unwrap_or(0);
+        let centre = |name: &str, configured: i64, derived: usize| {
+            let replicas = usize::try_from(configured).ok().filter(|count| *count > 0).unwrap_or(derived);
             let mut centre = DataCentre { replicas, ..DataCentre::default() };
             for summary in &summaries {
                 let id = summary.store.0;
@@ -244,8 +244,10 @@ impl DrLeader {
             }
             centre
         };
-        let (primary, dr) =
-            (centre(&config.primary, config.primary_replicas), centre(&config.dr, config.dr_replicas));
+        let is_configured = config.primary_replicas > 0 && config.dr_replicas > 0;
+        let (in_primary, in_dr) = if is_configured { (0, 0) } else { self.voters_by_rules(settings) };
+        let primary = centre(&config.primary, config.primary_replicas, in_primary);
+        let dr = centre(&config.dr, config.dr_replicas, in_dr);
         let is_recovering = stored.is_some_and(|(state, _)| *state == DrState::SyncRecover);
         let stored = stored.map(|(_, stored)| stored);
         let async_start = stored.and_then(|stored| stored.async_start.as_deref());
@@ -259,6 +261,41 @@ impl DrLeader {
             may_recover: async_for.is_none_or(|passed| passed >= config.wait_recover_timeout.0),
             is_recovered: is_recovering && self.is_recovered().await,
         })
+    }
+
+    /// The voters that the placement rules put into primary and into DR. As in tikv/pd, only rules for all keys count.
+    fn voters_by_rules(&self, settings: &Settings) -> (usize, usize) {
+        let config = &settings.replication_mode.dr_auto_sync;
+        let (rule_set, stores) = (self.cluster.placement_rules(), self.cluster.stores());
+        let allowed_stores = |rule: &PlacementRule, centre: &str| {
+            let convert = |label: &StoreLabel| scheduler::StoreLabel {
+                key: label.key.clone(),
+                value: label.value.clone(),
+            };
+            let present = stores.table.values().map(|record| &record.meta).filter(|meta| stores.has(meta.id));
+            present
+                .filter(|meta| label(&meta.labels, &config.label_key) == Some(centre))
+                .filter(|meta| rule.matches(&meta.labels.iter().map(convert).collect::<Vec<_>>()))
+                .count()
+        };
+        let (mut primary, mut dr) = (0, 0);
+        for record in rule_set.rules() {
+            if !record.start_key.is_empty() || !record.end_key.is_empty() {
+                continue;
+            }
+            let Some(rule) = record.to_rule().ok().filter(|rule| rule.role != TargetRole::Learner) else {
+                continue;
+            };
+            let voters = usize::try_from(rule.count).unwrap_or(0);
+            let (in_primary, in_dr) = divide_voters(
+                voters,
+                allowed_stores(&rule, &config.primary),
+                allowed_stores(&rule, &config.dr),
+            );
+            primary = in_primary.saturating_add(primary);
+            dr = in_dr.saturating_add(dr);
+        }
+        (primary, dr)
     }
 
     fn confirmed_stores(&self, state_id: u64) -> BTreeSet<StoreId> {
@@ -332,7 +369,32 @@ impl DrLeader {
     }
 }
 
+/// Divides the voters of a rule between primary and DR, in proportion to the stores that the rule allows in each. If it
+/// allows any in DR, at least one voter counts there, because rounding must not make replication asynchronous.
+fn divide_voters(voters: usize, primary_stores: usize, dr_stores: usize) -> (usize, usize) {
+    if dr_stores == 0 {
+        return (if primary_stores == 0 { 0 } else { voters }, 0);
+    }
+    let in_dr = (voters.saturating_mul(dr_stores) / (primary_stores + dr_stores)).max(1);
+    (voters.saturating_sub(in_dr), in_dr)
+}
+
 /// The value of a label. Keys are the same in any letter case.
 fn label<'a>(labels: &'a [StoreLabel], key: &str) -> Option<&'a str> {
     labels.iter().find(|label| label.key.eq_ignore_ascii_case(key)).map(|label| label.value.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::divide_voters;
+
+    #[test]
+    fn the_voters_of_a_rule_count_where_it_allows_stores() {
+        assert_eq!(divide_voters(2, 4, 0), (2, 0));
+        assert_eq!(divide_voters(2, 0, 4), (0, 2));
+        assert_eq!(divide_voters(2, 0, 0), (0, 0));
+        assert_eq!(divide_voters(5, 3, 2), (3, 2));
+        assert_eq!(divide_voters(3, 3, 3), (2, 1));
+        assert_eq!(divide_voters(3, 9, 1), (2, 1));
+    }
 }

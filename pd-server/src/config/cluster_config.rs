@@ -160,8 +160,8 @@ sections! {
         label_key: String = String::new(), AtOnce, "label that names the data centre of a store";
         primary: String = String::new(), AtOnce, "label value of the first data centre";
         dr: String = String::new(), AtOnce, "label value of the second data centre";
-        primary_replicas: i64 = 0, AtOnce, "replicas in the first data centre", range: "0..";
-        dr_replicas: i64 = 0, AtOnce, "replicas in the second data centre", range: "0..";
+        primary_replicas: i64 = 0, AtOnce, "replicas in the first data centre; 0: derived from the placement rules", range: "0..";
+        dr_replicas: i64 = 0, AtOnce, "replicas in the second data centre; 0: derived from the placement rules", range: "0..";
         wait_store_timeout: ReadableDuration = minutes(1), AtOnce,
             "a store without a heartbeat for this long is lost; without the second data centre, replication becomes asynchronous", range: "1s..";
         wait_recover_timeout: ReadableDuration = seconds(0), AtOnce,
@@ -198,15 +198,9 @@ impl ReplicationMode {
         if self.replication_mode != "dr-auto-sync" {
             return None;
         }
-        let DrAutoSync { label_key, primary, dr, primary_replicas, dr_replicas, .. } = &self.dr_auto_sync;
-        let missing = [
-            ("label-key", label_key.is_empty()),
-            ("primary", primary.is_empty()),
-            ("dr", dr.is_empty()),
-            ("primary-replicas", *primary_replicas == 0),
-            ("dr-replicas", *dr_replicas == 0),
-        ];
-        missing.into_iter().find(|(_, is_missing)| *is_missing).map(|(name, _)| name)
+        let DrAutoSync { label_key, primary, dr, .. } = &self.dr_auto_sync;
+        let missing = [("label-key", label_key), ("primary", primary), ("dr", dr)];
+        missing.into_iter().find(|(_, value)| value.is_empty()).map(|(name, _)| name)
     }
 
     /// Whether the data centres are the same ones. After a change, they are not known to be in sync.

@@ -89,10 +89,11 @@ async fn a_lost_data_centre_is_left_behind_and_synchronized_again() {
     let mut stores = TwoDataCentres::start(server.connect().await).await;
     let (status, text) = server.http_json("POST", CONFIG, &json!({"replication-mode": "dr-auto-sync"})).await;
     assert_eq!(status, 200, "the mode may be selected first: {text}");
+    // The numbers of replicas are not set, so they follow from the default rule: 2 in primary and 1 in DR.
     let config = json!({
         "replication-mode": "dr-auto-sync",
         "dr-auto-sync": {
-            "label-key": "dc", "primary": "a", "dr": "b", "primary-replicas": 2, "dr-replicas": 1,
+            "label-key": "dc", "primary": "a", "dr": "b",
             "wait-store-timeout": "2s", "pause-region-split": "true",
         },
     });

@@ -32,7 +32,9 @@ sets a temporary value for the items that say so.
 const OWN: &str = "
 ## Items of a member
 
-A member reads these items when it starts. Only `log.level` can be changed online, until the member stops.
+A member reads these items when it starts. `log.level` can be changed online, until the member stops. The `controller` settings
+belong to the whole group, so set them with `pd-ctl resource-manager config controller set <item> <value>`. Those outside
+`request-unit` can also be set with `POST /pd/api/v1/config`.
 ";
 
 const TABLE: &str = "
@@ -68,6 +70,9 @@ fn row(item: &Item) -> String {
     };
     let effect = match item.effect {
         ItemEffect::AtStart => "at the start",
+        ItemEffect::NotYet if item.name.starts_with("controller.") => {
+            "at once if set online; none in the file"
+        }
         ItemEffect::NotYet => "none",
         ItemEffect::Refused => "refused",
         ItemEffect::Unneeded => "none: not needed here",

@@ -21,7 +21,7 @@ const KIND_LABELS: [&str; 2] = ["engine", "engine_role"];
 pub enum LabelChange {
     /// Add these labels. A label replaces one with the same key, and an empty value deletes it.
     Merge(Vec<StoreLabel>),
-    /// Replace all labels except `engine`, which only the store itself sets.
+    /// Replace all labels. `engine` stays unless it is among the new ones, because a TiFlash store would count as TiKV without it.
     Replace(Vec<StoreLabel>),
     /// Delete the label with this key.
     Delete(String),

@@ -68,8 +68,8 @@ struct DeletedView<'a> {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct RangeBody {
-    start_key: String,
-    end_key: String,
+    start_key: Option<String>,
+    end_key: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -263,12 +263,15 @@ fn by_group(changes: Vec<RangesOfGroup>) -> Result<GroupRanges, String> {
 }
 
 fn ranges(given: Vec<RangeBody>) -> Result<Vec<KeyRangeRecord>, String> {
-    let key = |given: String| {
-        STANDARD.decode(given).map(hex::encode).map_err(|error| format!("a key is no base64: {error}"))
+    let key = |given: Option<String>| {
+        let decoded = STANDARD.decode(given.unwrap_or_default());
+        decoded.map(hex::encode).map_err(|error| format!("a key is no base64: {error}"))
     };
     let range = |range: RangeBody| -> Result<KeyRangeRecord, String> {
+        // An empty key leaves that side open. A missing key is more likely a misspelled field, which must not widen the range.
+        let lacks_key = range.start_key.is_none() || range.end_key.is_none();
         let (start_key, end_key) = (key(range.start_key)?, key(range.end_key)?);
-        if start_key.is_empty() != end_key.is_empty() {
+        if lacks_key && start_key.is_empty() != end_key.is_empty() {
             return Err(
                 "a key range needs both start_key and end_key, or neither to cover all keys".to_owned()
             );
@@ -293,9 +296,12 @@ mod tests {
         assert_eq!(keys, [("61".to_owned(), "62".to_owned()), (String::new(), String::new())]);
         assert!(groups["u"].is_empty() && remove.is_empty());
         for (start_key, expected) in [("?", "no base64"), ("YQ==", "both start_key and end_key")] {
-            let wrong = RangeBody { start_key: start_key.to_owned(), end_key: String::new() };
+            let wrong = RangeBody { start_key: Some(start_key.to_owned()), end_key: None };
             assert!(ranges(vec![wrong]).unwrap_err().contains(expected));
         }
+        let open = RangeBody { start_key: Some("YQ==".to_owned()), end_key: Some(String::new()) };
+        let open = ranges(vec![open]).unwrap();
+        assert_eq!((open[0].start_key.as_str(), open[0].end_key.as_str()), ("61", ""));
     }
 
     #[test]

@@ -51,13 +51,16 @@ async fn pause(State(sessions): State<LeaderSessions>, Path(name): Path<String>,
 /// Reads the seconds from `{"delay": 30}`.
 pub fn read_delay(body: &[u8]) -> Result<u64, String> {
     let input: Map<String, Value> = json_body::parse(body).map_err(|malformed| malformed.text)?;
-    let given = json_body::field(&input, "delay");
-    let delay = given.and_then(Value::as_f64).ok_or("missing pause time")?;
+    let delay = json_body::field(&input, "delay").and_then(Value::as_f64).ok_or("missing pause time")?;
     if delay < 0.0 {
         return Err("delay cannot be negative".to_owned());
     }
-    let delay = given.and_then(Value::as_u64).filter(|delay| *delay <= PAUSE_MAX_S);
-    delay.ok_or_else(|| format!("delay must be a whole number of seconds, at most {PAUSE_MAX_S}"))
+    // The cast drops fractions of a second, and saturates.
+    let delay = delay as u64;
+    if delay > PAUSE_MAX_S {
+        return Err(format!("delay must be at most {PAUSE_MAX_S} seconds"));
+    }
+    Ok(delay)
 }
 
 fn unknown(name: &str) -> Response<Body> {
@@ -77,6 +80,8 @@ mod tests {
     fn a_delay_is_read_or_named_wrong() {
         assert_eq!(read_delay(b"{\"delay\": 30}"), Ok(30));
         assert_eq!(read_delay(b"{\"delay\": 0}"), Ok(0));
+        assert_eq!(read_delay(b"{\"delay\": 30.0}"), Ok(30));
+        assert_eq!(read_delay(b"{\"delay\": 1.5}"), Ok(1));
         for (body, text) in [
             ("{}", "missing pause time"),
             ("{\"delay\": \"30\"}", "missing pause time"),

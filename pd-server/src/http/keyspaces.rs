@@ -89,22 +89,13 @@ async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResul
     ))
 }
 
-async fn by_name(
-    State(sessions): State<LeaderSessions>,
-    Path(name): Path<String>,
-    query: Query,
-) -> HttpResult {
-    if query.text("force_refresh_group_id") == "true" {
-        // There are no keyspace groups. tikv/pd's pd-ctl recognizes this text and asks again without the parameter.
-        let text = "keyspace group manager is not initialized";
-        return Err(json::v2_style(StatusCode::INTERNAL_SERVER_ERROR, &text));
-    }
+async fn by_name(State(sessions): State<LeaderSessions>, Path(name): Path<String>) -> HttpResult {
     one(&sessions, KeyspaceRef::Name(name)).await
 }
 
 /// A keyspace can have the name `id`.
-async fn named_id(sessions: State<LeaderSessions>, query: Query) -> HttpResult {
-    by_name(sessions, Path("id".to_owned()), query).await
+async fn named_id(State(sessions): State<LeaderSessions>) -> HttpResult {
+    one(&sessions, KeyspaceRef::Name("id".to_owned())).await
 }
 
 async fn by_id(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> HttpResult {

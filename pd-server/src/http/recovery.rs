@@ -64,6 +64,8 @@ async fn show(State(sessions): State<LeaderSessions>) -> HttpResult {
 fn read(input: &Map<String, Value>) -> Result<RecoveryOrder, String> {
     let wrong = |field: &str, value: &Value, what: &str| format!("{field}: {value} is not {what}");
     let flag = |field: &str| match option(input, field)? {
+        // tikv/pd accepts `null` for this flag, but not for the other one.
+        Some(Value::Null) if field == "auto-detect" => Ok(false),
         Some(value) => value.as_bool().ok_or_else(|| wrong(field, value, "true or false")),
         None => Ok(false),
     };
@@ -266,7 +268,7 @@ mod tests {
 
     #[test]
     fn a_request_has_defaults_and_names_what_is_wrong() {
-        let given = order(json!({"stores": [4, 5]})).unwrap();
+        let given = order(json!({"stores": [4, 5], "auto-detect": null})).unwrap();
         assert_eq!(given.lost, BTreeSet::from([4, 5]));
         assert_eq!((given.timeout.as_secs(), given.plan_timeout.as_secs()), (600, 60));
         assert!(!given.auto_detect && given.keeps_old_replicas);
@@ -279,6 +281,7 @@ mod tests {
             ("stores", json!(["4"])),
             ("stores", json!(4)),
             ("timeout", json!(0)),
+            ("timeout", json!(null)),
             ("timeout", json!("1m")),
             ("plan-execution-timeout", json!(1e9)),
             ("auto-detect", json!("yes")),

@@ -34,9 +34,6 @@ pub fn routes() -> AppRoutes {
 /// The permanent limits of all stores. `include_tombstone` adds removed stores.
 async fn show(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
     let (session, cluster) = bootstrapped(&sessions).await?;
-    if let Some(answer) = refuse_version(&session, "get") {
-        return Err(answer);
-    }
     let asked = query.text("include_tombstone");
     let with_gone = match input::boolean(&asked) {
         Some(with_gone) => with_gone,
@@ -70,7 +67,7 @@ async fn limit_one(
     let id = query::id(&id).map_err(json::bad_request)?;
     let wanted = read_limit(&body).map_err(json::bad_request)?;
     let (session, cluster) = bootstrapped(&sessions).await?;
-    if let Some(answer) = refuse_unknown(&cluster, id).or_else(|| refuse_version(&session, "set")) {
+    if let Some(answer) = refuse_unknown(&cluster, id).or_else(|| refuse_version(&session)) {
         return Err(answer);
     }
     let until_ms = read_expiry_ms(&query, &session).map_err(json::bad_request)?;
@@ -87,7 +84,7 @@ async fn limit_all(
 ) -> HttpResult {
     let wanted = read_limit(&body).map_err(json::bad_request)?;
     let (session, cluster) = bootstrapped(&sessions).await?;
-    if let Some(answer) = refuse_version(&session, "set") {
+    if let Some(answer) = refuse_version(&session) {
         return Err(answer);
     }
     let until_ms = read_expiry_ms(&query, &session).map_err(json::bad_request)?;
@@ -244,11 +241,11 @@ fn refuse_unknown(cluster: &Cluster, id: u64) -> Option<Response<Body>> {
     })
 }
 
-/// Only limits of version 1 can be shown and set. `verb` is `get` or `set`.
-fn refuse_version(session: &LeaderSession, verb: &str) -> Option<Response<Body>> {
+/// Only limits of version 1 can be set.
+fn refuse_version(session: &LeaderSession) -> Option<Response<Body>> {
     let version = session.replicated_config().now().schedule.store_limit_version.clone();
     (version == "v2")
-        .then(|| json::bad_request(format!("current store limit version:{version} not support {verb} limit")))
+        .then(|| json::bad_request(format!("current store limit version:{version} not support set limit")))
 }
 
 /// A rate as JSON. A whole number has no fraction.

@@ -186,7 +186,7 @@ async fn set_state(
     Ok(json::ok(&"The store's state is updated."))
 }
 
-/// Adds labels to a store. With `force`, they replace all existing labels except `engine`.
+/// Adds labels to a store. With `force`, they replace the existing labels, but `engine` stays unless the request names it.
 async fn set_labels(
     State(sessions): State<LeaderSessions>,
     Path(id): Path<String>,
@@ -198,7 +198,6 @@ async fn set_labels(
     let alone = query.flag("force").map_err(json::bad_request)?;
     let given: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
     let labels = read_labels(given).map_err(json::bad_request)?;
-    labels.iter().try_for_each(|label| check_not_engine(&label.key)).map_err(json::bad_input)?;
     let change = if alone { LabelChange::Replace(labels) } else { LabelChange::Merge(labels) };
     relabel(&sessions, id, change, author, "The store's label is updated.").await
 }
@@ -215,17 +214,8 @@ async fn delete_label(
     if let Err(text) = label::check_key(&key) {
         return Err(json::bad_request(&text));
     }
-    check_not_engine(&key).map_err(json::bad_input)?;
     let done = format!("The label {key} is deleted for store {id}.");
     relabel(&sessions, id, LabelChange::Delete(key), author, &done).await
-}
-
-/// Only a store itself says whether it is TiKV or TiFlash, because a wrong engine sends it replicas that it cannot serve.
-fn check_not_engine(key: &str) -> Result<(), String> {
-    if key.eq_ignore_ascii_case("engine") {
-        return Err(format!("label key {key:?} is reserved: a store reports its engine when it registers"));
-    }
-    Ok(())
 }
 
 async fn relabel(

@@ -143,7 +143,8 @@ async fn missing_fields_and_wrong_parameters_are_rejected() {
     }
 
     assert_eq!(get(&server, "/pd/api/v2/keyspaces?limit=-1").await["keyspaces"][0]["name"], "DEFAULT");
-    let (status, response) =
-        server.http("GET", "/pd/api/v2/keyspaces/DEFAULT?force_refresh_group_id=true").await;
-    assert!(status == 500 && response.contains("keyspace group manager is not initialized"), "{response}");
+    assert_eq!(
+        get(&server, "/pd/api/v2/keyspaces/DEFAULT?force_refresh_group_id=true").await["name"],
+        "DEFAULT"
+    );
 }

@@ -46,7 +46,7 @@ async fn each_file_that_pd_ctl_writes_is_accepted_again() -> Result<()> {
         ("rule-bundle get pd --out=group.json", true, "rule group saved to file group.json"),
         ("rule-bundle set pd --in=group.json", true, "Success!"),
         ("rule-bundle set other --in=group.json", false, "contains the group pd, not other"),
-        ("rule-bundle load --out=all.json", true, "rule group saved to file all.json"),
+        ("rule-bundle load --out=all.json", true, "rules saved to file all.json"),
         ("rule-bundle save --in=all.json", true, "Success!"),
         ("save --in=all.json", false, "rule-bundle save"),
         ("load --group=pd --id=extra --out=", true, "\"count\": 2"),

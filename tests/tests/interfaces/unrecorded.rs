@@ -169,7 +169,7 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
         (&["--version"], 0, "Release Version: "),
         (&["ping"], 0, "time: "),
         (&["config", "placement-rules", "load", "--out", &rules], 0, "rules saved to file"),
-        (&["config", "placement-rules", "rule-bundle", "load", "--out", &bundles], 0, "group saved to file"),
+        (&["config", "placement-rules", "rule-bundle", "load", "--out", &bundles], 0, "rules saved to file"),
         (
             &["config", "placement-rules", "save", "--in", &rules],
             0,
@@ -193,6 +193,7 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
         (&["scheduler", "config", hot, "set", "forbid-rw-type", "read"], 0, "Success!"),
         (&["scheduler", "config", hot, "set", "great-dec-ratio", "0.9"], 0, "great-dec-ratio has no effect"),
         (&["scheduler", "config", hot, "list"], 0, "\"split-thresholds\": 0.3"),
+        (&["scheduler", "pause", hot, "0"], 0, "Success!"),
         (&["scheduler", "pause", hot, "60"], 0, "Success!"),
         (&["scheduler", "remove", hot], 0, "Success!"),
         (&["scheduler", "remove", "evict-slow-store-scheduler"], 0, "Success!"),

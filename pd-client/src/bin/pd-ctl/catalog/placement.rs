@@ -174,7 +174,7 @@ async fn load(session: Session, args: Args) -> Result<Answer, Failure> {
 
 async fn load_bundles(session: Session, args: Args) -> Result<Answer, Failure> {
     args.exactly::<0>()?;
-    write_out(ApiRequest::get("/pd/api/v1/config/placement-rule").send(&session).await?, &args, "rule group")
+    write_out(ApiRequest::get("/pd/api/v1/config/placement-rule").send(&session).await?, &args, "rules")
 }
 
 fn groups(args: &Args) -> Result<ApiRequest, Failure> {

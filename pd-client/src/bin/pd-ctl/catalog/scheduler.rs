@@ -256,8 +256,7 @@ fn remove(args: &Args) -> Result<ApiRequest, Failure> {
 
 fn pause(args: &Args) -> Result<ApiRequest, Failure> {
     let [name, seconds] = args.exactly()?;
-    // A delay of 0 would resume the scheduler.
-    let Ok(seconds @ 1..) = seconds.parse::<u64>() else { return Err(Failure::usage()) };
+    let Ok(seconds) = seconds.parse::<u64>() else { return Err(Failure::usage()) };
     Ok(delay(name, seconds))
 }
 

@@ -190,11 +190,9 @@ fn too_many_requests(is_grpc: bool, uri: &Uri, refused: &impl Error) -> Response
 impl Listeners {
     /// Binds every URL. An error names the URL.
     pub async fn bind(urls: &[ServerUrl], tls: &Tls) -> io::Result<Self> {
-        let mut bound = Vec::with_capacity(urls.len());
-        for url in urls {
-            bound.push(Arc::new(member::bind(url, "client").await?));
-        }
-        Ok(Self { listeners: bound, tls: tls.clone() })
+        let bound = member::bind(urls, "client").await?;
+        let listeners = bound.into_iter().map(|(_, listener)| Arc::new(listener)).collect();
+        Ok(Self { listeners, tls: tls.clone() })
     }
 }
 

@@ -15,15 +15,32 @@ const BACKLOG: u32 = 128;
 /// # Errors
 /// The name does not resolve, this machine has none of its addresses, or the port is in use.
 pub async fn listen(address: &str) -> io::Result<TcpListener> {
-    let candidates = match wildcard_port(address) {
+    bind_first(candidates(address).await?)
+}
+
+/// Like [`listen`], for a process that already listens on the addresses in `own`, which are skipped. Returns `None` if they
+/// leave nothing to bind, as `127.0.0.1` does for `localhost` on a machine without IPv6.
+///
+/// # Errors
+/// The same as for [`listen`].
+pub async fn listen_beside(address: &str, own: &[SocketAddr]) -> io::Result<Option<TcpListener>> {
+    let (served, others): (Vec<_>, Vec<_>) =
+        candidates(address).await?.into_iter().partition(|candidate| own.contains(candidate));
+    match bind_first(others) {
+        Err(error) if !served.is_empty() && error.kind() != ErrorKind::AddrInUse => Ok(None),
+        bound => bound.map(Some),
+    }
+}
+
+async fn candidates(address: &str) -> io::Result<Vec<SocketAddr>> {
+    Ok(match wildcard_port(address) {
         Some(port) => vec![(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()],
         None => {
             let mut resolved: Vec<SocketAddr> = lookup_host(address).await?.collect();
             resolved.sort_by_key(SocketAddr::is_ipv6);
             resolved
         }
-    };
-    bind_first(candidates)
+    })
 }
 
 /// Whether `host:port` stands for all addresses of the machine, because its host is `0.0.0.0`, `[::]` or empty.

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,11 +33,23 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 const FREED_MAX: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Listens on a URL. `kind` is for the error: `client` or `peer`.
-pub(crate) async fn bind(url: &ServerUrl, kind: &str) -> io::Result<TcpListener> {
+/// Listens on the URLs. One whose address an earlier URL already serves gets no socket. `kind` is for the error: `client` or
+/// `peer`.
+pub(crate) async fn bind(urls: &[ServerUrl], kind: &str) -> io::Result<Vec<(ServerUrl, TcpListener)>> {
+    let (mut listeners, mut own) = (Vec::new(), Vec::new());
+    for url in urls {
+        if let Some(listener) = bind_beside(url, &own, kind).await? {
+            own.push(listener.local_addr()?);
+            listeners.push((url.clone(), listener));
+        }
+    }
+    Ok(listeners)
+}
+
+async fn bind_beside(url: &ServerUrl, own: &[SocketAddr], kind: &str) -> io::Result<Option<TcpListener>> {
     let begun = Instant::now();
     loop {
-        match tls::listen(&url.address()).await {
+        match tls::listen_beside(&url.address(), own).await {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && begun.elapsed() < FREED_MAX => {
                 sleep(RETRY_PAUSE).await;
             }
@@ -59,12 +72,7 @@ impl PeerListeners {
     /// # Errors
     /// The error names the URL that cannot be bound.
     pub(crate) async fn bind(urls: Vec<ServerUrl>) -> io::Result<Self> {
-        let mut listeners = Vec::with_capacity(urls.len());
-        for url in urls {
-            let listener = bind(&url, "peer").await?;
-            listeners.push((url, listener));
-        }
-        Ok(Self { listeners })
+        Ok(Self { listeners: bind(&urls, "peer").await? })
     }
 
     /// Serves Raft, `cluster` and `others` on this runtime, which must be the one that has bound the URLs. The handshake says

@@ -114,3 +114,18 @@ async fn a_group_of_one_starts_with_wildcards_in_all_its_urls() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_member_listens_on_an_address_and_on_a_name_for_it() -> Result<()> {
+    if !is_in_namespace("a_member_listens_on_an_address_and_on_a_name_for_it")? {
+        return Ok(());
+    }
+    let folder = tempfile::tempdir()?;
+    let line = "--name pd --client-urls http://127.0.0.1:32600,http://localhost:32600,http://both:32600 \
+                --peer-urls http://both:32601,http://127.0.0.1:32601";
+    let member = start(&binaries::pd_server()?, folder.path(), "pd", line)?;
+    for host in ["127.0.0.1", "[::1]"] {
+        wait_for(&member, &format!("http://{host}:32600/pd/api/v1/leader"), "client_urls").await?;
+    }
+    Ok(())
+}

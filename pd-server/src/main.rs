@@ -54,6 +54,9 @@ fn main() -> ExitCode {
         }
     };
     if flags.config_check {
+        for reason in &config.missing_hosts {
+            say(&format!("warning: {reason}"));
+        }
         let without_effect = named(&config.without_effect);
         return print_answer(&format!("the configuration is good; known, without effect: {without_effect}"));
     }
@@ -117,6 +120,9 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     );
     if !config.without_effect.is_empty() {
         warn!(settings = named(&config.without_effect), "known, without effect");
+    }
+    for reason in &config.missing_hosts {
+        warn!(%reason, "nobody can connect to an advertised URL");
     }
     // Bind first, before anything is opened or written, because a busy port is the most common reason for a failed
     // start.

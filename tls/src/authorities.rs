@@ -1,21 +1,28 @@
 //! Verifies a certificate against the trusted CAs.
 //!
-//! OpenSSL does this, because the verifier of `rustls` rejects many certificates that Go, and so tikv/pd, accepts: X.509
-//! version 1, a CA's certificate used by a server, P-521, and others. The CAs of the system are never loaded.
+//! A certificate is accepted if webpki, the verifier of `rustls`, or OpenSSL accepts it, because each of them rejects some
+//! that Go, and so tikv/pd, accepts. webpki is asked first, because it is much faster. It rejects X.509 version 1, a CA's
+//! certificate used by a server, and P-521, among others. The CAs of the system are never loaded.
+
+use std::sync::Arc;
 
 use openssl::error::ErrorStack;
 use openssl::stack::{Stack, StackRef};
 use openssl::x509::store::X509StoreBuilder;
 use openssl::x509::verify::{X509CheckFlags, X509VerifyFlags, X509VerifyParam, X509VerifyParamRef};
 use openssl::x509::{X509, X509ExtendedKeyUsage, X509Ref, X509StoreContext, X509VerifyResult};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{CertificateError, DistinguishedName};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{CertificateError, DistinguishedName, RootCertStore};
 
 use crate::certificate;
 use crate::explanation::{self, fault};
 use crate::signatures::public_key;
 
-/// How many certificates after the first one are read. Anyone who connects can send hundreds, and parsing them is slow.
+/// How many certificates after the first one OpenSSL reads. Anyone who connects can send hundreds, and parsing them is slow.
 const INTERMEDIATES_MAX: usize = 16;
 /// OpenSSL's level 2 requires 112 bits of security, which rules out signatures with MD5 and SHA-1.
 const SECURITY_LEVEL: i32 = 2;
@@ -37,25 +44,46 @@ const CA_MD_TOO_WEAK: i32 = 68;
 #[derive(Clone, Copy)]
 pub enum Usage<'a> {
     Client,
-    /// With a host, the certificate must also list it in `subjectAltName`.
-    Server(Option<&'a ServerName<'a>>),
+    /// The certificate must also list this host in `subjectAltName`.
+    Server(&'a ServerName<'a>),
 }
 
 /// The trusted CAs. As in Go, each of them is trusted on its own, even if it is not self-signed.
 #[derive(Debug)]
 pub struct Authorities {
+    /// The CAs that webpki can read.
+    roots: Arc<RootCertStore>,
+    /// webpki's verifier for clients, which needs at least one CA in `roots`.
+    clients: Option<Arc<dyn ClientCertVerifier>>,
+    /// The kinds of signatures that webpki verifies.
+    pub algorithms: WebPkiSupportedAlgorithms,
+    /// The CAs that OpenSSL can read.
     certificates: Vec<X509>,
     subjects: Vec<DistinguishedName>,
 }
 
 impl Authorities {
-    /// Returns `None` if a certificate is damaged.
-    pub fn parse(certificates: &[CertificateDer<'_>]) -> Option<Self> {
-        let certificates = certificates.iter().map(|der| certificate::parse(der).ok());
-        let certificates: Vec<X509> = certificates.collect::<Option<_>>()?;
-        let subject = |ca: &X509| ca.subject_name().to_der().ok().map(DistinguishedName::from);
-        let subjects = certificates.iter().map(subject).collect::<Option<_>>()?;
-        Some(Self { certificates, subjects })
+    /// Returns `None` if a certificate is so damaged that neither verifier can read it.
+    pub fn parse(file: &[CertificateDer<'_>], provider: &Arc<CryptoProvider>) -> Option<Self> {
+        let (mut roots, mut certificates, mut subjects) = (RootCertStore::empty(), Vec::new(), Vec::new());
+        for der in file {
+            let parsed = certificate::parse(der).ok();
+            if roots.add(der.clone()).is_err() {
+                subjects.push(DistinguishedName::from(parsed.as_ref()?.subject_name().to_der().ok()?));
+            }
+            certificates.extend(parsed);
+        }
+        subjects.extend(roots.subjects());
+        let roots = Arc::new(roots);
+        let clients =
+            WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build().ok();
+        Some(Self {
+            roots,
+            clients,
+            algorithms: provider.signature_verification_algorithms,
+            certificates,
+            subjects,
+        })
     }
 
     /// The names that a server sends, so that a client can choose among its certificates.
@@ -68,19 +96,59 @@ impl Authorities {
         self.certificates.iter().any(|ca| public_key(ca).is_err())
     }
 
-    /// Verifies a certificate at the given time, and returns the chain from it to a trusted CA.
+    /// Verifies a certificate at the given time. If both verifiers reject it, the reason is OpenSSL's.
     pub fn verify(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         usage: Usage<'_>,
         at: UnixTime,
-    ) -> Result<Vec<X509>, CertificateError> {
+    ) -> Result<(), CertificateError> {
+        let is_accepted = match usage {
+            Usage::Client => self
+                .clients
+                .as_ref()
+                .is_some_and(|clients| clients.verify_client_cert(end_entity, intermediates, at).is_ok()),
+            Usage::Server(host) => ParsedCertificate::try_from(end_entity).is_ok_and(|parsed| {
+                let all = self.algorithms.all;
+                verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, at, all)
+                    .is_ok()
+                    && verify_server_name(&parsed, host).is_ok()
+            }),
+        };
+        if is_accepted { Ok(()) } else { self.verify_with_openssl(end_entity, intermediates, usage, at) }
+    }
+
+    /// Checks that a certificate lists the host. If only OpenSSL can read it, it must pass the whole verification.
+    pub fn check_host(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+    ) -> Result<(), CertificateError> {
+        match ParsedCertificate::try_from(end_entity) {
+            Ok(parsed) if verify_server_name(&parsed, host).is_ok() => Ok(()),
+            Ok(_) => {
+                let parsed = certificate::parse(end_entity)?;
+                Err(certificate::lacks_host(&parsed, host))
+            }
+            Err(_) => {
+                self.verify_with_openssl(end_entity, intermediates, Usage::Server(host), UnixTime::now())
+            }
+        }
+    }
+
+    fn verify_with_openssl(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        usage: Usage<'_>,
+        at: UnixTime,
+    ) -> Result<(), CertificateError> {
         let mut untrusted = Stack::new().map_err(failed)?;
         for der in intermediates.iter().take(INTERMEDIATES_MAX) {
             untrusted.push(certificate::parse(der)?).map_err(failed)?;
         }
-        // This one is parsed last, because the handshake needs it again.
         let end_entity = certificate::parse(end_entity)?;
         public_key(&end_entity)?;
         let parameters = parameters(usage, at).map_err(failed)?;
@@ -89,8 +157,8 @@ impl Authorities {
         for ca in &self.certificates {
             let verified = chain(ca, &end_entity, &untrusted, &parameters).map_err(failed)?;
             let verified = verified.map_err(|failure| failure.explain(&end_entity, usage));
-            match verified.and_then(|chain| check_keys_and_usage(chain, usage)) {
-                Ok(chain) => return Ok(chain),
+            match verified.and_then(|chain| check_keys_and_usage(&chain, usage)) {
+                Ok(()) => return Ok(()),
                 Err(CertificateError::UnknownIssuer) => {}
                 Err(other) => reason = other,
             }
@@ -106,9 +174,9 @@ fn parameters(usage: Usage<'_>, at: UnixTime) -> Result<X509VerifyParam, ErrorSt
     parameters.set_time(at.as_secs().try_into().unwrap_or_default());
     parameters.set_hostflags(X509CheckFlags::NEVER_CHECK_SUBJECT | X509CheckFlags::NO_PARTIAL_WILDCARDS);
     match usage {
-        Usage::Server(Some(ServerName::IpAddress(address))) => parameters.set_ip((*address).into())?,
-        Usage::Server(Some(name)) => parameters.set_host(name.to_str().trim_end_matches('.'))?,
-        Usage::Server(None) | Usage::Client => {}
+        Usage::Server(ServerName::IpAddress(address)) => parameters.set_ip((*address).into())?,
+        Usage::Server(name) => parameters.set_host(name.to_str().trim_end_matches('.'))?,
+        Usage::Client => {}
     }
     Ok(parameters)
 }
@@ -135,7 +203,7 @@ fn chain(
 
 /// Limits the keys of a verified chain to the accepted kinds, and checks its `extendedKeyUsage`. OpenSSL's own check of the
 /// purpose would reject `anyExtendedKeyUsage`, which Go accepts.
-fn check_keys_and_usage(chain: Vec<X509>, usage: Usage<'_>) -> Result<Vec<X509>, CertificateError> {
+fn check_keys_and_usage(chain: &[X509], usage: Usage<'_>) -> Result<(), CertificateError> {
     if chain.iter().skip(1).any(|ca| public_key(ca).is_err()) {
         return Err(unusable_ca_key());
     }
@@ -147,10 +215,7 @@ fn check_keys_and_usage(chain: Vec<X509>, usage: Usage<'_>) -> Result<Vec<X509>,
         let listed = certificate.extended_key_usage();
         listed.is_none_or(|listed| listed.intersects(needed | X509ExtendedKeyUsage::ANYEKU))
     };
-    // The CA at the end is trusted for any use, unless it is the only certificate.
-    let restricted = chain.len().saturating_sub(1).max(1);
-    let is_allowed = chain.iter().take(restricted).all(allows);
-    if is_allowed { Ok(chain) } else { Err(CertificateError::InvalidPurpose) }
+    if chain.iter().all(allows) { Ok(()) } else { Err(CertificateError::InvalidPurpose) }
 }
 
 /// Why OpenSSL rejects a chain.
@@ -180,9 +245,8 @@ impl Failure {
                 | SELF_SIGNED_CERT_IN_CHAIN,
                 _,
             ) => CertificateError::UnknownIssuer,
-            (HOSTNAME_MISMATCH | IP_ADDRESS_MISMATCH, Usage::Server(Some(host))) => {
-                let presented = certificate::hosts(end_entity);
-                CertificateError::NotValidForNameContext { expected: host.to_owned(), presented }
+            (HOSTNAME_MISMATCH | IP_ADDRESS_MISMATCH, Usage::Server(host)) => {
+                certificate::lacks_host(end_entity, host)
             }
             (CA_KEY_TOO_SMALL, _) => unusable_ca_key(),
             (CA_MD_TOO_WEAK, _) => fault(format!(

@@ -1,39 +1,23 @@
 //! Reads single facts from a certificate, without judging it.
 
-use std::cell::RefCell;
 use std::net::IpAddr;
 
 use openssl::asn1::Asn1Time;
-use openssl::nid::Nid;
 use openssl::x509::{GeneralNameRef, X509, X509Ref};
 use rustls::CertificateError;
-
-thread_local! {
-    /// The certificate that this thread parsed last, with its bytes. A new connection needs the same one three times, and
-    /// OpenSSL 3.0 takes about as long to parse it as the rest of the handshake takes.
-    static LAST_PARSED: RefCell<Option<(Vec<u8>, X509)>> = const { RefCell::new(None) };
-}
+use rustls::pki_types::ServerName;
 
 pub fn parse(der: &[u8]) -> Result<X509, CertificateError> {
-    LAST_PARSED.with_borrow_mut(|last| {
-        if let Some((_, parsed)) = last.as_ref().filter(|(bytes, _)| bytes.as_slice() == der) {
-            return Ok(parsed.clone());
-        }
-        let parsed = X509::from_der(der).map_err(|_| CertificateError::BadEncoding)?;
-        *last = Some((der.to_vec(), parsed.clone()));
-        Ok(parsed)
-    })
+    X509::from_der(der).map_err(|_| CertificateError::BadEncoding)
 }
 
-/// The common name of the certificate's subject. If there are several, the last one counts, as in Go.
-pub fn common_name(certificate: &X509Ref) -> Option<String> {
-    certificate.subject_name().entries_by_nid(Nid::COMMONNAME).last()?.data().to_string().ok()
-}
-
-/// The host names and IP addresses in `subjectAltName`, for messages.
-pub fn hosts(certificate: &X509Ref) -> Vec<String> {
-    let Some(names) = certificate.subject_alt_names() else { return Vec::new() };
-    names.iter().filter_map(host).collect()
+/// The error for a certificate that lacks `expected`, with the hosts that it lists in `subjectAltName`.
+pub fn lacks_host(certificate: &X509Ref, expected: &ServerName<'_>) -> CertificateError {
+    let presented = certificate.subject_alt_names().map(|names| names.iter().filter_map(host).collect());
+    CertificateError::NotValidForNameContext {
+        expected: expected.to_owned(),
+        presented: presented.unwrap_or_default(),
+    }
 }
 
 fn host(name: &GeneralNameRef) -> Option<String> {

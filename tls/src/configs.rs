@@ -4,19 +4,20 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::Read;
 use std::sync::Arc;
+use std::time::Duration;
 
-use openssl::x509::X509;
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::{self, kx_group};
 use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ClientHello, NoServerSessionStorage};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS12;
 use rustls::{CertificateError, ClientConfig, Error, ServerConfig};
 
 use crate::authorities::{Authorities, Usage};
+use crate::common_name::common_name;
 use crate::explanation::{self, ACCEPTED_KEYS};
 use crate::settings::{Settings, SettingsError, TlsFile};
 use crate::verifier::Verifier;
@@ -43,8 +44,6 @@ pub struct Configs {
     verifier: Arc<Verifier>,
     /// The program's own certificate with its chain, and its key.
     identity: Option<Arc<CertifiedKey>>,
-    /// The verified chain from a server's own certificate to its CA. Empty for a program that only connects.
-    own_chain: Vec<X509>,
 }
 
 /// What a server uses, depending on the key exchanges that a client offers.
@@ -69,10 +68,10 @@ impl Configs {
     pub fn read(settings: &Settings, is_server: bool) -> Result<Self, SettingsError> {
         settings.check(is_server)?;
         let provider = Arc::new(provider());
-        let authorities = Authorities::parse(&certificates(settings, TlsFile::Ca)?)
+        let authorities = Authorities::parse(&certificates(settings, TlsFile::Ca)?, &provider)
             .ok_or_else(|| settings.unusable(TlsFile::Ca, "a certificate in it is damaged"))?;
         let verifier = Arc::new(Verifier { authorities, allowed_names: settings.allowed_names.clone() });
-        let identity = identity(settings)?;
+        let identity = identity(settings, &provider)?;
         let unusable = |error: &dyn Display| settings.unusable(TlsFile::Ca, error.to_string());
 
         let client = ClientConfig::builder_with_provider(provider.clone());
@@ -91,20 +90,15 @@ impl Configs {
         };
         let server = identity.as_ref().map(|identity| servers(&provider, &verifier, identity));
         let server = server.transpose().map_err(|error| unusable(&error))?;
-        let mut configs = Self {
+        let configs = Self {
             server,
             grpc: Arc::new(for_protocol(client.clone(), b"h2")),
             http1: Arc::new(for_protocol(client, b"http/1.1")),
             verifier,
             identity,
-            own_chain: Vec::new(),
         };
         if is_server {
-            configs.own_chain = configs.verify_own(settings, Usage::Client)?;
-            // While plain text is allowed, clients fall back to it if they reject the certificate.
-            if !settings.allow_plain_text {
-                configs.verify_own(settings, Usage::Server(None))?;
-            }
+            configs.verify_own(settings, UnixTime::now())?;
         }
         Ok(configs)
     }
@@ -124,19 +118,26 @@ impl Configs {
 
     /// The common name of the program's own certificate.
     pub fn own_name(&self) -> Option<String> {
-        let own = certificate::parse(self.identity.as_ref()?.cert.first()?).ok()?;
-        certificate::common_name(&own)
+        common_name(self.own_chain().first()?)
     }
 
-    /// Says when a server's own certificate or one of its CAs expires, if that is soon.
+    /// Says when a server's own certificate expires, or a CA that it depends on, if that is soon.
     pub fn expiry(&self, settings: &Settings) -> Option<String> {
-        let chain = self.own_chain.iter().enumerate();
-        let (left, depth) =
-            chain.filter_map(|(depth, link)| Some((certificate::seconds_left(link)?, depth))).min()?;
+        let later = Duration::from_secs(UnixTime::now().as_secs() + EXPIRY_NOTICE_DAYS * 86_400);
+        if self.verify_own(settings, UnixTime::since_unix_epoch(later)).is_ok() {
+            return None;
+        }
+        let seconds_left = |der: &CertificateDer<'_>| {
+            certificate::parse(der).ok().and_then(|parsed| certificate::seconds_left(&parsed))
+        };
+        let chain = self.own_chain().iter().enumerate();
+        let (left, depth) = chain.filter_map(|(depth, link)| Some((seconds_left(link)?, depth))).min()?;
         let path = settings.cert.display();
         let subject = if depth == 0 { "the certificate" } else { "the certificate's CA" };
         match u64::try_from(left).map(|left| left.div_ceil(86_400)) {
-            Ok(days) if days > EXPIRY_NOTICE_DAYS => None,
+            Ok(days) if days > EXPIRY_NOTICE_DAYS => {
+                Some(format!("{path}: the certificate's CA expires within {EXPIRY_NOTICE_DAYS} d"))
+            }
             Ok(days) => Some(format!("{path}: {subject} expires within {days} d")),
             Err(_) => Some(format!("{path}: {subject} has expired")),
         }
@@ -151,17 +152,24 @@ impl Configs {
             );
             settings.unusable(TlsFile::Ca, reason)
         });
-        let own = self.verify_own(settings, Usage::Client).err();
+        let own = self.verify_own(settings, UnixTime::now()).err();
         own.into_iter().chain(of_ca).map(|error| error.to_string()).collect()
     }
 
-    /// Verifies this program's certificate as another program with the same settings would, and returns its chain.
-    pub fn verify_own(&self, settings: &Settings, usage: Usage<'_>) -> Result<Vec<X509>, SettingsError> {
-        let Some((own, others)) = self.identity.as_ref().and_then(|identity| identity.cert.split_first())
-        else {
-            return Ok(Vec::new());
-        };
-        self.verifier.verify(own, others, usage, UnixTime::now()).map_err(|error| rejected(settings, &error))
+    /// Checks that this program's certificate lists the host.
+    pub fn check_own_host(&self, settings: &Settings, host: &ServerName<'_>) -> Result<(), SettingsError> {
+        let Some((own, others)) = self.own_chain().split_first() else { return Ok(()) };
+        self.verifier.authorities.check_host(own, others, host).map_err(|error| rejected(settings, &error))
+    }
+
+    /// Verifies this program's certificate as a server with the same settings would at that time.
+    fn verify_own(&self, settings: &Settings, at: UnixTime) -> Result<(), SettingsError> {
+        let Some((own, others)) = self.own_chain().split_first() else { return Ok(()) };
+        self.verifier.verify(own, others, Usage::Client, at).map_err(|error| rejected(settings, &error))
+    }
+
+    fn own_chain(&self) -> &[CertificateDer<'static>] {
+        self.identity.as_ref().map(|identity| identity.cert.as_slice()).unwrap_or_default()
     }
 }
 
@@ -212,11 +220,17 @@ fn rejected(settings: &Settings, error: &CertificateError) -> SettingsError {
 }
 
 /// The program's own certificate and key, if it has them.
-fn identity(settings: &Settings) -> Result<Option<Arc<CertifiedKey>>, SettingsError> {
+fn identity(
+    settings: &Settings,
+    provider: &CryptoProvider,
+) -> Result<Option<Arc<CertifiedKey>>, SettingsError> {
     if settings.cert.as_os_str().is_empty() {
         return Ok(None);
     }
     let (chain, key) = (certificates(settings, TlsFile::Cert)?, private_key(settings)?);
+    if let Ok(identity) = CertifiedKey::from_der(chain.clone(), key.clone_key(), provider) {
+        return Ok(Some(Arc::new(identity)));
+    }
     let own = chain.first().ok_or(CertificateError::BadEncoding).and_then(|own| certificate::parse(own));
     let public =
         own.and_then(|own| signatures::public_key(&own)).map_err(|error| rejected(settings, &error))?;

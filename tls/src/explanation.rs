@@ -40,7 +40,7 @@ pub fn of_certificate(error: &CertificateError) -> String {
              intermediate CAs to the certificate"
         }
         CertificateError::InvalidPurpose => {
-            "the extendedKeyUsage of the certificate or of an intermediate CA does not allow this use; reissue it with \
+            "the extendedKeyUsage of the certificate or of one of its CAs does not allow this use; reissue it with \
              clientAuth, and for a member or store also with serverAuth"
         }
         CertificateError::ApplicationVerificationFailure => {

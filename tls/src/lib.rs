@@ -8,12 +8,13 @@
 //! The files decide, not the scheme of a URL: a process with certificates uses TLS for all connections. This crate does not
 //! know what a client may do. [`Tls::distrust`] says when an open connection should end.
 //!
-//! `rustls` speaks the protocol, and the system's OpenSSL verifies certificates and signatures. [`listen()`] and [`dial()`]
-//! give addresses the meaning that they have in Go.
+//! `rustls` speaks the protocol, and the system's OpenSSL verifies the certificates and signatures that `rustls` does not
+//! accept. [`listen()`] and [`dial()`] give addresses the meaning that they have in Go.
 
 mod accept;
 mod authorities;
 mod certificate;
+mod common_name;
 mod configs;
 mod connect;
 mod dial;
@@ -38,13 +39,12 @@ pub use configs::Protocol;
 pub use connect::{Connector, without_scheme};
 pub use dial::dial;
 pub use follow_files::FileStamp;
-pub use listen::{is_wildcard, listen, peer_address};
+pub use listen::{is_wildcard, listen, listen_beside, peer_address};
 pub use log_throttle::LogThrottle;
 pub use settings::{Settings, SettingsError, TlsFile};
 pub use socket::Socket;
 pub use stream::Stream;
 
-use authorities::Usage;
 use configs::Configs;
 use follow_files::FileStamps;
 
@@ -119,7 +119,7 @@ impl Tls {
     /// Why changed files are not used, or that the certificate expires soon. The text names the file.
     pub fn problem(&self) -> Option<String> {
         let problem = self.0.problem.lock().clone();
-        problem.or_else(|| self.configs()?.expiry(&self.0.settings))
+        problem.or_else(|| self.configs().filter(|_| self.0.is_server)?.expiry(&self.0.settings))
     }
 
     /// Says which certificates a member with the same CA file would reject: this program's own, or all of one CA. Each text
@@ -128,7 +128,7 @@ impl Tls {
         self.configs().map(|configs| configs.warnings(&self.0.settings)).unwrap_or_default()
     }
 
-    /// Checks that clients accept this program's certificate when they connect to `host:port`.
+    /// Checks that this program's certificate lists the host of `host:port`.
     ///
     /// # Errors
     /// The certificate is not valid for the host.
@@ -137,7 +137,7 @@ impl Tls {
         let settings = &self.0.settings;
         let host = connect::server_name(address)
             .map_err(|error| settings.unusable(TlsFile::Cert, error.to_string()))?;
-        configs.verify_own(settings, Usage::Server(Some(&host))).map(drop)
+        configs.check_own_host(settings, &host)
     }
 
     /// From now on, a new certificate is used only if it has one of these common names, which the user has listed in

@@ -10,8 +10,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
+use crate::Socket;
+use crate::common_name::common_name;
 use crate::explanation::reworded;
-use crate::{Socket, certificate};
 
 /// An open connection.
 #[derive(Debug)]
@@ -33,10 +34,7 @@ impl Stream {
     pub fn peer_name(&self) -> Option<String> {
         match self {
             Self::Plain(_) => None,
-            Self::Tls(stream) => {
-                let peer = certificate::parse(stream.get_ref().1.peer_certificates()?.first()?).ok()?;
-                certificate::common_name(&peer)
-            }
+            Self::Tls(stream) => common_name(stream.get_ref().1.peer_certificates()?.first()?),
         }
     }
 

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
-use openssl::x509::X509;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
@@ -11,6 +11,7 @@ use rustls::{
 };
 
 use crate::authorities::{Authorities, Usage};
+use crate::common_name::common_name;
 use crate::{certificate, signatures};
 
 tokio::task_local! {
@@ -27,39 +28,50 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// Verifies a certificate at the given time, and returns the chain from it to a trusted CA.
+    /// Verifies a certificate at the given time.
     pub fn verify(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         usage: Usage<'_>,
         at: UnixTime,
-    ) -> Result<Vec<X509>, CertificateError> {
-        let chain = self.authorities.verify(end_entity, intermediates, usage, at)?;
+    ) -> Result<(), CertificateError> {
+        self.authorities.verify(end_entity, intermediates, usage, at)?;
         if matches!(usage, Usage::Server(_)) || self.allowed_names.is_empty() {
-            return Ok(chain);
+            return Ok(());
         }
-        let name = chain.first().and_then(|own| certificate::common_name(own));
+        let name = common_name(end_entity);
         if name.as_ref().is_some_and(|name| self.allowed_names.contains(name)) {
-            return Ok(chain);
+            return Ok(());
         }
         // This fails if the certificate is checked outside of a handshake. Then nobody needs the name.
         let _ = REFUSED_NAME.try_with(|refused| refused.set(name.unwrap_or_default()));
         Err(CertificateError::ApplicationVerificationFailure)
     }
-}
 
-fn verify_signature(
-    version: ProtocolVersion,
-    message: &[u8],
-    cert: &CertificateDer<'_>,
-    signed: &DigitallySignedStruct,
-) -> Result<HandshakeSignatureValid, Error> {
-    let cert = certificate::parse(cert)?;
-    let key = signatures::public_key(&cert)?;
-    match signatures::is_valid(&key, version, signed.scheme, message, signed.signature()) {
-        true => Ok(HandshakeSignatureValid::assertion()),
-        false => Err(CertificateError::BadSignature.into()),
+    /// As with certificates, OpenSSL is asked only if webpki does not accept the signature.
+    fn verify_signature(
+        &self,
+        version: ProtocolVersion,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let algorithms = &self.authorities.algorithms;
+        let by_webpki = if version == ProtocolVersion::TLSv1_2 {
+            verify_tls12_signature(message, cert, signed, algorithms)
+        } else {
+            verify_tls13_signature(message, cert, signed, algorithms)
+        };
+        if by_webpki.is_ok() {
+            return by_webpki;
+        }
+        let cert = certificate::parse(cert)?;
+        let key = signatures::public_key(&cert)?;
+        match signatures::is_valid(&key, version, signed.scheme, message, signed.signature()) {
+            true => Ok(HandshakeSignatureValid::assertion()),
+            false => Err(CertificateError::BadSignature.into()),
+        }
     }
 }
 
@@ -84,7 +96,7 @@ impl ClientCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_signature(ProtocolVersion::TLSv1_2, message, cert, signed)
+        self.verify_signature(ProtocolVersion::TLSv1_2, message, cert, signed)
     }
 
     fn verify_tls13_signature(
@@ -93,7 +105,7 @@ impl ClientCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_signature(ProtocolVersion::TLSv1_3, message, cert, signed)
+        self.verify_signature(ProtocolVersion::TLSv1_3, message, cert, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -110,7 +122,7 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify(end_entity, intermediates, Usage::Server(Some(server_name)), now)?;
+        self.verify(end_entity, intermediates, Usage::Server(server_name), now)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -120,7 +132,7 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_signature(ProtocolVersion::TLSv1_2, message, cert, signed)
+        self.verify_signature(ProtocolVersion::TLSv1_2, message, cert, signed)
     }
 
     fn verify_tls13_signature(
@@ -129,7 +141,7 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_signature(ProtocolVersion::TLSv1_3, message, cert, signed)
+        self.verify_signature(ProtocolVersion::TLSv1_3, message, cert, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

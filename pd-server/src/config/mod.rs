@@ -110,6 +110,8 @@ pub struct Config {
     pub dashboard: DashboardConfig,
     /// How this member protects its connections.
     pub tls: Tls,
+    /// A warning for each advertised URL whose host the certificate lacks.
+    pub missing_hosts: Vec<String>,
     /// The roles of callers. `None` if access is open.
     pub rules: Option<Arc<Rules>>,
     /// How logs show user data.
@@ -295,8 +297,10 @@ impl Config {
         security::check_https(&tls, "initial-cluster", first_members)?;
         security::check_https(&tls, "join", &join)?;
         security::check_https(&tls, "--adopt", &adopt)?;
-        let announced = advertise_client_urls.iter().chain(&advertise_peer_urls);
-        security::check_hosts(&tls, announced, data_folder::DataFolder::is_new(&data_dir))?;
+        // Nobody connects to the peer URLs of a group of one.
+        let is_alone = initial_cluster.len() == 1 && join.is_empty();
+        let used_peer_urls: &[ServerUrl] = if is_alone { &[] } else { &advertise_peer_urls };
+        let missing_hosts = security::check_hosts(&tls, &advertise_client_urls, used_peer_urls)?;
         let log = LogConfig::read(flags, &own.log)?;
         log.check_place(&data_dir).map_err(|reason| wrong("log.file.filename", reason))?;
         let mut without_effect = file.without_effect();
@@ -336,6 +340,7 @@ impl Config {
             log,
             dashboard,
             tls,
+            missing_hosts,
             rules,
             redaction,
             own,

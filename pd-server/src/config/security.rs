@@ -105,25 +105,25 @@ pub(super) fn check_own<'a>(
     }
 }
 
-/// Rejects a certificate that lacks the host of an advertised URL, because nobody could connect there. A member that
-/// already has data needs only one of its hosts, so that a URL which nobody uses does not keep it from starting again.
-pub(super) fn check_hosts<'a>(
+/// Rejects a certificate that lists the host of none of the advertised client URLs, because no client could connect.
+/// Otherwise it returns a warning for each URL whose host is missing, because that URL may be unused.
+pub(super) fn check_hosts(
     tls: &Tls,
-    advertised: impl IntoIterator<Item = &'a ServerUrl>,
-    is_new: bool,
-) -> Result<(), ConfigError> {
+    client_urls: &[ServerUrl],
+    peer_urls: &[ServerUrl],
+) -> Result<Vec<String>, ConfigError> {
     // Others fall back to plain text if they reject the certificate.
     if tls.allows_plain_text() {
-        return Ok(());
+        return Ok(Vec::new());
     }
-    let check = |url: &ServerUrl| {
-        tls.check_own_address(&url.address()).map_err(|error| {
-            wrong("security.cert-path", format!("{error}, or advertise a URL other than {url}"))
-        })
+    let missing = |url: &ServerUrl| {
+        let error = tls.check_own_address(&url.address()).err()?;
+        Some(format!("{error}, or advertise a URL other than {url}"))
     };
-    let results: Vec<_> = advertised.into_iter().map(check).collect();
-    if !is_new && results.iter().any(Result::is_ok) {
-        return Ok(());
+    let mut warnings: Vec<String> = client_urls.iter().filter_map(missing).collect();
+    if let Some(first) = warnings.first().filter(|_| warnings.len() == client_urls.len()) {
+        return Err(wrong("security.cert-path", first));
     }
-    results.into_iter().collect()
+    warnings.extend(peer_urls.iter().filter_map(missing));
+    Ok(warnings)
 }

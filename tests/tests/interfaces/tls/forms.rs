@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::{PING, REQUEST_MAX, all_answer, prepare, run};
 
 /// Pairs of a CA file and a certificate that a member, a store and a client can use.
-const ACCEPTED: [(&str, &str); 10] = [
+const ACCEPTED: [(&str, &str); 15] = [
     ("for-everything", "for-everything"),
     ("p521-ca", "p521"),
     ("ca", "sha512"),
@@ -25,6 +25,11 @@ const ACCEPTED: [(&str, &str); 10] = [
     ("ca", "chained"),
     ("chained-ca", "chained"),
     ("ca", "permitted"),
+    ("renewed-ca", "names-serial"),
+    ("other-id-ca", "usual"),
+    ("constrained-ca", "john.doe"),
+    ("ca", "below-non-signer"),
+    ("unconstrained-ca", "below-unconstrained"),
 ];
 
 /// A CA file, a certificate that is rejected for servers and for clients, and a part of the reason.
@@ -37,10 +42,10 @@ const REJECTED: [(&str, &str, &str); 15] = [
     ("k256-ca", "from-k256-ca", "or of an unsupported kind"),
     ("ca", "code-signing", "reissue it with clientAuth"),
     ("ca", "unknown-critical", "unhandled critical extension"),
-    ("ca", "same-subject", "reissue it with another common name"),
+    ("code-signing-ca", "from-code-signing-ca", "or of one of its CAs does not allow this use"),
+    ("ca", "same-subject-sha512", "reissue it with another common name"),
     ("ca", "below-version-1", "invalid CA certificate"),
     ("ca", "below-non-ca", "invalid CA certificate"),
-    ("ca", "below-non-signer", "invalid CA certificate"),
     ("ca", "below-expired", "the certificate's CA has expired"),
     ("ca", "below-code-signing", "reissue it with clientAuth"),
     ("ca", "excluded", "excluded subtree violation"),
@@ -100,7 +105,7 @@ async fn certificates_that_go_accepts_are_accepted_and_others_are_explained() ->
     accepted_forms_work_on_both_sides(&forms).await?;
     rejected_forms_fail_on_both_sides(&forms).await?;
     only_subject_alt_name_names_a_host(&forms).await?;
-    a_member_needs_the_hosts_that_it_advertises(&forms)?;
+    a_member_needs_the_host_of_one_client_url(&forms)?;
     tools_reach_a_p521_member_with_a_version_1_certificate(&forms).await
 }
 
@@ -115,6 +120,7 @@ async fn accepted_forms_work_on_both_sides(forms: &Forms<'_>) -> Result<()> {
         ensure!(forms.handshake(ca, "usual", client).await.context(client)? == client, "{client}");
     }
     ensure!(forms.handshake("ca", "only-server", "only-client").await? == "only-client");
+    ensure!(forms.handshake("ca", "same-subject", "same-subject").await? == "ca");
     Ok(())
 }
 
@@ -132,7 +138,6 @@ async fn rejected_forms_fail_on_both_sides(forms: &Forms<'_>) -> Result<()> {
     }
     ensure_fails_with(forms.handshake("ca", "usual", "only-server").await, BY_SERVER)?;
     ensure_fails_with(forms.handshake("ca", "only-client", "usual").await, "also with serverAuth")?;
-    ensure_fails_with(Tls::server(forms.files("ca", "only-client")), "also with serverAuth")?;
     ensure_fails_with(Tls::client(forms.files("ca", "rsa-1024")), "the certificate's key is too weak")?;
     let mixed = Settings { key: forms.files("ca", "p521").key, ..forms.files("ca", "usual") };
     ensure_fails_with(Tls::client(mixed), "is not the key of the certificate")
@@ -140,7 +145,7 @@ async fn rejected_forms_fail_on_both_sides(forms: &Forms<'_>) -> Result<()> {
 
 async fn only_subject_alt_name_names_a_host(forms: &Forms<'_>) -> Result<()> {
     let named = Tls::server(forms.files("ca", "named"))?;
-    for address in ["pd-1:1", "PD-1.:1", "a.peer.example:1", "[::1]:1"] {
+    for address in ["pd-1:1", "PD-1.:1", "a.peer.example:1", "a_b.peer.example:1", "[::1]:1"] {
         named.check_own_address(address).context(address)?;
     }
     for address in ["named:1", "a.b.peer.example:1", "peer.example:1", "xy.part.example:1", "127.0.0.1:1"] {
@@ -154,23 +159,33 @@ async fn only_subject_alt_name_names_a_host(forms: &Forms<'_>) -> Result<()> {
     )
 }
 
-fn a_member_needs_the_hosts_that_it_advertises(forms: &Forms<'_>) -> Result<()> {
-    let data = forms.0.join("data");
-    let check = |name: &str, host: &str| {
+fn a_member_needs_the_host_of_one_client_url(forms: &Forms<'_>) -> Result<()> {
+    // Returns the warnings of a member that would start. Its peer URL has the host 127.0.0.1.
+    let check = |name: &str, client_urls: &str, more: &[&str]| -> Result<String> {
         let mut member = Command::new(binaries::pd_server()?);
-        member.arg("--config-check").args(forms.flags("ca", name)).arg("--data-dir").arg(&data);
-        member.args(["--client-urls", "https://127.0.0.1:2379", "--peer-urls", "https://127.0.0.1:2380"]);
-        run(member.arg("--advertise-client-urls").arg(format!("https://{host}:2379")))
+        member.arg("--config-check").args(forms.flags("ca", name));
+        member.arg("--data-dir").arg(forms.0.join("data"));
+        member.args(["--client-urls", "https://0.0.0.0:2379", "--advertise-client-urls", client_urls]);
+        let output = member.args(more).output()?;
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        ensure!(output.status.success(), "{said}");
+        Ok(said)
     };
-    check("usual", "127.0.0.1")?;
-    ensure_fails_with(check("no-host", "127.0.0.1"), "reissue it with 127.0.0.1 in subjectAltName")?;
-    ensure_fails_with(check("usual", "pd-2"), "reissue it with pd-2 in subjectAltName")?;
+    let (local, named) = ("https://127.0.0.1:2379", "https://pd-1:2379");
+    for (name, url) in
+        [("usual", local), ("only-client", local), ("critical-policy", local), ("named", named)]
+    {
+        let said = check(name, url, &[]).context(name)?;
+        ensure!(!said.contains("subjectAltName"), "{name}: {said}");
+    }
+    ensure_fails_with(check("no-host", local, &[]), "reissue it with 127.0.0.1 in subjectAltName")?;
+    ensure_fails_with(check("usual", named, &[]), "reissue it with pd-1 in subjectAltName")?;
 
-    // For a member with data, the host of its peer URL is enough.
-    std::fs::create_dir_all(&data)?;
-    std::fs::write(data.join("member.json"), "{}")?;
-    check("usual", "pd-2")?;
-    ensure_fails_with(check("no-host", "pd-2"), "lists no host in subjectAltName")
+    let said = check("usual", &format!("{named},{local}"), &[])?;
+    ensure!(said.contains("reissue it with pd-1 in subjectAltName"), "{said}");
+    let said = check("named", named, &["--join", "https://127.0.0.1:12379"])?;
+    ensure!(said.contains("a URL other than https://127.0.0.1:2380"), "{said}");
+    Ok(())
 }
 
 async fn tools_reach_a_p521_member_with_a_version_1_certificate(forms: &Forms<'_>) -> Result<()> {

@@ -59,6 +59,20 @@ through_intermediate permitted "$CA\nnameConstraints=critical,permitted;IP:127.0
 CN=ca self_signed namesake-ca
 cat namesake-ca.pem ca.pem >two-namesakes.pem
 
+# OpenSSL alone would reject these.
+CN=ca issue same-subject ca "$HOST\nauthorityKeyIdentifier=none"
+issue names-serial ca "$HOST\nauthorityKeyIdentifier=keyid,issuer:always"
+cp ca.key renewed-ca.key
+CN=ca self_signed renewed-ca
+cp ca.key other-id-ca.key
+CN=ca self_signed other-id-ca -addext subjectKeyIdentifier=01:02 -addext authorityKeyIdentifier=none
+self_signed constrained-ca -addext 'nameConstraints=critical,permitted;DNS:example'
+issue john.doe constrained-ca "$HOST"
+through_intermediate below-non-signer "$CA\nkeyUsage=digitalSignature"
+curve unconstrained-ca P-256
+issue unconstrained-ca ca 'subjectKeyIdentifier=hash'
+issue below-unconstrained unconstrained-ca "$HOST"
+
 issue expired ca "$HOST" -days -1
 issue foreign namesake-ca ''
 issue sha1 ca "$HOST" -sha1
@@ -74,10 +88,12 @@ issue code-signing ca "$HOST\nextendedKeyUsage=codeSigning"
 issue only-server ca "$HOST\nextendedKeyUsage=serverAuth"
 issue only-client ca "$HOST\nextendedKeyUsage=clientAuth"
 issue unknown-critical ca "$HOST\n1.2.3.4=critical,ASN1:NULL"
-CN=ca issue same-subject ca "$HOST\nauthorityKeyIdentifier=none"
+# webpki does not verify SHA-512 with P-256, so OpenSSL decides on these two.
+CN=ca issue same-subject-sha512 ca "$HOST\nauthorityKeyIdentifier=none" -sha512
+self_signed code-signing-ca -addext extendedKeyUsage=codeSigning
+issue from-code-signing-ca code-signing-ca "$HOST" -sha512
 through_intermediate below-version-1 ''
 through_intermediate below-non-ca 'basicConstraints=CA:FALSE'
-through_intermediate below-non-signer "$CA\nkeyUsage=digitalSignature"
 through_intermediate below-expired "$CA" -days -1
 through_intermediate below-code-signing "$CA\nextendedKeyUsage=codeSigning"
 through_intermediate excluded "$CA\nnameConstraints=critical,excluded;IP:127.0.0.0/255.0.0.0"

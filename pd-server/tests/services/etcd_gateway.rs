@@ -67,6 +67,13 @@ async fn every_member_serves_keys_as_json() {
         assert_eq!((all["kvs"].as_array().map(Vec::len), &all["count"]), (Some(4), &json!("4")));
         assert!(all["kvs"][3]["value"] == STANDARD.encode(&long), "the last value differs");
 
+        let range = json!({"key": STANDARD.encode("/long/"), "range_end": STANDARD.encode("/long0")});
+        let txn = post(server, "/v3/kv/txn", json!({"success": [{"request_range": range}]})).await;
+        assert!(
+            txn["responses"][0]["response_range"]["kvs"] == all["kvs"],
+            "the transaction's range differs"
+        );
+
         let own = json!({"key": STANDARD.encode(format!("/pd/{cluster_id}/config"))}).to_string();
         for (path, body, status, code, reason) in [
             ("/v3/kv/put", "", 400, 3, "etcdserver: key is not provided"),
@@ -91,6 +98,7 @@ async fn every_member_serves_keys_as_json() {
     post(server, "/v3/kv/compaction", json!({"revision": written["header"]["revision"]})).await;
     assert_eq!(server.http("GET", "/v3/kv/range").await.0, 405);
     assert_eq!(post_with(server, "/v3/kv/put", &[], &" ".repeat((1 << 20) + 1)).await.0, 413);
+    assert_eq!(post_with(server, "/v3/auth/authenticate", &[], &" ".repeat((16 << 10) + 1)).await.0, 413);
     for header in [("origin", "http://other.example"), ("sec-fetch-site", "cross-site")] {
         let (status, text) = post_with(server, "/v3/kv/put", &[header], r#"{"key": "YQ=="}"#).await;
         assert_eq!(status, 403, "{text}");

@@ -14,11 +14,14 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 use http_body_util::Full;
 use hyper::body::Incoming;
 use prost_reflect::{DescriptorPool, MethodDescriptor};
+use tokio::sync::Mutex;
 use tonic::Status;
 
 use super::refusal::refusal;
 use super::{body_limit, other_sites};
 use crate::author::{CALLER, FORWARDED_FOR};
+use crate::limits::BODIES;
+use crate::state::compute_in_place;
 
 const PREFIXES: [&str; 2] = ["/v3/", "/v3beta/"];
 
@@ -34,6 +37,11 @@ const CALLS: [(&str, &str); 6] = [
 
 /// The headers that become metadata of the call. The others describe the JSON body or the HTTP/1 connection.
 const METADATA: [HeaderName; 3] = [AUTHORIZATION, CALLER, FORWARDED_FOR];
+
+/// Largest body of a login, which anyone can send without credentials.
+const LOGIN_BYTES_MAX: usize = 16 << 10;
+/// Largest input that [`translate`] handles on an async thread.
+const INLINE_BYTES_MAX: usize = 4 << 10;
 
 static DESCRIPTORS: LazyLock<Option<DescriptorPool>> =
     LazyLock::new(|| DescriptorPool::decode(proto::DESCRIPTORS).ok());
@@ -53,6 +61,17 @@ fn method_of(call_path: &str) -> Option<MethodDescriptor> {
     let (service, name) = call_path.strip_prefix('/')?.split_once('/')?;
     let service = DESCRIPTORS.as_ref()?.get_service_by_name(service)?;
     service.methods().find(|method| method.name() == name)
+}
+
+/// Runs the translation of an input of this size. Large ones leave the async threads, which also serve timestamps, and run
+/// one at a time, because their trees of values take many times the memory of the input.
+async fn translate<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
+    static TURN: Mutex<()> = Mutex::const_new(());
+    if bytes <= INLINE_BYTES_MAX {
+        return work();
+    }
+    let _turn = TURN.lock().await;
+    compute_in_place(work)
 }
 
 /// A gRPC call that a client has sent as JSON.
@@ -94,7 +113,16 @@ impl GatewayCall {
     /// The response for a body that is invalid or exceeds a limit.
     pub async fn read_body(&self, json: Request<Incoming>) -> Result<Request<Full<Bytes>>, Response<Body>> {
         let (head, json) = body_limit::read_body(json.map(Body::new)).await?.into_parts();
-        match request::encode(&self.0.input(), &json) {
+        if self.0.name() == "Authenticate" && json.len() > LOGIN_BYTES_MAX {
+            let text = format!("request body exceeds the limit of {} KiB", LOGIN_BYTES_MAX >> 10);
+            return Err(refusal(&head.uri, StatusCode::PAYLOAD_TOO_LARGE, &text));
+        }
+        // The body still counts while it waits for its turn.
+        let Ok(_held) = BODIES.try_take(json.len()) else {
+            let text = "too many request bodies are waiting, so nothing was done; try again";
+            return Err(Status::resource_exhausted(text).into_http());
+        };
+        match translate(json.len(), || request::encode(&self.0.input(), &json)).await {
             Ok(message) => Ok(Request::from_parts(head, Full::new(message))),
             Err(reason) => Err(Status::invalid_argument(reason).into_http()),
         }

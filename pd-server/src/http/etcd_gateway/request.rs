@@ -8,13 +8,17 @@ use prost::Message;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
 use serde_json::{Deserializer, Value as Json};
 
+/// Most messages in a request. The largest valid transaction has about 2,000. Encoding takes time for each message at each
+/// level of nesting above it.
+const MESSAGES_MAX: usize = 8_192;
+
 /// Returns the body of the gRPC call, or the reason why the JSON is invalid. A reason quotes no value, because it is
 /// logged, and the value may be a password.
 pub fn encode(kind: &MessageDescriptor, body: &[u8]) -> Result<Bytes, String> {
     // As in etcd, an empty body is an empty message, and anything after the first value is ignored.
     let json = Deserializer::from_slice(body).into_iter::<Json>().next().unwrap_or(Ok(Json::Null));
     let json = json.map_err(|error| format!("the request body is not valid JSON: {error}"))?;
-    let message = read_message(kind, json)?.encode_to_vec();
+    let message = read_message(kind, json, &mut 0)?.encode_to_vec();
     let length = u32::try_from(message.len()).map_err(|_| "the request body is too large")?;
     // The first byte says that the message is not compressed.
     let mut framed = vec![0_u8];
@@ -23,7 +27,12 @@ pub fn encode(kind: &MessageDescriptor, body: &[u8]) -> Result<Bytes, String> {
     Ok(framed.into())
 }
 
-fn read_message(kind: &MessageDescriptor, json: Json) -> Result<DynamicMessage, String> {
+/// `count` is the number of messages that have been read from the request so far.
+fn read_message(kind: &MessageDescriptor, json: Json, count: &mut usize) -> Result<DynamicMessage, String> {
+    *count += 1;
+    if *count > MESSAGES_MAX {
+        return Err(format!("the request exceeds the limit of {MESSAGES_MAX} JSON objects"));
+    }
     let mut message = DynamicMessage::new(kind.clone());
     let fields = match json {
         Json::Object(fields) => fields,
@@ -42,10 +51,10 @@ fn read_message(kind: &MessageDescriptor, json: Json) -> Result<DynamicMessage, 
         let invalid = || format!("the field {name} of {} must be {}", kind.name(), expected(&field));
         let value = match (field.kind(), json) {
             (Kind::Message(inner), Json::Array(list)) if field.is_list() => {
-                let list = list.into_iter().map(|json| read_message(&inner, json).map(Value::Message));
+                let list = list.into_iter().map(|json| read_message(&inner, json, count).map(Value::Message));
                 Value::List(list.collect::<Result<_, _>>()?)
             }
-            (Kind::Message(inner), json) => Value::Message(read_message(&inner, json)?),
+            (Kind::Message(inner), json) => Value::Message(read_message(&inner, json, count)?),
             (_, json) => read_scalar(&field, json).ok_or_else(invalid)?,
         };
         message.try_set_field(&field, value).map_err(|_| invalid())?;
@@ -128,6 +137,18 @@ mod tests {
             failure: Vec::new(),
         };
         assert_eq!(read::<TxnRequest>("Txn", json).unwrap(), txn);
+    }
+
+    #[test]
+    fn the_messages_of_all_levels_are_limited_together() {
+        let nested = |entries: usize| {
+            let list = vec!["{}"; entries].join(",");
+            format!(r#"{{"compare": [{list}], "success": [{{"request_txn": {{"compare": [{list}]}}}}]}}"#)
+        };
+        let most = MESSAGES_MAX / 2 - 2;
+        assert_eq!(read::<TxnRequest>("Txn", &nested(most)).unwrap().compare.len(), most);
+        let found = read::<TxnRequest>("Txn", &nested(most + 1)).unwrap_err();
+        assert!(found.contains("limit of 8192 JSON objects"), "{found}");
     }
 
     #[test]

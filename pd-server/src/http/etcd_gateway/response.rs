@@ -1,6 +1,7 @@
 //! Writes the result of a call in the JSON form of etcd's gateway.
 //!
-//! A range can have gigabytes of keys, so a message is translated field by field while the client reads it.
+//! A range can have gigabytes of keys, so a message is translated field by field while the client reads it. A field
+//! is buffered as a whole, and can have 8 MiB if it is a range in a transaction.
 
 use axum::body::Body;
 use bytes::{Buf, Bytes, BytesMut};
@@ -11,10 +12,17 @@ use http_body_util::BodyExt;
 use prost::encoding::{WireType, decode_varint};
 use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
 use serde_json::{Value as Json, json};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::timeout;
 use tonic::{Code, Status};
+
+use crate::limits::READ_WITHIN;
 
 /// Most bytes of a message that are translated in one step, so that other tasks of the thread do not wait for long.
 const STEP_BYTES: usize = 16 << 10;
+/// Most bytes of fields longer than a step, in all responses together. A field counts until its JSON has been sent.
+const LARGE_FIELDS_BYTES_MAX: usize = 32 << 20;
+static LARGE_FIELDS: Semaphore = Semaphore::const_new(LARGE_FIELDS_BYTES_MAX);
 /// gRPC sends a compression flag and the length before a message.
 const PREFIX_BYTES: usize = 5;
 const OPTIONS: SerializeOptions = SerializeOptions::new().use_proto_field_name(true);
@@ -66,6 +74,7 @@ struct Translation {
 struct JsonPart {
     json: String,
     _source: Bytes,
+    _large_field: Option<SemaphorePermit<'static>>,
 }
 
 impl AsRef<[u8]> for JsonPart {
@@ -77,7 +86,12 @@ impl AsRef<[u8]> for JsonPart {
 impl Translation {
     async fn next(mut self) -> Result<Option<(Bytes, Self)>, Status> {
         let Some(mut writer) = self.writer.take() else { return Ok(None) };
+        let mut permit = None;
         loop {
+            let large_field = field_length(&writer.pending).filter(|length| *length > STEP_BYTES);
+            if let Some(length) = large_field.filter(|_| permit.is_none()) {
+                permit = Some(reserve(length).await?);
+            }
             if self.unread.is_empty() {
                 let frame = self.body.frame().await.ok_or_else(incomplete)?;
                 let frame = frame.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -97,13 +111,22 @@ impl Translation {
                 true => self.unread.split_to(STEP_BYTES),
                 false => std::mem::take(&mut self.unread),
             };
-            let json = writer.write(&source)?;
+            let completed = large_field.filter(|length| *length <= writer.pending.len() + source.len());
+            let json = super::translate(completed.unwrap_or(0), || writer.write(&source)).await?;
             if !json.is_empty() {
                 self.writer = Some(writer);
-                return Ok(Some((Bytes::from_owner(JsonPart { json, _source: source }), self)));
+                let part = JsonPart { json, _source: source, _large_field: permit };
+                return Ok(Some((Bytes::from_owner(part), self)));
             }
         }
     }
+}
+
+/// Waits until there is room for a large field.
+async fn reserve(bytes: usize) -> Result<SemaphorePermit<'static>, Status> {
+    let bytes = u32::try_from(bytes.min(LARGE_FIELDS_BYTES_MAX)).unwrap_or(u32::MAX);
+    let permit = timeout(READ_WITHIN, LARGE_FIELDS.acquire_many(bytes)).await.ok().and_then(Result::ok);
+    permit.ok_or_else(|| Status::resource_exhausted("other clients have not read their large responses"))
 }
 
 /// Translates one gRPC message that arrives in pieces. The entries of a list must follow each other.
@@ -128,11 +151,15 @@ impl JsonWriter {
         self.prefix_left -= skipped;
         self.pending.extend_from_slice(&piece[skipped..]);
         let mut out = String::new();
-        while let Some(length) = complete_field(&self.pending) {
+        while let Some(length) = field_length(&self.pending).filter(|length| *length <= self.pending.len()) {
             // A single field is a valid message.
             let field = DynamicMessage::decode(self.kind.clone(), &self.pending[..length]);
             let field = field.map_err(|error| Status::internal(error.to_string()))?;
             self.pending.advance(length);
+            if length > STEP_BYTES {
+                // The buffer would keep its capacity.
+                self.pending = BytesMut::from(&self.pending[..]);
+            }
             let json = field.serialize_with_options(serde_json::value::Serializer, &OPTIONS);
             let json = json.map_err(|error| Status::internal(error.to_string()))?;
             for (name, value) in json.as_object().into_iter().flatten() {
@@ -173,13 +200,13 @@ impl JsonWriter {
     }
 }
 
-/// The length of the first field in `bytes`, if all of it is there. etcd's messages have no fields of a fixed width.
-fn complete_field(bytes: &[u8]) -> Option<usize> {
+/// The length of the first field in `bytes`, once its start is there. etcd's messages have no fields of a fixed width.
+fn field_length(bytes: &[u8]) -> Option<usize> {
     let mut rest = bytes;
     let (key, value) = (decode_varint(&mut rest).ok()?, decode_varint(&mut rest).ok()?);
     let has_content = key & 7 == WireType::LengthDelimited as u64;
     let content = if has_content { usize::try_from(value).ok()? } else { 0 };
-    (content <= rest.len()).then(|| bytes.len() - rest.len() + content)
+    content.checked_add(bytes.len() - rest.len())
 }
 
 fn incomplete() -> Status {
@@ -209,6 +236,20 @@ mod tests {
         let body = Body::new(StreamBody::new(stream::iter(frames.into_iter().map(Ok::<_, Status>))));
         let kind = method_of("/etcdserverpb.KV/Range").unwrap().output();
         Some(of_message(kind, body).into_body().collect().await.ok()?.to_bytes())
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_large_field_counts_until_its_json_is_dropped() {
+        let kv = KeyValue { value: vec![0_u8; 3 * STEP_BYTES].into(), ..Default::default() };
+        let message = RangeResponse { kvs: vec![kv], ..Default::default() }.encode_to_vec();
+        let body = Body::from([&[0; PREFIX_BYTES][..], &message].concat());
+        let kind = method_of("/etcdserverpb.KV/Range").unwrap().output();
+        let mut json = of_message(kind, body).into_body();
+        let part = json.frame().await.unwrap().unwrap().into_data().unwrap();
+        assert!(part == format!(r#"{{"kvs":[{{"value":"{}"}}"#, "A".repeat(4 * STEP_BYTES)));
+        assert_eq!(LARGE_FIELDS.available_permits(), LARGE_FIELDS_BYTES_MAX - message.len());
+        drop(part);
+        assert_eq!(LARGE_FIELDS.available_permits(), LARGE_FIELDS_BYTES_MAX);
     }
 
     #[tokio::test]

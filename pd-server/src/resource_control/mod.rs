@@ -203,7 +203,7 @@ impl ResourceGroups {
         let id = GroupId { keyspace_id: keyspace_id(asked.keyspace_id), name: asked.name.clone() };
         self.begin_keyspace(id.keyspace_id).await?;
         let alone = self.alone().await;
-        let before = self.groups.lock().get(&id).map(|group| group.settings.r_u_settings.clone());
+        let before = self.groups.lock().get(&id).map(|group| group.settings.r_u_settings);
         let Some(limits_before) = before else { return Err(GroupError::NotFound(id.name)) };
         let (id, mut settings) = group::check(asked)?;
         if settings.r_u_settings.is_none() {

@@ -465,8 +465,7 @@ fn with_zone_rules(rules: &[(&str, TargetRole, &str)]) -> Planner {
     let mut planner = planner();
     for (id, zone) in [(1, "a"), (2, "b"), (3, "c")] {
         let labels = vec![StoreLabel { key: "zone".to_owned(), value: zone.to_owned() }];
-        let meta =
-            StoreMeta { id: StoreId(id), node_state: NodeState::Serving, labels, ..StoreMeta::default() };
+        let meta = StoreMeta { id: StoreId(id), node_state: NodeState::Serving, labels };
         planner.handle_store_meta(Time(0), meta).unwrap();
     }
     let rule = |(id, role, zone): &(&str, TargetRole, &str)| PlacementRule {
@@ -493,7 +492,7 @@ fn a_replica_that_no_rule_allows_is_not_said_to_be_on_a_store_that_is_being_remo
 
     // Another rule allows a store in zone c, but the repair needs one in zone a.
     let labels = vec![StoreLabel { key: "zone".to_owned(), value: "c".to_owned() }];
-    let meta = StoreMeta { id: StoreId(4), node_state: NodeState::Serving, labels, ..StoreMeta::default() };
+    let meta = StoreMeta { id: StoreId(4), node_state: NodeState::Serving, labels };
     planner.handle_store_meta(Time(1), meta).unwrap();
     beat(&mut planner, 4, Time(1), 1 << 39);
     let reported = "store 4 gets no replica of region 7: placement rule pd/follow-a does not allow store 4";

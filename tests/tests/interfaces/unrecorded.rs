@@ -165,7 +165,7 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
     ensure!(status == 200, "{status} {}", String::from_utf8_lossy(&text));
     let placed = ["affinity", "update", "--table-id=7", "--leader=2", "--voters=1,2,3"];
     let misplaced = ["affinity", "update", "--table-id=7", "--leader=2", "--voters=2,77"];
-    let cases: [(&[&str], i32, &str); 103] = [
+    let cases: [(&[&str], i32, &str); 104] = [
         (&["--version"], 0, "Release Version: "),
         (&["ping"], 0, "time: "),
         (&["config", "placement-rules", "load", "--out", &rules], 0, "rules saved to file"),

@@ -54,6 +54,7 @@ fn read_message(kind: &MessageDescriptor, json: Json, count: &mut usize) -> Resu
                 let list = list.into_iter().map(|json| read_message(&inner, json, count).map(Value::Message));
                 Value::List(list.collect::<Result<_, _>>()?)
             }
+            (Kind::Message(_), _) if field.is_list() => return Err(invalid()),
             (Kind::Message(inner), json) => Value::Message(read_message(&inner, json, count)?),
             (_, json) => read_scalar(&field, json).ok_or_else(invalid)?,
         };

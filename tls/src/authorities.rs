@@ -96,6 +96,16 @@ impl Authorities {
         self.certificates.iter().any(|ca| public_key(ca).is_err())
     }
 
+    /// Whether one of these CAs has signed the certificate, and every CA that has done so expires within `seconds`. webpki
+    /// ignores the dates of a trusted CA, but programs in Go and with OpenSSL do not.
+    pub fn issuer_expires_within(&self, issued: &CertificateDer<'_>, seconds: u64) -> bool {
+        let Ok(issued) = certificate::parse(issued) else { return false };
+        let has_signed = |ca: &&X509| ca.public_key().and_then(|key| issued.verify(&key)).unwrap_or(false);
+        let issuers = self.certificates.iter().filter(has_signed);
+        let longest = issuers.filter_map(|ca| certificate::seconds_left(ca)).max();
+        longest.is_some_and(|left| u64::try_from(left).unwrap_or(0) < seconds)
+    }
+
     /// Verifies a certificate at the given time. If both verifiers reject it, the reason is OpenSSL's.
     pub fn verify(
         &self,
@@ -119,23 +129,21 @@ impl Authorities {
         if is_accepted { Ok(()) } else { self.verify_with_openssl(end_entity, intermediates, usage, at) }
     }
 
-    /// Checks that a certificate lists the host. If only OpenSSL can read it, it must pass the whole verification.
+    /// Verifies a server's certificate. A missing host is reported first, because OpenSSL may give a wrong reason for a
+    /// certificate that only webpki accepts.
     pub fn check_host(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         host: &ServerName<'_>,
     ) -> Result<(), CertificateError> {
-        match ParsedCertificate::try_from(end_entity) {
-            Ok(parsed) if verify_server_name(&parsed, host).is_ok() => Ok(()),
-            Ok(_) => {
-                let parsed = certificate::parse(end_entity)?;
-                Err(certificate::lacks_host(&parsed, host))
-            }
-            Err(_) => {
-                self.verify_with_openssl(end_entity, intermediates, Usage::Server(host), UnixTime::now())
-            }
+        if ParsedCertificate::try_from(end_entity)
+            .is_ok_and(|parsed| verify_server_name(&parsed, host).is_err())
+        {
+            let parsed = certificate::parse(end_entity)?;
+            return Err(certificate::lacks_host(&parsed, host));
         }
+        self.verify(end_entity, intermediates, Usage::Server(host), UnixTime::now())
     }
 
     fn verify_with_openssl(

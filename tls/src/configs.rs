@@ -123,16 +123,22 @@ impl Configs {
 
     /// Says when a server's own certificate expires, or a CA that it depends on, if that is soon.
     pub fn expiry(&self, settings: &Settings) -> Option<String> {
-        let later = Duration::from_secs(UnixTime::now().as_secs() + EXPIRY_NOTICE_DAYS * 86_400);
+        let notice = EXPIRY_NOTICE_DAYS * 86_400;
+        let later = Duration::from_secs(UnixTime::now().as_secs() + notice);
+        let path = settings.cert.display();
         if self.verify_own(settings, UnixTime::since_unix_epoch(later)).is_ok() {
-            return None;
+            let authorities = &self.verifier.authorities;
+            let ca_expires =
+                self.own_chain().iter().any(|link| authorities.issuer_expires_within(link, notice));
+            return ca_expires.then(|| {
+                format!("{path}: the certificate's CA has expired or expires within {EXPIRY_NOTICE_DAYS} d")
+            });
         }
         let seconds_left = |der: &CertificateDer<'_>| {
             certificate::parse(der).ok().and_then(|parsed| certificate::seconds_left(&parsed))
         };
         let chain = self.own_chain().iter().enumerate();
         let (left, depth) = chain.filter_map(|(depth, link)| Some((seconds_left(link)?, depth))).min()?;
-        let path = settings.cert.display();
         let subject = if depth == 0 { "the certificate" } else { "the certificate's CA" };
         match u64::try_from(left).map(|left| left.div_ceil(86_400)) {
             Ok(days) if days > EXPIRY_NOTICE_DAYS => {
@@ -156,7 +162,7 @@ impl Configs {
         own.into_iter().chain(of_ca).map(|error| error.to_string()).collect()
     }
 
-    /// Checks that this program's certificate lists the host.
+    /// Checks that a client which connects to the host accepts this program's certificate.
     pub fn check_own_host(&self, settings: &Settings, host: &ServerName<'_>) -> Result<(), SettingsError> {
         let Some((own, others)) = self.own_chain().split_first() else { return Ok(()) };
         self.verifier.authorities.check_host(own, others, host).map_err(|error| rejected(settings, &error))

@@ -128,7 +128,7 @@ impl Tls {
         self.configs().map(|configs| configs.warnings(&self.0.settings)).unwrap_or_default()
     }
 
-    /// Checks that this program's certificate lists the host of `host:port`.
+    /// Checks that a client which connects to `host:port` accepts this program's certificate.
     ///
     /// # Errors
     /// The certificate is not valid for the host.

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-use super::{PING, REQUEST_MAX, all_answer, prepare, run};
+use super::{PING, REQUEST_MAX, TIMEOUT, eventually, get, prepare, run};
 
 /// Pairs of a CA file and a certificate that a member, a store and a client can use.
 const ACCEPTED: [(&str, &str); 15] = [
@@ -105,6 +105,7 @@ async fn certificates_that_go_accepts_are_accepted_and_others_are_explained() ->
     accepted_forms_work_on_both_sides(&forms).await?;
     rejected_forms_fail_on_both_sides(&forms).await?;
     only_subject_alt_name_names_a_host(&forms).await?;
+    an_expired_ca_is_reported(&forms)?;
     a_member_needs_the_host_of_one_client_url(&forms)?;
     tools_reach_a_p521_member_with_a_version_1_certificate(&forms).await
 }
@@ -159,6 +160,14 @@ async fn only_subject_alt_name_names_a_host(forms: &Forms<'_>) -> Result<()> {
     )
 }
 
+/// A member starts with it, but Go's clients reject that member.
+fn an_expired_ca_is_reported(forms: &Forms<'_>) -> Result<()> {
+    ensure!(Tls::server(forms.files("ca", "usual"))?.problem().is_none());
+    let problem = Tls::server(forms.files("below-expired-ca", "from-expired-ca"))?.problem();
+    ensure!(problem.as_ref().is_some_and(|text| text.contains("CA has expired")), "{problem:?}");
+    Ok(())
+}
+
 fn a_member_needs_the_host_of_one_client_url(forms: &Forms<'_>) -> Result<()> {
     // Returns the warnings of a member that would start. Its peer URL has the host 127.0.0.1.
     let check = |name: &str, client_urls: &str, more: &[&str]| -> Result<String> {
@@ -172,12 +181,11 @@ fn a_member_needs_the_host_of_one_client_url(forms: &Forms<'_>) -> Result<()> {
         Ok(said)
     };
     let (local, named) = ("https://127.0.0.1:2379", "https://pd-1:2379");
-    for (name, url) in
-        [("usual", local), ("only-client", local), ("critical-policy", local), ("named", named)]
-    {
+    for (name, url) in [("usual", local), ("critical-policy", local), ("named", named)] {
         let said = check(name, url, &[]).context(name)?;
         ensure!(!said.contains("subjectAltName"), "{name}: {said}");
     }
+    ensure_fails_with(check("only-client", local, &[]), "also with serverAuth")?;
     ensure_fails_with(check("no-host", local, &[]), "reissue it with 127.0.0.1 in subjectAltName")?;
     ensure_fails_with(check("usual", named, &[]), "reissue it with pd-1 in subjectAltName")?;
 
@@ -192,8 +200,10 @@ async fn tools_reach_a_p521_member_with_a_version_1_certificate(forms: &Forms<'_
     let more = "cert-allowed-cn = ['p521', 'p521-client']";
     let mut cluster = prepare(1, 0, &forms.files("p521-ca", "p521"), more)?;
     cluster.start_members()?;
-    all_answer(&cluster, &Tls::client(forms.files("p521-ca", "p521-client"))?).await?;
+    let tls = Tls::client(forms.files("p521-ca", "p521-client"))?;
     let url = cluster.members()[0].client_url().replace("http://", "https://");
+    // A member answers pings while it starts, and closes those connections once it serves.
+    eventually("a leader", TIMEOUT, async || get(&tls, &format!("{url}/pd/api/v1/leader")).await).await?;
     let flags = forms.flags("p521-ca", "p521-client");
     for version in ["1.2", "1.3"] {
         let mut curl = Command::new("curl");

@@ -95,6 +95,7 @@ issue from-code-signing-ca code-signing-ca "$HOST" -sha512
 through_intermediate below-version-1 ''
 through_intermediate below-non-ca 'basicConstraints=CA:FALSE'
 through_intermediate below-expired "$CA" -days -1
+issue from-expired-ca below-expired-ca "$HOST"
 through_intermediate below-code-signing "$CA\nextendedKeyUsage=codeSigning"
 through_intermediate excluded "$CA\nnameConstraints=critical,excluded;IP:127.0.0.0/255.0.0.0"
 

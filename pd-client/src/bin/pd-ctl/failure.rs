@@ -123,9 +123,9 @@ impl Failure {
                 "`pd-ctl health` needs no leader and shows which members are healthy: a majority of them must run; asking again may help".to_owned()
             }
             FailureKind::Refused(status) if status.is_client_error() => {
-                format!("nothing was changed; {}", list(root))
+                format!("nothing was changed; {}", list(command))
             }
-            FailureKind::Refused(_) => list(root).to_owned(),
+            FailureKind::Refused(_) => list(command).to_owned(),
             FailureKind::NoEndpoint if self.says(&["its common name is not allowed"]) => {
                 "a member runs there, but refuses the common name of your certificate: add it to `cert-allowed-cn` in the member's file, or name another certificate by --cert and --key"
                     .to_owned()
@@ -142,15 +142,18 @@ impl Failure {
     }
 }
 
-/// The command that lists the objects of `root`, and what it shows.
-fn list(root: &str) -> &'static str {
-    match root {
+/// The command that lists the objects which `command` is about, and what it shows.
+fn list(command: &str) -> &'static str {
+    match command.split(' ').next().unwrap_or_default() {
         "store" | "stores" | "label" | "unsafe" => "`pd-ctl store` lists the stores and their states",
         "region" => "`pd-ctl region` lists the regions, `pd-ctl region key KEY` finds one",
         "member" => "`pd-ctl member` lists the members",
         "operator" => "`pd-ctl operator show` lists what runs, `pd-ctl why region ID` tells why not",
         "scheduler" => "`pd-ctl scheduler show` lists the schedulers",
         "keyspace" => "`pd-ctl keyspace list` lists the keyspaces and their states",
+        "config" if command.starts_with("config placement-rules") => {
+            "`pd-ctl config placement-rules show` lists the rules"
+        }
         "config" => "`pd-ctl config show all` lists every item with its value",
         "status" => "`pd-ctl health` shows which members are healthy",
         _ => "`pd-ctl status` tells how the cluster is",
@@ -194,6 +197,8 @@ mod tests {
         let words = "[400] \"unknown StoreState: Down\"";
         let advice = Failure::refused(StatusCode::BAD_REQUEST, words).advice_for("store");
         assert_eq!(advice, "a state is up, offline or tombstone");
+        let advice = Failure::refused(StatusCode::BAD_REQUEST, "").advice_for("config placement-rules save");
+        assert!(advice.ends_with("`pd-ctl config placement-rules show` lists the rules"), "{advice}");
     }
 
     #[test]

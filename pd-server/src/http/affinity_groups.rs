@@ -268,7 +268,7 @@ fn ranges(given: Vec<RangeBody>) -> Result<Vec<KeyRangeRecord>, String> {
         decoded.map(hex::encode).map_err(|error| format!("a key is no base64: {error}"))
     };
     let range = |range: RangeBody| -> Result<KeyRangeRecord, String> {
-        // An empty key leaves that side open. A missing key is more likely a misspelled field, which must not widen the range.
+        // An empty key leaves that side open. If only one of the fields is missing, it is probably misspelled.
         let lacks_key = range.start_key.is_none() || range.end_key.is_none();
         let (start_key, end_key) = (key(range.start_key)?, key(range.end_key)?);
         if lacks_key && start_key.is_empty() != end_key.is_empty() {

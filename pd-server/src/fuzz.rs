@@ -1,13 +1,11 @@
 //! Fuzz targets: parsers of this crate as functions of bytes. None of them may panic for any input. `fuzz/` has a
 //! program for each, and the test below runs each with some thousand inputs. They are not part of the program.
 
-use std::borrow::Cow;
-
-pub use crate::config::fuzz::{config_change, config_file, config_value, server_urls};
-pub use crate::http::fuzz::{http_query, json_body, operator_body, path_part, store_body};
-use crate::keys::{decode_be, decode_decimal, decode_hex, encode_be, encode_decimal, encode_hex};
-pub use crate::member::fuzz::handshake;
-pub use crate::state::fuzz::{state_command, state_key};
+pub use pd_http::fuzz::{http_query, json_body, operator_body, path_part, store_body};
+use pd_kv::keys::{decode_be, decode_decimal, decode_hex, encode_be, encode_decimal, encode_hex};
+pub use pd_kv::state::fuzz::{state_command, state_key};
+pub use pd_member::fuzz::handshake;
+pub use pd_records::config::fuzz::{config_change, config_file, config_value, server_urls};
 
 /// Numbers in the replicated state. A number that was read must stay the same after it is written and read again.
 pub fn key_number(data: &[u8]) {
@@ -20,11 +18,6 @@ pub fn key_number(data: &[u8]) {
     if let Ok(number) = decode_decimal(data) {
         assert_eq!(decode_decimal(&encode_decimal(number)), Ok(number));
     }
-}
-
-/// Converts bytes to text.
-pub(crate) fn text(data: &[u8]) -> Cow<'_, str> {
-    String::from_utf8_lossy(data)
 }
 
 #[cfg(test)]

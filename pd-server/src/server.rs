@@ -11,6 +11,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
+use axum::middleware::{Next, from_fn};
 use bytes::Bytes;
 use futures::FutureExt;
 use http_body_util::{BodyExt as _, Either};
@@ -19,6 +20,24 @@ use hyper::service::service_fn;
 use hyper::{Request, Response, Uri, Version};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use pd_cluster::app_state::AppState;
+use pd_cluster::metrics::Metrics;
+use pd_cluster::{LeaderSessions, hot_history, keep_dr_state_file};
+use pd_grpc::{Calls, Services};
+use pd_http::dashboard_source;
+use pd_http::etcd_gateway::{self, GatewayCall};
+use pd_limits::connection::{
+    Accepting, AuthorityRepair, LogThrottle, MinReadRate, PrioritizedStream, Priority, RefusalWatch,
+    take_all_descriptors,
+};
+use pd_limits::cut;
+use pd_limits::{ClientConnection, READ_REQUESTS_PER_HTTP, ReaderBody, admit_reader, as_reader};
+use pd_member::pd::Pd;
+use pd_member::{Waiting, lease_log};
+use pd_records::access;
+use pd_records::access::{AccessControl, Caller, ClientCertificate, Need, while_permitted};
+use pd_records::config::ServerUrl;
+use pd_records::service_middleware::ServiceMiddleware;
 use tls::Tls;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
@@ -26,24 +45,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::Service as _;
 use tracing::{debug, info, warn};
-
-use crate::access::{AccessControl, Caller, ClientCertificate, Need, while_permitted};
-use crate::app_state::AppState;
-use crate::cluster::{LeaderSessions, keep_dr_state_file};
-use crate::config::ServerUrl;
-use crate::connection::{
-    Accepting, AuthorityRepair, LogThrottle, MinReadRate, PrioritizedStream, Priority, RefusalWatch,
-    take_all_descriptors,
-};
-use crate::grpc::{Calls, Services};
-use crate::http::etcd_gateway::{self, GatewayCall};
-use crate::limits::{ClientConnection, READ_REQUESTS_PER_HTTP, ReaderBody, admit_reader, as_reader};
-use crate::member::Waiting;
-use crate::metrics::Metrics;
-use crate::pd::Pd;
-use crate::service_middleware::ServiceMiddleware;
-use crate::trail::cut;
-use crate::{access, grpc, hot_history, http, lease_log, limits, member, page};
 
 /// Interval of pings to a silent client. Without an answer within [`PING_TIMEOUT`], the connection is closed.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
@@ -102,8 +103,8 @@ impl Front {
     ) -> Response<Body> {
         let is_http2 = request.version() == Version::HTTP_2;
         let is_grpc = is_http2 || gateway.is_some();
-        if is_grpc && !grpc::is_call(&request) {
-            return grpc::no_call();
+        if is_grpc && !pd_grpc::is_call(&request) {
+            return pd_grpc::no_call();
         }
         if let Err(refused) = client.turn(1).await {
             return too_many_requests(is_grpc, request.uri(), &refused);
@@ -125,8 +126,8 @@ impl Front {
                     Err(refused) => {
                         access::log_refusal(Some(client.address()), &cut(request.uri().path()), &refused);
                         return match is_grpc {
-                            true => grpc::refuse(&refused),
-                            false => http::refuse(&request, &refused, access.users().enabled),
+                            true => pd_grpc::refuse(&refused),
+                            false => pd_http::refuse(&request, &refused, access.users().enabled),
                         };
                     }
                 }
@@ -184,13 +185,13 @@ impl Front {
 
 /// Refuses a request beyond a limit.
 fn too_many_requests(is_grpc: bool, uri: &Uri, refused: &impl Error) -> Response<Body> {
-    if is_grpc { grpc::too_many_requests(refused) } else { http::too_many_requests(uri, refused) }
+    if is_grpc { pd_grpc::too_many_requests(refused) } else { pd_http::too_many_requests(uri, refused) }
 }
 
 impl Listeners {
     /// Binds every URL. An error names the URL.
     pub async fn bind(urls: &[ServerUrl], tls: &Tls) -> io::Result<Self> {
-        let bound = member::bind(urls, "client").await?;
+        let bound = pd_member::bind(urls, "client").await?;
         let listeners = bound.into_iter().map(|(_, listener)| Arc::new(listener)).collect();
         Ok(Self { listeners, tls: tls.clone() })
     }
@@ -219,9 +220,9 @@ pub async fn run(pd: Arc<Pd>, listeners: Listeners, stop: CancellationToken) -> 
             "everybody who reaches this member may change everything: give roles in its section security.roles"
         );
     }
-    let api = http::routes(&app);
-    let page = page::start(&app, &api, &stop)?;
-    let router = http::accept_double_slashes(api.merge(page));
+    let api = pd_http::routes(&app);
+    let page = dashboard_source::start(&app, &api, &stop)?;
+    let router = pd_http::accept_double_slashes(api.merge(page));
     let services = Some(Services::new(&app));
     let front = Front {
         services,
@@ -245,9 +246,19 @@ pub async fn run(pd: Arc<Pd>, listeners: Listeners, stop: CancellationToken) -> 
 /// Answers until `stop` is cancelled, while the member is not in its group yet. Probes learn that it is alive and what
 /// it waits for. Other clients learn that it does not serve yet.
 pub async fn run_before_start(listeners: Listeners, waiting: Waiting, stop: CancellationToken) {
+    let router = pd_http::routes_before_start(waiting.clone());
+    let reject_calls = move |request: Request<Body>, next: Next| {
+        let waiting = waiting.clone();
+        async move {
+            match pd_grpc::is_call(&request) {
+                true => pd_grpc::not_started(request.uri().path(), &waiting.text()),
+                false => next.run(request).await,
+            }
+        }
+    };
     let front = Front {
         services: None,
-        router: http::routes_before_start(waiting),
+        router: router.layer(from_fn(reject_calls)),
         access: None,
         middleware: None,
         has_etcd_gateway: false,
@@ -259,7 +270,7 @@ async fn serve(listeners: Listeners, front: Front, stop: CancellationToken) {
     let front = Arc::new(front);
     let connections = TaskTracker::new();
     let accepting = TaskTracker::new();
-    limits::CONNECTIONS.lower_to(take_all_descriptors() / 2);
+    pd_limits::CONNECTIONS.lower_to(take_all_descriptors() / 2);
     let Listeners { listeners, tls } = listeners;
     for listener in listeners {
         accepting.spawn(accept(listener, tls.clone(), front.clone(), connections.clone(), stop.clone()));
@@ -296,13 +307,13 @@ async fn accept(
             }
             continue;
         };
-        if limits::CONNECTIONS.used() >= limits::CONNECTIONS.max() && full.is_due() {
+        if pd_limits::CONNECTIONS.used() >= pd_limits::CONNECTIONS.max() && full.is_due() {
             let connections = connections.len();
             warn!(connections, "too many connections: new ones wait until another one ends");
         }
         let place = tokio::select! {
             () = stop.cancelled() => return,
-            place = limits::CONNECTIONS.take(1) => place,
+            place = pd_limits::CONNECTIONS.take(1) => place,
         };
         let (tls, front, stop) = (tls.clone(), front.clone(), stop.clone());
         let priority = Priority::of_new_connection(client.answers());
@@ -323,7 +334,7 @@ async fn serve_connection(
     stop: CancellationToken,
 ) {
     let (opened, closing) = (Instant::now(), client.closing());
-    let accepted = closing.run_until_cancelled(tls.accept(stream, limits::HEADER_WITHIN)).await;
+    let accepted = closing.run_until_cancelled(tls.accept(stream, pd_limits::HEADER_WITHIN)).await;
     let Some(Some(stream)) = accepted else { return };
     let distrust = tls.distrust(&stream);
     let certificate: Option<Arc<str>> = stream.peer_name().map(Into::into);
@@ -336,14 +347,14 @@ async fn serve_connection(
     let stream =
         AuthorityRepair::new(MinReadRate::new(PrioritizedStream::new(stream, priority.clone()), opened));
     let mut builder = auto::Builder::new(calls.clone());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(limits::HEADER_WITHIN);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(pd_limits::HEADER_WITHIN);
     builder
         .http2()
         .timer(TokioTimer::new())
-        .initial_stream_window_size(limits::STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(limits::CONNECTION_WINDOW_BYTES)
-        .max_send_buf_size(limits::SENT_AHEAD_BYTES)
-        .max_concurrent_streams(limits::CALLS_MAX)
+        .initial_stream_window_size(pd_limits::STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(pd_limits::CONNECTION_WINDOW_BYTES)
+        .max_send_buf_size(pd_limits::SENT_AHEAD_BYTES)
+        .max_concurrent_streams(pd_limits::CALLS_MAX)
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT);
     let answer = service_fn(|mut request: Request<Incoming>| {

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use proto::meta_storagepb::{self, meta_storage_client::MetaStorageClient};
+use proto::meta_storagepb::meta_storage_client::MetaStorageClient;
+use proto::meta_storagepb::{self};
 use proto::{metapb, pdpb};
 use serde_json::{Value, json};
 use tonic::Code;

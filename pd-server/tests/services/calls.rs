@@ -1,7 +1,8 @@
 //! Tests calls with errors, timestamps, and HTTP.
 
 use futures::{StreamExt, stream};
-use proto::keyspacepb::{LoadNamespaceRequest, namespace_client::NamespaceClient};
+use proto::keyspacepb::LoadNamespaceRequest;
+use proto::keyspacepb::namespace_client::NamespaceClient;
 use proto::pdpb;
 use serde_json::json;
 use tonic::{Code, Request};

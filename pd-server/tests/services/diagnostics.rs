@@ -1,8 +1,8 @@
 //! Tests the calls with which TiDB reads logs and machines of members.
 
+use proto::diagnosticspb::diagnostics_client::DiagnosticsClient;
 use proto::diagnosticspb::{
     LogLevel, LogMessage, SearchLogRequest, ServerInfoItem, ServerInfoRequest, ServerInfoType,
-    diagnostics_client::DiagnosticsClient,
 };
 use tonic::transport::Channel;
 use tonic::{Code, Status};

@@ -1,6 +1,7 @@
 //! Tests a disk on which writes fail, although it has space left.
 
-use proto::meta_storagepb::{PutRequest, meta_storage_client::MetaStorageClient};
+use proto::meta_storagepb::PutRequest;
+use proto::meta_storagepb::meta_storage_client::MetaStorageClient;
 
 use crate::server::Server;
 

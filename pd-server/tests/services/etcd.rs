@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use pd_server::keys::{CLUSTER_ID, Keys, encode_be};
-use pd_server::state::TXN_OPERATIONS_MAX;
+use pd_kv::keys::{CLUSTER_ID, Keys, encode_be};
+use pd_kv::state::TXN_OPERATIONS_MAX;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
@@ -18,11 +18,13 @@ use proto::etcdserverpb::{
     RangeResponse, RequestOp, StatusRequest, TxnRequest, WatchCancelRequest, WatchCreateRequest,
     WatchRequest, WatchResponse,
 };
-use proto::meta_storagepb::{PutRequest, meta_storage_client::MetaStorageClient};
+use proto::meta_storagepb::PutRequest;
+use proto::meta_storagepb::meta_storage_client::MetaStorageClient;
 use proto::pdpb;
 use proto::v3electionpb::election_client::ElectionClient;
 use proto::v3electionpb::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
-use proto::v3lockpb::{LockRequest, UnlockRequest, lock_client::LockClient};
+use proto::v3lockpb::lock_client::LockClient;
+use proto::v3lockpb::{LockRequest, UnlockRequest};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::StreamExt;

@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use proto::pdpb::{self, ErrorType, EventType, GlobalConfigItem, pd_client::PdClient};
+use proto::pdpb::pd_client::PdClient;
+use proto::pdpb::{self, ErrorType, EventType, GlobalConfigItem};
 use tonic::Code;
 use tonic::transport::Channel;
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pd_server::app_state::AppState;
-use pd_server::cluster::{BootstrapError, LeaderSession, LeaderSessions};
-use pd_server::config::{Config, Flags};
-use pd_server::limits::QUESTIONS;
-use pd_server::metrics::Metrics;
-use pd_server::pd::Pd;
+use pd_cluster::app_state::AppState;
+use pd_cluster::metrics::Metrics;
+use pd_cluster::{BootstrapError, LeaderSession, LeaderSessions};
+use pd_limits::QUESTIONS;
+use pd_member::pd::Pd;
+use pd_records::config::{Config, Flags};
 use proto::metapb;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -46,7 +46,7 @@ async fn member() -> ServedMember {
     let metrics = Arc::new(Metrics::default());
     let sessions = LeaderSessions::start(Arc::clone(&pd), Arc::clone(&metrics), CancellationToken::new());
     let app = AppState::new(Arc::clone(&pd), sessions, metrics);
-    let router = pd_server::http::routes(&app).merge(pd_server::http::v2_routes(&app));
+    let router = pd_http::routes(&app).merge(pd_http::v2_routes(&app));
     let served = tokio::spawn(async move { axum::serve(client, router).await });
     let ready = async {
         while pd.leadership.check().is_err() {

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use proto::keyspacepb::{self as wire, keyspace_client::KeyspaceClient};
+use proto::keyspacepb::keyspace_client::KeyspaceClient;
+use proto::keyspacepb::{self as wire};
 use proto::{metapb, pdpb};
 use serde_json::{Value, json};
 use tokio::time::timeout;

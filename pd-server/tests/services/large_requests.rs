@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use pd_server::keys::Keys;
-use pd_server::state::KeyRange;
+use pd_kv::keys::Keys;
+use pd_kv::state::KeyRange;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
 use proto::{metapb, pdpb};

@@ -2,7 +2,8 @@
 
 use std::time::Instant;
 
-use proto::meta_storagepb::{GetRequest, PutRequest, meta_storage_client::MetaStorageClient};
+use proto::meta_storagepb::meta_storage_client::MetaStorageClient;
+use proto::meta_storagepb::{GetRequest, PutRequest};
 use proto::pdpb;
 use tonic::{Code, Status};
 

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use pd_server::config::{Config, Flags};
-use pd_server::member::{FolderError, StartError};
-use pd_server::pd::Pd;
+use pd_member::pd::Pd;
+use pd_member::{FolderError, StartError};
+use pd_records::config::{Config, Flags};
+use pd_records::tso::WallClock;
 use pd_server::server::{self, Listeners};
-use pd_server::tso::WallClock;
-use proto::pdpb::{self, pd_client::PdClient};
+use proto::pdpb::pd_client::PdClient;
+use proto::pdpb::{self};
 use tempfile::TempDir;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;

@@ -2,8 +2,8 @@
 
 use std::io::Read;
 
-use pd_server::keys::{self, Keys};
-use pd_server::state::{Op, Txn};
+use pd_kv::keys::{self, Keys};
+use pd_kv::state::{Op, Txn};
 
 use crate::ports;
 use crate::skewed_group::SkewedGroup;

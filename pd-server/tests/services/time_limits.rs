@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use pd_server::keys::Keys;
+use pd_kv::keys::Keys;
 use proto::pdpb;
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use pd_server::PD_GROUP;
+use pd_kv::PD_GROUP;
 use proto::eraftpb::ConfState;
 use proto::pdpb::GetMembersRequest;
 use proto::raftcore::Envelope;

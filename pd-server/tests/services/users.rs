@@ -10,7 +10,8 @@ use proto::etcdserverpb::{
     AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest, AuthenticateRequest, LeaseKeepAliveRequest,
     RangeRequest, WatchCreateRequest,
 };
-use proto::meta_storagepb::{self, meta_storage_client::MetaStorageClient};
+use proto::meta_storagepb::meta_storage_client::MetaStorageClient;
+use proto::meta_storagepb::{self};
 use proto::v3electionpb::election_client::ElectionClient;
 use proto::v3electionpb::{CampaignRequest, LeaderRequest};
 use proto::v3lockpb::lock_client::LockClient;

@@ -3,10 +3,10 @@
 
 // Included by path. With a dependency on `pd-server`, each change of the server would compile all tests again.
 #[allow(dead_code, reason = "a member uses the rest")]
-#[path = "../../../pd-server/src/regions/codec.rs"]
+#[path = "../../../pd-server/member/src/region_sync/codec.rs"]
 mod codec;
 #[allow(dead_code, reason = "a member uses the rest")]
-#[path = "../../../pd-server/src/regions/file.rs"]
+#[path = "../../../pd-server/member/src/region_sync/file.rs"]
 mod file;
 
 use std::fs::{self, File};

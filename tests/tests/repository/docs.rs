@@ -30,7 +30,7 @@ const FOLDERS: [&str; 15] = [
 ];
 
 /// Examples of all steps that the health status suggests. A test of `pd-server` writes them.
-const SUGGESTED: &str = "pd-server/src/health/next.txt";
+const SUGGESTED: &str = "pd-server/cluster/src/health/next.txt";
 
 struct DocPage {
     /// Path in the repository.

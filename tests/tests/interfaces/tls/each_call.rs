@@ -19,7 +19,7 @@ use tonic::Code;
 use super::{REQUEST_MAX, ROLES, channel, connect, is_denied, prepare};
 
 /// The source code with the table. The unit tests there check that it has all calls and routes.
-const NEEDS: &str = include_str!("../../../../pd-server/src/access/needs.rs");
+const NEEDS: &str = include_str!("../../../../pd-server/records/src/access/needs.rs");
 
 /// Each certificate, with the needs of the table that it meets. This follows `docs/security.md`.
 const CALLERS: [(&str, &[&str]); 6] = [

@@ -1,0 +1,55 @@
+//! The file `DR_STATE` in the data folder of each member. It has the state of DR Auto-Sync that this member has applied.
+//! If the primary data centre is lost together with the majority of the members, people read there whether the other one
+//! has all acknowledged writes.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io};
+
+use pd_kv::keys::Keys;
+use pd_kv::state::{Kv, KvError};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+/// The name is tikv/pd's.
+const FILE: &str = "DR_STATE";
+/// Interval at which the file is compared with the state.
+const PAUSE: Duration = Duration::from_secs(1);
+/// Pause after a failure.
+const RETRY: Duration = Duration::from_secs(10);
+
+/// Keeps the file up to date until `stop` is cancelled.
+pub async fn keep_dr_state_file(kv: Kv, data_dir: PathBuf, stop: CancellationToken) {
+    stop.run_until_cancelled(keep(kv, data_dir.join(FILE))).await;
+}
+
+async fn keep(kv: Kv, path: PathBuf) {
+    loop {
+        let file = path.clone();
+        let pause = match kv.off_thread(move |kv| write(kv, &file)).await {
+            Ok(()) => PAUSE,
+            Err(error) => {
+                warn!(%error, "the file with the state of DR Auto-Sync is old; trying again");
+                RETRY
+            }
+        };
+        sleep(pause).await;
+    }
+}
+
+fn write(kv: &Kv, path: &Path) -> Result<(), KvError> {
+    let Some(cluster_id) = kv.cluster_id() else { return Ok(()) };
+    let state = kv.get(&Keys::new(cluster_id).dr_auto_sync())?.map(|found| found.value);
+    let failed = |error: io::Error| KvError::Storage(format!("{}: {error}", path.display()));
+    let written = match fs::read(path) {
+        Ok(written) => Some(written),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(error) => return Err(failed(error)),
+    };
+    match state {
+        state if state.as_deref() == written.as_deref() => Ok(()),
+        Some(state) => disk::replace(path, &state).map_err(failed),
+        None => fs::remove_file(path).map_err(failed),
+    }
+}

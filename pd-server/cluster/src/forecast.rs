@@ -1,0 +1,45 @@
+//! Runs forecasts, one at a time. A forecast shows the moves that a change would cause. `scheduler/src/forecast/` makes
+//! them.
+
+use std::time::{Duration, Instant};
+
+use pd_limits::FORECASTS;
+use scheduler::{ClusterChange, Forecast, Refusal};
+
+use super::Cluster;
+use super::requests::CallError;
+
+/// Longest time for the planning, without the copy of the Regions. A forecast that takes longer shows the first moves.
+const PLANNING_MAX: Duration = Duration::from_secs(10);
+
+/// Why there is no forecast.
+#[derive(Debug, thiserror::Error)]
+pub enum ForecastError {
+    #[error("another forecast is being made: try again")]
+    Busy,
+    /// The planner refuses the change, for example because a store has just been removed.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error("the planning ended early: {0}")]
+    Failed(#[from] tokio::task::JoinError),
+}
+
+impl Cluster {
+    /// Forecasts the planner's moves after `change`. The forecast runs on its own thread and reads the published
+    /// Regions. So the owner only has to copy its stores.
+    pub async fn forecast(&self, change: ClusterChange) -> Result<Forecast, ForecastError> {
+        let place = FORECASTS.try_take(1).map_err(|_| ForecastError::Busy)?;
+        let input = self.plan(|planner, now| planner.forecast_input(now)).await?;
+        let plan = move || {
+            // Held until the planning ends, even if the caller no longer waits.
+            let _place = place;
+            let mut deadline = None;
+            input.forecast(&change, || {
+                Instant::now() < *deadline.get_or_insert_with(|| Instant::now() + PLANNING_MAX)
+            })
+        };
+        Ok(tokio::task::spawn_blocking(plan).await??)
+    }
+}

@@ -1,0 +1,101 @@
+//! The check for a service or transaction that holds garbage collection back for long, or a broken record that stops it.
+
+use api::number_text::duration;
+use api::{Check, Code};
+use pd_kv::keys::Keys;
+use pd_kv::state::Kv;
+use pd_records::gc::{self, Blocker, GcError};
+use pd_records::tso::LOGICAL_BITS;
+
+use super::WAIT_MAX;
+use super::status::bare;
+
+/// A blocker is reported once it holds garbage collection back by this time, in ms. Working backups and changefeeds
+/// need less, and TiDB keeps 10 min by default.
+const HELD_MS_MIN: u64 = 24 * 60 * 60 * 1_000;
+
+/// The service or transaction that needs the oldest snapshots, or the error that names a broken record.
+pub type GcNeed = Result<Blocker, String>;
+
+/// `None` if nothing needs old snapshots, or if the disk does not answer in time.
+pub async fn oldest_need(kv: &Kv, cluster_id: u64, now_ms: u64) -> Option<GcNeed> {
+    let now_s = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
+    let read =
+        kv.read_for_display(WAIT_MAX, move |kv| Ok(gc::oldest_need(kv, &Keys::new(cluster_id), now_s)));
+    match read.await.ok()? {
+        Ok(need) => need.map(Ok),
+        Err(broken @ GcError::Broken { .. }) => Some(Err(broken.to_string())),
+        Err(_) => None,
+    }
+}
+
+pub fn check(need: &GcNeed, now_ms: u64) -> Option<Check> {
+    match need {
+        Ok(blocker) => held_back(blocker, now_ms),
+        Err(error) => {
+            let summary = format!("garbage collection cannot go on, because a record is broken: {error}");
+            let next = vec!["pd-ctl gc-state all".to_owned()];
+            Some(Check { count: 1, next, ..bare(Code::GcHeldBack, summary) })
+        }
+    }
+}
+
+fn held_back(need: &Blocker, now_ms: u64) -> Option<Check> {
+    let since_ms = need.ts() >> LOGICAL_BITS;
+    let age_ms = now_ms.saturating_sub(since_ms);
+    if age_ms < HELD_MS_MIN {
+        return None;
+    }
+    let (who, next) = match need {
+        // Only the second command lists global barriers and those of single keyspaces.
+        Blocker::Barrier { barrier, .. } => {
+            (format!("service {}", barrier.id), vec!["pd-ctl service-gc-safepoint", "pd-ctl gc-state all"])
+        }
+        // PD knows neither the session nor the statement.
+        Blocker::Transaction { server, .. } => (
+            format!("a transaction of TiDB server {server}"),
+            vec!["select * from information_schema.cluster_tidb_trx order by start_time limit 1"],
+        ),
+    };
+    let summary = format!(
+        "{who} holds garbage collection back: stores keep all versions of the last {}",
+        duration(age_ms)
+    );
+    Some(Check {
+        count: 1,
+        since_ms: Some(since_ms),
+        oldest_ms: Some(age_ms),
+        next: next.into_iter().map(str::to_owned).collect(),
+        ..bare(Code::GcHeldBack, summary)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use pd_records::gc::GcBarrier;
+
+    use super::*;
+
+    #[test]
+    fn a_service_that_blocks_garbage_collection_for_a_day_is_reported() {
+        const NOW_MS: u64 = 1_700_000_000_000;
+        let barrier = |age_ms| {
+            let ts = (NOW_MS - age_ms) << LOGICAL_BITS;
+            let barrier = GcBarrier { id: "ticdc-1".into(), ts, expires_at_s: None };
+            held_back(&Blocker::Barrier { barrier, is_global: false }, NOW_MS)
+        };
+        assert_eq!(barrier(HELD_MS_MIN - 1), None);
+        let found = barrier(HELD_MS_MIN + 3 * 3_600_000).unwrap();
+        let reported =
+            "service ticdc-1 holds garbage collection back: stores keep all versions of the last 1 d 3 h";
+        assert_eq!(found.summary, reported);
+        assert_eq!(found.since_ms, Some(NOW_MS - 27 * 3_600_000));
+        let transaction = Blocker::Transaction { server: "a".into(), start_ts: 1 };
+        assert!(
+            held_back(&transaction, NOW_MS)
+                .unwrap()
+                .summary
+                .starts_with("a transaction of TiDB server a holds")
+        );
+    }
+}

@@ -1,0 +1,542 @@
+//! Computes the health status. This is a pure function of what the leader knows about the cluster, and what this member
+//! knows about the members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use api::number_text::{bytes, count, duration};
+use api::{Check, Code, Health, ReportProgress, Severity, Subject};
+use pd_member::{MemberState, WrongUrl};
+use pd_records::config::Unapplied;
+use scheduler::{ClusterHealth, Time};
+
+use super::failed_tombstones::{self, FailedTombstone};
+use super::security::{self, MemberSecurity};
+use super::{checks, dr_auto_sync, garbage, schedule_denied, unreached_stores};
+use crate::{DrStatus, UnreachedStore};
+
+#[cfg(test)]
+mod next_tests;
+#[cfg(test)]
+mod tests;
+
+/// The end of the year 9999, the last time that can be formatted.
+const LAST_MOMENT: Duration = Duration::from_secs(253_402_300_799);
+/// A member that lacks this many entries of the log is reported. A busy group writes fewer in a second.
+pub const LAG_ENTRIES_MAX: u64 = 1_000;
+/// A connected member that accepts no entries for this time is reported. It is as long as hundreds of heartbeats.
+const STUCK_MS_MAX: u64 = 10_000;
+/// Most subjects that a check names.
+pub const SUBJECTS_MAX: usize = 50;
+/// Most voters that a sentence names with their URLs.
+const VOTERS_NAMED_MAX: usize = 6;
+/// Timestamps that are this far ahead of the clock are reported. A new leader starts up to 3 s ahead.
+const TIMESTAMPS_AHEAD_MS_MIN: u64 = 10_000;
+/// Most settings that a sentence names with their values. Also the most commands that undo them.
+const SETTINGS_NAMED_MAX: usize = 5;
+/// Smaller differences between clocks are normal.
+const CLOCK_MS_MIN: u64 = 1;
+/// A leader without timestamps for this time is not just new, and a restart is suggested.
+const NO_TIMESTAMPS_MS_MAX: u64 = 30_000;
+
+/// The leader's data about the cluster, with the wall time for the planner's times.
+#[derive(Clone, Debug)]
+pub struct ClusterPart {
+    /// The findings of the survey.
+    pub health: ClusterHealth,
+    /// The planner's time at the survey.
+    pub at: Time,
+    /// The wall time at the survey, in ms since 1970.
+    pub wall_ms_at: u64,
+    /// Empty stores whose tombstone cannot be written.
+    pub without_tombstone: Vec<FailedTombstone>,
+    /// Stores that cannot be reached at their addresses.
+    pub unreached: Vec<UnreachedStore>,
+    /// The IDs of label rules that keep Regions where they are.
+    pub schedule_denied: Vec<String>,
+    /// The state of DR Auto-Sync, if it is on.
+    pub dr_status: Option<Arc<DrStatus>>,
+    /// Whether an unsafe recovery runs. It halts scheduling.
+    pub is_recovering: bool,
+}
+
+/// The state of this member, and its view of the other members.
+#[derive(Clone, Debug, Default)]
+pub struct MemberPart {
+    pub as_of_ms: u64,
+    pub name: String,
+    /// Address for clients and stores, `host:port`.
+    pub address: String,
+    /// Version and build of the program.
+    pub version: String,
+    /// True if the members need certificates.
+    pub uses_tls: bool,
+    pub leader: Option<String>,
+    /// True if this member is the Raft leader.
+    pub leading: bool,
+    /// True if this member leads and may answer, because it has a lease and a bound of timestamps.
+    pub serves: bool,
+    pub term: u64,
+    /// When the group lost its leader, in ms since 1970.
+    pub no_leader_since_ms: Option<u64>,
+    /// `None` before the group has chosen its cluster ID.
+    pub cluster_id: Option<u64>,
+    /// `None` if the disk does not answer in time.
+    pub bootstrapped: Option<bool>,
+    /// The ID of another cluster whose stores or clients have called this member while it was empty.
+    pub expected_cluster_id: Option<u64>,
+    pub others: Vec<MemberState>,
+    /// How the members protect their connections, by name.
+    pub security: BTreeMap<String, MemberSecurity>,
+    /// For how long the planner of this leader has not answered, if that is too long.
+    pub planner_stuck_ms: Option<u64>,
+    /// Set if the disk is full.
+    pub disk: Option<disk::Full>,
+    /// Names of the members whose state machine is stalled. A follower knows this only of itself.
+    pub stalled: Vec<String>,
+    /// How far this member's clock is held back, in ms.
+    pub clock_ahead_ms: u64,
+    /// How far the next timestamp is ahead of the clock, in ms.
+    pub timestamps_ahead_ms: u64,
+    /// Settings of the group that have no effect.
+    pub unapplied: Vec<Unapplied>,
+    /// The barrier or transaction that needs the oldest snapshots. Only the leader looks for it.
+    pub gc_need: Option<garbage::GcNeed>,
+    /// Set if this member leads and announces a URL that does not work.
+    pub wrong_url: Option<WrongUrl>,
+}
+
+/// Computes the health status. `cluster` is set on a leader that may answer, once the cluster is bootstrapped.
+pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Health {
+    let mut found = lead(member);
+    found.extend(begun(member));
+    found.extend(stuck(cluster, member));
+    if let Some(cluster) = cluster {
+        found.extend(learning(cluster));
+        found.extend(checks::of_cluster(cluster));
+        found.extend(failed_tombstones::check(&cluster.without_tombstone, member.as_of_ms));
+        found.extend(unreached_stores::check(&cluster.unreached, member.as_of_ms));
+        found.extend(schedule_denied::check(&cluster.schedule_denied));
+        found.extend(cluster.dr_status.as_deref().and_then(dr_auto_sync::check));
+    } else if member.serves && member.bootstrapped != Some(false) {
+        let summary = "the leader cannot tell of regions and stores just now".to_owned();
+        let next = vec!["pd-ctl health".to_owned()];
+        found.push(Check { count: 1, next, ..bare(Code::Learning, summary) });
+    }
+    if member.serves {
+        found.extend(others(member));
+        found.extend(timestamps(member));
+        found.extend(settings(member));
+        found.extend(member.gc_need.as_ref().and_then(|need| garbage::check(need, member.as_of_ms)));
+    } else if found.is_empty() {
+        let leader = member.leader.as_deref().unwrap_or("the leader");
+        let summary = format!("this is only {}'s view: {leader} could not be asked", member.name);
+        // This command works without a leader.
+        let next = vec!["pd-ctl health".to_owned()];
+        found.push(Check { count: 1, next, ..bare(Code::OneMembersView, summary) });
+    }
+    found.extend(stalled(member));
+    found.extend(full_disks(member));
+    found.extend(wrong_urls(member));
+    found.extend(security::checks(&member.security));
+    found.extend(clock(member));
+    found.sort_by_key(|check| (check.severity, check.code));
+    Health {
+        verdict: found.first().map_or(Severity::Ok, |check| check.severity),
+        as_of_ms: member.as_of_ms,
+        member: member.name.clone(),
+        leader: member.leader.clone(),
+        by_leader: member.serves,
+        term: member.term,
+        no_leader_since_ms: member.no_leader_since_ms.filter(|_| member.leader.is_none() || !member.serves),
+        cluster_id: member.cluster_id.map(|id| id.to_string()),
+        bootstrapped: member.bootstrapped,
+        heard: cluster.map(|part| ReportProgress {
+            regions_permille: part.health.heard.regions_permille,
+            stores: part.health.heard.stores,
+            stores_expected: part.health.heard.stores_expected,
+        }),
+        checks: found,
+        muted: Vec::new(),
+    }
+}
+
+/// One check for several stores. `since_ms` is the time of the first problem.
+pub(super) fn of_stores(code: Code, summary: String, stores: &[u64], since_ms: u64, now_ms: u64) -> Check {
+    Check {
+        count: stores.len() as u64,
+        since_ms: Some(since_ms),
+        oldest_ms: Some(now_ms.saturating_sub(since_ms)),
+        subjects: stores.iter().take(SUBJECTS_MAX).copied().map(Subject::Store).collect(),
+        more: stores.len().saturating_sub(SUBJECTS_MAX) as u64,
+        ..bare(code, summary)
+    }
+}
+
+/// A check with only a code and a sentence.
+pub(super) fn bare(code: Code, summary: String) -> Check {
+    Check {
+        code,
+        severity: code.severity(),
+        count: 0,
+        bytes: None,
+        since_ms: None,
+        oldest_ms: None,
+        summary,
+        cause: None,
+        subjects: Vec::new(),
+        more: 0,
+        next: Vec::new(),
+        muted_until_ms: None,
+    }
+}
+
+fn lead(member: &MemberPart) -> Vec<Check> {
+    let since_ms = member.no_leader_since_ms;
+    let for_ms = since_ms.map(|since| member.as_of_ms.saturating_sub(since));
+    let reported = for_ms.map_or(String::new(), |ms| format!(" for {}", duration(ms)));
+    // Suggests only a command that works without a leader.
+    let mut next = vec!["pd-ctl health".to_owned()];
+    let majority = majority(member).map_or(String::new(), |reported| format!("; {reported}"));
+    let (code, summary) = if member.leader.is_none() {
+        let name = &member.name;
+        let summary =
+            format!("no leader{reported}, as {name} sees it: no timestamps and no scheduling{majority}");
+        (Code::NoLeader, summary)
+    } else if member.leading && !member.serves {
+        // Suggests a restart, because a leader that does not serve cannot resign.
+        if for_ms.is_some_and(|ms| ms >= NO_TIMESTAMPS_MS_MAX) {
+            next.push(restart(member));
+        }
+        let summary = format!("{} leads but gives no timestamps{reported}{majority}", member.name);
+        (Code::NoTimestamps, summary)
+    } else {
+        return Vec::new();
+    };
+    vec![Check { count: 1, since_ms, oldest_ms: for_ms, next, ..bare(code, summary) }]
+}
+
+/// Names the voters that must run before a leader can be elected: the silent ones if they are known, or else all
+/// others.
+fn majority(member: &MemberPart) -> Option<String> {
+    let voters: Vec<&MemberState> = member.others.iter().filter(|o| o.votes()).collect();
+    let silent: Vec<&MemberState> = voters.iter().copied().filter(|o| o.healthy == Some(false)).collect();
+    let named = if silent.is_empty() { &voters } else { &silent };
+    let place = |o: &&MemberState| match o.member.peer_urls.first() {
+        None => o.member.name.clone(),
+        Some(url) => format!("{} ({url})", o.member.name),
+    };
+    let places = named.iter().take(VOTERS_NAMED_MAX).map(place).collect::<Vec<_>>().join(", ");
+    let all = 1 + voters.len();
+    (all > 1)
+        .then(|| format!("{} of {all} voters must run and reach each other: look at {places}", all / 2 + 1))
+}
+
+fn begun(member: &MemberPart) -> Option<Check> {
+    if member.bootstrapped != Some(false) || member.leader.is_none() {
+        return None;
+    }
+    if let Some(id) = member.expected_cluster_id {
+        let summary = format!(
+            "this PD group is empty, but stores or clients of cluster {id} call it: if their group was lost, stop this one \
+             and restore a snapshot, or recover the cluster without one"
+        );
+        let next = vec![format!("pd-ctl recover pd-recovered --cluster-id {id}")];
+        return Some(Check { count: 1, next, ..bare(Code::NotBootstrapped, summary) });
+    }
+    let summary = "no store has ever started here: the cluster is empty".to_owned();
+    // The command may be run on this machine or on another one. A store on a loopback address works only on this
+    // machine.
+    let host = if is_loopback(&member.address) { "127.0.0.1" } else { "HOST" };
+    // A store takes its certificates only from a file.
+    let file = if member.uses_tls { " --config store.toml" } else { "" };
+    let next = vec![format!("store --pd {} --addr {host}:20160 --data-dir ./store-1{file}", member.address)];
+    Some(Check { count: 1, next, ..bare(Code::NotBootstrapped, summary) })
+}
+
+fn is_loopback(address: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let bare = host.trim_start_matches('[').trim_end_matches(']');
+    bare == "localhost" || bare.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
+fn stuck(cluster: Option<&ClusterPart>, member: &MemberPart) -> Option<Check> {
+    let stuck_ms = member.planner_stuck_ms?;
+    let old = cluster.map_or("nothing is known of regions and stores".to_owned(), |part| {
+        let age_ms = member.as_of_ms.saturating_sub(part.wall_ms_at);
+        format!("the data about regions and stores is {} old", duration(age_ms))
+    });
+    // In a group with one voter, no other member can become leader.
+    let next = match member.others.iter().any(MemberState::votes) {
+        true => "pd-ctl member leader resign".to_owned(),
+        false => restart(member),
+    };
+    let waited = duration(stuck_ms);
+    let summary = format!("the planner of {} has not answered for {waited}: {old}", member.name);
+    Some(Check {
+        count: 1,
+        since_ms: Some(member.as_of_ms.saturating_sub(stuck_ms)),
+        oldest_ms: Some(stuck_ms),
+        subjects: vec![Subject::Member(member.name.clone())],
+        next: vec![next],
+        ..bare(Code::PlannerStuck, summary)
+    })
+}
+
+fn restart(member: &MemberPart) -> String {
+    format!("restart pd-server on {}", member.name)
+}
+
+fn learning(cluster: &ClusterPart) -> Option<Check> {
+    let ClusterHealth { learning: true, heard, began, .. } = &cluster.health else { return None };
+    let regions = match heard.regions_permille {
+        1_000.. => "all regions".to_owned(),
+        share => format!("{} % of the regions", share / 10),
+    };
+    let stores = count(heard.stores_expected, "store");
+    let summary = format!("a new leader has received reports of {regions} and {} of {stores}", heard.stores);
+    let since = cluster.wall_ms(*began);
+    Some(Check {
+        // Number of stores without a heartbeat. If all have sent one, the leader still waits for Regions, which counts
+        // as 1.
+        count: heard.stores_expected.saturating_sub(heard.stores).max(1),
+        since_ms: Some(since),
+        oldest_ms: Some(cluster.wall_ms_at.saturating_sub(since)),
+        next: vec!["pd-ctl store".to_owned()],
+        ..bare(Code::Learning, summary)
+    })
+}
+
+/// Checks of the other members that only the leader can make.
+fn others(member: &MemberPart) -> Vec<Check> {
+    let mut found = Vec::new();
+    let silent: Vec<&MemberState> = member.others.iter().filter(|o| o.healthy == Some(false)).collect();
+    let longest_ms = silent.iter().filter_map(|o| o.silent_ms).max();
+    let voters = 1 + member.others.iter().filter(|o| o.votes()).count();
+    let living = voters - silent.iter().filter(|o| o.votes()).count();
+    let spare = living.saturating_sub(voters / 2 + 1);
+    found.extend(
+        about(&silent, Code::MemberUnreachable, |names| {
+            let verb = if silent.len() == 1 { "is" } else { "are" };
+            format!(
+                "{names} {verb} disconnected from the leader; {} more may fail",
+                count(spare as u64, "member")
+            )
+        })
+        .map(|check| Check {
+            since_ms: longest_ms.map(|ms| member.as_of_ms.saturating_sub(ms)),
+            oldest_ms: longest_ms,
+            ..check
+        }),
+    );
+    found.extend(lagging(member));
+    found.extend(even(member));
+    let differing: Vec<&MemberState> = member
+        .others
+        .iter()
+        .filter(|o| !o.member.program_version.is_empty() && o.member.program_version != member.version)
+        .collect();
+    let versions = about(&differing, Code::MemberVersions, |names| {
+        let versions: BTreeSet<&str> = differing.iter().map(|o| o.member.program_version.as_str()).collect();
+        let versions = versions.into_iter().collect::<Vec<_>>().join(", ");
+        let runs = if differing.len() == 1 { "runs" } else { "run" };
+        format!("{names} {runs} another version ({versions}) than {} ({})", member.name, member.version)
+    });
+    // Only the table output shows the versions of the programs.
+    let next = vec!["pd-ctl -o table member".to_owned()];
+    found.extend(versions.map(|check| Check { next, ..check }));
+    found
+}
+
+/// Members that answer but do not follow the log.
+fn lagging(member: &MemberPart) -> Option<Check> {
+    let is_stuck = |o: &MemberState| o.stuck_ms.is_some_and(|ms| ms >= STUCK_MS_MAX);
+    let is_far = |o: &MemberState| o.lag_entries.is_some_and(|lag| lag >= LAG_ENTRIES_MAX);
+    let is_lagging = |o: &MemberState| o.healthy == Some(true) && (is_far(o) || is_stuck(o));
+    let lagging: Vec<&MemberState> =
+        member.others.iter().filter(|o| o.lost_entries || is_lagging(o)).collect();
+    let how = |o: &&MemberState| {
+        let name = &o.member.name;
+        if o.lost_entries {
+            return format!("{name} has lost entries that it had acknowledged and must be replaced");
+        }
+        let lacks = match o.lag_entries {
+            Some(lag) => format!("{name} lacks {} of the leader's log", count(lag, "entry")),
+            None => format!("{name} follows no leader"),
+        };
+        match o.stuck_ms.filter(|_| is_stuck(o)) {
+            Some(ms) => format!("{lacks} and has taken none for {}", duration(ms)),
+            None => format!("{lacks}, the limit is {LAG_ENTRIES_MAX}"),
+        }
+    };
+    let reported = lagging.iter().map(how).collect::<Vec<_>>().join("; ");
+    let mut check = about(&lagging, Code::MemberLagging, |_| reported)?;
+    // Only a member that has lost entries must be replaced. The others catch up by themselves.
+    let replaced = lagging.iter().filter(|o| o.lost_entries && is_plain(&o.member.name));
+    check.next.extend(replaced.map(|o| format!("pd-ctl member delete name {}", o.member.name)));
+    Some(check)
+}
+
+/// Members that store the log but do not apply it.
+fn stalled(member: &MemberPart) -> Option<Check> {
+    let names = &member.stalled;
+    let how = |name| format!("{name} is more than 1 s behind in applying its log: its disk may hang");
+    let summary = names.iter().map(how).collect::<Vec<_>>().join("; ");
+    (!names.is_empty()).then(|| Check {
+        count: names.len() as u64,
+        subjects: names.iter().cloned().map(Subject::Member).collect(),
+        next: vec!["pd-ctl member".to_owned()],
+        ..bare(Code::MemberLagging, summary)
+    })
+}
+
+/// True if a shell takes the text as one word without a special meaning.
+fn is_plain(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'))
+}
+
+/// An even number of members tolerates no more failures than one member less.
+fn even(member: &MemberPart) -> Option<Check> {
+    let members = 1 + member.others.len();
+    if !members.is_multiple_of(2) {
+        return None;
+    }
+    let learners: Vec<&str> =
+        member.others.iter().filter(|o| !o.votes()).map(|o| o.member.name.as_str()).collect();
+    let voters = members - learners.len();
+    let may_fail = count((voters.saturating_sub(1) / 2) as u64, "member");
+    let mut summary = format!("{} of {} vote: {may_fail} may fail", voters, count(members as u64, "member"));
+    if !learners.is_empty() {
+        summary.push_str(&format!("; {} learns until another member joins", learners.join(", ")));
+    }
+    // Other machines cannot reach a member with the default URLs. On this machine, the default ports are in use.
+    let (client, peer) = match is_loopback(&member.address) {
+        true => ("127.0.0.1:3379", "127.0.0.1:3380"),
+        false => ("HOST:2379", "HOST:2380"),
+    };
+    // With TLS, the command also needs the certificates, which are in the configuration of the other members.
+    let (scheme, config) = if member.uses_tls { ("https", " --config pd.toml") } else { ("http", "") };
+    let next = format!(
+        "pd-server --name NAME --data-dir FOLDER --client-urls {scheme}://{client} --peer-urls {scheme}://{peer} --join {scheme}://{}{config}",
+        member.address
+    );
+    Some(Check { count: 1, next: vec![next], ..bare(Code::MembersEven, summary) })
+}
+
+fn about(members: &[&MemberState], code: Code, summary: impl FnOnce(String) -> String) -> Option<Check> {
+    if members.is_empty() {
+        return None;
+    }
+    let names: Vec<&str> = members.iter().map(|other| other.member.name.as_str()).collect();
+    let subjects = names.iter().take(SUBJECTS_MAX).map(|name| Subject::Member((*name).to_owned())).collect();
+    let more = names.len().saturating_sub(SUBJECTS_MAX) as u64;
+    let next = vec!["pd-ctl member".to_owned()];
+    let check = bare(code, summary(names.join(", ")));
+    Some(Check { count: members.len() as u64, subjects, more, next, ..check })
+}
+
+/// Members with a full disk. Only for itself does this member know the folder.
+fn full_disks(member: &MemberPart) -> Option<Check> {
+    let own =
+        member.disk.as_ref().map(|disk| format!("the disk of {} is full: {}", member.name, shortage(disk)));
+    let full: Vec<&MemberState> = member.others.iter().filter(|other| other.disk_full).collect();
+    let others = full.iter().map(|other| format!("the disk of {} is full", other.member.name));
+    let summary = own.iter().cloned().chain(others).collect::<Vec<_>>().join("; ");
+    let names = own.iter().map(|_| &member.name).chain(full.iter().map(|other| &other.member.name));
+    let subjects: Vec<Subject> = names.cloned().map(Subject::Member).collect();
+    let next = member.disk.as_ref().map_or("pd-ctl member".to_owned(), |disk| {
+        let shown = if disk.free.files < disk.needed.files { "-i" } else { "-h" };
+        format!("df {shown} {}", disk.folder.display())
+    });
+    (!subjects.is_empty()).then(|| Check {
+        count: subjects.len() as u64,
+        subjects,
+        next: vec![next],
+        ..bare(Code::MemberDiskFull, summary)
+    })
+}
+
+/// Says what is missing on a full disk.
+fn shortage(disk: &disk::Full) -> String {
+    let (folder, free, needed) = (disk.folder.display(), disk.free, disk.needed);
+    if free.bytes < needed.bytes {
+        format!("{} are free in {folder}, {} are needed", bytes(free.bytes), bytes(needed.bytes))
+    } else if free.files < needed.files {
+        format!("{} inodes are free in {folder}, {} are needed", free.files, needed.files)
+    } else {
+        format!("a write finds no room in {folder}, perhaps because of a quota")
+    }
+}
+
+/// Timestamps never go back. After a clock was ahead, they stay ahead until the clock has caught up.
+fn timestamps(member: &MemberPart) -> Option<Check> {
+    let ahead_ms = member.timestamps_ahead_ms;
+    if ahead_ms < TIMESTAMPS_AHEAD_MS_MIN {
+        return None;
+    }
+    let end = Duration::from_millis(member.as_of_ms.saturating_add(ahead_ms)).min(LAST_MOMENT);
+    let end = humantime::format_rfc3339_seconds(UNIX_EPOCH + end);
+    let summary = format!(
+        "timestamps are {} ahead of the clock of {}, and go on from there until {end}",
+        duration(ahead_ms),
+        member.name
+    );
+    let subjects = vec![Subject::Member(member.name.clone())];
+    let next = vec![format!("check the clock of {}", member.name)];
+    Some(Check { count: 1, subjects, next, ..bare(Code::TimestampsAhead, summary) })
+}
+
+/// Settings that a person changed but that have no effect.
+fn settings(member: &MemberPart) -> Option<Check> {
+    let unapplied = &member.unapplied;
+    if unapplied.is_empty() {
+        return None;
+    }
+    let reported =
+        unapplied.iter().take(SETTINGS_NAMED_MAX).map(|one| format!("{} = {}", one.name, one.value));
+    let reported = reported.collect::<Vec<_>>().join(", ");
+    let more = match unapplied.len().saturating_sub(SETTINGS_NAMED_MAX) {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    let number = count(unapplied.len() as u64, "setting");
+    let verb = if unapplied.len() == 1 { "is" } else { "are" };
+    let summary = format!("{number} {verb} not applied by this version: {reported}{more}");
+    let mut next: Vec<String> =
+        unapplied.iter().flat_map(|one| &one.undo).take(SETTINGS_NAMED_MAX).cloned().collect();
+    if next.is_empty() {
+        next.push(format!("pd-ctl mute {} --for 7d", Code::SettingsIgnored));
+    }
+    Some(Check { count: unapplied.len() as u64, next, ..bare(Code::SettingsIgnored, summary) })
+}
+
+/// Members that cannot be reached at a URL that they announce.
+fn wrong_urls(member: &MemberPart) -> Option<Check> {
+    let own = member.wrong_url.iter().map(|url| (&member.name, url));
+    let others =
+        member.others.iter().filter_map(|other| Some((&other.member.name, other.wrong_url.as_ref()?)));
+    let wrong: Vec<(&String, &WrongUrl)> = own.chain(others).collect();
+    let summary = wrong.iter().map(|(name, url)| format!("{name} {url}")).collect::<Vec<_>>().join("; ");
+    (!wrong.is_empty()).then(|| Check {
+        count: wrong.len() as u64,
+        subjects: wrong.iter().map(|(name, _)| Subject::Member((*name).clone())).collect(),
+        next: vec!["pd-ctl member".to_owned()],
+        ..bare(Code::MemberWrongUrl, summary)
+    })
+}
+
+fn clock(member: &MemberPart) -> Option<Check> {
+    if member.clock_ahead_ms < CLOCK_MS_MIN {
+        return None;
+    }
+    let name = &member.name;
+    let ahead = duration(member.clock_ahead_ms);
+    let summary = format!(
+        "the clock of {name} is held back: it is {ahead} further ahead than the 500 ms that are believed"
+    );
+    let subjects = vec![Subject::Member(name.clone())];
+    let next = vec![format!("correct the clock of {name}")];
+    Some(Check { count: 1, subjects, next, ..bare(Code::ClockAhead, summary) })
+}

@@ -1,0 +1,212 @@
+//! Checks the steps that the health status suggests. `next.txt` lists examples of all of them, and `tests/tests/repository/docs.rs`
+//! checks that `pd-ctl` has these commands.
+
+use pd_records::gc::{Blocker, GcBarrier};
+use scheduler::{
+    CheckerName, DrState, Finding, FindingKind, FindingSubject, LimitKind, Rate, Refusal, RegionCause,
+    RegionId, RegionTrouble, RuleName, SchedulerName, Shortage, StoreId, StoreTrouble,
+};
+
+use super::tests::{leader, of_version, unprotected, whole};
+use super::*;
+
+/// Placeholders for values that only the user knows.
+const KNOWN_TO_USERS: [&str; 3] = ["FOLDER", "HOST", "NAME"];
+
+#[test]
+fn generated_examples_give_each_code_a_way_out() {
+    let (mut steps, mut causes) = (BTreeMap::<Code, BTreeSet<String>>::new(), BTreeSet::new());
+    for check in statuses().into_iter().flat_map(|health| health.checks) {
+        assert!(!check.next.is_empty(), "no way out: {check:?}");
+        causes.extend(check.cause.map(|cause| cause.code));
+        steps.entry(check.code).or_default().extend(check.next);
+    }
+    for code in Code::ALL {
+        // Some codes appear only as the cause of another problem, whose steps lead to the cause.
+        assert!(steps.contains_key(code) || causes.contains(code), "{code} is not in this test");
+    }
+    for step in steps.values().flatten() {
+        assert!(!step.contains(['<', '{', '[']), "not filled: {step}");
+        let unknown =
+            step.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').find(|word| is_unknown(word));
+        assert_eq!(unknown, None, "users cannot fill this: {step}");
+        assert!(
+            step.starts_with("pd-ctl ") || !step.contains("pd-ctl"),
+            "a command with other words: {step}"
+        );
+    }
+    assert!(is_unknown("REGION") && !is_unknown("HOST"), "this test sees nothing");
+
+    let listed =
+        |steps: &BTreeSet<String>| steps.iter().map(|step| format!("  {step}\n")).collect::<String>();
+    let text: String = steps.iter().map(|(code, steps)| format!("{code}\n{}", listed(steps))).collect();
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/health/next.txt");
+    if std::env::var_os("UPDATE").is_some() {
+        std::fs::write(path, &text).unwrap();
+    }
+    assert_eq!(std::fs::read_to_string(path).unwrap(), text, "`make generate` writes it");
+}
+
+/// True for a placeholder whose value users do not know.
+fn is_unknown(word: &str) -> bool {
+    let is_placeholder = word.len() > 1 && word.chars().all(|c| c.is_ascii_uppercase() || c == '_');
+    is_placeholder && !KNOWN_TO_USERS.contains(&word) && Code::ALL.iter().all(|code| code.word() != word)
+}
+
+/// Health statuses that together have all codes.
+fn statuses() -> [Health; 7] {
+    let address = "10.0.0.1:2379".to_owned();
+    let cluster = ClusterPart {
+        health: ClusterHealth { learning: true, findings: findings(), ..ClusterHealth::default() },
+        without_tombstone: vec![FailedTombstone { store: 4, since_ms: 0, times: 2, error: "full".into() }],
+        unreached: vec![UnreachedStore {
+            store: 4,
+            address: "10.0.0.4:20160".into(),
+            reason: "connection refused".into(),
+            since_ms: 0,
+        }],
+        schedule_denied: vec!["br".into()],
+        dr_status: Some(Arc::new(DrStatus {
+            label_key: "dc".into(),
+            state: DrState::SyncRecover,
+            state_id: 7,
+            available_stores: Vec::new(),
+            pauses_splits: false,
+            recovered_regions: 3,
+            all_regions: 8,
+        })),
+        ..whole()
+    };
+    let halted = findings().into_iter().filter(|finding| finding.kind == FindingKind::Halted).collect();
+    let recovering = ClusterPart {
+        health: ClusterHealth { findings: halted, ..ClusterHealth::default() },
+        is_recovering: true,
+        ..whole()
+    };
+    let unhealthy = MemberState {
+        healthy: Some(false),
+        lost_entries: true,
+        disk_full: true,
+        wrong_url: Some(WrongUrl::example()),
+        ..of_version("pd-2", "v0")
+    };
+    let barrier = GcBarrier { id: "ticdc-1".into(), ts: 1, expires_at_s: None };
+    let one_of_two = MemberPart {
+        as_of_ms: 1_700_000_000_000,
+        address: address.clone(),
+        others: vec![unhealthy],
+        security: unprotected("pd-2"),
+        planner_stuck_ms: Some(5_000),
+        clock_ahead_ms: 40,
+        timestamps_ahead_ms: 20_000,
+        unapplied: vec![Unapplied { name: "a.b", value: "[]".into(), undo: Vec::new() }],
+        gc_need: Some(Ok(Blocker::Barrier { barrier, is_global: false })),
+        ..leader()
+    };
+    let alone = MemberPart {
+        others: Vec::new(),
+        gc_need: Some(Ok(Blocker::Transaction { server: "tidb-1".into(), start_ts: 1 })),
+        disk: Some(disk::Full {
+            folder: "/var/lib/pd".into(),
+            free: disk::Free { bytes: 0, files: 64 },
+            needed: disk::Free { bytes: 64 << 20, files: 64 },
+        }),
+        ..one_of_two.clone()
+    };
+    let empty = MemberPart { bootstrapped: Some(false), address, ..leader() };
+    let lapsed = MemberPart { serves: false, no_leader_since_ms: Some(0), ..leader() };
+    let follower = MemberPart { leading: false, serves: false, ..leader() };
+    let without_leader = MemberPart { leader: None, ..follower.clone() };
+    [
+        health_status(Some(&cluster), &one_of_two),
+        health_status(Some(&recovering), &leader()),
+        health_status(None, &alone),
+        health_status(None, &empty),
+        health_status(None, &lapsed),
+        health_status(None, &follower),
+        health_status(None, &without_leader),
+    ]
+}
+
+/// Findings of all kinds, with all causes and with all reasons that a command removes.
+fn findings() -> Vec<Finding> {
+    let regions = || vec![FindingSubject::Region(RegionId(7))];
+    let stores = || vec![FindingSubject::Store(StoreId(4))];
+    let range = FindingSubject::Range(bytes::Bytes::new(), bytes::Bytes::from_static(b"m"));
+    let of_regions = [
+        (RegionTrouble::NoQuorum, Some(RegionCause::Store(StoreId(4), StoreTrouble::Disconnected))),
+        (RegionTrouble::NoQuorum, Some(RegionCause::AllStores(3))),
+        (RegionTrouble::LastReplica, Some(RegionCause::Store(StoreId(4), StoreTrouble::Down))),
+        (RegionTrouble::Short, Some(RegionCause::PeerDown(StoreId(4)))),
+        (RegionTrouble::Short, Some(RegionCause::TooFewStores)),
+        (RegionTrouble::Short, Some(RegionCause::FirstReplicas)),
+        (RegionTrouble::Short, Some(RegionCause::Halted)),
+        (RegionTrouble::Pending, None),
+        (RegionTrouble::Leftover, None),
+    ];
+    let others = [
+        (FindingKind::Holes, vec![range]),
+        (FindingKind::RegionSilent, regions()),
+        (FindingKind::StoreSilent(StoreTrouble::Disconnected), stores()),
+        (FindingKind::StoreSilent(StoreTrouble::Down), stores()),
+        (FindingKind::DrainBlocked, stores()),
+        (FindingKind::TooFewStores, Vec::new()),
+        (FindingKind::Halted, Vec::new()),
+        (FindingKind::RepairsPaused, Vec::new()),
+        (FindingKind::LowSpace, stores()),
+        (FindingKind::Damaged, stores()),
+        (FindingKind::Slow, stores()),
+        (FindingKind::Crowded, regions()),
+    ];
+    let finding = |kind, cause, reason, subjects| Finding {
+        kind,
+        cause,
+        also: Vec::new(),
+        reason,
+        count: 1,
+        bytes: None,
+        since: None,
+        subjects,
+        numbers: Some((1, 3)),
+    };
+    let of_regions =
+        of_regions.map(|(trouble, cause)| finding(FindingKind::Region(trouble), cause, None, regions()));
+    let others = others.map(|(kind, subjects)| finding(kind, None, None, subjects));
+    let blocked =
+        refusals().map(|refusal| finding(FindingKind::RepairBlocked, None, Some(refusal), regions()));
+    let rule = RuleName { group_id: "table".into(), id: "ssd".into() };
+    let refusal =
+        Refusal::TooFewStores(Box::new(Shortage { rule, stores: 1, needed: 3, ..Shortage::default() }));
+    let short_rule = finding(FindingKind::TooFewStores, None, Some(refusal), Vec::new());
+    let off = Some(Refusal::SwitchedOff("enable-make-up-replica"));
+    let repairs_off = finding(FindingKind::RepairsOff, None, off, Vec::new());
+    let evicted = Some(Refusal::LeadersEvicted(StoreId(4)));
+    let evicted = finding(FindingKind::LeadersEvicted, None, evicted, stores());
+    let with_reason = [short_rule, repairs_off, evicted];
+    of_regions.into_iter().chain(others).chain(blocked).chain(with_reason).collect()
+}
+
+/// Refusals whose reason a command removes.
+fn refusals() -> [Refusal; 16] {
+    let (store, region) = (StoreId(4), RegionId(7));
+    let (scheduler, checker) = (SchedulerName::BalanceRegion, CheckerName::Rule);
+    let (item, kind) = ("replica-schedule-limit", LimitKind::AddPeer);
+    [
+        Refusal::Halted,
+        Refusal::NoTarget { region, stores: 3, up: 3, because: Vec::new(), needs: None },
+        Refusal::SwitchedOff("enable-make-up-replica"),
+        Refusal::CheckerPaused { checker, left_ms: 1 },
+        Refusal::SchedulerPaused { scheduler, left_ms: 1 },
+        Refusal::SchedulerRemoved(scheduler),
+        Refusal::LeadersEvicted(store),
+        Refusal::LeadersGranted(store),
+        Refusal::LeadersRejected { store, label: "zone=z1".to_owned() },
+        Refusal::StoreLimit { store, kind, rate: Rate(1), available: 0, needed: 200 },
+        Refusal::StoreLimit { store, kind, rate: Rate(15_000), available: 0, needed: 200 },
+        Refusal::OperatorLimit { item, running: 0, limit: 0 },
+        Refusal::OperatorLimit { item, running: 64, limit: 64 },
+        Refusal::Snapshots { store, count: 1, limit: 1 },
+        Refusal::PendingPeers { store, count: 1, limit: 1 },
+        Refusal::TimesOut { region, times: 3, for_ms: 1, last: "add peer".into() },
+    ]
+}

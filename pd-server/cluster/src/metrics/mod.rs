@@ -1,0 +1,104 @@
+//! Counters of this process, in one registry. Modules that count depend on this one, and it depends on none of them.
+//! `http/metrics` answers `GET /metrics`, and `docs/metrics.md` lists all names.
+//!
+//! Hot paths count without a lock and never look up a label.
+
+mod families;
+mod operators;
+mod store_counts;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use prometheus::core::Collector;
+use prometheus::{IntCounter, IntGauge, Opts, Registry};
+use raft_core::Durations;
+
+use self::families::CounterReader;
+pub use self::families::{Families, Family};
+pub use self::operators::Operators;
+pub use self::store_counts::{CountsByStore, StoreCounts};
+
+/// All counters of this process.
+pub struct Metrics {
+    registry: Registry,
+    /// Region heartbeats that the planner accepted, of all stores. The web page shows their rate.
+    pub region_heartbeats: AtomicU64,
+    /// Store heartbeats.
+    pub store_heartbeats: IntCounter,
+    /// Stores with an open heartbeat stream.
+    pub heartbeat_streams: IntGauge,
+    /// Cluster owners that panicked.
+    pub planner_deaths: IntCounter,
+    /// Requests for tokens of resource groups.
+    pub token_requests: IntCounter,
+    /// Time for each message of batched Region look-ups.
+    pub query_region: Arc<Durations>,
+    /// Keys and ids in those messages.
+    pub looked_up: IntCounter,
+    /// Counts of each store. Only the leader exports them.
+    pub stores: CountsByStore,
+    /// Operators by cause.
+    pub operators: Operators,
+}
+
+impl Default for Metrics {
+    fn default() -> Self {
+        let registry = Registry::new();
+        let counter = |name, help| registered(&registry, IntCounter::new(name, help));
+        let looked_up =
+            Opts::new("pd_core_query_region_count", "Keys and IDs in batched look-ups of Regions.");
+        let metrics = Self {
+            region_heartbeats: AtomicU64::default(),
+            store_heartbeats: counter("pd_scheduler_store_heartbeat_total", "Store heartbeats."),
+            heartbeat_streams: registered(
+                &registry,
+                IntGauge::new("pd_hbstream_stores", "Stores with an open heartbeat stream."),
+            ),
+            planner_deaths: counter(
+                "pd_planner_deaths_total",
+                "Panics of the planner. A new planner starts after each.",
+            ),
+            token_requests: counter("pd_resource_manager_token_requests_total", "Requests for tokens."),
+            query_region: Arc::default(),
+            looked_up: registered(&registry, IntCounter::with_opts(looked_up.const_label("type", "all"))),
+            stores: CountsByStore::default(),
+            operators: Operators::new(&registry),
+            registry,
+        };
+        let query_region = Arc::clone(&metrics.query_region);
+        metrics.register(move |out| {
+            let help = "Time to answer one batch of look-ups.";
+            out.histogram("pd_server_query_region_duration_seconds", help, &query_region.tally(), 1e-9);
+        });
+        metrics
+    }
+}
+
+impl Metrics {
+    /// Registers a collector: at each scrape `read` exports the counters of one owner. It must not wait, and must begin
+    /// the same families each time.
+    pub fn register(&self, read: impl Fn(&mut Families) + Send + Sync + 'static) {
+        CounterReader::new(read).and_then(|reader| self.registry.register(Box::new(reader))).expect(NAMED);
+    }
+
+    /// Reads everything that is registered.
+    pub fn gather(&self) -> Families {
+        Families(self.registry.gather())
+    }
+
+    /// A leader's term is over. Its operators and heartbeat streams ended with it.
+    pub fn session_over(&self) {
+        self.operators.forget_running();
+        self.heartbeat_streams.set(0);
+    }
+}
+
+/// The message for `expect`. Registration cannot fail, because all names are constants.
+const NAMED: &str = "each metric has a valid name and is registered once";
+
+/// Registers a metric.
+fn registered<M: Collector + Clone + 'static>(registry: &Registry, metric: prometheus::Result<M>) -> M {
+    let metric = metric.and_then(|metric| registry.register(Box::new(metric.clone())).map(|()| metric));
+    metric.expect(NAMED)
+}

@@ -1,0 +1,104 @@
+//! Requests that need IDs: new peers, and the new Regions of splits. They wait while IDs are reserved, and are then
+//! tried again.
+
+use std::time::Duration;
+
+use pd_records::ids::IdError;
+use scheduler::{IdRange, OperatorId, Refusal, SplitGrant, Time};
+use tracing::warn;
+
+use super::Owner;
+use crate::requests::{AddOperatorCall, AskSplit, CallError, Request};
+
+/// Most requests that wait for IDs. Further ones are refused.
+const WAITING_MAX: usize = 1_024;
+/// Pause after a failed reservation of IDs.
+const IDS_RETRY: Duration = Duration::from_millis(200);
+
+/// A request that waits for IDs.
+pub(super) enum WaitingForIds {
+    Split(AskSplit),
+    Operator(AddOperatorCall),
+}
+
+impl Owner {
+    pub(super) fn add_operator(&mut self, ask: AddOperatorCall) {
+        let now = self.now();
+        match self.planner.add_operator(now, ask.request.clone()) {
+            Err(Refusal::IdsLacking { needed, .. }) if self.waiting.len() < WAITING_MAX => {
+                self.waiting.push_back(WaitingForIds::Operator(ask));
+                self.reserve_ids(needed);
+            }
+            Err(Refusal::IdsLacking { .. }) => {
+                let _ = ask.reply.send(Err(CallError::Busy(WAITING_MAX)));
+            }
+            result => {
+                let _ = ask.reply.send(result.map_err(CallError::from));
+            }
+        }
+    }
+
+    pub(super) fn ask_split(&mut self, ask: AskSplit) {
+        let now = self.now();
+        match self.planner.handle_split_request(now, ask.region, ask.epoch, ask.count) {
+            Err(Refusal::IdsLacking { needed, .. }) if self.waiting.len() < WAITING_MAX => {
+                self.waiting.push_back(WaitingForIds::Split(ask));
+                self.reserve_ids(needed);
+            }
+            Err(Refusal::IdsLacking { .. }) => {
+                let _ = ask.reply.send(Err(CallError::Busy(WAITING_MAX)));
+            }
+            result => {
+                let _ = ask.reply.send(result.map_err(CallError::from));
+            }
+        }
+    }
+
+    pub(super) fn reserve_ids(&mut self, count: u64) {
+        if self.ids_in_flight {
+            return;
+        }
+        self.ids_in_flight = true;
+        let (ids, term) = (self.tasks.ids.clone(), self.tasks.term);
+        let requests = self.tasks.requests.clone();
+        let count = u32::try_from(count).unwrap_or(u32::MAX).max(1);
+        self.tasks.runtime.spawn(async move {
+            let reserved = ids
+                .alloc(term, count)
+                .await
+                .map(|last| IdRange { first: last - u64::from(count - 1), count: u64::from(count) });
+            if reserved.is_err() {
+                tokio::time::sleep(IDS_RETRY).await;
+            }
+            let _ = requests.send(Request::IdsReserved(reserved)).await;
+        });
+    }
+
+    pub(super) fn ids_reserved(&mut self, now: Time, result: Result<IdRange, IdError>) {
+        self.ids_in_flight = false;
+        let waiting = std::mem::take(&mut self.waiting);
+        match result {
+            Ok(range) => {
+                self.planner.handle_ids(now, range);
+                for waiting_request in waiting {
+                    match waiting_request {
+                        WaitingForIds::Split(ask) => self.ask_split(ask),
+                        WaitingForIds::Operator(ask) => self.add_operator(ask),
+                    }
+                }
+            }
+            Err(error) => {
+                warn!(%error, "no ids for the planner");
+                for waiting_request in waiting {
+                    let error = Err(error.clone().into());
+                    let _ = match waiting_request {
+                        WaitingForIds::Split(ask) => {
+                            ask.reply.send(error.map(|()| SplitGrant::default())).is_ok()
+                        }
+                        WaitingForIds::Operator(ask) => ask.reply.send(error.map(|()| OperatorId(0))).is_ok(),
+                    };
+                }
+            }
+        }
+    }
+}

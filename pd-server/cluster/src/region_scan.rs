@@ -1,0 +1,127 @@
+//! Iteration over Regions. It reads the index that the planner publishes, so the owner is not asked.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use pd_limits::REGION_PASSES;
+use scheduler::{RegionReader, RegionRef};
+
+/// Pages of the index (128 Regions each) that are visited before other tasks get a turn.
+pub const PAGES_PER_TURN: usize = 32;
+
+/// Selects Regions. It runs for every Region, so it must be cheap.
+pub type RegionFilter = Arc<dyn Fn(&RegionRef<'_>) -> bool + Send + Sync>;
+
+/// Iterates over the Regions between two keys, in key order, one page at a time.
+pub struct RegionScan {
+    /// Key at which the next page starts. `None` at the end.
+    next: Option<Bytes>,
+    end: Bytes,
+    is_first: bool,
+    pages: usize,
+}
+
+impl RegionScan {
+    /// Starts at the Region that holds `start` and stops at `end`. An empty `end` means the end of the key space.
+    pub fn new(start: &[u8], end: &[u8]) -> Self {
+        let is_range = end.is_empty() || start < end;
+        Self {
+            next: is_range.then(|| Bytes::copy_from_slice(start)),
+            end: Bytes::copy_from_slice(end),
+            is_first: true,
+            pages: 0,
+        }
+    }
+
+    /// Visits the next page. Returns false if there is none.
+    pub fn page(&mut self, reader: &RegionReader, mut look: impl FnMut(&RegionRef<'_>)) -> bool {
+        let Some(from) = self.next.take() else { return false };
+        // Regions may have merged between two pages. A merged Region that starts in a part that was already visited is
+        // skipped. Only the first Region of a page can be such a one.
+        let mut may_reach_back = !std::mem::take(&mut self.is_first);
+        self.next = reader.region_refs_of_page(&from, &self.end, |region| {
+            if !std::mem::take(&mut may_reach_back) || region.start_key() >= from {
+                look(region);
+            }
+        });
+        self.pages += 1;
+        true
+    }
+
+    /// Visits all remaining Regions, with pauses for other tasks. `look` returns false to stop.
+    pub async fn visit_remaining(
+        &mut self,
+        reader: &RegionReader,
+        mut look: impl FnMut(&RegionRef<'_>) -> bool,
+    ) {
+        let (mut goes_on, mut place) = (true, None);
+        while goes_on && self.page(reader, |region| goes_on = goes_on && look(region)) {
+            if self.pages.is_multiple_of(PAGES_PER_TURN) {
+                tokio::task::yield_now().await;
+                if place.is_none() {
+                    place = Some(REGION_PASSES.take(1).await);
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use scheduler::{
+        Config, NodeState, Peer, PeerId, Planner, RegionEpoch, RegionId, RegionMeta, RegionReport, StoreId,
+        StoreMeta, Time,
+    };
+
+    use super::*;
+
+    /// More Regions than one turn visits.
+    const REGIONS: u64 = 10_000;
+
+    fn reader() -> RegionReader {
+        let mut planner = Planner::new(Config::default(), 7, Time(0));
+        let meta = StoreMeta { id: StoreId(1), node_state: NodeState::Serving, ..StoreMeta::default() };
+        planner.handle_store_meta(Time(0), meta).unwrap();
+        let key = |id: u64| Bytes::copy_from_slice(&id.to_be_bytes());
+        for id in 1..=REGIONS {
+            let leader = Peer::voter(PeerId(REGIONS + id), StoreId(1));
+            let meta = RegionMeta {
+                id: RegionId(id),
+                start_key: key(id),
+                end_key: key(id + 1),
+                peers: vec![leader],
+                epoch: RegionEpoch { conf_ver: 1, version: 1 },
+            };
+            let report = RegionReport { leader, meta, term: 5, ..RegionReport::default() };
+            planner.handle_region_heartbeat(Time(0), &report).unwrap();
+        }
+        planner.reader()
+    }
+
+    #[tokio::test]
+    async fn a_long_pass_waits_for_its_place_and_a_short_one_does_not() {
+        let reader = reader();
+        let places = REGION_PASSES.take(REGION_PASSES.max()).await;
+        let seen = std::cell::Cell::new(0);
+        let look = |_: &RegionRef<'_>| {
+            seen.set(seen.get() + 1);
+            true
+        };
+        let mut long = RegionScan::new(&[], &[]);
+        let mut waiting = std::pin::pin!(long.visit_remaining(&reader, look));
+        for _ in 0..10 {
+            assert!(futures::poll!(waiting.as_mut()).is_pending());
+        }
+        assert!((1..REGIONS).contains(&seen.get()), "{} are seen", seen.get());
+        let mut short = 0;
+        let count = |_: &RegionRef<'_>| {
+            short += 1;
+            true
+        };
+        RegionScan::new(&5_u64.to_be_bytes(), &9_u64.to_be_bytes()).visit_remaining(&reader, count).await;
+        assert_eq!(short, 4);
+        drop(places);
+        waiting.await;
+        assert_eq!(seen.get(), REGIONS);
+    }
+}

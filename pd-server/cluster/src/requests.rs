@@ -1,0 +1,170 @@
+//! Requests to the cluster owner, and results of its background tasks.
+
+use pd_kv::state::KvError;
+use pd_records::ids::IdError;
+use proto::metapb;
+use scheduler::{
+    IdRange, OperatorId, OperatorRequest, Planner, RegionEpoch, RegionId, RegionReport, SplitGrant,
+    StoreSummary, Time,
+};
+use tokio::sync::{mpsc, oneshot};
+
+use super::min_resolved::MinResolvedView;
+use super::operator_log::OperatorLogView;
+use super::operators::OperatorRecord;
+use super::store_changes::StoreChange;
+use super::store_refusal::StoreRefusal;
+use super::stores::StoreHeartbeat;
+use super::streams::Outbox;
+
+/// Most Region heartbeats in one batch.
+pub const HEARTBEATS_PER_BATCH_MAX: usize = 1_024;
+
+/// Region heartbeats of one stream, in order.
+pub struct HeartbeatBatch {
+    /// Refusals are sent here.
+    pub outbox: Outbox,
+    pub reports: Vec<RegionReport>,
+    /// Receives a message once the heartbeats are handled and the refusals are on their way.
+    pub handled: Option<oneshot::Sender<()>>,
+}
+
+/// Sends the answer to the caller. It is no error if the caller no longer waits.
+pub type ReplySender<T> = oneshot::Sender<Result<T, CallError>>;
+
+/// Why the owner did not carry out a request.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum CallError {
+    /// A change of a store was refused.
+    #[error(transparent)]
+    Store(#[from] StoreRefusal),
+    /// The planner refused.
+    #[error(transparent)]
+    Planner(#[from] scheduler::Refusal),
+    /// The change could not be written.
+    #[error("cannot write: {0}")]
+    Write(#[from] KvError),
+    /// No IDs could be reserved.
+    #[error("cannot reserve ids: {0}")]
+    Ids(#[from] IdError),
+    /// Too many requests are waiting.
+    #[error("busy: {0} wait already")]
+    Busy(usize),
+    /// This member's leader term is over.
+    #[error("not leader")]
+    Over,
+}
+
+/// The answer to a store heartbeat.
+#[derive(Clone, Debug)]
+pub struct StoreAnswer {
+    pub cluster_version: String,
+    /// The state that PD decided for the store.
+    pub state: metapb::NodeState,
+    /// Stores that may hang. The store wakes the Regions that it shares with them.
+    pub hanging_stores: Vec<u64>,
+}
+
+/// Work on the planner that runs on the owner's thread.
+pub type PlannerWork = Box<dyn FnOnce(&mut Planner, Time) + Send>;
+
+/// Everything that the owner can be asked to do.
+pub enum Request {
+    /// Change a store's record.
+    Store(Box<StoreChange>),
+    StoreHeartbeat {
+        stats: Box<StoreHeartbeat>,
+        reply: ReplySender<StoreAnswer>,
+    },
+    /// A store reports its smallest resolved timestamp.
+    MinResolvedTs {
+        store: u64,
+        ts: u64,
+        /// Answered at once. The timestamp is written later.
+        reply: ReplySender<()>,
+    },
+    /// The smallest resolved timestamps that the stores reported.
+    MinResolved(oneshot::Sender<MinResolvedView>),
+    /// A heartbeat stream belongs to this store from now on.
+    StreamBound {
+        store: u64,
+        /// Messages to the store are sent here.
+        outbox: Outbox,
+        /// Whether the store has sent a heartbeat on this stream. Otherwise it is a guess.
+        is_certain: bool,
+    },
+    /// A heartbeat stream has ended.
+    StreamClosed {
+        store: u64,
+        outbox: Outbox,
+    },
+    /// A Region leader needs IDs for a split.
+    AskSplit(AskSplit),
+    /// A person requests an operator.
+    AddOperator(AddOperatorCall),
+    /// The running operators, by Region.
+    Operators(oneshot::Sender<Vec<OperatorRecord>>),
+    /// The running operator of a Region, or else the last one that ended recently.
+    OperatorOf {
+        region: RegionId,
+        reply: oneshot::Sender<Option<OperatorRecord>>,
+    },
+    /// The last operator of each Region that ended recently, newest first.
+    OperatorRecords(oneshot::Sender<Vec<OperatorRecord>>),
+    /// The configuration has changed. The answer is sent once the owner uses it.
+    Reconfigure(Option<oneshot::Sender<()>>),
+    /// Work on the planner that runs between two events.
+    Plan(PlannerWork),
+    /// The planner's data about all stores.
+    Summaries(oneshot::Sender<Vec<StoreSummary>>),
+    /// The newest lines of the operator log, oldest first.
+    OperatorLog(oneshot::Sender<OperatorLogView>),
+    /// Result of a background task: the record is written. `false` means that the configuration changed meanwhile.
+    StoreWritten(Result<bool, KvError>),
+    /// Result of a background task that wrote the minimum of the resolved timestamps.
+    MinResolvedWritten {
+        ts: u64,
+        result: Result<(), KvError>,
+    },
+    /// Result of a background task that reserved IDs.
+    IdsReserved(Result<IdRange, IdError>),
+}
+
+/// Sends the owner a request and waits for its answer.
+pub async fn ask<T>(
+    requests: &mpsc::Sender<Request>,
+    request: impl FnOnce(oneshot::Sender<T>) -> Request,
+) -> Result<T, CallError> {
+    let (reply, answer) = oneshot::channel();
+    requests.send(request(reply)).await.map_err(|_| CallError::Over)?;
+    answer.await.map_err(|_| CallError::Over)
+}
+
+/// Runs `work` on the owner's thread, between two events.
+pub async fn plan<T: Send + 'static>(
+    requests: &mpsc::Sender<Request>,
+    work: impl FnOnce(&mut Planner, Time) -> T + Send + 'static,
+) -> Result<T, CallError> {
+    ask(requests, |reply| {
+        Request::Plan(Box::new(move |planner, now| {
+            // The caller may have given up.
+            let _ = reply.send(work(planner, now));
+        }))
+    })
+    .await
+}
+
+pub struct AddOperatorCall {
+    pub request: OperatorRequest,
+    /// Answered once the operator has started.
+    pub reply: ReplySender<OperatorId>,
+}
+
+/// A request for the IDs of a split.
+pub struct AskSplit {
+    pub region: RegionId,
+    /// The epoch that the Region's leader knows.
+    pub epoch: RegionEpoch,
+    pub count: u64,
+    pub reply: ReplySender<SplitGrant>,
+}

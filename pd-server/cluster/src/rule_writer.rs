@@ -1,0 +1,85 @@
+//! Writes changes of placement rules or label rules of any size, completely or not at all.
+
+use bytes::Bytes;
+use pd_kv::keys::Keys;
+use pd_kv::state::{Kv, KvError, StagedWrites, TXN_BYTES_MAX, Txn, Written};
+use pd_kv::term::Term;
+use pd_member::Members;
+use raft_core::ProposeError;
+use tracing::{info, warn};
+
+use super::RuleChangeError;
+
+/// Writes the records of one owner during one leader term. The owner makes one change at a time.
+pub(super) struct RuleWriter {
+    kv: Kv,
+    term: Term,
+    members: Members,
+    staged: StagedWrites,
+}
+
+/// Finishes the large changes that the previous leader has left. A new leader must do this before it reads any rules.
+pub(super) async fn finish_changes(kv: &Kv, term: Term, keys: &Keys) -> Result<(), KvError> {
+    for prefix in [keys.staged_placement_rules(), keys.staged_region_labels()] {
+        let parts = StagedWrites::new(kv.clone(), term, prefix).finish().await?.len();
+        if parts > 0 {
+            info!(parts, "a change of rules that the previous leader had begun is complete");
+        }
+    }
+    Ok(())
+}
+
+impl RuleWriter {
+    /// Large changes are staged below `prefix`.
+    pub fn new(kv: Kv, term: Term, members: Members, prefix: Bytes) -> Self {
+        let staged = StagedWrites::new(kv.clone(), term, prefix);
+        Self { kv, term, members, staged }
+    }
+
+    /// Finishes a large change that was interrupted. Returns whether this has changed any records.
+    pub async fn finish(&self) -> Result<bool, KvError> {
+        Ok(!self.staged.finish().await?.is_empty())
+    }
+
+    /// Writes a change. Returns `None` if the records are no longer those that the owner has read.
+    ///
+    /// `shared` lists the keys that others than the owner write, too. A large change checks only the conditions on these keys,
+    /// and writes them when it commits.
+    pub async fn write(&self, txn: Txn, shared: &[Bytes]) -> Result<Option<Vec<Written>>, RuleChangeError> {
+        if self.finish().await? {
+            return Ok(None);
+        }
+        let bytes = txn.bytes();
+        if bytes <= TXN_BYTES_MAX {
+            let done = self.kv.long_txn(self.term, txn.clone()).await?;
+            return Ok(done.succeeded.then(|| vec![(txn, done.revision)]));
+        }
+        self.check_members(bytes)?;
+        let compares = txn.compares.into_iter().filter(|compare| shared.contains(&compare.key)).collect();
+        let (then, staged) = txn.then.into_iter().partition(|op| shared.contains(op.key()));
+        let commit = Txn { compares, then, otherwise: Vec::new() };
+        self.staged.stage(staged).await?;
+        // Staging can take seconds, in which a member may have been rolled back.
+        self.check_members(bytes)?;
+        let done = self.staged.commit(commit.clone()).await?;
+        if !done.succeeded {
+            return Ok(None);
+        }
+        let mut written = self.staged.finish().await.map_err(|error| {
+            warn!(%error, "a large change of rules was interrupted; the next leader completes it");
+            // The change is committed, so the client must not be told that nothing was written.
+            if error.is_leadership_lost() { KvError::from(ProposeError::Unknown) } else { error }
+        })?;
+        written.push((commit, done.revision));
+        Ok(Some(written))
+    }
+
+    /// Rejects a large change while a member could become leader that would see only a part of it.
+    fn check_members(&self, bytes: usize) -> Result<(), RuleChangeError> {
+        let Some(name) = self.members.without_staged_writes() else { return Ok(()) };
+        Err(RuleChangeError::TooLarge(format!(
+            "a change of {bytes} bytes exceeds the limit of {TXN_BYTES_MAX} bytes that applies while member {name} runs an \
+             older version; upgrade it and try again"
+        )))
+    }
+}

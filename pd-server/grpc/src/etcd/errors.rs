@@ -1,0 +1,127 @@
+//! The errors of etcd. Clients decide by their texts and codes what to do.
+
+use pd_kv::etcd::{LeaseError, TransactionError};
+use pd_kv::keys;
+use pd_kv::state::KvError;
+use pd_records::access::UsersError;
+use raft_core::{Busy, ProposeError};
+use tonic::Status;
+
+use crate::ranges::ReadError;
+
+/// Also shown in the status of a member without a leader.
+pub const NO_LEADER: &str = "etcdserver: no leader";
+
+/// Also the reason why a watch is cancelled.
+pub const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
+
+/// Answer to `pd-recover` of tikv/pd, which gives a new group the ID of a lost one.
+const OTHER_CLUSTER: &str = "etcdserver: a group that has stores cannot get another cluster ID; use a new group, or start \
+                             one from a snapshot with `pd-ctl snapshot restore`";
+
+/// Clients try again, or ask another member.
+pub fn no_leader<E>(_: E) -> Status {
+    Status::unavailable(NO_LEADER)
+}
+
+/// This member no longer leads. Whether a write was applied is not known.
+pub fn leader_changed<E>(_: E) -> Status {
+    Status::unavailable("etcdserver: leader changed")
+}
+
+pub fn empty_key() -> Status {
+    Status::invalid_argument("etcdserver: key is not provided")
+}
+
+pub fn key_not_found() -> Status {
+    Status::invalid_argument("etcdserver: key not found")
+}
+
+pub fn too_large() -> Status {
+    Status::invalid_argument("etcdserver: request is too large")
+}
+
+/// The group has a cluster, so its ID cannot change.
+pub fn other_cluster() -> Status {
+    Status::permission_denied(OTHER_CLUSTER)
+}
+
+pub fn of_state(error: KvError) -> Status {
+    match error {
+        KvError::Compacted { .. } => Status::out_of_range(COMPACTED),
+        KvError::Future { .. } => {
+            Status::out_of_range("etcdserver: mvcc: required revision is a future revision")
+        }
+        KvError::TooManyOperations { .. } => of_txn(TransactionError::TooManyOperations),
+        KvError::TooManyBytes { .. } => too_large(),
+        KvError::EmptyKey => empty_key(),
+        KvError::DuplicateKey { .. } => of_txn(TransactionError::DuplicateKey),
+        KvError::Propose(ProposeError::Unknown) => {
+            Status::unavailable("etcdserver: request timed out, possibly due to previous leader failure")
+        }
+        error if error.is_leadership_lost() => leader_changed(error),
+        KvError::Propose(ProposeError::Busy(
+            Busy::InboxFull | Busy::ReadsFull | Busy::Unapplied | Busy::Uncommitted,
+        )) => Status::resource_exhausted("etcdserver: too many requests"),
+        KvError::Propose(_) | KvError::Fenced { .. } => Status::unavailable(format!("etcdserver: {error}")),
+        KvError::Storage(text) => Status::unknown(format!("etcdserver: {text}")),
+    }
+}
+
+pub fn of_read(error: ReadError) -> Status {
+    match error {
+        ReadError::State(error) => of_state(error),
+        ReadError::Refused(status) => status,
+    }
+}
+
+pub fn of_txn(error: TransactionError) -> Status {
+    let text = format!("etcdserver: {error}");
+    match error {
+        TransactionError::EmptyKey
+        | TransactionError::TooManyOperations
+        | TransactionError::DuplicateKey
+        | TransactionError::KeyNotFound => Status::invalid_argument(text),
+        TransactionError::LeaseNotFound => Status::not_found(text),
+        TransactionError::LeaseIsFull => Status::resource_exhausted(text),
+        TransactionError::OwnRecord(key) if key == keys::CLUSTER_ID => other_cluster(),
+        TransactionError::OwnRecord(_) => Status::permission_denied(text),
+        TransactionError::State(error) => of_state(error),
+    }
+}
+
+pub fn of_users(error: UsersError) -> Status {
+    let text = format!("etcdserver: {error}");
+    match error {
+        UsersError::EmptyUser
+        | UsersError::EmptyRole
+        | UsersError::NoPermission
+        | UsersError::InvalidManagement
+        | UsersError::WrongPassword
+        | UsersError::UnusablePassword
+        | UsersError::LongName => Status::invalid_argument(text),
+        UsersError::NoRootUser
+        | UsersError::NoRootRole
+        | UsersError::UserExists
+        | UsersError::UserNotFound
+        | UsersError::RoleExists
+        | UsersError::RoleNotFound
+        | UsersError::RoleNotGranted
+        | UsersError::PermissionNotGranted
+        | UsersError::NotEnabled => Status::failed_precondition(text),
+        UsersError::Full => Status::resource_exhausted(text),
+        UsersError::Contended => Status::unavailable(text),
+        UsersError::State(error) => of_state(error),
+    }
+}
+
+pub fn of_lease(error: LeaseError) -> Status {
+    let text = format!("etcdserver: {error}");
+    match error {
+        LeaseError::TooLong => Status::out_of_range(text),
+        LeaseError::Exists => Status::failed_precondition(text),
+        LeaseError::NotFound => Status::not_found(text),
+        LeaseError::TooMany => Status::resource_exhausted(text),
+        LeaseError::State(error) => of_state(error),
+    }
+}

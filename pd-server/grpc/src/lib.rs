@@ -1,0 +1,53 @@
+//! The gRPC handlers. They decode a request, call the owner of the data, and encode the answer. They hold no locks and
+//! have no logic of their own.
+
+mod access;
+mod audit;
+mod backlog;
+mod bootstrap;
+mod buckets;
+mod call;
+mod call_counts;
+mod confirmed_sessions;
+mod conversions;
+mod diagnostics;
+mod etcd;
+mod forward;
+mod gc_states;
+mod global_config;
+pub mod header;
+mod incomplete_messages;
+mod keyspace;
+mod long_answer;
+mod members;
+mod meta_storage;
+mod pd;
+mod poll_on_wake;
+mod ranges;
+mod recovery;
+mod region_heartbeat;
+mod region_queries;
+mod regions;
+mod replication_mode;
+mod resource_manager;
+mod safe_points;
+mod scatter;
+mod served;
+mod services;
+mod small_writes;
+mod splits;
+mod stores;
+pub mod system_info;
+mod text;
+mod timestamps;
+mod tso;
+mod tso_groups;
+mod unread;
+mod watches;
+
+pub use access::refuse;
+pub use call::Calls;
+pub use confirmed_sessions::ConfirmedSessions;
+pub use header::CallRefusal;
+pub use served::{SERVED, is_call, no_call, not_started, too_many_requests};
+pub use services::Services;

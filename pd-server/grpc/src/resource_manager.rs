@@ -1,0 +1,185 @@
+//! `ResourceManager`: clients read and change resource groups, and ask for tokens. Only the leader answers, and the
+//! cluster ID is not checked.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pd_cluster::LeaderSession;
+use pd_cluster::metrics::Metrics;
+use pd_member::rpcs::rpcs;
+use pd_records::resource_control::{GroupError, GroupId, GroupView, Work, keyspace_id};
+use proto::resource_manager::keyspace_id_value::Keyspace;
+use proto::resource_manager::resource_manager_server::ResourceManager;
+use proto::resource_manager::token_bucket_request::Request as Needed;
+use proto::resource_manager::{self as wire};
+use tonic::codegen::BoxStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::confirmed_sessions::ConfirmedSessions;
+use super::header::CallRefusal;
+
+/// Most groups in one request for tokens. A client asks for the groups that its users work in.
+const REQUESTS_MAX: usize = 10_000;
+/// Most kinds of tokens that are requested for one group. There is only one kind, the request unit.
+const KINDS_MAX: usize = 16;
+/// The answer to a change.
+const DONE: &str = "Success!";
+
+pub struct ResourceManagerService {
+    pub sessions: ConfirmedSessions,
+    pub metrics: Arc<Metrics>,
+}
+
+type ResourceResult<T> = Result<Response<T>, Status>;
+
+rpcs! { impl ResourceManager for ResourceManagerService;
+    async fn list_resource_groups(
+        &self,
+        request: Request<wire::ListResourceGroupsRequest>,
+    ) -> ResourceResult<wire::ListResourceGroupsResponse> {
+        let asked = request.into_inner();
+        let list = |session: Arc<LeaderSession>| async move {
+            let groups = session.resource_groups.list(keyspace_id(asked.keyspace_id)).await?;
+            let groups = groups.into_iter().map(|group| shown(group, asked.with_ru_stats)).collect();
+            Ok(Response::new(wire::ListResourceGroupsResponse { error: None, groups }))
+        };
+        self.sessions.answer(list).await
+    }
+
+    async fn get_resource_group(
+        &self,
+        request: Request<wire::GetResourceGroupRequest>,
+    ) -> ResourceResult<wire::GetResourceGroupResponse> {
+        let asked = request.into_inner();
+        let id = GroupId { keyspace_id: keyspace_id(asked.keyspace_id), name: asked.resource_group_name };
+        let get = |session: Arc<LeaderSession>| async move {
+            let group = Some(shown(session.resource_groups.get(&id).await?, asked.with_ru_stats));
+            Ok(Response::new(wire::GetResourceGroupResponse { error: None, group }))
+        };
+        self.sessions.answer(get).await
+    }
+
+    async fn add_resource_group(
+        &self,
+        request: Request<wire::PutResourceGroupRequest>,
+    ) -> ResourceResult<wire::PutResourceGroupResponse> {
+        let group = request.into_inner().group.unwrap_or_default();
+        let add = |session: Arc<LeaderSession>| async move {
+            session.resource_groups.add(group).await?;
+            Ok(put_response())
+        };
+        self.sessions.answer(add).await
+    }
+
+    async fn modify_resource_group(
+        &self,
+        request: Request<wire::PutResourceGroupRequest>,
+    ) -> ResourceResult<wire::PutResourceGroupResponse> {
+        let group = request.into_inner().group.unwrap_or_default();
+        let modify = |session: Arc<LeaderSession>| async move {
+            session.resource_groups.modify(group).await?;
+            Ok(put_response())
+        };
+        self.sessions.answer(modify).await
+    }
+
+    async fn delete_resource_group(
+        &self,
+        request: Request<wire::DeleteResourceGroupRequest>,
+    ) -> ResourceResult<wire::DeleteResourceGroupResponse> {
+        let asked = request.into_inner();
+        let id = GroupId { keyspace_id: keyspace_id(asked.keyspace_id), name: asked.resource_group_name };
+        let delete = |session: Arc<LeaderSession>| async move {
+            session.resource_groups.delete(&id).await?;
+            Ok(Response::new(wire::DeleteResourceGroupResponse { error: None, body: DONE.to_owned() }))
+        };
+        self.sessions.answer(delete).await
+    }
+
+    async fn acquire_token_buckets(
+        &self,
+        request: Request<Streaming<wire::TokenBucketsRequest>>,
+    ) -> ResourceResult<BoxStream<wire::TokenBucketsResponse>> {
+        let metrics = Arc::clone(&self.metrics);
+        let grant = move |session, request: wire::TokenBucketsRequest| {
+            metrics.token_requests.inc_by(request.requests.len() as u64);
+            grant(session, request)
+        };
+        self.sessions.answer_each(request.into_inner(), grant).await
+    }
+}
+
+fn put_response() -> Response<wire::PutResourceGroupResponse> {
+    Response::new(wire::PutResourceGroupResponse { error: None, body: DONE.to_owned() })
+}
+
+/// Grants tokens for each group of a request, and counts what the client has spent. Unknown groups are left out of the
+/// answer.
+async fn grant(
+    session: Arc<LeaderSession>,
+    request: wire::TokenBucketsRequest,
+) -> Result<wire::TokenBucketsResponse, Status> {
+    if request.requests.len() > REQUESTS_MAX {
+        let text =
+            format!("requests: {} groups in one message, at most {REQUESTS_MAX}", request.requests.len());
+        return Err(Status::invalid_argument(text));
+    }
+    let period = Duration::from_millis(request.target_request_period_ms);
+    let mut responses = Vec::new();
+    for asked in request.requests {
+        let keyspace_id = keyspace_id(asked.keyspace_id);
+        let id = GroupId { keyspace_id, name: asked.resource_group_name };
+        if session.resource_groups.begin_keyspace(keyspace_id).await.is_err() {
+            continue;
+        }
+        let work = match (asked.is_background, asked.is_tiflash) {
+            (true, _) => Work::Background,
+            (false, true) => Work::Analytics,
+            (false, false) => Work::Transactions,
+        };
+        let spent = asked.consumption_since_last_request;
+        if !session.resource_groups.consume(&id, work, spent.as_ref()) || asked.is_background {
+            continue;
+        }
+        let needed = match asked.request {
+            Some(Needed::RuItems(items)) => items.request_r_u,
+            Some(Needed::RawResourceItems(_)) | None => Vec::new(),
+        };
+        if needed.len() > KINDS_MAX {
+            let text =
+                format!("request_r_u: {} kinds of tokens for one group, at most {KINDS_MAX}", needed.len());
+            return Err(Status::invalid_argument(text));
+        }
+        let grant = |item: wire::RequestUnitItem| {
+            let client = request.client_unique_id;
+            let grant = session.resource_groups.request(&id, client, item.value, period)?;
+            let settings = wire::TokenLimitSettings { burst_limit: grant.burst, ..Default::default() };
+            Some(wire::GrantedRuTokenBucket {
+                r#type: item.r#type,
+                granted_tokens: Some(wire::TokenBucket { settings: Some(settings), tokens: grant.tokens }),
+                trickle_time_ms: i64::try_from(grant.trickle.as_millis()).unwrap_or(i64::MAX),
+            })
+        };
+        responses.push(wire::TokenBucketResponse {
+            granted_r_u_tokens: needed.into_iter().filter_map(grant).collect(),
+            granted_resource_tokens: Vec::new(),
+            keyspace_id: Some(wire::KeyspaceIdValue { keyspace: Some(Keyspace::Value(keyspace_id)) }),
+            resource_group_name: id.name,
+        });
+    }
+    Ok(wire::TokenBucketsResponse { error: None, responses })
+}
+
+fn shown(group: GroupView, with_stats: bool) -> wire::ResourceGroup {
+    let ru_stats = with_stats.then(|| group.consumed.total());
+    wire::ResourceGroup { ru_stats, ..group.settings }
+}
+
+impl From<GroupError> for Status {
+    fn from(error: GroupError) -> Self {
+        match error {
+            GroupError::State(error) => CallRefusal::from(error).into(),
+            error => Self::unknown(error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Watches of keys that clients keep open. No value is read before there is memory for it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream;
+use pd_cluster::LeaderSession;
+use pd_kv::state::{Event, KeyRange, KvError, Revision, WATCH_BYTES_MAX, Watch, WatchBatch};
+use pd_limits::{AnswerMemory, BudgetPart, Memory};
+use tokio::sync::OwnedSemaphorePermit;
+use tonic::codegen::BoxStream;
+use tonic::{Response, Status};
+
+use super::access::{check_read, confirm_caller};
+use super::call::Call;
+use super::header;
+use super::unread::UNREAD;
+
+/// A message that a service sends on its watches.
+pub trait WatchAnswer: Sized + Send + 'static {
+    /// The message for the events of one or more revisions. `None` if the service does not report them.
+    fn events(session: &LeaderSession, batch: WatchBatch) -> Option<Self>;
+
+    /// The message for a watch whose history was compacted. The watch ends after it, and the client reads all keys
+    /// again.
+    fn compacted(session: &LeaderSession, error: &KvError, start: Revision) -> Self;
+}
+
+/// Watches a range from a revision on, or from now on, as long as this member leads.
+///
+/// # Errors
+/// `RESOURCE_EXHAUSTED` if too many watches are open.
+pub fn open<A: WatchAnswer>(
+    session: Arc<LeaderSession>,
+    range: KeyRange,
+    from: Option<Revision>,
+    prev_kv: bool,
+) -> Result<Response<BoxStream<A>>, Status> {
+    let place = place(&Call::current(), &range)?;
+    let memory = AnswerMemory::default();
+    let state = match session.kv().watch(range, from) {
+        Ok(watch) => {
+            let reader = EventReader::new(Call::current(), memory.clone());
+            let watch = watch.with_prev_kv(prev_kv);
+            Watching::Events { open: Box::new(WatchReader { watch, reader, _place: place }), session }
+        }
+        Err(error) => Watching::Failed { error, session },
+    };
+    let mut response: Response<BoxStream<A>> = Response::new(Box::pin(stream::unfold(state, Watching::next)));
+    response.extensions_mut().insert(memory);
+    Ok(response)
+}
+
+/// A place for a watch, in total and among those of the client's address.
+pub struct WatchPlace {
+    _in_total: BudgetPart,
+    _of_address: Option<OwnedSemaphorePermit>,
+}
+
+/// Checks that the sender of `call` may read a range, and takes a place for a watch, which it occupies as long as it is
+/// open. One with long keys takes a place for each KiB, because the keys stay in memory.
+///
+/// # Errors
+/// `PERMISSION_DENIED`, or `RESOURCE_EXHAUSTED` if too many watches are open.
+pub fn place(call: &Call, range: &KeyRange) -> Result<WatchPlace, Status> {
+    check_read(call, range)?;
+    let key_bytes = range.start.len() + range.end.as_ref().map_or(0, Bytes::len);
+    let places = 1 + key_bytes / 1_024;
+    let full = |max: usize, whose: &str| {
+        Status::resource_exhausted(format!(
+            "{max} watches{whose} are open already: end some of them, then ask again"
+        ))
+    };
+    let of_address = call.client().map(|client| {
+        let taken = client.take_watches(places);
+        taken.ok_or_else(|| full(pd_limits::WATCHES_PER_ADDRESS_MAX, " of this client address"))
+    });
+    let in_total = pd_limits::WATCHES.try_take(places).map_err(|over| full(over.max, over.whose()))?;
+    Ok(WatchPlace { _in_total: in_total, _of_address: of_address.transpose()? })
+}
+
+/// Events, and the memory that is reserved for them.
+pub type ReadEvents = (WatchBatch, Memory);
+
+/// Reads events for one call, when there is memory for them.
+pub struct EventReader {
+    call: Call,
+    /// The memory of the answers.
+    memory: AnswerMemory,
+}
+
+/// The state of a watch's stream.
+enum Watching {
+    Events { open: Box<WatchReader>, session: Arc<LeaderSession> },
+    Failed { error: KvError, session: Arc<LeaderSession> },
+    Ending { status: Status },
+    Over,
+}
+
+struct WatchReader {
+    watch: Watch,
+    reader: EventReader,
+    _place: WatchPlace,
+}
+
+impl WatchReader {
+    /// Returns the next batch with its memory. A watch that gets no memory ends, and its error says at which revision to
+    /// continue. A watch without events needs no memory.
+    async fn next(&mut self) -> Result<Result<ReadEvents, KvError>, Status> {
+        loop {
+            let next_revision_bytes = match self.watch.ready().await {
+                Ok(bytes) => bytes,
+                Err(error) => return Ok(Err(error)),
+            };
+            match self.reader.read(&mut self.watch, next_revision_bytes).await? {
+                Ok(None) => tokio::task::yield_now().await,
+                Ok(Some(batch)) => return Ok(Ok(batch)),
+                Err(error) => return Ok(Err(error)),
+            }
+        }
+    }
+}
+
+impl EventReader {
+    pub fn new(call: Call, memory: AnswerMemory) -> Self {
+        Self { call, memory }
+    }
+
+    pub fn call(&self) -> &Call {
+        &self.call
+    }
+
+    /// Reads the next events of a watch that is ready. `next_revision_bytes` is the size of the next revision.
+    ///
+    /// # Errors
+    /// `RESOURCE_EXHAUSTED` if there is no memory in time, because clients do not read their answers. `UNAVAILABLE` if the
+    /// permissions of the client have changed. Clients then open the watch again, and are checked again.
+    pub async fn read(
+        &self,
+        watch: &mut Watch,
+        next_revision_bytes: usize,
+    ) -> Result<Result<Option<ReadEvents>, KvError>, Status> {
+        let memory = self.reserve(next_revision_bytes).await.map_err(|full| {
+            let from = watch.next_revision().0;
+            Status::resource_exhausted(format!("{}; this watch goes on at revision {from}", full.message()))
+        })?;
+        let batch = watch.read_batch(memory.bytes()).await;
+        confirm_caller(&self.call).await?;
+        let with_memory = |batch: WatchBatch| {
+            let bytes = batch.events.iter().map(Event::bytes).sum();
+            (batch, memory.shrink_to(bytes))
+        };
+        Ok(batch.map(|batch| batch.map(with_memory)))
+    }
+
+    /// Keeps the memory of events until the client has read the next message. Call it only if that message has them.
+    pub fn keep(&self, memory: Memory) {
+        self.memory.keep(memory);
+    }
+
+    /// Reserves memory for the largest batch, or at least for the next revision.
+    async fn reserve(&self, next_revision_bytes: usize) -> Result<Memory, Status> {
+        let most = WATCH_BYTES_MAX.max(next_revision_bytes);
+        UNREAD.reserve_up_to(&self.call, most, async { Ok(next_revision_bytes) }).await
+    }
+}
+
+impl Watching {
+    async fn next<A: WatchAnswer>(mut self) -> Option<(Result<A, Status>, Self)> {
+        loop {
+            match self {
+                Self::Events { mut open, session } => {
+                    let next = tokio::select! {
+                        next = open.next() => next,
+                        () = session.ended() => return Some((Err(header::not_leader()), Self::Over)),
+                    };
+                    match next {
+                        Ok(Ok((batch, memory))) => match A::events(&session, batch) {
+                            Some(answer) => {
+                                open.reader.keep(memory);
+                                return Some((Ok(answer), Self::Events { open, session }));
+                            }
+                            None => self = Self::Events { open, session },
+                        },
+                        Ok(Err(error)) => return Some(failed(&error, &session)),
+                        Err(full) => return Some((Err(full), Self::Over)),
+                    }
+                }
+                Self::Failed { error, session } => return Some(failed(&error, &session)),
+                Self::Ending { status } => return Some((Err(status), Self::Over)),
+                Self::Over => return None,
+            }
+        }
+    }
+}
+
+fn failed<A: WatchAnswer>(error: &KvError, session: &LeaderSession) -> (Result<A, Status>, Watching) {
+    let status = Status::unknown(error.to_string());
+    match error {
+        KvError::Compacted { compacted, .. } => {
+            (Ok(A::compacted(session, error, *compacted)), Watching::Ending { status })
+        }
+        _ => (Err(status), Watching::Over),
+    }
+}

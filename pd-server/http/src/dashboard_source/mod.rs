@@ -1,0 +1,172 @@
+//! The data source of the web page. It reads what the owners of the data publish.
+//!
+//! Everything here runs on the dashboard's own thread. The planner's owner gets one question at a time ([`view`]).
+//! While that question waits, no other is sent, so the page never adds load to an owner that is behind.
+
+mod fetch;
+mod folder;
+mod fullness;
+mod leaders;
+mod members;
+mod meter;
+mod operators;
+mod stores;
+mod view;
+
+use std::io;
+use std::sync::Arc;
+
+use api::{MemberRow, View};
+use axum::body::Body;
+use axum::extract::Request;
+use axum::middleware::Next;
+use axum::{Router, middleware};
+use dashboard::{Dashboard, Depth, Options, Places, Source, SourceView, TakePlace, answer};
+use fetch::Fetch;
+use folder::Folder;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use http::{Method, Response};
+use leaders::Leaders;
+use members::Others;
+use meter::Meter;
+use pd_cluster::app_state::AppState;
+use pd_kv::wall_clock::now_ms;
+use pd_limits::Budget;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+use view::Viewer;
+
+/// A request panics if its query has `panic=<value of this variable>`. Tests use this to show that a panic ends only
+/// that request. Release builds ignore the variable. A debug build that finds it logs a warning at its start.
+const PANIC_WORD: &str = "PD_TEST_DASHBOARD_PANIC";
+
+/// Starts the dashboard. Returns its routes and all of the v2 API. Below each path prefix of the page, the routes of
+/// `api` are available, too, so that a proxy needs only one rule. All of these routes run on the dashboard's thread and
+/// within its limits.
+pub fn start(app: &AppState, api: &Router, stop: &CancellationToken) -> io::Result<Router> {
+    let leaders = Leaders::follow(&app.pd, stop.clone());
+    let folder = Folder::new(app.pd.config.data_dir.clone());
+    let source = Arc::new(PageSource {
+        folder,
+        app: app.clone(),
+        meter: Arc::new(Meter::default()),
+        fetch: Fetch::new(&app.pd.config.tls),
+        others: Arc::default(),
+        viewer: Arc::default(),
+        leaders,
+    });
+    let panic_word = std::env::var(PANIC_WORD).ok().filter(|word| cfg!(debug_assertions) && !word.is_empty());
+    if panic_word.is_some() {
+        warn!(
+            variable = PANIC_WORD,
+            "this variable lets requests to the dashboard cause a panic; use it only in tests"
+        );
+    }
+    let config = &app.pd.config.dashboard;
+    let prefix = Some(config.public_path_prefix.clone());
+    if let Some(Err(error)) = prefix.as_deref().map(dashboard::check_prefix) {
+        warn!(%error, "the page is below /dashboard only");
+    }
+    let options = Options { version: pd_records::OWN_VERSION, page: config.enabled, prefix, panic_word };
+    let places =
+        Places { own: places_of(&pd_limits::PAGE_REQUESTS), others: places_of(&pd_limits::V2_REQUESTS) };
+    let dashboard = Dashboard::start(source, options, places, stop.clone())?;
+    let v2 = crate::v2_routes(app);
+    let below = dashboard.guard(api.clone().merge(v2.clone())).layer(middleware::from_fn(only_read));
+    let nested = dashboard.prefixes().iter().fold(Router::new(), |all, at| all.nest(at, below.clone()));
+    let page =
+        crate::bounded(dashboard.router(), &pd_limits::PAGE_ANSWERS).merge(nested).merge(dashboard.guard(v2));
+    app.metrics.register(move |out| {
+        let counts = dashboard.counts();
+        out.gauge("pd_dashboard_streams", "Open streams of the web page.", counts.streams as f64);
+        let help = "Requests of the web page that panicked.";
+        out.counter("pd_dashboard_panics_total", help, counts.panics as f64);
+        let help = "Requests of the web page that were refused because there were too many.";
+        out.counter("pd_dashboard_shed_total", help, counts.shed as f64);
+        let help = "Snapshots for the web page that failed.";
+        out.counter("pd_dashboard_failed_looks_total", help, counts.failed_reads as f64);
+    });
+    Ok(page.layer(middleware::from_fn_with_state(app.pd.members.clone(), crate::admit_members)))
+}
+
+fn places_of(budget: &'static Budget) -> TakePlace {
+    Box::new(move || budget.take(1).map(|place| Box::new(place) as _).boxed())
+}
+
+/// Routes below the page's own prefixes are read-only.
+async fn only_read(request: Request, next: Next) -> Response<Body> {
+    let mut response = if matches!(*request.method(), Method::GET | Method::HEAD) {
+        next.run(request).await
+    } else {
+        answer::only_get().await
+    };
+    answer::secure(response.headers_mut());
+    response
+}
+
+/// The data source of the page on this member.
+struct PageSource {
+    app: AppState,
+    folder: Arc<Folder>,
+    meter: Arc<Meter>,
+    fetch: Fetch,
+    others: Arc<Others>,
+    viewer: Arc<Viewer>,
+    leaders: Arc<Leaders>,
+}
+
+impl Source for PageSource {
+    fn own(&self) -> MemberRow {
+        members::own(&self.app, &self.meter, &self.folder)
+    }
+
+    fn lead_view(&self, depth: Depth) -> BoxFuture<'static, Option<View>> {
+        let (app, viewer, meter) = (self.app.clone(), Arc::clone(&self.viewer), Arc::clone(&self.meter));
+        let leaders = Arc::clone(&self.leaders);
+        async move {
+            let view = viewer.view(&app, &meter, depth).await?;
+            Some(View { leads_since_ms: leaders.since_ms(), ..view })
+        }
+        .boxed()
+    }
+
+    fn read(&self, depth: Depth) -> BoxFuture<'static, SourceView> {
+        let own_view = self.lead_view(depth);
+        let (app, meter, fetch) = (self.app.clone(), Arc::clone(&self.meter), self.fetch.clone());
+        let (others, leaders, folder) =
+            (Arc::clone(&self.others), Arc::clone(&self.leaders), Arc::clone(&self.folder));
+        async move {
+            let leader = app.pd.leadership.state().leader;
+            let own = app.pd.members.own();
+            let (view, rows, own_health, safe_point) = tokio::join!(
+                async {
+                    match &leader {
+                        Some(leader) if leader.id == own.id => own_view.await,
+                        Some(leader) => fetch.view(leader, depth).await,
+                        None => None,
+                    }
+                },
+                others.rows(
+                    &app,
+                    members::RowSources { meter: &meter, folder: &folder, fetch: &fetch },
+                    depth
+                ),
+                app.health_monitor.health(),
+                members::gc_safe_point(&app)
+            );
+            let as_of_ms = now_ms();
+            let health = view.as_ref().map_or(&own_health, |view| &view.health);
+            let kept = members::GroupHistory { leaders: &leaders, safe_point };
+            let members = members::list(&app, rows, kept, health, view.as_ref(), as_of_ms);
+            let cluster_id = Some(app.pd.cluster_id()).filter(|id| *id != 0).map(|id| id.to_string());
+            SourceView { as_of_ms, member: own.name.clone(), cluster_id, own_health, view, members }
+        }
+        .boxed()
+    }
+
+    fn urgent_changes(&self) -> watch::Receiver<u64> {
+        self.leaders.changed()
+    }
+}

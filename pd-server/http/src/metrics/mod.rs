@@ -1,0 +1,90 @@
+//! `GET /metrics`: the counters of this process and the state of its owners, in the text format of Prometheus.
+//!
+//! Each scrape reads the current state. It asks the planner two short questions: one for the health status, and one for
+//! numbers that only the planner has. Only the leader exports stores and Regions.
+
+mod cluster;
+mod hot_regions;
+mod member;
+mod planned;
+mod region_kinds;
+mod resource_groups;
+mod stores;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::get;
+use http::{HeaderValue, Response, StatusCode};
+use pd_cluster::health::HealthMonitor;
+use pd_cluster::metrics::{Families, Metrics};
+use pd_cluster::{LeaderSession, LeaderSessions, PlannerQueries};
+use pd_member::leadership::{Confirmed, NotLeader};
+use pd_member::pd::Pd;
+
+use self::region_kinds::RegionKinds;
+use super::{AppRoutes, json};
+
+/// The content type of the text format.
+const TEXT: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+
+/// Data that all scrapes share.
+#[derive(Default)]
+struct ScrapeState {
+    /// Scrapes ask the planner one after the other.
+    asking: PlannerQueries,
+    region_kinds: RegionKinds,
+}
+
+/// Creates the route. Call this only once per [`Metrics`], because it also registers the member's counters.
+pub fn routes(metrics: &Metrics, pd: &Arc<Pd>) -> AppRoutes {
+    member::register(metrics, Arc::clone(pd));
+    let shared = Arc::new(ScrapeState::default());
+    let handler = move |metrics, pd, sessions, monitor| scrape(metrics, pd, sessions, monitor, shared);
+    Router::new().route("/metrics", get(handler))
+}
+
+async fn scrape(
+    State(metrics): State<Arc<Metrics>>,
+    State(pd): State<Arc<Pd>>,
+    State(sessions): State<LeaderSessions>,
+    State(monitor): State<Arc<HealthMonitor>>,
+    shared: Arc<ScrapeState>,
+) -> Response<Body> {
+    let mut out = metrics.gather();
+    member::write(&mut out, &pd, &sessions).await;
+    cluster::write_health(&mut out, &monitor).await;
+    if let Some(session) = sessions.current()
+        && let Ok(confirmed) = of_leader(&session, &metrics, &shared).await
+    {
+        out.append(confirmed.into_inner());
+    }
+    json::with_type(StatusCode::OK, TEXT, Body::from(out.into_text()))
+}
+
+/// The metrics that only the leader exports. A member that loses leadership while it collects them exports none.
+async fn of_leader(
+    session: &Arc<LeaderSession>,
+    metrics: &Metrics,
+    shared: &ScrapeState,
+) -> Result<Confirmed<Families>, NotLeader> {
+    // Checks the lease first, because the result would be dropped without one.
+    session.confirm_now(())?;
+    let (mut out, replicated_config) = (Families::default(), session.replicated_config());
+    resource_groups::write(&mut out, &session.resource_groups.all());
+    if let Ok(cluster) = session.cluster() {
+        let planned = planned::ask(&shared.asking, &cluster).await;
+        cluster::write(&mut out, replicated_config, &cluster, planned.as_ref());
+        stores::write_counts(&mut out, &metrics.stores, &cluster.stores().table);
+        let placement = planned.as_ref().map(|planned| &planned.placement);
+        shared.region_kinds.write(&mut out, session, &cluster, placement).await;
+        if let Some(planned) = planned {
+            stores::write(&mut out, &cluster, &planned.stores);
+            planned.hot_regions.write(&mut out, &cluster.stores().table);
+            planned.write(&mut out, replicated_config, cluster.is_recovering());
+        }
+    }
+    session.confirm_now(out)
+}

@@ -1,0 +1,34 @@
+//! The audit log of the member that is asked.
+
+use api::{ApiError, AuditList};
+use axum::extract::{RawQuery, State};
+use dashboard::answer;
+use pd_records::logging::AuditLog;
+
+use super::error_response::{Answer, ErrorResponse};
+use super::parameters::Parameters;
+
+/// Who changed what at the member that is asked. Most changes are made by the leader of that time.
+#[utoipa::path(
+    get,
+    path = "/pd/api/v2/audit",
+    tag = "audit",
+    params(
+        ("since_ms" = Option<u64>, Query, description = "Only changes since this time, in ms since 1970"),
+        ("until_ms" = Option<u64>, Query, description = "Only changes up to this time, in ms since 1970"),
+    ),
+    responses(
+        (status = 200, description = "The changes, the oldest first", body = AuditList),
+        (status = 400, description = "A parameter is wrong", body = ApiError),
+    )
+)]
+pub async fn audit(State(log): State<AuditLog>, RawQuery(query): RawQuery) -> Answer {
+    let parameters = Parameters::parse(query.as_deref(), &["since_ms", "until_ms"])?;
+    let since_ms = parameters.integer("since_ms", 0, i64::MAX as usize)?.unwrap_or_default();
+    let until_ms = parameters.integer("until_ms", 0, i64::MAX as usize)?.unwrap_or(usize::MAX);
+    let period_ms = since_ms as u64..=until_ms as u64;
+    let found = tokio::task::spawn_blocking(move || log.read(&period_ms)).await;
+    let found =
+        found.map_err(|error| ErrorResponse::internal(format!("the audit log cannot be read: {error}")))?;
+    Ok(answer::json(&found))
+}

@@ -1,0 +1,39 @@
+//! The configuration with details of each item: where its value comes from, which values are possible, and what this
+//! member's file says.
+
+use std::sync::Arc;
+
+use api::{ApiError, ConfigView};
+use axum::extract::{RawQuery, State};
+use dashboard::answer;
+use pd_kv::wall_clock;
+use pd_records::config::{Config, ReplicatedConfig, config_items};
+
+use super::error_response::Answer;
+use super::parameters::Parameters;
+use crate::config::log_level;
+
+/// The configuration of the member that is asked, item by item.
+#[utoipa::path(
+    get,
+    path = "/pd/api/v2/config",
+    tag = "config",
+    params(("origin" = Option<u8>, Query, minimum = 0, maximum = 1, description = "1: also return origin, range and meaning of each item")),
+    responses(
+        (status = 200, description = "All items", body = ConfigView),
+        (status = 400, description = "A parameter is wrong", body = ApiError),
+    )
+)]
+pub async fn config(
+    State(config): State<Arc<Config>>,
+    State(replicated_config): State<ReplicatedConfig>,
+    RawQuery(query): RawQuery,
+) -> Answer {
+    let origin = Parameters::parse(query.as_deref(), &["origin"])?.integer("origin", 0, 1)?;
+    let mut items = config_items(&config, log_level(&config), &replicated_config.now());
+    if origin != Some(1) {
+        items.iter_mut().for_each(|item| item.origin = None);
+    }
+    let member = config.name.clone();
+    Ok(answer::json(&ConfigView { member, as_of_ms: wall_clock::now_ms(), items }))
+}

@@ -1,0 +1,99 @@
+//! Errors of v2 routes, with a status and the name of what is wrong.
+
+use api::{ApiError, Code};
+use axum::body::Body;
+use axum::response::IntoResponse;
+use dashboard::answer;
+use http::{Response, StatusCode};
+use pd_cluster::LeaderSessions;
+
+use crate::leader_connection::nothing_done;
+
+/// The code of a member that does not lead. It marks a request without any effect.
+const NO_LEADER: &str = "NO_LEADER";
+/// When a client should try again after "busy" or "no leader", in ms.
+const RETRY_MS: u64 = 1_000;
+
+/// The answer of a v2 route.
+pub type Answer = Result<Response<Body>, ErrorResponse>;
+
+#[derive(Debug)]
+pub struct ErrorResponse {
+    status: StatusCode,
+    error: Box<ApiError>,
+}
+
+impl ErrorResponse {
+    /// Status 400: a parameter is wrong. Names it.
+    pub fn parameter(field: &str, text: String) -> Self {
+        let error = ApiError { field: Some(field.to_owned()), ..ApiError::new("BAD_PARAMETER", text) };
+        Self::of(StatusCode::BAD_REQUEST, error)
+    }
+
+    /// Status 404: the ID is unknown. Names the command that lists the existing ones.
+    pub fn not_found(what: &str, id: u64, next: &str) -> Self {
+        let error = ApiError::new("NOT_FOUND", format!("{what} {id} is not known"));
+        let error = ApiError { field: Some("id".to_owned()), next: Some(next.to_owned()), ..error };
+        Self::of(StatusCode::NOT_FOUND, error)
+    }
+
+    /// Status 404: the subject of a mute is unknown.
+    pub fn unknown_subject(what: &str, next: &str) -> Self {
+        let error = ApiError::new("NOT_FOUND", format!("{what} is not known"));
+        let error = ApiError { field: Some("subject".to_owned()), next: Some(next.to_owned()), ..error };
+        Self::of(StatusCode::NOT_FOUND, error)
+    }
+
+    /// Status 404: there is no such mute.
+    pub fn not_muted(code: Code) -> Self {
+        let error = ApiError::new("NOT_FOUND", format!("{code} is not muted in this way"));
+        let next = Some("pd-ctl status".to_owned());
+        Self::of(StatusCode::NOT_FOUND, ApiError { field: Some("code".to_owned()), next, ..error })
+    }
+
+    /// Status 409: there are too many already.
+    pub fn full(text: String) -> Self {
+        Self::of(StatusCode::CONFLICT, ApiError::new("FULL", text))
+    }
+
+    /// Status 500: a part of this member has failed.
+    pub fn internal(text: String) -> Self {
+        Self::of(StatusCode::INTERNAL_SERVER_ERROR, ApiError::new("INTERNAL", text))
+    }
+
+    /// Status 503: too many requests at once.
+    pub fn busy(text: String) -> Self {
+        Self::unavailable("BUSY", text)
+    }
+
+    /// Status 503: this member does not lead.
+    pub fn no_leader(sessions: &LeaderSessions) -> Self {
+        let text = match sessions.other_leader() {
+            Some(leader) => format!("this member does not lead, {} does: try again", leader.name),
+            None => "there is no leader at the moment".to_owned(),
+        };
+        Self::unavailable(NO_LEADER, text)
+    }
+
+    /// Status 503: the cluster is not bootstrapped.
+    pub fn not_bootstrapped() -> Self {
+        let text = "no store has ever started here: start one with this member's client URL";
+        Self::unavailable("NOT_BOOTSTRAPPED", text.to_owned())
+    }
+
+    fn unavailable(code: &str, text: String) -> Self {
+        let error = ApiError { retry_after_ms: Some(RETRY_MS), ..ApiError::new(code, text) };
+        Self::of(StatusCode::SERVICE_UNAVAILABLE, error)
+    }
+
+    fn of(status: StatusCode, error: ApiError) -> Self {
+        Self { status, error: Box::new(error) }
+    }
+}
+
+impl IntoResponse for ErrorResponse {
+    fn into_response(self) -> Response<Body> {
+        let answer = answer::error(self.status, &self.error);
+        if self.error.code == NO_LEADER { nothing_done(answer) } else { answer }
+    }
+}

@@ -1,0 +1,125 @@
+//! `GET /pd/api/v2/forecast`: what the planner would do after a change, such as the removal of a store.
+
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{ApiError, Forecast};
+use axum::extract::{RawQuery, State};
+use dashboard::answer;
+use pd_cluster::health::forecast::to_api;
+use pd_cluster::{Cluster, ForecastError, LeaderSession, LeaderSessions};
+use pd_records::config::Draft;
+use scheduler::{ClusterChange, Rate, StoreId, StoreLabel, StoreLimit};
+use serde_json::Value;
+
+use super::admission::admitted_for;
+use super::error_response::{Answer, ErrorResponse};
+use super::parameters::Parameters;
+
+/// Longest time for an answer. The planning ends earlier, but the copy of many Regions takes time, too.
+const ANSWER_MAX: Duration = Duration::from_secs(30);
+/// Most stores that can join.
+const JOINED_MAX: usize = 1_000;
+/// Highest store limit, in replicas per minute.
+const LIMIT_MAX: usize = 1_000_000;
+
+/// What the planner does after a change: moves, time, and what finds no place. Without a parameter: what it does anyway.
+#[utoipa::path(
+    get,
+    path = "/pd/api/v2/forecast",
+    tag = "why",
+    params(
+        ("drain" = Option<String>, Query, description = "IDs of stores that are removed, with commas between them"),
+        ("lose" = Option<String>, Query, description = "IDs of stores that are lost for good"),
+        ("join" = Option<u64>, Query, minimum = 1, maximum = 1000, description = "Number of empty stores that join"),
+        ("labels" = Option<String>, Query, description = "Labels of these stores: `zone=z1,host=h1`"),
+        ("limit" = Option<u64>, Query, minimum = 1, maximum = 1000000, description = "Store limit, replicas per minute"),
+        ("set" = Option<String>, Query, description = "A configuration item: `max-replicas=5`"),
+    ),
+    responses(
+        (status = 200, description = "The moves, and each store before and after them", body = Forecast),
+        (status = 400, description = "A parameter is wrong", body = ApiError),
+        (status = 503, description = "No leader, or another forecast is being made", body = ApiError),
+    )
+)]
+pub async fn forecast(State(sessions): State<LeaderSessions>, RawQuery(query): RawQuery) -> Answer {
+    let parameters =
+        Parameters::parse(query.as_deref(), &["drain", "lose", "join", "labels", "limit", "set"])?;
+    let forecast = admitted_for(ANSWER_MAX, &sessions, async |session, cluster| {
+        let change = change(&parameters, &session, &cluster).await?;
+        let planned = cluster.forecast(change).await.map_err(|error| match error {
+            ForecastError::Call(_) => ErrorResponse::no_leader(&sessions),
+            ForecastError::Busy | ForecastError::Refused(_) | ForecastError::Failed(_) => {
+                ErrorResponse::busy(error.to_string())
+            }
+        });
+        Ok(to_api(&planned?))
+    });
+    Ok(answer::json(&forecast.await?))
+}
+
+async fn change(
+    parameters: &Parameters,
+    session: &LeaderSession,
+    cluster: &Cluster,
+) -> Result<ClusterChange, ErrorResponse> {
+    let mut change = ClusterChange {
+        drained: stores(parameters, "drain", cluster)?,
+        lost: stores(parameters, "lose", cluster)?,
+        joined: joined(parameters)?,
+        ..ClusterChange::default()
+    };
+    if let Some(set) = parameters.get("set") {
+        let wrong = |error: &dyn std::fmt::Display| ErrorResponse::parameter("set", error.to_string());
+        let Some((item, value)) = set.split_once('=') else {
+            return Err(wrong(&format!("set is {set:?}, it must be like max-replicas=5")));
+        };
+        // The text is a number if it looks like one, as in `pd-ctl config set`.
+        let number = Value::from_str(value).ok().filter(Value::is_number);
+        let value = number.unwrap_or_else(|| Value::from(value));
+        let edit = |draft: &mut Draft| draft.set(item, &value);
+        let settings = session.try_configuration(edit).await.map_err(|error| wrong(&error))?;
+        let rules = cluster.placement_rules_with(&settings).await.map_err(|error| wrong(&error))?;
+        change.rules = Some(Arc::new(rules));
+        change.config = Some(settings.planner_config());
+    }
+    if let Some(limit) = parameters.integer("limit", 1, LIMIT_MAX)? {
+        let config = change.config.get_or_insert_with(|| session.replicated_config().now().planner_config());
+        let rate = Rate::per_minute(limit as f64);
+        config.default_store_limit = StoreLimit { add_peer: rate, remove_peer: rate };
+        config.store_limits.clear();
+    }
+    Ok(change)
+}
+
+/// The stores that a parameter names. They must exist.
+fn stores(parameters: &Parameters, name: &str, cluster: &Cluster) -> Result<Vec<StoreId>, ErrorResponse> {
+    let wrong = |text: String| ErrorResponse::parameter(name, text);
+    let known = cluster.stores();
+    let ids = parameters.get(name).into_iter().flat_map(|ids| ids.split(','));
+    ids.map(|id| match id.trim().parse() {
+        Ok(id) if known.has(id) => Ok(StoreId(id)),
+        Ok(id) => Err(wrong(format!("{name}: store {id} is not known, or was removed"))),
+        Err(_) => Err(wrong(format!("{name}: {id:?} is no store ID; it must be like 4 or 4,5"))),
+    })
+    .collect()
+}
+
+/// The labels of each store that joins.
+fn joined(parameters: &Parameters) -> Result<Vec<Vec<StoreLabel>>, ErrorResponse> {
+    let wrong = |text: String| ErrorResponse::parameter("labels", text);
+    let given = parameters.get("labels").into_iter().flat_map(|labels| labels.split(','));
+    let labels = given.map(|label| match label.split_once('=') {
+        Some((key, value)) if !key.trim().is_empty() => {
+            Ok(StoreLabel { key: key.trim().to_owned(), value: value.trim().to_owned() })
+        }
+        Some(_) | None => Err(wrong(format!("labels: {label:?} is no label; it must be like zone=z1"))),
+    });
+    let labels: Vec<StoreLabel> = labels.collect::<Result<_, _>>()?;
+    match parameters.integer("join", 1, JOINED_MAX)? {
+        Some(count) => Ok(vec![labels; count]),
+        None if labels.is_empty() => Ok(Vec::new()),
+        None => Err(wrong("labels are those of stores that join: join is missing".to_owned())),
+    }
+}

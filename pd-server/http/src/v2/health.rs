@@ -1,0 +1,26 @@
+//! The health status. Any member answers. The leader knows everything. Without a leader, a member reports its own view.
+
+use std::sync::Arc;
+
+use api::{ApiError, Health};
+use axum::extract::{RawQuery, State};
+use dashboard::answer;
+use pd_cluster::health::HealthMonitor;
+
+use super::error_response::Answer;
+use super::parameters::Parameters;
+
+/// The health status of the cluster, and each problem with its cause.
+#[utoipa::path(
+    get,
+    path = "/pd/api/v2/health",
+    tag = "health",
+    responses(
+        (status = 200, description = "The health status. `by_leader` is true if it is the leader's view.", body = Health),
+        (status = 400, description = "A parameter that does not exist", body = ApiError),
+    )
+)]
+pub async fn health(State(monitor): State<Arc<HealthMonitor>>, RawQuery(query): RawQuery) -> Answer {
+    Parameters::parse(query.as_deref(), &[])?;
+    Ok(answer::json(&monitor.health().await))
+}

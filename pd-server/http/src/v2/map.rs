@@ -1,0 +1,160 @@
+//! The key space in a fixed number of columns, no matter how many Regions there are.
+
+use std::sync::Arc;
+
+use api::{ApiError, Heat, HeatLane, KeyMap, Trouble};
+use axum::extract::{RawQuery, State};
+use dashboard::answer;
+use http::HeaderMap;
+use pd_cluster::LeaderSessions;
+use pd_cluster::health::{HealthMonitor, KeyMapAnswer};
+use scheduler::{By, CellTrouble, MapRequest};
+
+use super::admission::admitted;
+use super::error_response::{Answer, ErrorResponse};
+use super::parameters::Parameters;
+
+/// Default number of columns, for a wide screen.
+const CELLS: usize = 1_500;
+/// Most columns. With keys of usual length, an answer stays below 1 MB.
+const CELLS_MAX: usize = 4_096;
+/// Most bytes of keys in an answer. In hex they are twice as long. With very long keys there are fewer columns, so that
+/// the answer stays well below the limit for answers.
+const KEY_BYTES_MAX: usize = 1 << 20;
+
+/// The key space, or a part of it, in columns with leader, heat, rule, trouble and operators.
+#[utoipa::path(
+    get,
+    path = "/pd/api/v2/map",
+    tag = "map",
+    params(
+        ("start" = Option<String>, Query, description = "First key in hex; the start of the key space when missing"),
+        ("end" = Option<String>, Query, description = "First key behind, in hex; the end when missing"),
+        ("cells" = Option<usize>, Query, minimum = 1, maximum = 4096, description = "Columns at most, 1,500 if missing"),
+        ("by" = Option<String>, Query, description = "What columns have equally much of: `regions`, `bytes` or `keys`"),
+    ),
+    responses(
+        (status = 200, description = "The columns", body = KeyMap),
+        (status = 400, description = "A parameter is wrong", body = ApiError),
+        (status = 503, description = "No leader, or too many questions at once", body = ApiError),
+    )
+)]
+pub async fn map(
+    State(sessions): State<LeaderSessions>,
+    State(monitor): State<Arc<HealthMonitor>>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Answer {
+    let request = request(query.as_deref())?;
+    let made = admitted(&sessions, async |session, _| {
+        let made = monitor.key_map(&session, request.clone()).await;
+        let mapped = made.ok_or_else(|| ErrorResponse::no_leader(&sessions))?;
+        let keys = mapped.map.cells.iter().map(|cell| cell.start.len());
+        match fewer(keys.len(), keys.sum()) {
+            None => Ok(mapped),
+            Some(cells) => {
+                let made = monitor.key_map(&session, MapRequest { cells, ..request }).await;
+                made.ok_or_else(|| ErrorResponse::no_leader(&sessions))
+            }
+        }
+    });
+    Ok(answer::packed_json(&shape(&made.await?), &headers))
+}
+
+/// The new number of columns if the keys of `cells` columns are too long. It is half of what their mean length allows,
+/// because the remaining keys may be the longer ones.
+fn fewer(cells: usize, key_bytes: usize) -> Option<usize> {
+    (key_bytes > KEY_BYTES_MAX).then(|| (cells * (KEY_BYTES_MAX / 2) / key_bytes).max(1))
+}
+
+fn request(query: Option<&str>) -> Result<MapRequest, ErrorResponse> {
+    let given = Parameters::parse(query, &["start", "end", "cells", "by"])?;
+    let (start, end) = (given.key("start")?, given.key("end")?);
+    if !end.is_empty() && start >= end {
+        return Err(ErrorResponse::parameter("end", "end must lie behind start".to_owned()));
+    }
+    const MEASURES: [(&str, By); 3] = [("regions", By::Regions), ("bytes", By::Bytes), ("keys", By::Keys)];
+    let by = given.get("by").unwrap_or("regions");
+    let Some(by) = input::choose(by, &MEASURES) else {
+        return Err(ErrorResponse::parameter(
+            "by",
+            format!("by is {by:?}, it must be regions, bytes or keys"),
+        ));
+    };
+    let cells = given.integer("cells", 1, CELLS_MAX)?.unwrap_or(CELLS);
+    Ok(MapRequest { start, end, cells, by })
+}
+
+fn shape(mapped: &KeyMapAnswer) -> KeyMap {
+    let cells = &mapped.map.cells;
+    let mut keys: Vec<String> = cells.iter().map(|cell| hex::encode_upper(&cell.start)).collect();
+    keys.push(hex::encode_upper(&mapped.map.end));
+    let numbered = || (0_u64..).zip(cells);
+    KeyMap {
+        as_of_ms: mapped.as_of_ms,
+        heard_permille: mapped.heard_permille,
+        keys,
+        regions: cells.iter().map(|cell| cell.regions).collect(),
+        bytes: cells.iter().map(|cell| cell.bytes).collect(),
+        leader: cells
+            .iter()
+            .map(|cell| if cell.leader_permille == 1_000 { cell.leader.0 } else { 0 })
+            .collect(),
+        leader_permille: cells.iter().map(|cell| cell.leader_permille).collect(),
+        heat: Heat {
+            write: HeatLane::of("bytes/s", cells.iter().map(|cell| cell.written)),
+            read: HeatLane::of("bytes/s", cells.iter().map(|cell| cell.read)),
+        },
+        rule: mapped.map.rule.clone(),
+        rules: mapped.map.rules.clone(),
+        trouble: numbered().filter_map(|(n, cell)| Some((n, trouble(cell.trouble.as_ref()?)))).collect(),
+        ops: numbered().filter(|(_, cell)| cell.operators > 0).map(|(n, cell)| (n, cell.operators)).collect(),
+    }
+}
+
+fn trouble(trouble: &CellTrouble) -> Trouble {
+    Trouble {
+        unavailable: trouble.unavailable,
+        missing: trouble.missing,
+        down: trouble.down,
+        pending: trouble.pending,
+        offline: trouble.offline,
+        unplaced: trouble.unplaced,
+        holes: trouble.holes,
+        regions: trouble.regions,
+        example: trouble.example.map(|region| region.0),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::response::IntoResponse;
+
+    use super::*;
+
+    #[test]
+    fn long_keys_make_fewer_columns() {
+        assert_eq!(fewer(4_096, 4_096 * 200), None);
+        let cells = fewer(1_500, 1_500 * 8_192).unwrap();
+        assert_eq!(cells, 64);
+        assert!(cells * 2 * 8_192 <= 2 * KEY_BYTES_MAX);
+        assert_eq!(fewer(1, 2 * KEY_BYTES_MAX), Some(1));
+    }
+
+    #[test]
+    fn wrong_parameters_are_refused() {
+        for query in [
+            "start=0g",
+            "start=02&end=01",
+            "cells=0",
+            "cells=4097",
+            "by=size",
+            "nonsense=1",
+            "by=keys&by=keys",
+        ] {
+            assert_eq!(request(Some(query)).unwrap_err().into_response().status(), 400, "{query}");
+        }
+        let made = request(Some("start=0A&end=0b&cells=7&by=bytes")).unwrap();
+        assert_eq!((made.start.as_ref(), made.end.as_ref(), made.cells), (&[10][..], &[11][..], 7));
+    }
+}

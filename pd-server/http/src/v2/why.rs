@@ -1,0 +1,99 @@
+//! Explains the state of a Region or a store, with the reasons of the planner.
+
+use std::sync::Arc;
+
+use api::{ApiError, Why};
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, RawQuery, State};
+use dashboard::answer;
+use pd_cluster::health::HealthMonitor;
+use pd_cluster::health::failed_tombstones::FailedTombstone;
+use pd_cluster::health::why::{self, RegionFacts, StoreFacts};
+use pd_cluster::{Cluster, LeaderSessions};
+use pd_kv::wall_clock::now_ms;
+use scheduler::{RegionId, StoreId};
+
+use super::admission::admitted;
+use super::error_response::{Answer, ErrorResponse};
+use super::parameters::{self, Parameters};
+
+/// Explains the state of a Region, and what the planner does about it. With `store`, also why that store gets no replica of it.
+#[utoipa::path(
+    get,
+    path = "/pd/api/v2/why/region/{id}",
+    tag = "why",
+    params(
+        ("id" = u64, Path, minimum = 1, description = "The Region's id"),
+        ("store" = Option<u64>, Query, minimum = 1, description = "Why does this Store get no replica of it?"),
+    ),
+    responses(
+        (status = 200, description = "The planner's chain of reasons", body = Why),
+        (status = 400, description = "Not an id", body = ApiError),
+        (status = 404, description = "The Region or store is not known", body = ApiError),
+        (status = 503, description = "No leader, or too many questions at once", body = ApiError),
+    )
+)]
+pub async fn region(
+    State(sessions): State<LeaderSessions>,
+    id: Result<Path<String>, PathRejection>,
+    RawQuery(query): RawQuery,
+) -> Answer {
+    let parameters = Parameters::parse(query.as_deref(), &["store"])?;
+    let id = parameters::id(id)?;
+    let store = parameters.integer("store", 1, usize::MAX)?.map(|store| StoreId(store as u64));
+    let why = admitted(&sessions, async |_, cluster| {
+        let unknown = || ErrorResponse::not_found("region", id, "pd-ctl region");
+        let view = cluster.regions().get_by_id(RegionId(id)).ok_or_else(unknown)?;
+        let asked = view.clone();
+        let facts = cluster.plan(move |planner, now| {
+            let fit = store.map(|store| planner.why_not_store(now, &asked, store));
+            (RegionFacts::ask(planner, now, &asked), fit)
+        });
+        let (facts, fit) = facts.await.map_err(|_| ErrorResponse::no_leader(&sessions))?;
+        let why = why::region(facts.ok_or_else(unknown)?, &view, now_ms());
+        let Some((fit, store)) = fit.zip(store) else { return Ok(adapt_to_recovery(why, &cluster)) };
+        let fit = fit.map_err(|_| unknown())?;
+        let fit = fit.ok_or_else(|| ErrorResponse::not_found("store", store.0, "pd-ctl store"))?;
+        Ok(adapt_to_recovery(why::not_store::explain(why, &view, &fit), &cluster))
+    });
+    Ok(answer::json(&why.await?))
+}
+
+/// Explains the state of a store, why it gets no replicas or leaders, and why its drain does not end.
+#[utoipa::path(
+    get,
+    path = "/pd/api/v2/why/store/{id}",
+    tag = "why",
+    params(("id" = u64, Path, minimum = 1, description = "The Store's id")),
+    responses(
+        (status = 200, description = "The planner's chain of reasons", body = Why),
+        (status = 400, description = "Not an id", body = ApiError),
+        (status = 404, description = "No such Store", body = ApiError),
+        (status = 503, description = "No leader, or too many questions at once", body = ApiError),
+    )
+)]
+pub async fn store(
+    State(sessions): State<LeaderSessions>,
+    State(monitor): State<Arc<HealthMonitor>>,
+    id: Result<Path<String>, PathRejection>,
+    RawQuery(query): RawQuery,
+) -> Answer {
+    Parameters::parse(query.as_deref(), &[])?;
+    let id = parameters::id(id)?;
+    let why = admitted(&sessions, async |_, cluster| {
+        let unknown = || ErrorResponse::not_found("store", id, "pd-ctl store");
+        // The planner still knows stores whose record was deleted.
+        let without_tombstone =
+            cluster.stores().table.get(&id).map(|record| FailedTombstone::of(record)).ok_or_else(unknown)?;
+        let facts = cluster.plan(move |planner, now| StoreFacts::ask(planner, now, StoreId(id))).await;
+        let facts = facts.map_err(|_| ErrorResponse::no_leader(&sessions))?.ok_or_else(unknown)?;
+        let caused = why::caused_by(monitor.health().await, id);
+        Ok(adapt_to_recovery(why::store(facts, without_tombstone.as_ref(), &caused, now_ms()), &cluster))
+    });
+    Ok(answer::json(&why.await?))
+}
+
+/// Adapts the suggested commands while an unsafe recovery runs.
+fn adapt_to_recovery(why: Why, cluster: &Cluster) -> Why {
+    if cluster.is_recovering() { why::during_recovery(why) } else { why }
+}

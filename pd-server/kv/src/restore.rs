@@ -1,0 +1,345 @@
+//! Starts a new group from a snapshot of another one. `pd-ctl snapshot restore` puts the file into the empty data folder of
+//! the first member, and its first leader writes the records into the new state.
+//!
+//! The old group went on after the snapshot. So IDs and revisions continue far above those of the snapshot, and scheduling
+//! is halted until somebody has compared the stores and the configuration with the cluster.
+//!
+//! The snapshot may also have been restored before, by a group that has left no other trace. Only the clock tells the two
+//! restores apart, so IDs and revisions continue at a value that grows with it ([`continue_above`]).
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufReader};
+use std::path::{Path, PathBuf};
+
+use api::{RESTORED_FILE, SnapshotReader};
+use bytes::Bytes;
+use serde_json::{Map, Value, json};
+use tracing::{info, warn};
+
+use crate::keys::{self, Keys};
+use crate::state::{Op, Revision, TXN_BYTES_MAX, TXN_OPERATIONS_MAX};
+use crate::wall_clock;
+
+/// Number of IDs to skip if the clock is of no use, because a group may have allocated IDs after its records were copied.
+/// `pd-recover` of tikv/pd skips as many.
+const IDS_SKIPPED: u64 = 100_000_000;
+/// Number of keyspace IDs to skip. There are only 16 million of them, so this number cannot grow with the clock.
+const KEYSPACE_IDS_SKIPPED: u64 = 10_000;
+/// Number of revisions to skip if the clock is of no use, so that clients do not wait for a revision of the old group.
+const REVISIONS_SKIPPED: u64 = 1_000_000_000;
+/// IDs and revisions that are skipped for each millisecond. No group uses as many on average, and yet they stay below 2^53
+/// for 2,800 years, so that readers of JSON such as JavaScript represent them exactly.
+const SKIPPED_PER_MS: u64 = 100;
+/// The time from which they are counted, in ms since 1970: the start of 2020.
+const EPOCH_MS: u64 = 1_577_836_800_000;
+/// A copy counts as this much older than its timestamp bound, because a leader keeps the bound some seconds ahead.
+const BOUND_AHEAD_NS: u64 = 10_000_000_000;
+/// Highest revision of a snapshot. etcd's API has signed revisions, and the new group needs room above it.
+const REVISION_MAX: u64 = 1 << 62;
+
+/// A snapshot in the data folder of a new group.
+#[derive(Debug)]
+pub struct RestoredSnapshot {
+    path: PathBuf,
+    pub cluster_id: u64,
+    pub revision: Revision,
+    pub records: u64,
+    /// The bound of timestamps, in nanoseconds of wall time.
+    pub bound_ns: u64,
+    /// Records with other values than in the file.
+    adapted: BTreeMap<Bytes, Bytes>,
+}
+
+/// The records of a snapshot, in parts that each fit into one log entry.
+pub struct Parts {
+    reader: SnapshotReader<BufReader<File>>,
+    /// The last part. These records are left out when the file is read.
+    adapted: BTreeMap<Bytes, Bytes>,
+    has_ended: bool,
+    /// A record that did not fit into the last part.
+    next: Option<(Bytes, Bytes)>,
+}
+
+impl RestoredSnapshot {
+    /// Finds the snapshot in a data folder and reads all of it, because the checksum comes last.
+    pub fn find(data_dir: &Path) -> io::Result<Option<Self>> {
+        let path = data_dir.join(RESTORED_FILE);
+        let about = |error: &io::Error, advice: &str| {
+            io::Error::new(error.kind(), format!("{}: {error}; {advice}", path.display()))
+        };
+        let file = match File::open(&path) {
+            Ok(file) => file,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(about(&error, "this server must be able to read and remove it")),
+        };
+        let advice = "remove it, and run `pd-ctl snapshot restore` again with an undamaged file";
+        let found = Self::read(path.clone(), file).map_err(|error| about(&error, advice))?;
+        Ok(Some(found))
+    }
+
+    fn read(path: PathBuf, file: File) -> io::Result<Self> {
+        let mut reader = SnapshotReader::open(BufReader::new(file))?;
+        let head = reader.head();
+        if head.revision > REVISION_MAX {
+            let text = format!("its revision {} exceeds the limit of {REVISION_MAX}", head.revision);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
+        let keys = Keys::new(head.cluster_id);
+        let of_interest =
+            [keys.cluster(), keys.timestamp(), keys.alloc_id(), keys.keyspace_alloc_id(), keys.config()];
+        let mut found = BTreeMap::new();
+        while let Some((key, value)) = reader.next_record()? {
+            if of_interest.iter().any(|known| *known == key) {
+                found.insert(Bytes::from(key), Bytes::from(value));
+            }
+        }
+        if !found.contains_key(&keys.cluster()) {
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "no store had registered yet, so there is no cluster to restore",
+            ));
+        }
+        let mut adapted = BTreeMap::from(skip_ids(&keys, &found)?);
+        adapted.insert(keys.config(), halted(found.get(&keys.config())));
+        Ok(Self {
+            path,
+            cluster_id: head.cluster_id,
+            revision: Revision(head.revision),
+            records: reader.records(),
+            bound_ns: bound_ns(&keys, &found)?,
+            adapted,
+        })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub fn parts(&self) -> io::Result<Parts> {
+        let reader = SnapshotReader::open(BufReader::new(File::open(&self.path)?))?;
+        Ok(Parts { reader, adapted: self.adapted.clone(), has_ended: false, next: None })
+    }
+
+    /// Removes the file from the data folder of a member that has its cluster. After a power cut, it must not come back.
+    pub fn remove_from(data_dir: &Path) {
+        let path = data_dir.join(RESTORED_FILE);
+        let removed = match std::fs::remove_file(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return,
+            removed => removed,
+        };
+        match removed.and_then(|()| File::open(data_dir)?.sync_all()) {
+            Ok(()) => {
+                info!(path = %path.display(), "this member has its cluster, so the snapshot was removed");
+            }
+            Err(error) => {
+                warn!(path = %path.display(), %error, "the snapshot is not needed any more, and cannot be removed");
+            }
+        }
+    }
+}
+
+impl Parts {
+    /// The next part, or `None` at the end. Reads the disk.
+    pub fn next_part(&mut self) -> io::Result<Option<Vec<Op>>> {
+        let (mut part, mut bytes) = (Vec::new(), 0);
+        while part.len() < TXN_OPERATIONS_MAX {
+            let Some((key, value)) = self.next.take().map_or_else(|| self.read(), |next| Ok(Some(next)))?
+            else {
+                break;
+            };
+            bytes += key.len() + value.len();
+            if !part.is_empty() && bytes > TXN_BYTES_MAX {
+                self.next = Some((key, value));
+                break;
+            }
+            part.push(Op::put(key, value));
+        }
+        if part.is_empty() && !std::mem::replace(&mut self.has_ended, true) {
+            part = self.adapted.iter().map(|(key, value)| Op::put(key.clone(), value.clone())).collect();
+        }
+        Ok((!part.is_empty()).then_some(part))
+    }
+
+    fn read(&mut self) -> io::Result<Option<(Bytes, Bytes)>> {
+        while let Some((key, value)) = self.reader.next_record()? {
+            if !self.adapted.contains_key(key.as_slice()) {
+                return Ok(Some((key.into(), value.into())));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The records of the last IDs, raised above all IDs that other groups may have allocated since `records` were copied.
+pub(crate) fn skip_ids(keys: &Keys, records: &BTreeMap<Bytes, Bytes>) -> io::Result<[(Bytes, Bytes); 2]> {
+    let last_id =
+        continue_above(number(records, &keys.alloc_id())?, IDS_SKIPPED, bound_ns(keys, records)?, now_ns());
+    let last_keyspace_id = number(records, &keys.keyspace_alloc_id())?.saturating_add(KEYSPACE_IDS_SKIPPED);
+    Ok([
+        (keys.alloc_id(), keys::encode_be(last_id)),
+        (keys.keyspace_alloc_id(), keys::encode_be(last_keyspace_id)),
+    ])
+}
+
+/// The revision at which a new group starts, if its records were copied at revision `old` and with this timestamp bound,
+/// which is 0 if it is unknown.
+pub fn first_revision(old: Revision, bound_ns: u64) -> Revision {
+    Revision(continue_above(old.0, REVISIONS_SKIPPED, bound_ns, now_ns()))
+}
+
+/// The value at which a counter of a new group continues, if it was at `old` in the copy.
+///
+/// Normally the value depends only on the clock. It grows faster than any group counts, so it is above the counters of
+/// earlier restores, whichever copy they started from. If the counter is already above it, because a tool has raised the
+/// counter or the clock is behind, the new group skips `skipped` values and those for the age of the copy.
+fn continue_above(old: u64, skipped: u64, bound_ns: u64, now_ns: u64) -> u64 {
+    let count_at = |ns: u64| (ns / 1_000_000).saturating_sub(EPOCH_MS) * SKIPPED_PER_MS;
+    if old < count_at(now_ns) {
+        return count_at(now_ns);
+    }
+    let since_copy = match count_at(bound_ns.saturating_sub(BOUND_AHEAD_NS)) {
+        // The age is unknown, because `pd-ctl recover` has found no timestamp.
+        0 => 0,
+        at_copy => count_at(now_ns).saturating_sub(at_copy),
+    };
+    old.saturating_add(skipped).saturating_add(since_copy)
+}
+
+/// The system's clock is enough, because the member that restores or takes over a cluster has no others to compare it with.
+fn now_ns() -> u64 {
+    u64::try_from(wall_clock::now_ns()).unwrap_or(0)
+}
+
+/// The bound of timestamps in copied records, which tells when they were copied. 0 if there is none.
+pub fn bound_ns(keys: &Keys, records: &BTreeMap<Bytes, Bytes>) -> io::Result<u64> {
+    number(records, &keys.timestamp())
+}
+
+/// The number in a record, or 0 if there is none.
+fn number(records: &BTreeMap<Bytes, Bytes>, key: &Bytes) -> io::Result<u64> {
+    let number = records.get(key).map_or(Ok(0), |value| keys::decode_be(value));
+    number.map_err(|error| {
+        io::Error::new(io::ErrorKind::InvalidData, format!("{}: {error}", key.escape_ascii()))
+    })
+}
+
+/// The configuration with `halt-scheduling`. Otherwise the planner would at once remove replicas, for example because the
+/// snapshot is older than a higher `max-replicas` or than some stores. A damaged configuration is reported where it is read.
+pub fn halted(config: Option<&Bytes>) -> Bytes {
+    let parsed = config.map_or_else(|| Ok(Map::new()), |bytes| serde_json::from_slice(bytes));
+    let mut config = match (parsed, config) {
+        (Ok(parsed), _) => parsed,
+        (Err(_), damaged) => return damaged.cloned().unwrap_or_default(),
+    };
+    let schedule = config.entry("schedule").or_insert_with(|| json!({}));
+    if let Some(schedule) = schedule.as_object_mut() {
+        schedule.insert("halt-scheduling".to_owned(), json!("true"));
+    }
+    Value::Object(config).to_string().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use api::{SnapshotEncoder, SnapshotHead};
+
+    use super::*;
+
+    fn folder(records: &[(Bytes, Bytes)]) -> tempfile::TempDir {
+        let folder = tempfile::tempdir().unwrap();
+        let mut encoder = SnapshotEncoder::new(SnapshotHead { cluster_id: 7, revision: 12 });
+        records.iter().for_each(|(key, value)| encoder.add(key, value).unwrap());
+        std::fs::write(folder.path().join(RESTORED_FILE), encoder.finish()).unwrap();
+        folder
+    }
+
+    #[test]
+    fn the_new_group_continues_above_the_old_one_and_moves_nothing() {
+        let keys = Keys::new(7);
+        let large = Bytes::from(vec![1; TXN_BYTES_MAX - 100]);
+        let config = r#"{"log":{"level":"warn"},"schedule":{}}"#;
+        let records = [
+            (keys.alloc_id(), keys::encode_be(5_000)),
+            (keys.config(), config.into()),
+            (keys.cluster(), "x".into()),
+            ("a".into(), large.clone()),
+            ("b".into(), large.clone()),
+            ("c".into(), Bytes::new()),
+            (keys.timestamp(), keys::encode_be(9)),
+        ];
+        let folder = folder(&records);
+        let found = RestoredSnapshot::find(folder.path()).unwrap().unwrap();
+        assert_eq!((found.cluster_id, found.revision, found.records), (7, Revision(12), 7));
+        assert_eq!(found.bound_ns, 9);
+        let mut parts = found.parts().unwrap();
+        let put = |key: &Bytes, value: &Bytes| Op::put(key.clone(), value.clone());
+        assert_eq!(
+            parts.next_part().unwrap(),
+            Some(vec![put(&keys.cluster(), &"x".into()), Op::put("a", large.clone())])
+        );
+        let rest = vec![Op::put("b", large), Op::put("c", ""), put(&keys.timestamp(), &keys::encode_be(9))];
+        assert_eq!(parts.next_part().unwrap(), Some(rest));
+        let halted = r#"{"log":{"level":"warn"},"schedule":{"halt-scheduling":"true"}}"#;
+        let last_id = &found.adapted[&keys.alloc_id()];
+        assert!(keys::decode_be(last_id).unwrap() >= 100_005_000);
+        let adapted = vec![
+            put(&keys.alloc_id(), last_id),
+            put(&keys.config(), &halted.into()),
+            // No keyspace existed at the snapshot.
+            put(&keys.keyspace_alloc_id(), &keys::encode_be(10_000)),
+        ];
+        assert_eq!(parts.next_part().unwrap(), Some(adapted));
+        assert_eq!(parts.next_part().unwrap(), None);
+        RestoredSnapshot::remove_from(folder.path());
+        RestoredSnapshot::remove_from(folder.path());
+        assert!(RestoredSnapshot::find(folder.path()).unwrap().is_none());
+    }
+
+    #[test]
+    fn a_later_restore_continues_above_an_earlier_one() {
+        const SECOND_NS: u64 = 1_000_000_000;
+        let now = 1_800_000_000 * SECOND_NS;
+        let (yesterday, tomorrow) = (now - 86_400 * SECOND_NS, now + 86_400 * SECOND_NS);
+        let next_id = |old, bound_ns, now_ns| continue_above(old, IDS_SKIPPED, bound_ns, now_ns);
+        let restored = next_id(5_000, yesterday, now - SECOND_NS);
+        for (case, old, bound_ns) in [
+            ("an old snapshot", 5_000, yesterday),
+            ("timestamps ahead of the clock", 5_000, tomorrow),
+            ("no timestamps", 1 << 40, 0),
+            ("a snapshot of a restored group", restored + 1_000, now),
+            ("IDs that a tool has raised", 1 << 50, yesterday),
+            ("the same in a fresh snapshot", 1 << 50, now + 3 * SECOND_NS),
+        ] {
+            let [first, second] = [now, now + SECOND_NS].map(|now_ns| next_id(old, bound_ns, now_ns));
+            assert!(first > old.max(restored) && second == first + 100_000, "{case}: {first}, {second}");
+        }
+        let from_new_snapshot = next_id(restored + 1_000, now, now);
+        assert!(next_id(5_000, yesterday, now + SECOND_NS) > from_new_snapshot, "the old snapshot once more");
+        assert_eq!(next_id(5_000, yesterday, 0), 5_000 + IDS_SKIPPED, "a clock that was never set");
+        assert!(next_id(restored, now, u64::MAX) < 1 << 53, "the latest time of a clock");
+        assert_eq!(next_id(u64::MAX, yesterday, now), u64::MAX);
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_restored_is_named_with_the_reason() {
+        let keys = Keys::new(7);
+        let refused = |folder: &tempfile::TempDir| {
+            let error = RestoredSnapshot::find(folder.path()).unwrap_err().to_string();
+            assert!(error.contains(RESTORED_FILE), "{error}");
+            error
+        };
+        assert!(refused(&folder(&[])).contains("no store had registered"));
+        let unreadable = folder(&[(keys.cluster(), "x".into()), (keys.alloc_id(), "5".into())]);
+        assert!(refused(&unreadable).contains("/pd/7/alloc_id"));
+        let too_high = folder(&[]);
+        let encoder = SnapshotEncoder::new(SnapshotHead { cluster_id: 7, revision: u64::MAX });
+        std::fs::write(too_high.path().join(RESTORED_FILE), encoder.finish()).unwrap();
+        assert!(refused(&too_high).contains("exceeds the limit"));
+        let cut = folder(&[(keys.cluster(), "x".into())]);
+        let path = cut.path().join(RESTORED_FILE);
+        let mut bytes = std::fs::read(&path).unwrap();
+        bytes.pop();
+        std::fs::write(&path, bytes).unwrap();
+        assert!(refused(&cut).contains("it was cut"));
+    }
+}

@@ -1,0 +1,287 @@
+//! Notes what a transaction changes, for the audit log. Records in JSON are compared field by field.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use prost::Message;
+use proto::keyspacepb::KeyspaceMeta;
+use proto::resource_manager::ResourceGroup;
+use serde_json::{Map, Value};
+
+use super::{KeyRange, KeyValue, Kv, Op, OpResult, Txn, TxnResult};
+use crate::audit_record::Trail;
+use crate::keys::{self, CLUSTER_ID, RESOURCE_GROUPS};
+use crate::redaction::user_data;
+
+/// Records that follow from others, or that are reserved in advance.
+const NOT_NOTED: [&str; 4] = ["alloc_id", "config/record", "keyspaces/alloc_id", "timestamp"];
+/// Fields with secrets of users.
+const SECRETS: [&str; 3] = ["password", "token_key", "hash"];
+/// TiCDC and log backup keep the passwords of their destinations below these keys.
+const WITH_CREDENTIALS: [&[u8]; 2] = [b"/tidb/cdc/", b"/tidb/br-stream/info/"];
+/// Fields with keys of users. Settings of schedulers have key ranges.
+const USER_KEYS: [&str; 4] = ["start_key", "end_key", "data", "schedulers-v2"];
+/// The beginnings of the names of other records and fields with key ranges: settings of schedulers, and permissions.
+const WITH_RANGES: [&str; 2] = ["scheduler_config/", "users.roles."];
+
+/// The writes in both branches of a transaction, with the values before it. Other operations are `None`.
+pub struct AuditedWrites {
+    own: OwnClusters,
+    then: Vec<Option<AuditedWrite>>,
+    otherwise: Vec<Option<AuditedWrite>>,
+}
+
+/// The IDs below which PD has its own records. Those below all others belong to clients.
+struct OwnClusters(Vec<u64>);
+
+struct AuditedWrite {
+    range: KeyRange,
+    before: Option<Bytes>,
+    after: Option<Bytes>,
+}
+
+impl AuditedWrites {
+    /// Reads the present values. Blocks on the disk. A value that cannot be read counts as missing, because the log must not
+    /// prevent a change.
+    pub fn read(kv: &Kv, txn: &Txn) -> Self {
+        let Ok(read) = Self::of(kv, txn, |key| Ok::<_, Infallible>(kv.get(&key.start).ok().flatten()));
+        read
+    }
+
+    /// Like [`Self::read`], without the disk. `None` if a value is not in memory.
+    pub fn cached(kv: &Kv, txn: &Txn) -> Option<Self> {
+        Self::of(kv, txn, |key| kv.cached(key, None).map(|mut found| found.kvs.pop()).ok_or(())).ok()
+    }
+
+    fn of<E>(kv: &Kv, txn: &Txn, get: impl Fn(&KeyRange) -> Result<Option<KeyValue>, E>) -> Result<Self, E> {
+        let write = |op: &Op| {
+            let (range, after) = match op {
+                Op::Put { key, value, .. } => (KeyRange::single(key.clone()), Some(value.clone())),
+                Op::Delete { range, .. } => (range.clone(), None),
+                Op::Range { .. } => return Ok(None),
+            };
+            let found = if range.is_single() { get(&range)? } else { None };
+            Ok(Some(AuditedWrite { range, before: found.map(|found| found.value), after }))
+        };
+        let branch = |ops: &[Op]| ops.iter().map(write).collect::<Result<_, E>>();
+        Ok(Self {
+            own: OwnClusters::of(kv, txn),
+            then: branch(&txn.then)?,
+            otherwise: branch(&txn.otherwise)?,
+        })
+    }
+
+    /// Notes the writes that were executed.
+    pub fn note(self, kv: &Kv, trail: &Trail, result: &TxnResult) {
+        // Another transaction may have written a key after its value was read here.
+        let replaced = kv.replaced_at(result.revision);
+        let executed = if result.succeeded { self.then } else { self.otherwise };
+        for (write, result) in executed.into_iter().zip(&result.results) {
+            let Some(AuditedWrite { range, before, after }) = write else { continue };
+            let before = replaced.get(&range.start).cloned().unwrap_or(before);
+            match result {
+                OpResult::Delete { deleted: 0, .. } => {}
+                OpResult::Delete { deleted, .. } if !range.is_single() => {
+                    let shown = |key: &[u8]| user_data(&text(key)).into_owned();
+                    let end = range.end.as_ref().map(|end| format!(", before {}", shown(end)));
+                    let name =
+                        format!("{} and the keys after it{}", shown(&range.start), end.unwrap_or_default());
+                    trail.note(&name, &format!("{deleted} keys"), "");
+                }
+                _ if before == after => {}
+                _ => note(trail, &self.own, &range.start, before.as_deref(), after.as_deref()),
+            }
+        }
+    }
+}
+
+impl OwnClusters {
+    /// A transaction can give this group the ID of a lost one. Then it copies the records, with their secrets, below that ID.
+    fn of(kv: &Kv, txn: &Txn) -> Self {
+        let given = txn.then.iter().filter_map(|op| match op {
+            Op::Put { key, value, .. } if *key == CLUSTER_ID => keys::decode_be(value).ok(),
+            Op::Put { .. } | Op::Delete { .. } | Op::Range { .. } => None,
+        });
+        Self(kv.cluster_id().into_iter().chain(given).collect())
+    }
+
+    /// The name of a record of PD, without the root of its cluster. `None` for the keys of clients.
+    fn name(&self, key: &[u8]) -> Option<String> {
+        let text = std::str::from_utf8(key).ok()?;
+        if text.starts_with(RESOURCE_GROUPS) {
+            return Some(text.to_owned());
+        }
+        let path = text.strip_prefix("/pd/")?;
+        match path.split_once('/') {
+            Some((id, name)) => self.0.iter().any(|own| own.to_string() == id).then(|| name.to_owned()),
+            None => (key == CLUSTER_ID).then(|| path.to_owned()),
+        }
+    }
+}
+
+fn note(trail: &Trail, own: &OwnClusters, key: &[u8], before: Option<&[u8]>, after: Option<&[u8]>) {
+    let Some(name) = own.name(key) else {
+        let has_credentials = WITH_CREDENTIALS.iter().any(|prefix| key.starts_with(prefix));
+        let shown = |value: Option<&[u8]>| match value {
+            Some([]) => "(empty)".to_owned(),
+            Some(value) if has_credentials => format!("({} bytes)", value.len()),
+            Some(_) | None => user_data(&value.map(text).unwrap_or_default()).into_owned(),
+        };
+        return trail.note(&user_data(&text(key)), &shown(before), &shown(after));
+    };
+    if NOT_NOTED.contains(&name.as_str()) || name.starts_with(keys::STAGED) {
+        return;
+    }
+    let object = |value: Option<&[u8]>| match value {
+        Some(value) => serde_json::from_slice::<Map<String, Value>>(value).ok().map(Value::Object),
+        None => Some(Value::Null),
+    };
+    match (object(before), object(after)) {
+        (Some(before), Some(after)) => note_fields(trail, &name, &before, &after),
+        _ => {
+            let shown = |value: Option<&[u8]>| {
+                value.map(|value| redacted(&name, record(&name, value))).unwrap_or_default()
+            };
+            trail.note(&name, &shown(before), &shown(after));
+        }
+    }
+}
+
+/// Notes each field that differs.
+fn note_fields(trail: &Trail, name: &str, before: &Value, after: &Value) {
+    if before == after {
+        return;
+    }
+    let field = name.rsplit('.').next().unwrap_or(name);
+    if SECRETS.contains(&field) {
+        return trail.note(name, "", "(hidden)");
+    }
+    let none = Map::new();
+    if let (Some(old), Some(new)) = (fields(before, &none), fields(after, &none)) {
+        for part in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
+            let of = |fields: &Map<String, Value>| fields.get(part).cloned().unwrap_or_default();
+            note_fields(trail, &format!("{name}.{part}"), &of(old), &of(new));
+        }
+        return;
+    }
+    let shown = |value: &Value| match value {
+        Value::Null => String::new(),
+        value => redacted(name, value.to_string()),
+    };
+    trail.note(name, &shown(before), &shown(after));
+}
+
+/// The value of a record or field in the form for logs.
+fn redacted(name: &str, value: String) -> String {
+    if has_user_keys(name) { user_data(&value).into_owned() } else { value }
+}
+
+/// Whether a record or field with this name can have keys of users.
+fn has_user_keys(name: &str) -> bool {
+    let field = name.rsplit('.').next().unwrap_or(name);
+    USER_KEYS.contains(&field) || WITH_RANGES.iter().any(|start| name.starts_with(start))
+}
+
+/// The fields of an object. A missing one has none.
+fn fields<'a>(value: &'a Value, none: &'a Map<String, Value>) -> Option<&'a Map<String, Value>> {
+    match value {
+        Value::Object(fields) => Some(fields),
+        Value::Null => Some(none),
+        Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => None,
+    }
+}
+
+/// The text of a record that is no JSON object.
+fn record(name: &str, value: &[u8]) -> String {
+    fn decoded<M: Message + Default + Debug>(value: &[u8]) -> Option<String> {
+        M::decode(value).ok().map(|message| format!("{message:?}"))
+    }
+    let message = if name.starts_with("keyspaces/meta/") {
+        decoded::<KeyspaceMeta>(value)
+    } else if name.starts_with(RESOURCE_GROUPS) {
+        decoded::<ResourceGroup>(value)
+    } else {
+        None
+    };
+    message.unwrap_or_else(|| text(value))
+}
+
+/// Text as it is, and other bytes in hexadecimal.
+fn text(bytes: &[u8]) -> String {
+    match std::str::from_utf8(bytes) {
+        Ok(text) if !text.contains(char::is_control) => text.to_owned(),
+        Ok(_) | Err(_) => hex::encode(bytes),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn noted(key: &str, before: Option<&str>, after: Option<&str>) -> Vec<(String, String, String)> {
+        let trail = Trail::begin(|_| {});
+        let own = OwnClusters(vec![7]);
+        note(&trail, &own, key.as_bytes(), before.map(str::as_bytes), after.map(str::as_bytes));
+        trail.take().into_iter().map(|change| (change.name, change.before, change.after)).collect()
+    }
+
+    fn change(name: &str, before: &str, after: &str) -> (String, String, String) {
+        (name.to_owned(), before.to_owned(), after.to_owned())
+    }
+
+    #[test]
+    fn only_the_fields_that_differ_are_noted() {
+        let before = r#"{"schedule":{"a":1,"b":2},"c":"x"}"#;
+        let after = r#"{"schedule":{"a":5,"b":2},"d":[1]}"#;
+        let expected = [
+            change("config.c", "\"x\"", ""),
+            change("config.d", "", "[1]"),
+            change("config.schedule.a", "1", "5"),
+        ];
+        assert_eq!(noted("/pd/7/config", Some(before), Some(after)), expected);
+        assert!(noted("/pd/7/config/record", Some("{}"), Some("[]")).is_empty());
+    }
+
+    #[test]
+    fn secrets_of_users_are_not_noted() {
+        let after =
+            r#"{"token_key":"SECRET","users":{"ops":{"password":{"hash":"SECRET"},"roles":["read"]}}}"#;
+        let found = noted("/pd/7/users", None, Some(after));
+        assert!(!format!("{found:?}").contains("SECRET"), "{found:?}");
+        assert!(found.contains(&change("users.users.ops.roles", "", r#"["read"]"#)), "{found:?}");
+    }
+
+    #[test]
+    fn settings_of_schedulers_and_permissions_count_as_user_data() {
+        let before = r#"{"schedule":{"schedulers-v2":[],"a":1}}"#;
+        let after = r#"{"schedule":{"schedulers-v2":[{"args-payload":"7480"}],"a":2}}"#;
+        let mut found = noted("/pd/7/config", Some(before), Some(after));
+        let ranges = r#"{"batch":3,"store-id-ranges":{"2":[{"start-key":"7480"}]}}"#;
+        found.extend(noted("/pd/7/scheduler_config/evict-leader-scheduler", None, Some(ranges)));
+        found.extend(noted("/pd/7/users", None, Some(r#"{"roles":{"app":[{"key":"61"}]}}"#)));
+        let hidden: Vec<bool> = found.iter().map(|(name, ..)| has_user_keys(name)).collect();
+        assert_eq!(hidden, [false, true, true, true, true], "{found:?}");
+    }
+
+    #[test]
+    fn values_with_passwords_of_other_programs_are_noted_by_their_size() {
+        for key in ["/tidb/cdc/default/default/changefeed/info/a", "/tidb/br-stream/info/a"] {
+            assert_eq!(noted(key, None, Some("mysql://root:SECRET@db")), [change(key, "", "(22 bytes)")]);
+        }
+    }
+
+    #[test]
+    fn keys_of_clients_are_noted_as_text() {
+        assert_eq!(noted("/tidb/a", None, Some("1")), [change("/tidb/a", "", "1")]);
+        assert_eq!(noted("/tidb/a", Some("\n"), None), [change("/tidb/a", "0a", "")]);
+        assert_eq!(noted("/tidb/a", None, Some("")), [change("/tidb/a", "", "(empty)")]);
+        // They are redacted like all others, although PD has such keys, too.
+        for key in ["/pd/8/config", "/pd/77/a", "/pd/a"] {
+            assert_eq!(noted(key, None, Some("{\"a\":1}")), [change(key, "", "{\"a\":1}")]);
+            assert_eq!(OwnClusters(vec![7]).name(key.as_bytes()), None);
+        }
+        assert_eq!(OwnClusters(vec![7]).name(CLUSTER_ID).as_deref(), Some("cluster_id"));
+    }
+}

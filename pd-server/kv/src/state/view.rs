@@ -1,0 +1,404 @@
+//! Reads of the state on this member, and watches on its history.
+
+use std::collections::HashMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use pd_limits::REVISION_BYTES_MAX;
+use tokio::sync::watch;
+
+use super::hash::{self, StateHash};
+use super::history::{HistoryQuery, check_history};
+use super::model::{KeyRange, KeyValue, PageLimit, RangeResult, Revision};
+use super::tables::Tables;
+use super::watchers::{Registration, WatchPosition, Watchers};
+use super::{KvError, WATCH_BYTES_MAX, WatchBatch, off_thread};
+use crate::keys;
+
+/// Data that the machine shares with its readers.
+pub(super) struct SharedTables {
+    tables: ArcSwap<Tables>,
+    watchers: Arc<Watchers>,
+    /// Notifies about each newly published state.
+    changed: watch::Sender<Announced>,
+    /// Counts changes of member records, so that tasks that follow them need not read after every write.
+    members_changed: watch::Sender<u64>,
+    /// Counts changes of the replicated configuration.
+    config_changed: watch::Sender<u64>,
+    /// Set by the machine. 0 until the state has the ID. Threads that must not read from disk need it often.
+    cluster_id: AtomicU64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Announced {
+    pub revision: Revision,
+    /// The first revision that is still readable.
+    pub compacted: Revision,
+    /// Term of the last bound of timestamps that this member applied since its start, or 0.
+    pub bound_term: u64,
+}
+
+/// Reads what this member has applied. Cheap to clone.
+#[derive(Clone)]
+pub struct StateView {
+    shared: Arc<SharedTables>,
+}
+
+/// A watch on a range: a cursor in the history. A slow watch costs no memory, and writes outside its range cost it
+/// nothing.
+pub struct Watch {
+    view: StateView,
+    registration: Registration,
+    next: Revision,
+    prev_kv: bool,
+}
+
+impl SharedTables {
+    pub(super) fn new(tables: Arc<Tables>) -> Self {
+        let shared = Self {
+            tables: ArcSwap::new(tables),
+            watchers: Arc::default(),
+            changed: watch::Sender::default(),
+            members_changed: watch::Sender::default(),
+            config_changed: watch::Sender::default(),
+            cluster_id: AtomicU64::new(0),
+        };
+        shared.announce();
+        shared
+    }
+
+    /// Replaces all data with that of a snapshot, and wakes all watches so that they read what is new.
+    pub(super) fn replace(&self, tables: Arc<Tables>) {
+        let last = tables.revision();
+        let former = self.tables.swap(tables);
+        self.watchers.wake_all(former.revision().next(), last);
+    }
+
+    /// Wakes the watches on these keys. Call it after the revision is published.
+    pub(super) fn wake_watches(&self, revision: Revision, keys: &[Bytes]) {
+        self.watchers.wake(revision, keys);
+    }
+
+    /// Call it after the new member records are published.
+    pub(super) fn notify_members_changed(&self) {
+        self.members_changed.send_modify(|count| *count += 1);
+    }
+
+    /// Call it after the new configuration is published.
+    pub(super) fn notify_config_changed(&self) {
+        self.config_changed.send_modify(|count| *count += 1);
+    }
+
+    /// Caches the cluster ID if the published state has it.
+    pub(super) fn learn_cluster_id(&self) -> Result<(), KvError> {
+        let tables = self.tables.load();
+        let Some(kv) = tables.get_at(&Bytes::from_static(keys::CLUSTER_ID), tables.revision())? else {
+            return Ok(());
+        };
+        let id = keys::decode_be(&kv.value).map_err(|error| KvError::Storage(error.to_string()))?;
+        self.cluster_id.store(id, Ordering::Release);
+        Ok(())
+    }
+
+    pub(super) fn announce(&self) {
+        let tables = self.tables.load();
+        let now = Announced {
+            revision: tables.revision(),
+            compacted: tables.compacted(),
+            bound_term: tables.bound_term(),
+        };
+        self.changed.send_if_modified(|announced| std::mem::replace(announced, now) != now);
+    }
+}
+
+impl StateView {
+    pub(super) fn new(shared: Arc<SharedTables>) -> Self {
+        Self { shared }
+    }
+
+    pub fn revision(&self) -> Revision {
+        self.shared.tables.load().revision()
+    }
+
+    /// The first revision that is still readable.
+    pub fn compacted(&self) -> Revision {
+        self.shared.tables.load().compacted()
+    }
+
+    /// Changes with each newly published state.
+    pub fn announced(&self) -> watch::Receiver<Announced> {
+        self.shared.changed.subscribe()
+    }
+
+    /// Changes with each change of member records.
+    pub fn members_changed(&self) -> watch::Receiver<u64> {
+        self.shared.members_changed.subscribe()
+    }
+
+    /// Changes with each write of the replicated configuration, its record or the users.
+    pub fn config_changed(&self) -> watch::Receiver<u64> {
+        self.shared.config_changed.subscribe()
+    }
+
+    pub fn get(&self, key: &[u8]) -> Result<Option<KeyValue>, KvError> {
+        let key = Bytes::copy_from_slice(key);
+        self.read(None, |tables, revision| tables.get_at(&key, revision)).map(|(kv, _)| kv)
+    }
+
+    /// Reads a range as of `revision`, or as of the newest one, without the disk. `None` unless the range is one small key
+    /// that was used lately.
+    pub fn cached(&self, range: &KeyRange, revision: Option<Revision>) -> Option<RangeResult> {
+        let tables = self.shared.tables.load();
+        let newest = tables.revision();
+        let at = revision.unwrap_or(newest);
+        if !range.is_single() || check_readable(at, &tables).is_err() {
+            return None;
+        }
+        tables.cache.get(&range.start, at).map(|kv| RangeResult::of_key(newest, kv))
+    }
+
+    /// The values that the writes of a recent revision have replaced, by key. It has only keys that are in memory.
+    pub(super) fn replaced_at(&self, revision: Revision) -> HashMap<Bytes, Option<Bytes>> {
+        self.shared.tables.load().cache.replaced_at(revision)
+    }
+
+    /// Reads a range as of `revision`, or as of the newest one. `limit` 0 returns all keys. Use that only for ranges
+    /// that are known to be small, and [`Self::page`] for others.
+    ///
+    /// # Errors
+    /// [`KvError::Compacted`] and [`KvError::Future`] for a revision that cannot be read.
+    pub fn range(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+        revision: Option<Revision>,
+    ) -> Result<RangeResult, KvError> {
+        let keys = if limit == 0 { usize::MAX } else { limit };
+        self.page(range, PageLimit { keys, ..PageLimit::WHOLE }, revision)
+    }
+
+    /// Reads the beginning of a range as of `revision`, or as of the newest one, and counts the other keys.
+    pub fn page(
+        &self,
+        range: &KeyRange,
+        page: PageLimit,
+        revision: Option<Revision>,
+    ) -> Result<RangeResult, KvError> {
+        let (mut found, newest) =
+            self.read(revision, |tables, revision| tables.range_at(range, page, revision))?;
+        found.revision = newest;
+        Ok(found)
+    }
+
+    /// Estimates how many bytes of keys and values [`Self::page`] would return. The estimate is never too low. Keeps no
+    /// values in memory.
+    pub fn page_bytes(
+        &self,
+        range: &KeyRange,
+        page: PageLimit,
+        revision: Option<Revision>,
+    ) -> Result<usize, KvError> {
+        self.read(revision, |tables, revision| tables.page_bytes_at(range, page, revision))
+            .map(|(bytes, _)| bytes)
+    }
+
+    /// Reads the first keys of a range as of `revision`, up to both limits of the page and at least one. Unlike
+    /// [`Self::page`], it does not count the other keys.
+    pub fn first(
+        &self,
+        range: &KeyRange,
+        page: PageLimit,
+        revision: Revision,
+    ) -> Result<Vec<KeyValue>, KvError> {
+        self.read(Some(revision), |tables, revision| tables.first_at(range, page, revision))
+            .map(|(kvs, _)| kvs)
+    }
+
+    /// Calls `visit` with each key of a range as of `revision`, in order, until it returns `Break`.
+    ///
+    /// # Errors
+    /// As [`Self::range`]. Before an error, `visit` may have missed some keys.
+    pub fn visit(
+        &self,
+        range: &KeyRange,
+        revision: Revision,
+        mut visit: impl FnMut(KeyValue) -> ControlFlow<()>,
+    ) -> Result<(), KvError> {
+        let tables = self.shared.tables.load_full();
+        check_readable(revision, &tables)?;
+        tables.visit(range, revision, |found| Ok(visit(found.into_key_value()?)))?;
+        // A compaction in the meantime may have removed versions before they were read.
+        check_readable(revision, &tables)
+    }
+
+    /// Whether this member has removed all versions that the last compaction has made unreadable.
+    pub fn is_swept(&self) -> Result<bool, KvError> {
+        let tables = self.shared.tables.load_full();
+        let oldest = tables.history(Revision(0))?.next().transpose()?;
+        Ok(oldest.is_none_or(|(at, _)| at.revision >= tables.compacted()))
+    }
+
+    /// Computes a checksum of the history up to `revision`, or up to the newest one. Members with the same history have
+    /// the same checksum. Reads the whole state.
+    pub fn hash(&self, revision: Option<Revision>) -> Result<StateHash, KvError> {
+        loop {
+            let tables = self.shared.tables.load_full();
+            let (revision, compacted) = (revision.unwrap_or_else(|| tables.revision()), tables.compacted());
+            check_readable(revision, &tables)?;
+            let hash = hash::of_history(&tables, compacted, revision)?;
+            // A compaction in the meantime may have removed versions before they were read.
+            if tables.compacted() == compacted {
+                return Ok(StateHash { hash, compacted, revision });
+            }
+        }
+    }
+
+    /// The keys that are attached to a lease, in order.
+    pub fn attached(&self, lease: u64) -> Vec<Bytes> {
+        self.shared.tables.load().attachments.of(lease)
+    }
+
+    /// Whether a lease can take one more key without exceeding `bytes_max` bytes of keys.
+    pub fn can_attach(&self, lease: u64, key: &Bytes, bytes_max: usize) -> bool {
+        self.shared.tables.load().attachments.can_take(lease, key, bytes_max)
+    }
+
+    /// Size of the state's file on this member, in bytes.
+    pub fn bytes_on_disk(&self) -> Result<u64, KvError> {
+        self.shared.tables.load().bytes_on_disk()
+    }
+
+    /// Watches a range, from a revision on (inclusive), or from the next write on. A revision in the future is allowed.
+    ///
+    /// # Errors
+    /// [`KvError::Compacted`] if `from` is before the start of the history.
+    pub fn watch(&self, range: KeyRange, from: Option<Revision>) -> Result<Watch, KvError> {
+        let tables = self.shared.tables.load();
+        let next = from.unwrap_or_else(|| tables.revision().next());
+        check_history(next, &tables)?;
+        let newest = || self.shared.tables.load().revision();
+        let registration = self.shared.watchers.register(range, next, newest);
+        Ok(Watch { view: self.clone(), registration, next, prev_kv: true })
+    }
+
+    /// The cluster ID, which the first leader chose at random. `None` until this member has it. Read from memory. It
+    /// changes only while the group has no cluster, if it gets that of a lost group.
+    pub fn cluster_id(&self) -> Option<u64> {
+        Some(self.shared.cluster_id.load(Ordering::Acquire)).filter(|id| *id != 0)
+    }
+
+    /// Reads at one revision, and checks afterwards that compaction did not remove it meanwhile. Also returns the
+    /// newest revision.
+    fn read<T>(
+        &self,
+        at: Option<Revision>,
+        read: impl Fn(&Tables, Revision) -> Result<T, KvError>,
+    ) -> Result<(T, Revision), KvError> {
+        loop {
+            let tables = self.shared.tables.load_full();
+            let newest = tables.revision();
+            let revision = at.unwrap_or(newest);
+            check_readable(revision, &tables)?;
+            let found = read(&tables, revision)?;
+            if revision >= tables.compacted() {
+                return Ok((found, newest));
+            }
+            // Compacted during the read. The next round reads at the newest revision, and refuses an old one.
+        }
+    }
+}
+
+impl Watch {
+    /// Sets whether events have the previous value. Without it, the watch does not even read that value.
+    #[must_use]
+    pub fn with_prev_kv(mut self, prev_kv: bool) -> Self {
+        self.prev_kv = prev_kv;
+        self
+    }
+
+    /// A handle that tells which events the watch has already returned.
+    pub fn position(&self) -> WatchPosition {
+        self.registration.position()
+    }
+
+    /// The revision that the watch continues from.
+    pub fn next_revision(&self) -> Revision {
+        self.next
+    }
+
+    /// Waits for the next events, up to the limits of [`Self::read_batch`]. Dropping the future loses no events.
+    ///
+    /// # Errors
+    /// As [`Self::read_batch`].
+    pub async fn next(&mut self) -> Result<WatchBatch, KvError> {
+        loop {
+            self.ready().await?;
+            if let Some(batch) = self.read_batch(WATCH_BYTES_MAX).await? {
+                return Ok(batch);
+            }
+        }
+    }
+
+    /// Waits until the range has events. Returns the estimated size in bytes of the first revision that has some, which
+    /// is never too low. Dropping the future loses no events.
+    ///
+    /// # Errors
+    /// As [`Self::read_batch`]. Also [`KvError::Compacted`] if the previous values of this revision are too large. Its reader
+    /// must read the keys again in both cases.
+    pub async fn ready(&mut self) -> Result<usize, KvError> {
+        loop {
+            let from = self.registration.touched().await.max(self.next);
+            let (query, tables) = (self.query(from), self.view.shared.tables.load_full());
+            let located = match query.locate_cached(&tables) {
+                Some(located) => located,
+                None => off_thread(move || query.locate(&tables)).await?,
+            };
+            self.next = located.next;
+            if let Some(bytes) = located.bytes {
+                if self.prev_kv && bytes > REVISION_BYTES_MAX {
+                    return Err(KvError::Compacted { asked: self.next, compacted: self.next.next() });
+                }
+                return Ok(bytes);
+            }
+            self.registration.looked(self.next);
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Reads the events since the last call, in whole revisions: at most [`super::WATCH_EVENTS_MAX`] events and `bytes_max`
+    /// bytes, unless one revision has more. Returns `None` if none of the writes that it read are in the range.
+    /// Dropping the future loses no events.
+    ///
+    /// # Errors
+    /// [`KvError::Compacted`] if compaction has overtaken the watch, which is then over. [`KvError::Storage`] if the
+    /// files failed.
+    pub async fn read_batch(&mut self, bytes_max: usize) -> Result<Option<WatchBatch>, KvError> {
+        let (query, tables) = (self.query(self.next), self.view.shared.tables.load_full());
+        let look = match query.read_cached(&tables, bytes_max) {
+            Some(look) => look,
+            None => off_thread(move || query.read(&tables, bytes_max)).await?,
+        };
+        self.next = look.next;
+        self.registration.looked(self.next);
+        let covered = Revision(look.next.0 - 1);
+        Ok((!look.events.is_empty()).then_some(WatchBatch { revision: covered, events: look.events }))
+    }
+
+    fn query(&self, from: Revision) -> HistoryQuery {
+        HistoryQuery { range: self.registration.range().clone(), from, prev_kv: self.prev_kv }
+    }
+}
+
+fn check_readable(revision: Revision, tables: &Tables) -> Result<(), KvError> {
+    let (newest, compacted) = (tables.revision(), tables.compacted());
+    if revision > newest {
+        return Err(KvError::Future { asked: revision, newest });
+    }
+    if revision < compacted {
+        return Err(KvError::Compacted { asked: revision, compacted });
+    }
+    Ok(())
+}

@@ -1,0 +1,159 @@
+//! Takes over a cluster of tikv/pd. The first leader of a new group starts with its records, instead of creating an ID
+//! for a new cluster. They come from the data folder of a stopped member, or from a running group (module `adopt`). Paths
+//! and encodings are the same, so records are copied unchanged.
+
+mod adapt;
+mod bolt;
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use pd_client::old_group::{Kind, RECORD_BYTES_MAX, RECORDS_BYTES_MAX};
+use prost::Message;
+use proto::mvccpb::KeyValue;
+use rustix::fs::FlockOperation;
+
+use self::bolt::Database;
+use crate::keys::{self, Keys};
+use crate::redaction::user_data;
+use crate::restore::{RestoredSnapshot, bound_ns, skip_ids};
+use crate::state::{Op, Revision, TXN_BYTES_MAX, TXN_OPERATIONS_MAX};
+
+/// Each record fits into a transaction together with its condition.
+const _: () = assert!(RECORD_BYTES_MAX + keys::CLUSTER_ID.len() <= TXN_BYTES_MAX);
+
+/// Where a member of tikv/pd keeps its state, below its data folder.
+const DATABASE: &str = "member/snap/db";
+/// The etcd bucket with all versions of all keys.
+const BUCKET: &[u8] = b"key";
+/// Size of a key in this bucket, in bytes. Such a key is a revision. A key with one more byte marks a deletion.
+const REVISION_BYTES: usize = 17;
+
+/// Where a new group gets its cluster.
+#[derive(Clone, Debug)]
+pub enum Origin {
+    /// The group creates a new cluster, or already has one.
+    Own,
+    TakenOver(Arc<Inheritance>),
+    /// A snapshot of a group that is lost.
+    Snapshot(Arc<RestoredSnapshot>),
+    /// The cluster to take over cannot be read now. An earlier start may have copied it already. The text is the reason.
+    Unreadable(String),
+}
+
+/// The records that are copied from a cluster of tikv/pd.
+#[derive(Debug)]
+pub struct Inheritance {
+    pub cluster_id: u64,
+    /// The newest revision of a record.
+    pub revision: Revision,
+    /// The bound of timestamps, in nanoseconds of wall time.
+    pub bound_ns: u64,
+    /// All records, except for members, Regions, and records with a lease.
+    pub records: BTreeMap<Bytes, Bytes>,
+}
+
+pub(crate) fn is_of_tikv_pd(data_dir: &Path) -> bool {
+    data_dir.join(DATABASE).is_file()
+}
+
+impl Inheritance {
+    /// Reads the data folder of a stopped tikv/pd member. Fails if there is none, if tikv/pd still runs, or if the file
+    /// is damaged.
+    pub fn read(data_dir: &Path) -> io::Result<Self> {
+        let file = File::open(data_dir.join(DATABASE))?;
+        if rustix::fs::flock(&file, FlockOperation::NonBlockingLockShared).is_err() {
+            return Err(io::Error::new(
+                io::ErrorKind::ResourceBusy,
+                "tikv/pd still runs on it; stop it first",
+            ));
+        }
+        let mut records = BTreeMap::new();
+        let mut bytes = 0;
+        let mut wrong = None;
+        Database::open(file)?.each(BUCKET, &mut |revision, record| {
+            let taken = take(&mut records, &mut bytes, revision, record);
+            wrong = taken.err();
+            if wrong.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        if let Some(wrong) = wrong {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, wrong));
+        }
+        let mut inheritance = Self::of(records.into_values()).map_err(io::Error::other)?;
+        // If tikv/pd was killed, its file lacks what it wrote in the last 0.1 s. The file of a follower may lack more.
+        // An earlier takeover of the same file may have allocated IDs, too.
+        let last_ids = skip_ids(&Keys::new(inheritance.cluster_id), &inheritance.records)?;
+        inheritance.records.extend(last_ids);
+        Ok(inheritance)
+    }
+
+    /// Selects the records that a take-over copies. Fails if there is no cluster ID.
+    pub fn of(records: impl Iterator<Item = KeyValue>) -> Result<Self, String> {
+        let mut records: BTreeMap<Bytes, KeyValue> =
+            records.map(|record| (record.key.clone(), record)).collect();
+        let cluster_id = records.remove(keys::CLUSTER_ID).ok_or("it holds no cluster of tikv/pd")?;
+        let cluster_id = keys::decode_be(&cluster_id.value).map_err(|error| error.to_string())?;
+        let revision = records.values().map(|record| record.mod_revision.unsigned_abs()).max().unwrap_or(0);
+        records.retain(|_, record| Kind::of(cluster_id, record).left_out.is_none());
+        let mut records = records.into_iter().map(|(key, record)| (key, record.value)).collect();
+        let keys = Keys::new(cluster_id);
+        adapt::adapt(&keys, &mut records);
+        let bound_ns = bound_ns(&keys, &records).map_err(|error| error.to_string())?;
+        Ok(Self { cluster_id, revision: Revision(revision), bound_ns, records })
+    }
+
+    /// The writes for all records, in parts that each fit into one transaction.
+    pub fn parts(&self) -> Vec<Vec<Op>> {
+        let (mut parts, mut bytes) = (vec![Vec::new()], 0);
+        for (key, value) in &self.records {
+            let size = key.len() + value.len();
+            let is_full = parts.last().is_some_and(|part| part.len() >= TXN_OPERATIONS_MAX / 2);
+            if is_full || bytes > 0 && bytes + size > TXN_BYTES_MAX / 2 {
+                parts.push(Vec::new());
+                bytes = 0;
+            }
+            bytes += size;
+            if let Some(part) = parts.last_mut() {
+                part.push(Op::put(key.clone(), value.clone()));
+            }
+        }
+        parts
+    }
+}
+
+/// The newest version of each record.
+type Newest = BTreeMap<Bytes, KeyValue>;
+
+fn take(records: &mut Newest, bytes: &mut usize, revision: &[u8], record: &[u8]) -> Result<(), String> {
+    let record = KeyValue::decode(record).map_err(|error| format!("a record of etcd is damaged: {error}"))?;
+    // etcd keeps the older versions of a key for some time, but only the newest one counts.
+    if let Some(older) = records.remove(&record.key) {
+        *bytes -= older.key.len() + older.value.len();
+    }
+    if revision.len() > REVISION_BYTES {
+        return Ok(());
+    }
+    // Regions are left out. Stores report them again, and there may be millions.
+    if record.key.starts_with(b"/pd/") && record.key.windows(8).any(|part| part == b"/raft/r/") {
+        return Ok(());
+    }
+    let size = record.key.len() + record.value.len();
+    if size > RECORD_BYTES_MAX {
+        let key = String::from_utf8_lossy(&record.key);
+        return Err(format!("a record of {size} bytes: {}", user_data(&key)));
+    }
+    *bytes += size;
+    if *bytes > RECORDS_BYTES_MAX {
+        return Err(format!("more than {} MiB of records", RECORDS_BYTES_MAX >> 20));
+    }
+    records.insert(record.key.clone(), record);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

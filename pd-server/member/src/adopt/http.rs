@@ -1,0 +1,171 @@
+//! Requests to tikv/pd's HTTP API. Over gRPC, it does not return the sizes of Regions, which the planner needs.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, Request};
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use pd_kv::redaction;
+use pd_records::config::ServerUrl;
+use scheduler::{Peer, PeerId, PeerRole, RegionEpoch, RegionId, RegionMeta, RegionReport, StoreId};
+use serde::Deserialize;
+use tls::{Protocol, Tls};
+use tokio::time::timeout;
+
+use crate::region_sync::Regions;
+
+/// Longest wait for an answer. A member that does not lead forwards the request.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The route that lists Regions from a key on.
+const REGIONS: &str = "/pd/api/v1/regions/key";
+/// Regions in one answer. tikv/pd allows 10,240.
+const PAGE: usize = 4_096;
+/// Most bytes of an answer. A Region takes about 700, and its keys may have several KiB each.
+const OLD_ANSWER_BYTES_MAX: usize = 256 << 20;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PageOfRegions {
+    regions: Option<Vec<OldRegion>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct OldRegion {
+    id: u64,
+    /// In hexadecimal, like the end key.
+    start_key: String,
+    end_key: String,
+    epoch: OldEpoch,
+    peers: Vec<OldPeer>,
+    leader: OldPeer,
+    /// In MiB.
+    approximate_size: u64,
+    approximate_keys: u64,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct OldEpoch {
+    conf_ver: u64,
+    version: u64,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct OldPeer {
+    id: u64,
+    store_id: u64,
+    role_name: String,
+    is_witness: bool,
+}
+
+/// Asks the leader of the old group, which has this client URL, to resign.
+pub(super) async fn resign(tls: &Tls, url: &str) -> Result<(), String> {
+    ask(tls, url, Method::POST, "/pd/api/v1/leader/resign").await.map(drop)
+}
+
+/// Reads all Regions that the old leader knows, and adds them to `regions`. Returns their number.
+pub(super) async fn regions(tls: &Tls, url: &ServerUrl, regions: &Arc<Regions>) -> Result<usize, String> {
+    let (mut count, mut key) = (0, Vec::new());
+    loop {
+        let start: String = url::form_urlencoded::byte_serialize(&key).collect();
+        let path = format!("{REGIONS}?key={start}&limit={PAGE}");
+        let failed = |reason: &dyn Display| {
+            format!("GET {REGIONS} from the key {:?} on: {reason}", redaction::key(&key))
+        };
+        let page: PageOfRegions = serde_json::from_slice(&ask(tls, url, Method::GET, &path).await?)
+            .map_err(|error| failed(&error))?;
+        let reports: Result<Vec<_>, _> = page.regions.unwrap_or_default().into_iter().map(report).collect();
+        let reports = reports.map_err(|error| failed(&error))?;
+        let Some(last) = reports.last() else { return Ok(count) };
+        let next = last.meta.end_key.to_vec();
+        count += reports.len();
+        let regions = Arc::clone(regions);
+        // This may wait until the file of an earlier start has been read.
+        let added = tokio::task::spawn_blocking(move || regions.add(&reports));
+        added.await.map_err(|error| error.to_string())?;
+        if next.is_empty() {
+            return Ok(count);
+        }
+        if next <= key {
+            return Err(failed(&"the Regions are not in the order of their keys"));
+        }
+        key = next;
+    }
+}
+
+fn report(region: OldRegion) -> Result<RegionReport, hex::FromHexError> {
+    let key = |text: &str| hex::decode(text).map(Bytes::from);
+    Ok(RegionReport {
+        meta: RegionMeta {
+            id: RegionId(region.id),
+            start_key: key(&region.start_key)?,
+            end_key: key(&region.end_key)?,
+            epoch: RegionEpoch { conf_ver: region.epoch.conf_ver, version: region.epoch.version },
+            peers: region.peers.iter().map(peer).collect(),
+        },
+        leader: peer(&region.leader),
+        size_bytes: region.approximate_size.saturating_mul(1 << 20),
+        keys: region.approximate_keys,
+        ..RegionReport::default()
+    })
+}
+
+fn peer(peer: &OldPeer) -> Peer {
+    let role = match peer.role_name.as_str() {
+        "Learner" => PeerRole::Learner,
+        "IncomingVoter" => PeerRole::IncomingVoter,
+        "DemotingVoter" => PeerRole::DemotingVoter,
+        _ => PeerRole::Voter,
+    };
+    Peer { id: PeerId(peer.id), store: StoreId(peer.store_id), role, is_witness: peer.is_witness }
+}
+
+async fn ask(tls: &Tls, url: impl Display, method: Method, path: &str) -> Result<Bytes, String> {
+    let connector = tls.connector(Protocol::Http1, ANSWER_TIMEOUT);
+    let client = Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector);
+    let exchange = async {
+        let request = Request::builder().method(&method).uri(format!("{url}{path}")).body(Empty::new());
+        let answer = client.request(request.map_err(|error| error.to_string())?).await;
+        let answer = answer.map_err(|error| error.to_string())?;
+        let status = answer.status();
+        let body = Limited::new(answer.into_body(), OLD_ANSWER_BYTES_MAX).collect().await;
+        let body = body.map_err(|error| error.to_string())?.to_bytes();
+        match status.is_success() {
+            true => Ok(body),
+            false => Err(format!("{status} {}", String::from_utf8_lossy(&body).trim())),
+        }
+    };
+    let answer = timeout(ANSWER_TIMEOUT, exchange).await;
+    let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {ANSWER_TIMEOUT:?}")));
+    // The query can have a key.
+    let path = path.split('?').next().unwrap_or_default();
+    answer.map_err(|reason| format!("{method} {path}: {reason}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recorded_region_is_read() {
+        // From the recorded answers of tikv/pd to `GET /pd/api/v1/regions/key`.
+        let recorded = r#"{"count":1,"regions":[{"id":100,"start_key":"","end_key":"7430303030310000FD","epoch":{"conf_ver":5,
+            "version":60},"peers":[{"role_name":"Voter","id":1000,"store_id":1},{"role_name":"Learner","id":1001,"store_id":2}],
+            "leader":{"role_name":"Voter","id":1000,"store_id":1},"cpu_usage":0,"approximate_size":3,"approximate_keys":7}]}"#;
+        let page: PageOfRegions = serde_json::from_str(recorded).unwrap();
+        let region = report(page.regions.unwrap().remove(0)).unwrap();
+        assert_eq!(region.meta.end_key, b"t00001\0\0\xfd".as_slice());
+        assert_eq!(region.meta.epoch, RegionEpoch { conf_ver: 5, version: 60 });
+        assert_eq!(
+            region.meta.peers,
+            [Peer::voter(PeerId(1000), StoreId(1)), Peer::learner(PeerId(1001), StoreId(2))]
+        );
+        assert_eq!((region.leader.id, region.size_bytes, region.keys), (PeerId(1000), 3 << 20, 7));
+    }
+}

@@ -1,0 +1,179 @@
+//! Takes over the cluster of a running tikv/pd (`--adopt`), before this member begins its group.
+//!
+//! Until the old group is fenced, nothing in it is changed. The fence is one transaction, see
+//! [`pd_client::old_group`]. Each step can be repeated, so a start that was interrupted is continued by the next one. The
+//! fence names this member, so no other new group can take over the same cluster.
+
+mod http;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pd_client::old_group::{Holder, OldGroup, Timestamps};
+use pd_kv::takeover::Inheritance;
+use pd_records::config::ServerUrl;
+use proto::mvccpb::KeyValue;
+use tls::{Settings, Tls};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+
+use crate::region_sync::Regions;
+use crate::{MemberDirectory, StartError, Waiting, to_record};
+
+/// Pause between two checks whether the old group still gives out timestamps.
+const LOOK_PAUSE: Duration = Duration::from_millis(100);
+
+/// A member of the old group that neither refuses timestamps nor gives them out counts as stopped after this time.
+/// tikv/pd reserves timestamps for 5 s, and its leader has a lease of 5 s.
+const SILENT_MAX: Duration = Duration::from_secs(30);
+
+/// Attempts to fence the old group and to read its records, at one member after the other. The cluster has no PD meanwhile,
+/// so one failed call must not end the start.
+const TRIES: usize = 8;
+/// Pause between two of them. The old etcd elects a leader within 3 s.
+const TRY_PAUSE: Duration = Duration::from_millis(500);
+/// Longest wait until the old leader has resigned. Its lease ends soon afterwards anyway.
+const RESIGN_MAX: Duration = Duration::from_secs(2);
+
+/// Checks that the cluster can be taken over by a member with a new data folder. Changes nothing.
+pub async fn check(url: &ServerUrl, tls: &Tls) -> Result<(), StartError> {
+    let failed = |reason: String| StartError::Adopt { url: url.to_string(), reason };
+    let old = OldGroup::connect_with_tls(&url.to_string(), tls.clone()).await;
+    let old = old.map_err(|error| failed(error.to_string()))?;
+    check_group(&old).await.map_err(failed)
+}
+
+/// Stops the old group and reads its records. Its Regions go to `regions`.
+pub(crate) async fn adopt(
+    url: &ServerUrl,
+    directory: &MemberDirectory,
+    regions: &Arc<Regions>,
+    waiting: &Waiting,
+) -> Result<Inheritance, StartError> {
+    let failed = |reason: String| StartError::Adopt { url: url.to_string(), reason };
+    let tls = directory.tls();
+    let old = OldGroup::connect_with_tls(&url.to_string(), tls.clone()).await;
+    let old = old.map_err(|error| failed(error.to_string()))?;
+    let own = to_record(directory.own());
+    let holder = old.holder().await.map_err(|error| failed(error.to_string()))?;
+    if !matches!(&holder, Holder::NewGroup(holder) if holder.member_id == own.member_id) {
+        check_group(&old).await.map_err(failed)?;
+        waiting.set("reads the Regions of the old group", std::iter::empty());
+        // Only a leader of the old group knows the Regions, and there is no leader after the fence.
+        let known = http::regions(tls, url, regions).await.map_err(failed)?;
+        regions.written().await;
+        info!(regions = known, "Regions of the old group read");
+    }
+    let go_back = go_back(&old, url, tls);
+    let (mut asked, mut tries, mut fenced_at) = (old.clone(), 1, None);
+    loop {
+        let reason = match stop_and_read(&asked, directory, &go_back, &mut fenced_at, waiting).await {
+            Ok(inheritance) => return Ok(inheritance),
+            Err(Interruption::OtherOwner(reason)) => return Err(failed(reason)),
+            Err(Interruption::Failed(reason)) if tries < TRIES => reason,
+            Err(Interruption::Failed(reason) | Interruption::Unusable(reason)) => {
+                return Err(failed(format!(
+                    "{reason}. The old group may be without a leader now. Start this member again to continue. To go back, \
+                     {go_back}"
+                )));
+            }
+        };
+        warn!(reason, "the take-over is tried again at the next member of the old group");
+        sleep(TRY_PAUSE).await;
+        (asked, tries) = (old.at_member(tries), tries + 1);
+    }
+}
+
+/// Why an attempt to stop the old group has ended early.
+enum Interruption {
+    /// A member of another new group has fenced it.
+    OtherOwner(String),
+    /// Another attempt may succeed.
+    Failed(String),
+    /// The records cannot be used.
+    Unusable(String),
+}
+
+impl From<pd_client::Error> for Interruption {
+    fn from(error: pd_client::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+async fn check_group(old: &OldGroup) -> Result<(), String> {
+    if let Holder::NewGroup(holder) = old.holder().await.map_err(|error| error.to_string())? {
+        return Err(has_moved(old, &holder.name, &holder.client_urls));
+    }
+    let records = old.records().await.map_err(|error| error.to_string())?;
+    old.obstacle(&records).map_or(Ok(()), Err)?;
+    old.unreachable_leader().await.map_or(Ok(()), Err)
+}
+
+/// How an operator removes the fence.
+fn go_back(old: &OldGroup, url: &ServerUrl, tls: &Tls) -> String {
+    let Settings { ca, cert, key, .. } = tls.settings();
+    let files = match tls.is_on() {
+        true => format!(" --cacert {} --cert {} --key {}", ca.display(), cert.display(), key.display()),
+        false => String::new(),
+    };
+    format!("stop this member and run `etcdctl --endpoints {url}{files} del {}`", old.leader_key())
+}
+
+/// Fences the old group for this member, waits until it has stopped, and reads its last records. `fenced_at` keeps the time
+/// of the fence for the next attempt.
+async fn stop_and_read(
+    old: &OldGroup,
+    directory: &MemberDirectory,
+    go_back: &str,
+    fenced_at: &mut Option<Instant>,
+    waiting: &Waiting,
+) -> Result<Inheritance, Interruption> {
+    let (own, tls) = (to_record(directory.own()), directory.tls());
+    if old.holder().await? == Holder::Elected {
+        *fenced_at = None;
+    }
+    let holder = old.fence(&own).await?;
+    if holder.member_id != own.member_id {
+        return Err(Interruption::OtherOwner(has_moved(old, &holder.name, &holder.client_urls)));
+    }
+    info!(go_back, "the old group is fenced: it reserves no more IDs and timestamps, and elects no leader");
+    // Other members would forward the request to the owner of the fence.
+    if let Some(leader) = old.leader_url()
+        && let Ok(Err(reason)) = timeout(RESIGN_MAX, http::resign(tls, leader)).await
+    {
+        // The old leader stops anyway once it has used up its reserved timestamps.
+        info!(reason, "the old leader was not asked to resign");
+    }
+    let silent_until = *fenced_at.get_or_insert_with(Instant::now) + SILENT_MAX;
+    loop {
+        let reason = match old.timestamps().await {
+            Timestamps::Refused => break,
+            Timestamps::Unknown(reason) if Instant::now() >= silent_until => {
+                warn!(reason, "a member of the old group does not answer clearly; it counts as stopped");
+                break;
+            }
+            Timestamps::Unknown(reason) => reason,
+            Timestamps::Given(name) => format!("{name} still gives out timestamps"),
+        };
+        waiting.set("waits until the old group has stopped", std::iter::once(reason));
+        sleep(LOOK_PAUSE).await;
+    }
+    // The old group has stopped, so its PD records no longer change.
+    let records = old.records().await?;
+    // In older versions, a member that has just lost leadership can remove the record of its successor.
+    let is_fence = |record: &KeyValue| record.key == old.leader_key() && record.lease == 0;
+    if !records.iter().any(is_fence) {
+        return Err(Interruption::Failed("the old group has elected a leader again".to_owned()));
+    }
+    let inheritance = Inheritance::of(records.into_iter()).map_err(Interruption::Unusable)?;
+    info!(records = inheritance.records.len(), "the old group has stopped, and its records are read");
+    Ok(inheritance)
+}
+
+fn has_moved(old: &OldGroup, holder: &str, client_urls: &[String]) -> String {
+    format!(
+        "cluster {} belongs to the group of {holder} already; start this member with --join {} instead of --adopt",
+        old.cluster_id(),
+        client_urls.join(",")
+    )
+}

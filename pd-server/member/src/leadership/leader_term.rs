@@ -1,0 +1,363 @@
+//! The tasks of a leader in its term. The leader first becomes ready to serve, and then runs its periodic tasks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use pd_kv::keys::{self, Keys};
+use pd_kv::restore::{RestoredSnapshot, first_revision};
+use pd_kv::state::{Compare, KeyRange, Kv, KvError, Op, Revision, Txn};
+use pd_kv::takeover::Origin;
+use pd_kv::term::Term;
+use pd_records::keyspaces::{DEFAULT_KEYSPACE, DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceState, NO_KEYSPACE_ID};
+use pd_records::resource_control::{DEFAULT_GROUP, default_group};
+use pd_records::tso::{TimestampWindow, TsoHandle, TsoState, WallClock};
+use prost::Message;
+use proto::resource_manager::{Consumption, ResourceGroup};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{debug, info, warn};
+
+use super::Leadership;
+use crate::{Members, Membership};
+
+/// Interval at which the timestamp bound is raised. The bound is three times as far ahead of the clock, so that one or
+/// two slow writes do no harm.
+const BOUND_PAUSE: Duration = Duration::from_secs(1);
+
+/// Pause before a failed write is tried again. If leadership is lost, the whole task is dropped.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// Interval of the warning that the cluster to take over cannot be read.
+const UNREADABLE_PAUSE: Duration = Duration::from_secs(10);
+
+/// Interval of the warning that the clocks of too few members are known.
+const CLOCKS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How much history of the state is kept for watchers that have fallen behind. This is also etcd's default.
+const HISTORY_KEPT: Duration = Duration::from_secs(60 * 60);
+
+/// Interval at which old history is removed.
+const COMPACTION_PAUSE: Duration = Duration::from_secs(5 * 60);
+
+/// Configuration of the clients' resource control, as tikv/pd writes it at its start. Clients wait until it exists.
+const CONTROLLER: &str = concat!(
+    r#"{"degraded-mode-wait-duration":"0s","ltb-max-wait-duration":"30s","ltb-token-rpc-max-delay":"1s","#,
+    r#""request-unit":{"read-base-cost":0.125,"read-per-batch-base-cost":0.5,"#,
+    r#""read-cost-per-byte":0.0000152587890625,"write-base-cost":1,"write-per-batch-base-cost":1,"#,
+    r#""write-cost-per-byte":0.0009765625,"read-cpu-ms-cost":0.3333333333333333},"#,
+    r#""enable-controller-trace-log":"false","push-metrics-address":"","push-metrics-interval":"0s"}"#,
+);
+
+/// The task of this member in one term as leader.
+pub(super) struct LeaderTerm {
+    pub(super) term: Term,
+    pub(super) leadership: Leadership,
+    pub(super) kv: Kv,
+    pub(super) members: Members,
+    pub(super) membership: Membership,
+    pub(super) tso: TsoHandle,
+    pub(super) clock: Arc<WallClock>,
+}
+
+impl LeaderTerm {
+    /// Runs until it is dropped, when leadership is lost.
+    pub(super) async fn run(self) {
+        self.tso.set_state(self.term.0, TsoState::Preparing);
+        self.compare_clocks().await;
+        loop {
+            let (keys, window) = self.prepare_until_done().await;
+            self.tso.set_state(self.term.0, TsoState::Serving(window));
+            self.leadership.set_ready(self.term);
+            self.log_election();
+            tokio::select! {
+                // Checks the cluster ID first, so that no timestamp bound of the old ID takes effect after the change.
+                biased;
+                () = self.cluster_id_changed(&keys) => {}
+                () = self.keep_all(&keys, window) => return,
+            }
+            self.tso.set_state(self.term.0, TsoState::Preparing);
+            self.leadership.set_preparing(self.term);
+            info!(term = self.term.0, "the group has another cluster ID, so the leader prepares again");
+        }
+    }
+
+    async fn prepare_until_done(&self) -> (Keys, TimestampWindow) {
+        loop {
+            match self.prepare().await {
+                Ok(prepared) => return prepared,
+                Err(error) => {
+                    debug!(term = self.term.0, %error, "leader not ready yet");
+                    sleep(RETRY_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    fn log_election(&self) {
+        let own = self.members.own();
+        info!(
+            name = own.name,
+            pid = std::process::id(),
+            term = self.term.0,
+            member_id = own.id.0,
+            "leader elected"
+        );
+    }
+
+    /// Runs the periodic tasks of the leader.
+    async fn keep_all(&self, keys: &Keys, window: TimestampWindow) {
+        tokio::join!(
+            self.keep_bound(keys, window),
+            self.keep_records(keys),
+            self.membership.run_duties(self.term),
+            self.keep_history()
+        );
+    }
+
+    /// Resolves when the group has another cluster ID than that of `keys`. This happens when a new group gets the ID of
+    /// a lost one.
+    async fn cluster_id_changed(&self, keys: &Keys) {
+        let mut changed = self.kv.config_changed();
+        while self.kv.cluster_id().map(Keys::new).as_ref() == Some(keys) {
+            if changed.changed().await.is_err() {
+                // The process stops.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// Waits until the clocks of a majority are known. Otherwise, a wrong clock of this member could get into the
+    /// timestamp bound, which never goes back (rule 6). A member that has run for a while knows the clocks. A member
+    /// that has just started learns them in its handshakes, and a leader has reached a majority of the others.
+    async fn compare_clocks(&self) {
+        let voters = self.leadership.status.borrow().conf_state.voters.len();
+        while timeout(CLOCKS_TIMEOUT, self.clock.compared(voters)).await.is_err() {
+            warn!(term = self.term.0, "no timestamps yet: the clocks of too few members are known");
+        }
+    }
+
+    /// Prepares this member to serve. The order matters. The cluster ID comes first, because it is part of the keys.
+    /// Then comes the bound, from which this member may allocate timestamps. The records that clients wait for must
+    /// exist before clients learn of this leader.
+    async fn prepare(&self) -> Result<(Keys, TimestampWindow), KvError> {
+        let cluster_id = match self.kv.cluster_id() {
+            Some(id) => id,
+            None => self.draw_cluster_id().await?,
+        };
+        if let Origin::Snapshot(restored) = &self.leadership.origin
+            && let Some(data_dir) = restored.path().parent()
+        {
+            RestoredSnapshot::remove_from(data_dir);
+        }
+        let keys = Keys::new(cluster_id);
+        let bound = self.kv.raise_bound(self.term, keys.timestamp(), self.clock.now_ns()).await?;
+        self.seed(keys::resource_group_settings(None, DEFAULT_GROUP), default_resource_group()).await?;
+        let controller = Bytes::from_static(CONTROLLER.as_bytes());
+        self.seed(Bytes::from_static(keys::RESOURCE_GROUP_CONTROLLER), controller).await?;
+        let created_at = self.clock.now_ns() / 1_000_000_000;
+        self.seed(keys.keyspace_meta(DEFAULT_KEYSPACE_ID), default_keyspace(created_at)).await?;
+        self.seed(keys.keyspace_id(DEFAULT_KEYSPACE), keys::encode_decimal(DEFAULT_KEYSPACE_ID.into()))
+            .await?;
+        Ok((keys, TimestampWindow::new(self.term.0, bound)))
+    }
+
+    /// Draws a cluster ID, or takes over a cluster of tikv/pd. If the log already has an ID that this member has not
+    /// applied yet, that ID stays.
+    async fn draw_cluster_id(&self) -> Result<u64, KvError> {
+        let no_id = || KvError::Storage("the cluster's id cannot be read".into());
+        let drawn = match &self.leadership.origin {
+            Origin::Own => {
+                let seconds = self.clock.now_ns() / 1_000_000_000;
+                (seconds << 32) | u64::from(rand::random::<u32>()).max(1)
+            }
+            Origin::Snapshot(restored) => self.write_restored(restored).await?,
+            Origin::Unreadable(reason) => {
+                // Once this empty transaction is applied, this member knows whether an earlier start has written the
+                // cluster ID.
+                let nothing = Txn::default().when(Compare::absent(keys::CLUSTER_ID));
+                if self.kv.txn(self.term, nothing).await?.succeeded {
+                    warn!(reason, "no cluster yet: start this member again once the old one can be read");
+                    sleep(UNREADABLE_PAUSE).await;
+                }
+                return self.kv.cluster_id().ok_or_else(no_id);
+            }
+            Origin::TakenOver(inheritance) => {
+                if !self.begin_copy(first_revision(inheritance.revision, inheritance.bound_ns)).await? {
+                    return self.kv.cluster_id().ok_or_else(no_id);
+                }
+                // The cluster ID is written last. Without it, the next start writes all these records again.
+                for part in inheritance.parts() {
+                    let part = Txn::of(part).when(Compare::absent(keys::CLUSTER_ID));
+                    self.kv.txn(self.term, part).await?;
+                }
+                let (cluster_id, records) = (inheritance.cluster_id, inheritance.records.len());
+                info!(cluster_id, records, "taking over the cluster of a tikv/pd");
+                cluster_id
+            }
+        };
+        let put = Op::put(keys::CLUSTER_ID, keys::encode_be(drawn));
+        let written =
+            self.kv.txn(self.term, Txn::of(vec![put]).when(Compare::absent(keys::CLUSTER_ID))).await?;
+        if written.succeeded {
+            info!(cluster_id = drawn, "cluster ID chosen");
+        }
+        self.kv.cluster_id().ok_or_else(no_id)
+    }
+
+    /// Prepares the state for the records of an old group, and returns false if this group already has a cluster. Revisions
+    /// continue at `first`, because clients that watch from a revision of the old group would otherwise miss changes.
+    async fn begin_copy(&self, first: Revision) -> Result<bool, KvError> {
+        // An interrupted copy may have left records that the source has deleted since.
+        let clear = Op::Delete { range: KeyRange::prefix(""), prev_kv: false };
+        // Once this is applied, only this leader can write.
+        let is_new = Txn::of(vec![clear]).when(Compare::absent(keys::CLUSTER_ID));
+        let is_new = self.kv.txn(self.term, is_new).await?.succeeded;
+        if is_new {
+            self.kv.raise_revision(self.term, first).await?;
+        }
+        Ok(is_new)
+    }
+
+    /// Writes the records of a snapshot, and returns its cluster ID. That is written last, so an interrupted start writes
+    /// all records again.
+    async fn write_restored(&self, restored: &RestoredSnapshot) -> Result<u64, KvError> {
+        let failed = |error: std::io::Error| {
+            warn!(path = %restored.path().display(), %error, "no cluster yet: the snapshot cannot be read");
+            KvError::Storage(format!("the snapshot: {error}"))
+        };
+        let (cluster_id, records) = (restored.cluster_id, restored.records);
+        if !self.begin_copy(first_revision(restored.revision, restored.bound_ns)).await? {
+            return Ok(cluster_id);
+        }
+        info!(cluster_id, records, "restoring the state from a snapshot; scheduling is halted");
+        let mut parts = restored.parts().map_err(failed)?;
+        loop {
+            let read = tokio::task::spawn_blocking(move || parts.next_part().map(|part| (part, parts)));
+            let (part, rest) = read.await.map_err(std::io::Error::other).flatten().map_err(failed)?;
+            let Some(part) = part else { return Ok(cluster_id) };
+            self.kv.run(self.term, part).await?;
+            parts = rest;
+        }
+    }
+
+    async fn seed(&self, key: Bytes, value: Bytes) -> Result<(), KvError> {
+        let asked = key.clone();
+        if self.kv.off_thread(move |kv| kv.get(&asked)).await?.is_none() {
+            let put = Txn::of(vec![Op::put(key.clone(), value)]);
+            self.kv.txn(self.term, put.when(Compare::absent(key))).await?;
+        }
+        Ok(())
+    }
+
+    /// Raises the bound ahead of the allocated timestamps, every second and whenever the window is used up.
+    async fn keep_bound(&self, keys: &Keys, first: TimestampWindow) {
+        let mut pause = BOUND_PAUSE;
+        loop {
+            // Wait for whichever comes first.
+            let _ = timeout(pause, self.tso.bound_wanted()).await;
+            pause = match self.kv.raise_bound(self.term, keys.timestamp(), self.clock.now_ns()).await {
+                Ok(bound) => {
+                    let bound_ms = TimestampWindow::new(self.term.0, bound).bound_ms;
+                    self.tso.set_state(self.term.0, TsoState::Serving(TimestampWindow { bound_ms, ..first }));
+                    BOUND_PAUSE
+                }
+                Err(error) => {
+                    warn!(term = self.term.0, %error, "bound of timestamps not raised");
+                    RETRY_PAUSE
+                }
+            };
+        }
+    }
+
+    /// Writes what members report about themselves. For this member it does so at once, for the others after their
+    /// handshake.
+    async fn keep_records(&self, keys: &Keys) {
+        let mut changed = self.members.directory().changed();
+        let mut leader_written = false;
+        loop {
+            changed.borrow_and_update();
+            let mut txn = crate::put(keys, &self.members.directory().unrecorded());
+            if !leader_written {
+                txn.then.push(crate::put_leader(keys, self.members.own()));
+            }
+            if !txn.then.is_empty() {
+                match self.kv.txn(self.term, txn).await {
+                    Ok(done) if done.succeeded => leader_written = true,
+                    // One of the members was removed in the meantime. The next attempt leaves it out.
+                    Ok(_) => {
+                        sleep(RETRY_PAUSE).await;
+                        continue;
+                    }
+                    Err(error) => {
+                        warn!(term = self.term.0, %error, "records of members not written");
+                        sleep(RETRY_PAUSE).await;
+                        continue;
+                    }
+                }
+            }
+            if changed.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Removes history of the state that is older than one hour.
+    async fn keep_history(&self) {
+        loop {
+            sleep(COMPACTION_PAUSE).await;
+            let mut start = None;
+            {
+                let mut past = self.leadership.past.lock();
+                past.push_back((Instant::now(), self.kv.revision()));
+                while let Some((_, revision)) = past.pop_front_if(|(at, _)| at.elapsed() >= HISTORY_KEPT) {
+                    start = Some(revision);
+                }
+            }
+            if let Some(revision) = start {
+                match self.kv.compact(self.term, revision).await {
+                    Ok(start) => debug!(start = start.0, "history compacted"),
+                    Err(error) => warn!(term = self.term.0, %error, "history not compacted"),
+                }
+            }
+        }
+    }
+}
+
+/// The record of the default keyspace, as tikv/pd writes it.
+fn default_keyspace(created_at_s: u64) -> Bytes {
+    let created_at_s = i64::try_from(created_at_s).unwrap_or(i64::MAX);
+    let keyspace = Keyspace {
+        id: DEFAULT_KEYSPACE_ID,
+        name: DEFAULT_KEYSPACE.to_owned(),
+        state: KeyspaceState::Enabled,
+        created_at_s,
+        state_changed_at_s: created_at_s,
+        config: [("region_bound_type".to_owned(), "txn".to_owned())].into(),
+    };
+    keyspace.encode()
+}
+
+/// The record of the default resource group, as tikv/pd writes it.
+fn default_resource_group() -> Bytes {
+    let group = ResourceGroup { ru_stats: Some(Consumption::default()), ..default_group(NO_KEYSPACE_ID) };
+    group.encode_to_vec().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seeds_are_what_tikv_pd_writes() {
+        let recorded = "0a0764656661756c7410011a150a130a1108ffffffff0710ffffffffffffffffff01\
+                        280842004a0608ffffffff0f";
+        assert_eq!(hex::encode(default_resource_group()), recorded);
+        let controller: serde_json::Value = serde_json::from_str(CONTROLLER).unwrap();
+        assert_eq!(controller["request-unit"]["read-cpu-ms-cost"], 0.333_333_333_333_333_3);
+        assert_eq!(
+            (CONTROLLER.len(), crc32fast::hash(CONTROLLER.as_bytes())),
+            (424, 4_166_245_779),
+            "byte by byte"
+        );
+    }
+}

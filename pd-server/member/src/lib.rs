@@ -1,0 +1,122 @@
+//! The members of the group: discovery, changes of the membership, and the data folder that identifies a member.
+
+pub mod adopt;
+mod change_error;
+mod changes;
+pub mod clock_check;
+mod discovery;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
+mod identity;
+mod joining;
+mod leader_duties;
+pub mod leadership;
+pub mod lease_log;
+mod listen;
+mod member_directory;
+mod member_records;
+mod members;
+mod membership_end;
+mod newcomer;
+pub mod pd;
+mod peer_runtime;
+mod ping;
+mod policy;
+mod raft_directory;
+pub mod region_sync;
+#[cfg(test)]
+mod released_tests;
+pub mod rpcs;
+mod service;
+mod start_error;
+mod startup;
+mod transfer;
+mod url_check;
+mod waiting;
+
+pub use change_error::MemberChangeError;
+pub use changes::Membership;
+pub use discovery::{MemberRefused, keep_up};
+pub use joining::{OtherClusters, look_before_joining};
+pub use listen::{PeerListeners, bind};
+pub use member_directory::MemberDirectory;
+pub use member_records::{put, put_leader, to_record};
+pub use members::Members;
+pub use membership_end::{MembershipEnd, MembershipEndReason, RemovalSource};
+pub use pd_kv::data_dir::{FolderError, MemberId};
+pub use peer_runtime::PeerRuntime;
+pub use ping::answers;
+pub use raft_directory::RaftDirectory;
+use serde::Serialize;
+pub use service::ClusterService;
+pub use start_error::StartError;
+pub use startup::begin;
+pub use url_check::WrongUrl;
+pub use waiting::Waiting;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Member {
+    /// Unique in the group.
+    pub name: String,
+    pub id: MemberId,
+    /// URLs for other members.
+    pub peer_urls: Vec<String>,
+    /// URLs for clients.
+    pub client_urls: Vec<String>,
+    /// The version of PD that its program is compatible with, for example `v9.0.0-beta.2`.
+    pub binary_version: String,
+    /// Version and build of its program itself, for example `0.1.0+3f2a9c1`. Empty if it does not report them.
+    pub program_version: String,
+    pub deploy_path: String,
+    /// The commit that its program was built from.
+    pub git_hash: String,
+}
+
+/// The role of a member in the group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum MemberRole {
+    /// Raft's leader, even if it is not ready to serve yet.
+    Leader,
+    /// A voter that does not lead.
+    #[default]
+    Follower,
+    /// Receives the log and does not vote, or not yet.
+    Learner,
+}
+
+/// The state of a member, as far as the queried member can know it. Several fields are known only to the leader.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MemberState {
+    pub member: Member,
+    pub role: MemberRole,
+    /// Members with a higher priority are preferred as leader.
+    pub leader_priority: i32,
+    /// Whether the leader has received a message from it within the last second. `None` if the queried member is not
+    /// the leader.
+    pub healthy: Option<bool>,
+    /// Milliseconds since the leader last received a message from it. 0 for the leader itself, `None` if the queried
+    /// member is not the leader.
+    pub silent_ms: Option<u64>,
+    /// Index of the last entry that is known to be in its log. For the queried member itself, the last entry that it
+    /// applied. `None` if unknown.
+    pub index: Option<u64>,
+    /// Number of entries by which it is behind the log of the queried member.
+    pub lag_entries: Option<u64>,
+    /// Milliseconds for which it has lacked entries without accepting any. `None` if the queried member is not the
+    /// leader.
+    pub stuck_ms: Option<u64>,
+    /// The member rejects entries that it had acknowledged, so it has lost them. False if the queried member is not the
+    /// leader.
+    pub lost_entries: bool,
+    /// False if the queried member is not the leader.
+    pub disk_full: bool,
+    /// A URL that it announces and that does not lead to it. `None` if the queried member is not the leader.
+    pub wrong_url: Option<WrongUrl>,
+}
+
+impl MemberState {
+    pub fn votes(&self) -> bool {
+        self.role != MemberRole::Learner
+    }
+}

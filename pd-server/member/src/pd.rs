@@ -1,0 +1,468 @@
+//! One member of the placement driver. Its parts are built in the order of their dependencies.
+
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use pd_kv::PD_GROUP;
+use pd_kv::data_dir::DataFolder;
+use pd_kv::keys::{self, Keys};
+use pd_kv::restore::RestoredSnapshot;
+use pd_kv::state::{Kv, Machine, Revision, StateView};
+use pd_kv::takeover::{Inheritance, Origin};
+use pd_kv::term::Term;
+use pd_records::config::{Config, ReplicatedConfig};
+use pd_records::gc::SafePoints;
+use pd_records::ids::Ids;
+use pd_records::placement_rules::follow_config;
+use pd_records::tso::{self, TsoHandle, TsoThread, WallClock};
+use proto::eraftpb::ConfState;
+use raft_core::net::Peers;
+use raft_core::{GroupStatus, Role, Runtime, RuntimeConfig, StateMachine};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use tracing::{debug, info, warn};
+
+use crate::clock_check::Facts;
+use crate::leadership::{Leadership, lease_holds};
+use crate::region_sync::{Regions, RegionsService, RegionsThread};
+use crate::{
+    self, ClusterService, MemberDirectory, Members, Membership, PeerListeners, PeerRuntime, RaftDirectory,
+    StartError, Waiting, adopt, region_sync,
+};
+
+/// Interval of the checks whether this member has caught up.
+const SETTLED_AFTER: Duration = Duration::from_secs(1);
+
+/// A running member, as the services use it.
+///
+/// Pass an `Arc` of it and a `tokio_util::sync::CancellationToken` to [`crate::server::run`]. That function serves
+/// until the token is cancelled. Then it ends its streams and returns.
+pub struct Pd {
+    /// The configuration from flags, file and defaults.
+    pub config: Arc<Config>,
+    pub members: Members,
+    pub membership: Membership,
+    /// Answers requests of other members. Peer URLs and client URLs both serve it.
+    pub cluster_service: ClusterService,
+    pub kv: Kv,
+    /// The configuration that the group shares.
+    pub replicated_config: ReplicatedConfig,
+    /// The Regions that this member knows.
+    pub regions: Arc<Regions>,
+    pub leadership: Leadership,
+    pub tso: TsoHandle,
+    pub ids: Ids,
+    pub safe_points: SafePoints,
+    /// The wall clock that timestamps follow.
+    pub clock: Arc<WallClock>,
+    /// The Raft runtime, for its counters.
+    pub raft: raft_core::Handle,
+    /// The connections to other members, while this member runs.
+    pub peers: Weak<Peers>,
+    running: Mutex<Option<Running>>,
+}
+
+/// The tasks and threads that must end when the member stops.
+struct Running {
+    stop: CancellationToken,
+    /// These tasks end when `stop` is cancelled.
+    tasks: JoinSet<()>,
+    /// These tasks end when the set is dropped.
+    listening: JoinSet<()>,
+    peer_runtime: PeerRuntime,
+    tso: TsoThread,
+    runtime: Runtime,
+    regions: RegionsThread,
+}
+
+impl Pd {
+    /// Starts a member: opens its folder, finds the other members at the first start, and joins the Raft group. Returns
+    /// once it runs, possibly before there is a leader.
+    ///
+    /// # Errors
+    /// The folder, a file, a socket or the clock has a problem, or another member refuses this one.
+    pub async fn start(config: Config) -> Result<Self, StartError> {
+        Self::start_with(config, WallClock::default()).await
+    }
+
+    /// Like [`Pd::start`], with another clock.
+    pub async fn start_with(config: Config, clock: WallClock) -> Result<Self, StartError> {
+        Self::start_reporting(config, clock, &Waiting::default()).await
+    }
+
+    /// Like [`Pd::start_with`]. Reports in `waiting` what it waits for.
+    pub async fn start_reporting(
+        config: Config,
+        clock: WallClock,
+        waiting: &Waiting,
+    ) -> Result<Self, StartError> {
+        if !config.join.is_empty() && DataFolder::is_new(&config.data_dir) {
+            member::look_before_joining(&config.tls, &config.join, waiting).await?;
+        }
+        if DataFolder::is_new(&config.data_dir) {
+            // This comes before the folder is created, so that a failed start leaves no folder behind.
+            check_origin(&config, &clock).await?;
+        }
+        let facts = Facts::of(&config.data_dir);
+        let folder = Arc::new(DataFolder::open(&config.data_dir, &config.name)?);
+        let (regions, regions_thread) = Regions::start(folder.path(), folder.space())?;
+        let (state, space) = (folder.state(), folder.space().clone());
+        // This blocks: it waits for space on a full disk, and converts a state of format 1.
+        let opened = tokio::task::spawn_blocking(move || Machine::open(state, &space)).await;
+        let (machine, view) = opened.map_err(io::Error::other)?.map_err(StartError::of_state)?;
+        let clock = Arc::new(clock);
+        let directory =
+            Arc::new(MemberDirectory::new(&config, Arc::clone(&folder), view.clone(), Arc::clone(&clock)));
+        if is_alone(&config, &directory, &machine.mark().conf_state) {
+            check_clock(&config, &facts, &view, &clock)?;
+        }
+        let members = Members::new(Arc::clone(&directory));
+        info!(
+            name = config.name,
+            member_id = members.own().id.0,
+            data_dir = %config.data_dir.display(),
+            "member starts"
+        );
+
+        log_unusual_settings(&config, &directory);
+
+        let origin = origin(&config, &view, &directory, &regions, waiting, &clock).await?;
+        let peer_runtime = PeerRuntime::start()?;
+        let binding = peer_runtime.handle().spawn(PeerListeners::bind(config.peer_urls.clone()));
+        let listeners = binding.await.map_err(io::Error::other)??;
+        let raft_directory = Arc::new(RaftDirectory::new(&directory));
+        let handshake: Arc<dyn raft_core::net::Handshake> = raft_directory.clone();
+        let peers = Peers::new(raft_directory, Arc::clone(&handshake), peer_runtime.handle().clone());
+        let orphan = Box::new(|envelope: proto::raftcore::Envelope| {
+            debug!(group = envelope.group_id, "message for an unknown group dropped");
+        });
+        let runtime =
+            Runtime::start_on(folder.space(), RuntimeConfig::pd(folder.raft()), peers.clone(), orphan)?;
+        let raft = runtime.handle().clone();
+        peers.attach(raft.clone());
+        let stop = CancellationToken::new();
+        let cluster_service = ClusterService::default();
+        let regions_service = RegionsService::default();
+        let listening = listeners.serve(
+            peer_runtime.handle(),
+            &raft,
+            &handshake,
+            config.rules.as_ref(),
+            cluster_service.clone(),
+            Routes::new(regions_service.clone().server()),
+        );
+
+        member::begin(&config, &directory, &folder, &runtime, machine, waiting).await?;
+        let gone = || StartError::Raft(raft_core::Error::NoGroup(PD_GROUP));
+        let status = raft.status(PD_GROUP).ok_or_else(gone)?;
+        let lease = raft.lease(PD_GROUP).ok_or_else(gone)?;
+        directory.set_status(status.clone());
+
+        let kv = Kv::new(view, raft.clone());
+        let replicated_config = ReplicatedConfig::new(
+            kv.clone(),
+            Arc::clone(&clock),
+            &config.name,
+            config.stated.clone(),
+            follow_config,
+        );
+        let timestamps = Arc::clone(&lease);
+        let (tso, tso_thread) = tso::start(
+            Arc::clone(&clock),
+            Box::new(move |term, now| lease_holds(&timestamps, Term(term), now)),
+        )?;
+        let caught_up = status.clone();
+        let leadership =
+            Leadership::new(raft.clone(), status, lease, kv.announced(), members.clone(), origin);
+        let membership = Membership::new(kv.clone(), leadership.clone(), members.clone());
+        cluster_service.open(membership.clone());
+        let cluster_id = {
+            let kv = kv.clone();
+            move || kv.cluster_id().unwrap_or(0)
+        };
+        regions_service.open(Arc::clone(&regions), leadership.clone(), members.clone(), cluster_id.clone());
+        let mut tasks = JoinSet::new();
+        tasks.spawn(replicated_config.clone().follow(stop.clone()));
+        tasks.spawn({
+            let (stop, reported) = (stop.clone(), log_differences(replicated_config.clone(), caught_up));
+            async move {
+                stop.run_until_cancelled(reported).await;
+            }
+        });
+        tasks.spawn(leadership.clone().follow(
+            membership.clone(),
+            kv.clone(),
+            tso.clone(),
+            Arc::clone(&clock),
+            stop.clone(),
+        ));
+        tasks.spawn({
+            let (regions, directory) = (Arc::clone(&regions), Arc::clone(&directory));
+            let (leadership, stop) = (leadership.clone(), stop.clone());
+            async move {
+                stop.run_until_cancelled(region_sync::follow(regions, leadership, directory, cluster_id))
+                    .await;
+            }
+        });
+        let (stopped, directory_raft) = (stop.clone(), raft.clone());
+        tasks.spawn(async move {
+            let followed = async {
+                let handshakes = member::keep_up(Arc::clone(&directory));
+                tokio::join!(
+                    Arc::clone(&directory).follow_records(directory_raft),
+                    directory.follow_losses(),
+                    handshakes
+                )
+            };
+            stopped.run_until_cancelled(followed).await;
+        });
+        Ok(Self {
+            ids: Ids::new(kv.clone()),
+            safe_points: SafePoints::new(kv.clone()),
+            config: Arc::new(config),
+            members,
+            membership,
+            cluster_service,
+            kv,
+            replicated_config,
+            regions,
+            leadership,
+            tso,
+            clock,
+            raft,
+            peers: Arc::downgrade(&peers),
+            running: Mutex::new(Some(Running {
+                stop,
+                tasks,
+                listening,
+                peer_runtime,
+                tso: tso_thread,
+                runtime,
+                regions: regions_thread,
+            })),
+        })
+    }
+
+    /// The cluster ID. 0 until the first leader has chosen it and this member has applied it.
+    pub fn cluster_id(&self) -> u64 {
+        self.kv.cluster_id().unwrap_or(0)
+    }
+
+    /// Stops all threads and tasks. Transfer leadership first.
+    pub async fn stop(&self) {
+        let running = self.running.lock().take();
+        let Some(Running { stop, mut tasks, mut listening, peer_runtime, tso, runtime, regions }) = running
+        else {
+            return;
+        };
+        stop.cancel();
+        // Otherwise a write that waits for disk space would delay the threads.
+        self.members.directory().space().close();
+        while tasks.join_next().await.is_some() {}
+        listening.shutdown().await;
+        // Each of these waits for a thread.
+        let stopped = tokio::task::spawn_blocking(move || {
+            drop(regions);
+            drop(tso);
+            runtime.stop();
+            drop(peer_runtime);
+        });
+        if let Err(error) = stopped.await {
+            warn!(%error, "a thread did not stop cleanly");
+        }
+    }
+}
+
+/// Checks that the cluster of tikv/pd can be taken over, if the command line asks for it.
+async fn check_origin(config: &Config, clock: &WallClock) -> Result<(), StartError> {
+    restored(config, clock).await?;
+    if let Some(url) = &config.adopt {
+        adopt::check(url, &config.tls).await?;
+    }
+    match &config.take_over {
+        Some(path) => read_folder(path).await.map(drop),
+        None => Ok(()),
+    }
+}
+
+/// Takes the cluster of tikv/pd over, if the command line asks for it and the group has no cluster yet. An earlier start
+/// may have been interrupted.
+async fn origin(
+    config: &Config,
+    view: &StateView,
+    directory: &MemberDirectory,
+    regions: &Arc<Regions>,
+    waiting: &Waiting,
+    clock: &WallClock,
+) -> Result<Origin, StartError> {
+    if view.cluster_id().is_some() {
+        RestoredSnapshot::remove_from(&config.data_dir);
+        return Ok(Origin::Own);
+    }
+    if let Some(snapshot) = restored(config, clock).await? {
+        return Ok(Origin::Snapshot(snapshot));
+    }
+    let read = match (&config.adopt, &config.take_over) {
+        (Some(url), _) => adopt::adopt(url, directory, regions, waiting).await,
+        (None, Some(path)) => read_folder(path).await,
+        (None, None) => return Ok(Origin::Own),
+    };
+    match read {
+        Ok(inheritance) => Ok(Origin::TakenOver(Arc::new(inheritance))),
+        // After a power cut, the log can have a cluster ID that is not applied yet.
+        Err(error) if directory.agreement().is_some_and(|agreement| agreement.started) => {
+            Ok(Origin::Unreadable(error.to_string()))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+async fn read_folder(path: &Path) -> Result<Inheritance, StartError> {
+    let path = path.to_path_buf();
+    let read = tokio::task::spawn_blocking({
+        let path = path.clone();
+        move || Inheritance::read(&path)
+    });
+    read.await.map_err(io::Error::other)?.map_err(|error| StartError::TakeOver { path, error })
+}
+
+/// The snapshot with which the first leader starts, if there is one in the data folder.
+async fn restored(config: &Config, clock: &WallClock) -> Result<Option<Arc<RestoredSnapshot>>, StartError> {
+    let path = config.data_dir.clone();
+    let found = tokio::task::spawn_blocking(move || RestoredSnapshot::find(&path));
+    let Some(found) = found.await.map_err(io::Error::other)?? else { return Ok(None) };
+    if config.initial_cluster.len() > 1 || !config.join.is_empty() {
+        let reason = format!(
+            "{}: a group is restored by one member, without join and with itself alone in initial-cluster; let others join it",
+            found.path().display()
+        );
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, reason).into());
+    }
+    match Facts::warning_if_behind(clock.now_ns(), found.bound_ns).filter(|_| !config.accept_clock) {
+        Some(doubt) => Err(StartError::Clock(doubt)),
+        None => Ok(Some(Arc::new(found))),
+    }
+}
+
+/// Logs settings that are allowed but probably not intended.
+fn log_unusual_settings(config: &Config, directory: &MemberDirectory) {
+    let Some(agreement) = directory.agreement() else { return };
+    if directory.joins() {
+        return;
+    }
+    if !config.join.is_empty() {
+        info!("this member has its group already; join only counts at the first start");
+        return;
+    }
+    let mut configured: Vec<_> = config.initial_cluster.iter().map(|member| member.name.as_str()).collect();
+    configured.sort_unstable();
+    if configured != agreement.members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>() {
+        info!(
+            "initial-cluster does not name the members that the group began with; after the first start, only its URLs count, while no leader is known"
+        );
+    }
+}
+
+/// True if no other member can hold back this member's clock. The membership decides, if there is one. Flags count only
+/// at the first start.
+fn is_alone(config: &Config, directory: &MemberDirectory, membership: &ConfState) -> bool {
+    let own = directory.own().id;
+    if !membership.voters.is_empty() {
+        let mut voters = membership.voters.iter().chain(&membership.voters_outgoing);
+        return voters.all(|id| *id == own.0);
+    }
+    match directory.agreement() {
+        Some(agreement) => agreement.members.iter().all(|member| member.member_id == own),
+        None => config.join.is_empty() && directory.others_configured().next().is_none(),
+    }
+}
+
+/// A single member refuses a clock that contradicts known facts (rule 6).
+fn check_clock(
+    config: &Config,
+    facts: &Facts,
+    view: &StateView,
+    clock: &WallClock,
+) -> Result<(), StartError> {
+    if config.accept_clock {
+        facts.accept();
+        return Ok(());
+    }
+    let Some(cluster_id) = view.cluster_id() else { return Ok(()) };
+    let saved = view.get(&Keys::new(cluster_id).timestamp()).ok().flatten();
+    let Some(bound_ns) = saved.and_then(|kv| keys::decode_be(&kv.value).ok()) else { return Ok(()) };
+    facts.doubt(clock.now_ns(), bound_ns).map_or(Ok(()), |doubt| Err(StartError::Clock(doubt)))
+}
+
+/// Logs the differences between file and configuration, once this member has applied everything that its leader had
+/// committed.
+async fn log_differences(replicated_config: ReplicatedConfig, mut status: watch::Receiver<GroupStatus>) {
+    loop {
+        // An error means that the process stops.
+        let Ok(committed) = status.wait_for(|status| status.leader != 0).await.map(|status| status.committed)
+        else {
+            return;
+        };
+        sleep(SETTLED_AFTER).await;
+        // The leader commits an entry every 250 ms. After the next one, this member knows how much there is to apply.
+        let has_caught_up = {
+            let status = status.borrow();
+            let knows_all = status.role == Role::Leader || status.committed > committed;
+            status.leader != 0 && knows_all && status.applied >= status.committed
+        };
+        if has_caught_up {
+            replicated_config.refreshed().await;
+            if replicated_config.now().revision != Revision(0) {
+                return replicated_config.log_differences();
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pd_records::config::Flags;
+
+    use super::*;
+
+    #[test]
+    fn alone_is_whose_group_has_no_other_voter() {
+        let dir = tempfile::tempdir().unwrap();
+        let flags = Flags {
+            name: Some("a".into()),
+            initial_cluster: Some("a=http://127.0.0.1:2380,b=http://127.0.0.1:3380".into()),
+            ..Flags::default()
+        };
+        let config = Config::load(&flags).unwrap();
+        let folder = Arc::new(DataFolder::open(&dir.path().join("data"), &config.name).unwrap());
+        let (_machine, view) = Machine::open(dir.path().join("state"), &Arc::default()).unwrap();
+        let directory = MemberDirectory::new(&config, folder, view, Arc::default());
+        let own = directory.own().id.0;
+        let alone = |voters: Vec<u64>, learners: Vec<u64>| {
+            is_alone(&config, &directory, &ConfState { voters, learners, ..ConfState::default() })
+        };
+        assert!(!alone(vec![], vec![]), "at the first start flags count");
+        assert!(alone(vec![own], vec![]), "whatever the command still names");
+        assert!(alone(vec![own], vec![own ^ 1]), "a learner, which may be dead");
+        assert!(!alone(vec![own, own ^ 1], vec![]));
+        directory.agree(vec![directory.identity().agreed_member()], true).unwrap();
+        assert!(alone(vec![], vec![]), "agreed to begin by itself");
+    }
+
+    #[test]
+    fn a_full_disk_is_no_damage() {
+        let full = io::Error::new(io::ErrorKind::StorageFull, "state in /data: no space left");
+        let full = StartError::of_state(full);
+        let text = full.to_string();
+        assert!(text.starts_with("state in /data: no space left; nothing is damaged: make room"), "{text}");
+        assert!(!text.contains("delete") && !full.is_final(), "{text}");
+        let damaged = StartError::of_state(io::Error::other("checksum")).to_string();
+        assert!(damaged.contains("pd-ctl member delete"), "{damaged}");
+    }
+}

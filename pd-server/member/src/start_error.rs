@@ -1,0 +1,105 @@
+//! Why a member does not start.
+
+use std::io;
+use std::path::PathBuf;
+
+use super::{FolderError, MemberRefused, OtherClusters};
+
+/// Why a member does not start. Each text names the cause and what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The data folder cannot be used.
+    #[error(transparent)]
+    Folder(#[from] FolderError),
+    /// The replicated state cannot be opened.
+    #[error(
+        "{0}; if its files are damaged, keep the folder as it is and stop this member: the others go on without it, and it \
+         has to be replaced: `pd-ctl member delete name NAME`, then start it with an empty --data-dir and --join (removing the \
+         folder `state` alone helps only while the log still reaches back to the first entry)"
+    )]
+    State(io::Error),
+    /// The replicated state cannot be opened, but its files are not damaged.
+    #[error("{error}; nothing is damaged: {remedy}, and start this member again on the same folder")]
+    StateInaccessible {
+        /// The error of the system.
+        error: io::Error,
+        /// The first step that the user should take.
+        remedy: &'static str,
+    },
+    /// A socket, a thread or a file failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The Raft core does not start.
+    #[error(transparent)]
+    Raft(raft_core::Error),
+    /// Data that this member acknowledged may be lost, so it must not continue (rule 3).
+    #[error(
+        "{0}. To replace it, keep this folder as it is: on a living member run `pd-ctl member delete name NAME`, then start it \
+         with an empty --data-dir and --join"
+    )]
+    Lost(raft_core::Error),
+    /// Another member refuses this one.
+    #[error(transparent)]
+    Refused(#[from] MemberRefused),
+    /// The cluster of tikv/pd cannot be taken over.
+    #[error("--take-over {}: {error}", path.display())]
+    TakeOver { path: PathBuf, error: io::Error },
+    /// The cluster of a running tikv/pd cannot be taken over.
+    #[error("--adopt {url}: {reason}")]
+    Adopt { url: String, reason: String },
+    /// The URLs in `join` belong to different clusters.
+    #[error(transparent)]
+    OtherClusters(#[from] OtherClusters),
+    /// The wall clock is doubtful.
+    #[error(
+        "{0}. No other member is there to compare the clock with. Set it right, or start once with --accept-clock if it is right"
+    )]
+    Clock(String),
+}
+
+impl From<raft_core::Error> for StartError {
+    fn from(error: raft_core::Error) -> Self {
+        use raft_core::Error;
+        match error {
+            Error::Damaged { .. } | Error::Inconsistent { .. } => Self::Lost(error),
+            Error::Folder { .. }
+            | Error::Io(_)
+            | Error::GroupExists(_)
+            | Error::NoGroup(_)
+            | Error::Stopped => Self::Raft(error),
+        }
+    }
+}
+
+impl StartError {
+    /// True if another start with the same folder and command would fail in the same way. A service manager should then
+    /// not restart the process. This is false if the group refuses the member, because its old entry may soon be
+    /// removed there, and then it can join.
+    pub fn is_final(&self) -> bool {
+        match self {
+            Self::Folder(error) => error.is_final(),
+            Self::OtherClusters(_) | Self::Lost(_) => true,
+            Self::State(_)
+            | Self::StateInaccessible { .. }
+            | Self::Io(_)
+            | Self::Raft(_)
+            | Self::Refused(_)
+            | Self::TakeOver { .. }
+            | Self::Adopt { .. }
+            | Self::Clock(_) => false,
+        }
+    }
+
+    /// The error for a state that cannot be opened. A full disk has its own text, because a person could otherwise
+    /// replace the member without need.
+    pub fn of_state(error: io::Error) -> Self {
+        let remedy = match error.kind() {
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "make room on its disk",
+            io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
+                "let its user write there (owner and mode of the folder, mount options)"
+            }
+            _ => return Self::State(error),
+        };
+        Self::StateInaccessible { error, remedy }
+    }
+}

@@ -1,0 +1,525 @@
+//! Tests which flags and files are accepted, which are refused, and the error texts.
+
+use clap::Parser;
+
+use super::item::ItemEffect;
+use super::kind::ItemKind;
+use super::*;
+
+fn flags(line: &str) -> Flags {
+    Flags::try_parse_from(std::iter::once("pd-server").chain(line.split_whitespace())).unwrap()
+}
+
+fn load(line: &str, file: &str) -> Result<Config, ConfigError> {
+    Config::resolve(&flags(line), &File::parse(file, "configuration")?, &here())
+}
+
+fn here() -> Host {
+    Host { name: "here".into(), v4: Some([10, 0, 0, 7].into()), v6: None }
+}
+
+fn texts(urls: &[ServerUrl]) -> Vec<String> {
+    urls.iter().map(ToString::to_string).collect()
+}
+
+#[test]
+fn without_anything_it_is_a_group_of_one() {
+    let config = load("", "").unwrap();
+    assert_eq!((config.name.as_str(), config.data_dir.as_path()), ("pd-here", Path::new("default.pd-here")));
+    assert_eq!(texts(&config.client_urls), ["http://127.0.0.1:2379"]);
+    assert_eq!(texts(&config.advertise_peer_urls), ["http://127.0.0.1:2380"]);
+    let alone = InitialMember { name: "pd-here".into(), peer_urls: config.peer_urls.clone() };
+    assert_eq!(config.initial_cluster, [alone]);
+    assert!(config.stated.is_empty() && config.flagged.is_empty());
+    assert_eq!(
+        (config.log.level, config.log.format, config.log.file),
+        (LogLevel::Info, LogFormat::Text, None)
+    );
+    assert!(config.without_effect.is_empty());
+}
+
+#[test]
+fn access_without_roles_counts_as_open_unless_only_this_machine_can_connect() {
+    for (host, is_open) in [("127.0.0.1", false), ("[::1]", false), ("0.0.0.0", true), ("10.0.0.7", true)] {
+        let urls = format!("--client-urls http://{host}:2379 --advertise-client-urls http://127.0.0.1:2379");
+        assert_eq!(load(&urls, "").unwrap().is_open(), is_open, "{host}");
+    }
+}
+
+#[test]
+fn flags_win_over_the_file() {
+    let file = r#"
+        name = "pd2"
+        data-dir = "/data/pd2"
+        client-urls = "http://0.0.0.0:2379"
+        advertise-client-urls = "http://10.0.0.2:2379"
+        lease = 3
+        labels = { zone = "z1" }
+
+        [log]
+        level = "warn"
+        format = "json"
+
+        [schedule]
+        max-store-down-time = "1h"
+        halt-scheduling = "true"
+        leader-schedule-limit = 8
+        split-scatter-schedule-limit = 2
+        schedulers = [{ type = "balance-region" }]
+
+        [replication]
+        max-replicas = 5
+        location-labels = ["zone", "host"]
+    "#;
+    let config = load("--name pd3 -L error --client-urls http://127.0.0.1:9379", file).unwrap();
+    assert_eq!((config.name.as_str(), config.data_dir.as_path()), ("pd3", Path::new("/data/pd2")));
+    assert_eq!(texts(&config.client_urls), ["http://127.0.0.1:9379"]);
+    assert_eq!(texts(&config.advertise_client_urls), ["http://10.0.0.2:2379"]);
+    assert_eq!((config.log.level, config.log.format), (LogLevel::Error, LogFormat::Json));
+    let stated = |name: &str| config.stated.get(name).cloned();
+    assert_eq!(
+        stated("schedule.max-store-down-time"),
+        Some("1h0m0s".into()),
+        "in the form in which it is shown"
+    );
+    assert_eq!(stated("schedule.halt-scheduling"), Some("true".into()));
+    assert_eq!(stated("schedule.leader-schedule-limit"), Some(8.into()));
+    assert_eq!(stated("replication.location-labels"), Some("zone,host".into()));
+    assert_eq!(stated("replication.max-replicas"), Some(5.into()));
+    let schedulers = stated("schedule.schedulers-v2").unwrap();
+    assert_eq!(
+        schedulers.as_array().map(Vec::len),
+        Some(5),
+        "the file adds to the default ones: {schedulers}"
+    );
+    assert_eq!(config.flagged.into_iter().collect::<Vec<_>>(), ["client-urls", "log.level", "name"]);
+    let idle = ["labels = {\"zone\":\"z1\"}", "lease = 3", "schedule.split-scatter-schedule-limit = 2"];
+    assert_eq!(config.without_effect, idle);
+}
+
+#[test]
+fn a_member_that_listens_on_all_addresses_advertises_that_of_the_machine() {
+    let everywhere = "--client-urls http://0.0.0.0:2379 --peer-urls http://[::]:2380";
+    for join in ["", "--join http://10.0.0.1:2379"] {
+        let config = load(&format!("{everywhere} {join}"), "").unwrap();
+        assert_eq!(texts(&config.client_urls), ["http://0.0.0.0:2379"]);
+        assert_eq!(texts(&config.advertise_client_urls), ["http://10.0.0.7:2379"]);
+        assert_eq!(texts(&config.advertise_peer_urls), ["http://10.0.0.7:2380"]);
+    }
+}
+
+#[test]
+fn a_wildcard_that_others_connect_to_means_the_loopback_address() {
+    let listening = "--name pd --client-urls http://0.0.0.0:2379 --peer-urls http://0.0.0.0:2380";
+    for more in [
+        "--advertise-client-urls=http://0.0.0.0:2379 --advertise-peer-urls=http://0.0.0.0:2380",
+        "--advertise-client-urls=http://127.0.0.1:2379 --initial-cluster=pd=http://0.0.0.0:2380",
+        "--advertise-client-urls=http://:2379 --advertise-peer-urls=http://[::]:2380 --initial-cluster=pd=http://[::]:2380",
+        "--advertise-client-urls=http://[::]:2379 --initial-cluster=pd=http://0.0.0.0:2380,b=http://0.0.0.0:2382",
+    ] {
+        let config = load(&format!("{listening} {more}"), "").unwrap();
+        assert_eq!(texts(&config.advertise_client_urls), ["http://127.0.0.1:2379"], "{more}");
+        assert_eq!(texts(&config.advertise_peer_urls), ["http://127.0.0.1:2380"], "{more}");
+        assert_eq!(config.initial_cluster[0].peer_urls, config.advertise_peer_urls, "{more}");
+    }
+}
+
+#[test]
+fn a_wildcard_is_the_only_socket_on_its_port() {
+    let urls = "http://[::1]:2379,http://0.0.0.0:2379,http://[::]:2379,http://[::1]:2381";
+    let config = load(&format!("--client-urls {urls}"), "").unwrap();
+    assert_eq!(texts(&config.client_urls), ["http://0.0.0.0:2379", "http://[::1]:2381"]);
+    let advertised = ["http://[::1]:2379", "http://10.0.0.7:2379", "http://[::1]:2381"];
+    assert_eq!(texts(&config.advertise_client_urls), advertised);
+}
+
+#[test]
+fn protections_that_are_not_asked_for_are_not_missed() {
+    let file = "[security]\ncacert-path = ''\ncert-path = ''\nkey-path = ''\ncert-allowed-cn = ['example.com']\n\
+                [security.encryption]\ndata-encryption-method = 'plaintext'";
+    assert!(load("", file).is_ok());
+}
+
+#[test]
+fn three_members() {
+    let line = "--name pd2 --peer-urls http://127.0.0.1:2382 \
+                --initial-cluster pd1=http://127.0.0.1:2381,pd2=http://127.0.0.1:2382,pd3=http://127.0.0.1:2383";
+    let config = load(line, "").unwrap();
+    let names: Vec<_> = config.initial_cluster.iter().map(|member| member.name.as_str()).collect();
+    assert_eq!(names, ["pd1", "pd2", "pd3"]);
+}
+
+#[test]
+fn a_member_finds_itself_in_the_list_however_its_url_is_written() {
+    for url in ["http://localhost:2380", "http://LOCALHOST:2380/", "http://127.0.0.1:2380"] {
+        let config = load(&format!("--name a --initial-cluster a={url},b=http://b:2380"), "");
+        assert!(config.is_ok(), "{url}: {config:?}");
+    }
+}
+
+#[test]
+fn errors_name_the_item_and_the_expected_value() {
+    let table = [
+        ("", "nmae = 'pd1'", "unknown key nmae; did you mean name?"),
+        ("", "max-replicas = 3", "unknown key max-replicas; did you mean replication.max-replicas?"),
+        ("", "[schedule]\nhalt = true", "unknown key schedule.halt"),
+        ("", "[replication]\nmax_replicas = 3", "did you mean replication.max-replicas?"),
+        ("", "[security.role]\nread = ['a']", "unknown key security.role; did you mean security.roles?"),
+        ("", "[nonsense]\na = 1", "unknown key nonsense"),
+        ("", "name = ", "is not TOML"),
+        ("", "name = 'a'\nname = 'b'", "duplicate key"),
+        ("", "name = 3", "name: text is expected, not 3"),
+        ("", "name = 'a b'", "\"a b\" is no name"),
+        ("--name a=b", "", "\"a=b\" is no name"),
+        ("", "[schedule]\nmax-store-down-time = 30", "a duration such as \"30m\" is expected, not 30"),
+        ("", "[schedule]\nmax-store-down-time = '30'", "schedule.max-store-down-time: \"30\" is no duration"),
+        ("", "[schedule]\nleader-schedule-limit = -1", "at least 0 is expected, not -1"),
+        ("", "[schedule]\nleader-schedule-limit = 'x'", "schedule.leader-schedule-limit: a whole number"),
+        ("", "[schedule]\nhalt-scheduling = 'yes'", "neither true nor false"),
+        (
+            "",
+            "[replication]\nmax-replicas = 0",
+            "replication.max-replicas: max-replicas should between 1 and 64",
+        ),
+        (
+            "",
+            "[replication]\nlocation-labels = 'zone'\nisolation-level = 'zone\u{a0}'",
+            "isolation-level \"zone\\u{a0}\" has the invisible character U+00A0",
+        ),
+        (
+            "--advertise-client-urls http://127.0.0.1:2380",
+            "",
+            "advertise-client-urls: http://127.0.0.1:2380 is a peer URL",
+        ),
+        (
+            "--advertise-peer-urls http://127.0.0.1:2379",
+            "",
+            "advertise-peer-urls: http://127.0.0.1:2379 is a client URL",
+        ),
+        ("", "[replication]\nisolation-level = 'rack'", "isolation-level must be one of location-labels"),
+        ("", "[schedule]\nlow-space-ratio = 0.5", "low-space-ratio should be larger than high-space-ratio"),
+        (
+            "",
+            "cluster-version = '8'",
+            "cluster-version: [PD:semver:ErrSemverNewVersion]8 is not in dotted-tri",
+        ),
+        ("", "[schedule.store-limit.x]\nadd-peer = 1", "schedule.store-limit: store-limit: an object"),
+        (
+            "",
+            "[[schedule.schedulers]]\nkind = 'x'",
+            "schedule.schedulers: schedulers-v2: a list of objects with type",
+        ),
+        ("", "quota-backend-bytes = 'much'", "quota-backend-bytes: \"much\" is no size"),
+        ("", "[log]\nlevel = 'loud'", "log.level: \"loud\" is none of debug"),
+        ("-L loud", "", "log.level: \"loud\" is none of debug"),
+        ("--client-urls 127.0.0.1:2379", "", "client-urls: \"127.0.0.1:2379\""),
+        ("--client-urls http://127.0.0.1", "", "the port is missing"),
+        (
+            "--peer-urls https://127.0.0.1:2380",
+            "",
+            "peer-urls: https://127.0.0.1:2380 needs TLS: set --cacert",
+        ),
+        ("--join https://10.0.0.1:2379", "", "join: https://10.0.0.1:2379 needs TLS"),
+        ("--adopt https://10.0.0.1:2379", "", "--adopt: https://10.0.0.1:2379 needs TLS"),
+        ("--peer-urls http://127.0.0.1:2379", "", "is also a client URL"),
+        (
+            "--advertise-client-urls http://0.0.0.0:1 --join http://10.0.0.1:2379",
+            "",
+            "advertise-client-urls: other machines cannot connect to http://0.0",
+        ),
+        (
+            "--advertise-peer-urls http://[::]:1 --join http://10.0.0.1:2379",
+            "",
+            "advertise-peer-urls: other machines cannot connect to http://[::]:1",
+        ),
+        (
+            "--name a --peer-urls http://0.0.0.0:1 --initial-cluster a=http://0.0.0.0:1,b=http://b:1",
+            "",
+            "initial-cluster: other machines cannot connect to http://0.0.0.0:1",
+        ),
+        (
+            "--name a --advertise-peer-urls http://a:1 --initial-cluster a=http://a:9",
+            "",
+            "it has a at http://a:9, but advertise-peer-urls are http://a:1",
+        ),
+        (
+            "",
+            "[security]\ncacert-path = 'ca.pem'",
+            "security.cert-path: it is missing, although another file",
+        ),
+        ("--cacert ca.pem --cert a.pem", "", "security.key-path: it is missing, although another file"),
+        ("", "[security]\ncert-path = 'a.pem'\nkey-path = 'a.key'", "security.cacert-path: it is missing"),
+        ("--cacert no/ca.pem --cert a.pem --key a.key", "", "security.cacert-path: no/ca.pem: No such file"),
+        ("", "Lease = 3\nlease = 4", "lease: lease stands twice, in different letter case"),
+        (
+            "",
+            "[schedule]\ndisable-make-up-replica = true\nenable-make-up-replica = true",
+            "schedule.enable-make-up-replica: schedule.disable-make-up-replica says the opposite",
+        ),
+        (
+            "--data-dir d --log-file d/logs/pd.log",
+            "",
+            "log.file.filename: d/logs/pd.log lies in the data folder d",
+        ),
+        ("--take-over old --join http://127.0.0.1:9", "", "--take-over: one member takes the cluster over"),
+        ("--adopt http://a:1 --join http://a:9", "", "--adopt: one member takes the cluster over"),
+        ("--adopt http://a:1 --take-over old", "", "--adopt: --take-over names another source"),
+        ("--adopt http://127.0.0.1:2379", "", "--adopt: http://127.0.0.1:2379 is this member's own"),
+        ("--adopt 10.0.0.1:2379", "", "--adopt: \"10.0.0.1:2379\""),
+        (
+            "",
+            "[security.encryption]\ndata-encryption-method = 'aes128-ctr'",
+            "encryption on disk is not there yet",
+        ),
+        ("--advertise-client-urls http://a:1/x", "", "advertise-client-urls"),
+        ("--join http://127.0.0.1:2379", "", "join: http://127.0.0.1:2379 is this member's own"),
+        ("--join http://127.0.0.1:2379,http://127.0.0.1:2380", "", "is this member's own"),
+        ("--join http://localhost:2379/", "", "is this member's own"),
+        ("--peer-urls http://localhost:2379", "", "is also a client URL"),
+        ("", "join = '127.0.0.1:3379'", "join: \"127.0.0.1:3379\""),
+        (
+            "--name a --join http://127.0.0.1:9 --initial-cluster a=http://127.0.0.1:2380",
+            "",
+            "join: beside it initial-cluster needs other members than this one",
+        ),
+        ("--initial-cluster pd1", "", "\"pd1\" is not of the form name=http://host:port"),
+        ("--name a --initial-cluster b=http://127.0.0.1:2380", "", "this member, a, is not in it, only b"),
+        (
+            "--name a --initial-cluster a=http://127.0.0.1:9",
+            "",
+            "it has a at http://127.0.0.1:9, but this member announces http://127.0.0.1:2380",
+        ),
+        ("--name a --initial-cluster a=http://127.0.0.1:2380,b=http://127.0.0.1:2380", "", "is listed twice"),
+        ("--name a --initial-cluster a=http://127.0.0.1:2380,b=http://localhost:2380", "", "is listed twice"),
+        (
+            "--name a --initial-cluster a=http://127.0.0.1:2380,b=http://127.0.0.1:2379",
+            "",
+            "http://127.0.0.1:2379 is a client URL of this member",
+        ),
+        ("", "data-dir = \"new\u{a0}\"", "data-dir: new\u{a0} has the invisible character U+00A0"),
+        ("", "name = \"pd\u{200b}\"", "has the invisible character U+200B"),
+        ("--force-new-cluster", "", "--force-new-cluster: a group cannot go on without a majority"),
+    ];
+    for (line, file, words) in table {
+        let error = load(line, file).expect_err(&format!("{line} {file}")).to_string();
+        assert!(error.contains(words), "{line} {file}: {error}");
+    }
+    let many = (0..10).map(|i| format!("m{i}=http://127.0.0.1:{}", 2380 + i)).collect::<Vec<_>>().join(",");
+    let error = load(&format!("--name m0 --initial-cluster {many}"), "").unwrap_err().to_string();
+    assert_eq!(error, "initial-cluster: 10 members, at most 9 make sense");
+}
+
+#[test]
+fn each_item_is_accepted_in_any_letter_case() {
+    for item in items::of_file() {
+        let value = match (&item.default, item.kind) {
+            (Value::Null, ItemKind::Text) => "'x'".to_owned(),
+            (Value::Null, ItemKind::Bool) => "true".to_owned(),
+            (Value::Null, ItemKind::Duration) => "'1s'".to_owned(),
+            (Value::Null, ItemKind::Any) => "{}".to_owned(),
+            (Value::Null, ItemKind::Array) | (Value::Array(_), _) => "[]".to_owned(),
+            (Value::Null, _) => "1".to_owned(),
+            (default, _) => default.to_string(),
+        };
+        for typed in [item.path.clone(), item.path.to_uppercase()] {
+            let file = File::parse(&format!("{typed} = {value}"), "file");
+            assert!(file.is_ok(), "{typed} = {value}: {}", file.unwrap_err());
+        }
+    }
+}
+
+#[test]
+fn limits_of_a_store_may_be_a_list() {
+    let config =
+        load("", "schedule.store-limit = { 1 = [5, 6], 2 = { add-peer = 7, remove-peer = 8 } }").unwrap();
+    let kept =
+        serde_json::json!({"1": {"add-peer": 5, "remove-peer": 6}, "2": {"add-peer": 7, "remove-peer": 8}});
+    assert_eq!(config.stated["schedule.store-limit"], kept);
+}
+
+#[test]
+fn each_template_of_a_release_starts_a_member() {
+    for release in ["3", "4", "5", "6", "7", "8", "9"] {
+        let mut file = String::new();
+        for line in include_str!("released.tsv").lines().filter(|line| !line.starts_with('#')) {
+            let [key, releases, value] = line.split('\t').collect::<Vec<_>>()[..] else { panic!("{line}") };
+            if releases.split(',').any(|one| one == release) {
+                file.push_str(&format!("{key} = {value}\n"));
+            }
+        }
+        let config = load("", &file).unwrap_or_else(|error| panic!("{release}: {error}"));
+        assert_eq!((config.name.as_str(), config.log.rotation.bytes_max), ("pd", 300 << 20), "{release}");
+        let reported = config.without_effect.join("\n");
+        assert!(reported.contains("schedule.tolerant-size-ratio = "), "{release}: {reported}");
+    }
+}
+
+#[test]
+fn all_unknown_keys_stand_in_one_message() {
+    let file = "lese = 3\nname = 3\n[schedule]\nhalt-sheduling = true\nzzzzzzzzzzzzzzzzzzzzzzzzzzzz = 1";
+    let reported = load("", file).unwrap_err().to_string();
+    let expected = "unknown keys: lese (did you mean lease?), schedule.halt-sheduling (did you mean \
+                    schedule.halt-scheduling?), schedule.zzzzzzzzzzzzzzzzzzzzzzzzzzzz";
+    assert_eq!(reported, expected);
+    let many: String = (0..30).map(|n| format!("q{n}-qqqqqqqqqqqqqqqqqqqqqqqqq = 1\n")).collect();
+    assert!(load("", &many).unwrap_err().to_string().ends_with("and 10 more"));
+}
+
+#[test]
+fn old_names_say_what_they_said() {
+    let file = "[schedule]\ndisable-make-up-replica = true\nstore-balance-rate = 7\n\
+                disable-remove-down-replica = false\nenable-remove-down-replica = true";
+    let config = load("", file).unwrap();
+    let stated = |name: &str| config.stated.get(name).cloned();
+    assert_eq!(stated("schedule.enable-make-up-replica"), Some("false".into()));
+    assert_eq!(stated("schedule.enable-remove-down-replica"), Some("true".into()));
+    assert_eq!(stated("schedule.default-store-limit.remove-peer"), Some(7.into()));
+    assert!(config.without_effect.is_empty(), "{:?}", config.without_effect);
+}
+
+#[test]
+fn settings_without_effect_are_listed_with_their_values() {
+    let file = r"
+        schedule.schedulers = [{ type = 'Adjacent-Region', args = ['1'] }]
+        schedule.split-scatter-schedule-limit = 16
+        schedule.flexible-score = 1
+        replication.location-labels = ['zone', 'host']
+        replication.isolation-level = 'zone'
+        pd-server.enable-gogc-tuner = false
+        label-property.Reject-Leader = [{ key = 'zone', value = 'z1' }]
+        label-property.prefer-leader = [{ key = 'zone', value = 'z2' }]
+    ";
+    let config = load("", file).unwrap();
+    let settings = Settings::first(&config.stated);
+    let reported: Vec<_> =
+        settings.unapplied().into_iter().map(|one| (one.name, one.value, one.undo)).collect();
+    let line = |name, value: &str, undo: &str| (name, value.to_owned(), vec![undo.to_owned()]);
+    let expected = [
+        line(
+            "label-property",
+            r#"{"prefer-leader":[{"key":"zone","value":"z2"}]}"#,
+            "pd-ctl config delete label-property prefer-leader zone z2",
+        ),
+        line(
+            "schedule.schedulers-v2",
+            "[\"adjacent-region 1\"]",
+            "pd-ctl scheduler remove adjacent-region-scheduler",
+        ),
+        line(
+            "schedule.split-scatter-schedule-limit",
+            "16",
+            "pd-ctl config set schedule.split-scatter-schedule-limit 4",
+        ),
+    ];
+    assert_eq!(reported, expected);
+    assert!(Settings::first(&Stated::new()).unapplied().is_empty(), "what nobody set");
+    let adopted =
+        "schedule.split-scatter-schedule-limit = 0\npd-server.dashboard-address = 'http://10.0.0.1:2379'";
+    assert_eq!(Settings::first(&load("", adopted).unwrap().stated).unapplied(), [], "what tikv/pd set");
+}
+
+#[test]
+fn without_a_name_a_member_keeps_that_of_its_folder() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let line = format!("--data-dir {}", data.display());
+    assert_eq!(load(&line, "").unwrap().name, "pd-here", "a new folder");
+    drop(pd_kv::data_dir::DataFolder::open(&data, "pd-old-host").unwrap());
+    let config = load(&line, "").unwrap();
+    assert_eq!(
+        (config.name.as_str(), config.initial_cluster[0].name.as_str()),
+        ("pd-old-host", "pd-old-host")
+    );
+    // The command line of a container can also contain the host name.
+    let line = format!("{line} --initial-cluster pd-here=http://127.0.0.1:2380");
+    assert_eq!(load(&line, "").unwrap().initial_cluster[0].name, "pd-old-host");
+    assert_eq!(load(&format!("{line} --name pd-here"), "").unwrap().name, "pd-here", "the folder refuses it");
+}
+
+#[test]
+fn levels_and_forms_of_the_log_are_read_in_any_letter_case() {
+    for (typed, level) in [
+        ("DEBUG", LogLevel::Debug),
+        ("Info", LogLevel::Info),
+        ("WARN", LogLevel::Warn),
+        ("warning", LogLevel::Warn),
+        ("Error", LogLevel::Error),
+        ("FATAL", LogLevel::Error),
+    ] {
+        assert_eq!(load(&format!("-L {typed}"), "").unwrap().log.level, level, "{typed}");
+    }
+    for (typed, format) in
+        [("Text", LogFormat::Text), ("JSON", LogFormat::Json), ("console", LogFormat::Text)]
+    {
+        assert_eq!(load("", &format!("log.format = '{typed}'")).unwrap().log.format, format, "{typed}");
+    }
+    assert!(!load("--dashboard OFF", "").unwrap().dashboard.enabled);
+    assert!(load("--dashboard On", "").unwrap().dashboard.enabled);
+}
+
+#[test]
+fn only_members_of_the_initial_cluster_may_start_a_group() {
+    let both = "--join http://127.0.0.1:9 --initial-cluster a=http://127.0.0.1:2380,b=http://127.0.0.1:3380";
+    let listed = load(&format!("--name a {both}"), "").unwrap();
+    assert!(listed.may_begin() && listed.initial_cluster.len() == 2 && listed.join.len() == 1);
+    let unlisted = load(&format!("--name c {both}"), "").unwrap();
+    assert!(!unlisted.may_begin() && unlisted.initial_cluster[0].name == "c");
+    assert!(!load("--name c --join http://127.0.0.1:9", "").unwrap().may_begin());
+    assert!(load("--name c", "").unwrap().may_begin());
+}
+
+#[test]
+fn empty_texts_in_the_file_mean_the_default() {
+    let config = load("", "name = ''\ndata-dir = ''\njoin = ''\nclient-urls = ''").unwrap();
+    assert_eq!((config.name.as_str(), config.data_dir.as_path()), ("pd-here", Path::new("default.pd-here")));
+    assert_eq!(texts(&config.client_urls), ["http://127.0.0.1:2379"]);
+}
+
+#[test]
+fn files_are_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let absent = dir.path().join("absent.toml");
+    let error =
+        Config::load(&Flags { config: Some(absent.clone()), ..Flags::default() }).unwrap_err().to_string();
+    assert!(error.contains(&absent.display().to_string()), "{error}");
+    let broken = dir.path().join("broken.toml");
+    std::fs::write(&broken, "name = 'a'\n= 3\n").unwrap();
+    let error =
+        Config::load(&Flags { config: Some(broken.clone()), ..Flags::default() }).unwrap_err().to_string();
+    assert!(error.contains(&broken.display().to_string()) && error.contains("line 2"), "{error}");
+}
+
+/// An item that the code reads has an effect, so its definition must not say that it has none.
+#[test]
+fn items_without_effect_are_not_read_by_the_code() {
+    // These items are only shown, in metrics or answers, or compared with others.
+    let shown_only = ["schedule.high-space-ratio", "pd-server.min-resolved-ts-persistence-interval"];
+    let mut folders = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src")];
+    let mut code = String::new();
+    while let Some(folder) = folders.pop() {
+        for entry in std::fs::read_dir(folder).unwrap() {
+            let path = entry.unwrap().path();
+            if path.is_dir() {
+                folders.push(path);
+            } else if path.extension().is_some_and(|end| end == "rs")
+                && !path.to_string_lossy().contains("tests")
+            {
+                code.push_str(&std::fs::read_to_string(&path).unwrap());
+            }
+        }
+    }
+    let mut read = 0;
+    for item in items::replicated().filter(|item| item.name.contains('.')) {
+        // As a Rust field: `schedule.leader_schedule_limit`.
+        let field = item.name.replace('-', "_");
+        let is_read = code.match_indices(&field).any(|(at, _)| {
+            !code[at + field.len()..].starts_with(|next: char| next.is_alphanumeric() || next == '_')
+        });
+        if is_read {
+            read += 1;
+            let acts = item.effect == ItemEffect::AtOnce || shown_only.contains(&item.name.as_str());
+            assert!(acts, "{} is read, but listed as without effect", item.name);
+        }
+    }
+    assert!(read > 25, "only {read} items are read");
+}

@@ -1,0 +1,109 @@
+//! The log of this process: its destination, its format, and its level, which can change while the process runs. Panics
+//! are logged, too.
+
+mod audit;
+mod rotating;
+mod search;
+
+use std::sync::OnceLock;
+
+use input::OneLine;
+use tracing::error;
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{Layer, Registry, fmt, reload};
+
+pub use self::audit::AuditLog;
+pub use self::rotating::RotatingFile;
+pub use self::search::{LogLine, LogQuery, LogSearch, SearchError};
+use crate::config::{LogConfig, LogFormat, LogLevel};
+
+/// The level of the log. Empty until [`start`], and always empty in tests without a log.
+static LEVEL: OnceLock<reload::Handle<LevelFilter, Registry>> = OnceLock::new();
+
+/// Gives each event to the file.
+struct LogFile(RotatingFile);
+
+impl<'a> MakeWriter<'a> for LogFile {
+    type Writer = OneLine<&'a RotatingFile>;
+
+    fn make_writer(&'a self) -> Self::Writer {
+        OneLine(&self.0)
+    }
+}
+
+/// Why the log could not be started.
+#[derive(Debug, thiserror::Error)]
+pub enum LogError {
+    /// The file cannot be opened.
+    #[error("log file {path}: {error}; choose a file by --log-file that this process may write")]
+    File { path: String, error: std::io::Error },
+    /// The process has a log already.
+    #[error("the log runs already: {0}")]
+    Running(String),
+}
+
+/// Starts the log. A process can do this only once.
+pub fn start(config: &LogConfig) -> Result<(), LogError> {
+    let writer = match &config.file {
+        None => BoxMakeWriter::new(|| OneLine(std::io::stderr())),
+        Some(path) => {
+            let file = RotatingFile::open(path, config.rotation);
+            let file = file.map_err(|error| LogError::File { path: path.display().to_string(), error })?;
+            BoxMakeWriter::new(LogFile(file))
+        }
+    };
+    let (level, handle) = reload::Layer::new(filter(config.level));
+    let lines = fmt::layer().with_writer(writer).with_ansi(false);
+    let lines = match config.format {
+        LogFormat::Text => lines.boxed(),
+        LogFormat::Json => lines.json().flatten_event(true).boxed(),
+    };
+    let installed = tracing_subscriber::registry().with(level).with(lines).try_init();
+    installed.map_err(|error| LogError::Running(error.to_string()))?;
+    LEVEL.set(handle).map_err(|_| LogError::Running("its level is known".to_owned()))?;
+    log_panics();
+    Ok(())
+}
+
+/// Logs each panic before it is printed to standard error. If the log is a file, standard error is often not kept.
+fn log_panics() {
+    let usual = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        let thread = std::thread::current();
+        let place = panic.location().map(ToString::to_string).unwrap_or_default();
+        let message = panic.payload_as_str().unwrap_or("something that is no text");
+        error!(
+            thread = thread.name().unwrap_or("unnamed"),
+            place, "a task or thread has panicked: {message}"
+        );
+        usual(panic);
+    }));
+}
+
+/// Changes the level at once. Does nothing without a log.
+pub fn set_level(level: LogLevel) {
+    if let Some(handle) = LEVEL.get() {
+        // This fails only if the log no longer exists.
+        let _ = handle.reload(filter(level));
+    }
+}
+
+/// The current level. `None` without a log.
+pub fn level() -> Option<LogLevel> {
+    let known = [LogLevel::Debug, LogLevel::Info, LogLevel::Warn, LogLevel::Error];
+    let present = LEVEL.get()?.with_current(|present| *present).ok()?;
+    known.into_iter().find(|level| filter(*level) == present)
+}
+
+fn filter(level: LogLevel) -> LevelFilter {
+    match level {
+        LogLevel::Debug => LevelFilter::DEBUG,
+        LogLevel::Info => LevelFilter::INFO,
+        LogLevel::Warn => LevelFilter::WARN,
+        LogLevel::Error => LevelFilter::ERROR,
+    }
+}

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use futures::stream;
 use pd_limits::{AnswerMemory, BudgetPart, DIAGNOSTICS, SMALL_ANSWER_BYTES};
-use pd_member::rpcs::rpcs;
+use pd_member::rpcs;
 use pd_records::config::LogLevel;
 use pd_records::logging::{LogLine, LogQuery, LogSearch, SearchError};
 use prost::Message;

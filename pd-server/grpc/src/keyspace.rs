@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::{StreamExt, stream};
 use pd_cluster::LeaderSession;
 use pd_kv::state::{EventKind, KeyRange, KvError, Revision, WatchBatch};
-use pd_member::rpcs::rpcs;
+use pd_member::rpcs;
 use pd_records::keyspaces::{KEYSPACES_MAX, KeyspaceError, KeyspaceRef};
 use prost::Message;
 use proto::keyspacepb::keyspace_server::Keyspace as KeyspaceRpcs;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use pd_cluster::LeaderSession;
 use pd_kv::etcd::{Operation, Put, Transaction, TransactionError};
 use pd_kv::state::{Event, EventKind, KeyRange, KeyValue, KvError, OpResult, Revision, WatchBatch};
-use pd_member::rpcs::rpcs;
+use pd_member::rpcs;
 use proto::meta_storagepb::meta_storage_server::MetaStorage;
 use proto::meta_storagepb::{self as wire};
 use tonic::codegen::BoxStream;

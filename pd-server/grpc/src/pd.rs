@@ -6,7 +6,7 @@ use pd_cluster::metrics::Metrics;
 use pd_cluster::{LeaderSession, Routes, WrongCluster};
 use pd_limits::AnswerMemory;
 use pd_member::pd::Pd;
-use pd_member::rpcs::rpcs;
+use pd_member::rpcs;
 use pd_records::author::Author;
 use prost::Message;
 use proto::pdpb::{self as wire, pd_server};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pd_cluster::LeaderSession;
 use pd_cluster::metrics::Metrics;
-use pd_member::rpcs::rpcs;
+use pd_member::rpcs;
 use pd_records::resource_control::{GroupError, GroupId, GroupView, Work, keyspace_id};
 use proto::resource_manager::keyspace_id_value::Keyspace;
 use proto::resource_manager::resource_manager_server::ResourceManager;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pd_cluster::LeaderSession;
-use pd_member::rpcs::rpcs;
+use pd_member::rpcs;
 use pd_records::tso::TimestampReply;
 use proto::tsopb::tso_server::Tso;
 use proto::tsopb::{self as wire};

@@ -115,7 +115,7 @@ impl FolderError {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct MemberRecord {
+pub struct MemberRecord {
     format: u32,
     pub name: String,
     pub member_id: MemberId,

@@ -121,7 +121,7 @@ pub async fn agree(
 
 /// Repeats the handshakes with all other members while the group runs. Each member has a task of its own, so one that
 /// does not answer delays no other. Follows changes of the membership.
-pub(crate) async fn keep_up(directory: Arc<MemberDirectory>) {
+pub async fn keep_up(directory: Arc<MemberDirectory>) {
     let mut changed = directory.changed();
     let mut membership_end = directory.membership_end();
     let mut contacted: BTreeSet<MemberId> = BTreeSet::new();

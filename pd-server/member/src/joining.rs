@@ -43,7 +43,7 @@ struct MemberAnswers {
 ///
 /// # Errors
 /// The URLs belong to more than one cluster.
-pub(crate) async fn look_before_joining(
+pub async fn look_before_joining(
     tls: &Tls,
     urls: &[ServerUrl],
     waiting: &Waiting,

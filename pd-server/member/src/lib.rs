@@ -26,7 +26,7 @@ mod raft_directory;
 pub mod region_sync;
 #[cfg(test)]
 mod released_tests;
-pub mod rpcs;
+mod rpcs;
 mod service;
 mod start_error;
 mod startup;

@@ -62,7 +62,7 @@ async fn bind_beside(url: &ServerUrl, own: &[SocketAddr], kind: &str) -> io::Res
     }
 }
 
-pub(crate) struct PeerListeners {
+pub struct PeerListeners {
     listeners: Vec<(ServerUrl, TcpListener)>,
 }
 

@@ -41,7 +41,7 @@ const TLS_PROBLEM_BYTES_MAX: usize = 512;
 
 /// The members as this process knows them. Behind a [`RaftDirectory`](super::raft_directory::RaftDirectory) it gives
 /// the Raft core their addresses and checks handshakes.
-pub(crate) struct MemberDirectory {
+pub struct MemberDirectory {
     own: Member,
     initial: Vec<InitialMember>,
     /// Protects the connections to the other members.

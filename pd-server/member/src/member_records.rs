@@ -176,7 +176,7 @@ pub(crate) fn end_swap(keys: &Keys, promoted: MemberId) -> Txn {
 }
 
 /// Writes the leader's record.
-pub(crate) fn put_leader(keys: &Keys, member: &Member) -> Op {
+pub fn put_leader(keys: &Keys, member: &Member) -> Op {
     Op::put(keys.leader(), to_record(member).encode_to_vec())
 }
 
@@ -198,7 +198,7 @@ fn decode(kv: KeyValue) -> Option<pdpb::Member> {
         .ok()
 }
 
-pub(crate) fn to_record(member: &Member) -> pdpb::Member {
+pub fn to_record(member: &Member) -> pdpb::Member {
     pdpb::Member {
         name: member.name.clone(),
         member_id: member.id.0,

@@ -32,7 +32,7 @@ use crate::clock_check::Facts;
 use crate::leadership::{Leadership, lease_holds};
 use crate::region_sync::{Regions, RegionsService, RegionsThread};
 use crate::{
-    self, ClusterService, MemberDirectory, Members, Membership, PeerListeners, PeerRuntime, RaftDirectory,
+    ClusterService, MemberDirectory, Members, Membership, PeerListeners, PeerRuntime, RaftDirectory,
     StartError, Waiting, adopt, region_sync,
 };
 
@@ -103,7 +103,7 @@ impl Pd {
         waiting: &Waiting,
     ) -> Result<Self, StartError> {
         if !config.join.is_empty() && DataFolder::is_new(&config.data_dir) {
-            member::look_before_joining(&config.tls, &config.join, waiting).await?;
+            crate::look_before_joining(&config.tls, &config.join, waiting).await?;
         }
         if DataFolder::is_new(&config.data_dir) {
             // This comes before the folder is created, so that a failed start leaves no folder behind.
@@ -158,7 +158,7 @@ impl Pd {
             Routes::new(regions_service.clone().server()),
         );
 
-        member::begin(&config, &directory, &folder, &runtime, machine, waiting).await?;
+        crate::begin(&config, &directory, &folder, &runtime, machine, waiting).await?;
         let gone = || StartError::Raft(raft_core::Error::NoGroup(PD_GROUP));
         let status = raft.status(PD_GROUP).ok_or_else(gone)?;
         let lease = raft.lease(PD_GROUP).ok_or_else(gone)?;
@@ -213,7 +213,7 @@ impl Pd {
         let (stopped, directory_raft) = (stop.clone(), raft.clone());
         tasks.spawn(async move {
             let followed = async {
-                let handshakes = member::keep_up(Arc::clone(&directory));
+                let handshakes = crate::keep_up(Arc::clone(&directory));
                 tokio::join!(
                     Arc::clone(&directory).follow_records(directory_raft),
                     directory.follow_losses(),

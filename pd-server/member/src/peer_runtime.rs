@@ -6,7 +6,7 @@ use std::io;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
-pub(crate) struct PeerRuntime(Option<Runtime>);
+pub struct PeerRuntime(Option<Runtime>);
 
 impl PeerRuntime {
     pub fn start() -> io::Result<Self> {

@@ -13,7 +13,7 @@ use super::MemberId;
 use super::identity::MemberIdentity;
 use super::member_directory::MemberDirectory;
 
-pub(crate) struct RaftDirectory {
+pub struct RaftDirectory {
     /// Weak, because connections to other members outlive a stopped member for a while and must not keep its files open.
     directory: Weak<MemberDirectory>,
     tls: Tls,

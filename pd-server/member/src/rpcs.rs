@@ -5,6 +5,7 @@
 /// For each call, the compiler proves that its future may move between threads, and so may everything that the service
 /// owns. It remembers the proof only among functions without bounds, and the functions of the trait have bounds. So each
 /// future is boxed in a function of its own. With `async_trait`, most of this crate's compile time went into these proofs.
+#[macro_export]
 macro_rules! rpcs {
     (impl $($api:ident)::+ for $service:ident;
         $($(#[$attribute:meta])*
@@ -33,4 +34,3 @@ macro_rules! rpcs {
     };
 }
 
-pub use rpcs;

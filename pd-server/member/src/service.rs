@@ -26,7 +26,7 @@ use super::change_error::MemberChangeError;
 use super::changes::Membership;
 use super::{Member, MemberId, MemberRole};
 use crate::leadership::{HOLD_MAX, NotLeader};
-use crate::rpcs::rpcs;
+use crate::rpcs;
 
 /// Metadata key with the handshake of the new member.
 const NEWCOMER: &str = "pd-member-bin";

@@ -5,7 +5,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use pd_cluster::LeaderSession;
-use pd_member::rpcs::rpcs;
+use pd_member::rpcs;
 use pd_records::access::{AccessControl, Permission, PermissionKind, Users, UsersError};
 use prost::Message;
 use proto::authpb;

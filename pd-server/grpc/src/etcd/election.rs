@@ -8,7 +8,7 @@ use std::sync::Arc;
 use futures::stream;
 use pd_cluster::LeaderSession;
 use pd_kv::state::{EventKind, KeyRange, KeyValue, Revision, Watch};
-use pd_member::rpcs::rpcs;
+use pd_member::rpcs;
 use proto::v3electionpb::election_server::Election;
 use proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,

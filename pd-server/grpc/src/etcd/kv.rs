@@ -7,7 +7,7 @@ use pd_cluster::LeaderSession;
 use pd_kv::etcd::{Transaction, TransactionResult};
 use pd_kv::state::{self, KvError, OpResult, Revision, TXN_BYTES_MAX};
 use pd_limits::AnswerMemory;
-use pd_member::rpcs::rpcs;
+use pd_member::rpcs;
 use prost::Message;
 use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::{

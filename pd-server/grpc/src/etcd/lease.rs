@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pd_cluster::LeaderSession;
-use pd_member::rpcs::rpcs;
+use pd_member::rpcs;
 use pd_records::access::KeyAccess;
 use proto::etcdserverpb::lease_server::Lease;
 use proto::etcdserverpb::{

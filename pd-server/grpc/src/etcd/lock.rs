@@ -6,7 +6,7 @@ use bytes::Bytes;
 use pd_cluster::LeaderSession;
 use pd_kv::etcd::{Operation, Transaction};
 use pd_kv::state::KeyRange;
-use pd_member::rpcs::rpcs;
+use pd_member::rpcs;
 use proto::v3lockpb::lock_server::Lock;
 use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use tonic::{Request, Response, Status};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use pd_kv::PD_GROUP;
 use pd_kv::state::{Revision, StateHash};
 use pd_member::leadership::TransferError;
-use pd_member::rpcs::rpcs;
+use pd_member::rpcs;
 use pd_member::{MemberId, Membership};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::maintenance_server::Maintenance;

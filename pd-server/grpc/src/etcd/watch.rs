@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::{self, FuturesUnordered, StreamExt};
 use pd_kv::state::{Event, EventKind, KeyRange, KvError, Revision, Watch, WatchBatch, WatchPosition};
 use pd_limits::{AnswerMemory, Memory, WATCHES_PER_CALL_MAX};
-use pd_member::rpcs::rpcs;
+use pd_member::rpcs;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::watch_server::Watch as WatchRpc;

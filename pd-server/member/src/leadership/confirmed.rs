@@ -33,7 +33,7 @@ impl Leadership {
 ///
 /// Timestamps call this directly. They have their term and the time already, so [`Leadership::check`] would cost them
 /// another lock and another reading of the clock.
-pub(crate) fn lease_holds(lease: &Lease, term: Term, now: BootTime) -> bool {
+pub fn lease_holds(lease: &Lease, term: Term, now: BootTime) -> bool {
     lease.check(now) == Some(term.0)
 }
 

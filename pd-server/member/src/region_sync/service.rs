@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 use super::codec::Encoder;
 use super::{KnownRegions, Regions};
 use crate::leadership::{Leadership, NotLeader};
-use crate::rpcs::rpcs;
+use crate::rpcs;
 use crate::{MemberId, Members};
 
 /// Longest time until a request is answered. An answer without changes means that the follower is up to date.

@@ -158,7 +158,7 @@ pub(super) const fn millis(millis: u64) -> ReadableDuration {
 const DURATION_MAX: Duration = Duration::from_nanos(i64::MAX.unsigned_abs());
 
 /// Reads a duration in Go's form: numbers with units in any order, such as `1h30m`, `1.5s`, `100ms`.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let wrong = || format!("{text:?} is no duration; 30m, 1h30m or 500ms would be one");
     if text == "0" {
         return Ok(Duration::ZERO);

@@ -143,13 +143,7 @@ pub fn unknown_identity(identity: KeyspaceIdentity) -> CallRefusal {
 
 /// Clients look for this text, and then ask the members for the leader.
 pub fn not_leader() -> Status {
-    Status::unavailable(NotLeader.to_string())
-}
-
-impl From<NotLeader> for Status {
-    fn from(_: NotLeader) -> Self {
-        not_leader()
-    }
+    NotLeader.into()
 }
 
 impl From<WrongCluster> for Status {

@@ -7,7 +7,7 @@ use http::{HeaderValue, Response, StatusCode, header};
 use tonic::Status;
 
 /// The paths of the served RPCs.
-pub(crate) const SERVED: &[&str] = &[
+pub const SERVED: &[&str] = &[
     "/diagnosticspb.Diagnostics/search_log",
     "/diagnosticspb.Diagnostics/server_info",
     "/etcdserverpb.Auth/AuthDisable",

@@ -2,7 +2,7 @@
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::routing::get;
 use http::{HeaderValue, Response, StatusCode};
 use pd_cluster::LeaderSessions;

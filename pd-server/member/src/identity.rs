@@ -13,7 +13,7 @@ pub(super) const REMOVED_IDS_MAX: usize = 256;
 
 /// The handshake message of a member. Members of other versions read it too, so fields may be added but never changed.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct MemberIdentity {
+pub struct MemberIdentity {
     #[prost(string, tag = "1")]
     pub name: String,
     #[prost(uint64, tag = "2")]
@@ -72,7 +72,7 @@ pub(crate) struct MemberIdentity {
 
 /// Identifies one of the members that have agreed to begin the group.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct Agreed {
+pub struct Agreed {
     #[prost(string, tag = "1")]
     pub name: String,
     #[prost(uint64, tag = "2")]
@@ -83,7 +83,7 @@ pub(crate) struct Agreed {
 
 /// Why a handshake is refused. The other member receives the text, which must say what to do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum HandshakeRefusal {
+pub enum HandshakeRefusal {
     #[error("this is not the handshake of a member: {0}")]
     NotAMember(String),
     #[error(

@@ -76,7 +76,7 @@ pub struct MemberDirectory {
 
 /// The last handshake of another member.
 #[derive(Clone, Debug)]
-pub(crate) struct HandshakeRecord {
+pub struct HandshakeRecord {
     pub identity: MemberIdentity,
     /// The other member's clock. Only a handshake that this member has started gives a reading.
     pub reading: Option<ClockReading>,

@@ -45,7 +45,7 @@ pub struct WrongUrl {
     flag: &'static str,
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 impl WrongUrl {
     pub fn example() -> Self {
         let (url, found) = ("http://127.0.0.1:2379".to_owned(), "member pd-1 answers".to_owned());

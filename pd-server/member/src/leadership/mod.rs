@@ -72,6 +72,12 @@ pub struct LeadershipState {
 #[error("not leader")]
 pub struct NotLeader;
 
+impl From<NotLeader> for tonic::Status {
+    fn from(refusal: NotLeader) -> Self {
+        Self::unavailable(refusal.to_string())
+    }
+}
+
 /// Why leadership was not transferred.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {

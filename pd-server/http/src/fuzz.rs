@@ -2,10 +2,13 @@
 
 use serde_json::{Map, Value};
 
-use super::path::places;
-use super::query::{Query, id, integer, read_key};
-use super::v2::parameters::Parameters;
-use super::{checkers, json_body, members, operators, store_limits, stores};
+use crate::codec::json_body;
+use crate::codec::path::places;
+use crate::codec::query::{Query, id, integer, read_key};
+use crate::member::members;
+use crate::scheduling::{checkers, operators};
+use crate::store::{store_limits, stores};
+use crate::v2::parameters::Parameters;
 
 /// Query strings of v1 and v2.
 pub fn http_query(data: &[u8]) {

@@ -2,64 +2,20 @@
 //! that only the leader can handle are forwarded before a handler sees them (`proxy`). So handlers only decode, call an
 //! owner, and encode.
 
-mod accelerate;
-mod admin;
-mod affinity_groups;
-mod audit;
-mod body_limit;
-mod checkers;
-mod cluster;
-mod config;
+mod codec;
+mod control;
 pub mod dashboard_source;
 pub mod etcd_gateway;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
-mod gc;
-mod hotspot;
-mod json;
-mod json_body;
-mod keyspaces;
-mod labels;
-mod leader;
-mod leader_connection;
-mod leader_stores;
-mod long_answers;
-mod maintenance;
-mod markers;
-mod members;
+mod member;
 mod metrics;
-pub(crate) mod operator_text;
-mod operators;
-mod other_sites;
-mod path;
-mod progress;
-mod proxy;
-mod query;
-mod range_schedulers;
-mod readiness;
-mod recovery;
-mod refusal;
-mod region_checks;
-mod region_labels;
-mod region_list;
-mod region_rank;
-mod region_view;
-mod regions;
-mod resource_group_json;
-mod resource_groups;
-mod route_labels;
-mod rules;
-mod scatter;
-mod scheduler_config;
-mod schedulers;
-mod service_limits;
-mod service_middleware;
-mod split;
-mod stats;
-mod store_limits;
-mod store_view;
-mod stores;
-mod units;
+mod placement;
+mod region;
+mod routing;
+mod scheduling;
+mod store;
+mod tenant;
 mod v2;
 
 use std::sync::Arc;
@@ -81,10 +37,10 @@ use pd_limits::Budget;
 use pd_records::config::ReplicatedConfig;
 use serde::Serialize;
 
-pub use self::long_answers::bounded;
-pub use self::other_sites::admit_members;
-pub use self::readiness::routes_before_start;
+pub use self::member::readiness::routes_before_start;
 pub use self::refusal::{refuse, too_many_requests};
+pub use self::routing::long_answers::bounded;
+pub use self::routing::other_sites::admit_members;
 
 /// All routes except those under `/pd/api/v2`, which the dashboard protects.
 pub fn routes(app: &AppState) -> Router {
@@ -92,57 +48,57 @@ pub fn routes(app: &AppState) -> Router {
         .route("/pd/api/v1/version", get(version))
         .route("/pd/api/v1/ping", get(ping))
         .route("/pd/ping", get(ping))
-        .merge(accelerate::routes())
-        .merge(admin::routes())
-        .merge(checkers::routes())
-        .merge(cluster::routes())
-        .merge(config::routes())
-        .merge(gc::routes())
-        .merge(hotspot::routes())
-        .merge(labels::routes())
-        .merge(leader::routes())
-        .merge(leader_stores::routes())
-        .merge(markers::routes())
-        .merge(members::routes())
-        .merge(operators::routes())
-        .merge(progress::routes())
-        .merge(range_schedulers::routes())
-        .merge(readiness::routes())
-        .merge(recovery::routes())
-        .merge(region_labels::routes())
-        .merge(regions::routes())
-        .merge(resource_groups::routes())
-        .merge(rules::routes())
-        .merge(scatter::routes())
-        .merge(scheduler_config::routes())
-        .merge(schedulers::routes())
-        .merge(service_limits::routes())
-        .merge(service_middleware::routes())
-        .merge(split::routes())
-        .merge(stats::routes())
-        .merge(store_limits::routes())
-        .merge(stores::routes());
+        .merge(region::accelerate::routes())
+        .merge(control::admin::routes())
+        .merge(scheduling::checkers::routes())
+        .merge(control::cluster::routes())
+        .merge(control::config::routes())
+        .merge(tenant::gc::routes())
+        .merge(region::hotspot::routes())
+        .merge(store::labels::routes())
+        .merge(member::leader::routes())
+        .merge(scheduling::leader_stores::routes())
+        .merge(control::markers::routes())
+        .merge(member::members::routes())
+        .merge(scheduling::operators::routes())
+        .merge(store::progress::routes())
+        .merge(scheduling::range_schedulers::routes())
+        .merge(member::readiness::routes())
+        .merge(store::recovery::routes())
+        .merge(placement::region_labels::routes())
+        .merge(region::regions::routes())
+        .merge(tenant::resource_groups::routes())
+        .merge(placement::rules::routes())
+        .merge(region::scatter::routes())
+        .merge(scheduling::scheduler_config::routes())
+        .merge(scheduling::schedulers::routes())
+        .merge(tenant::service_limits::routes())
+        .merge(control::service_middleware::routes())
+        .merge(region::split::routes())
+        .merge(region::stats::routes())
+        .merge(store::store_limits::routes())
+        .merge(store::stores::routes());
     // The metrics have no limit for long answers, because monitoring is needed most while readers are slow.
-    let metrics =
-        metrics::routes(&app.metrics, &app.pd).layer(from_fn_with_state(app.clone(), proxy::forward));
+    let metrics = metrics::routes(&app.metrics, &app.pd)
+        .layer(from_fn_with_state(app.clone(), routing::proxy::forward));
     finished(app, routes, &pd_limits::V1_ANSWERS).merge(metrics.with_state(app.clone()))
 }
 
 /// The routes under `/pd/api/v2`, except those of the dashboard: our own, and tikv/pd's.
 pub fn v2_routes(app: &AppState) -> Router {
     let routes = v2::routes()
-        .merge(affinity_groups::routes())
-        .merge(gc::v2_routes())
-        .merge(keyspaces::routes())
-        .merge(maintenance::routes());
+        .merge(placement::affinity_groups::routes())
+        .merge(tenant::gc::v2_routes())
+        .merge(tenant::keyspaces::routes())
+        .merge(control::maintenance::routes());
     finished(app, routes, &pd_limits::V2_ANSWERS)
 }
 
 /// Adds the proxy and the limit for long answers. They are one layer, because axum copies all layers for each request.
 fn finished(app: &AppState, routes: Router<AppState>, places: &'static Budget) -> Router {
     let layer = move |leadership, members, config, log, request: Request, next: Next| {
-        long_answers::within(places, request, |request| {
-            proxy::forward(leadership, members, config, log, request, next)
+        routing::long_answers::within(places, request, |request| {
+            routing::proxy::forward(leadership, members, config, log, request, next)
         })
     };
     routes.layer(from_fn_with_state(app.clone(), layer)).with_state(app.clone())
@@ -170,7 +126,7 @@ pub fn accept_double_slashes(router: Router) -> Router {
 async fn unknown(request: Request) -> Response<Body> {
     // TiDB asks for the separate services of tikv/pd. This is the answer of a tikv/pd that runs without them.
     if request.uri().path().starts_with("/pd/api/v2/ms/") {
-        return json::v2_style(StatusCode::NOT_FOUND, &"not support microservice");
+        return codec::json::v2_style(StatusCode::NOT_FOUND, &"not support microservice");
     }
     if !request.uri().path().starts_with("/pd/api/v2/") {
         return not_found();
@@ -212,7 +168,7 @@ struct VersionView {
 
 async fn version(State(config): State<ReplicatedConfig>) -> Response<Body> {
     let version = config.now().version_for_clients();
-    json::ok(&VersionView { version, build_time: "", hash: "", branch: "" })
+    codec::json::ok(&VersionView { version, build_time: "", hash: "", branch: "" })
 }
 
 async fn ping() {}
@@ -226,13 +182,13 @@ type HttpResult = Result<Response<Body>, Response<Body>>;
 /// The answer to a failed write, with `text`. If leadership was lost before the write, the request is repeated on the
 /// new leader.
 fn not_written(error: &KvError, text: &str) -> Response<Body> {
-    let refused = json::error(StatusCode::SERVICE_UNAVAILABLE, text);
-    if error.is_leadership_lost() { leader_connection::nothing_done(refused) } else { refused }
+    let refused = codec::json::error(StatusCode::SERVICE_UNAVAILABLE, text);
+    if error.is_leadership_lost() { routing::leader_connection::nothing_done(refused) } else { refused }
 }
 
 /// The leader term for a write. If this member has just lost it, the request is repeated on the new leader.
 async fn leading(sessions: &LeaderSessions) -> Result<Arc<LeaderSession>, Response<Body>> {
-    sessions.serve().await.map_err(|_| leader_connection::nothing_done(not_leader(sessions)))
+    sessions.serve().await.map_err(|_| routing::leader_connection::nothing_done(not_leader(sessions)))
 }
 
 /// The leader term and its cluster, or the answer that says why there is none.
@@ -240,14 +196,14 @@ async fn bootstrapped(
     sessions: &LeaderSessions,
 ) -> Result<(Arc<LeaderSession>, Arc<Cluster>), Response<Body>> {
     let Ok(session) = sessions.serve().await else {
-        return Err(leader_connection::nothing_done(not_leader(sessions)));
+        return Err(routing::leader_connection::nothing_done(not_leader(sessions)));
     };
     match session.cluster() {
         Ok(cluster) => Ok((session, cluster)),
         Err(_) => {
             let text =
                 "[PD:cluster:ErrNotBootstrapped]TiKV cluster not bootstrapped, please start TiKV first";
-            Err(json::error(StatusCode::INTERNAL_SERVER_ERROR, text))
+            Err(codec::json::error(StatusCode::INTERNAL_SERVER_ERROR, text))
         }
     }
 }
@@ -255,7 +211,7 @@ async fn bootstrapped(
 /// The answer for an unknown path, with the text of tikv/pd's router.
 fn not_found() -> Response<Body> {
     let kind = HeaderValue::from_static("text/plain; charset=utf-8");
-    json::with_type(StatusCode::NOT_FOUND, kind, Body::from("404 page not found\n"))
+    codec::json::with_type(StatusCode::NOT_FOUND, kind, Body::from("404 page not found\n"))
 }
 
 /// Leadership was lost between the proxy and the handler. The answer names the member to ask.
@@ -266,7 +222,7 @@ fn not_leader(sessions: &LeaderSessions) -> Response<Body> {
         }
         None => "not leader: there is no leader at the moment, try again".to_owned(),
     };
-    json::error(StatusCode::SERVICE_UNAVAILABLE, &text)
+    codec::json::error(StatusCode::SERVICE_UNAVAILABLE, &text)
 }
 
 #[cfg(test)]

@@ -20,8 +20,8 @@ use prost_reflect::{DescriptorPool, MethodDescriptor};
 use tokio::sync::Mutex;
 use tonic::Status;
 
-use super::refusal::refusal;
-use super::{body_limit, other_sites};
+use crate::routing::refusal::refusal;
+use crate::routing::{body_limit, other_sites};
 
 const PREFIXES: [&str; 2] = ["/v3/", "/v3beta/"];
 

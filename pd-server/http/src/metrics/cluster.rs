@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::Code;
-use pd_cluster::Cluster;
-use pd_cluster::health::{self, HealthMonitor};
+use pd_cluster::health::HealthMonitor;
 use pd_cluster::metrics::Families;
+use pd_cluster::{Cluster, health};
 use pd_records::config::ReplicatedConfig;
-use proto::metapb::{self, NodeState};
+use proto::metapb;
+use proto::metapb::NodeState;
 use scheduler::{DrState, StoreHealth};
 
 use super::planned::PlannerMetrics;

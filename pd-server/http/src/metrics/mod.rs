@@ -25,7 +25,8 @@ use pd_member::leadership::{Confirmed, NotLeader};
 use pd_member::pd::Pd;
 
 use self::region_kinds::RegionKinds;
-use super::{AppRoutes, json};
+use crate::AppRoutes;
+use crate::codec::json;
 
 /// The content type of the text format.
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");

@@ -11,7 +11,7 @@ use pd_records::config::{Config, ReplicatedConfig, config_items};
 
 use super::error_response::Answer;
 use super::parameters::Parameters;
-use crate::config::log_level;
+use crate::control::config::log_level;
 
 /// The configuration of the member that is asked, item by item.
 #[utoipa::path(

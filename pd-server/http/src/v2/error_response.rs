@@ -7,7 +7,7 @@ use dashboard::answer;
 use http::{Response, StatusCode};
 use pd_cluster::LeaderSessions;
 
-use crate::leader_connection::nothing_done;
+use crate::routing::leader_connection::nothing_done;
 
 /// The code of a member that does not lead. It marks a request without any effect.
 const NO_LEADER: &str = "NO_LEADER";

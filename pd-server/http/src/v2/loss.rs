@@ -12,7 +12,8 @@ use scheduler::StoreId;
 
 use super::admission::admitted;
 use super::error_response::{Answer, ErrorResponse};
-use super::parameters::{self, Parameters};
+use super::parameters;
+use super::parameters::Parameters;
 
 /// What it would mean if a Store went now: Regions that would be lost, on one replica, or without a majority.
 #[utoipa::path(

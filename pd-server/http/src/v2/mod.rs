@@ -23,7 +23,8 @@ use http::{Response, StatusCode, Uri};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::{AppRoutes, readiness};
+use crate::AppRoutes;
+use crate::member::readiness;
 
 pub fn routes() -> AppRoutes {
     described().0.merge(document::routes()).method_not_allowed_fallback(not_allowed)

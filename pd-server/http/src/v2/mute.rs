@@ -4,7 +4,8 @@ use api::{ApiError, Code, Mute, MuteList, MuteRequest, Subject};
 use axum::extract::{RawQuery, State};
 use bytes::Bytes;
 use dashboard::answer;
-use pd_cluster::health::mutes::{self, MUTES_MAX, Unmutable};
+use pd_cluster::health::mutes;
+use pd_cluster::health::mutes::{MUTES_MAX, Unmutable};
 use pd_cluster::{LeaderSession, LeaderSessions};
 use pd_kv::redaction::user_data;
 use pd_kv::state::{Compare, Op, Txn};
@@ -14,7 +15,8 @@ use tracing::info;
 
 use super::error_response::{Answer, ErrorResponse};
 use super::parameters::Parameters;
-use crate::json_body::{self, Malformed};
+use crate::codec::json_body;
+use crate::codec::json_body::Malformed;
 
 /// Path of these routes.
 pub const PATH: &str = "/pd/api/v2/health/mute";

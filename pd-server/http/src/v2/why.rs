@@ -6,16 +6,17 @@ use api::{ApiError, Why};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, RawQuery, State};
 use dashboard::answer;
-use pd_cluster::health::HealthMonitor;
 use pd_cluster::health::failed_tombstones::FailedTombstone;
-use pd_cluster::health::why::{self, RegionFacts, StoreFacts};
+use pd_cluster::health::why::{RegionFacts, StoreFacts};
+use pd_cluster::health::{HealthMonitor, why};
 use pd_cluster::{Cluster, LeaderSessions};
 use pd_kv::wall_clock::now_ms;
 use scheduler::{RegionId, StoreId};
 
 use super::admission::admitted;
 use super::error_response::{Answer, ErrorResponse};
-use super::parameters::{self, Parameters};
+use super::parameters;
+use super::parameters::Parameters;
 
 /// Explains the state of a Region, and what the planner does about it. With `store`, also why that store gets no replica of it.
 #[utoipa::path(

@@ -1,0 +1,82 @@
+//! The log level of this process, and numbers that tools raise when they restore a backup.
+
+use axum::Router;
+use axum::extract::State;
+use axum::routing::post;
+use bytes::Bytes;
+use http::StatusCode;
+use pd_cluster::LeaderSessions;
+use pd_records::config::LogLevel;
+use pd_records::ids::IdError;
+use pd_records::logging;
+use pd_records::tso::{ResetError, Timestamp, TimestampReset};
+use serde_json::{Map, Value};
+use tracing::info;
+
+use super::markers;
+use crate::codec::{json, json_body, query};
+use crate::{AppRoutes, HttpResult, leading, not_written};
+
+pub fn routes() -> AppRoutes {
+    Router::new()
+        .route("/pd/api/v1/admin/log", post(set_log_level))
+        .route("/pd/api/v1/admin/reset-ts", post(reset_ts))
+        .route("/pd/api/v1/admin/base-alloc-id", post(raise_ids))
+}
+
+/// Changes the log level of this process at once. Each member has its own level.
+async fn set_log_level(body: Bytes) -> HttpResult {
+    let name: String = json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
+    let Some(level) = LogLevel::parse(&name) else {
+        return Err(json::bad_request(format!("log level {name} is illegal")));
+    };
+    logging::set_level(level);
+    info!(level = name, "log level changed");
+    Ok(json::ok(&"The log level is updated."))
+}
+
+/// Moves timestamps forward. A tool that restores a backup does this, so that new timestamps are above the restored ones.
+async fn reset_ts(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
+    let input: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
+    let ts = json_body::field(&input, "tso").and_then(Value::as_str).and_then(|ts| query::id(ts).ok());
+    let ts = ts.ok_or_else(|| json::bad_request("invalid tso value"))?;
+    let forced = json_body::field(&input, "force-use-larger").map_or(Some(false), Value::as_bool);
+    let forced = forced.ok_or_else(|| json::bad_request("invalid force-use-larger value"))?;
+    let session = leading(&sessions).await?;
+    let gap_max = session.replicated_config().now().pd_server.max_gap_reset_ts.0;
+    let reset = TimestampReset { target: Timestamp::of_composed(ts), gap_max, forced };
+    match session.tso().reset(session.kv(), &session.keys, session.term, reset).await {
+        Ok(()) => Ok(json::ok(&"Reset ts successfully.")),
+        Err(ResetError::Kv(error)) => Err(not_written(&error, &error.to_string())),
+        Err(ResetError::Tso(error)) => Err(json::error(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())),
+        Err(refused) => Err(json::error(StatusCode::FORBIDDEN, &refused.to_string())),
+    }
+}
+
+/// Raises the last ID for a tool that restores a backup with the IDs of its stores and Regions. All later IDs are above it.
+async fn raise_ids(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
+    let input: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
+    let Some(text) = json_body::field(&input, "id").and_then(Value::as_str).filter(|text| !text.is_empty())
+    else {
+        return Err(json::bad_request(
+            "invalid id value: id must be a number as text, such as {\"id\": \"1000\"}",
+        ));
+    };
+    let id =
+        query::id(text).map_err(|_| json::bad_request(format!("id: {text:?} is not a number of 64 bits")))?;
+    let session = leading(&sessions).await?;
+    if !markers::is_snapshot_recovering(&session).await.map_err(json::failed)? {
+        let text = "can only recover alloc id when recovering mark marked";
+        return Err(json::error(StatusCode::FORBIDDEN, text));
+    }
+    match session.raise_ids(id, Vec::new()).await {
+        Ok(_) => Ok(json::text("")),
+        Err(IdError::Reserve(error)) => Err(not_written(&error, &error.to_string())),
+        Err(refused @ (IdError::NotAbove { .. } | IdError::TooHigh(_))) => {
+            Err(json::bad_request(refused.to_string()))
+        }
+        Err(error @ (IdError::Exhausted(_) | IdError::Broken(_) | IdError::Contended)) => {
+            Err(json::failed(error))
+        }
+    }
+}

@@ -1,0 +1,345 @@
+//! Shows the configuration, and changes it at runtime.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::get;
+use bytes::Bytes;
+use http::{HeaderMap, Response, StatusCode};
+use pd_cluster::LeaderSessions;
+use pd_kv::keys::Keys;
+use pd_kv::state::{KeyRange, Kv};
+use pd_records::config::{
+    Config, ConfigChangeError, Draft, LabelProperty, LogLevel, ReplicatedConfig, SettingError, Settings,
+    change_controller, controller_setting, default_document, process_document, schedule_section, version,
+};
+use pd_records::logging;
+use prost::Message;
+use proto::metapb;
+use serde::Serialize;
+use serde_json::{Map, Value};
+use tracing::info;
+
+use crate::codec::query::Query;
+use crate::codec::{json, json_body};
+use crate::routing::leader_connection::nothing_done;
+use crate::tenant::resource_groups;
+use crate::{AppRoutes, HttpResult, not_leader, not_written};
+
+/// Header with the name of the caller.
+const CALLER: &str = "x-caller-id";
+const UPDATED: &str = "The config is updated.";
+
+pub fn routes() -> AppRoutes {
+    Router::new()
+        .route("/pd/api/v1/config", get(whole).post(change))
+        .route("/pd/api/v1/config/default", get(defaults))
+        .route("/pd/api/v1/config/schedule", get(schedule).post(change_schedule))
+        .route("/pd/api/v1/config/replicate", get(replication).post(change_replication))
+        .route("/pd/api/v1/config/pd-server", get(pd_server))
+        .route("/pd/api/v1/config/cluster-version", get(cluster_version).post(change_cluster_version))
+        .route("/pd/api/v1/config/label-property", get(label_properties).post(change_label_property))
+        .route("/pd/api/v1/config/replication-mode", get(replication_mode).post(change_replication_mode))
+}
+
+/// This member's own configuration and the shared one. Each member answers for itself.
+async fn whole(
+    State(config): State<Arc<Config>>,
+    State(replicated_config): State<ReplicatedConfig>,
+    State(kv): State<Kv>,
+    State(sessions): State<LeaderSessions>,
+) -> Response<Body> {
+    let stores = stores(&kv, &sessions).await;
+    json::ok(&process_document(&config, log_level(&config), &replicated_config.now(), &stores))
+}
+
+/// The configuration with all defaults.
+async fn defaults() -> Response<Body> {
+    json::ok(&default_document())
+}
+
+async fn schedule(State(kv): State<Kv>, State(sessions): State<LeaderSessions>) -> HttpResult {
+    let stores = stores(&kv, &sessions).await;
+    show(&sessions, |settings| schedule_section(settings, &stores)).await
+}
+
+async fn replication(State(sessions): State<LeaderSessions>) -> HttpResult {
+    show(&sessions, |settings| settings.section("replication")).await
+}
+
+async fn pd_server(State(sessions): State<LeaderSessions>) -> HttpResult {
+    show(&sessions, |settings| settings.section("pd-server")).await
+}
+
+async fn replication_mode(State(sessions): State<LeaderSessions>) -> HttpResult {
+    show(&sessions, |settings| settings.section("replication-mode")).await
+}
+
+async fn cluster_version(State(sessions): State<LeaderSessions>) -> HttpResult {
+    show(&sessions, |settings| settings.cluster_version.clone()).await
+}
+
+async fn label_properties(State(sessions): State<LeaderSessions>) -> HttpResult {
+    show(&sessions, |settings| settings.label_property.clone().unwrap_or_default()).await
+}
+
+/// Changes items by name, either all or none. With `ttlSecond` the change is temporary, and 0 ends it.
+async fn change(
+    State(sessions): State<LeaderSessions>,
+    query: Query,
+    headers: HeaderMap,
+    body: Bytes,
+) -> HttpResult {
+    let items = object(&body).map_err(json::bad_request)?;
+    let seconds = match query.text("ttlSecond") {
+        text if text.is_empty() => None,
+        _ => match query.integer("ttlSecond", 0).map(u64::try_from) {
+            Ok(Ok(seconds)) => Some(seconds),
+            Ok(Err(_)) => return Err(json::bad_request("ttlSecond should be at least 0")),
+            Err(text) => return Err(json::bad_request(&text)),
+        },
+    };
+    if items.is_empty() {
+        return Ok(json::ok(&"The input is empty."));
+    }
+    if let Some(seconds) = seconds {
+        let Ok(session) = sessions.serve().await else { return Ok(answer(Ok(None), UPDATED)) };
+        let edit = |draft: &mut Draft| change_for(draft, &items, session.ttl_start_ms(), seconds);
+        return Ok(answer(configure(&sessions, &headers, edit).await, UPDATED));
+    }
+    // The log level belongs to this process and is not replicated. It changes after everything else.
+    let (levels, others): (Vec<_>, Vec<_>) = items.iter().partition(|(name, _)| is_log(name));
+    // The settings of the resource controller have a record of their own, so they are checked before anything is written.
+    let (mut controller, mut replicated) = (Map::new(), Vec::new());
+    for (name, value) in others {
+        if let Some(setting) = controller_setting(name) {
+            controller.insert(setting.to_owned(), value.clone());
+        } else {
+            replicated.push((name, value));
+        }
+    }
+    change_controller(&mut Map::new(), &controller).map_err(json::bad_request)?;
+    let mut level = None;
+    for (name, value) in levels {
+        match read_level(name, value) {
+            Ok(read) => level = Some(read),
+            Err(text) => return Err(json::bad_request(&text)),
+        }
+    }
+    if !replicated.is_empty() {
+        let edit = |draft: &mut Draft| replicated.iter().try_for_each(|(name, value)| draft.set(name, value));
+        let changed = configure(&sessions, &headers, edit).await;
+        if !matches!(changed, Ok(Some(()))) {
+            return Ok(answer(changed, UPDATED));
+        }
+    }
+    if !controller.is_empty() {
+        let session = sessions.serve().await.map_err(|_| not_leader(&sessions))?;
+        session.resource_groups.change_controller(&controller).await.map_err(resource_groups::refused)?;
+    }
+    if let Some(level) = level {
+        logging::set_level(level);
+        info!(level = level.name(), "log level changed");
+    }
+    Ok(json::ok(&UPDATED))
+}
+
+async fn change_schedule(
+    State(sessions): State<LeaderSessions>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> HttpResult {
+    change_section(&sessions, &headers, &body, "schedule", UPDATED).await
+}
+
+async fn change_replication(
+    State(sessions): State<LeaderSessions>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> HttpResult {
+    change_section(&sessions, &headers, &body, "replication", UPDATED).await
+}
+
+async fn change_replication_mode(
+    State(sessions): State<LeaderSessions>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> HttpResult {
+    let updated = "The replication mode config is updated.";
+    change_section(&sessions, &headers, &body, "replication-mode", updated).await
+}
+
+/// Changes items of one section.
+async fn change_section(
+    sessions: &LeaderSessions,
+    headers: &HeaderMap,
+    body: &[u8],
+    section: &str,
+    updated: &str,
+) -> HttpResult {
+    let items: Map<String, Value> = json_body::parse(body).map_err(json::bad_body)?;
+    let changed = configure(sessions, headers, |draft| draft.set_section(section, &items)).await;
+    Ok(match &changed {
+        // For a value of a wrong type, tikv/pd has a separate form of error.
+        Err(ConfigChangeError::Refused(refused @ SettingError::Kind(_))) => {
+            json::bad_input(refused.to_string())
+        }
+        // tikv/pd answers with this status.
+        Err(ConfigChangeError::Refused(refused @ SettingError::Isolation)) => {
+            json::error(StatusCode::INTERNAL_SERVER_ERROR, &refused.to_string())
+        }
+        Ok(_) | Err(_) => answer(changed, updated),
+    })
+}
+
+async fn change_cluster_version(
+    State(sessions): State<LeaderSessions>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> HttpResult {
+    let fields: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
+    let text = match json_body::field(&fields, "cluster-version") {
+        Some(Value::String(text)) => text,
+        Some(other) => return Err(json::bad_input(format!("cluster-version should be text, not {other}"))),
+        None => return Err(json::bad_input("not set cluster-version")),
+    };
+    let version = match version::parse(text) {
+        Ok(version) => version,
+        // tikv/pd answers with this status.
+        Err(error) => {
+            let failed = Internal { code: "internal", msg: error.to_string(), data: Map::new() };
+            return Err(json::answer(StatusCode::INTERNAL_SERVER_ERROR, &failed));
+        }
+    };
+    let changed = configure(&sessions, &headers, |draft| draft.set_cluster_version(&version)).await;
+    Ok(answer(changed, "The cluster version is updated."))
+}
+
+/// Adds or removes a label property, which gives a label of stores a meaning.
+async fn change_label_property(
+    State(sessions): State<LeaderSessions>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> HttpResult {
+    let fields: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
+    let mut texts = [("type", ""), ("action", ""), ("label-key", ""), ("label-value", "")];
+    for (name, text) in &mut texts {
+        match json_body::field(&fields, name) {
+            Some(Value::String(given)) if !given.is_empty() => *text = given,
+            Some(Value::String(_)) | None => return Err(json::bad_request(format!("{name} is missing"))),
+            Some(other) => return Err(json::bad_input(format!("{name} should be text, not {other}"))),
+        }
+    }
+    let [(_, kind), (_, action), (_, key), (_, value)] = texts;
+    let label = LabelProperty { key: key.to_owned(), value: value.to_owned() };
+    let changed = match input::plain(action).as_str() {
+        "set" => configure(&sessions, &headers, |draft| draft.set_label_property(kind, label.clone())).await,
+        "delete" => configure(&sessions, &headers, |draft| draft.forget_label_property(kind, &label)).await,
+        _ => return Err(json::bad_request(format!("unknown action {action}: set and delete are known"))),
+    };
+    Ok(answer(changed, UPDATED))
+}
+
+/// An error in a form that only one route uses.
+#[derive(Serialize)]
+struct Internal {
+    code: &'static str,
+    msg: String,
+    data: Map<String, Value>,
+}
+
+/// The current log level of this process.
+pub fn log_level(config: &Config) -> LogLevel {
+    logging::level().unwrap_or(config.log.level)
+}
+
+/// Shows a part of the shared configuration, from the leader.
+async fn show<T: Serialize>(sessions: &LeaderSessions, part: impl FnOnce(&Settings) -> T) -> HttpResult {
+    let Ok(session) = sessions.serve().await else { return Err(not_leader(sessions)) };
+    let shown = part(&session.replicated_config().now());
+    let shown = session.confirm(shown).await.map_err(|_| not_leader(sessions))?;
+    Ok(json::ok(&shown.into_inner()))
+}
+
+/// Changes the shared configuration on its leader. Returns `None` if this member does not lead.
+pub async fn configure(
+    sessions: &LeaderSessions,
+    headers: &HeaderMap,
+    edit: impl Fn(&mut Draft) -> Result<(), SettingError>,
+) -> Result<Option<()>, ConfigChangeError> {
+    let Ok(session) = sessions.serve().await else { return Ok(None) };
+    let by = headers.get(CALLER).and_then(|name| name.to_str().ok()).unwrap_or("http");
+    session.configure(by, edit).await.map(|_| Some(()))
+}
+
+pub fn answer(changed: Result<Option<()>, ConfigChangeError>, updated: &str) -> Response<Body> {
+    match changed {
+        Ok(Some(())) => json::ok(&updated),
+        Ok(None) => nothing_done(json::error(StatusCode::SERVICE_UNAVAILABLE, "not leader: ask again")),
+        Err(ConfigChangeError::Refused(refusal)) => json::bad_request(refusal.to_string()),
+        Err(ref error @ ConfigChangeError::Write(ref failed)) => not_written(failed, &error.to_string()),
+        Err(error @ ConfigChangeError::Contended) => {
+            json::error(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())
+        }
+    }
+}
+
+fn change_for(
+    draft: &mut Draft,
+    items: &Map<String, Value>,
+    start_ms: u64,
+    seconds: u64,
+) -> Result<(), SettingError> {
+    let until_ms = start_ms.saturating_add(seconds.saturating_mul(1_000));
+    items.iter().try_for_each(|(name, value)| {
+        if seconds == 0 { draft.end_temporary(name) } else { draft.set_until(name, value, until_ms) }
+    })
+}
+
+/// Reads a body with items. `null` means no items, as in tikv/pd.
+fn object(body: &[u8]) -> Result<Map<String, Value>, String> {
+    match json_body::parse(body).map_err(|malformed| malformed.text)? {
+        Value::Object(items) => Ok(items),
+        Value::Null => Ok(Map::new()),
+        other => {
+            let kind = match other {
+                Value::Array(_) => "array",
+                Value::String(_) => "string",
+                Value::Number(_) => "number",
+                Value::Bool(_) | Value::Null | Value::Object(_) => "bool",
+            };
+            Err(format!("json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}"))
+        }
+    }
+}
+
+fn is_log(name: &str) -> bool {
+    let name = input::plain(name);
+    name == "level" || name == "log" || name.starts_with("log.")
+}
+
+fn read_level(name: &str, value: &Value) -> Result<LogLevel, String> {
+    if !matches!(input::plain(name).as_str(), "log.level" | "level") {
+        return Err("only support changing log level".to_owned());
+    }
+    let text = value.as_str().ok_or_else(|| format!("input value {value} is illegal"))?;
+    LogLevel::parse(text).ok_or_else(|| format!("log level {text} is illegal"))
+}
+
+/// The stores that are not removed. Each is shown with its limit.
+async fn stores(kv: &Kv, sessions: &LeaderSessions) -> Vec<u64> {
+    if let Some(cluster) = sessions.current().and_then(|session| session.cluster().ok()) {
+        return cluster.stores().present();
+    }
+    let keys = Keys::new(kv.cluster_id().unwrap_or(0));
+    let read = move |kv: &Kv| kv.range(&KeyRange::between(keys.stores(), keys.stores_end()), 0, None);
+    let id = |kv: pd_kv::state::KeyValue| {
+        let store = metapb::Store::decode(kv.value).ok()?;
+        (store.state() != metapb::StoreState::Tombstone).then_some(store.id)
+    };
+    // Without a readable state nothing else works either, so the limits are then omitted.
+    let found = kv.off_thread(read).await;
+    found.map(|found| found.kvs.into_iter().filter_map(id).collect()).unwrap_or_default()
+}

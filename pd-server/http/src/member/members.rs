@@ -1,0 +1,242 @@
+//! The members: list them, check their health, set their leader priority, and remove them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::routing::{delete, get};
+use futures::future;
+use http::{Response, StatusCode};
+use pd_cluster::LeaderSessions;
+use pd_cluster::app_state::AppState;
+use pd_kv::state::Kv;
+use pd_member::leadership::Leadership;
+use pd_member::{Member, MemberChangeError, MemberId, MemberState, Members, Membership, answers};
+use pd_records::config::Config;
+use serde::Serialize;
+
+use crate::codec::path::Path;
+use crate::codec::{json, json_body, query};
+use crate::routing::leader_connection::nothing_done;
+use crate::{HttpResult, not_leader, not_written};
+
+/// Longest time for an answer to a ping. A member that takes longer counts as unhealthy.
+const PING_LIMIT: Duration = Duration::from_secs(1);
+
+pub fn routes() -> Router<AppState> {
+    Router::new()
+        .route("/pd/api/v1/health", get(health))
+        .route("/pd/health", get(health))
+        .route("/pd/api/v1/members", get(members))
+        .route("/pd/api/v1/members/name/{name}", delete(delete_by_name).post(set_property))
+        .route("/pd/api/v1/members/id/{id}", delete(delete_by_id))
+}
+
+/// The only property of a member that can be set.
+const LEADER_PRIORITY: &str = "leader-priority";
+
+#[derive(Serialize)]
+struct MemberHealthView {
+    name: String,
+    member_id: u64,
+    client_urls: Vec<String>,
+    health: bool,
+}
+
+/// The health of each member. The leader knows it from Raft, and other members ask each one. A member that clients
+/// cannot reach is unhealthy.
+async fn health(State(members): State<Members>, State(config): State<Arc<Config>>) -> Response<Body> {
+    let own = members.own().id;
+    let check = |member: Member| {
+        let (members, config) = (&members, &config);
+        async move {
+            let health = match members.healthy(member.id) {
+                Some(healthy) => healthy && members.wrong_url(member.id).is_none(),
+                None => member.id == own || answers(&config.tls, &member.client_urls, PING_LIMIT).await,
+            };
+            MemberHealthView {
+                name: member.name,
+                member_id: member.id.0,
+                client_urls: member.client_urls,
+                health,
+            }
+        }
+    };
+    let all = future::join_all(members.list().into_iter().map(check)).await;
+    json::ok(&all)
+}
+
+#[derive(Serialize)]
+struct MembersView {
+    header: HeaderView,
+    members: Vec<MemberView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leader: Option<MemberView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    etcd_leader: Option<MemberView>,
+}
+
+#[derive(Serialize)]
+struct HeaderView {
+    cluster_id: u64,
+}
+
+#[derive(Clone, Serialize)]
+struct MemberView {
+    name: String,
+    member_id: u64,
+    peer_urls: Vec<String>,
+    client_urls: Vec<String>,
+    #[serde(skip_serializing_if = "is_zero")]
+    leader_priority: i32,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    deploy_path: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    binary_version: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    git_hash: String,
+}
+
+/// Protobuf's JSON omits zeros.
+fn is_zero(number: &i32) -> bool {
+    *number == 0
+}
+
+impl From<&MemberState> for MemberView {
+    fn from(state: &MemberState) -> Self {
+        let member = &state.member;
+        Self {
+            name: member.name.clone(),
+            member_id: member.id.0,
+            peer_urls: member.peer_urls.clone(),
+            client_urls: member.client_urls.clone(),
+            leader_priority: state.leader_priority,
+            deploy_path: member.deploy_path.clone(),
+            binary_version: member.binary_version.clone(),
+            git_hash: member.git_hash.clone(),
+        }
+    }
+}
+
+/// All members, and the leader if it can serve.
+async fn members(
+    State(members): State<Members>,
+    State(leadership): State<Leadership>,
+    State(kv): State<Kv>,
+) -> Response<Body> {
+    let leader = leadership.wait_for_leader().await;
+    let states = members.states();
+    let leader = leader.and_then(|leader| states.iter().find(|state| state.member.id == leader.id));
+    let leader = leader.map(MemberView::from);
+    json::ok(&MembersView {
+        header: HeaderView { cluster_id: kv.cluster_id().unwrap_or(0) },
+        members: states.iter().map(MemberView::from).collect(),
+        etcd_leader: leader.clone(),
+        leader,
+    })
+}
+
+/// Removes the member with this name. A member that is already removed gives the same answer.
+async fn delete_by_name(
+    State(members): State<Members>,
+    State(membership): State<Membership>,
+    State(sessions): State<LeaderSessions>,
+    Path(name): Path<String>,
+) -> HttpResult {
+    let found = members.list().into_iter().find(|member| member.name == name);
+    let Some(id) = found.map(|member| member.id).or_else(|| members.removed_id(&name)) else {
+        return Err(unknown(&name));
+    };
+    Ok(match membership.remove(id).await {
+        Ok(_) => json::ok(&format!("removed, pd: {name}")),
+        Err(MemberChangeError::NotFound) => unknown(&name),
+        Err(error) => refused(&sessions, &error),
+    })
+}
+
+async fn delete_by_id(
+    State(membership): State<Membership>,
+    State(sessions): State<LeaderSessions>,
+    Path(text): Path<String>,
+) -> HttpResult {
+    let id = query::id(&text).map_err(json::bad_request)?;
+    membership.remove(MemberId(id)).await.map_err(|error| refused(&sessions, &error))?;
+    Ok(json::ok(&format!("removed, pd: {id}")))
+}
+
+/// Sets the priority of a member as leader: `{"leader-priority": 3}`. Other properties are ignored, as in tikv/pd.
+async fn set_property(
+    State(members): State<Members>,
+    State(membership): State<Membership>,
+    State(sessions): State<LeaderSessions>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> HttpResult {
+    let Some(id) = members.list().into_iter().find(|member| member.name == name).map(|found| found.id) else {
+        return Err(unknown(&name));
+    };
+    let properties: serde_json::Map<String, serde_json::Value> =
+        json_body::parse(&body).map_err(json::bad_body)?;
+    let Some(value) = json_body::field(&properties, LEADER_PRIORITY) else { return Ok(json::ok(&"success")) };
+    let Some(priority) = integer(value) else { return Err(json::bad_request("bad format leader priority")) };
+    Ok(match membership.set_priority(id, priority).await {
+        Ok(()) => json::ok(&"success"),
+        Err(MemberChangeError::NotFound) => unknown(&name),
+        Err(error) => refused(&sessions, &error),
+    })
+}
+
+/// Reads a whole number. Tools send `3` and `3.0`.
+pub fn integer(value: &serde_json::Value) -> Option<i32> {
+    let number = value.as_f64()?;
+    let fits = number.fract() == 0.0 && f64::from(i32::MIN) <= number && number <= f64::from(i32::MAX);
+    #[allow(clippy::cast_possible_truncation, reason = "it is whole and in the range")]
+    fits.then_some(number as i32)
+}
+
+fn unknown(name: &str) -> Response<Body> {
+    json::error(StatusCode::NOT_FOUND, &format!("not found, pd: {name}"))
+}
+
+/// The answer of tikv/pd when its etcd refuses, with our reason.
+fn refused(sessions: &LeaderSessions, error: &MemberChangeError) -> Response<Body> {
+    let reason = match error {
+        // This is checked first, so nothing was done.
+        MemberChangeError::NotLeader(_) => return nothing_done(not_leader(sessions)),
+        // Tools know this text.
+        MemberChangeError::NotFound => {
+            "etcdserver: member not found: etcdserver: member not found".to_owned()
+        }
+        MemberChangeError::LastVoter { .. }
+        | MemberChangeError::NoQuorum { .. }
+        | MemberChangeError::Unwanted(_)
+        | MemberChangeError::NotTransferred { .. } => error.to_string(),
+        // Unlike the others, this change may still succeed later.
+        MemberChangeError::Slow => return json::error(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()),
+        MemberChangeError::Kv(failed) => return not_written(failed, &error.to_string()),
+    };
+    json::error(StatusCode::INTERNAL_SERVER_ERROR, &format!("[PD:etcd:ErrEtcdMemberRemove]{reason}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::integer;
+
+    #[test]
+    fn priorities_are_whole_numbers() {
+        for (value, priority) in [
+            (json!(3), Some(3)),
+            (json!(-2.0), Some(-2)),
+            (json!(2.5), None),
+            (json!(3_000_000_000_u64), None),
+            (json!("x"), None),
+            (json!(null), None),
+        ] {
+            assert_eq!(integer(&value), priority, "{value}");
+        }
+    }
+}

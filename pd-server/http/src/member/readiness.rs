@@ -1,0 +1,219 @@
+//! Probes for load balancers and orchestrators. Each member answers for itself.
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::get;
+use http::{HeaderValue, Response, StatusCode};
+use pd_cluster::LeaderSessions;
+use pd_cluster::app_state::AppState;
+use pd_member::leadership::Leadership;
+use pd_member::{Members, Waiting};
+use serde::Serialize;
+use utoipa::OpenApi;
+
+use crate::codec::json;
+use crate::codec::query::Query;
+use crate::routing::leader_connection::nothing_done;
+
+/// The names under which `exclude` skips the check for a leader: ours, tikv/pd's and etcd's.
+const LEADER_CHECK: [&str; 3] = ["leader", "etcd-linearizable-read", "linearizable_read"];
+
+/// The routes of a member that has not joined its group yet. It is alive and answers a ping. It is not ready, and says
+/// what it waits for. All other requests are refused with the same text.
+pub fn routes_before_start(waiting: Waiting) -> Router {
+    Router::new()
+        .route("/pd/api/v2/livez", get(alive))
+        .route("/livez", get(alive))
+        .route("/pd/api/v1/ping", get(crate::ping))
+        .route("/pd/ping", get(crate::ping))
+        .route("/pd/api/v2/ready", get(not_ready_yet))
+        .route("/pd/api/v2/readyz", get(not_ready_yet))
+        .route("/readyz", get(not_ready_yet))
+        .route("/health", get(not_healthy_yet))
+        .fallback(not_started)
+        .with_state(waiting)
+}
+
+async fn not_ready_yet(State(waiting): State<Waiting>) -> Response<Body> {
+    not_ready(&waiting.text())
+}
+
+async fn not_healthy_yet(State(waiting): State<Waiting>) -> Response<Body> {
+    unhealthy(&waiting.text())
+}
+
+/// The refusal that tikv/pd sends while it starts.
+async fn not_started(State(waiting): State<Waiting>) -> Response<Body> {
+    let text = format!("server not started: {}", waiting.text());
+    nothing_done(json::error(StatusCode::SERVICE_UNAVAILABLE, &text))
+}
+
+pub fn routes() -> Router<AppState> {
+    Router::new()
+        .route("/pd/api/v2/ready", get(ready))
+        .route("/pd/api/v2/livez", get(alive))
+        .route("/pd/api/v2/readyz", get(has_leader))
+        .route("/livez", get(alive))
+        .route("/readyz", get(has_leader))
+        .route("/health", get(health))
+        .route("/version", get(version))
+}
+
+#[derive(Serialize)]
+struct Ready {
+    region_loaded: bool,
+    is_bootstrapped: bool,
+}
+
+/// The OpenAPI description of these routes, which is merged into the whole document.
+pub fn openapi() -> utoipa::openapi::OpenApi {
+    Described::openapi()
+}
+
+#[derive(OpenApi)]
+#[openapi(paths(ready, alive, has_leader))]
+struct Described;
+
+/// Whether the Regions are known well enough to plan. A member that does not lead has none to know and is ready,
+/// unless its part in the group is over.
+#[utoipa::path(
+    get,
+    path = "/pd/api/v2/ready",
+    tag = "probes",
+    params(("verbose" = Option<String>, Query, description = "With it, the reasons in JSON: `region_loaded` and `is_bootstrapped`")),
+    responses(
+        (status = 200, description = "They are, or this member does not lead"),
+        (status = 500, description = "This leader still learns them"),
+        (status = 503, description = "This member's part in the group is over, or did not begin"),
+    )
+)]
+async fn ready(
+    State(members): State<Members>,
+    State(sessions): State<LeaderSessions>,
+    query: Query,
+) -> Response<Body> {
+    if let Some(membership_end) = members.ended_membership() {
+        return not_ready(&membership_end.text);
+    }
+    let cluster = sessions.current().and_then(|session| session.cluster().ok());
+    let region_loaded = match &cluster {
+        None => true,
+        Some(cluster) => cluster.plan(|planner, _| planner.is_prepared()).await.unwrap_or(true),
+    };
+    let status = if region_loaded { StatusCode::OK } else { StatusCode::INTERNAL_SERVER_ERROR };
+    if query.has("verbose") {
+        return json::answer(status, &Ready { region_loaded, is_bootstrapped: cluster.is_some() });
+    }
+    let mut response = json::empty();
+    *response.status_mut() = status;
+    response
+}
+
+/// This process answers.
+#[utoipa::path(
+    get,
+    path = "/pd/api/v2/livez",
+    tag = "probes",
+    params(("verbose" = Option<String>, Query, description = "Lists the checks that passed")),
+    responses((status = 200, description = "It does", body = String, content_type = "text/plain"))
+)]
+async fn alive(query: Query) -> Response<Body> {
+    passed(&query, "[+]process ok\n")
+}
+
+/// This member knows a leader that can serve, and keeps up with applying its log.
+#[utoipa::path(
+    get,
+    path = "/pd/api/v2/readyz",
+    tag = "probes",
+    params(
+        ("verbose" = Option<String>, Query, description = "Lists the checks that passed"),
+        ("exclude" = Option<String>, Query, description = "With `leader`, a member is also ready without a leader"),
+    ),
+    responses(
+        (status = 200, description = "It is", body = String, content_type = "text/plain"),
+        (status = 503, description = "None is, or this member is stalled or not in its group", body = String, content_type = "text/plain"),
+    )
+)]
+async fn has_leader(
+    State(members): State<Members>,
+    State(leadership): State<Leadership>,
+    query: Query,
+) -> Response<Body> {
+    let needs_leader =
+        !query.all("exclude").any(|name| LEADER_CHECK.iter().any(|check| check.as_bytes() == name));
+    match unfit(&members, &leadership, needs_leader).await {
+        None if needs_leader => passed(&query, "[+]leader ok\n[+]member ok\n"),
+        None => passed(&query, "[+]member ok\n"),
+        Some(Unfit::Member(text)) => not_ready(&text),
+        Some(Unfit::NoLeader) => {
+            words(StatusCode::SERVICE_UNAVAILABLE, "[-]leader failed: no leader that can serve is known\n")
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct ReadinessView<'a> {
+    health: &'static str,
+    reason: &'a str,
+}
+
+/// The same in the form of etcd, which tikv/pd embeds. With `serializable=true`, a member is healthy without a leader.
+async fn health(
+    State(members): State<Members>,
+    State(leadership): State<Leadership>,
+    query: Query,
+) -> Response<Body> {
+    let needs_leader = query.text("serializable") != "true";
+    match unfit(&members, &leadership, needs_leader).await {
+        None => health_answer(StatusCode::OK, &ReadinessView { health: "true", reason: "" }),
+        Some(Unfit::Member(text)) => unhealthy(&text),
+        Some(Unfit::NoLeader) => unhealthy("RAFT NO LEADER"),
+    }
+}
+
+/// The version of etcd that tikv/pd embeds. etcd clients ask for it first.
+async fn version() -> Response<Body> {
+    let words = r#"{"etcdserver":"3.5.15","etcdcluster":"3.5.0"}"#;
+    json::with_type(StatusCode::OK, HeaderValue::from_static("application/json"), Body::from(words))
+}
+
+/// Why clients should not use this member.
+enum Unfit {
+    /// The member itself cannot serve, for this reason.
+    Member(String),
+    NoLeader,
+}
+
+async fn unfit(members: &Members, leadership: &Leadership, needs_leader: bool) -> Option<Unfit> {
+    // This comes first, because a member that left its group may still know the leader.
+    if let Some(membership_end) = members.ended_membership() {
+        return Some(Unfit::Member(membership_end.text));
+    }
+    if leadership.is_stalled() {
+        return Some(Unfit::Member("the state machine of this member is stalled; check its disk".to_owned()));
+    }
+    (needs_leader && leadership.wait_for_leader().await.is_none()).then_some(Unfit::NoLeader)
+}
+
+/// The response of a probe that has passed. With `verbose`, it starts with the lines in `checks`.
+fn passed(query: &Query, checks: &str) -> Response<Body> {
+    words(StatusCode::OK, if query.has("verbose") { format!("{checks}ok\n") } else { "ok\n".to_owned() })
+}
+
+fn not_ready(reason: &str) -> Response<Body> {
+    words(StatusCode::SERVICE_UNAVAILABLE, format!("[-]member failed: {reason}\n"))
+}
+
+fn unhealthy(reason: &str) -> Response<Body> {
+    health_answer(StatusCode::SERVICE_UNAVAILABLE, &ReadinessView { health: "false", reason })
+}
+
+fn health_answer(status: StatusCode, health: &ReadinessView<'_>) -> Response<Body> {
+    words(status, serde_json::to_string(health).unwrap_or_default())
+}
+
+fn words(status: StatusCode, words: impl Into<Body>) -> Response<Body> {
+    json::with_type(status, HeaderValue::from_static("text/plain; charset=utf-8"), words.into())
+}

@@ -1,0 +1,265 @@
+//! Changes of placement rules. A refused request changes nothing. With `?dry-run=1`, none changes anything, and the answer
+//! is a forecast of the moves.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{FromRef, FromRequestParts};
+use bytes::Bytes;
+use http::request::Parts;
+use http::{Response, StatusCode};
+use pd_cluster::health::forecast::to_api;
+use pd_cluster::{CallError, Cluster, ForecastError, LeaderSession, LeaderSessions, RuleChangeError};
+use pd_kv::state::run_to_completion;
+use pd_records::author::Author;
+use pd_records::config::{Draft, ReplicatedConfig};
+use pd_records::placement_rules::{BadRule, Bundle, GroupRecord, RuleRecord, RuleSet};
+use regex::Regex;
+use scheduler::{ClusterChange, Refusal, RuleName};
+use serde::Deserialize;
+use serde_json::Value;
+use tracing::warn;
+
+use super::check_enabled;
+use crate::codec::path::Path;
+use crate::codec::query::Query;
+use crate::codec::{json, json_body};
+use crate::{HttpResult, bootstrapped, not_leader, not_written};
+
+/// Most rules that an answer names because too few stores match them.
+const SHORT_RULES_MAX: usize = 8;
+
+/// What one step of a batch does with its rule. The fields of the rule are in the same object.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+struct RuleOperation {
+    /// `add` or `del`.
+    action: String,
+    /// For `del`: delete all rules of the group whose ID begins with `id`.
+    delete_by_id_prefix: bool,
+}
+
+/// Extracts everything that a handler needs to change rules.
+pub struct RuleChange {
+    sessions: LeaderSessions,
+    session: Arc<LeaderSession>,
+    cluster: Arc<Cluster>,
+    author: Author,
+    /// The request has more than one rule, so an error must name the wrong one.
+    has_several: bool,
+    /// The change is only tried out.
+    is_dry_run: bool,
+}
+
+impl<S: Sync> FromRequestParts<S> for RuleChange
+where
+    LeaderSessions: FromRef<S>,
+    ReplicatedConfig: FromRef<S>,
+{
+    type Rejection = Response<Body>;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Self::Rejection> {
+        let sessions = LeaderSessions::from_ref(state);
+        let (session, cluster) = bootstrapped(&sessions).await?;
+        check_enabled(&ReplicatedConfig::from_ref(state))?;
+        let query = Query::parse(parts.uri.query().unwrap_or_default());
+        Ok(RuleChange {
+            sessions,
+            session,
+            cluster,
+            author: Author::of(&parts.headers, &parts.extensions),
+            has_several: true,
+            is_dry_run: query.flag("dry-run").map_err(json::bad_request)?,
+        })
+    }
+}
+
+impl RuleChange {
+    /// Makes the change and answers with `done`, and with the rules that too few stores match now. A change that is only
+    /// tried out is answered with its forecast.
+    async fn make(
+        &self,
+        done: &str,
+        edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync + 'static,
+    ) -> HttpResult {
+        if self.is_dry_run {
+            return self.forecast(edit).await;
+        }
+        let short_before = self.short_rules().await;
+        let changed = self.cluster.change_placement_rules(self.author.clone(), edit).await;
+        changed.map_err(|error| refused(&self.sessions, &error, self.has_several))?;
+        let short = self.short_rules().await;
+        let newly_short = short.iter().filter(|rule| !short_before.contains(rule)).take(SHORT_RULES_MAX);
+        let warnings: String = newly_short.map(|rule| format!(" Warning: {rule}.")).collect();
+        Ok(json::ok(&format!("{done}{warnings}")))
+    }
+
+    /// The rules that too few stores match, the worst first. Empty if this member does not lead any more.
+    async fn short_rules(&self) -> Vec<Refusal> {
+        self.cluster.plan(|planner, now| planner.short_rules(now)).await.unwrap_or_default()
+    }
+
+    async fn forecast(&self, edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync) -> HttpResult {
+        let rules = self.cluster.try_placement_rules(edit).await;
+        let rules = rules.map_err(|error| refused(&self.sessions, &error, self.has_several))?;
+        let change = ClusterChange { rules: rules.map(Arc::new), ..ClusterChange::default() };
+        match self.cluster.forecast(change).await {
+            Ok(forecast) => Ok(json::ok(&to_api(&forecast))),
+            Err(ForecastError::Call(_)) => Err(not_leader(&self.sessions)),
+            Err(busy @ ForecastError::Busy) => {
+                Err(json::error(StatusCode::SERVICE_UNAVAILABLE, &busy.to_string()))
+            }
+            Err(error) => Err(json::failed(error)),
+        }
+    }
+
+    /// As in tikv/pd, `max-replicas` follows the number of replicas of a default rule that a user sets.
+    async fn follow_default_rule(&self, rules: &[RuleRecord]) {
+        let Some(rule) = rules.iter().rfind(|rule| rule.is_default_rule()) else { return };
+        let count = Value::from(rule.count);
+        let edit = |draft: &mut Draft| draft.set("replication.max-replicas", &count);
+        let by: &str = if self.author.caller.is_empty() { "http" } else { &self.author.caller };
+        if let Err(error) = self.session.configure(by, edit).await {
+            warn!(%error, count = rule.count, "max-replicas does not follow the default placement rule");
+        }
+    }
+}
+
+/// The answer to a change of placement rules or label rules that was refused. If the request had several rules, it names
+/// the wrong one.
+pub fn refused(sessions: &LeaderSessions, error: &RuleChangeError, has_several: bool) -> Response<Body> {
+    let text = error.to_string();
+    match error {
+        RuleChangeError::Rule(bad) if has_several => {
+            json::bad_request(format!("{text} (field {} of rule {})", bad.field, bad.rule))
+        }
+        RuleChangeError::Rule(_) | RuleChangeError::TooLarge(_) | RuleChangeError::Labels(_) => {
+            json::bad_request(text)
+        }
+        RuleChangeError::NoLabelRule(_) => json::error(StatusCode::NOT_FOUND, &text),
+        // Only the routes of affinity groups cause these, and answer them in their own form.
+        RuleChangeError::Affinity(_) => json::bad_request(text),
+        // Status 500, as in tikv/pd.
+        RuleChangeError::Build(_) | RuleChangeError::NoRule => json::failed(text),
+        RuleChangeError::Write(failed) if failed.is_callers_mistake() => json::bad_request(text),
+        RuleChangeError::Write(failed) => not_written(failed, &text),
+        RuleChangeError::Contended => json::error(StatusCode::SERVICE_UNAVAILABLE, &text),
+        RuleChangeError::Call(CallError::Over) => not_leader(sessions),
+        RuleChangeError::Call(_) => json::failed(text),
+    }
+}
+
+pub async fn set_rule(change: RuleChange, body: Bytes) -> HttpResult {
+    let change = RuleChange { has_several: false, ..change };
+    let rule: RuleRecord = json_body::parse(&body).map_err(json::bad_body)?;
+    set(change, vec![rule], "Update rule successfully.").await
+}
+
+pub async fn set_rules(change: RuleChange, body: Bytes) -> HttpResult {
+    let rules: Vec<RuleRecord> = json_body::parse(&body).map_err(json::bad_body)?;
+    set(change, rules, "Update rules successfully.").await
+}
+
+async fn set(change: RuleChange, rules: Vec<RuleRecord>, done: &'static str) -> HttpResult {
+    let rules = Arc::new(rules);
+    let edited = Arc::clone(&rules);
+    let edit = move |set: &mut RuleSet| {
+        // Of two rules with the same name, the last one wins, as in tikv/pd.
+        edited.iter().for_each(|rule| set.set_rule(rule.clone()));
+        Ok(())
+    };
+    // Runs to completion even if the client disconnects. Otherwise `max-replicas` might not follow the rule.
+    let both = run_to_completion(async move {
+        let answer: HttpResult = change.make(done, edit).await;
+        if answer.is_ok() && !change.is_dry_run {
+            change.follow_default_rule(&rules).await;
+        }
+        answer
+    });
+    match both.await {
+        Ok(answer) => answer,
+        Err(error) => Err(json::failed(error)),
+    }
+}
+
+pub async fn batch(change: RuleChange, body: Bytes) -> HttpResult {
+    // The body is read twice, because the decoder cannot see the fields of a flattened struct.
+    let rules: Vec<RuleRecord> = json_body::parse(&body).map_err(json::bad_body)?;
+    let operations: Vec<RuleOperation> = json_body::parse(&body).map_err(json::bad_body)?;
+    for (rule, RuleOperation { action, .. }) in rules.iter().zip(&operations) {
+        if !matches!(&*input::plain(action), "add" | "del") {
+            return Err(json::bad_request(format!("action {action:?} of rule {}: add or del", rule.name())));
+        }
+    }
+    let edit = move |set: &mut RuleSet| {
+        for (rule, RuleOperation { action, delete_by_id_prefix }) in rules.iter().zip(&operations) {
+            match (&*input::plain(action), delete_by_id_prefix) {
+                ("add", _) => set.set_rule(rule.clone()),
+                (_, true) => set.delete_rules(&rule.group_id, &rule.id),
+                (_, false) => set.delete_rule(&rule.name()),
+            }
+        }
+        Ok(())
+    };
+    change.make("Batch operations successfully.", edit).await
+}
+
+/// Deleting a rule that does not exist is not an error.
+pub async fn delete_rule(change: RuleChange, Path((group_id, id)): Path<(String, String)>) -> HttpResult {
+    let name = RuleName { group_id, id };
+    let edit = move |set: &mut RuleSet| {
+        set.delete_rule(&name);
+        Ok(())
+    };
+    change.make("Delete rule successfully.", edit).await
+}
+
+pub async fn set_group(change: RuleChange, body: Bytes) -> HttpResult {
+    let change = RuleChange { has_several: false, ..change };
+    let group: GroupRecord = json_body::parse(&body).map_err(json::bad_body)?;
+    change.make("Update rule group successfully.", move |set| set.set_group(group.clone())).await
+}
+
+pub async fn reset_group(change: RuleChange, Path(id): Path<String>) -> HttpResult {
+    let edit = move |set: &mut RuleSet| {
+        set.reset_group(&id);
+        Ok(())
+    };
+    change.make("Delete rule group successfully.", edit).await
+}
+
+/// Replaces the groups in the body. Without `partial`, all other groups are deleted.
+pub async fn set_bundles(change: RuleChange, query: Query, body: Bytes) -> HttpResult {
+    // A value that is not understood must not delete all other rules.
+    let is_partial = query.flag("partial").map_err(json::bad_request)?;
+    let bundles: Vec<Bundle> = json_body::parse(&body).map_err(json::bad_body)?;
+    let edit = move |set: &mut RuleSet| set.set_bundles(&bundles, is_partial);
+    change.make("Update rules and groups successfully.", edit).await
+}
+
+/// Replaces one group.
+pub async fn set_bundle(change: RuleChange, Path(group_id): Path<String>, body: Bytes) -> HttpResult {
+    let mut bundle: Bundle = json_body::parse(&body).map_err(json::bad_body)?;
+    if bundle.group_id.is_empty() {
+        bundle.group_id.clone_from(&group_id);
+    }
+    if bundle.group_id != group_id {
+        let text = format!("group id {} does not match request URI {group_id}", bundle.group_id);
+        return Err(json::bad_request(text));
+    }
+    change.make("Update group and rules successfully.", move |set| set.set_bundle(&bundle)).await
+}
+
+/// Deletes a group with its rules, or with `regexp` all groups whose name has a match.
+pub async fn delete_bundles(change: RuleChange, Path(group_id): Path<String>, query: Query) -> HttpResult {
+    let pattern = if query.flag("regexp").map_err(json::bad_request)? {
+        Some(Regex::new(&group_id).map_err(|error| json::bad_request(error.to_string()))?)
+    } else {
+        None
+    };
+    let edit = move |set: &mut RuleSet| {
+        set.delete_groups(|id| pattern.as_ref().map_or(id == group_id, |pattern| pattern.is_match(id)));
+        Ok(())
+    };
+    change.make("Delete group and rules successfully.", edit).await
+}

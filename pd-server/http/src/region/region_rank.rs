@@ -1,0 +1,178 @@
+//! The largest Regions by one measure, and histograms of Regions. Each uses one pass, and only as much memory as its
+//! answer.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+
+use axum::Router;
+use axum::extract::State;
+use axum::routing::get;
+use pd_cluster::{LeaderSessions, RegionScan};
+use scheduler::{RegionId, RegionRef};
+use serde::Serialize;
+
+use super::region_list;
+use crate::codec::json;
+use crate::codec::query::Query;
+use crate::{AppRoutes, HttpResult, bootstrapped};
+
+/// Default number of Regions in a list.
+const LIMIT_DEFAULT: i64 = 16;
+/// Most Regions in a list.
+pub const LIMIT_MAX: usize = 10_240;
+/// Most bars in a histogram. Nobody could read more, so they are refused.
+const BARS_MAX: usize = 65_536;
+/// Default width of a bar for sizes, in MiB.
+const SIZE_BOUND: u64 = 1;
+/// Default width of a bar for numbers of keys.
+const KEYS_BOUND: u64 = 1_000;
+
+pub fn routes() -> AppRoutes {
+    let mut routes = Router::new();
+    for measure in RankedValue::ALL {
+        let path = format!("/pd/api/v1/regions/{}", measure.name());
+        routes = routes.route(
+            &path,
+            get(move |sessions: State<LeaderSessions>, query: Query| largest(sessions, query, measure)),
+        );
+    }
+    routes
+        .route("/pd/api/v1/regions/check/hist-size", get(sizes))
+        .route("/pd/api/v1/regions/check/hist-keys", get(keys))
+}
+
+/// The value by which Regions are ranked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RankedValue {
+    WriteFlow,
+    ReadFlow,
+    WriteQuery,
+    ReadQuery,
+    ConfVer,
+    Version,
+    Size,
+    Keys,
+    Cpu,
+}
+
+impl RankedValue {
+    const ALL: [RankedValue; 9] = [
+        RankedValue::WriteFlow,
+        RankedValue::ReadFlow,
+        RankedValue::WriteQuery,
+        RankedValue::ReadQuery,
+        RankedValue::ConfVer,
+        RankedValue::Version,
+        RankedValue::Size,
+        RankedValue::Keys,
+        RankedValue::Cpu,
+    ];
+
+    const fn name(self) -> &'static str {
+        match self {
+            RankedValue::WriteFlow => "writeflow",
+            RankedValue::ReadFlow => "readflow",
+            RankedValue::WriteQuery => "writequery",
+            RankedValue::ReadQuery => "readquery",
+            RankedValue::ConfVer => "confver",
+            RankedValue::Version => "version",
+            RankedValue::Size => "size",
+            RankedValue::Keys => "keys",
+            RankedValue::Cpu => "cpu",
+        }
+    }
+
+    fn of(self, region: &RegionRef<'_>) -> u64 {
+        match self {
+            RankedValue::WriteFlow => region.flow().bytes_written,
+            RankedValue::ReadFlow => region.flow().bytes_read,
+            RankedValue::WriteQuery => region.queries().written,
+            RankedValue::ReadQuery => region.queries().read,
+            RankedValue::ConfVer => region.epoch().conf_ver,
+            RankedValue::Version => region.epoch().version,
+            RankedValue::Size => region.size_mib(),
+            RankedValue::Keys => region.keys(),
+            RankedValue::Cpu => region.cpu_percent(),
+        }
+    }
+}
+
+/// Most Regions in the list, from the query.
+pub fn limit(query: &Query) -> Result<usize, String> {
+    let limit = query.integer("limit", LIMIT_DEFAULT)?;
+    Ok(usize::try_from(limit).unwrap_or(0).min(LIMIT_MAX))
+}
+
+/// The largest Regions first. Of equal ones, the one with the lowest ID comes first.
+async fn largest(State(sessions): State<LeaderSessions>, query: Query, measure: RankedValue) -> HttpResult {
+    let limit = limit(&query).map_err(json::bad_request)?;
+    let (_, cluster) = bootstrapped(&sessions).await?;
+    let routes = cluster.regions();
+    // The smallest Region in the heap is on top.
+    let mut kept: BinaryHeap<Reverse<(u64, Reverse<RegionId>)>> = BinaryHeap::new();
+    if limit > 0 {
+        let mut pass = RegionScan::new(&[], &[]);
+        pass.visit_remaining(routes.reported(), |region| {
+            let score = (measure.of(region), Reverse(region.id()));
+            if kept.len() < limit {
+                kept.push(Reverse(score));
+            } else if let Some(mut least) = kept.peek_mut()
+                && score > least.0
+            {
+                *least = Reverse(score);
+            }
+            true
+        })
+        .await;
+    }
+    let ranked = kept.into_sorted_vec();
+    let views: Vec<_> = ranked.iter().filter_map(|Reverse((_, Reverse(id)))| routes.get_by_id(*id)).collect();
+    Ok(region_list::whole(&views))
+}
+
+#[derive(Serialize)]
+struct Bar {
+    start: u64,
+    end: u64,
+    count: u64,
+}
+
+/// Histogram of the sizes of Regions in MiB.
+async fn sizes(sessions: State<LeaderSessions>, query: Query) -> HttpResult {
+    histogram(sessions, query, SIZE_BOUND, RankedValue::Size).await
+}
+
+/// Histogram of the numbers of keys in Regions.
+async fn keys(sessions: State<LeaderSessions>, query: Query) -> HttpResult {
+    histogram(sessions, query, KEYS_BOUND, RankedValue::Keys).await
+}
+
+async fn histogram(
+    State(sessions): State<LeaderSessions>,
+    query: Query,
+    bound_min: u64,
+    measure: RankedValue,
+) -> HttpResult {
+    let bound = match query.integer("bound", 0) {
+        Ok(bound) => u64::try_from(bound).unwrap_or(0).max(bound_min),
+        Err(text) => return Err(json::bad_request(&text)),
+    };
+    let (_, cluster) = bootstrapped(&sessions).await?;
+    let mut bars: BTreeMap<u64, u64> = BTreeMap::new();
+    let mut pass = RegionScan::new(&[], &[]);
+    pass.visit_remaining(cluster.regions().reported(), |region| {
+        *bars.entry(measure.of(region) / bound).or_default() += 1;
+        bars.len() <= BARS_MAX
+    })
+    .await;
+    if bars.len() > BARS_MAX {
+        return Err(json::bad_request(format!(
+            "bound: {bound} gives more than {BARS_MAX} bars; ask with a larger one"
+        )));
+    }
+    let bar = |(place, count): (u64, u64)| {
+        let start = place * bound;
+        Bar { start, end: start.saturating_add(bound - 1), count }
+    };
+    Ok(json::ok(&bars.into_iter().map(bar).collect::<Vec<_>>()))
+}

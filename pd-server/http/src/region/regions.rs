@@ -1,0 +1,225 @@
+//! Regions: a single one by ID or key, several by range or store, or all.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::get;
+use http::{Response, StatusCode, Uri};
+use pd_cluster::{LeaderSessions, RegionFilter, RegionScan};
+use pd_kv::redaction;
+use pd_records::keyspaces;
+use pd_records::keyspaces::{KeyMode, KeyspaceError, KeyspaceRef};
+use scheduler::{PeerRole, RegionId, RegionView, StoreId};
+use serde::Serialize;
+
+use super::{region_checks, region_list, region_rank};
+use crate::codec::path::Path;
+use crate::codec::query::Query;
+use crate::codec::{json, query};
+use crate::{AppRoutes, HttpResult, bootstrapped};
+
+pub fn routes() -> AppRoutes {
+    Router::new()
+        .route("/pd/api/v1/region/id/{id}", get(by_id))
+        .route("/pd/api/v1/region/key/{key}", get(by_key))
+        .route("/pd/api/v1/regions", get(all))
+        .route("/pd/api/v1/regions/count", get(count))
+        .route("/pd/api/v1/regions/key", get(from_key))
+        .route("/pd/api/v1/regions/store/{id}", get(of_store))
+        .route("/pd/api/v1/regions/keyspace/id/{id}", get(of_keyspace))
+        .route("/pd/api/v1/regions/sibling/{id}", get(siblings))
+        .route("/pd/api/v1/regions/range-holes", get(holes))
+        .merge(region_checks::routes())
+        .merge(region_rank::routes())
+}
+
+/// One Region by its id.
+async fn by_id(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> Response<Body> {
+    if query::id(&id) == Ok(0) {
+        return json::bad_request("[PD:region:ErrRegionInvalidID]invalid region id 0");
+    }
+    match find(&sessions, &id).await {
+        Ok(view) => region_list::one(&view),
+        Err(answer) => answer,
+    }
+}
+
+/// The Region with the ID from a path, or else the answer that says why there is none.
+pub async fn find(sessions: &LeaderSessions, id: &str) -> Result<RegionView, Response<Body>> {
+    let id = query::id(id).map_err(json::bad_request)?;
+    let (_, cluster) = bootstrapped(sessions).await?;
+    let missing = || {
+        let text = format!("[PD:region:ErrRegionNotFound]region {id} not found");
+        json::error(StatusCode::NOT_FOUND, &text)
+    };
+    cluster.regions().get_by_id(RegionId(id)).ok_or_else(missing)
+}
+
+/// The Region that contains a key. The key is the last part of the path, and may contain any escaped bytes.
+async fn by_key(State(sessions): State<LeaderSessions>, uri: Uri, query: Query) -> HttpResult {
+    let last = uri.path().rsplit('/').next().unwrap_or_default();
+    let key = query::decode(last).and_then(|given| query::read_key(&given, &query));
+    let key = key.map_err(json::bad_request)?;
+    let (_, cluster) = bootstrapped(&sessions).await?;
+    Ok(match cluster.regions().get(&key) {
+        Some(view) => region_list::one(&view),
+        None => {
+            let text =
+                format!("[PD:region:ErrRegionNotFound]region of key {} not found", redaction::key(&key));
+            json::error(StatusCode::NOT_FOUND, &text)
+        }
+    })
+}
+
+/// All Regions, streamed.
+async fn all(State(sessions): State<LeaderSessions>) -> Response<Body> {
+    match bootstrapped(&sessions).await {
+        Ok((_, cluster)) => region_list::all(cluster.regions()),
+        Err(answer) => answer,
+    }
+}
+
+#[derive(Serialize)]
+struct Count {
+    count: usize,
+    regions: Option<()>,
+}
+
+/// How many Regions there are.
+async fn count(State(sessions): State<LeaderSessions>) -> Response<Body> {
+    match bootstrapped(&sessions).await {
+        Ok((_, cluster)) => json::ok(&Count { count: cluster.regions().len(), regions: None }),
+        Err(answer) => answer,
+    }
+}
+
+/// The `limit` of a scan, or `None` if it is 0 or negative. TiDB asks for all Regions of a table in this way, and does not
+/// continue a list that was cut.
+fn scan_limit(query: &Query) -> Result<Option<usize>, String> {
+    region_rank::limit(query).map(|limit| (limit > 0).then_some(limit))
+}
+
+/// Regions from one key up to another.
+async fn from_key(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
+    let limit = scan_limit(&query).map_err(json::bad_request)?;
+    let (start, end) = match (query.key("key"), query.key("end_key")) {
+        (Ok(start), Ok(end)) => (start, end),
+        (Err(text), _) | (_, Err(text)) => return Err(json::bad_request(&text)),
+    };
+    let (_, cluster) = bootstrapped(&sessions).await?;
+    Ok(match limit {
+        Some(limit) => region_list::whole(&cluster.regions().scan(&start, &end, limit)),
+        None => region_list::range(cluster.regions(), &start, &end).await,
+    })
+}
+
+/// Regions with a replica on a store. `type` selects a role. Returns all of them unless `limit` is set.
+async fn of_store(
+    State(sessions): State<LeaderSessions>,
+    Path(id): Path<String>,
+    query: Query,
+) -> HttpResult {
+    let id = match query::integer(&id).map(u64::try_from) {
+        Ok(Ok(id)) => StoreId(id),
+        Ok(Err(_)) => return Err(json::bad_request(format!("invalid store id {id}"))),
+        Err(text) => return Err(json::bad_request(&text)),
+    };
+    let kind = query.text("type");
+    let select: RegionFilter = match input::plain(&kind).as_str() {
+        "" | "all" => Arc::new(move |region| region.peer_on(id).is_some()),
+        "leader" => Arc::new(move |region| region.leader().store == id),
+        "follower" => Arc::new(move |region| {
+            let votes = region.peer_on(id).is_some_and(|peer| peer.role != PeerRole::Learner);
+            votes && region.leader().store != id
+        }),
+        "learner" => Arc::new(move |region| region.peer_on(id).is_some_and(|p| p.role == PeerRole::Learner)),
+        "witness" => Arc::new(move |region| region.peer_on(id).is_some_and(|peer| peer.is_witness)),
+        "pending" => Arc::new(move |region| {
+            let Some(peer) = region.peer_on(id) else { return false };
+            region.is_unhealthy() && region.view().pending.contains(&peer.id)
+        }),
+        _ => {
+            let text = format!("type: {kind:?} is none of all, leader, follower, learner, witness, pending");
+            return Err(json::bad_request(&text));
+        }
+    };
+    let limit = match query.integer("limit", 0) {
+        Ok(limit) if limit <= 0 => usize::MAX,
+        Ok(limit) => usize::try_from(limit).unwrap_or(usize::MAX),
+        Err(text) => return Err(json::bad_request(&text)),
+    };
+    let (_, cluster) = bootstrapped(&sessions).await?;
+    Ok(region_list::select(cluster.regions(), limit, select).await)
+}
+
+/// Regions that contain keys of a keyspace.
+async fn of_keyspace(
+    State(sessions): State<LeaderSessions>,
+    Path(id): Path<String>,
+    query: Query,
+) -> HttpResult {
+    let id = query::id(&id).map_err(json::bad_request)?;
+    let limit = scan_limit(&query).map_err(json::bad_request)?;
+    let (session, cluster) = bootstrapped(&sessions).await?;
+    let known = match u32::try_from(id) {
+        Ok(id) => session.keyspaces().find(KeyspaceRef::Id(id)).await,
+        Err(_) => Err(KeyspaceError::NotFound),
+    };
+    let keyspace = known.map_err(|error| match error {
+        KeyspaceError::NotFound => json::bad_request(format!("keyspace {id}: {error}")),
+        error => json::failed(error),
+    })?;
+    let ranges = [KeyMode::Raw, KeyMode::Txn].map(|mode| keyspaces::range(mode, keyspace.id));
+    let Some(limit) = limit else {
+        let overlaps: RegionFilter = Arc::new(move |region| {
+            let (start, end) = (region.start_key(), region.end_key());
+            ranges.iter().any(|keys| start < keys.end && (end.is_empty() || keys.start < end))
+        });
+        return Ok(region_list::select(cluster.regions(), usize::MAX, overlaps).await);
+    };
+    let mut views: Vec<RegionView> = Vec::new();
+    for keys in ranges {
+        for view in cluster.regions().scan(&keys.start, &keys.end, limit - views.len()) {
+            if views.iter().all(|seen| seen.meta.id != view.meta.id) {
+                views.push(view);
+            }
+        }
+    }
+    Ok(region_list::whole(&views))
+}
+
+/// The Regions before and after a Region.
+async fn siblings(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> HttpResult {
+    let view = find(&sessions, &id).await?;
+    let (_, cluster) = bootstrapped(&sessions).await?;
+    let routes = cluster.regions();
+    let right = if view.meta.end_key.is_empty() { None } else { routes.get(&view.meta.end_key) };
+    // If the neighbour is unknown, the lookup can return an older Region that contained its keys.
+    let right = right.filter(|right| right.meta.start_key == view.meta.end_key);
+    let both: Vec<_> = routes.get_prev(&view.meta.start_key).into_iter().chain(right).collect();
+    Ok(region_list::whole(&both))
+}
+
+/// Parts of the key space without a known Region, as pairs of hex keys.
+async fn holes(State(sessions): State<LeaderSessions>) -> HttpResult {
+    let (_, cluster) = bootstrapped(&sessions).await?;
+    let hex = |key: &[u8]| hex::encode_upper(key);
+    let (mut holes, mut covered, mut to_the_end) = (Vec::new(), bytes::Bytes::new(), false);
+    let mut pass = RegionScan::new(&[], &[]);
+    pass.visit_remaining(cluster.regions().reported(), |region| {
+        let start = region.start_key();
+        if start != covered {
+            holes.push([hex(&covered), hex(&start)]);
+        }
+        covered = region.end_key();
+        to_the_end = covered.is_empty();
+        holes.len() < region_rank::LIMIT_MAX
+    })
+    .await;
+    if !to_the_end && holes.len() < region_rank::LIMIT_MAX {
+        holes.push([hex(&covered), String::new()]);
+    }
+    Ok(json::ok(&holes))
+}

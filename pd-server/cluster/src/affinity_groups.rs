@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pd_limits::Budget;
 use pd_records::region_labels::AffinityGroupRecord;
 use scheduler::{AffinityGroup, KeyRange, PeerRole, RegionRef, StoreId};
 
@@ -35,6 +36,7 @@ impl Cluster {
     pub async fn affinity_groups(
         &self,
         ids: Option<&BTreeSet<String>>,
+        passes: &Budget,
     ) -> Result<Vec<GroupState>, CallError> {
         let working = self.plan(|planner, _| planner.group_stores()).await?;
         let present = self.region_labels();
@@ -52,7 +54,7 @@ impl Cluster {
             }
             let (stores, ranges) =
                 (group.stores(), ranges.get(group.id.as_str()).copied().unwrap_or_default());
-            let (regions, gathered) = self.count_gathered(ranges, &stores).await;
+            let (regions, gathered) = self.count_gathered(ranges, &stores, passes).await;
             let phase = if ranges.is_empty() || !working.are_available(&stores) {
                 GroupPhase::Pending
             } else if regions > 0 && regions == gathered {
@@ -66,11 +68,11 @@ impl Cluster {
     }
 
     /// The number of Regions in these ranges, and how many of them are on these stores.
-    async fn count_gathered(&self, ranges: &[KeyRange], stores: &[StoreId]) -> (u64, u64) {
+    async fn count_gathered(&self, ranges: &[KeyRange], stores: &[StoreId], passes: &Budget) -> (u64, u64) {
         let (mut regions, mut gathered) = (0, 0);
         for range in ranges {
             let mut pass = RegionScan::new(&range.start_key, &range.end_key);
-            pass.visit_remaining(self.regions().reported(), |region| {
+            pass.visit_remaining(self.regions().reported(), passes, |region| {
                 if range.contains(&region.start_key(), &region.end_key()) {
                     regions += 1;
                     gathered += u64::from(is_gathered(region, stores));

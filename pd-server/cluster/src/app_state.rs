@@ -8,15 +8,17 @@ use axum::extract::FromRef;
 use pd_kv::state::Kv;
 use pd_member::leadership::Leadership;
 use pd_member::pd::Pd;
-use pd_member::{Members, Membership};
+use pd_member::{Members, Membership, lease_log};
 use pd_records::access::AccessControl;
 use pd_records::config::{Config, ReplicatedConfig};
 use pd_records::logging::AuditLog;
 use pd_records::service_middleware::ServiceMiddleware;
+use tokio_util::sync::CancellationToken;
 
 use crate::LeaderSessions;
+use crate::dr_state_file::keep_dr_state_file;
 use crate::health::HealthMonitor;
-use crate::hot_history::HotHistory;
+use crate::hot_history::{self, HotHistory};
 use crate::metrics::Metrics;
 
 /// One pointer, because axum clones it several times for each request.
@@ -40,13 +42,27 @@ pub struct Owners {
 }
 
 impl AppState {
-    /// Access to the owners of `pd`.
-    pub fn new(pd: Arc<Pd>, sessions: LeaderSessions, metrics: Arc<Metrics>) -> Self {
-        let access = AccessControl::new(pd.kv.clone(), pd.config.rules.clone());
+    /// Starts the background tasks of a member that serves clients, including those that follow its leadership. They run
+    /// until `stop` is cancelled.
+    pub fn start(pd: Arc<Pd>, stop: &CancellationToken) -> Self {
+        let metrics = Arc::new(Metrics::default());
+        let sessions = LeaderSessions::start(Arc::clone(&pd), Arc::clone(&metrics), stop.clone());
+        let access = AccessControl::new(pd.kv.clone(), pd.config.rules.clone(), pd.limits.passwords.clone());
         let audit = AuditLog::open(&pd.config.data_dir, &pd.config.name);
         let hot_history = HotHistory::open(&pd.config.data_dir);
         let middleware = ServiceMiddleware::new(pd.kv.clone(), audit.clone());
         let health_monitor = Arc::new(HealthMonitor::new(Arc::clone(&pd), sessions.clone()));
+        tokio::spawn(Arc::clone(&health_monitor).watch(stop.clone()));
+        tokio::spawn(hot_history::follow(
+            hot_history.clone(),
+            sessions.clone(),
+            pd.replicated_config.clone(),
+            stop.clone(),
+        ));
+        tokio::spawn(lease_log::follow(pd.raft.clone(), stop.clone()));
+        tokio::spawn(access.clone().follow(stop.clone()));
+        tokio::spawn(keep_dr_state_file(pd.kv.clone(), pd.config.data_dir.clone(), stop.clone()));
+        tokio::spawn(middleware.clone().follow(stop.clone()));
         Self(Arc::new(Owners {
             pd,
             sessions,

@@ -11,8 +11,7 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use pd_kv::keys::Keys;
-use pd_kv::state::{Compare, Kv, KvError, Op, Relation, Target, Txn};
-use pd_kv::term::Term;
+use pd_kv::state::{Compare, KvError, Op, Relation, Target, Txn, Writer};
 use pd_records::config::Settings;
 use pd_records::ids::Ids;
 use proto::metapb::StoreLabel;
@@ -80,9 +79,8 @@ struct Confirmations {
 /// Decides and writes the states of one leader term.
 pub(super) struct DrLeader {
     pub cluster: Arc<Cluster>,
-    pub kv: Kv,
+    pub writer: Writer,
     pub ids: Ids,
-    pub term: Term,
     pub keys: Keys,
 }
 
@@ -183,7 +181,7 @@ impl DrLeader {
             return Ok(());
         }
         let key = self.keys.dr_auto_sync();
-        let text = self.kv.off_thread(move |kv| kv.get(&key)).await?.map(|found| found.value);
+        let text = self.writer.off_thread(move |kv| kv.get(&key)).await?.map(|found| found.value);
         let stored = text.as_deref().and_then(StoredState::read);
         let regions = self.cluster.regions().reported().len();
         let view = self.view(&settings, stored.as_ref()).await?;
@@ -320,7 +318,7 @@ impl DrLeader {
             }
             goes_on
         };
-        RegionScan::new(b"", b"").visit_remaining(regions, look).await;
+        RegionScan::new(b"", b"").visit_remaining(regions, &self.cluster.region_passes, look).await;
         end.is_none()
     }
 
@@ -333,7 +331,7 @@ impl DrLeader {
         text: Option<Bytes>,
         before: Option<(DrState, StoredState)>,
     ) -> Result<Option<(DrState, StoredState)>, CallError> {
-        let state_id = self.ids.alloc(self.term, 1).await?;
+        let state_id = self.ids.alloc(self.writer.term(), 1).await?;
         let now = humantime::format_rfc3339_millis(self.now()).to_string();
         let async_start = before.and_then(|(_, before)| before.async_start).unwrap_or_else(|| now.clone());
         let goes_alone = matches!(state, DrState::AsyncWait | DrState::Async);
@@ -355,7 +353,7 @@ impl DrLeader {
         };
         let txn =
             Txn::of(vec![Op::put(key.clone(), value)]).when(same_config).when(Compare::unchanged(key, text));
-        if !self.kv.txn(self.term, txn).await?.succeeded {
+        if !self.writer.txn(txn).await?.succeeded {
             return Ok(None);
         }
         self.cluster.dr_auto_sync.begin(state_id);

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use pd_limits::FORECASTS;
+use pd_limits::Budget;
 use scheduler::{ClusterChange, Forecast, Refusal};
 
 use super::Cluster;
@@ -29,12 +29,16 @@ pub enum ForecastError {
 impl Cluster {
     /// Forecasts the planner's moves after `change`. The forecast runs on its own thread and reads the published
     /// Regions. So the owner only has to copy its stores.
-    pub async fn forecast(&self, change: ClusterChange) -> Result<Forecast, ForecastError> {
-        let place = FORECASTS.try_take(1).map_err(|_| ForecastError::Busy)?;
+    pub async fn forecast(
+        &self,
+        change: ClusterChange,
+        forecasts: &Budget,
+    ) -> Result<Forecast, ForecastError> {
+        let permit = forecasts.try_take(1).map_err(|_| ForecastError::Busy)?;
         let input = self.plan(|planner, now| planner.forecast_input(now)).await?;
         let plan = move || {
             // Held until the planning ends, even if the caller no longer waits.
-            let _place = place;
+            let _permit = permit;
             let mut deadline = None;
             input.forecast(&change, || {
                 Instant::now() < *deadline.get_or_insert_with(|| Instant::now() + PLANNING_MAX)

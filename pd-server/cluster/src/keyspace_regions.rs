@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use pd_kv::audit_record::Trail;
 use pd_kv::state::run_to_completion;
 use pd_records::keyspaces::{self, KeyMode, Keyspace, KeyspaceError, KeyspaceRef, KeyspaceState, Keyspaces};
 use proto::metapb;
@@ -41,7 +40,7 @@ pub enum KeyspaceCreationError {
 
 impl LeaderSession {
     pub fn keyspaces(&self) -> Keyspaces {
-        Keyspaces { kv: self.pd.kv.clone(), keys: self.keys.clone(), term: self.term }
+        Keyspaces { writer: self.writer.clone(), keys: self.keys.clone() }
     }
 
     /// Bootstraps the cluster and creates its first keyspaces. Both happen even if the caller gives up, because its retry
@@ -84,8 +83,7 @@ impl LeaderSession {
     ) -> Result<Keyspace, KeyspaceCreationError> {
         let session = Arc::clone(self);
         let creation = async move { session.create(chosen_id, &name, config).await };
-        let creation = tokio::spawn(Trail::current().follow(creation));
-        creation.await.unwrap_or(Err(CallError::Over.into()))
+        tokio::spawn(creation).await.unwrap_or(Err(CallError::Over.into()))
     }
 
     async fn create(

@@ -2,6 +2,7 @@
 //! and ends together when leadership is lost.
 
 use std::collections::BTreeSet;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -9,9 +10,10 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use futures::FutureExt;
+use pd_kv::audit_record::AuditRecord;
 use pd_kv::etcd::Etcd;
 use pd_kv::keys::Keys;
-use pd_kv::state::{Compare, Kv, TxnResult};
+use pd_kv::state::{Compare, Kv, KvError, TxnResult, Writer};
 use pd_kv::term::Term;
 use pd_member::leadership::{Confirmed, HOLD_MAX, NotLeader};
 use pd_member::pd::Pd;
@@ -64,18 +66,25 @@ pub enum BootstrapError {
     Call(#[from] CallError),
 }
 
-/// The state that exists only while this member leads in one Raft term.
+/// A handle for one leader term. The handles of all requests share the [`TermState`], and differ only in the audit record
+/// that their writes are noted in.
 pub struct LeaderSession {
+    pub writer: Writer,
+    /// Writes and leases of clients.
+    pub etcd: Etcd,
+    pub resource_groups: ResourceGroups,
+    state: Arc<TermState>,
+}
+
+/// The state that exists only while this member leads in one Raft term.
+pub struct TermState {
     pub term: Term,
     pub cluster_id: u64,
     pub keys: Keys,
     /// Handlers get only the owners that a leader needs, by the methods below.
     pub(super) pd: Arc<Pd>,
-    /// Writes and leases of clients.
-    pub etcd: Arc<Etcd>,
     /// Buckets that Region leaders reported.
     pub buckets: Buckets,
-    pub resource_groups: ResourceGroups,
     metrics: Arc<Metrics>,
     cluster: ArcSwapOption<Cluster>,
     // One bootstrap at a time, so that the second one sees the result of the first.
@@ -88,7 +97,28 @@ pub struct LeaderSession {
     over: CancellationToken,
 }
 
+impl Deref for LeaderSession {
+    type Target = TermState;
+
+    fn deref(&self) -> &TermState {
+        &self.state
+    }
+}
+
 impl LeaderSession {
+    /// The session for one request, which notes all its writes in `audit`.
+    pub fn audited(self: Arc<Self>, audit: &AuditRecord) -> Arc<Self> {
+        if !audit.is_on() {
+            return self;
+        }
+        Arc::new(Self {
+            writer: self.writer.audited(audit),
+            etcd: self.etcd.audited(audit),
+            resource_groups: self.resource_groups.audited(audit),
+            state: Arc::clone(&self.state),
+        })
+    }
+
     pub fn kv(&self) -> &Kv {
         &self.pd.kv
     }
@@ -114,7 +144,7 @@ impl LeaderSession {
     }
 
     /// Call it on a thread of a runtime that may block, because it reads the disk.
-    fn begin(pd: Arc<Pd>, term: Term, metrics: Arc<Metrics>) -> Result<Self, pd_kv::state::KvError> {
+    fn begin(pd: Arc<Pd>, term: Term, metrics: Arc<Metrics>) -> Result<Self, KvError> {
         let cluster_id = pd.cluster_id();
         let keys = Keys::new(cluster_id);
         let over = CancellationToken::new();
@@ -123,19 +153,18 @@ impl LeaderSession {
         let groups = StoredGroups::load(&pd.kv)?;
         // This comes last, because the leases start to expire here, and clients cannot renew them before this function
         // returns.
-        let etcd = Arc::new(Etcd::begin(pd.kv.clone(), term, keys.clone())?);
-        tokio::spawn(over.clone().run_until_cancelled_owned(Arc::clone(&etcd).expire()));
-        let resource_groups = ResourceGroups::new(pd.kv.clone(), keys.clone(), Arc::clone(&etcd), groups);
+        let writer = pd.kv.writer(term);
+        let etcd = Etcd::begin(writer.clone(), keys.clone(), pd.limits.transactions.clone())?;
+        tokio::spawn(over.clone().run_until_cancelled_owned(etcd.clone().expire()));
+        let resource_groups = ResourceGroups::new(pd.kv.clone(), keys.clone(), etcd.clone(), groups);
         tokio::spawn(over.clone().run_until_cancelled_owned(resource_groups.save_consumption()));
         failed.disarm();
-        Ok(Self {
+        let state = Arc::new(TermState {
             term,
             cluster_id,
             keys,
             pd,
-            etcd,
             buckets: Buckets::default(),
-            resource_groups,
             metrics,
             cluster: ArcSwapOption::empty(),
             bootstrapping: Mutex::new(()),
@@ -143,20 +172,21 @@ impl LeaderSession {
             begun: Instant::now(),
             expected_cluster_id: AtomicU64::new(0),
             over,
-        })
+        });
+        Ok(Self { writer, etcd, resource_groups, state })
     }
 
     /// Starts the owner of the cluster, if the group has one. Call it on a thread of a runtime that may block: right after
     /// the start of this member, it waits until all Regions are read from the disk.
-    fn start_cluster(&self) -> Result<(), pd_kv::state::KvError> {
+    fn start_cluster(&self) -> Result<(), KvError> {
         let cluster = Cluster::start(&self.pd, self.term, &self.keys, &self.metrics, &self.over)?;
         let cluster = cluster.map(Arc::new);
         if let Some(cluster) = &cluster {
             let dr_leader = DrLeader {
                 cluster: Arc::clone(cluster),
-                kv: self.pd.kv.clone(),
+                // Not `self.writer`, because this task outlives a request that bootstraps the cluster.
+                writer: self.pd.kv.writer(self.term),
                 ids: self.pd.ids.clone(),
-                term: self.term,
                 keys: self.keys.clone(),
             };
             tokio::spawn(self.over().run_until_cancelled_owned(dr_leader.run()));
@@ -245,7 +275,8 @@ impl LeaderSession {
         by: &str,
         edit: impl Fn(&mut Draft) -> Result<(), SettingError>,
     ) -> Result<Arc<Settings>, ConfigChangeError> {
-        let settings = self.pd.replicated_config.change(self.term, by, self.with_store_checks(edit)).await?;
+        let settings =
+            self.pd.replicated_config.change(&self.writer, by, self.with_store_checks(edit)).await?;
         if let Some(cluster) = self.cluster.load_full() {
             cluster.apply_configuration().await;
         }
@@ -305,7 +336,7 @@ impl LeaderSession {
         let now_ns = self.pd.clock.now_ns();
         let max_replicas = self.pd.replicated_config.now().replication.max_replicas;
         let txn = bootstrap::transaction(&self.keys, self.cluster_id, max_replicas, now_ns, &store, &region);
-        let done = self.pd.kv.txn(self.term, txn).await.map_err(CallError::from)?;
+        let done = self.writer.txn(txn).await.map_err(CallError::from)?;
         // This reads the disk on this thread. That happens once in the life of a cluster, and a caller that gives up
         // does not interrupt it.
         self.start_cluster().map_err(CallError::from)?;
@@ -317,7 +348,7 @@ impl LeaderSession {
     }
 }
 
-impl Drop for LeaderSession {
+impl Drop for TermState {
     fn drop(&mut self) {
         self.over.cancel();
     }
@@ -419,7 +450,7 @@ impl Published {
                 own.start_cluster()
             };
             let started = async {
-                super::rule_writer::finish_changes(&session.pd.kv, session.term, &session.keys).await?;
+                super::rule_writer::finish_changes(&session.writer, &session.keys).await?;
                 session.pd.kv.off_thread(start).await
             };
             let Err(error) = started.await else { break };
@@ -471,9 +502,10 @@ async fn follow(pd: Arc<Pd>, metrics: Arc<Metrics>, sessions: Arc<Published>, st
             }
             if state.ready {
                 // A group without a configuration gets one first, because everything else depends on it.
-                let mut configured = pd.replicated_config.seed(state.term).await;
+                let writer = pd.kv.writer(state.term);
+                let mut configured = pd.replicated_config.seed(&writer).await;
                 if configured.is_ok() {
-                    configured = pd.replicated_config.take_over_scheduler_records(state.term).await;
+                    configured = pd.replicated_config.take_over_scheduler_records(&writer).await;
                 }
                 let begun = match configured {
                     Ok(()) => {

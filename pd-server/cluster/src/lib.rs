@@ -52,7 +52,6 @@ pub use buckets::{BucketReportResult, Buckets};
 use clock::PlannerClock;
 use dr_auto_sync::DrAutoSync;
 pub use dr_auto_sync::DrStatus;
-pub use dr_state_file::keep_dr_state_file;
 pub use forecast::ForecastError;
 pub use hot_regions::HotStore;
 pub use keyspace_regions::KeyspaceCreationError;
@@ -68,6 +67,7 @@ use owner::{Owner, OwnerParts, TaskContext};
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{KeyRange, Kv, KvError, Revision};
 use pd_kv::term::Term;
+use pd_limits::Budget;
 use pd_member::pd::Pd;
 use pd_member::region_sync::Loan;
 use pd_records::config::{ReplicatedConfig, version};
@@ -152,6 +152,8 @@ pub struct Cluster {
     labels: Arc<RegionLabelOwner>,
     recovery: Arc<UnsafeRecovery>,
     dr_auto_sync: DrAutoSync,
+    /// The budget for the leader's own scans of all Regions.
+    region_passes: Budget,
     _over: DropGuard,
 }
 
@@ -191,7 +193,7 @@ impl Cluster {
         let (requests, asked) = mpsc::channel(pd_limits::PLANNER_REQUESTS_MAX);
         let (heartbeats, batches) = mpsc::channel(pd_limits::HEARTBEAT_BATCHES_MAX);
         let owner_load = Arc::new(OwnerLoad::default());
-        let writer = |prefix| RuleWriter::new(pd.kv.clone(), term, pd.members.clone(), prefix);
+        let writer = |prefix| RuleWriter::new(pd.kv.writer(term), pd.members.clone(), prefix);
         let (rules, planned_rules) = PlacementRuleOwner::load(
             pd.kv.clone(),
             keys.clone(),
@@ -222,10 +224,9 @@ impl Cluster {
             stores: Arc::clone(&stores),
             tasks: TaskContext {
                 runtime: tokio::runtime::Handle::current(),
-                kv: pd.kv.clone(),
+                writer: pd.kv.writer(term),
                 ids: pd.ids.clone(),
                 replicated_config: pd.replicated_config.clone(),
-                term,
                 keys: keys.clone(),
                 requests: requests.clone(),
             },
@@ -248,6 +249,7 @@ impl Cluster {
             labels,
             recovery,
             dr_auto_sync: DrAutoSync::default(),
+            region_passes: pd.limits.region_passes.clone(),
             heartbeats,
             regions,
             stores,

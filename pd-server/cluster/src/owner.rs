@@ -11,8 +11,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use pd_kv::keys::{self, Keys};
-use pd_kv::state::{Kv, Op, Txn};
-use pd_kv::term::Term;
+use pd_kv::state::{Op, Txn, Writer};
 use pd_records::config::schedulers::RangeJobs;
 use pd_records::config::{Draft, ReplicatedConfig};
 use pd_records::ids::Ids;
@@ -74,10 +73,9 @@ pub(super) struct OwnerParts {
 /// The handles that the owner's background tasks use.
 pub(super) struct TaskContext {
     pub runtime: tokio::runtime::Handle,
-    pub kv: Kv,
+    pub writer: Writer,
     pub ids: Ids,
     pub replicated_config: ReplicatedConfig,
-    pub term: Term,
     pub keys: Keys,
     /// Background tasks send their results here.
     pub requests: mpsc::Sender<Request>,
@@ -483,7 +481,7 @@ impl Owner {
     /// Records in the configuration that a job of `balance-range-scheduler` has begun or is over. The planner repeats the
     /// end if this fails.
     fn record_job(&self, job: u64, is_over: bool) {
-        let (replicated_config, term) = (self.tasks.replicated_config.clone(), self.tasks.term);
+        let (replicated_config, writer) = (self.tasks.replicated_config.clone(), self.tasks.writer.clone());
         // The next leader counts the timeout of the job from this time.
         let now_ms = self.wall.ttl_start_ms();
         self.tasks.runtime.spawn(async move {
@@ -499,7 +497,8 @@ impl Owner {
                 jobs.put_into(&mut entries);
                 draft.set_schedulers(&entries)
             };
-            if let Err(error) = replicated_config.change(term, SchedulerName::BalanceRange.name(), edit).await
+            if let Err(error) =
+                replicated_config.change(&writer, SchedulerName::BalanceRange.name(), edit).await
             {
                 warn!(job, is_over, %error, "the state of a job was not recorded");
             }
@@ -512,10 +511,10 @@ impl Owner {
         let (planner, now) = (&self.planner, self.now());
         let too_few = |id| planner.too_few_stores_without(now, StoreId(id));
         let Some(next) = self.writes.next(&self.records, &tasks.keys, &too_few) else { return };
-        let (kv, keys, term) = (tasks.kv.clone(), tasks.keys.clone(), tasks.term);
+        let (writer, keys) = (tasks.writer.clone(), tasks.keys.clone());
         let (replicated_config, requests) = (tasks.replicated_config.clone(), tasks.requests.clone());
         tasks.runtime.spawn(async move {
-            let result = next.write(&kv, term, keys).await;
+            let result = next.write(&writer, keys).await;
             // The write may have raised the cluster version. A caller who gets an answer after this must see the new
             // one.
             replicated_config.refreshed().await;
@@ -545,10 +544,10 @@ impl Owner {
         let Some(ts) = self.min_resolved.grown(self.records.table(), |id| self.leads(id)) else { return };
         self.min_resolved_in_flight = true;
         let tasks = &self.tasks;
-        let (kv, term, requests) = (tasks.kv.clone(), tasks.term, tasks.requests.clone());
+        let (writer, requests) = (tasks.writer.clone(), tasks.requests.clone());
         let txn = Txn::of(vec![Op::put(tasks.keys.min_resolved_ts(), keys::encode_hex(ts))]);
         tasks.runtime.spawn(async move {
-            let result = kv.txn(term, txn).await.map(|_| ());
+            let result = writer.txn(txn).await.map(|_| ());
             let _ = requests.send(Request::MinResolvedWritten { ts, result }).await;
         });
     }

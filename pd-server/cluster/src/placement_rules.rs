@@ -157,7 +157,7 @@ impl PlacementRuleOwner {
             changing.is_followed = false;
             // A change of the configuration edits the default rule, too.
             let shared = [self.keys.config(), self.keys.default_placement_rule()];
-            if let Some(written) = self.writer.write(txn, &shared).await? {
+            if let Some(written) = self.writer.write(txn, &shared, &author.audit).await? {
                 compute_in_place(|| {
                     log_change(author, changing.stored.set(), &after);
                     for (txn, revision) in written {

@@ -234,7 +234,7 @@ impl Cluster {
             }
             true
         };
-        scan.visit_remaining(self.regions().reported(), look).await;
+        scan.visit_remaining(self.regions().reported(), &self.region_passes, look).await;
         lost
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use pd_limits::Budget;
 use scheduler::{PeerRole, Placement, TroubleKinds};
 use semver::Version;
 
@@ -49,10 +50,14 @@ const KINDS: [(&str, RegionKind); 9] = [
 ];
 
 /// Counts the Regions of each kind, in one pass over all Regions.
-pub async fn count_kinds(cluster: &Cluster, placement: &Arc<Placement>) -> Vec<(&'static str, u64)> {
+pub async fn count_kinds(
+    cluster: &Cluster,
+    placement: &Arc<Placement>,
+    passes: &Budget,
+) -> Vec<(&'static str, u64)> {
     let mut counts = KINDS.map(|(name, kind)| (name, kind.select(cluster, placement), 0));
     let mut pass = RegionScan::new(&[], &[]);
-    pass.visit_remaining(cluster.regions().reported(), |region| {
+    pass.visit_remaining(cluster.regions().reported(), passes, |region| {
         for (_, select, count) in &mut counts {
             *count += u64::from(select(region));
         }

@@ -207,7 +207,7 @@ impl RegionLabelOwner {
             let present = self.compile(&after, &changing).await?;
             let txn = compute_in_place(|| changing.stored.txn(&self.keys, &after))?;
             changing.is_followed = false;
-            if let Some(written) = self.writer.write(txn, &[]).await? {
+            if let Some(written) = self.writer.write(txn, &[], &author.audit).await? {
                 compute_in_place(|| {
                     log_change(author, &before, &after);
                     for (txn, revision) in written {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use pd_limits::REGION_PASSES;
+use pd_limits::Budget;
 use scheduler::{RegionReader, RegionRef};
 
 /// Pages of the index (128 Regions each) that are visited before other tasks get a turn.
@@ -48,18 +48,20 @@ impl RegionScan {
         true
     }
 
-    /// Visits all remaining Regions, with pauses for other tasks. `look` returns false to stop.
+    /// Visits all remaining Regions, until `look` returns false. A long scan yields to other tasks, and waits for a permit from
+    /// `passes` after its first turn.
     pub async fn visit_remaining(
         &mut self,
         reader: &RegionReader,
+        passes: &Budget,
         mut look: impl FnMut(&RegionRef<'_>) -> bool,
     ) {
-        let (mut goes_on, mut place) = (true, None);
+        let (mut goes_on, mut permit) = (true, None);
         while goes_on && self.page(reader, |region| goes_on = goes_on && look(region)) {
             if self.pages.is_multiple_of(PAGES_PER_TURN) {
                 tokio::task::yield_now().await;
-                if place.is_none() {
-                    place = Some(REGION_PASSES.take(1).await);
+                if permit.is_none() {
+                    permit = Some(passes.take(1).await);
                 }
             }
         }
@@ -99,16 +101,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_long_pass_waits_for_its_place_and_a_short_one_does_not() {
+    async fn a_long_pass_waits_for_a_permit_and_a_short_one_does_not() {
         let reader = reader();
-        let places = REGION_PASSES.take(REGION_PASSES.max()).await;
+        let passes = &pd_limits::Limits::new().region_passes;
+        let permits = passes.take(passes.max()).await;
         let seen = std::cell::Cell::new(0);
         let look = |_: &RegionRef<'_>| {
             seen.set(seen.get() + 1);
             true
         };
         let mut long = RegionScan::new(&[], &[]);
-        let mut waiting = std::pin::pin!(long.visit_remaining(&reader, look));
+        let mut waiting = std::pin::pin!(long.visit_remaining(&reader, passes, look));
         for _ in 0..10 {
             assert!(futures::poll!(waiting.as_mut()).is_pending());
         }
@@ -118,9 +121,11 @@ mod tests {
             short += 1;
             true
         };
-        RegionScan::new(&5_u64.to_be_bytes(), &9_u64.to_be_bytes()).visit_remaining(&reader, count).await;
+        RegionScan::new(&5_u64.to_be_bytes(), &9_u64.to_be_bytes())
+            .visit_remaining(&reader, passes, count)
+            .await;
         assert_eq!(short, 4);
-        drop(places);
+        drop(permits);
         waiting.await;
         assert_eq!(seen.get(), REGIONS);
     }

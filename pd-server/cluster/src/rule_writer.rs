@@ -1,9 +1,9 @@
 //! Writes changes of placement rules or label rules of any size, completely or not at all.
 
 use bytes::Bytes;
+use pd_kv::audit_record::AuditRecord;
 use pd_kv::keys::Keys;
-use pd_kv::state::{Kv, KvError, StagedWrites, TXN_BYTES_MAX, Txn, Written};
-use pd_kv::term::Term;
+use pd_kv::state::{KvError, StagedWrites, TXN_BYTES_MAX, Txn, Writer, Written};
 use pd_member::Members;
 use raft_core::ProposeError;
 use tracing::{info, warn};
@@ -12,16 +12,16 @@ use super::RuleChangeError;
 
 /// Writes the records of one owner during one leader term. The owner makes one change at a time.
 pub(super) struct RuleWriter {
-    kv: Kv,
-    term: Term,
+    writer: Writer,
     members: Members,
-    staged: StagedWrites,
+    /// Large changes are staged below this key prefix.
+    prefix: Bytes,
 }
 
 /// Finishes the large changes that the previous leader has left. A new leader must do this before it reads any rules.
-pub(super) async fn finish_changes(kv: &Kv, term: Term, keys: &Keys) -> Result<(), KvError> {
+pub(super) async fn finish_changes(writer: &Writer, keys: &Keys) -> Result<(), KvError> {
     for prefix in [keys.staged_placement_rules(), keys.staged_region_labels()] {
-        let parts = StagedWrites::new(kv.clone(), term, prefix).finish().await?.len();
+        let parts = StagedWrites::new(writer.clone(), prefix).finish().await?.len();
         if parts > 0 {
             info!(parts, "a change of rules that the previous leader had begun is complete");
         }
@@ -30,42 +30,47 @@ pub(super) async fn finish_changes(kv: &Kv, term: Term, keys: &Keys) -> Result<(
 }
 
 impl RuleWriter {
-    /// Large changes are staged below `prefix`.
-    pub fn new(kv: Kv, term: Term, members: Members, prefix: Bytes) -> Self {
-        let staged = StagedWrites::new(kv.clone(), term, prefix);
-        Self { kv, term, members, staged }
+    pub fn new(writer: Writer, members: Members, prefix: Bytes) -> Self {
+        Self { writer, members, prefix }
     }
 
-    /// Finishes a large change that was interrupted. Returns whether this has changed any records.
-    pub async fn finish(&self) -> Result<bool, KvError> {
-        Ok(!self.staged.finish().await?.is_empty())
+    /// Finishes a large change that was interrupted.
+    pub async fn finish(&self) -> Result<(), KvError> {
+        StagedWrites::new(self.writer.clone(), self.prefix.clone()).finish().await.map(drop)
     }
 
     /// Writes a change. Returns `None` if the records are no longer those that the owner has read.
     ///
     /// `shared` lists the keys that others than the owner write, too. A large change checks only the conditions on these keys,
     /// and writes them when it commits.
-    pub async fn write(&self, txn: Txn, shared: &[Bytes]) -> Result<Option<Vec<Written>>, RuleChangeError> {
-        if self.finish().await? {
+    pub async fn write(
+        &self,
+        txn: Txn,
+        shared: &[Bytes],
+        audit: &AuditRecord,
+    ) -> Result<Option<Vec<Written>>, RuleChangeError> {
+        let writer = self.writer.audited(audit);
+        let staged = StagedWrites::new(writer.clone(), self.prefix.clone());
+        if !staged.finish().await?.is_empty() {
             return Ok(None);
         }
         let bytes = txn.bytes();
         if bytes <= TXN_BYTES_MAX {
-            let done = self.kv.long_txn(self.term, txn.clone()).await?;
+            let done = writer.long_txn(txn.clone()).await?;
             return Ok(done.succeeded.then(|| vec![(txn, done.revision)]));
         }
         self.check_members(bytes)?;
         let compares = txn.compares.into_iter().filter(|compare| shared.contains(&compare.key)).collect();
-        let (then, staged) = txn.then.into_iter().partition(|op| shared.contains(op.key()));
+        let (then, own) = txn.then.into_iter().partition(|op| shared.contains(op.key()));
         let commit = Txn { compares, then, otherwise: Vec::new() };
-        self.staged.stage(staged).await?;
+        staged.stage(own).await?;
         // Staging can take seconds, in which a member may have been rolled back.
         self.check_members(bytes)?;
-        let done = self.staged.commit(commit.clone()).await?;
+        let done = staged.commit(commit.clone()).await?;
         if !done.succeeded {
             return Ok(None);
         }
-        let mut written = self.staged.finish().await.map_err(|error| {
+        let mut written = staged.finish().await.map_err(|error| {
             warn!(%error, "a large change of rules was interrupted; the next leader completes it");
             // The change is committed, so the client must not be told that nothing was written.
             if error.is_leadership_lost() { KvError::from(ProposeError::Unknown) } else { error }

@@ -7,8 +7,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use pd_kv::keys::Keys;
-use pd_kv::state::{Compare, Kv, KvError, Op, Txn};
-use pd_kv::term::Term;
+use pd_kv::state::{Compare, Kv, KvError, Op, Txn, Writer};
 use pd_records::author::Author;
 use pd_records::config::StoreLimit;
 use prost::Message;
@@ -128,14 +127,14 @@ impl RecordChange {
 
 impl Proposal {
     /// Writes the change. Returns `false` if the configuration changed meanwhile.
-    pub async fn write(self, kv: &Kv, term: Term, keys: Keys) -> Result<bool, KvError> {
+    pub async fn write(self, writer: &Writer, keys: Keys) -> Result<bool, KvError> {
         let Self { ops, raise, gone, new_tiflash } = self;
         let mut txn = Txn::of(ops);
         if raise.is_some() || gone.is_some() || new_tiflash.is_some() {
             let change = move |kv: &Kv| with_configuration(txn, raise.as_ref(), gone, new_tiflash, kv, &keys);
-            txn = kv.off_thread(change).await?;
+            txn = writer.off_thread(change).await?;
         }
-        Ok(kv.txn(term, txn).await?.succeeded)
+        Ok(writer.txn(txn).await?.succeeded)
     }
 }
 

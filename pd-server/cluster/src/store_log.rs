@@ -47,7 +47,7 @@ pub fn weights(id: u64, before: StoreWeights, after: StoreWeights, by: &Author) 
 }
 
 fn line(store: u64, field: &str, before: &str, after: &str, by: &Author) {
-    by.trail.note(&format!("store {store} {field}"), before, after);
+    by.audit.note(&format!("store {store} {field}"), before, after);
     info!(store, field, before, after, from = by.address, caller = by.caller, "store changed");
 }
 

@@ -1,23 +1,18 @@
-//! Collects what a request changes, for the audit log. The task that handles the request has the trail. Tasks that it starts
-//! must take it with them ([`Trail::follow`]).
+//! Collects the changes of one request for the audit log. The record reaches the state inside a
+//! [`Writer`](crate::state::Writer), so it follows a write into any task.
 
 use std::fmt;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use pd_limits::cut;
-use tokio::task::futures::TaskLocalFuture;
-
-tokio::task_local! {
-    static TRAIL: Trail;
-}
 
 /// Most changes of one request that are listed.
 const CHANGES_MAX: usize = 64;
 
-/// Changes of one request, or nothing if they need not be known. Cheap to clone.
+/// The changes of one request. The default value is switched off and discards them. Cheap to clone.
 #[derive(Clone, Default)]
-pub struct Trail(Option<Arc<Collected>>);
+pub struct AuditRecord(Option<Arc<Collected>>);
 
 struct Collected {
     changes: Mutex<Changes>,
@@ -46,8 +41,8 @@ impl Changes {
     }
 }
 
-/// A change can go on after its client has disconnected, and then there is no answer. It is written when the last task of the
-/// request ends.
+/// A write can outlive its client's connection, in which case nobody calls [`AuditRecord::end`]. Its changes are logged when
+/// the last clone of the record is dropped.
 impl Drop for Collected {
     fn drop(&mut self) {
         let changes = self.changes.get_mut().take();
@@ -65,24 +60,14 @@ pub struct Change {
     pub after: String,
 }
 
-impl Trail {
+impl AuditRecord {
     /// Starts to collect changes. `write` adds a line with them to the audit log.
     pub fn begin(write: impl Fn(Vec<Change>) + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(Collected { changes: Mutex::default(), write: Box::new(write) })))
     }
 
-    /// The trail of the current task.
-    pub fn current() -> Self {
-        TRAIL.try_with(Self::clone).unwrap_or_default()
-    }
-
     pub fn is_on(&self) -> bool {
         self.0.is_some()
-    }
-
-    /// Runs work whose changes belong to this trail.
-    pub fn follow<F: Future>(self, work: F) -> TaskLocalFuture<Self, F> {
-        TRAIL.scope(self, work)
     }
 
     /// Adds a change. Long texts are cut, and changes beyond the limit are only counted.
@@ -97,11 +82,11 @@ impl Trail {
     }
 
     /// Takes the changes so far.
-    pub fn take(&self) -> Vec<Change> {
+    pub(crate) fn take(&self) -> Vec<Change> {
         self.0.as_ref().map(|it| it.changes.lock().take()).unwrap_or_default()
     }
 
-    /// Writes the changes once there is an answer. With `always`, there is a line even if none is known.
+    /// Writes the changes once the response is ready. With `always`, it writes a line even if there are none.
     pub fn end(&self, always: bool) {
         let changes = self.take();
         if let Some(collected) = &self.0
@@ -112,9 +97,9 @@ impl Trail {
     }
 }
 
-impl fmt::Debug for Trail {
+impl fmt::Debug for AuditRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Trail").field(&self.is_on()).finish()
+        f.debug_tuple("AuditRecord").field(&self.is_on()).finish()
     }
 }
 
@@ -122,48 +107,31 @@ impl fmt::Debug for Trail {
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn a_task_of_a_request_adds_to_its_trail() {
-        let trail = Trail::begin(|_| {});
-        let work = async {
-            Trail::current().note("a", "1", "2");
-            let inner = async {
-                Trail::current().note("b", "", &"x".repeat(2_000));
-            };
-            tokio::spawn(Trail::current().follow(inner)).await.unwrap();
-        };
-        trail.clone().follow(work).await;
-        Trail::current().note("outside", "", "");
-        let changes = trail.take();
-        let names: Vec<&str> = changes.iter().map(|change| change.name.as_str()).collect();
-        assert_eq!(names, ["a", "b"]);
-        assert!(changes[1].after.ends_with("x... (2000 bytes)"), "{changes:?}");
-        (0..100).for_each(|_| trail.note("c", "", ""));
-        let changes = trail.take();
+    #[test]
+    fn long_values_are_cut_and_further_changes_are_counted() {
+        let record = AuditRecord::begin(|_| {});
+        record.note("long", "", &"x".repeat(2_000));
+        (1..100).for_each(|_| record.note("short", "", ""));
+        let changes = record.take();
+        assert!(changes[0].after.ends_with("x... (2000 bytes)"), "{changes:?}");
         assert_eq!((changes.len(), changes[CHANGES_MAX].after.as_str()), (CHANGES_MAX + 1, "36"));
     }
 
-    #[tokio::test]
-    async fn changes_are_written_once_with_or_without_an_answer() {
+    #[test]
+    fn changes_are_written_once_with_or_without_a_response() {
         let lines = Arc::<Mutex<Vec<usize>>>::default();
-        let begin = || {
-            let lines = Arc::clone(&lines);
-            Trail::begin(move |changes| lines.lock().push(changes.len()))
-        };
-        let answered = begin();
-        answered.end(false);
-        answered.end(true);
-        answered.note("a", "1", "2");
-        answered.end(false);
-        drop(answered);
+        let written = Arc::clone(&lines);
+        let record = AuditRecord::begin(move |changes| written.lock().push(changes.len()));
+        record.end(false);
+        record.end(true);
+        record.note("a", "1", "2");
+        record.end(false);
         assert_eq!(*lines.lock(), [0, 1]);
 
-        let mut disconnected = Box::pin(begin().follow(async {
-            Trail::current().note("a", "1", "2");
-            std::future::pending::<()>().await;
-        }));
-        assert!(futures::poll!(&mut disconnected).is_pending());
-        drop(disconnected);
+        let in_task = record.clone();
+        drop(record);
+        in_task.note("b", "1", "2");
+        drop(in_task);
         assert_eq!(*lines.lock(), [0, 1, 1]);
     }
 }

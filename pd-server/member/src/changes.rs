@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pd_kv::audit_record::AuditRecord;
 use pd_kv::keys::Keys;
 use pd_kv::state::{Kv, KvError, Txn};
 use pd_kv::term::Term;
@@ -135,11 +136,21 @@ impl Membership {
     ///
     /// # Errors
     /// This member is not the leader, or no member has this ID.
-    pub async fn set_priority(&self, id: MemberId, priority: i32) -> Result<(), MemberChangeError> {
+    pub async fn set_priority(
+        &self,
+        id: MemberId,
+        priority: i32,
+        audit: &AuditRecord,
+    ) -> Result<(), MemberChangeError> {
         let (term, keys) = self.lead().await?;
         let member_records = self.members.directory().member_records();
         let known = member_records.members.get(&id).ok_or(MemberChangeError::NotFound)?;
-        let done = self.kv.txn(term, member_records::set_priority(&keys, id, priority)).await?;
+        let done = self
+            .kv
+            .writer(term)
+            .audited(audit)
+            .txn(member_records::set_priority(&keys, id, priority))
+            .await?;
         if !done.succeeded {
             return Err(MemberChangeError::NotFound);
         }
@@ -240,7 +251,7 @@ impl Membership {
     ) -> Result<(), MemberChangeError> {
         let proposed = async {
             loop {
-                match self.kv.change_members(term, changes.clone(), records.clone()).await {
+                match self.kv.writer(term).change_members(changes.clone(), records.clone()).await {
                     Err(KvError::Propose(ProposeError::Busy(busy))) => {
                         debug!(%busy, "change of members waits");
                     }

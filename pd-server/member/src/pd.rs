@@ -5,6 +5,8 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pd_kv::PD_GROUP;
 use pd_kv::data_dir::DataFolder;
@@ -13,6 +15,7 @@ use pd_kv::restore::RestoredSnapshot;
 use pd_kv::state::{Kv, Machine, Revision, StateView};
 use pd_kv::takeover::{Inheritance, Origin};
 use pd_kv::term::Term;
+use pd_limits::Limits;
 use pd_records::config::{Config, ReplicatedConfig};
 use pd_records::gc::SafePoints;
 use pd_records::ids::Ids;
@@ -40,12 +43,10 @@ use crate::{
 const SETTLED_AFTER: Duration = Duration::from_secs(1);
 
 /// A running member, as the services use it.
-///
-/// Pass an `Arc` of it and a `tokio_util::sync::CancellationToken` to [`crate::server::run`]. That function serves
-/// until the token is cancelled. Then it ends its streams and returns.
 pub struct Pd {
     /// The configuration from flags, file and defaults.
     pub config: Arc<Config>,
+    pub limits: Arc<Limits>,
     pub members: Members,
     pub membership: Membership,
     /// Answers requests of other members. Peer URLs and client URLs both serve it.
@@ -96,12 +97,17 @@ impl Pd {
         Self::start_reporting(config, clock, &Waiting::default()).await
     }
 
-    /// Like [`Pd::start_with`]. Reports in `waiting` what it waits for.
-    pub async fn start_reporting(
+    /// Like [`Pd::start_with`], but reports in `waiting` what it is waiting for. The future is boxed so that other crates do
+    /// not compile it again.
+    pub fn start_reporting(
         config: Config,
         clock: WallClock,
         waiting: &Waiting,
-    ) -> Result<Self, StartError> {
+    ) -> BoxFuture<'_, Result<Self, StartError>> {
+        Self::assemble(config, clock, waiting).boxed()
+    }
+
+    async fn assemble(config: Config, clock: WallClock, waiting: &Waiting) -> Result<Self, StartError> {
         if !config.join.is_empty() && DataFolder::is_new(&config.data_dir) {
             crate::look_before_joining(&config.tls, &config.join, waiting).await?;
         }
@@ -226,6 +232,7 @@ impl Pd {
             ids: Ids::new(kv.clone()),
             safe_points: SafePoints::new(kv.clone()),
             config: Arc::new(config),
+            limits: Limits::new(),
             members,
             membership,
             cluster_service,
@@ -255,15 +262,23 @@ impl Pd {
     }
 
     /// Stops all threads and tasks. Transfer leadership first.
-    pub async fn stop(&self) {
-        let running = self.running.lock().take();
-        let Some(Running { stop, mut tasks, mut listening, peer_runtime, tso, runtime, regions }) = running
-        else {
-            return;
-        };
+    pub fn stop(&self) -> BoxFuture<'_, ()> {
+        async {
+            let running = self.running.lock().take();
+            if let Some(running) = running {
+                running.end(&self.members).await;
+            }
+        }
+        .boxed()
+    }
+}
+
+impl Running {
+    async fn end(self, members: &Members) {
+        let Self { stop, mut tasks, mut listening, peer_runtime, tso, runtime, regions } = self;
         stop.cancel();
         // Otherwise a write that waits for disk space would delay the threads.
-        self.members.directory().space().close();
+        members.directory().space().close();
         while tasks.join_next().await.is_some() {}
         listening.shutdown().await;
         // Each of these waits for a thread.

@@ -110,7 +110,7 @@ impl Membership {
                 info!(name, "member demoted to a learner so that the number of voters stays odd");
             }
             None => {
-                self.kv().txn(term, record).await?;
+                self.kv().writer(term).txn(record).await?;
             }
         }
         self.members.directory().reload_off_thread().await;

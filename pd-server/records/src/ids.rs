@@ -88,7 +88,7 @@ impl Ids {
             let value = keys::encode_be(end);
             let reserve = Txn::of(vec![Op::put(key.clone(), value.clone())])
                 .when(Compare::unchanged(key.clone(), window.stored.clone()));
-            if self.kv.txn(term, reserve).await?.succeeded {
+            if self.kv.writer(term).txn(reserve).await?.succeeded {
                 window.end = end;
                 window.stored = Some(value);
             } else {
@@ -114,7 +114,7 @@ impl Ids {
         let end = to.max(window.end);
         let value = keys::encode_be(end);
         let put = Txn::of(vec![Op::put(key.clone(), value.clone())]);
-        let done = self.kv.txn(term, Txn { compares: conditions, ..put }).await;
+        let done = self.kv.writer(term).txn(Txn { compares: conditions, ..put }).await;
         match &done {
             Ok(done) if !done.succeeded => {}
             Ok(_) => *window = IdWindow { term, key, last: to, end, stored: Some(value) },

@@ -147,7 +147,7 @@ async fn until_voters(members: &[Pd], count: usize) {
 async fn write_to_all(members: &[Pd], key: &'static str) {
     loop {
         let (leading, term) = leader(members).await;
-        if members[leading].kv.put(term, key, "written").await.is_ok() {
+        if members[leading].kv.writer(term).put(key, "written").await.is_ok() {
             break;
         }
     }
@@ -197,12 +197,12 @@ async fn a_lone_member_comes_back_with_all_it_gave_out() {
     let mut watch = pd.kv.watch(KeyRange::prefix("test/"), Some(Revision(1))).unwrap();
     let txn =
         Txn::of(vec![Op::put("test/a", "1")]).when(Compare::absent("test/a")).otherwise(Op::get("test/a"));
-    let done = pd.kv.txn(term, txn.clone()).await.unwrap();
+    let done = pd.kv.writer(term).txn(txn.clone()).await.unwrap();
     assert!(done.succeeded && done.revision > before);
-    assert!(!pd.kv.txn(term, txn).await.unwrap().succeeded);
+    assert!(!pd.kv.writer(term).txn(txn).await.unwrap().succeeded);
     let seen = watch.next().await.unwrap();
     assert_eq!((seen.events.len(), seen.events[0].kv.key.as_ref()), (1, &b"test/a"[..]));
-    let stale = pd.kv.put(Term(term.0 - 1), "test/b", "2").await.unwrap_err();
+    let stale = pd.kv.writer(Term(term.0 - 1)).put("test/b", "2").await.unwrap_err();
     assert!(matches!(stale, KvError::Propose(_)), "{stale}");
 
     let last = pd.tso.request(10).await.unwrap().timestamp;
@@ -267,7 +267,7 @@ async fn three_members_find_each_other_and_outlive_their_leader() {
         if i != first {
             assert_eq!(member.leadership.serve().await, Err(NotLeader));
             assert_eq!(member.tso.request(1).await, Err(TsoError::NotLeader));
-            assert!(member.kv.put(term, "k", "v").await.is_err());
+            assert!(member.kv.writer(term).put("k", "v").await.is_err());
             assert_eq!(members[first].members.healthy(member.members.own().id), Some(true));
         }
     }
@@ -296,10 +296,10 @@ async fn three_members_find_each_other_and_outlive_their_leader() {
     assert!(next_term > term);
     assert!(members[second].tso.request(1).await.unwrap().timestamp > first_timestamp);
     assert!(members[second].ids.alloc(next_term, 1).await.unwrap() > first_id);
-    assert!(members[second].kv.put(term, "k", "v").await.is_err(), "of the former term");
+    assert!(members[second].kv.writer(term).put("k", "v").await.is_err(), "of the former term");
 
     // The member starts again and catches up.
-    members[second].kv.put(next_term, "written/meanwhile", "yes").await.unwrap();
+    members[second].kv.writer(next_term).put("written/meanwhile", "yes").await.unwrap();
     let back = group.start(first).await.unwrap();
     until("the member catches up", || back.kv.get(b"written/meanwhile").unwrap().is_some()).await;
 
@@ -360,7 +360,7 @@ async fn a_member_that_was_away_for_long_gets_a_snapshot() {
         futures::stream::iter(0..2_000u32)
             .for_each_concurrent(512, |i| async move {
                 // A write that failed because the leader changed is missing on all members.
-                let _ = kv.put(term, format!("many/{}", i % 500), i.to_string()).await;
+                let _ = kv.writer(term).put(format!("many/{}", i % 500), i.to_string()).await;
             })
             .await;
     };
@@ -602,7 +602,7 @@ async fn schedulers_of_the_first_release_keep_their_settings() {
                 Op::put(keys.scheduler_config("balance-leader-scheduler"), leader),
                 Op::put(keys.scheduler_config("evict-leader-scheduler"), evict),
             ];
-            pd.kv.txn(term, Txn::of(records)).await.unwrap();
+            pd.kv.writer(term).txn(Txn::of(records)).await.unwrap();
         } else {
             let settings = pd.replicated_config.now();
             let entries = &settings.schedule.schedulers_v2;

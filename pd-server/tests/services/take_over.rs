@@ -25,7 +25,7 @@ async fn a_repeated_takeover_keeps_no_records_of_the_interrupted_one() {
     // An interrupted takeover has written some records, but not the cluster ID. One of them is then deleted in the source.
     let pd = group.members[0].pd();
     let interrupted = vec![Op::put("/tidb/deleted", "1"), Op::delete(keys::CLUSTER_ID)];
-    pd.kv.txn(pd.leadership.term(), Txn::of(interrupted)).await.unwrap();
+    pd.kv.writer(pd.leadership.term()).txn(Txn::of(interrupted)).await.unwrap();
     group.members[0].stop().await;
 
     group.members[0].start().await;

@@ -59,7 +59,7 @@ impl Owner {
             return;
         }
         self.ids_in_flight = true;
-        let (ids, term) = (self.tasks.ids.clone(), self.tasks.term);
+        let (ids, term) = (self.tasks.ids.clone(), self.tasks.writer.term());
         let requests = self.tasks.requests.clone();
         let count = u32::try_from(count).unwrap_or(u32::MAX).max(1);
         self.tasks.runtime.spawn(async move {

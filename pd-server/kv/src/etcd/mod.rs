@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 pub use leases::RemainingTime;
+use pd_limits::Budget;
 pub use queue_calls::QueueCall;
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep};
@@ -25,10 +26,10 @@ pub use transaction::{
 use self::leases::{ENDED_TTL_S, Leases};
 use self::queue_calls::QueueCalls;
 use self::transaction::TransactionStep;
+use crate::audit_record::AuditRecord;
 use crate::keys::{self, Keys};
 use crate::redaction::user_data;
-use crate::state::{self, Compare, KeyRange, Kv, KvError, Op, Revision, Txn, TxnResult};
-use crate::term::Term;
+use crate::state::{self, Compare, KeyRange, Kv, KvError, Op, Revision, Txn, TxnResult, Writer};
 
 /// Shortest lease. This is etcd's limit with its default election timeout.
 const TTL_S_MIN: i64 = 2;
@@ -49,15 +50,17 @@ const LOGGED_KEY_BYTES_MAX: usize = 128;
 /// The time to live that TiDB requests for the lease of its server ID.
 const SERVER_ID_TTL_S: i64 = 12 * 60 * 60;
 
-/// Writes and leases of clients in one leader term.
+/// Writes and leases of clients in one leader term. Cheap to clone.
+#[derive(Clone)]
 pub struct Etcd {
-    kv: Kv,
-    term: Term,
+    writer: Writer,
     keys: Keys,
-    leases: Leases,
-    queue_calls: QueueCalls,
+    /// Limits the bytes of transactions that are waiting to be applied.
+    memory: Budget,
+    leases: Arc<Leases>,
+    queue_calls: Arc<QueueCalls>,
     /// Shared by plain writes until they are applied. Exclusive for operations that read before they write.
-    writing: RwLock<()>,
+    writing: Arc<RwLock<()>>,
 }
 
 /// A lease as it was granted.
@@ -85,20 +88,26 @@ pub enum LeaseError {
 impl Etcd {
     /// Loads the leases. Each of them starts again with its full time to live, because its client may have found no leader
     /// for a while. A lease that the former leader has deleted in part expires immediately. Reads the disk.
-    pub fn begin(kv: Kv, term: Term, keys: Keys) -> Result<Self, KvError> {
-        let (leases, now) = (Leases::default(), Instant::now());
-        for record in kv.range(&KeyRange::prefix(keys.leases()), 0, None)?.kvs {
+    pub fn begin(writer: Writer, keys: Keys, memory: Budget) -> Result<Self, KvError> {
+        let (leases, now) = (Arc::<Leases>::default(), Instant::now());
+        for record in writer.range(&KeyRange::prefix(keys.leases()), 0, None)?.kvs {
             let ttl_s = keys::decode_decimal(&record.value).ok().and_then(|ttl_s| i64::try_from(ttl_s).ok());
             match keys.lease_id(&record.key).zip(ttl_s) {
                 Some((id, ttl_s)) => leases.insert(id, ttl_s, now),
                 None => warn!(key = %String::from_utf8_lossy(&record.key), "a lease's record cannot be read"),
             }
         }
-        Ok(Self { kv, term, keys, leases, queue_calls: QueueCalls::default(), writing: RwLock::default() })
+        Ok(Self { writer, keys, memory, leases, queue_calls: Arc::default(), writing: Arc::default() })
+    }
+
+    /// A handle for the same leases that notes its changes in `audit`.
+    #[must_use]
+    pub fn audited(&self, audit: &AuditRecord) -> Self {
+        Self { writer: self.writer.audited(audit), ..self.clone() }
     }
 
     /// Executes a transaction of a client. The caller must check afterwards that this member still leads.
-    pub async fn txn(self: &Arc<Self>, txn: Transaction) -> Result<TransactionResult, TransactionError> {
+    pub async fn txn(&self, txn: Transaction) -> Result<TransactionResult, TransactionError> {
         txn.check()?;
         let written = txn.written();
         if written.is_empty() {
@@ -108,13 +117,13 @@ impl Etcd {
             return Err(TransactionError::OwnRecord(key));
         }
         self.restore_server_id_lease(&txn).await;
-        let memory = pd_limits::TRANSACTIONS.take(txn.bytes()).await;
+        let memory = self.memory.take(txn.bytes()).await;
         self.run_to_completion(|etcd| async move {
             let _memory = memory;
             if let Some(plain) = txn.to_plain() {
                 let _shared = etcd.writing.read().await;
                 match txn.attached().try_for_each(|(lease, key)| etcd.check_lease(lease, key)) {
-                    Ok(()) => return Ok(etcd.kv.txn(etcd.term, plain).await?.into()),
+                    Ok(()) => return Ok(etcd.writer.txn(plain).await?.into()),
                     // Without conditions it is certain that the operation is executed.
                     Err(error) if txn.conditions.is_empty() => return Err(error),
                     Err(_) => {}
@@ -130,7 +139,7 @@ impl Etcd {
     ///
     /// Leases do not survive a restore or a takeover. TiDB replaces its other leases within a minute, but checks this one
     /// only every 4 hours. If it started less than 5 minutes before the loss, it would reject all connections until then.
-    async fn restore_server_id_lease(self: &Arc<Self>, txn: &Transaction) {
+    async fn restore_server_id_lease(&self, txn: &Transaction) {
         let server_id = txn.attached().find(|(lease, key)| *lease != 0 && keys::is_tidb_server_id(key));
         let lost = server_id.map(|(lease, _)| lease.cast_signed()).filter(|id| !self.leases.has(*id));
         // If the grant fails, the transaction reports the missing lease.
@@ -143,24 +152,24 @@ impl Etcd {
 
     /// Executes a plain transaction that PD has put together. PD's writes to keys that clients may write go through it, too.
     /// Otherwise, a transaction could check its conditions before such a write, and execute its operations after it.
-    pub async fn plain_txn(self: &Arc<Self>, txn: Txn) -> Result<TxnResult, KvError> {
+    pub async fn plain_txn(&self, txn: Txn) -> Result<TxnResult, KvError> {
         self.run_to_completion(|etcd| async move {
             let _shared = etcd.writing.read().await;
-            etcd.kv.txn(etcd.term, txn).await
+            etcd.writer.txn(txn).await
         })
         .await
     }
 
     /// Decides which operations of a transaction are executed, and executes them. If one of them writes, the caller must
     /// exclude other writes.
-    async fn resolve(self: &Arc<Self>, txn: Transaction) -> Result<TransactionResult, TransactionError> {
-        let (etcd, at) = (Arc::clone(self), self.kv.revision());
+    async fn resolve(&self, txn: Transaction) -> Result<TransactionResult, TransactionError> {
+        let (etcd, at) = (self.clone(), self.writer.revision());
         let resolve = move |kv: &Kv| {
             Ok(transaction::resolve(kv, at, &txn, &|lease, key: &Bytes| etcd.check_lease(lease, key)))
         };
-        match self.kv.off_thread(resolve).await?? {
+        match self.writer.off_thread(resolve).await?? {
             TransactionStep::Done(result) => Ok(result),
-            TransactionStep::Write { ops, answer } => Ok(answer.with(self.kv.run(self.term, ops).await?)),
+            TransactionStep::Write { ops, answer } => Ok(answer.with(self.writer.run(ops).await?)),
         }
     }
 
@@ -169,14 +178,14 @@ impl Etcd {
         if lease != 0 && !self.leases.has(lease.cast_signed()) {
             return Err(TransactionError::LeaseNotFound);
         }
-        if lease != 0 && !self.kv.can_attach(lease, key, ATTACHED_BYTES_MAX) {
+        if lease != 0 && !self.writer.can_attach(lease, key, ATTACHED_BYTES_MAX) {
             return Err(TransactionError::LeaseIsFull);
         }
         Ok(())
     }
 
     /// Grants a lease with the requested ID, or with a new one if that is 0. Its time to live can be longer than requested.
-    pub async fn grant(self: &Arc<Self>, asked_id: i64, ttl_s: i64) -> Result<GrantedLease, LeaseError> {
+    pub async fn grant(&self, asked_id: i64, ttl_s: i64) -> Result<GrantedLease, LeaseError> {
         if ttl_s > TTL_S_MAX {
             return Err(LeaseError::TooLong);
         }
@@ -191,7 +200,7 @@ impl Etcd {
                 let id = if asked_id == 0 { rand::random_range(1..=i64::MAX) } else { asked_id };
                 let record = etcd.keys.lease(id);
                 let put = Txn::of(vec![Op::put(record.clone(), ttl_s.to_string())]);
-                if etcd.kv.txn(etcd.term, put.when(Compare::absent(record))).await?.succeeded {
+                if etcd.writer.txn(put.when(Compare::absent(record))).await?.succeeded {
                     etcd.leases.insert(id, ttl_s, Instant::now());
                     return Ok(GrantedLease { id, ttl_s });
                 }
@@ -215,7 +224,7 @@ impl Etcd {
 
     /// The keys that are attached to a lease, in order.
     pub fn attached(&self, id: i64) -> Vec<Bytes> {
-        self.kv.attached(id.cast_unsigned())
+        self.writer.attached(id.cast_unsigned())
     }
 
     /// All leases. Those that end first come first.
@@ -224,7 +233,7 @@ impl Etcd {
     }
 
     /// Ends a lease and deletes its keys. Returns the revision that does so.
-    pub async fn revoke(self: &Arc<Self>, id: i64) -> Result<Revision, LeaseError> {
+    pub async fn revoke(&self, id: i64) -> Result<Revision, LeaseError> {
         self.run_to_completion(|etcd| async move {
             let _alone = etcd.writing.write().await;
             if !etcd.leases.has(id) {
@@ -236,7 +245,7 @@ impl Etcd {
     }
 
     /// Ends the leases that nobody keeps alive. Runs until it is dropped, at the end of the leader term.
-    pub async fn expire(self: Arc<Self>) {
+    pub async fn expire(self) {
         loop {
             let mut due = self.leases.take_due(Instant::now());
             while !due.is_empty() {
@@ -253,7 +262,7 @@ impl Etcd {
                         due.drain(..ended);
                     }
                     Err(error) => {
-                        warn!(term = self.term.0, %error, "expired leases could not be revoked; trying again");
+                        warn!(term = self.writer.term().0, %error, "expired leases could not be revoked; trying again");
                         drop(alone);
                         sleep(EXPIRY_PAUSE).await;
                     }
@@ -288,7 +297,7 @@ impl Etcd {
             for key in keys {
                 if !ops.is_empty() && !fits(ops.len() + 1, bytes + key.len()) {
                     ops.push(Op::put(record.clone(), ENDED_TTL_S.to_string()));
-                    self.kv.run(self.term, std::mem::take(&mut ops)).await?;
+                    self.writer.run(std::mem::take(&mut ops)).await?;
                     self.leases.mark_ended(*id, Instant::now());
                     bytes = 0;
                 }
@@ -298,18 +307,18 @@ impl Etcd {
             ops.push(Op::delete(record));
             ended += 1;
         }
-        let done = self.kv.run(self.term, ops).await?;
+        let done = self.writer.run(ops).await?;
         ids[..ended].iter().for_each(|id| self.leases.remove(*id));
         Ok((done.revision, ended))
     }
 
-    async fn run_to_completion<T, E, F>(self: &Arc<Self>, write: impl FnOnce(Arc<Self>) -> F) -> Result<T, E>
+    async fn run_to_completion<T, E, F>(&self, write: impl FnOnce(Self) -> F) -> Result<T, E>
     where
         T: Send + 'static,
         E: From<KvError> + Send + 'static,
         F: Future<Output = Result<T, E>> + Send + 'static,
     {
-        state::run_to_completion(write(Arc::clone(self))).await?
+        state::run_to_completion(write(self.clone())).await?
     }
 }
 

@@ -2,7 +2,6 @@
 //! is cancelled may delete the key only if no other call still waits for it, and if its client cannot hold the lock.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -29,18 +28,18 @@ struct CallsOfKey {
 
 /// One running call. If the last call of a key is dropped before any has got the lock, the key is deleted.
 pub struct QueueCall {
-    etcd: Arc<Etcd>,
+    etcd: Etcd,
     key: Bytes,
 }
 
 impl QueueCall {
     /// Registers a call, which must not read or write its key before. If the key is being deleted, this waits, because
     /// the call could otherwise return a lock that is about to be released.
-    pub async fn begin(etcd: &Arc<Etcd>, key: Bytes) -> Self {
+    pub async fn begin(etcd: &Etcd, key: Bytes) -> Self {
         while let Some(deletion) = etcd.queue_calls.join(&key) {
             deletion.cancelled().await;
         }
-        Self { etcd: Arc::clone(etcd), key }
+        Self { etcd: etcd.clone(), key }
     }
 
     /// Notes that no earlier call has returned the lock for the key that was created at this revision.
@@ -61,7 +60,7 @@ impl QueueCall {
 impl Drop for QueueCall {
     fn drop(&mut self) {
         let Some(created) = self.etcd.queue_calls.leave(&self.key) else { return };
-        let (etcd, key) = (Arc::clone(&self.etcd), self.key.clone());
+        let (etcd, key) = (self.etcd.clone(), self.key.clone());
         tokio::spawn(async move {
             let same =
                 Compare { key: key.clone(), relation: Relation::Equal, target: Target::Create(created) };

@@ -11,7 +11,7 @@ use proto::resource_manager::ResourceGroup;
 use serde_json::{Map, Value};
 
 use super::{KeyRange, KeyValue, Kv, Op, OpResult, Txn, TxnResult};
-use crate::audit_record::Trail;
+use crate::audit_record::AuditRecord;
 use crate::keys::{self, CLUSTER_ID, RESOURCE_GROUPS};
 use crate::redaction::user_data;
 
@@ -74,7 +74,7 @@ impl AuditedWrites {
     }
 
     /// Notes the writes that were executed.
-    pub fn note(self, kv: &Kv, trail: &Trail, result: &TxnResult) {
+    pub fn note(self, kv: &Kv, audit: &AuditRecord, result: &TxnResult) {
         // Another transaction may have written a key after its value was read here.
         let replaced = kv.replaced_at(result.revision);
         let executed = if result.succeeded { self.then } else { self.otherwise };
@@ -88,10 +88,10 @@ impl AuditedWrites {
                     let end = range.end.as_ref().map(|end| format!(", before {}", shown(end)));
                     let name =
                         format!("{} and the keys after it{}", shown(&range.start), end.unwrap_or_default());
-                    trail.note(&name, &format!("{deleted} keys"), "");
+                    audit.note(&name, &format!("{deleted} keys"), "");
                 }
                 _ if before == after => {}
-                _ => note(trail, &self.own, &range.start, before.as_deref(), after.as_deref()),
+                _ => note(audit, &self.own, &range.start, before.as_deref(), after.as_deref()),
             }
         }
     }
@@ -121,7 +121,7 @@ impl OwnClusters {
     }
 }
 
-fn note(trail: &Trail, own: &OwnClusters, key: &[u8], before: Option<&[u8]>, after: Option<&[u8]>) {
+fn note(audit: &AuditRecord, own: &OwnClusters, key: &[u8], before: Option<&[u8]>, after: Option<&[u8]>) {
     let Some(name) = own.name(key) else {
         let has_credentials = WITH_CREDENTIALS.iter().any(|prefix| key.starts_with(prefix));
         let shown = |value: Option<&[u8]>| match value {
@@ -129,7 +129,7 @@ fn note(trail: &Trail, own: &OwnClusters, key: &[u8], before: Option<&[u8]>, aft
             Some(value) if has_credentials => format!("({} bytes)", value.len()),
             Some(_) | None => user_data(&value.map(text).unwrap_or_default()).into_owned(),
         };
-        return trail.note(&user_data(&text(key)), &shown(before), &shown(after));
+        return audit.note(&user_data(&text(key)), &shown(before), &shown(after));
     };
     if NOT_NOTED.contains(&name.as_str()) || name.starts_with(keys::STAGED) {
         return;
@@ -139,30 +139,30 @@ fn note(trail: &Trail, own: &OwnClusters, key: &[u8], before: Option<&[u8]>, aft
         None => Some(Value::Null),
     };
     match (object(before), object(after)) {
-        (Some(before), Some(after)) => note_fields(trail, &name, &before, &after),
+        (Some(before), Some(after)) => note_fields(audit, &name, &before, &after),
         _ => {
             let shown = |value: Option<&[u8]>| {
                 value.map(|value| redacted(&name, record(&name, value))).unwrap_or_default()
             };
-            trail.note(&name, &shown(before), &shown(after));
+            audit.note(&name, &shown(before), &shown(after));
         }
     }
 }
 
 /// Notes each field that differs.
-fn note_fields(trail: &Trail, name: &str, before: &Value, after: &Value) {
+fn note_fields(audit: &AuditRecord, name: &str, before: &Value, after: &Value) {
     if before == after {
         return;
     }
     let field = name.rsplit('.').next().unwrap_or(name);
     if SECRETS.contains(&field) {
-        return trail.note(name, "", "(hidden)");
+        return audit.note(name, "", "(hidden)");
     }
     let none = Map::new();
     if let (Some(old), Some(new)) = (fields(before, &none), fields(after, &none)) {
         for part in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
             let of = |fields: &Map<String, Value>| fields.get(part).cloned().unwrap_or_default();
-            note_fields(trail, &format!("{name}.{part}"), &of(old), &of(new));
+            note_fields(audit, &format!("{name}.{part}"), &of(old), &of(new));
         }
         return;
     }
@@ -170,7 +170,7 @@ fn note_fields(trail: &Trail, name: &str, before: &Value, after: &Value) {
         Value::Null => String::new(),
         value => redacted(name, value.to_string()),
     };
-    trail.note(name, &shown(before), &shown(after));
+    audit.note(name, &shown(before), &shown(after));
 }
 
 /// The value of a record or field in the form for logs.
@@ -221,10 +221,10 @@ mod tests {
     use super::*;
 
     fn noted(key: &str, before: Option<&str>, after: Option<&str>) -> Vec<(String, String, String)> {
-        let trail = Trail::begin(|_| {});
+        let audit = AuditRecord::begin(|_| {});
         let own = OwnClusters(vec![7]);
-        note(&trail, &own, key.as_bytes(), before.map(str::as_bytes), after.map(str::as_bytes));
-        trail.take().into_iter().map(|change| (change.name, change.before, change.after)).collect()
+        note(&audit, &own, key.as_bytes(), before.map(str::as_bytes), after.map(str::as_bytes));
+        audit.take().into_iter().map(|change| (change.name, change.before, change.after)).collect()
     }
 
     fn change(name: &str, before: &str, after: &str) -> (String, String, String) {

@@ -2,7 +2,7 @@
 //!
 //! Writes go through Raft as transactions and carry the proposer's term. A write of a former leader that is applied in
 //! a later term is refused. Reads return what this member has applied and published. A reader that needs up-to-date
-//! data must check leadership first ([`pd_member::leadership`]). A watch is a position in the history, so a slow
+//! data must check leadership first. A watch is a position in the history, so a slow
 //! watcher costs no memory here.
 
 mod attachments;
@@ -26,19 +26,18 @@ mod txn;
 mod view;
 mod watchers;
 mod wire;
+mod writer;
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 pub use command::TimestampBound;
-use futures::FutureExt;
 pub use hash::StateHash;
 pub use machine::Machine;
 pub use model::{Event, EventKind, KeyRange, KeyValue, PageLimit, RangeResult, Revision};
 use pd_limits::DISPLAY_READS_MAX;
-use proto::eraftpb::{ConfChangeSingle, ConfChangeV2};
 use raft_core::{Busy, Durations, ProposeError, Tally};
 pub use records::RecordRevisions;
 pub use staged::{StagedWrites, Written};
@@ -48,13 +47,9 @@ use tokio::time::timeout;
 pub use txn::{Compare, Op, OpResult, Relation, TXN_BYTES_MAX, TXN_OPERATIONS_MAX, Target, Txn, TxnResult};
 pub use view::{Announced, StateView, Watch};
 pub use watchers::WatchPosition;
+pub use writer::{Writer, run_to_completion};
 
-use self::audited::AuditedWrites;
-use self::command::{CommandResult, StateAction, StateCommand};
-use crate::PD_GROUP;
-use crate::audit_record::Trail;
 use crate::redaction::user_data;
-use crate::term::Term;
 
 /// Most events per call of [`Watch::next`], unless a single revision has more.
 pub const WATCH_EVENTS_MAX: usize = 1_000;
@@ -63,7 +58,7 @@ pub const WATCH_EVENTS_MAX: usize = 1_000;
 /// [`TXN_BYTES_MAX`] bytes, and a batch stays in memory until its reader has taken it.
 pub const WATCH_BYTES_MAX: usize = 2 << 20;
 
-/// Access to the key-value machine. Dereferences to [`StateView`] for reads. Cheap to clone, and usable from any thread.
+/// Read access to the key-value machine, and the source of [`Writer`]s. Dereferences to [`StateView`]. Cheap to clone, and usable from any thread.
 #[derive(Clone)]
 pub struct Kv {
     view: StateView,
@@ -191,143 +186,10 @@ impl Kv {
         timeout(max_wait, read).await.unwrap_or_else(|_| Err(late()))
     }
 
-    /// Proposes a transaction as leader of `term` and waits until this member has applied it.
-    ///
-    /// # Errors
-    /// The transaction is invalid, leadership was lost, or `term` is over. The transaction may still be applied after
-    /// [`ProposeError::Unknown`], and only then.
-    pub async fn txn(&self, term: Term, txn: Txn) -> Result<TxnResult, KvError> {
-        txn.check()?;
-        self.transact(term, txn).await
-    }
-
-    /// Executes operations that the leader itself has put together, at one revision. Unlike [`Kv::txn`], it does not
-    /// limit their number and size, so the caller must do that.
-    pub async fn run(&self, term: Term, ops: Vec<Op>) -> Result<TxnResult, KvError> {
-        self.transact(term, Txn::of(ops)).await
-    }
-
-    /// Like [`Kv::txn`], but with any number of conditions and operations. Their size is limited all the same. The caller
-    /// must not write a key twice.
-    pub async fn long_txn(&self, term: Term, txn: Txn) -> Result<TxnResult, KvError> {
-        let bytes = txn.bytes();
-        if bytes > TXN_BYTES_MAX {
-            return Err(KvError::TooManyBytes { found: bytes });
-        }
-        self.transact(term, txn).await
-    }
-
-    async fn transact(&self, term: Term, txn: Txn) -> Result<TxnResult, KvError> {
-        let trail = Trail::current();
-        let audited = match trail.is_on() {
-            true => Some(self.audited_writes(&txn).await?),
-            false => None,
-        };
-        let began = Instant::now();
-        let answer = self.propose(term, StateAction::Txn(txn)).await;
-        let times = if answer.is_ok() { &self.times.applied } else { &self.times.failed };
-        times.record_time(began.elapsed(), 1);
-        match answer? {
-            CommandResult::Txn(result) => {
-                if let Some(audited) = audited {
-                    audited.note(self, &trail, &result);
-                }
-                Ok(result)
-            }
-            other => Err(unexpected(&other)),
-        }
-    }
-
-    async fn audited_writes(&self, txn: &Txn) -> Result<AuditedWrites, KvError> {
-        if let Some(cached) = AuditedWrites::cached(self, txn) {
-            return Ok(cached);
-        }
-        let txn = txn.clone();
-        self.off_thread(move |kv| Ok(AuditedWrites::read(kv, &txn))).await
-    }
-
-    /// Time from proposal to answer, for applied transactions and for failed ones.
+    /// Time from proposal to response, for applied transactions and for failed ones.
     pub fn write_times(&self) -> (Tally, Tally) {
         (self.times.applied.tally(), self.times.failed.tally())
     }
-
-    /// Writes one key without a condition.
-    pub async fn put(
-        &self,
-        term: Term,
-        key: impl Into<Bytes>,
-        value: impl Into<Bytes>,
-    ) -> Result<TxnResult, KvError> {
-        self.txn(term, Txn::of(vec![Op::put(key, value)])).await
-    }
-
-    /// Removes the history before `revision`. Reads at `revision` and watches after it stay possible. Returns the new
-    /// start of the history, which is never after the newest revision and never before the old start.
-    pub async fn compact(&self, term: Term, revision: Revision) -> Result<Revision, KvError> {
-        match self.propose(term, StateAction::Compact(revision)).await? {
-            CommandResult::Compacted(start) => Ok(start),
-            other => Err(unexpected(&other)),
-        }
-    }
-
-    /// Raises the newest revision to `revision`, if it is lower. Watches that start earlier end with an error, as after
-    /// [`Kv::compact`].
-    pub async fn raise_revision(&self, term: Term, revision: Revision) -> Result<(), KvError> {
-        match self.propose(term, StateAction::RaiseRevision(revision)).await? {
-            CommandResult::Compacted(_) => Ok(()),
-            other => Err(unexpected(&other)),
-        }
-    }
-
-    /// Raises the bound of timestamps that is stored at `key` (rule 6).
-    pub async fn raise_bound(&self, term: Term, key: Bytes, now_ns: u64) -> Result<TimestampBound, KvError> {
-        match self.propose(term, StateAction::Bound { key, now_ns }).await? {
-            CommandResult::Bound(bound) => Ok(bound),
-            other => Err(unexpected(&other)),
-        }
-    }
-
-    /// Changes the membership of the group and the member records as leader of `term`, either both or neither. Waits
-    /// until this member has applied it. More than one change starts a joint membership, and an empty list leaves it.
-    ///
-    /// # Errors
-    /// As [`Kv::txn`], and [`ProposeError::Refused`] if a condition of the transaction does not hold.
-    pub async fn change_members(
-        &self,
-        term: Term,
-        changes: Vec<ConfChangeSingle>,
-        records: Option<Txn>,
-    ) -> Result<(), KvError> {
-        let context = match records {
-            Some(txn) => {
-                txn.check()?;
-                StateCommand { term: term.0, action: StateAction::Txn(txn) }.encode()
-            }
-            None => Bytes::new(),
-        };
-        let change = ConfChangeV2 { changes, context, ..ConfChangeV2::default() };
-        self.raft.propose_conf_change(PD_GROUP, Some(term.0), change).await?;
-        Ok(())
-    }
-
-    async fn propose(&self, term: Term, action: StateAction) -> Result<CommandResult, KvError> {
-        let data = StateCommand { term: term.0, action }.encode();
-        // Boxed for the compiler, as in `Leadership::serve`.
-        let applied = self.raft.propose(PD_GROUP, Some(term.0), data).boxed().await?;
-        match CommandResult::decode(&applied.output).map_err(KvError::Storage)? {
-            CommandResult::Fenced { asked, term } => Err(KvError::Fenced { asked, term }),
-            answer => Ok(answer),
-        }
-    }
-}
-
-/// Runs a write in a task of its own, so that it goes on if the client disconnects. A dropped write
-/// would release its locks before it is applied. It belongs to the same request.
-pub async fn run_to_completion<T: Send + 'static>(
-    change: impl Future<Output = T> + Send + 'static,
-) -> Result<T, KvError> {
-    let change = Trail::current().follow(change);
-    tokio::spawn(change).await.map_err(|error| KvError::Storage(format!("a write ended early: {error}")))
 }
 
 /// Runs a long computation on borrowed data. Another thread takes over the other tasks of this one meanwhile, because they
@@ -346,16 +208,12 @@ async fn off_thread<T: Send + 'static>(
     done.unwrap_or_else(|error| Err(KvError::Storage(format!("a read ended early: {error}"))))
 }
 
-/// The error for an answer that does not fit its command. Only a member of another version could cause it.
-fn unexpected(answer: &CommandResult) -> KvError {
-    KvError::Storage(format!("unexpected answer {answer:?}"))
-}
-
 #[cfg(any(test, feature = "testing"))]
 pub mod testing {
     //! Log entries for tests of other modules.
 
-    use super::{Bytes, Op, StateAction, StateCommand, Txn};
+    use super::command::{StateAction, StateCommand};
+    use super::{Bytes, Op, Txn};
 
     pub fn puts(term: u64, records: impl IntoIterator<Item = (Bytes, Bytes)>) -> Bytes {
         let ops = records.into_iter().map(|(key, value)| Op::put(key, value)).collect();

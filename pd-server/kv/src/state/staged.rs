@@ -14,8 +14,7 @@ use raft_core::ProposeError;
 use tracing::error;
 
 use super::wire::WireTxn;
-use super::{KeyRange, KeyValue, Kv, KvError, Op, PageLimit, Revision, TXN_BYTES_MAX, Txn, TxnResult};
-use crate::term::Term;
+use super::{KeyRange, KeyValue, KvError, Op, PageLimit, Revision, TXN_BYTES_MAX, Txn, TxnResult, Writer};
 
 /// Size of a part in bytes of keys and values. The leader proposes one part at a time, so Raft heartbeats and the bound of
 /// timestamps never wait for more than this.
@@ -29,14 +28,13 @@ pub type Written = (Txn, Revision);
 /// The staged writes below one prefix, for the leader of one term. Only one task at a time may use a prefix.
 #[derive(Clone)]
 pub struct StagedWrites {
-    kv: Kv,
-    term: Term,
+    writer: Writer,
     prefix: Bytes,
 }
 
 impl StagedWrites {
-    pub fn new(kv: Kv, term: Term, prefix: Bytes) -> Self {
-        Self { kv, term, prefix }
+    pub fn new(writer: Writer, prefix: Bytes) -> Self {
+        Self { writer, prefix }
     }
 
     /// Stores puts and deletions of single keys without applying them. Call [`Self::finish`] first, so that no parts of an
@@ -57,11 +55,13 @@ impl StagedWrites {
     /// Applies the staged writes if they are committed, and discards them otherwise. Returns what it has applied.
     pub async fn finish(&self) -> Result<Vec<Written>, KvError> {
         let key = self.commit_key();
-        let committed = self.kv.off_thread(move |kv| kv.get(&key)).await?.map(|found| found.mod_revision);
+        let committed = self.writer.off_thread(move |kv| kv.get(&key)).await?.map(|found| found.mod_revision);
         let mut written = Vec::new();
         loop {
             let staged = self.clone();
-            let Some(txn) = self.kv.off_thread(move |_| staged.next_part(committed)).await? else { break };
+            let Some(txn) = self.writer.off_thread(move |_| staged.next_part(committed)).await? else {
+                break;
+            };
             let revision = self.write(&txn).await?.revision;
             if committed.is_some() {
                 written.push((txn, revision));
@@ -76,12 +76,14 @@ impl StagedWrites {
     /// The transaction that deletes the first remaining part, and applies it if it is committed. Blocks on the disk.
     fn next_part(&self, committed: Option<Revision>) -> Result<Option<Txn>, KvError> {
         let (parts, one) = (KeyRange::prefix(self.key("part/")), PageLimit { keys: 1, ..PageLimit::WHOLE });
-        let Some(part) = self.kv.first(&parts, one, self.kv.revision())?.pop() else { return Ok(None) };
+        let Some(part) = self.writer.first(&parts, one, self.writer.revision())?.pop() else {
+            return Ok(None);
+        };
         let mut txn = Txn::of(vec![Op::delete(part.key.clone())]);
         let Some(committed) = committed else { return Ok(Some(txn)) };
         for op in decode(&part) {
             // A leader of a version without staged writes may have written the record since the commit.
-            if self.kv.get(op.key())?.is_none_or(|found| found.mod_revision <= committed) {
+            if self.writer.get(op.key())?.is_none_or(|found| found.mod_revision <= committed) {
                 txn.then.push(op);
             }
         }
@@ -91,7 +93,7 @@ impl StagedWrites {
     /// Proposes a transaction until Raft accepts it, so that only the end of the leader term interrupts a change.
     async fn write(&self, txn: &Txn) -> Result<TxnResult, KvError> {
         loop {
-            match self.kv.transact(self.term, txn.clone()).await {
+            match self.writer.transact(txn.clone()).await {
                 Err(KvError::Propose(ProposeError::Busy(_))) => tokio::time::sleep(BUSY_PAUSE).await,
                 result => return result,
             }

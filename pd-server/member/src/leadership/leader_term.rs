@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use pd_kv::keys::{self, Keys};
 use pd_kv::restore::{RestoredSnapshot, first_revision};
-use pd_kv::state::{Compare, KeyRange, Kv, KvError, Op, Revision, Txn};
+use pd_kv::state::{Compare, KeyRange, KvError, Op, Revision, Txn, Writer};
 use pd_kv::takeover::Origin;
 use pd_kv::term::Term;
 use pd_records::keyspaces::{DEFAULT_KEYSPACE, DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceState, NO_KEYSPACE_ID};
@@ -52,7 +52,7 @@ const CONTROLLER: &str = concat!(
 pub(super) struct LeaderTerm {
     pub(super) term: Term,
     pub(super) leadership: Leadership,
-    pub(super) kv: Kv,
+    pub(super) writer: Writer,
     pub(super) members: Members,
     pub(super) membership: Membership,
     pub(super) tso: TsoHandle,
@@ -117,8 +117,8 @@ impl LeaderTerm {
     /// Resolves when the group has another cluster ID than that of `keys`. This happens when a new group gets the ID of
     /// a lost one.
     async fn cluster_id_changed(&self, keys: &Keys) {
-        let mut changed = self.kv.config_changed();
-        while self.kv.cluster_id().map(Keys::new).as_ref() == Some(keys) {
+        let mut changed = self.writer.config_changed();
+        while self.writer.cluster_id().map(Keys::new).as_ref() == Some(keys) {
             if changed.changed().await.is_err() {
                 // The process stops.
                 std::future::pending::<()>().await;
@@ -140,7 +140,7 @@ impl LeaderTerm {
     /// Then comes the bound, from which this member may allocate timestamps. The records that clients wait for must
     /// exist before clients learn of this leader.
     async fn prepare(&self) -> Result<(Keys, TimestampWindow), KvError> {
-        let cluster_id = match self.kv.cluster_id() {
+        let cluster_id = match self.writer.cluster_id() {
             Some(id) => id,
             None => self.draw_cluster_id().await?,
         };
@@ -150,7 +150,7 @@ impl LeaderTerm {
             RestoredSnapshot::remove_from(data_dir);
         }
         let keys = Keys::new(cluster_id);
-        let bound = self.kv.raise_bound(self.term, keys.timestamp(), self.clock.now_ns()).await?;
+        let bound = self.writer.raise_bound(keys.timestamp(), self.clock.now_ns()).await?;
         self.seed(keys::resource_group_settings(None, DEFAULT_GROUP), default_resource_group()).await?;
         let controller = Bytes::from_static(CONTROLLER.as_bytes());
         self.seed(Bytes::from_static(keys::RESOURCE_GROUP_CONTROLLER), controller).await?;
@@ -175,20 +175,20 @@ impl LeaderTerm {
                 // Once this empty transaction is applied, this member knows whether an earlier start has written the
                 // cluster ID.
                 let nothing = Txn::default().when(Compare::absent(keys::CLUSTER_ID));
-                if self.kv.txn(self.term, nothing).await?.succeeded {
+                if self.writer.txn(nothing).await?.succeeded {
                     warn!(reason, "no cluster yet: start this member again once the old one can be read");
                     sleep(UNREADABLE_PAUSE).await;
                 }
-                return self.kv.cluster_id().ok_or_else(no_id);
+                return self.writer.cluster_id().ok_or_else(no_id);
             }
             Origin::TakenOver(inheritance) => {
                 if !self.begin_copy(first_revision(inheritance.revision, inheritance.bound_ns)).await? {
-                    return self.kv.cluster_id().ok_or_else(no_id);
+                    return self.writer.cluster_id().ok_or_else(no_id);
                 }
                 // The cluster ID is written last. Without it, the next start writes all these records again.
                 for part in inheritance.parts() {
                     let part = Txn::of(part).when(Compare::absent(keys::CLUSTER_ID));
-                    self.kv.txn(self.term, part).await?;
+                    self.writer.txn(part).await?;
                 }
                 let (cluster_id, records) = (inheritance.cluster_id, inheritance.records.len());
                 info!(cluster_id, records, "taking over the cluster of a tikv/pd");
@@ -196,12 +196,11 @@ impl LeaderTerm {
             }
         };
         let put = Op::put(keys::CLUSTER_ID, keys::encode_be(drawn));
-        let written =
-            self.kv.txn(self.term, Txn::of(vec![put]).when(Compare::absent(keys::CLUSTER_ID))).await?;
+        let written = self.writer.txn(Txn::of(vec![put]).when(Compare::absent(keys::CLUSTER_ID))).await?;
         if written.succeeded {
             info!(cluster_id = drawn, "cluster ID chosen");
         }
-        self.kv.cluster_id().ok_or_else(no_id)
+        self.writer.cluster_id().ok_or_else(no_id)
     }
 
     /// Prepares the state for the records of an old group, and returns false if this group already has a cluster. Revisions
@@ -211,9 +210,9 @@ impl LeaderTerm {
         let clear = Op::Delete { range: KeyRange::prefix(""), prev_kv: false };
         // Once this is applied, only this leader can write.
         let is_new = Txn::of(vec![clear]).when(Compare::absent(keys::CLUSTER_ID));
-        let is_new = self.kv.txn(self.term, is_new).await?.succeeded;
+        let is_new = self.writer.txn(is_new).await?.succeeded;
         if is_new {
-            self.kv.raise_revision(self.term, first).await?;
+            self.writer.raise_revision(first).await?;
         }
         Ok(is_new)
     }
@@ -235,16 +234,16 @@ impl LeaderTerm {
             let read = tokio::task::spawn_blocking(move || parts.next_part().map(|part| (part, parts)));
             let (part, rest) = read.await.map_err(std::io::Error::other).flatten().map_err(failed)?;
             let Some(part) = part else { return Ok(cluster_id) };
-            self.kv.run(self.term, part).await?;
+            self.writer.run(part).await?;
             parts = rest;
         }
     }
 
     async fn seed(&self, key: Bytes, value: Bytes) -> Result<(), KvError> {
         let asked = key.clone();
-        if self.kv.off_thread(move |kv| kv.get(&asked)).await?.is_none() {
+        if self.writer.off_thread(move |kv| kv.get(&asked)).await?.is_none() {
             let put = Txn::of(vec![Op::put(key.clone(), value)]);
-            self.kv.txn(self.term, put.when(Compare::absent(key))).await?;
+            self.writer.txn(put.when(Compare::absent(key))).await?;
         }
         Ok(())
     }
@@ -255,7 +254,7 @@ impl LeaderTerm {
         loop {
             // Wait for whichever comes first.
             let _ = timeout(pause, self.tso.bound_wanted()).await;
-            pause = match self.kv.raise_bound(self.term, keys.timestamp(), self.clock.now_ns()).await {
+            pause = match self.writer.raise_bound(keys.timestamp(), self.clock.now_ns()).await {
                 Ok(bound) => {
                     let bound_ms = TimestampWindow::new(self.term.0, bound).bound_ms;
                     self.tso.set_state(self.term.0, TsoState::Serving(TimestampWindow { bound_ms, ..first }));
@@ -281,7 +280,7 @@ impl LeaderTerm {
                 txn.then.push(crate::put_leader(keys, self.members.own()));
             }
             if !txn.then.is_empty() {
-                match self.kv.txn(self.term, txn).await {
+                match self.writer.txn(txn).await {
                     Ok(done) if done.succeeded => leader_written = true,
                     // One of the members was removed in the meantime. The next attempt leaves it out.
                     Ok(_) => {
@@ -308,13 +307,13 @@ impl LeaderTerm {
             let mut start = None;
             {
                 let mut past = self.leadership.past.lock();
-                past.push_back((Instant::now(), self.kv.revision()));
+                past.push_back((Instant::now(), self.writer.revision()));
                 while let Some((_, revision)) = past.pop_front_if(|(at, _)| at.elapsed() >= HISTORY_KEPT) {
                     start = Some(revision);
                 }
             }
             if let Some(revision) = start {
-                match self.kv.compact(self.term, revision).await {
+                match self.writer.compact(revision).await {
                     Ok(start) => debug!(start = start.0, "history compacted"),
                     Err(error) => warn!(term = self.term.0, %error, "history not compacted"),
                 }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pd_kv::PD_GROUP;
 use pd_kv::state::{Announced, Kv, Revision};
@@ -221,14 +222,15 @@ impl Leadership {
 
     /// Transfers leadership to the most suitable voter, and waits for a limited time until that member can serve. Does
     /// nothing on a follower or a single member.
-    pub async fn resign(&self) {
-        match self.transfer_within(None, RESIGN_MAX).await {
+    pub fn resign(&self) -> BoxFuture<'_, ()> {
+        let log = |transferred: Result<MemberId, TransferError>| match transferred {
             Ok(transferee) => info!(to = transferee.0, "leadership transferred"),
             Err(TransferError::NotLeader(_) | TransferError::NoTransferee) => {}
             Err(TransferError::NotTaken(reason)) => {
                 warn!(reason, "leadership was not transferred: no member took over in time");
             }
-        }
+        };
+        self.transfer_within(None, RESIGN_MAX).map(log).boxed()
     }
 
     /// Transfers leadership to a member, or to the most suitable voter if none is given. Waits for a limited time until
@@ -346,7 +348,7 @@ impl Leadership {
                 let duties = LeaderTerm {
                     term,
                     leadership: self.clone(),
-                    kv: kv.clone(),
+                    writer: kv.writer(term),
                     members: self.members.clone(),
                     membership: membership.clone(),
                     tso: tso.clone(),

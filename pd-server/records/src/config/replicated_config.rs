@@ -12,8 +12,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use pd_kv::keys::Keys;
-use pd_kv::state::{Compare, KeyRange, KeyValue, Kv, KvError, Op, Relation, Revision, Target, Txn};
-use pd_kv::term::Term;
+use pd_kv::state::{Compare, KeyRange, KeyValue, Kv, KvError, Op, Relation, Revision, Target, Txn, Writer};
 use serde_json::{Map, Value};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -170,14 +169,14 @@ impl ReplicatedConfig {
         stop.run_until_cancelled(follow).await;
     }
 
-    /// Changes the configuration as the leader of `term`. `edit` runs again if another change came first. Returns once
+    /// Changes the configuration. `edit` runs again if another change came first. Returns once
     /// the change is applied on this member. If `edit` changes nothing, nothing is written.
     ///
     /// # Errors
     /// `edit` refuses, the items contradict each other, or the write fails.
     pub async fn change(
         &self,
-        term: Term,
+        writer: &Writer,
         by: &str,
         edit: impl Fn(&mut Draft) -> Result<(), SettingError>,
     ) -> Result<Arc<Settings>, ConfigChangeError> {
@@ -198,7 +197,7 @@ impl ReplicatedConfig {
             }
             let rule = self.default_rule(&keys, before, settings.clone()).await?;
             let txn = records.into_iter().fold(rule, Txn::then);
-            if self.write(term, &keys, &found, &settings, txn).await? {
+            if self.write(writer, &keys, &found, &settings, txn).await? {
                 let shown = touched.iter().map(|name| match settings.record.temporary.get(name) {
                     Some(temporary) => {
                         format!("{name} = {} for some time", logged_item(name, &temporary.value))
@@ -230,7 +229,7 @@ impl ReplicatedConfig {
 
     /// Writes the items that the group's configuration lacks, from this member's file and the defaults. These are all
     /// items at the first start, and later the items of a new version.
-    pub async fn seed(&self, term: Term) -> Result<(), ConfigChangeError> {
+    pub async fn seed(&self, writer: &Writer) -> Result<(), ConfigChangeError> {
         let shared = &*self.shared;
         let _one = shared.changing.lock().await;
         for _ in 0..ATTEMPTS_MAX {
@@ -246,7 +245,7 @@ impl ReplicatedConfig {
                 let change = ItemChange { at_ms: now_ms, by: shared.member.clone(), from_file: true };
                 settings.record.changed.insert((*name).to_owned(), change);
             }
-            if self.write(term, &keys, &found, &settings, Txn::default()).await? {
+            if self.write(writer, &keys, &found, &settings, Txn::default()).await? {
                 info!(items = lacking.len(), "the group's configuration is written from file and defaults");
                 return Ok(self.reload().await?);
             }
@@ -255,7 +254,7 @@ impl ReplicatedConfig {
     }
 
     /// Takes over the settings of schedulers that the first release, or another program, has changed only in tikv/pd's records.
-    pub async fn take_over_scheduler_records(&self, term: Term) -> Result<(), ConfigChangeError> {
+    pub async fn take_over_scheduler_records(&self, writer: &Writer) -> Result<(), ConfigChangeError> {
         let read = |kv: &Kv| kv.cluster_id().map_or(Ok(Vec::new()), |id| records::read(kv, &Keys::new(id)));
         let recorded = self.shared.kv.off_thread(read).await?;
         let mut entries = self.now().schedule.schedulers_v2.clone();
@@ -267,7 +266,7 @@ impl ReplicatedConfig {
             records::copy_into_list(&mut entries, &recorded);
             draft.set_schedulers(&entries)
         };
-        match self.change(term, "scheduler_config", edit).await {
+        match self.change(writer, "scheduler_config", edit).await {
             Err(ConfigChangeError::Refused(error)) => {
                 warn!(%error, "the records of schedulers have settings that cannot be used");
                 Ok(())
@@ -317,7 +316,7 @@ impl ReplicatedConfig {
     /// came first.
     async fn write(
         &self,
-        term: Term,
+        writer: &Writer,
         keys: &Keys,
         found: &StoredConfig,
         settings: &Settings,
@@ -335,7 +334,7 @@ impl ReplicatedConfig {
             .when(unchanged(keys.config_record(), &found.record))
             .then(Op::put(keys.config(), config))
             .then(Op::put(keys.config_record(), record));
-        Ok(self.shared.kv.txn(term, txn).await?.succeeded)
+        Ok(writer.txn(txn).await?.succeeded)
     }
 
     /// The keys, and their current values.

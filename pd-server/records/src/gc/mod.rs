@@ -55,7 +55,7 @@ pub struct SafePoints {
 #[derive(Clone, Copy)]
 pub struct GcLeader<'a> {
     /// Clients also write the transaction safe point.
-    pub etcd: &'a Arc<Etcd>,
+    pub etcd: &'a Etcd,
     pub keys: &'a Keys,
     /// The time that decides whether a barrier has expired, in seconds since 1970.
     pub now_s: i64,
@@ -384,7 +384,7 @@ impl SafePoints {
                 return Ok(answer);
             }
             let unchanged = Compare::unchanged(scope.txn_key(), state.txn_record);
-            let (etcd, txn) = (Arc::clone(leader.etcd), Txn::of(ops).when(unchanged));
+            let (etcd, txn) = (leader.etcd.clone(), Txn::of(ops).when(unchanged));
             let write = run_to_completion(async move { (etcd.plain_txn(txn).await, alone) });
             let (done, still_alone) = write.await?;
             if done?.succeeded {

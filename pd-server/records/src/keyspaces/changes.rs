@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use pd_kv::keys::{self, Keys};
-use pd_kv::state::{Compare, Kv, Op, Txn};
-use pd_kv::term::Term;
+use pd_kv::state::{Compare, Kv, Op, Txn, Writer};
 use tracing::info;
 
 use super::{KEYSPACE_ID_MAX, Keyspace, KeyspaceError, KeyspaceState, broken, by_id, by_name, id_of, list};
@@ -21,9 +20,8 @@ const TRIES_MAX: usize = 16;
 /// Reads and changes keyspaces as leader. It is cheap to clone.
 #[derive(Clone)]
 pub struct Keyspaces {
-    pub kv: Kv,
+    pub writer: Writer,
     pub keys: Keys,
-    pub term: Term,
 }
 
 /// How a request names a keyspace.
@@ -83,7 +81,7 @@ impl Keyspaces {
                 .when(Compare::unchanged(self.keys.keyspace_alloc_id(), last))
                 .when(Compare::absent(meta))
                 .when(Compare::absent(by_name));
-            if self.kv.txn(self.term, txn).await?.succeeded {
+            if self.writer.txn(txn).await?.succeeded {
                 info!(id, name = keyspace.name, "keyspace created");
                 return Ok(keyspace);
             }
@@ -108,7 +106,7 @@ impl Keyspaces {
             let [meta, _] = self.records(&found);
             let put = Op::put(meta.clone(), changed.encode());
             let txn = Txn::of(vec![put]).when(Compare::value(meta, record));
-            if self.kv.txn(self.term, txn).await?.succeeded {
+            if self.writer.txn(txn).await?.succeeded {
                 info!(id = changed.id, name = changed.name, state = %changed.state, "keyspace changed");
                 return Ok(changed);
             }
@@ -124,7 +122,7 @@ impl Keyspaces {
         }
         let [meta, by_name] = self.records(keyspace);
         let txn = Txn::of(vec![Op::delete(meta.clone()), Op::delete(by_name)]);
-        Ok(self.kv.txn(self.term, txn.when(Compare::value(meta, record))).await?.succeeded)
+        Ok(self.writer.txn(txn.when(Compare::value(meta, record))).await?.succeeded)
     }
 
     /// A keyspace with its record. The same keyspace can have records that differ, because maps have no order.
@@ -182,7 +180,7 @@ impl Keyspaces {
         read: impl FnOnce(&Kv, &Keys) -> Result<T, KeyspaceError> + Send + 'static,
     ) -> Result<T, KeyspaceError> {
         let keys = self.keys.clone();
-        self.kv.off_thread(move |kv| Ok(read(kv, &keys))).await?
+        self.writer.off_thread(move |kv| Ok(read(kv, &keys))).await?
     }
 }
 

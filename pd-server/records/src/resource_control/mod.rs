@@ -19,6 +19,7 @@ use bytes::Bytes;
 pub use consumption::{Consumed, Work};
 pub use group::{DEFAULT_GROUP, default_group, keyspace_id};
 use parking_lot::Mutex;
+use pd_kv::audit_record::AuditRecord;
 use pd_kv::etcd::Etcd;
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{KeyRange, Kv, KvError, Op, Txn, run_to_completion};
@@ -60,7 +61,7 @@ pub struct ResourceGroups {
     kv: Kv,
     keys: Keys,
     /// Clients may write the same keys.
-    etcd: Arc<Etcd>,
+    etcd: Etcd,
     groups: Arc<Mutex<Groups>>,
     /// Lock order: first the groups, then these limits.
     service_limits: Arc<Mutex<ServiceLimits>>,
@@ -144,7 +145,7 @@ impl StoredGroups {
 }
 
 impl ResourceGroups {
-    pub fn new(kv: Kv, keys: Keys, etcd: Arc<Etcd>, stored: StoredGroups) -> Self {
+    pub fn new(kv: Kv, keys: Keys, etcd: Etcd, stored: StoredGroups) -> Self {
         Self {
             kv,
             keys,
@@ -154,6 +155,12 @@ impl ResourceGroups {
             changing: Arc::default(),
             unsaved: Arc::default(),
         }
+    }
+
+    /// A handle for the same groups that notes its changes in `audit`.
+    #[must_use]
+    pub fn audited(&self, audit: &AuditRecord) -> Self {
+        Self { etcd: self.etcd.audited(audit), ..self.clone() }
     }
 
     /// The groups of a keyspace, by name.
@@ -335,7 +342,7 @@ impl ResourceGroups {
         ops: Vec<Op>,
         change: impl FnOnce(&mut Groups) + Send + 'static,
     ) -> Result<(), GroupError> {
-        let (etcd, groups) = (Arc::clone(&self.etcd), Arc::clone(&self.groups));
+        let (etcd, groups) = (self.etcd.clone(), Arc::clone(&self.groups));
         let written = run_to_completion(async move {
             etcd.plain_txn(Txn::of(ops)).await?;
             change(&mut groups.lock());

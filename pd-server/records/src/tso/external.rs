@@ -1,8 +1,7 @@
 //! The external timestamp: a tool stores it, and clients of TiDB read snapshots of that time.
 
 use pd_kv::keys::{self, Keys};
-use pd_kv::state::{Compare, Kv, KvError, Op, Txn};
-use pd_kv::term::Term;
+use pd_kv::state::{Compare, Kv, KvError, Op, Txn, Writer};
 
 /// Number of attempts to write while other clients change the timestamp.
 const TRIES_MAX: usize = 16;
@@ -32,9 +31,8 @@ pub async fn external(kv: &Kv, keys: &Keys) -> Result<u64, ExternalTimestampErro
 
 /// Moves the external timestamp forward. It must not exceed `newest`, a timestamp that was just allocated.
 pub async fn set_external(
-    kv: &Kv,
+    writer: &Writer,
     keys: &Keys,
-    term: Term,
     ts: u64,
     newest: u64,
 ) -> Result<(), ExternalTimestampError> {
@@ -42,14 +40,14 @@ pub async fn set_external(
         return Err(ExternalTimestampError::Ahead);
     }
     for _ in 0..TRIES_MAX {
-        let present = external(kv, keys).await?;
+        let present = external(writer, keys).await?;
         if ts <= present {
             return Err(ExternalTimestampError::Back);
         }
         let key = keys.external_timestamp();
         let before = (present > 0).then(|| keys::encode_hex(present));
         let txn = Txn::of(vec![Op::put(key.clone(), keys::encode_hex(ts))]);
-        if kv.txn(term, txn.when(Compare::unchanged(key, before))).await?.succeeded {
+        if writer.txn(txn.when(Compare::unchanged(key, before))).await?.succeeded {
             return Ok(());
         }
     }

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use pd_kv::keys::Keys;
-use pd_kv::state::{Kv, KvError};
-use pd_kv::term::Term;
+use pd_kv::state::{KvError, Writer};
 
 use super::{LOGICAL_BITS, Timestamp, TsoError, TsoHandle};
 
@@ -57,20 +56,18 @@ impl TimestampReset {
 impl TsoHandle {
     /// Moves timestamps above the target of `reset`. The replicated bound comes first (rule 6), so that a later leader
     /// starts above the target, too.
-    pub async fn reset(
-        &self,
-        kv: &Kv,
-        keys: &Keys,
-        term: Term,
-        reset: TimestampReset,
-    ) -> Result<(), ResetError> {
+    pub async fn reset(&self, writer: &Writer, keys: &Keys, reset: TimestampReset) -> Result<(), ResetError> {
         let newest = self.request(1).await?.timestamp;
         if !reset.check(newest)? {
             return Ok(());
         }
         let target_ns = u64::try_from(reset.target.physical_ms).unwrap_or(0).saturating_mul(1_000_000);
-        kv.raise_bound(term, keys.timestamp(), target_ns).await?;
-        if self.issuer.advance(term.0, reset.target) { Ok(()) } else { Err(TsoError::NotLeader.into()) }
+        writer.raise_bound(keys.timestamp(), target_ns).await?;
+        if self.issuer.advance(writer.term().0, reset.target) {
+            Ok(())
+        } else {
+            Err(TsoError::NotLeader.into())
+        }
     }
 }
 

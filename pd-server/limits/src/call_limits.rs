@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::Pace;
+use crate::rate_limiter::RateLimiter;
 
 /// Longest time between two calls, which stands for lower rates.
 const INTERVAL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
@@ -20,10 +20,10 @@ pub struct CallLimit {
     /// Requests per second.
     #[serde(rename = "QPS", serialize_with = "shortest")]
     pub qps: f64,
-    /// Requests that may come at once.
+    /// Requests that may arrive together.
     #[serde(rename = "QPSBurst")]
     pub burst: u64,
-    /// Requests at the same time.
+    /// Concurrent requests.
     #[serde(rename = "ConcurrencyLimit")]
     pub concurrency: u64,
 }
@@ -40,20 +40,20 @@ pub struct CallLimits(BTreeMap<String, Limiter>);
 
 struct Limiter {
     limit: CallLimit,
-    pace: Option<Pace>,
-    places: Option<Arc<Semaphore>>,
+    rate: Option<RateLimiter>,
+    permits: Option<Arc<Semaphore>>,
 }
 
-/// The place of a request that is being answered. `None` if their number has no limit.
-pub type CallPlace = Option<OwnedSemaphorePermit>;
+/// Held while a request is handled. `None` if there is no concurrency limit.
+pub type CallPermit = Option<OwnedSemaphorePermit>;
 
 /// A request is over a limit that a user has set.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum CallLimited {
     #[error("rate limit exceeded: {name} may be used {qps} times per second (service-middleware)")]
     Rate { name: String, qps: f64 },
-    #[error("rate limit exceeded: {name} may be used {places} times at once (service-middleware)")]
-    Concurrency { name: String, places: u64 },
+    #[error("rate limit exceeded: {name} may be used {max} times at once (service-middleware)")]
+    Concurrency { name: String, max: u64 },
 }
 
 impl CallLimits {
@@ -61,34 +61,29 @@ impl CallLimits {
         Self(limits.into_iter().map(|(name, limit)| (name, Limiter::new(limit))).collect())
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// Lets a request pass if it is within the limits of its name.
-    pub fn admit(&self, name: &str) -> Result<CallPlace, CallLimited> {
-        let Some(Limiter { limit, pace, places }) = self.0.get(name) else { return Ok(None) };
+    pub fn admit(&self, name: &str) -> Result<CallPermit, CallLimited> {
+        let Some(Limiter { limit, rate, permits }) = self.0.get(name) else { return Ok(None) };
         let name = || name.to_owned();
-        let place = places.as_ref().map(|places| Arc::clone(places).try_acquire_owned()).transpose();
-        let place =
-            place.map_err(|_| CallLimited::Concurrency { name: name(), places: limit.concurrency })?;
-        if pace.as_ref().is_some_and(|pace| pace.take(Instant::now(), 1).is_none()) {
+        let permit = permits.as_ref().map(|permits| Arc::clone(permits).try_acquire_owned()).transpose();
+        let permit = permit.map_err(|_| CallLimited::Concurrency { name: name(), max: limit.concurrency })?;
+        if rate.as_ref().is_some_and(|rate| rate.reserve(Instant::now(), 1).is_none()) {
             return Err(CallLimited::Rate { name: name(), qps: limit.qps });
         }
-        Ok(place)
+        Ok(permit)
     }
 }
 
 impl Limiter {
     fn new(limit: CallLimit) -> Self {
-        let pace = (limit.qps > 0.0).then(|| {
+        let rate = (limit.qps > 0.0).then(|| {
             let interval = Duration::try_from_secs_f64(1.0 / limit.qps).unwrap_or(INTERVAL_MAX);
             let interval = interval.min(INTERVAL_MAX);
             let further = u32::try_from(limit.burst.saturating_sub(1)).unwrap_or(u32::MAX);
-            Pace::new(interval, interval.saturating_mul(further), Duration::ZERO)
+            RateLimiter::new(interval, interval.saturating_mul(further), Duration::ZERO)
         });
-        let places = usize::try_from(limit.concurrency).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
-        Self { limit, pace, places: (places > 0).then(|| Arc::new(Semaphore::new(places))) }
+        let permits = usize::try_from(limit.concurrency).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
+        Self { limit, rate, permits: (permits > 0).then(|| Arc::new(Semaphore::new(permits))) }
     }
 }
 
@@ -97,16 +92,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_is_refused_beyond_its_own_limits_only() {
+    fn a_call_is_rejected_beyond_its_own_limits_only() {
         let limit = |qps, burst, concurrency| CallLimit { qps, burst, concurrency };
-        let limits = [("rate", limit(1e-9, 2, 0)), ("places", limit(0.0, 0, 1)), ("none", limit(0.0, 0, 0))];
+        let limits = [("rate", limit(1e-9, 2, 0)), ("permits", limit(0.0, 0, 1)), ("none", limit(0.0, 0, 0))];
         let limits = CallLimits::new(limits.map(|(name, limit)| (name.to_owned(), limit)));
         let passes = |name: &str| limits.admit(name).is_ok();
         assert_eq!(["rate", "rate", "rate"].map(passes), [true, true, false]);
-        let place = limits.admit("places").unwrap();
-        let refused = limits.admit("places").unwrap_err().to_string();
-        assert!(refused.contains("places may be used 1 times at once"), "{refused}");
-        drop(place);
-        assert!(passes("places") && passes("none") && passes("other"));
+        let permit = limits.admit("permits").unwrap();
+        let rejected = limits.admit("permits").unwrap_err().to_string();
+        assert!(rejected.contains("permits may be used 1 times at once"), "{rejected}");
+        drop(permit);
+        assert!(passes("permits") && passes("none") && passes("other"));
     }
 }

@@ -3,10 +3,10 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 
-use axum::extract::{ConnectInfo, FromRequestParts};
+use axum::extract::FromRequestParts;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName};
-use pd_kv::audit_record::Trail;
+use pd_kv::audit_record::AuditRecord;
 
 use crate::config::caller;
 
@@ -23,26 +23,21 @@ pub struct Author {
     pub address: String,
     /// The name from `X-Caller-ID`. It can be empty.
     pub caller: String,
-    /// Receives the author's changes that other tasks make.
-    pub trail: Trail,
+    /// Collects the author's changes for the audit log.
+    pub audit: AuditRecord,
 }
 
 impl Author {
     /// Uses the headers of a request and the address of its connection.
-    pub fn new(headers: &HeaderMap, remote: Option<SocketAddr>) -> Self {
+    pub fn new(headers: &HeaderMap, remote: SocketAddr, audit: AuditRecord) -> Self {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let remote = remote.map(|remote| remote.to_string()).unwrap_or_default();
+        let remote = remote.to_string();
         let all = match text(FORWARDED_FOR) {
             "" => remote.clone(),
             clients => format!("{clients}, {remote}"),
         };
         let address = if all.len() > ADDRESS_BYTES_MAX { remote } else { all };
-        Self { address, caller: caller(text(CALLER)), trail: Trail::current() }
-    }
-
-    /// The author of an HTTP request.
-    pub fn of(headers: &HeaderMap, extensions: &http::Extensions) -> Self {
-        Self::new(headers, extensions.get::<ConnectInfo<SocketAddr>>().map(|remote| remote.0))
+        Self { address, caller: caller(text(CALLER)), audit }
     }
 
     /// For changes that the leader makes itself.
@@ -51,27 +46,28 @@ impl Author {
     }
 }
 
+/// The HTTP API puts the author into the extensions of each request that can change something.
 impl<S: Sync> FromRequestParts<S> for Author {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Self::Rejection> {
-        Ok(Self::of(&parts.headers, &parts.extensions))
+        Ok(parts.extensions.get().cloned().unwrap_or_default())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Author, HeaderMap};
+    use super::{AuditRecord, Author, HeaderMap};
 
     #[test]
     fn an_author_is_known_by_address_and_name() {
-        let remote = Some("10.0.0.2:4000".parse().unwrap());
+        let remote = "10.0.0.2:4000".parse().unwrap();
         let author = |forwarded: &str, caller: &str| {
             let headers = [("x-forwarded-for", forwarded), ("x-caller-id", caller)];
             let headers = headers.into_iter().filter(|(_, value)| !value.is_empty());
             let headers: HeaderMap =
                 headers.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
-            let Author { address, caller, .. } = Author::new(&headers, remote);
+            let Author { address, caller, .. } = Author::new(&headers, remote, AuditRecord::default());
             (address, caller)
         };
         assert_eq!(author("", ""), ("10.0.0.2:4000".to_owned(), String::new()));

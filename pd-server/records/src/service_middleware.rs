@@ -7,18 +7,15 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use http::{Method, Uri};
 use parking_lot::Mutex;
 use pd_kv::keys::Keys;
-use pd_kv::state::{Compare, KeyValue, Kv, KvError, Op, Relation, Target, Txn};
-use pd_kv::term::Term;
-use pd_limits::{CallLimit, CallLimited, CallLimits, CallPlace};
+use pd_kv::state::{Compare, KeyValue, Kv, KvError, Op, Relation, Target, Txn, Writer};
+use pd_limits::{CallLimit, CallLimited, CallLimits, CallPermit};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::access;
 use crate::config::Flag;
 use crate::logging::AuditLog;
 
@@ -26,12 +23,6 @@ use crate::logging::AuditLog;
 const ATTEMPTS_MAX: usize = 8;
 /// Pause after a failed read of the state.
 const RETRY: Duration = Duration::from_millis(200);
-/// Calls of this service are named without it, as in tikv/pd.
-const PD_SERVICE: &str = "/pdpb.PD/";
-/// Routes that cannot be limited, so that a wrong limit can always be taken back.
-pub const OWN_ROUTES: &str = "/pd/api/v1/service-middleware/";
-/// The methods of routes.
-static METHODS: [Method; 5] = [Method::GET, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
 
 /// The record.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -87,29 +78,6 @@ pub enum LimitTarget {
     Call(String),
     /// The method and the route of an HTTP request, such as `GET /pd/api/v1/store/{id}`.
     Route(String),
-}
-
-impl LimitTarget {
-    /// The gRPC call with this name. `None` if it is not served.
-    pub fn call(name: &str) -> Option<Self> {
-        let path = if name.starts_with('/') { name.to_owned() } else { format!("{PD_SERVICE}{name}") };
-        access::is_served(&path).then(|| Self::Call(call_name(&path).to_owned()))
-    }
-
-    /// The route of a path. `None` if there is none, or if it cannot be limited.
-    pub fn route(method: &str, path: &str) -> Option<Self> {
-        let method = METHODS.iter().find(|known| known.as_str().eq_ignore_ascii_case(method))?;
-        let route = access::route_of(path).filter(|route| !route.starts_with(OWN_ROUTES))?;
-        Some(Self::Route(route_name(method, route)))
-    }
-}
-
-fn call_name(path: &str) -> &str {
-    path.strip_prefix(PD_SERVICE).unwrap_or(path)
-}
-
-fn route_name(method: &Method, route: &str) -> String {
-    format!("{method} {route}")
 }
 
 impl MiddlewareConfig {
@@ -215,25 +183,15 @@ impl ServiceMiddleware {
     }
 
     /// Lets a request pass if it is within the limits of its call or route.
-    pub fn admit(&self, is_grpc: bool, method: &Method, uri: &Uri) -> Result<CallPlace, CallLimited> {
-        let applied = self.0.applied.load();
-        if applied.limits.is_empty() {
-            return Ok(None);
-        }
-        if is_grpc {
-            return applied.limits.admit(call_name(uri.path()));
-        }
-        match access::route_of(uri.path()) {
-            Some(route) => applied.limits.admit(&route_name(method, route)),
-            None => Ok(None),
-        }
+    pub fn admit(&self, name: &str) -> Result<CallPermit, CallLimited> {
+        self.0.applied.load().limits.admit(name)
     }
 
-    /// Changes the record as the leader of `term`. `edit` runs again if another change came first. Returns once the change
+    /// Changes the record as the leader. `edit` runs again if another change came first. Returns once the change
     /// is in force on this member.
     pub async fn change(
         &self,
-        term: Term,
+        writer: &Writer,
         edit: impl Fn(&mut MiddlewareConfig),
     ) -> Result<(), MiddlewareError> {
         for _ in 0..ATTEMPTS_MAX {
@@ -253,7 +211,7 @@ impl ServiceMiddleware {
             };
             let value = serde_json::to_vec(&config).map_err(|error| KvError::Storage(error.to_string()))?;
             let put = Txn::of(vec![Op::put(key, value)]).when(unchanged);
-            if self.0.kv.txn(term, put).await?.succeeded {
+            if writer.txn(put).await?.succeeded {
                 return Ok(self.reload().await?);
             }
         }
@@ -305,7 +263,7 @@ mod tests {
     fn the_record_has_the_form_of_tikv_pd() {
         let mut config = MiddlewareConfig::default();
         *config.switch("enable-audit").unwrap() = Flag(false);
-        let call = LimitTarget::call("GetRegion").unwrap();
+        let call = LimitTarget::Call("GetRegion".into());
         config.set_limit(&call, |limit| *limit = CallLimit { qps: 100.0, burst: 100, concurrency: 0 });
         let record = json!({
             "audit": {"enable-audit": "false"},
@@ -317,21 +275,7 @@ mod tests {
         });
         assert_eq!(serde_json::to_value(&config).unwrap(), record);
         assert_eq!(serde_json::from_value::<MiddlewareConfig>(record).unwrap(), config);
-        assert!(config.limits().admit("GetRegion").is_ok() && !config.limits().is_empty());
         config.set_limit(&call, |limit| *limit = CallLimit::default());
-        assert!(config.limits().is_empty());
-    }
-
-    #[test]
-    fn only_what_is_served_can_be_limited() {
-        let route = |name: &str| Some(LimitTarget::Route(name.to_owned()));
-        assert_eq!(LimitTarget::route("get", "/pd/api/v1/store/4"), route("GET /pd/api/v1/store/{id}"));
-        assert_eq!(LimitTarget::route("GET", "/pd/api/v1/service-middleware/config"), None);
-        assert_eq!([LimitTarget::route("GET", "/none"), LimitTarget::route("EAT", "/metrics")], [None, None]);
-        assert_eq!(
-            LimitTarget::call("/etcdserverpb.KV/Put"),
-            Some(LimitTarget::Call("/etcdserverpb.KV/Put".into()))
-        );
-        assert_eq!([LimitTarget::call("Put"), LimitTarget::call("")], [None, None]);
+        assert!(config.grpc_rate_limit.grpc_limiter_config.is_empty());
     }
 }

@@ -152,9 +152,9 @@ mod tests {
     async fn a_client_that_reads_too_slowly_is_disconnected() {
         let (near, mut far) = duplex(SOCKET_BYTES);
         let limit = ReadRateLimit { within: Duration::from_millis(20), bytes: 100 };
-        let mut paced = MinReadRate { limit, ..MinReadRate::new(near, Instant::now()) };
+        let mut stream = MinReadRate { limit, ..MinReadRate::new(near, Instant::now()) };
         let mut read = [0; 50];
-        let (written, _) = tokio::join!(paced.write_all(&[7; 5_000]), far.read_exact(&mut read));
+        let (written, _) = tokio::join!(stream.write_all(&[7; 5_000]), far.read_exact(&mut read));
         assert_eq!(written.unwrap_err().kind(), io::ErrorKind::TimedOut, "50 bytes are too few");
     }
 
@@ -162,10 +162,10 @@ mod tests {
     async fn a_client_that_leaves_the_last_part_unread_is_disconnected() {
         let (near, _far) = duplex(SOCKET_BYTES);
         let limit = ReadRateLimit { within: Duration::from_millis(20), bytes: 100 };
-        let mut paced =
+        let mut stream =
             MinReadRate { limit, ..MinReadRate::new(BufWriter::with_capacity(5_000, near), Instant::now()) };
-        paced.write_all(&[7; 4_000]).await.unwrap();
-        assert_eq!(paced.flush().await.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        stream.write_all(&[7; 4_000]).await.unwrap();
+        assert_eq!(stream.flush().await.unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 
     #[tokio::test]
@@ -173,9 +173,9 @@ mod tests {
         for said in ["", "P", "PRI * HTTP/2.0"] {
             let (near, mut far) = duplex(SOCKET_BYTES);
             let opening = Some(ProtocolDetection::within(Duration::from_millis(20)));
-            let mut paced = MinReadRate { opening, ..MinReadRate::new(near, Instant::now()) };
+            let mut stream = MinReadRate { opening, ..MinReadRate::new(near, Instant::now()) };
             far.write_all(said.as_bytes()).await.unwrap();
-            let ended = paced.read_to_end(&mut Vec::new()).await;
+            let ended = stream.read_to_end(&mut Vec::new()).await;
             assert_eq!(ended.unwrap_err().kind(), io::ErrorKind::TimedOut, "{said:?}");
         }
     }
@@ -184,45 +184,45 @@ mod tests {
     async fn a_client_may_be_silent_after_its_protocol_is_known() {
         let (near, mut far) = duplex(SOCKET_BYTES);
         let opening = Some(ProtocolDetection::within(Duration::ZERO));
-        let mut paced = MinReadRate { opening, ..MinReadRate::new(near, Instant::now()) };
+        let mut stream = MinReadRate { opening, ..MinReadRate::new(near, Instant::now()) };
         far.write_all(b"GET").await.unwrap();
-        paced.read_exact(&mut [0; 3]).await.unwrap();
-        assert!(paced.opening.is_none() && futures::poll!(std::pin::pin!(paced.read_u8())).is_pending());
+        stream.read_exact(&mut [0; 3]).await.unwrap();
+        assert!(stream.opening.is_none() && futures::poll!(std::pin::pin!(stream.read_u8())).is_pending());
     }
 
     #[tokio::test]
     async fn a_client_that_reads_is_not_disconnected() {
         let (near, mut far) = duplex(SOCKET_BYTES);
         let limit = ReadRateLimit { within: Duration::from_secs(600), bytes: 5_000 };
-        let mut paced = MinReadRate { limit, ..MinReadRate::new(near, Instant::now()) };
-        assert_eq!(paced.write(&[7; 2_000]).await.unwrap(), SOCKET_BYTES);
-        assert!(futures::poll!(std::pin::pin!(paced.write(&[7; 2_000]))).is_pending());
-        assert_eq!(paced.waits.as_ref().map(|waits| waits.left), Some(5_000));
+        let mut stream = MinReadRate { limit, ..MinReadRate::new(near, Instant::now()) };
+        assert_eq!(stream.write(&[7; 2_000]).await.unwrap(), SOCKET_BYTES);
+        assert!(futures::poll!(std::pin::pin!(stream.write(&[7; 2_000]))).is_pending());
+        assert_eq!(stream.waits.as_ref().map(|waits| waits.left), Some(5_000));
         let mut read = [0; 800];
         far.read_exact(&mut read).await.unwrap();
-        assert_eq!(paced.write(&[7; 2_000]).await.unwrap(), 800);
-        assert_eq!(paced.waits.as_ref().map(|waits| waits.left), Some(4_200), "the time runs on");
+        assert_eq!(stream.write(&[7; 2_000]).await.unwrap(), 800);
+        assert_eq!(stream.waits.as_ref().map(|waits| waits.left), Some(4_200), "the time runs on");
         far.read_exact(&mut read).await.unwrap();
-        paced.write_all(&[7; 500]).await.unwrap();
-        assert!(paced.waits.is_none(), "nothing waits any more: it may stay open for ever");
+        stream.write_all(&[7; 500]).await.unwrap();
+        assert!(stream.waits.is_none(), "nothing waits any more: it may stay open for ever");
     }
 
     #[tokio::test]
     async fn vectored_writes_arrive_in_order() {
         let (near, mut far) = duplex(SOCKET_BYTES);
-        let mut paced = MinReadRate::new(near, Instant::now());
+        let mut stream = MinReadRate::new(near, Instant::now());
         for gathered in [&[IoSlice::new(b"one")][..], &[IoSlice::new(b"and "), IoSlice::new(b"two")]] {
             let len = gathered.iter().map(|buf| buf.len()).sum::<usize>();
             let mut sent = 0;
             let mut left: Vec<IoSlice<'_>> = gathered.to_vec();
             let mut left = left.as_mut_slice();
             while sent < len {
-                let taken = paced.write_vectored(left).await.unwrap();
+                let taken = stream.write_vectored(left).await.unwrap();
                 IoSlice::advance_slices(&mut left, taken);
                 sent += taken;
             }
         }
-        drop(paced);
+        drop(stream);
         let mut read = String::new();
         far.read_to_string(&mut read).await.unwrap();
         assert_eq!(read, "oneand two");

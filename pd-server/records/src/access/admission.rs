@@ -63,3 +63,24 @@ impl Admission {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::{TokenFile, token_file};
+    use super::*;
+
+    #[test]
+    fn an_admission_ends_when_its_token_is_removed_or_gets_another_role() {
+        let (kept, removed) = ("0123456789abcdef", "fedcba9876543210");
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("read kept {kept}")).unwrap();
+        let mut rules = Rules::default();
+        rules.set_tokens(TokenFile::open(file.path()).unwrap());
+        let rules = Arc::new(rules);
+        let holds = |token, role| {
+            Admission::Token { rules: Arc::clone(&rules), hash: token_file::hash(token), role }.holds()
+        };
+        assert!(holds(kept, CallerRole::Read));
+        assert!(!holds(kept, CallerRole::Admin) && !holds(removed, CallerRole::Read));
+    }
+}

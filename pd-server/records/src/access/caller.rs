@@ -1,17 +1,15 @@
 //! The sender of a request, and its permissions.
 
 use std::fmt;
-use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
-use pd_kv::keys::Keys;
+use pd_kv::keys::{Keys, own_in};
 use pd_kv::state::KeyRange;
 
 use super::admission::Admission;
-use super::needs::{self, KeyAccess, Need};
-use super::{AccessError, CallerRole};
+use super::{AccessError, CallerRole, Need};
 
 /// Header with the token of a user, as etcd's clients send it.
 const TOKEN: HeaderName = HeaderName::from_static("token");
@@ -19,9 +17,11 @@ const TOKEN: HeaderName = HeaderName::from_static("token");
 /// they forward. It is empty if the client has no certificate.
 const FORWARDED_CERTIFICATE: HeaderName = HeaderName::from_static("pd-client-certificate");
 
-/// The common name of the client's certificate, in the extensions of an HTTP request.
-#[derive(Clone, Debug)]
-pub struct ClientCertificate(pub Arc<str>);
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyAccess {
+    Read,
+    Write,
+}
 
 /// The roles and key permissions of a caller.
 #[derive(Clone, Debug, Default)]
@@ -63,16 +63,21 @@ impl Caller {
     /// Checks that the caller may send a request.
     pub fn check(&self, need: Need) -> Result<(), AccessError> {
         let Grants { roles, readable, writable } = &self.grants;
+        let role =
+            |needed| if self.has(needed) { Ok(()) } else { Err(self.denied(format!("the role {needed}"))) };
         match need {
             Need::Nothing | Need::OpenKeys => Ok(()),
-            Need::Role(needed) if self.has(needed) => Ok(()),
-            Need::Role(needed) => Err(self.refused(format!("the role {needed}"))),
+            Need::Read => role(CallerRole::Read),
+            Need::Operate => role(CallerRole::Operate),
+            Need::Admin => role(CallerRole::Admin),
+            Need::Store => role(CallerRole::Store),
+            Need::Member => role(CallerRole::Member),
             Need::Keys if roles.is_empty() && readable.is_empty() && writable.is_empty() => {
-                Err(self.refused("a role or a permission for keys".to_owned()))
+                Err(self.denied("a role or a permission for keys".to_owned()))
             }
             Need::Keys => Ok(()),
             Need::Writes if self.has(CallerRole::Operate) || !writable.is_empty() => Ok(()),
-            Need::Writes => Err(self.refused("the role operate or a permission to write keys".to_owned())),
+            Need::Writes => Err(self.denied("the role operate or a permission to write keys".to_owned())),
         }
     }
 
@@ -81,7 +86,7 @@ impl Caller {
         if self.has(CallerRole::Admin) {
             return Ok(());
         }
-        let needed = needs::for_keys(&Keys::new(self.cluster_id), range, access);
+        let needed = role_for_keys(&Keys::new(self.cluster_id), range, access);
         let permitted = match access {
             KeyAccess::Read => &self.grants.readable,
             KeyAccess::Write => &self.grants.writable,
@@ -89,17 +94,12 @@ impl Caller {
         if self.has(needed) || needed != CallerRole::Admin && covers(permitted, range) {
             return Ok(());
         }
-        Err(self.refused(format!("the role {needed} or a permission for these keys")))
+        Err(self.denied(format!("the role {needed} or a permission for these keys")))
     }
 
     /// Whether the caller may only read. Such callers have lower limits, so that they leave room for all others.
     pub fn is_reader(&self) -> bool {
         !self.has(CallerRole::Operate) && self.grants.writable.is_empty()
-    }
-
-    /// Whether the caller can lose permissions while this member runs. Those of certificates last until its next start.
-    pub fn can_change(&self) -> bool {
-        !matches!(self.admission, Admission::Lasting)
     }
 
     /// Whether the permissions of the caller have changed since it was admitted. This never waits, so it can miss a
@@ -117,7 +117,7 @@ impl Caller {
         self.grants.roles.iter().any(|role| role.includes(needed))
     }
 
-    fn refused(&self, needed: String) -> AccessError {
+    fn denied(&self, needed: String) -> AccessError {
         let roles: Vec<&str> = self.grants.roles.iter().map(|role| role.name()).collect();
         let found = match roles[..] {
             [] => "no role".to_owned(),
@@ -191,6 +191,17 @@ pub fn sender(caller: Option<&Caller>, certificate: Option<&str>, headers: &Head
     checked.map_or_else(unchecked, |caller| caller.identity.clone()).to_string()
 }
 
+/// The role that a range of keys needs. A user's own permissions count for all keys that do not need `admin`.
+fn role_for_keys(keys: &Keys, range: &KeyRange, access: KeyAccess) -> CallerRole {
+    match access {
+        // This key holds the password hashes.
+        _ if range.contains(&keys.users()) => CallerRole::Admin,
+        KeyAccess::Read => CallerRole::Read,
+        KeyAccess::Write if own_in(&range.start, range.end.as_deref()).is_some() => CallerRole::Admin,
+        KeyAccess::Write => CallerRole::Operate,
+    }
+}
+
 /// Whether permissions together cover a range, as in etcd.
 fn covers(permitted: &[KeyRange], range: &KeyRange) -> bool {
     let mut from = range.start.clone();
@@ -232,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_refusal_names_the_role_that_is_needed_and_the_one_that_is_there() {
-        let need = Need::Role(CallerRole::Operate);
+        let need = Need::Operate;
         assert_eq!(caller(&[CallerRole::Operate], Vec::new()).check(need), Ok(()));
         let refused = caller(&[CallerRole::Read], Vec::new()).check(need).unwrap_err().to_string();
         assert_eq!(
@@ -242,6 +253,21 @@ mod tests {
         assert!(caller(&[CallerRole::Read], Vec::new()).check(Need::Writes).is_err());
         let refused = caller(&[], Vec::new()).check(Need::Keys).unwrap_err().to_string();
         assert!(refused.ends_with("has no role"), "{refused}");
+    }
+
+    #[test]
+    fn keys_of_users_and_of_the_placement_driver_need_more() {
+        let keys = Keys::new(7);
+        for (range, read, write) in [
+            (KeyRange::single("/tidb/x"), CallerRole::Read, CallerRole::Operate),
+            (KeyRange::single(keys.config()), CallerRole::Read, CallerRole::Admin),
+            (KeyRange::single(keys.users()), CallerRole::Admin, CallerRole::Admin),
+            (KeyRange::prefix(""), CallerRole::Admin, CallerRole::Admin),
+        ] {
+            let needed =
+                [KeyAccess::Read, KeyAccess::Write].map(|access| role_for_keys(&keys, &range, access));
+            assert_eq!(needed, [read, write], "{range:?}");
+        }
     }
 
     #[test]

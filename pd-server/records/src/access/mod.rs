@@ -1,17 +1,12 @@
 //! Access control: who sends a request, and whether it may do so.
 //!
-//! `server.rs` asks [`AccessControl::admit`] about each request before it is handled. [`needs`] says what each request needs.
-//! A caller gets its roles from the configuration of the member ([`Rules`]) by its certificate or token, or as a user
-//! ([`Users`]), which the group replicates. Requests for keys are checked once more when the keys are known
-//! ([`Caller::check_keys`]). A stream ends once the permissions of its caller have changed ([`while_permitted`]).
-//!
-//! Without roles in the configuration, access is open. If users are enabled, etcd's API checks them even then, as in etcd. All
-//! other calls stay open, because stores and members have no password.
+//! The client port calls [`AccessControl::admit`] with the [`Need`] from the request's policy. A caller gets its roles
+//! from the member's configuration ([`Rules`]) by its certificate or token, or as one of the replicated [`Users`].
+//! Requests for keys are checked again once the keys are known ([`Caller::check_keys`]), and a stream ends when its
+//! caller's permissions change ([`Caller::is_outdated`]).
 
 mod admission;
 mod caller;
-mod lasting_answer;
-mod needs;
 mod password;
 mod refusal_log;
 mod role;
@@ -25,23 +20,17 @@ use std::time::Duration;
 use admission::Admission;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-pub use caller::{Caller, ClientCertificate, Grants, forward_certificate, sender};
+pub use caller::{Caller, Grants, KeyAccess, forward_certificate, sender};
 use caller::{Credentials, Identity};
-use http::{HeaderMap, Method, Uri};
-pub use lasting_answer::while_permitted;
-pub use needs::{
-    KeyAccess, Need, call_only_reads, is_call_of_store, is_change, is_served, only_reads, returns_timestamps,
-    route_of,
-};
+use http::HeaderMap;
 use parking_lot::Mutex;
 use password::{PasswordHash, Passwords};
 use pd_kv::keys::Keys;
-use pd_kv::state::{Compare, KeyValue, Kv, KvError, Op, Relation, Target, Txn};
-use pd_kv::term::Term;
+use pd_kv::state::{Compare, KeyValue, Kv, KvError, Op, Relation, Target, Txn, Writer};
 use pd_kv::wall_clock::now_ms;
-use pd_limits::ClientConnection;
+use pd_limits::{Budget, ClientConnection};
 pub use refusal_log::log_refusal;
-pub use role::CallerRole;
+pub use role::{CallerRole, Need};
 pub use rules::Rules;
 pub use token_file::TokenFile;
 use tokio::sync::watch;
@@ -94,12 +83,12 @@ pub enum AccessError {
 
 impl AccessControl {
     /// Reads the users that this member has applied. Blocks on the disk.
-    pub fn new(kv: Kv, rules: Option<Arc<Rules>>) -> Self {
+    pub fn new(kv: Kv, rules: Option<Arc<Rules>>, passwords: Budget) -> Self {
         let access = Self(Arc::new(AccessState {
             kv,
             rules,
             users: ArcSwap::default(),
-            passwords: Passwords::default(),
+            passwords: Passwords::new(passwords),
             writes_seen: watch::Sender::default(),
             reading: Mutex::default(),
             changing: tokio::sync::Mutex::default(),
@@ -159,14 +148,12 @@ impl AccessControl {
         let _ = self.0.writes_seen.subscribe().wait_for(|seen| *seen >= writes).await;
     }
 
-    /// The access that a request requires under the current roles and users.
-    pub fn need(&self, is_grpc: bool, method: &Method, uri: &Uri) -> Need {
-        let path = uri.path();
-        match (&self.0.rules, is_grpc) {
-            (Some(_), true) => needs::of_call(path),
-            (Some(_), false) => needs::of_route(method, uri),
-            (None, true) if self.0.users.load().enabled => needs::of_call_without_roles(path),
-            (None, _) => Need::Nothing,
+    /// Which of a request's two needs applies. Without roles and users, access is open.
+    pub fn need(&self, with_roles: Need, without_roles: Need) -> Need {
+        match &self.0.rules {
+            Some(_) => with_roles,
+            None if without_roles != Need::Nothing && self.0.users.load().enabled => without_roles,
+            None => Need::Nothing,
         }
     }
 
@@ -183,7 +170,7 @@ impl AccessControl {
         need: Need,
         headers: &HeaderMap,
         client: &ClientConnection,
-    ) -> Result<Arc<Caller>, AccessError> {
+    ) -> Result<Caller, AccessError> {
         let (identity, mut grants, admission) = self.identify(certificate, headers, client).await?;
         if need == Need::OpenKeys {
             grants.roles.push(CallerRole::Operate);
@@ -191,20 +178,17 @@ impl AccessControl {
         let cluster_id = self.0.kv.cluster_id().unwrap_or_default();
         let caller = Caller { identity, grants, cluster_id, admission };
         caller.check(need)?;
-        Ok(Arc::new(caller))
+        Ok(caller)
     }
 
-    /// The caller of a gRPC call that needs nothing now, but will once users are enabled. It may do everything until then.
-    /// `None` for calls that always stay open.
-    pub fn admit_while_open(&self, path: &str) -> Option<Arc<Caller>> {
-        (needs::of_call_without_roles(path) != Need::Nothing).then(|| {
-            Arc::new(Caller {
-                identity: Identity::Nobody,
-                grants: Grants { roles: vec![CallerRole::Admin], ..Grants::default() },
-                cluster_id: self.0.kv.cluster_id().unwrap_or_default(),
-                admission: Admission::OpenAccess(self.clone()),
-            })
-        })
+    /// The caller of a request that needs nothing now, but will once users are enabled. Until then it may do everything.
+    pub fn admit_while_open(&self) -> Caller {
+        Caller {
+            identity: Identity::Nobody,
+            grants: Grants { roles: vec![CallerRole::Admin], ..Grants::default() },
+            cluster_id: self.0.kv.cluster_id().unwrap_or_default(),
+            admission: Admission::OpenAccess(self.clone()),
+        }
     }
 
     /// A token or a password takes precedence over the certificate, because most clients have a certificate anyway.
@@ -238,7 +222,7 @@ impl AccessControl {
                 Ok(as_user(user))
             }
             Some(Credentials::Password { user, password }) => {
-                if !users.enabled || !self.is_right(&users, &user, &password, Some(client)).await {
+                if !users.enabled || !self.is_right(&users, &user, &password, client).await {
                     return Err(AccessError::WrongPassword);
                 }
                 Ok(as_user(user))
@@ -258,34 +242,28 @@ impl AccessControl {
         &self,
         user: &str,
         password: &str,
-        client: Option<&ClientConnection>,
+        client: &ClientConnection,
     ) -> Result<String, UsersError> {
         let users = self.0.users.load_full();
         if !users.enabled {
             return Err(UsersError::NotEnabled);
         }
         if !self.is_right(&users, user, password, client).await {
-            log_refusal(client.map(ClientConnection::address), "a login", &AccessError::WrongPassword);
+            log_refusal(Some(client.address()), "a login", &AccessError::WrongPassword);
             return Err(UsersError::WrongPassword);
         }
         users.issue_token(user, now_ms() / 1_000).ok_or(UsersError::WrongPassword)
     }
 
-    async fn is_right(
-        &self,
-        users: &Users,
-        user: &str,
-        password: &str,
-        client: Option<&ClientConnection>,
-    ) -> bool {
+    async fn is_right(&self, users: &Users, user: &str, password: &str, client: &ClientConnection) -> bool {
         // An unknown user takes as long as a known one, so that the time does not show which users exist.
         let of_nobody = PasswordHash::of_nobody();
         self.0.passwords.is_right(users.password_of(user).unwrap_or(&of_nobody), password, client).await
     }
 
     /// Hashes a new password.
-    pub async fn hash(password: &str) -> Result<PasswordHash, UsersError> {
-        password::hash(password).await.ok_or(UsersError::UnusablePassword)
+    pub async fn hash(&self, password: &str) -> Result<PasswordHash, UsersError> {
+        self.0.passwords.hash(password).await.ok_or(UsersError::UnusablePassword)
     }
 
     /// The users that this member has applied.
@@ -293,11 +271,11 @@ impl AccessControl {
         self.0.users.load_full()
     }
 
-    /// Changes users as the leader of `term`. `edit` runs again if another change came first. Returns once the change is
+    /// Changes users as the leader. `edit` runs again if another change came first. Returns once the change is
     /// applied on this member.
     pub async fn change(
         &self,
-        term: Term,
+        writer: &Writer,
         edit: impl Fn(&mut Users) -> Result<(), UsersError>,
     ) -> Result<(), UsersError> {
         let _one = self.0.changing.lock().await;
@@ -319,7 +297,7 @@ impl AccessControl {
                 None => Compare::absent(key.clone()),
             };
             let put = Txn::of(vec![Op::put(key, users.encode()?)]).when(unchanged);
-            if self.0.kv.txn(term, put).await?.succeeded {
+            if writer.txn(put).await?.succeeded {
                 return Ok(self.reload().await?);
             }
         }

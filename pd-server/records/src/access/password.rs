@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use argon2::Argon2;
 use parking_lot::Mutex;
-use pd_limits::{ClientConnection, PASSWORDS};
+use pd_limits::{Budget, ClientConnection};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
@@ -37,38 +37,33 @@ pub struct Passwords {
     key: hmac::Key,
     /// Right passwords, each signed together with its hash. Otherwise, each request of a tool would take 20 ms.
     remembered: Mutex<BTreeSet<Vec<u8>>>,
-}
-
-impl Default for Passwords {
-    fn default() -> Self {
-        Self { key: hmac::Key::new(hmac::HMAC_SHA256, &random::<32>()), remembered: Mutex::default() }
-    }
+    hashing: Budget,
 }
 
 impl Passwords {
+    pub fn new(hashing: Budget) -> Self {
+        Self {
+            key: hmac::Key::new(hmac::HMAC_SHA256, &random::<32>()),
+            remembered: Mutex::default(),
+            hashing,
+        }
+    }
+
     /// Checks a password that a client has sent. Other passwords of the same client may come first.
-    pub async fn is_right(
-        &self,
-        stored: &PasswordHash,
-        password: &str,
-        client: Option<&ClientConnection>,
-    ) -> bool {
+    pub async fn is_right(&self, stored: &PasswordHash, password: &str, client: &ClientConnection) -> bool {
         let signed =
             hmac::sign(&self.key, format!("{}\0{password}", stored.hash).as_bytes()).as_ref().to_vec();
         let is_remembered = || self.remembered.lock().contains(&signed);
         if is_remembered() {
             return true;
         }
-        let _place = match client {
-            Some(client) => Some(client.take_password().await),
-            None => None,
-        };
+        let _permit = client.take_password().await;
         // Programs with the same user often start at the same time.
         if is_remembered() {
             return true;
         }
         let Ok(salt) = hex::decode(&stored.salt) else { return false };
-        let Some(derived) = derive(password, salt).await else { return false };
+        let Some(derived) = self.derive(password, salt).await else { return false };
         // This takes the same time wherever the two hashes differ.
         let expected = hmac::sign(&self.key, stored.hash.as_bytes());
         if hmac::verify(&self.key, derived.hash.as_bytes(), expected.as_ref()).is_err() {
@@ -81,27 +76,27 @@ impl Passwords {
         remembered.insert(signed);
         true
     }
-}
 
-/// Hashes a new password. `None` if it is too long or there is no memory for it.
-pub async fn hash(password: &str) -> Option<PasswordHash> {
-    derive(password, random::<16>().to_vec()).await
-}
-
-async fn derive(password: &str, salt: Vec<u8>) -> Option<PasswordHash> {
-    if password.len() > PASSWORD_BYTES_MAX {
-        return None;
+    /// Hashes a new password. `None` if it is too long or there is no memory for it.
+    pub async fn hash(&self, password: &str) -> Option<PasswordHash> {
+        self.derive(password, random::<16>().to_vec()).await
     }
-    let place = PASSWORDS.take(1).await;
-    let password = password.to_owned();
-    let derive = move || {
-        // The work goes on if the client gives up, and keeps its place.
-        let _place = place;
-        let mut hash = [0; 32];
-        Argon2::default().hash_password_into(password.as_bytes(), &salt, &mut hash).ok()?;
-        Some(PasswordHash { salt: hex::encode(salt), hash: hex::encode(hash) })
-    };
-    spawn_blocking(derive).await.ok().flatten()
+
+    async fn derive(&self, password: &str, salt: Vec<u8>) -> Option<PasswordHash> {
+        if password.len() > PASSWORD_BYTES_MAX {
+            return None;
+        }
+        let permit = self.hashing.take(1).await;
+        let password = password.to_owned();
+        let derive = move || {
+            // The work goes on if the client gives up, and keeps its permit.
+            let _permit = permit;
+            let mut hash = [0; 32];
+            Argon2::default().hash_password_into(password.as_bytes(), &salt, &mut hash).ok()?;
+            Some(PasswordHash { salt: hex::encode(salt), hash: hex::encode(hash) })
+        };
+        spawn_blocking(derive).await.ok().flatten()
+    }
 }
 
 /// A key for [`sign`], in hexadecimal.
@@ -148,20 +143,26 @@ fn random<const N: usize>() -> [u8; N] {
 
 #[cfg(test)]
 mod tests {
+    use pd_limits::Limits;
+    use tokio_util::sync::CancellationToken;
+
     use super::*;
 
     #[tokio::test]
     async fn only_the_right_password_is_accepted() {
-        let passwords = Passwords::default();
-        let stored = hash("secret").await.unwrap();
-        assert!(stored != hash("secret").await.unwrap(), "each has its own salt");
+        let limits = Limits::new();
+        let client =
+            ClientConnection::open(&limits, [127, 0, 0, 1].into(), &CancellationToken::new()).unwrap();
+        let passwords = Passwords::new(limits.passwords.clone());
+        let stored = passwords.hash("secret").await.unwrap();
+        assert!(stored != passwords.hash("secret").await.unwrap(), "each has its own salt");
         for _ in 0..2 {
-            assert!(passwords.is_right(&stored, "secret", None).await);
-            assert!(!passwords.is_right(&stored, "Secret", None).await);
+            assert!(passwords.is_right(&stored, "secret", &client).await);
+            assert!(!passwords.is_right(&stored, "Secret", &client).await);
         }
-        assert!(!passwords.is_right(&PasswordHash::default(), "", None).await);
-        assert!(!passwords.is_right(&PasswordHash::of_nobody(), "", None).await);
-        assert!(hash(&"x".repeat(PASSWORD_BYTES_MAX + 1)).await.is_none());
+        assert!(!passwords.is_right(&PasswordHash::default(), "", &client).await);
+        assert!(!passwords.is_right(&PasswordHash::of_nobody(), "", &client).await);
+        assert!(passwords.hash(&"x".repeat(PASSWORD_BYTES_MAX + 1)).await.is_none());
     }
 
     #[test]

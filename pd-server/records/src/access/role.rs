@@ -1,6 +1,24 @@
-//! The roles of callers, and what they include.
+//! The roles of callers, and what a request can require.
 
 use std::fmt;
+
+/// The access that a request requires. Most variants name a [`CallerRole`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// Probes and logins are open to everybody.
+    Nothing,
+    Read,
+    Operate,
+    Admin,
+    Store,
+    Member,
+    /// Any role or permission. The handler then checks the keys in the request.
+    Keys,
+    /// The role `operate`, or a permission to write keys.
+    Writes,
+    /// Open to everybody, but only for keys that the role `operate` may use.
+    OpenKeys,
+}
 
 /// The role of a caller. Stores and members have roles of their own, so that the certificate of a client cannot pose as
 /// one of them.

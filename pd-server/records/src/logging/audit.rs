@@ -1,4 +1,4 @@
-//! The audit log: one line of JSON for each request that changed something. It has files of its own in the data folder, so
+//! The audit log: one line of JSON for each request that changed something. It has files of its own in the data directory, so
 //! that it does not depend on the settings of the log.
 
 use std::collections::VecDeque;
@@ -24,27 +24,12 @@ use super::rotating::RotatingFile;
 use crate::author::Author;
 use crate::config::Rotation;
 
-/// Names of the files in the data folder: for most requests, and for [`FREQUENT`] ones.
+/// Names of the files in the data directory: for most requests, and for frequent ones.
 const FILES: [&str; 2] = ["audit.log", "audit_keys.log"];
-/// Beginnings of the calls with which programs write their keys and safe points all the time. They have files of their own, so
-/// that they do not push the changes of people out of the log.
-const FREQUENT: [&str; 11] = [
-    "/etcdserverpb.KV/DeleteRange",
-    "/etcdserverpb.KV/Put",
-    "/etcdserverpb.KV/Txn",
-    "/etcdserverpb.Lease/",
-    "/meta_storagepb.MetaStorage/",
-    "/pdpb.PD/Advance",
-    "/pdpb.PD/StoreGlobalConfig",
-    "/pdpb.PD/UpdateGCSafePoint",
-    "/pdpb.PD/UpdateService",
-    "/v3electionpb.Election/",
-    "/v3lockpb.Lock/",
-];
 /// Size of a file, and number of older ones.
 const ROTATION: Rotation = Rotation { bytes_max: 8 << 20, age_max: None, files_max: Some(3) };
-/// Most bytes of the lines in an answer, for each of the two kinds of files.
-const AUDIT_ANSWER_BYTES_MAX: usize = 4 << 20;
+/// Most bytes of the lines in a response, for each of the two kinds of files.
+const READ_BYTES_MAX: usize = 4 << 20;
 
 /// Shortest time between two writes of the file. Clients of etcd's API can make thousands of changes per second, and a
 /// write for each would cost as much as the change.
@@ -55,6 +40,17 @@ const WRITE_LINES_MAX: usize = 64;
 /// The audit log of this member. Cheap to clone.
 #[derive(Clone)]
 pub struct AuditLog(Arc<AuditState>);
+
+/// What the audit log says about a request, apart from its body and its changes.
+#[derive(Default)]
+pub struct AuditedRequest {
+    pub author: Author,
+    /// The caller, as far as it is known.
+    pub by: String,
+    pub request: String,
+    /// Whether programs send it all the time, so that it belongs into the files for keys.
+    pub is_frequent: bool,
+}
 
 struct AuditState {
     member: String,
@@ -69,10 +65,10 @@ struct AuditState {
 }
 
 impl AuditLog {
-    /// Opens the log in a data folder. If that fails, the member reports it and serves without an audit log.
-    pub fn open(folder: &Path, member: &str) -> Self {
+    /// Opens the log in a data directory. If that fails, the member reports it and serves without an audit log.
+    pub fn open(directory: &Path, member: &str) -> Self {
         let files: Result<Vec<_>, _> =
-            FILES.iter().map(|name| RotatingFile::open(&folder.join(name), ROTATION)).collect();
+            FILES.iter().map(|name| RotatingFile::open(&directory.join(name), ROTATION)).collect();
         let files = files.inspect_err(|error| warn!(%error, "there is no audit log")).unwrap_or_default();
         let (waiting, writing) = (Mutex::default(), Mutex::new(Instant::now()));
         let is_wanted = AtomicBool::new(true);
@@ -89,16 +85,15 @@ impl AuditLog {
         self.0.is_wanted.store(is_wanted, Relaxed);
     }
 
-    /// Adds a line. `by` is the sender as far as it is known, and `request` says what it asked for. Another thread writes the
-    /// line, because this one also serves timestamps, and the disk can hang.
-    pub fn write(&self, author: &Author, by: &str, request: &str, body: &str, changes: Vec<Change>) {
+    /// Adds a line. Another thread writes it, because this one also serves timestamps and the disk can hang.
+    pub fn write(&self, request: &AuditedRequest, body: &str, changes: Vec<Change>) {
+        let AuditedRequest { author, by, request, is_frequent } = request;
         // `pd-recover` gives the group its ID with an ordinary transaction.
-        let is_frequent = FREQUENT.iter().any(|call| request.starts_with(call))
-            && changes.iter().all(|change| change.name != "cluster_id");
+        let is_frequent = *is_frequent && changes.iter().all(|change| change.name != "cluster_id");
         let change = |Change { name, before, after }| AuditChange { name, before, after };
         let entry = AuditEntry {
             at_ms: now_ms(),
-            by: by.to_owned(),
+            by: by.clone(),
             caller: author.caller.clone(),
             from: author.address.clone(),
             request: cut(request),
@@ -167,7 +162,7 @@ fn read_newest(file: &RotatingFile, period_ms: &RangeInclusive<u64>, list: &mut 
             }
             bytes += line.len();
             lines.push_back((line.len(), entry));
-            while bytes > AUDIT_ANSWER_BYTES_MAX
+            while bytes > READ_BYTES_MAX
                 && let Some((first, _)) = lines.pop_front()
             {
                 bytes -= first;
@@ -184,13 +179,15 @@ mod tests {
 
     #[test]
     fn a_change_is_one_line_whatever_its_texts_contain() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = AuditLog::open(folder.path(), "pd-1");
+        let directory = tempfile::tempdir().unwrap();
+        let log = AuditLog::open(directory.path(), "pd-1");
         let author = Author { address: "10.0.0.1:5".into(), caller: "a\nb".into(), ..Author::default() };
         let change = Change { name: "x".into(), before: "\u{1b}[2J".into(), after: "\r\n".into() };
-        log.write(&author, "certificate \"ops\"", "POST /a", "{\n}", vec![change.clone()]);
-        log.write(&author, "b", "POST /b", &"x".repeat(5_000), vec![change; 3]);
-        let text = std::fs::read_to_string(folder.path().join(FILES[0])).unwrap();
+        let request =
+            AuditedRequest { author, by: "certificate \"ops\"".into(), ..AuditedRequest::default() };
+        log.write(&request, "{\n}", vec![change.clone()]);
+        log.write(&request, &"x".repeat(5_000), vec![change; 3]);
+        let text = std::fs::read_to_string(directory.path().join(FILES[0])).unwrap();
         assert_eq!(text.lines().count(), 2, "{text}");
         assert!(text.chars().all(|c| c == '\n' || !c.is_control()), "{text:?}");
         let found = log.read(&(0..=u64::MAX));
@@ -205,12 +202,17 @@ mod tests {
 
     #[test]
     fn many_writes_of_keys_do_not_hide_the_change_of_a_person() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = AuditLog::open(folder.path(), "pd-1");
-        log.write(&Author::default(), "ops", "DELETE /pd/api/v1/store/4", "", Vec::new());
+        let directory = tempfile::tempdir().unwrap();
+        let log = AuditLog::open(directory.path(), "pd-1");
+        let by = |by: &str, is_frequent| AuditedRequest {
+            by: by.into(),
+            is_frequent,
+            ..AuditedRequest::default()
+        };
+        log.write(&by("ops", false), "", Vec::new());
         let change = Change { name: "/a".into(), before: String::new(), after: "x".repeat(1_000) };
-        for _ in 0..=AUDIT_ANSWER_BYTES_MAX / (64 * 1_000) {
-            log.write(&Author::default(), "tidb", "/etcdserverpb.KV/Txn", "", vec![change.clone(); 64]);
+        for _ in 0..=READ_BYTES_MAX / (64 * 1_000) {
+            log.write(&by("tidb", true), "", vec![change.clone(); 64]);
         }
         let found = log.read(&(0..=u64::MAX));
         assert!(found.more && found.entries.iter().any(|entry| entry.by == "tidb"));

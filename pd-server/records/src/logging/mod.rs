@@ -16,7 +16,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt, reload};
 
-pub use self::audit::AuditLog;
+pub use self::audit::{AuditLog, AuditedRequest};
 pub use self::rotating::RotatingFile;
 pub use self::search::{LogLine, LogQuery, LogSearch, SearchError};
 use crate::config::{LogConfig, LogFormat, LogLevel};

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use pd_limits::SMALL_ANSWER_BYTES;
+use pd_limits::SMALL_RESPONSE_BYTES;
 use regex::{Regex, RegexBuilder};
 
 use super::rotating::LogFiles;
@@ -59,7 +59,7 @@ pub struct LogLine {
     pub text: String,
 }
 
-/// A search in progress. It returns the lines in parts of at most [`SMALL_ANSWER_BYTES`]. A part is empty if nothing was found
+/// A search in progress. It returns the lines in parts of at most [`SMALL_RESPONSE_BYTES`]. A part is empty if nothing was found
 /// in time. Each part blocks on the disk.
 ///
 /// Files are read to their ends, because a clock that was set back puts later lines before earlier ones.
@@ -138,7 +138,7 @@ impl Iterator for LogSearch {
     fn next(&mut self) -> Option<Vec<LogLine>> {
         let until = Instant::now() + STEP;
         let (mut lines, mut bytes) = (Vec::new(), 0);
-        while bytes + LINE_BYTES_MAX <= SMALL_ANSWER_BYTES && Instant::now() < until {
+        while bytes + LINE_BYTES_MAX <= SMALL_RESPONSE_BYTES && Instant::now() < until {
             if !self.read_line() {
                 return Some(lines).filter(|lines| !lines.is_empty());
             }
@@ -279,7 +279,7 @@ mod tests {
         let query = LogQuery { times_ms: 0..=i64::MAX, levels: ALL.to_vec(), patterns: Vec::new() };
         let parts: Vec<_> = LogSearch::new(Some(&folder.path().join("pd.log")), query).unwrap().collect();
         let bytes = |part: &Vec<LogLine>| part.iter().map(|line| line.text.len()).sum::<usize>();
-        assert!(parts.iter().all(|part| bytes(part) <= SMALL_ANSWER_BYTES), "{}", parts.len());
+        assert!(parts.iter().all(|part| bytes(part) <= SMALL_RESPONSE_BYTES), "{}", parts.len());
         let found: Vec<_> = parts.into_iter().flatten().collect();
         assert_eq!(found.len(), 201);
         assert_eq!(found[0].text, "x".repeat(LINE_BYTES_MAX - head));

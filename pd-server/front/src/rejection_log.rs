@@ -4,10 +4,10 @@
 use std::net::IpAddr;
 use std::sync::LazyLock;
 
-use crate::cut;
 use bytes::Bytes;
 use http::{HeaderMap, Response, Uri};
 use hyper::body::Frame;
+use pd_limits::cut;
 use tracing::warn;
 
 /// HTTP statuses that are logged. Denied access has a message of its own, and 404 is a normal result of a lookup.
@@ -35,21 +35,23 @@ pub fn log_rejection(request: &str, client: Option<IpAddr>, reason: &str) {
 }
 
 /// Watches one response, and logs it if it is a rejection.
-pub struct RefusalWatch {
+pub struct RejectionLog {
     uri: Uri,
     client: IpAddr,
     /// The first part of the body has the reason.
     is_http_error: bool,
 }
 
-impl RefusalWatch {
-    pub fn begin<B>(uri: Uri, client: IpAddr, response: &Response<B>) -> Self {
+impl RejectionLog {
+    pub fn new(uri: Uri, client: IpAddr) -> Self {
+        Self { uri, client, is_http_error: false }
+    }
+
+    pub fn inspect_head<B>(&mut self, response: &Response<B>) {
         // A member that is not ready tells probes so with 503.
-        let is_probe = || ["/ready", "/readyz", "/health"].iter().any(|end| uri.path().ends_with(end));
-        let is_http_error = STATUSES.contains(&response.status().as_u16()) && !is_probe();
-        let watch = Self { uri, client, is_http_error };
-        watch.check_grpc_status(response.headers());
-        watch
+        let is_probe = || ["/ready", "/readyz", "/health"].iter().any(|end| self.uri.path().ends_with(end));
+        self.is_http_error = STATUSES.contains(&response.status().as_u16()) && !is_probe();
+        self.check_grpc_status(response.headers());
     }
 
     pub fn inspect(&mut self, frame: &Frame<Bytes>) {

@@ -16,10 +16,10 @@ use pd_records::service_middleware::ServiceMiddleware;
 use tokio_util::sync::CancellationToken;
 
 use crate::LeaderSessions;
-use crate::dr_state_file::keep_dr_state_file;
 use crate::health::HealthMonitor;
-use crate::hot_history::{self, HotHistory};
 use crate::metrics::Metrics;
+use crate::recovery::dr_state_file::keep_dr_state_file;
+use crate::regions::hot_history::{self, HotHistory};
 
 /// One pointer, because axum clones it several times for each request.
 #[derive(Clone)]

@@ -28,9 +28,9 @@ use tokio::sync::{Mutex, watch};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 use tracing::{error, info, warn};
 
-use super::dr_auto_sync::DrLeader;
-use super::{BadBootstrap, Buckets, CallError, Cluster, StoreRecord, bootstrap};
 use crate::metrics::Metrics;
+use crate::recovery::dr_auto_sync::DrLeader;
+use crate::{BadBootstrap, Buckets, CallError, Cluster, StoreRecord, bootstrap};
 
 /// Pause before another attempt to start a leader term.
 const RETRY: Duration = Duration::from_millis(100);
@@ -82,7 +82,7 @@ pub struct TermState {
     pub cluster_id: u64,
     pub keys: Keys,
     /// Handlers get only the owners that a leader needs, by the methods below.
-    pub(super) pd: Arc<Pd>,
+    pub(crate) pd: Arc<Pd>,
     /// Buckets that Region leaders reported.
     pub buckets: Buckets,
     metrics: Arc<Metrics>,
@@ -90,7 +90,7 @@ pub struct TermState {
     // One bootstrap at a time, so that the second one sees the result of the first.
     bootstrapping: Mutex<()>,
     /// Keyspaces for which Regions are being split in the background.
-    pub(super) splitting_for: parking_lot::Mutex<BTreeSet<u32>>,
+    pub(crate) splitting_for: parking_lot::Mutex<BTreeSet<u32>>,
     begun: Instant,
     /// See [`LeaderSessions::expected_cluster_id`]. 0 if there is none.
     expected_cluster_id: AtomicU64,
@@ -450,7 +450,7 @@ impl Published {
                 own.start_cluster()
             };
             let started = async {
-                super::rule_writer::finish_changes(&session.writer, &session.keys).await?;
+                crate::rules::writer::finish_changes(&session.writer, &session.keys).await?;
                 session.pd.kv.off_thread(start).await
             };
             let Err(error) = started.await else { break };

@@ -6,7 +6,7 @@ use scheduler::{
     StoreLabel, StoreMeta, StoreStats, StoreTraffic, Traffic,
 };
 
-use super::stores::{QueryStats, StoreHeartbeat};
+use crate::stores::{QueryStats, StoreHeartbeat};
 
 /// Counters from this value on come from an underflow in the store, and count as 0.
 const COUNTER_END: u64 = 1 << 50;

@@ -1,4 +1,8 @@
-//! A member's replicated key-value state, with etcd's data model.
+//! A member's replicated key-value state, with etcd's data model: the Raft state machine and its files, the names of PD's
+//! keys, leases and transactions of etcd clients, and the import of a snapshot or of a tikv/pd data directory.
+//!
+//! This crate does not know who leads, which members exist, or how requests arrive. A caller proves its leadership with the
+//! term of its [`state::Writer`].
 
 pub mod audit_record;
 pub mod data_dir;

@@ -1,4 +1,7 @@
-//! The members of the group: discovery, changes of the membership, and the data folder that identifies a member.
+//! One member of a PD group ([`pd::Pd`]): its startup, the discovery of other members, membership changes, leadership, and
+//! the copy of the Regions that followers keep.
+//!
+//! This crate serves only the peer port. It does not know the client port, the stores or the running planner.
 
 pub mod adopt;
 mod change_error;

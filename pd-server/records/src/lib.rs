@@ -1,4 +1,7 @@
-//! What PD keeps in the replicated state: settings, users, timestamps, rules and safe points.
+//! The records that PD keeps in the replicated state, each with its stored format and the rules for changing it: settings,
+//! users, timestamps, IDs, placement and label rules, keyspaces, resource groups and GC safe points.
+//!
+//! This crate does not know the other members, leadership, or the live state of stores and Regions.
 
 pub mod access;
 pub mod address;
@@ -8,6 +11,8 @@ pub mod gc;
 pub mod ids;
 pub mod keyspaces;
 pub mod logging;
+pub mod maintenance;
+pub mod markers;
 pub mod placement_rules;
 pub mod region_labels;
 pub mod resource_control;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use scheduler::{LastHour, OperatorChange, OperatorEvent, OperatorKind, OperatorView, RegionId, Step, Time};
 use tracing::{debug, info};
 
-use super::operators::{ClockOrigin, OperatorRecord, OperatorStatus};
+use crate::operators::{ClockOrigin, OperatorRecord, OperatorStatus};
 
 /// Most lines in memory. An operator has about 8 lines, so this covers some hundred operators.
 const LINES_MAX: usize = 1_024;

@@ -1,9 +1,12 @@
 //! Operators with wall-clock times, and for a while after their end.
 
+pub(crate) mod log;
+pub(crate) mod scatter;
+
 use scheduler::{EndReason, OperatorId, OperatorKind, OperatorRequest, OperatorView, RegionId, Step, Time};
 
-use super::Cluster;
-use super::requests::{AddOperatorCall, CallError, Request};
+use crate::Cluster;
+use crate::owner::requests::{AddOperatorCall, CallError, Request};
 
 /// Kinds of operators with their bits in tikv/pd, lowest first.
 pub const KINDS: [(&str, u32); 9] = [

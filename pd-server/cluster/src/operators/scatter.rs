@@ -7,8 +7,8 @@ use bytes::Bytes;
 use scheduler::{OperatorRequest, Refusal, RegionId, SplitPolicy};
 use tokio::time::{Instant, sleep};
 
-use super::keyspace_regions::missing_borders;
-use super::{CallError, Cluster};
+use crate::regions::keyspaces::missing_borders;
+use crate::{CallError, Cluster};
 
 /// Most repetitions of a scatter, and the pauses before them. Each pause is twice as long as the one before.
 const RETRIES_MAX: u64 = 30;

@@ -5,18 +5,18 @@ use std::time::{Duration, Instant};
 use pd_records::tso::WallClock;
 use scheduler::Time;
 
-use super::operators::ClockOrigin;
+use crate::operators::ClockOrigin;
 
 /// The wall time in nanoseconds since 1970, by the clock that the members keep in step. Use it for times that are
 /// stored, because the next leader reads them.
-pub(super) fn guarded_ns(clock: &WallClock) -> i64 {
+pub(crate) fn guarded_ns(clock: &WallClock) -> i64 {
     i64::try_from(clock.now_ns()).unwrap_or(i64::MAX)
 }
 
 /// The planner's clock in one leader term. It follows the monotonic clock, so changes of the wall clock do not affect
 /// it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct PlannerClock {
+pub(crate) struct PlannerClock {
     began: Instant,
     begin: Time,
     wall_ns: i64,

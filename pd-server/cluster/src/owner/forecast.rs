@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use pd_limits::Budget;
 use scheduler::{ClusterChange, Forecast, Refusal};
 
-use super::Cluster;
-use super::requests::CallError;
+use crate::Cluster;
+use crate::owner::requests::CallError;
 
 /// Longest time for the planning, without the copy of the Regions. A forecast that takes longer shows the first moves.
 const PLANNING_MAX: Duration = Duration::from_secs(10);

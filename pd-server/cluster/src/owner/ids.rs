@@ -8,7 +8,7 @@ use scheduler::{IdRange, OperatorId, Refusal, SplitGrant, Time};
 use tracing::warn;
 
 use super::Owner;
-use crate::requests::{AddOperatorCall, AskSplit, CallError, Request};
+use crate::owner::requests::{AddOperatorCall, AskSplit, CallError, Request};
 
 /// Most requests that wait for IDs. Further ones are refused.
 const WAITING_MAX: usize = 1_024;

@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use super::Cluster;
+use crate::Cluster;
 
 /// Counters that only the owner writes. Any thread can read them.
 #[derive(Debug, Default)]

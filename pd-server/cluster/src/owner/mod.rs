@@ -2,7 +2,13 @@
 //! loop waits only for events. Writes and reservations of IDs run as background tasks, which report their results as
 //! events.
 
+pub(crate) mod clock;
+pub(crate) mod forecast;
 mod ids;
+pub(crate) mod load;
+pub(crate) mod queries;
+pub(crate) mod requests;
+pub(crate) mod streams;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,21 +30,22 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
+use self::clock::{PlannerClock, guarded_ns};
 use self::ids::WaitingForIds;
-use super::clock::{PlannerClock, guarded_ns};
-use super::load::OwnerLoad;
-use super::min_resolved::MinResolved;
-use super::node_states::Fill;
-use super::operator_log::OperatorLog;
-use super::operators::{OperatorRecord, OperatorStatus};
-use super::recovery::UnsafeRecovery;
-use super::region_labels::RegionLabelOwner;
-use super::requests::{CallError, HeartbeatBatch, Request, StoreAnswer};
-use super::store_changes::{Durable, StoreChange, StoreChanges, WrittenChange};
-use super::stores::{StoreHeartbeat, StoreRecords};
-use super::streams::{HeartbeatStreams, SendResult, StoreMessage, Unbound};
-use super::{Stores, records, store_log};
+use self::load::OwnerLoad;
+use self::requests::{CallError, HeartbeatBatch, Request, StoreAnswer};
+use self::streams::{HeartbeatStreams, SendResult, StoreMessage, Unbound};
 use crate::metrics::Metrics;
+use crate::operators::log::OperatorLog;
+use crate::operators::{OperatorRecord, OperatorStatus};
+use crate::recovery::unsafe_recovery::UnsafeRecovery;
+use crate::rules::labels::RegionLabelOwner;
+use crate::stores;
+use crate::stores::changes::{Durable, StoreChange, StoreChanges, WrittenChange};
+use crate::stores::min_resolved::MinResolved;
+use crate::stores::node_states::Fill;
+use crate::stores::{StoreHeartbeat, StoreRecords};
+use crate::{Stores, records};
 
 /// Most requests handled in one round, before the loop looks at other kinds of events again.
 const ROUND_REQUESTS: usize = 256;
@@ -52,7 +59,7 @@ const HEARTBEATS_PAUSE: Duration = Duration::from_millis(1);
 const HOUSEKEEPING: Duration = Duration::from_secs(1);
 
 /// The values that an [`Owner`] is built from.
-pub(super) struct OwnerParts {
+pub(crate) struct OwnerParts {
     pub planner: Planner,
     pub clock: PlannerClock,
     /// For times that are stored.
@@ -71,7 +78,7 @@ pub(super) struct OwnerParts {
 }
 
 /// The handles that the owner's background tasks use.
-pub(super) struct TaskContext {
+pub(crate) struct TaskContext {
     pub runtime: tokio::runtime::Handle,
     pub writer: Writer,
     pub ids: Ids,
@@ -81,7 +88,7 @@ pub(super) struct TaskContext {
     pub requests: mpsc::Sender<Request>,
 }
 
-pub(super) struct Owner {
+pub(crate) struct Owner {
     planner: Planner,
     records: StoreRecords,
     writes: StoreChanges,
@@ -107,7 +114,7 @@ pub(super) struct Owner {
 }
 
 impl Owner {
-    pub(super) fn new(parts: OwnerParts) -> Self {
+    pub(crate) fn new(parts: OwnerParts) -> Self {
         let OwnerParts {
             planner,
             clock,
@@ -160,7 +167,7 @@ impl Owner {
     }
 
     /// Runs the loop. Returns the planner when the leader term is over.
-    pub(super) async fn run(
+    pub(crate) async fn run(
         mut self,
         mut requests: mpsc::Receiver<Request>,
         mut heartbeats: mpsc::Receiver<HeartbeatBatch>,
@@ -363,7 +370,7 @@ impl Owner {
                 let known = self.planner.store_summary(self.now(), *store);
                 let before = known.map(|s| StoreWeights { leader: s.leader_weight, region: s.region_weight });
                 let author = written.as_ref().map(WrittenChange::author).unwrap_or_default();
-                store_log::weights(store.0, before.unwrap_or_default(), *weights, &author);
+                stores::log::weights(store.0, before.unwrap_or_default(), *weights, &author);
                 self.weigh(*store, *weights);
             }
             None => {}

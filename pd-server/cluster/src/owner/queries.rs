@@ -9,7 +9,7 @@ use scheduler::{LimitState, Planner, StoreId, StoreSummary, SurveyStore, Time};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::Cluster;
+use crate::Cluster;
 
 /// The planner's data about a store.
 pub struct KnownStore {

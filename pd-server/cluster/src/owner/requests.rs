@@ -9,13 +9,13 @@ use scheduler::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-use super::min_resolved::MinResolvedView;
-use super::operator_log::OperatorLogView;
-use super::operators::OperatorRecord;
-use super::store_changes::StoreChange;
-use super::store_refusal::StoreRefusal;
-use super::stores::StoreHeartbeat;
-use super::streams::Outbox;
+use crate::operators::OperatorRecord;
+use crate::operators::log::OperatorLogView;
+use crate::owner::streams::Outbox;
+use crate::stores::StoreHeartbeat;
+use crate::stores::changes::StoreChange;
+use crate::stores::min_resolved::MinResolvedView;
+use crate::stores::refusal::StoreRefusal;
 
 /// Most Region heartbeats in one batch.
 pub const HEARTBEATS_PER_BATCH_MAX: usize = 1_024;

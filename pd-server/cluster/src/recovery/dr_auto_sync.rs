@@ -20,9 +20,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::Cluster;
-use super::region_scan::RegionScan;
-use super::requests::CallError;
+use crate::Cluster;
+use crate::owner::requests::CallError;
+use crate::regions::scan::RegionScan;
 
 /// Pause between two decisions.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -62,7 +62,7 @@ struct StoredState {
 
 /// The current DR Auto-Sync state on this leader, with its confirmations.
 #[derive(Default)]
-pub(super) struct DrAutoSync {
+pub(crate) struct DrAutoSync {
     status: ArcSwapOption<DrStatus>,
     confirmations: Mutex<Confirmations>,
 }
@@ -77,7 +77,7 @@ struct Confirmations {
 }
 
 /// Decides and writes the states of one leader term.
-pub(super) struct DrLeader {
+pub(crate) struct DrLeader {
     pub cluster: Arc<Cluster>,
     pub writer: Writer,
     pub ids: Ids,

@@ -22,10 +22,10 @@ use tokio::sync::oneshot;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
-use super::region_scan::RegionScan;
-use super::requests::{CallError, StoreAnswer};
-use super::store_refusal::StoreRefusal;
-use super::{Cluster, LeaderSession, NotBootstrapped};
+use crate::owner::requests::{CallError, StoreAnswer};
+use crate::regions::scan::RegionScan;
+use crate::stores::refusal::StoreRefusal;
+use crate::{Cluster, LeaderSession, NotBootstrapped};
 
 /// Interval at which the end of a recovery and its need for IDs are checked.
 const LOOK: Duration = Duration::from_millis(200);

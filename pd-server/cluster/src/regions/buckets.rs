@@ -11,7 +11,7 @@ use prost::Message;
 use proto::metapb;
 use scheduler::{KeyRange, RegionId};
 
-use super::routes::Routes;
+use crate::regions::routes::Routes;
 
 /// Bytes of an entry in addition to its message.
 const ENTRY_BYTES: usize = 128;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use scheduler::{HotPeer, Load, LoadKind, StoreId, Time};
 
-use super::{CallError, Cluster};
+use crate::{CallError, Cluster};
 
 /// The load of a store, and the hot Regions that cause most of it.
 pub struct HotStore {

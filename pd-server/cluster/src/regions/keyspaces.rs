@@ -11,7 +11,7 @@ use scheduler::{OperatorRequest, Refusal, RegionId, SplitPolicy};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::{BootstrapError, CallError, Cluster, LeaderSession, NotBootstrapped};
+use crate::{BootstrapError, CallError, Cluster, LeaderSession, NotBootstrapped};
 
 /// Why no keyspace was created.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -184,7 +184,7 @@ impl LeaderSession {
 }
 
 /// The Regions that contain these keys, but do not start there.
-pub(super) fn missing_borders<'a>(
+pub(crate) fn missing_borders<'a>(
     cluster: &Cluster,
     borders: impl IntoIterator<Item = &'a Bytes>,
 ) -> BTreeMap<RegionId, Vec<Bytes>> {

@@ -6,7 +6,7 @@ use pd_limits::Budget;
 use scheduler::{PeerRole, Placement, TroubleKinds};
 use semver::Version;
 
-use super::{Cluster, RegionFilter, RegionScan};
+use crate::{Cluster, RegionFilter, RegionScan};
 
 /// A Region up to this size, in MiB, counts as empty.
 pub const EMPTY_MIB: u64 = 1;

@@ -8,7 +8,7 @@ use prost::Message;
 use proto::metapb;
 use scheduler::{RegionId, RegionReader, RegionView};
 
-use super::records;
+use crate::records;
 
 /// Looks up Regions without asking the owner.
 pub struct Routes {
@@ -19,7 +19,7 @@ pub struct Routes {
 }
 
 impl Routes {
-    pub(super) fn new(reported: RegionReader, first: Option<RegionView>) -> Self {
+    pub(crate) fn new(reported: RegionReader, first: Option<RegionView>) -> Self {
         Self { reported, first }
     }
 
@@ -77,7 +77,7 @@ impl Routes {
 
 /// The Region that Bootstrap stored, if its store has never sent a heartbeat. After a heartbeat the Region may have
 /// been split or moved, and its own heartbeats report that.
-pub(super) fn first_region(
+pub(crate) fn first_region(
     kv: &Kv,
     keys: &Keys,
     stores: &[metapb::Store],

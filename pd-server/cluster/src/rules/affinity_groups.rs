@@ -6,7 +6,7 @@ use pd_limits::Budget;
 use pd_records::region_labels::AffinityGroupRecord;
 use scheduler::{AffinityGroup, KeyRange, PeerRole, RegionRef, StoreId};
 
-use super::{CallError, Cluster, RegionScan};
+use crate::{CallError, Cluster, RegionScan};
 
 /// Groups that are counted before other tasks get a turn.
 const GROUPS_PER_TURN: usize = 256;

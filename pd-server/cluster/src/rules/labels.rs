@@ -17,10 +17,11 @@ use scheduler::{LabelsOverlap, Planner, RegionLabels, StoreId, Time};
 use tokio::sync::{Mutex, mpsc};
 use tracing::{error, info, warn};
 
-use super::placement_rules::{ATTEMPTS_MAX, RuleChangeError};
-use super::requests::{self, Request};
-use super::rule_writer::RuleWriter;
-use super::{Cluster, clock};
+use crate::Cluster;
+use crate::owner::clock;
+use crate::owner::requests::{self, Request};
+use crate::rules::placement::{ATTEMPTS_MAX, RuleChangeError};
+use crate::rules::writer::RuleWriter;
 
 /// Interval in which the leader looks for labels whose time is over, and records the stores that the planner has chosen.
 const LOOK: Duration = Duration::from_secs(1);
@@ -57,7 +58,7 @@ impl PresentLabels {
 }
 
 /// The label rules of one leader term.
-pub(super) struct RegionLabelOwner {
+pub(crate) struct RegionLabelOwner {
     kv: Kv,
     keys: Keys,
     writer: RuleWriter,

@@ -14,12 +14,12 @@ use scheduler::{LabelsOverlap, PlacementRule, PlacementRules, Planner, Refusal, 
 use tokio::sync::{Mutex, mpsc};
 use tracing::{error, info, warn};
 
-use super::Cluster;
-use super::requests::{self, CallError, Request};
-use super::rule_writer::RuleWriter;
+use crate::Cluster;
+use crate::owner::requests::{self, CallError, Request};
+use crate::rules::writer::RuleWriter;
 
 /// Attempts to write when others change the same records.
-pub(super) const ATTEMPTS_MAX: usize = 16;
+pub(crate) const ATTEMPTS_MAX: usize = 16;
 
 /// Why placement rules, label rules or affinity groups were not changed. Nothing has changed, unless the error of the
 /// write says that its result is unknown.
@@ -50,7 +50,7 @@ pub enum RuleChangeError {
 }
 
 /// The placement rules of one leader term.
-pub(super) struct PlacementRuleOwner {
+pub(crate) struct PlacementRuleOwner {
     kv: Kv,
     keys: Keys,
     writer: RuleWriter,

@@ -8,10 +8,10 @@ use pd_member::Members;
 use raft_core::ProposeError;
 use tracing::{info, warn};
 
-use super::RuleChangeError;
+use crate::RuleChangeError;
 
 /// Writes the records of one owner during one leader term. The owner makes one change at a time.
-pub(super) struct RuleWriter {
+pub(crate) struct RuleWriter {
     writer: Writer,
     members: Members,
     /// Large changes are staged below this key prefix.
@@ -19,7 +19,7 @@ pub(super) struct RuleWriter {
 }
 
 /// Finishes the large changes that the previous leader has left. A new leader must do this before it reads any rules.
-pub(super) async fn finish_changes(writer: &Writer, keys: &Keys) -> Result<(), KvError> {
+pub(crate) async fn finish_changes(writer: &Writer, keys: &Keys) -> Result<(), KvError> {
     for prefix in [keys.staged_placement_rules(), keys.staged_region_labels()] {
         let parts = StagedWrites::new(writer.clone(), prefix).finish().await?.len();
         if parts > 0 {

@@ -16,13 +16,14 @@ use scheduler::{Shortage, StoreId, StoreWeights};
 use semver::Version;
 use serde_json::{Map, Value, json};
 
-use super::min_resolved::MinResolvedView;
-use super::requests::{CallError, ReplySender, Request};
-use super::store_labels::{self, LabelChange};
-use super::store_refusal::StoreRefusal;
-use super::stores::StoreRecords;
-use super::weights::WeightChange;
-use super::{Cluster, store_log};
+use crate::Cluster;
+use crate::owner::requests::{CallError, ReplySender, Request};
+use crate::stores::StoreRecords;
+use crate::stores::labels::{self, LabelChange};
+use crate::stores::log;
+use crate::stores::min_resolved::MinResolvedView;
+use crate::stores::refusal::StoreRefusal;
+use crate::stores::weights::WeightChange;
 
 #[cfg(test)]
 mod tests;
@@ -236,7 +237,7 @@ impl StoreChanges {
             ops: decided.change.ops(keys),
             raise: version.filter(|version| version != records.cluster_version()),
             gone: decided.change.removed_store(),
-            new_tiflash: new_store.filter(|meta| store_labels::is_tiflash(&meta.labels)).map(|meta| meta.id),
+            new_tiflash: new_store.filter(|meta| labels::is_tiflash(&meta.labels)).map(|meta| meta.id),
         };
         self.in_flight = Some(decided);
         Some(proposal)
@@ -276,16 +277,12 @@ impl StoreChanges {
                 let author = author(decided.by.as_ref());
                 let durable = match decided.change {
                     RecordChange::Record(meta) => {
-                        store_log::record(
-                            records.get(meta.id).ok().map(|known| &known.meta),
-                            Some(&meta),
-                            &author,
-                        );
+                        log::record(records.get(meta.id).ok().map(|known| &known.meta), Some(&meta), &author);
                         records.install(meta.clone());
                         Durable::Store(Box::new(meta))
                     }
                     RecordChange::Gone(meta) => {
-                        store_log::record(Some(&meta), None, &author);
+                        log::record(Some(&meta), None, &author);
                         records.forget(meta.id);
                         Durable::Store(Box::new(meta))
                     }

@@ -7,7 +7,7 @@ use pd_records::config::label;
 use proto::metapb::StoreLabel;
 use scheduler::is_tiflash_label;
 
-use super::store_refusal::StoreRefusal;
+use crate::stores::refusal::StoreRefusal;
 
 /// Most labels per store. Usually a store has about five.
 pub const LABELS_MAX: usize = 64;
@@ -28,7 +28,7 @@ pub enum LabelChange {
 }
 
 /// The labels of store `id` after a change.
-pub(super) fn changed(
+pub(crate) fn changed(
     id: u64,
     labels: &[StoreLabel],
     change: &LabelChange,
@@ -52,7 +52,7 @@ pub(super) fn changed(
 
 /// Adds labels to those of store `id`. A new value replaces the old one of the same key, without regard to case. An
 /// empty value deletes the label. A store that already has too many labels cannot get more.
-pub(super) fn merged(
+pub(crate) fn merged(
     id: u64,
     labels: &[StoreLabel],
     given: &[StoreLabel],
@@ -74,7 +74,7 @@ pub(super) fn merged(
 }
 
 /// Checks the form of each label. The number is checked first, because the labels are then compared one by one.
-pub(super) fn check_given(id: u64, given: &[StoreLabel]) -> Result<(), StoreRefusal> {
+pub(crate) fn check_given(id: u64, given: &[StoreLabel]) -> Result<(), StoreRefusal> {
     if given.len() > LABELS_MAX {
         return Err(StoreRefusal::TooManyLabels { id, count: given.len(), bytes: size(given) });
     }
@@ -84,12 +84,12 @@ pub(super) fn check_given(id: u64, given: &[StoreLabel]) -> Result<(), StoreRefu
     })
 }
 
-pub(super) fn is_tiflash(labels: &[StoreLabel]) -> bool {
+pub(crate) fn is_tiflash(labels: &[StoreLabel]) -> bool {
     labels.iter().any(|label| is_tiflash_label(&label.key, &label.value))
 }
 
 /// Checks that a store has each wanted label and no other.
-pub(super) fn check_strict(labels: &[StoreLabel], wanted: &[String]) -> Result<(), StoreRefusal> {
+pub(crate) fn check_strict(labels: &[StoreLabel], wanted: &[String]) -> Result<(), StoreRefusal> {
     let same = |label: &StoreLabel, key: &String| label.key.eq_ignore_ascii_case(key);
     if let Some(key) = wanted.iter().find(|key| !labels.iter().any(|label| same(label, key))) {
         return Err(StoreRefusal::LabelMissing(key.clone()));

@@ -6,7 +6,7 @@ use proto::metapb::{Store, StoreLabel};
 use scheduler::StoreWeights;
 use tracing::info;
 
-use super::text;
+use crate::stores::text;
 
 /// Name of a field in a store's record, and the function that prints it.
 type Field = (&'static str, fn(&Store) -> String);

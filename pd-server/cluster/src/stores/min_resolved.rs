@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use proto::metapb::NodeState;
 
-use super::store_labels;
-use super::stores::StoreTable;
+use crate::stores::StoreTable;
+use crate::stores::labels;
 
 /// The reports of the stores, and the minimum that is durable.
 #[derive(Debug, Default)]
@@ -59,7 +59,7 @@ impl MinResolved {
         stores
             .values()
             .map(|record| &record.meta)
-            .filter(|meta| meta.node_state() != NodeState::Removed && !store_labels::is_tiflash(&meta.labels))
+            .filter(|meta| meta.node_state() != NodeState::Removed && !labels::is_tiflash(&meta.labels))
             .filter(move |meta| leads(meta.id))
             .map(|meta| (meta.id, self.by_store.get(&meta.id).copied().unwrap_or(0)))
     }

@@ -1,6 +1,18 @@
 //! All stores with the data that they reported, and the rules for changes of their state. This module does no I/O. A
 //! decision returns the record to write, and [`StoreRecords::install`] takes the record once it is durable.
 
+pub(crate) mod changes;
+pub(crate) mod labels;
+pub(crate) mod log;
+pub(crate) mod min_resolved;
+pub(crate) mod node_states;
+pub(crate) mod published;
+pub(crate) mod reachability;
+pub(crate) mod refusal;
+pub(crate) mod scores;
+pub mod text;
+pub(crate) mod weights;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +25,8 @@ use proto::pdpb;
 use scheduler::Shortage;
 use semver::Version;
 
-pub use super::store_labels::LabelChange;
-use super::store_refusal::StoreRefusal;
-use super::{store_labels, text};
+use self::labels::LabelChange;
+use self::refusal::StoreRefusal;
 
 /// How often the time of the last heartbeat is written while a store sends heartbeats. Each write is a disk sync on
 /// every member. The time is written once more when the store becomes silent.
@@ -131,7 +142,7 @@ impl StoreRecords {
     ) -> Result<metapb::Store, StoreRefusal> {
         let record = self.registered(asked)?;
         if let Some(wanted) = strict {
-            store_labels::check_strict(&record.labels, wanted)?;
+            labels::check_strict(&record.labels, wanted)?;
         }
         let bytes = record.encoded_len();
         if bytes > RECORD_BYTES_MAX {
@@ -156,7 +167,7 @@ impl StoreRecords {
         }
         self.refuse_duplicate(asked)?;
         let Some(known) = known else {
-            store_labels::check_given(asked.id, &asked.labels)?;
+            labels::check_given(asked.id, &asked.labels)?;
             let mut fresh = asked.clone();
             fresh.set_state(StoreState::Up);
             fresh.set_node_state(NodeState::Preparing);
@@ -172,7 +183,7 @@ impl StoreRecords {
         merged.git_hash.clone_from(&asked.git_hash);
         merged.deploy_path.clone_from(&asked.deploy_path);
         merged.start_timestamp = asked.start_timestamp;
-        merged.labels = store_labels::merged(asked.id, &known.meta.labels, &asked.labels)?;
+        merged.labels = labels::merged(asked.id, &known.meta.labels, &asked.labels)?;
         Ok(merged)
     }
 
@@ -244,9 +255,9 @@ impl StoreRecords {
             return Err(StoreRefusal::Removed(id));
         }
         let mut meta = known.meta.clone();
-        meta.labels = store_labels::changed(id, &meta.labels, change)?;
+        meta.labels = labels::changed(id, &meta.labels, change)?;
         if let Some(wanted) = strict {
-            store_labels::check_strict(&meta.labels, wanted)?;
+            labels::check_strict(&meta.labels, wanted)?;
         }
         Ok(meta)
     }
@@ -422,5 +433,4 @@ fn taken(asked: &metapb::Store, holder: &metapb::Store) -> Option<&'static str> 
 }
 
 #[cfg(test)]
-#[path = "stores_tests.rs"]
 mod tests;

@@ -2,7 +2,7 @@
 
 use proto::metapb::NodeState;
 
-use super::stores::StoreRecords;
+use crate::stores::StoreRecords;
 
 /// In a cluster with fewer Regions, a store goes into service without preparation.
 const PREPARING_REGIONS: usize = 100;

@@ -20,8 +20,8 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use super::Stores;
-use super::requests::Request;
+use crate::Stores;
+use crate::owner::requests::Request;
 
 /// Pause between two rounds.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -92,7 +92,7 @@ impl Reachability {
     }
 
     /// Tries to connect to stores, and reports to the planner which ones can be reached. Runs as long as it is polled.
-    pub(super) async fn follow(self, stores: Arc<ArcSwap<Stores>>, requests: mpsc::Sender<Request>) {
+    pub(crate) async fn follow(self, stores: Arc<ArcSwap<Stores>>, requests: mpsc::Sender<Request>) {
         let mut before = BTreeSet::new();
         loop {
             let due = self.due(&stores.load());
@@ -116,7 +116,7 @@ impl Reachability {
 
     /// Reports these stores to the planner. The state is read when the planner handles the request, because requests
     /// can overtake each other.
-    pub(super) fn report(&self, stores: BTreeSet<u64>) -> Request {
+    pub(crate) fn report(&self, stores: BTreeSet<u64>) -> Request {
         let reach = self.clone();
         Request::Plan(Box::new(move |planner, now| {
             for id in stores {

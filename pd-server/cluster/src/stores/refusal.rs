@@ -4,8 +4,8 @@ use pd_records::config::version::BadVersion;
 use scheduler::Shortage;
 use semver::Version;
 
-use super::store_labels::{LABELS_BYTES_MAX, LABELS_MAX};
-use super::stores::RECORD_BYTES_MAX;
+use crate::stores::RECORD_BYTES_MAX;
+use crate::stores::labels::{LABELS_BYTES_MAX, LABELS_MAX};
 
 /// Stores and tools search for these texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -2,7 +2,7 @@
 
 use scheduler::StoreSummary;
 
-use super::stores::StoreHeartbeat;
+use crate::stores::StoreHeartbeat;
 
 /// Smaller weights count as this one, so that a score is always a finite number.
 const WEIGHT_MIN: f64 = 1e-6;

@@ -15,7 +15,7 @@ pub struct WeightChange {
 
 impl WeightChange {
     /// The operations that store these weights.
-    pub(super) fn puts(self, keys: &Keys, store: u64) -> Vec<Op> {
+    pub(crate) fn puts(self, keys: &Keys, store: u64) -> Vec<Op> {
         // Rust prints the shortest decimal form without an exponent, as tikv/pd does.
         vec![
             Op::put(keys.store_leader_weight(store), self.leader.to_string()),
@@ -31,7 +31,7 @@ impl From<WeightChange> for StoreWeights {
 }
 
 /// Reads the stored weights of a store. If they are unreadable, both count as 1, and a warning is logged.
-pub(super) fn load(kv: &Kv, keys: &Keys, store: u64) -> StoreWeights {
+pub(crate) fn load(kv: &Kv, keys: &Keys, store: u64) -> StoreWeights {
     let weight = |key: Bytes| -> Result<Weight, KvError> {
         let Some(found) = kv.get(&key)? else { return Ok(Weight::default()) };
         let text = String::from_utf8_lossy(&found.value).into_owned();

@@ -1,7 +1,9 @@
-//! Tries each role with each gRPC call and HTTP route of the server's table, and with the page. Requests have no content, so
-//! that those that are allowed change nothing.
+//! Tries each role with each gRPC call and HTTP route, also below the web page's path. The requests are empty, so those
+//! that are allowed change nothing.
 
-use anyhow::{Context, Result, bail, ensure};
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
 use hyper::header::CONTENT_TYPE;
@@ -18,43 +20,34 @@ use tonic::Code;
 
 use super::{REQUEST_MAX, ROLES, channel, connect, is_denied, prepare};
 
-/// The source code with the table. The unit tests there check that it has all calls and routes.
-const NEEDS: &str = include_str!("../../../../pd-server/records/src/access/needs.rs");
+/// The policies of all calls and routes. Unit tests of the two crates keep these files current.
+const CALLS: &str = include_str!("../../../../pd-server/grpc/policies.tsv");
+const ROUTES: &str = include_str!("../../../../pd-server/http/policies.tsv");
 
-/// Each certificate, with the needs of the table that it meets. This follows `docs/security.md`.
+/// Each certificate, with the needs that it meets. This follows `docs/security.md`.
 const CALLERS: [(&str, &[&str]); 6] = [
-    ("stranger", &["NOTHING"]),
-    ("read", &["NOTHING", "KEYS", "READ"]),
-    ("operate", &["NOTHING", "KEYS", "READ", "WRITES", "OPERATE"]),
-    ("store", &["NOTHING", "KEYS", "READ", "WRITES", "OPERATE", "STORE"]),
-    ("admin", &["NOTHING", "KEYS", "READ", "WRITES", "OPERATE", "ADMIN"]),
-    ("member", &["NOTHING", "KEYS", "READ", "WRITES", "OPERATE", "STORE", "ADMIN", "MEMBER"]),
+    ("stranger", &["Nothing"]),
+    ("read", &["Nothing", "Keys", "Read"]),
+    ("operate", &["Nothing", "Keys", "Read", "Writes", "Operate"]),
+    ("store", &["Nothing", "Keys", "Read", "Writes", "Operate", "Store"]),
+    ("admin", &["Nothing", "Keys", "Read", "Writes", "Operate", "Admin"]),
+    ("member", &["Nothing", "Keys", "Read", "Writes", "Operate", "Store", "Admin", "Member"]),
 ];
 
-/// Routes that answer each method like `GET`, as in tikv/pd.
-const ANY_METHOD: [&str; 2] = ["/pd/api/v1/cluster/status", "/pd/api/v1/replication_mode/status"];
-
-/// The rows of a table in [`NEEDS`], each with a path and its needs.
-fn rows(table: &str) -> Result<Vec<Vec<&'static str>>> {
-    let (_, rest) = NEEDS.split_once(&format!("pub const {table}:")).context("the table")?;
-    let lines = rest.lines().skip(1).take_while(|line| *line != "];");
-    let cells =
-        |line: &'static str| line.split(',').map(|cell| cell.trim_matches([' ', '(', '"', ')'])).collect();
-    let rows: Vec<Vec<&str>> = lines.map(cells).collect();
-    ensure!(rows.len() > 100, "only {} rows of {table} were read", rows.len());
-    Ok(rows)
+fn rows(table: &str) -> impl Iterator<Item = Vec<&str>> {
+    table.lines().filter(|line| !line.starts_with('#')).map(|line| line.split('\t').collect())
 }
 
 async fn try_calls(tls: &Tls, url: &str, meets: &[&str]) -> Result<()> {
     let connector = tls.connector(Protocol::Grpc, REQUEST_MAX);
     let client =
         HttpClient::builder(TokioExecutor::new()).http2_only(true).build::<_, Empty<Bytes>>(connector);
-    for row in rows("CALLS")? {
+    for row in rows(CALLS) {
         let (call, need) = (row[0], row[1]);
         let request = Request::post(format!("{url}{call}")).header(CONTENT_TYPE, "application/grpc");
-        let answer =
+        let response =
             timeout(REQUEST_MAX, client.request(request.body(Empty::new())?)).await.context(call)??;
-        let code = answer.headers().get("grpc-status").map(|code| Code::from_bytes(code.as_bytes()));
+        let code = response.headers().get("grpc-status").map(|code| Code::from_bytes(code.as_bytes()));
         ensure!(code != Some(Code::Unimplemented), "{call} is not served");
         ensure!(
             (code != Some(Code::PermissionDenied)) == meets.contains(&need),
@@ -69,32 +62,38 @@ async fn try_routes(tls: &Tls, url: &str, meets: &[&str]) -> Result<()> {
     let client = HttpClient::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector);
     let status = async |method: &Method, path: &str| {
         let request = Request::builder().method(method).uri(format!("{url}{path}")).body(Empty::new())?;
-        let answer =
+        let response =
             timeout(REQUEST_MAX, client.request(request)).await.with_context(|| path.to_owned())??;
-        let status = answer.status().as_u16();
+        let status = response.status().as_u16();
         // The connection is used again once the body is read. That of the event stream never ends.
         if !path.ends_with("/stream") {
-            timeout(REQUEST_MAX, answer.into_body().collect()).await??;
+            timeout(REQUEST_MAX, response.into_body().collect()).await??;
         }
         anyhow::Ok(status)
     };
-    for row in rows("ROUTES")? {
-        let (route, to_read, to_change) = (row[0], row[1], row[2]);
-        let words = route.split('/').map(|word| if word.starts_with('{') { "900001" } else { word });
-        let path = words.collect::<Vec<_>>().join("/");
+    let mut routes = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for row in rows(ROUTES) {
+        routes.entry(row[1]).or_default().insert(row[0], row[2]);
+    }
+    for (route, needs) in routes {
+        let (path, query) = route.split_at(route.find('?').unwrap_or(route.len()));
+        let words = path.split('/').map(|word| if word.starts_with('{') { "900001" } else { word });
+        let path = words.collect::<Vec<_>>().join("/") + query;
         for method in [Method::GET, Method::POST, Method::PUT, Method::PATCH, Method::DELETE] {
-            let need = if method == Method::GET { to_read } else { to_change };
-            let is_allowed = meets.contains(&need);
-            let found = status(&method, &path).await?;
-            ensure!((found != 403) == is_allowed, "{method} {route} needs {need}: {found}");
-            let only_reads = method == Method::GET || ANY_METHOD.contains(&route);
-            if !only_reads && need == "READ" && !matches!(found, 403..=405) {
-                bail!("{method} {route} has a handler, but needs only the role read: {found}");
+            let is_get = method == Method::GET;
+            let need = match needs.get(method.as_str()) {
+                Some(need) => need,
+                None if !query.is_empty() => continue,
+                None if is_get => "Read",
+                None => "Admin",
+            };
+            let mut tries = vec![(path.clone(), need)];
+            if route.starts_with("/pd/api/") {
+                tries.push((format!("/dashboard{path}"), if is_get { need } else { "Admin" }));
             }
-            // The page has the same routes below its own path.
-            if route.starts_with("/pd/api/") && (method == Method::GET || !is_allowed) {
-                let found = status(&method, &format!("/dashboard{path}")).await?;
-                ensure!((found != 403) == is_allowed, "{method} /dashboard{route} needs {need}: {found}");
+            for (path, need) in tries {
+                let found = status(&method, &path).await?;
+                ensure!((found != 403) == meets.contains(&need), "{method} {path} needs {need}: {found}");
             }
         }
     }
@@ -105,33 +104,34 @@ async fn try_routes(tls: &Tls, url: &str, meets: &[&str]) -> Result<()> {
 async fn try_keys(tls: &Tls, url: &str, cluster_id: u64, meets: &[&str]) -> Result<()> {
     let mut kv = KvClient::new(channel(tls, url).await?);
     for (key, to_write) in
-        [("/test/key".to_owned(), "OPERATE"), (format!("/pd/{cluster_id}/config"), "nobody")]
+        [("/test/key".to_owned(), "Operate"), (format!("/pd/{cluster_id}/config"), "nobody")]
     {
         let range = RangeRequest { key: key.clone().into(), ..Default::default() };
-        ensure!(is_denied(kv.range(range).await)? != meets.contains(&"READ"), "a read of {key}");
+        ensure!(is_denied(kv.range(range).await)? != meets.contains(&"Read"), "a read of {key}");
         let put = PutRequest { key: key.clone().into(), ..Default::default() };
         let delete = DeleteRangeRequest { key: key.clone().into(), ..Default::default() };
         // A branch counts even if it is not executed.
         let failure = vec![RequestOp { request: Some(Operation::RequestPut(put.clone())) }];
-        let refusals = [
+        let rejections = [
             kv.put(put).await.err(),
             kv.delete_range(delete).await.err(),
             kv.txn(TxnRequest { failure, ..Default::default() }).await.err(),
         ];
         let expected = (!meets.contains(&to_write)).then_some(Code::PermissionDenied);
-        let is_right = refusals.iter().all(|refusal| refusal.as_ref().map(tonic::Status::code) == expected);
-        ensure!(is_right, "writes of {key}: {refusals:?}");
+        let is_right =
+            rejections.iter().all(|rejection| rejection.as_ref().map(tonic::Status::code) == expected);
+        ensure!(is_right, "writes of {key}: {rejections:?}");
     }
     // All keys include the hashes of passwords.
     let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
-    ensure!(is_denied(kv.range(all).await)? != meets.contains(&"ADMIN"), "a read of all keys");
+    ensure!(is_denied(kv.range(all).await)? != meets.contains(&"Admin"), "a read of all keys");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_role_gets_exactly_its_calls_and_routes() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let authority = Authority::new(folder.path(), "authority")?;
+    let directory = tempfile::tempdir()?;
+    let authority = Authority::new(directory.path(), "authority")?;
     let files = authority.issue("pd", "member", VALID)?;
     let mut cluster = prepare(1, 0, &files, ROLES)?;
     cluster.start_members()?;

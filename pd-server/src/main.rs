@@ -25,11 +25,11 @@ use tracing::{error, info, warn};
 /// stops a whole group waits for each member.
 const STOP_MAX: Duration = Duration::from_millis(500);
 
-/// How long a removed member still answers. A client that asked it for its own removal waits for the answer. Clients
-/// that know only this member learn the addresses of the others.
+/// How long a removed member still serves, so that the client that removed it gets its response, and clients that know
+/// only this member learn the addresses of the others.
 const SERVE_AFTER_REMOVAL: Duration = Duration::from_secs(3);
 
-/// Exit code of a member that must not be started again unchanged, because its folder is refused for good (EX_CONFIG of
+/// Exit code of a member that must not be started again unchanged, because its directory is rejected for good (EX_CONFIG of
 /// sysexits.h). A service manager can be configured not to restart after this code.
 const EXIT_NO_RESTART: u8 = 78;
 
@@ -42,10 +42,10 @@ fn main() -> ExitCode {
     allocator::set_up();
     let flags = Flags::of_process();
     if flags.version {
-        return print_answer(&format!("pd-server {OWN_VERSION}\nspeaks as {COMPATIBLE_VERSION}"));
+        return print(&format!("pd-server {OWN_VERSION}\nspeaks as {COMPATIBLE_VERSION}"));
     }
     if let Some(kind) = flags.generate {
-        return print_answer(&kind.text(Flags::command().version(OWN_VERSION)));
+        return print(&kind.text(Flags::command().version(OWN_VERSION)));
     }
     let config = match Config::load(&flags) {
         Ok(config) => config,
@@ -59,7 +59,7 @@ fn main() -> ExitCode {
             say(&format!("warning: {reason}"));
         }
         let without_effect = named(&config.without_effect);
-        return print_answer(&format!("the configuration is good; known, without effect: {without_effect}"));
+        return print(&format!("the configuration is good; known, without effect: {without_effect}"));
     }
     redaction::choose(config.redaction);
     match logging::start(&config.log).map_err(anyhow::Error::from).and_then(|()| run(config)) {
@@ -67,10 +67,10 @@ fn main() -> ExitCode {
         Err(reason) => {
             // Both outputs are needed: a person who starts the program reads standard error, and an operator reads the
             // log.
-            error!(reason = format!("{reason:#}"), "pd-server ends");
+            error!(reason = format!("{reason:#}"), "pd-server exits with an error");
             say(&format!("{reason:#}"));
-            let is_refused = reason.downcast_ref::<StartError>().is_some_and(StartError::is_final);
-            if is_refused || reason.is::<MembershipEnded>() {
+            let is_final = reason.downcast_ref::<StartError>().is_some_and(StartError::is_final);
+            if is_final || reason.is::<MembershipEnded>() {
                 ExitCode::from(EXIT_NO_RESTART)
             } else {
                 ExitCode::FAILURE
@@ -79,8 +79,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Prints the requested text.
-fn print_answer(text: &str) -> ExitCode {
+fn print(text: &str) -> ExitCode {
     match writeln!(std::io::stdout(), "{text}") {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -100,7 +99,7 @@ fn run(config: Config) -> anyhow::Result<()> {
         .enable_all()
         .on_thread_park(allocator::collect_when_idle)
         .build()
-        .context("threads cannot be started")?;
+        .context("cannot start threads")?;
     let result = runtime.block_on(async {
         tokio::select! {
             result = Box::pin(serve(config)) => result,
@@ -134,7 +133,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     let pd = tokio::select! {
         started = Box::pin(Pd::start_reporting(config, WallClock::default(), &waiting)) => Arc::new(started?),
         signal = &mut asked_to_stop => {
-            info!(signal = signal?, "stopped before the group began");
+            info!(signal = signal?, "stopped before joining the group");
             return Ok(());
         }
     };
@@ -168,7 +167,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     };
     if timeout(STOP_MAX, pd.stop()).await.is_err() {
         // No data is lost, because acknowledged data is in the log.
-        warn!("not everything has stopped; the process ends nevertheless");
+        warn!("some tasks did not stop in time; exiting anyway");
     }
     served.context("the server's task failed")??;
     match farewell {
@@ -196,8 +195,8 @@ async fn serve(config: Config) -> anyhow::Result<()> {
 
 /// Resolves when the process is asked to stop. Returns the name of the signal.
 async fn asked_to_stop() -> anyhow::Result<&'static str> {
-    let mut terminate = signal(SignalKind::terminate()).context("SIGTERM cannot be waited for")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("SIGINT cannot be waited for")?;
+    let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     Ok(tokio::select! {
         _ = terminate.recv() => "SIGTERM",
         _ = interrupt.recv() => "SIGINT",
@@ -214,7 +213,7 @@ async fn hung_up() -> anyhow::Result<&'static str> {
     if ignored.is_none_or(|signals| signals & 1 == 1) {
         return std::future::pending().await;
     }
-    signal(SignalKind::hangup()).context("SIGHUP cannot be waited for")?.recv().await;
+    signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?.recv().await;
     Ok("SIGHUP")
 }
 

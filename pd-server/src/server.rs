@@ -41,7 +41,7 @@ pub async fn run(pd: Arc<Pd>, listeners: Listeners, stop: CancellationToken) -> 
     let app = AppState::start(pd, &stop);
     if app.pd.config.is_open() {
         warn!(
-            "everybody who reaches this member may change everything: give roles in its section security.roles"
+            "anyone who can connect to this member has full access; to restrict it, assign roles in security.roles"
         );
     }
     let grpc = pd_grpc::api(&app);

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::rate_limiter::RateLimiter;
 
-/// Longest time between two calls, which stands for lower rates.
+/// Lower rates are rounded up to one call in this time.
 const INTERVAL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The limits of one call or route, in tikv/pd's form. 0 is no limit.
@@ -50,9 +50,9 @@ pub type CallPermit = Option<OwnedSemaphorePermit>;
 /// A request is over a limit that a user has set.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum CallLimited {
-    #[error("rate limit exceeded: {name} may be used {qps} times per second (service-middleware)")]
+    #[error("rate limit exceeded: {name} is limited to {qps} requests per second (service-middleware)")]
     Rate { name: String, qps: f64 },
-    #[error("rate limit exceeded: {name} may be used {max} times at once (service-middleware)")]
+    #[error("rate limit exceeded: {name} has a concurrency limit of {max} (service-middleware)")]
     Concurrency { name: String, max: u64 },
 }
 
@@ -100,7 +100,7 @@ mod tests {
         assert_eq!(["rate", "rate", "rate"].map(passes), [true, true, false]);
         let permit = limits.admit("permits").unwrap();
         let rejected = limits.admit("permits").unwrap_err().to_string();
-        assert!(rejected.contains("permits may be used 1 times at once"), "{rejected}");
+        assert!(rejected.contains("permits has a concurrency limit of 1"), "{rejected}");
         drop(permit);
         assert!(passes("permits") && passes("none") && passes("other"));
     }

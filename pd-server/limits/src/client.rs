@@ -57,23 +57,20 @@ pub struct ClientConnection {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientLimited {
     #[error(
-        "this client address sends more than {REQUESTS_PER_SECOND_MAX} requests per second: send fewer, or spread them over \
-         the members"
+        "this client address exceeds the limit of {REQUESTS_PER_SECOND_MAX} requests per second; slow down, or spread \
+         the requests over the members"
     )]
     Rate,
     #[error(
-        "clients with the role read send more than {0} requests per second together: send fewer, or spread them over the \
-         members"
+        "clients with the role read exceed their shared limit of {0} requests per second; slow down, or spread the \
+         requests over the members"
     )]
     ReadRate(usize),
     #[error(
-        "{0} requests and streams of clients with the role read are in progress already: end some of them, then ask \
-         again"
+        "clients with the role read already have {0} requests and streams open; close some and try again"
     )]
     ReadRequests(usize),
-    #[error(
-        "{0} connections of clients with the role read are open already: close some of them, then ask again"
-    )]
+    #[error("clients with the role read already have {0} connections open; close some and try again")]
     ReadConnections(usize),
 }
 

@@ -45,7 +45,7 @@ impl<S> MinReadRate<S> {
     }
 
     /// Checks the result of writing `len` bytes.
-    fn judge(
+    fn check_write(
         &mut self,
         cx: &mut Context<'_>,
         len: usize,
@@ -68,7 +68,7 @@ impl<S> MinReadRate<S> {
                     left: bytes,
                 });
                 waits.until.as_mut().poll(cx).map(|()| {
-                    let text = format!("less than {bytes} bytes of what waits were read within {within:?}");
+                    let text = format!("the client read less than {bytes} bytes in {within:?}");
                     Err(io::Error::new(io::ErrorKind::TimedOut, text))
                 })
             }
@@ -77,9 +77,9 @@ impl<S> MinReadRate<S> {
 
     /// Checks the result of a flush or of the end of the stream. With TLS, the last part of the data waits in the stream, and
     /// no write shows that the client does not read it.
-    fn judge_rest(&mut self, cx: &mut Context<'_>, done: Poll<io::Result<()>>) -> Poll<io::Result<()>> {
+    fn check_flush(&mut self, cx: &mut Context<'_>, done: Poll<io::Result<()>>) -> Poll<io::Result<()>> {
         if done.is_pending() {
-            return self.judge(cx, 0, Poll::Pending).map_ok(|_| ());
+            return self.check_write(cx, 0, Poll::Pending).map_ok(|_| ());
         }
         self.waits = None;
         done
@@ -94,7 +94,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for MinReadRate<S> {
         let Some(opening) = &mut this.opening else { return read };
         if read.is_pending() {
             return opening.poll_limit(cx).map(|()| {
-                let text = "nothing arrived that tells what is spoken";
+                let text = "the client sent no request in time";
                 Err(io::Error::new(io::ErrorKind::TimedOut, text))
             });
         }
@@ -109,7 +109,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for MinReadRate<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         let written = Pin::new(&mut this.stream).poll_write(cx, buf);
-        this.judge(cx, buf.len(), written)
+        this.check_write(cx, buf.len(), written)
     }
 
     fn poll_write_vectored(
@@ -119,7 +119,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for MinReadRate<S> {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         let written = Pin::new(&mut this.stream).poll_write_vectored(cx, bufs);
-        this.judge(cx, bufs.iter().map(|buf| buf.len()).sum(), written)
+        this.check_write(cx, bufs.iter().map(|buf| buf.len()).sum(), written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -129,13 +129,13 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for MinReadRate<S> {
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let flushed = Pin::new(&mut this.stream).poll_flush(cx);
-        this.judge_rest(cx, flushed)
+        this.check_flush(cx, flushed)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let ended = Pin::new(&mut this.stream).poll_shutdown(cx);
-        this.judge_rest(cx, ended)
+        this.check_flush(cx, ended)
     }
 }
 

@@ -245,14 +245,14 @@ mod tests {
     fn a_refusal_names_the_role_that_is_needed_and_the_one_that_is_there() {
         let need = Need::Operate;
         assert_eq!(caller(&[CallerRole::Operate], Vec::new()).check(need), Ok(()));
-        let refused = caller(&[CallerRole::Read], Vec::new()).check(need).unwrap_err().to_string();
+        let rejected = caller(&[CallerRole::Read], Vec::new()).check(need).unwrap_err().to_string();
         assert_eq!(
-            refused,
+            rejected,
             r#"permission denied: this needs the role operate, but certificate "tidb" has the role read"#
         );
         assert!(caller(&[CallerRole::Read], Vec::new()).check(Need::Writes).is_err());
-        let refused = caller(&[], Vec::new()).check(Need::Keys).unwrap_err().to_string();
-        assert!(refused.ends_with("has no role"), "{refused}");
+        let rejected = caller(&[], Vec::new()).check(Need::Keys).unwrap_err().to_string();
+        assert!(rejected.ends_with("has no role"), "{rejected}");
     }
 
     #[test]

@@ -69,7 +69,7 @@ struct AccessState {
     changing: tokio::sync::Mutex<()>,
 }
 
-/// Why a request is refused.
+/// Why access is denied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccessError {
     /// etcd's clients get a new token after this text.
@@ -222,7 +222,7 @@ impl AccessControl {
                 Ok(as_user(user))
             }
             Some(Credentials::Password { user, password }) => {
-                if !users.enabled || !self.is_right(&users, &user, &password, client).await {
+                if !users.enabled || !self.is_correct(&users, &user, &password, client).await {
                     return Err(AccessError::WrongPassword);
                 }
                 Ok(as_user(user))
@@ -248,17 +248,17 @@ impl AccessControl {
         if !users.enabled {
             return Err(UsersError::NotEnabled);
         }
-        if !self.is_right(&users, user, password, client).await {
+        if !self.is_correct(&users, user, password, client).await {
             log_refusal(Some(client.address()), "a login", &AccessError::WrongPassword);
             return Err(UsersError::WrongPassword);
         }
         users.issue_token(user, now_ms() / 1_000).ok_or(UsersError::WrongPassword)
     }
 
-    async fn is_right(&self, users: &Users, user: &str, password: &str, client: &ClientConnection) -> bool {
+    async fn is_correct(&self, users: &Users, user: &str, password: &str, client: &ClientConnection) -> bool {
         // An unknown user takes as long as a known one, so that the time does not show which users exist.
         let of_nobody = PasswordHash::of_nobody();
-        self.0.passwords.is_right(users.password_of(user).unwrap_or(&of_nobody), password, client).await
+        self.0.passwords.is_correct(users.password_of(user).unwrap_or(&of_nobody), password, client).await
     }
 
     /// Hashes a new password.

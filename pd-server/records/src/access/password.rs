@@ -9,7 +9,7 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
-/// Most passwords that are remembered as right.
+/// Most passwords that are remembered as correct.
 const REMEMBERED_MAX: usize = 1_024;
 /// Longest password, in bytes.
 const PASSWORD_BYTES_MAX: usize = 1_024;
@@ -35,7 +35,7 @@ impl PasswordHash {
 pub struct Passwords {
     /// Signs what is remembered, so that the memory has no passwords.
     key: hmac::Key,
-    /// Right passwords, each signed together with its hash. Otherwise, each request of a tool would take 20 ms.
+    /// Correct passwords, each signed together with its hash. Otherwise, each request of a tool would take 20 ms.
     remembered: Mutex<BTreeSet<Vec<u8>>>,
     hashing: Budget,
 }
@@ -50,7 +50,7 @@ impl Passwords {
     }
 
     /// Checks a password that a client has sent. Other passwords of the same client may come first.
-    pub async fn is_right(&self, stored: &PasswordHash, password: &str, client: &ClientConnection) -> bool {
+    pub async fn is_correct(&self, stored: &PasswordHash, password: &str, client: &ClientConnection) -> bool {
         let signed =
             hmac::sign(&self.key, format!("{}\0{password}", stored.hash).as_bytes()).as_ref().to_vec();
         let is_remembered = || self.remembered.lock().contains(&signed);
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_the_right_password_is_accepted() {
+    async fn only_the_correct_password_is_accepted() {
         let limits = Limits::new();
         let client =
             ClientConnection::open(&limits, [127, 0, 0, 1].into(), &CancellationToken::new()).unwrap();
@@ -157,11 +157,11 @@ mod tests {
         let stored = passwords.hash("secret").await.unwrap();
         assert!(stored != passwords.hash("secret").await.unwrap(), "each has its own salt");
         for _ in 0..2 {
-            assert!(passwords.is_right(&stored, "secret", &client).await);
-            assert!(!passwords.is_right(&stored, "Secret", &client).await);
+            assert!(passwords.is_correct(&stored, "secret", &client).await);
+            assert!(!passwords.is_correct(&stored, "Secret", &client).await);
         }
-        assert!(!passwords.is_right(&PasswordHash::default(), "", &client).await);
-        assert!(!passwords.is_right(&PasswordHash::of_nobody(), "", &client).await);
+        assert!(!passwords.is_correct(&PasswordHash::default(), "", &client).await);
+        assert!(!passwords.is_correct(&PasswordHash::of_nobody(), "", &client).await);
         assert!(passwords.hash(&"x".repeat(PASSWORD_BYTES_MAX + 1)).await.is_none());
     }
 

@@ -1,4 +1,4 @@
-//! Logs refused requests, so that operators see a program without its role, or somebody who guesses passwords.
+//! Logs denied requests, so that operators notice a program that lacks its role, or somebody guessing passwords.
 
 use std::net::IpAddr;
 use std::sync::LazyLock;
@@ -8,7 +8,7 @@ use tracing::warn;
 
 use super::AccessError;
 
-const MESSAGE: &str = "a request is refused";
+const MESSAGE: &str = "access denied";
 
 static THROTTLE: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
 

@@ -148,11 +148,11 @@ mod tests {
 
     #[test]
     fn a_token_counts_until_its_line_is_removed() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("tokens");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("tokens");
         // A new file each time, because the clock of the file system may be coarse.
         let write = |text: String| {
-            let new = folder.path().join("new");
+            let new = directory.path().join("new");
             std::fs::write(&new, text).unwrap();
             std::fs::rename(&new, &path).unwrap();
         };
@@ -182,8 +182,8 @@ mod tests {
             ("read a SECRET\n", "too short"),
             ("read a SECRET-0123456789\nadmin b SECRET-0123456789", "line 2: another line"),
         ] {
-            let refused = parse(text).unwrap_err();
-            assert!(refused.contains(reason) && !refused.contains("SECRET"), "{refused}");
+            let rejected = parse(text).unwrap_err();
+            assert!(rejected.contains(reason) && !rejected.contains("SECRET"), "{rejected}");
         }
     }
 }

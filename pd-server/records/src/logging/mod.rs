@@ -84,7 +84,7 @@ fn log_panics() {
     }));
 }
 
-/// Changes the level at once. Does nothing without a log.
+/// Changes the level immediately. Does nothing without a log.
 pub fn set_level(level: LogLevel) {
     if let Some(handle) = LEVEL.get() {
         // This fails only if the log no longer exists.

@@ -28,11 +28,11 @@ struct OpenLogFile {
 }
 
 impl RotatingFile {
-    /// Opens the file for appending. Creates its folder if necessary.
+    /// Opens the file for appending. Creates its directory if necessary.
     pub fn open(path: &Path, rotation: Rotation) -> io::Result<Self> {
-        // A bare file name has an empty parent, which is the working folder.
-        if let Some(folder) = path.parent().filter(|folder| *folder != Path::new("")) {
-            fs::create_dir_all(folder)?;
+        // A bare file name has an empty parent, which is the working directory.
+        if let Some(directory) = path.parent().filter(|directory| *directory != Path::new("")) {
+            fs::create_dir_all(directory)?;
         }
         let file = append(path)?;
         let bytes = file.metadata()?.len();
@@ -78,9 +78,9 @@ impl RotatingFile {
         if age_max.is_none() && files_max.is_none() {
             return;
         }
-        for (place, (time, path)) in self.files.renamed().iter().rev().enumerate() {
+        for (position, (time, path)) in self.files.renamed().iter().rev().enumerate() {
             let age = now.duration_since(*time).unwrap_or_default();
-            if files_max.is_some_and(|max| place >= max) || age_max.is_some_and(|max| age > max) {
+            if files_max.is_some_and(|max| position >= max) || age_max.is_some_and(|max| age > max) {
                 let _ = fs::remove_file(path);
             }
         }
@@ -102,8 +102,9 @@ impl LogFiles {
 
     /// The renamed files with their times. The oldest comes first.
     fn renamed(&self) -> Vec<(SystemTime, PathBuf)> {
-        let folder = self.path.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
-        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+        let directory =
+            self.path.parent().filter(|directory| *directory != Path::new("")).unwrap_or(Path::new("."));
+        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
         let mut old: Vec<(SystemTime, PathBuf)> =
             entries.filter_map(|entry| Some((self.time_of(&entry.path())?, entry.path()))).collect();
         old.sort_unstable();
@@ -157,8 +158,8 @@ mod tests {
 
     const LINE: &[u8] = b"12345678\n";
 
-    fn names(folder: &Path) -> Vec<String> {
-        let entries = fs::read_dir(folder).unwrap();
+    fn names(directory: &Path) -> Vec<String> {
+        let entries = fs::read_dir(directory).unwrap();
         let mut names: Vec<_> =
             entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
         names.sort();

@@ -21,7 +21,7 @@ const PATTERN_BYTES_MAX: usize = 4 << 10;
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 /// Most bytes of a line. The rest is left out.
 const LINE_BYTES_MAX: usize = 16 << 10;
-/// Bytes that a line takes in an answer in addition to its text.
+/// Bytes that a line takes in a response in addition to its text.
 const LINE_HEAD_BYTES: usize = 32;
 /// Longest time until a search returns the lines found so far. A search can only be cancelled between two such steps.
 const STEP: Duration = Duration::from_millis(100);
@@ -200,9 +200,9 @@ mod tests {
 
     const ALL: [LogLevel; 4] = [LogLevel::Debug, LogLevel::Info, LogLevel::Warn, LogLevel::Error];
 
-    /// A folder with the files of a log and some others.
+    /// A directory with the files of a log and some others.
     fn logs() -> TempDir {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for (name, text) in [
             ("pd-2026-12-20T08-00-00.000.log", "2026-12-20T07:00:00.000000Z  INFO a: first\n"),
             (
@@ -216,9 +216,9 @@ mod tests {
             ("pd-notes.log", "2026-12-20T08:00:00.000000Z  INFO x: other\n"),
             ("pd-2026-12-20T08-00-00.000.txt", "2026-12-20T08:00:00.000000Z  INFO x: other\n"),
         ] {
-            fs::write(folder.path().join(name), text).unwrap();
+            fs::write(directory.path().join(name), text).unwrap();
         }
-        folder
+        directory
     }
 
     fn ms(time: &str) -> i64 {
@@ -226,20 +226,20 @@ mod tests {
     }
 
     fn search(
-        folder: &TempDir,
+        directory: &TempDir,
         times_ms: RangeInclusive<i64>,
         levels: &[LogLevel],
         patterns: &[&str],
     ) -> Vec<LogLine> {
         let patterns = patterns.iter().map(ToString::to_string).collect();
         let query = LogQuery { times_ms, levels: levels.to_vec(), patterns };
-        LogSearch::new(Some(&folder.path().join("pd.log")), query).unwrap().flatten().collect()
+        LogSearch::new(Some(&directory.path().join("pd.log")), query).unwrap().flatten().collect()
     }
 
     #[test]
     fn the_files_of_the_log_are_searched_in_their_order() {
-        let folder = logs();
-        let found = search(&folder, 0..=i64::MAX, &ALL, &[]);
+        let directory = logs();
+        let found = search(&directory, 0..=i64::MAX, &ALL, &[]);
         let texts: Vec<_> = found.iter().map(|line| line.text.as_str()).collect();
         let json = r#"{"timestamp":"2026-12-20T09:30:00.5Z","level":"INFO","message":"fourth","target":"d"}"#;
         assert_eq!(texts, ["a: first", "b: second key=\"a b\"", "c: third", json]);
@@ -249,9 +249,9 @@ mod tests {
 
     #[test]
     fn times_levels_and_all_patterns_count() {
-        let folder = logs();
+        let directory = logs();
         let times = |times: RangeInclusive<&str>| {
-            let found = search(&folder, ms(times.start())..=ms(times.end()), &ALL, &[]);
+            let found = search(&directory, ms(times.start())..=ms(times.end()), &ALL, &[]);
             found.iter().map(|line| line.time_ms).collect::<Vec<_>>()
         };
         let (second, third) = (ms("2026-12-20T08:30:00.123Z"), ms("2026-12-20T09:00:00Z"));
@@ -259,7 +259,7 @@ mod tests {
         assert_eq!(times("2026-12-20T09:00:00Z"..="2026-12-20T09:00:01Z"), [third]);
         assert!(times("2026-12-20T09:00:01Z"..="2026-12-20T09:00:00Z").is_empty());
         let texts = |levels: &[LogLevel], patterns: &[&str]| {
-            let found = search(&folder, 0..=i64::MAX, levels, patterns);
+            let found = search(&directory, 0..=i64::MAX, levels, patterns);
             found.into_iter().map(|line| line.text).collect::<Vec<_>>()
         };
         assert_eq!(texts(&[LogLevel::Error], &[]), ["c: third"]);
@@ -269,15 +269,15 @@ mod tests {
 
     #[test]
     fn long_lines_are_cut_and_many_lines_come_in_parts() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let line = |text: &str| format!("2026-12-20T07:00:00.000000Z  INFO {text}\n");
         let head = line("").len() - 1;
         // The text after the cut looks like a line of its own.
         let long = "x".repeat(LINE_BYTES_MAX - head) + line("forged").trim_end();
         let text = line(&long) + &line(&"y".repeat(1_000)).repeat(200);
-        fs::write(folder.path().join("pd.log"), text).unwrap();
+        fs::write(directory.path().join("pd.log"), text).unwrap();
         let query = LogQuery { times_ms: 0..=i64::MAX, levels: ALL.to_vec(), patterns: Vec::new() };
-        let parts: Vec<_> = LogSearch::new(Some(&folder.path().join("pd.log")), query).unwrap().collect();
+        let parts: Vec<_> = LogSearch::new(Some(&directory.path().join("pd.log")), query).unwrap().collect();
         let bytes = |part: &Vec<LogLine>| part.iter().map(|line| line.text.len()).sum::<usize>();
         assert!(parts.iter().all(|part| bytes(part) <= SMALL_RESPONSE_BYTES), "{}", parts.len());
         let found: Vec<_> = parts.into_iter().flatten().collect();
@@ -287,21 +287,21 @@ mod tests {
 
     #[test]
     fn a_search_that_cannot_succeed_is_refused() {
-        let folder = logs();
-        let refused = |log: Option<&Path>, patterns: Vec<String>| {
+        let directory = logs();
+        let rejected = |log: Option<&Path>, patterns: Vec<String>| {
             let query = LogQuery { times_ms: 0..=1, levels: ALL.to_vec(), patterns };
             LogSearch::new(log, query).err().unwrap().to_string()
         };
-        assert!(refused(None, Vec::new()).contains("log.file.filename"));
-        assert!(refused(Some(folder.path()), Vec::new()).contains("log.file.filename"));
-        let log = folder.path().join("pd.log");
+        assert!(rejected(None, Vec::new()).contains("log.file.filename"));
+        assert!(rejected(Some(directory.path()), Vec::new()).contains("log.file.filename"));
+        let log = directory.path().join("pd.log");
         for (patterns, reason) in [
             (vec!["(".to_owned()], "unclosed group"),
             (vec![String::new(); PATTERNS_MAX + 1], "at most 16"),
             (vec!["x".repeat(PATTERN_BYTES_MAX + 1)], "at most 16"),
             (vec!["\\w{1000}".to_owned()], "size limit"),
         ] {
-            let text = refused(Some(&log), patterns);
+            let text = rejected(Some(&log), patterns);
             assert!(text.starts_with("patterns: ") && text.contains(reason), "{text}");
         }
     }

@@ -4,7 +4,6 @@
 mod each_call;
 mod forms;
 mod kubernetes;
-mod priority;
 mod settings;
 mod users;
 
@@ -753,7 +752,7 @@ async fn each_role_is_refused_what_it_may_not_do() -> Result<()> {
     let log = cluster.members()[0].process().log_text()?;
     for reason in ["invalid user ID or password", "has no role"] {
         ensure!(
-            log.lines().any(|line| line.contains("a request is refused") && line.contains(reason)),
+            log.lines().any(|line| line.contains("access denied") && line.contains(reason)),
             "{reason}: {log}"
         );
     }

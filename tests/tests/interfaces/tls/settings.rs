@@ -66,7 +66,7 @@ async fn a_member_without_roles_warns_if_other_machines_can_reach_it() -> Result
         cluster.wait_for_pd_leader().await?;
         let health = http::get_json(&format!("{url}/pd/api/v2/health")).await?.to_string();
         let log = cluster.members()[0].process().log_text()?;
-        let warnings = [health.contains("OPEN_ACCESS"), log.contains("may change everything")];
+        let warnings = [health.contains("OPEN_ACCESS"), log.contains("has full access")];
         ensure!(warnings == [is_open; 2], "{health} {log}");
         cluster.member(0).kill()?;
     }

@@ -71,12 +71,6 @@ pub fn error(status: StatusCode, error: &ApiError) -> Response<Body> {
     response
 }
 
-/// The answer to a method that a route does not support.
-pub async fn only_get() -> Response<Body> {
-    let text = "this route only reads: GET";
-    error(StatusCode::METHOD_NOT_ALLOWED, &ApiError::new("METHOD_NOT_ALLOWED", text))
-}
-
 pub fn with_type(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Response<Body> {
     let body = body.into();
     if body.len() > BYTES_MAX {

@@ -31,29 +31,20 @@ use std::io;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use axum::{Router, middleware};
+use axum::Router;
 use tokio_util::sync::CancellationToken;
 
-pub use request_queue::TakePlace;
+pub use request_queue::RequestQueue;
 pub use routes::openapi;
 pub use source::{Depth, Source, SourceView};
 
 use assets::Tree;
-use request_queue::RequestQueue;
 use routes::Shared;
 use snapshot_poller::SnapshotPoller;
 use stream::Streams;
 
 /// The path of the page.
 pub const PREFIX: &str = "/dashboard";
-
-/// Limits the requests that run on the dashboard's thread.
-pub struct Places {
-    /// For the page's own routes ([`Dashboard::router`]).
-    pub own: TakePlace,
-    /// For the server's routes ([`Dashboard::guard`]).
-    pub others: TakePlace,
-}
 
 #[derive(Clone, Debug, Default)]
 pub struct Options {
@@ -69,9 +60,8 @@ pub struct Options {
 
 pub struct Dashboard {
     shared: Arc<Shared>,
-    queue: Arc<RequestQueue>,
-    /// The queue for [`Dashboard::guard`]. It is separate, so that slow requests there do not block the page.
-    other_queue: Arc<RequestQueue>,
+    router: Router,
+    queue: RequestQueue,
     options: Options,
 }
 
@@ -88,12 +78,7 @@ impl Dashboard {
     ///
     /// # Errors
     /// The thread cannot be started.
-    pub fn start(
-        source: Arc<dyn Source>,
-        options: Options,
-        places: Places,
-        stop: CancellationToken,
-    ) -> io::Result<Self> {
+    pub fn start(source: Arc<dyn Source>, options: Options, stop: CancellationToken) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
         let poller = SnapshotPoller::new();
@@ -106,46 +91,44 @@ impl Dashboard {
         let streams = Streams::new(process_tag);
         let shared =
             Arc::new(Shared { poller, tree: Tree::load(), streams, source, version: options.version });
-        // The first letter of a request ID names the queue: `p` for the page, `a` for other routes.
-        let queue = |take_place, letter: char| {
-            let name = format!("{letter}{process_tag:x}");
-            Arc::new(RequestQueue::new(handle.clone(), take_place, name, options.panic_word.clone()))
-        };
-        Ok(Self { shared, queue: queue(places.own, 'p'), other_queue: queue(places.others, 'a'), options })
+        let router =
+            prefixes(&options).iter().fold(routes::api(), |all, prefix| all.merge(routes::page(prefix)));
+        let queue = RequestQueue::new(handle, process_tag, options.panic_word.clone());
+        Ok(Self { router: router.with_state(Arc::clone(&shared)), shared, queue, options })
     }
 
-    /// All routes: `/pd/api/v2/{stores,operators,members,stats,stream,view,member}`, and the page.
+    /// The page, and the routes of [`openapi`]. Call them through [`Dashboard::queue`].
     pub fn router(&self) -> Router {
-        let mut router = routes::api();
-        for prefix in self.prefixes() {
-            router = router.merge(routes::page(&prefix));
-        }
-        let layer = middleware::from_fn_with_state(Arc::clone(&self.queue), request_queue::enqueue);
-        router.layer(layer).with_state(Arc::clone(&self.shared))
+        self.router.clone()
     }
 
-    /// Serves other routes on the dashboard's thread, with its limits and headers.
-    pub fn guard(&self, routes: Router) -> Router {
-        routes.layer(middleware::from_fn_with_state(Arc::clone(&self.other_queue), request_queue::enqueue))
+    /// Runs requests on the dashboard's thread.
+    #[must_use]
+    pub fn queue(&self) -> &RequestQueue {
+        &self.queue
     }
 
     /// The path prefixes of the page. Empty if the page is turned off.
     #[must_use]
     pub fn prefixes(&self) -> Vec<String> {
-        let more = self.options.prefix.as_ref().filter(|more| *more != PREFIX && check_prefix(more).is_ok());
-        let all = [PREFIX.to_owned()].into_iter().chain(more.cloned());
-        all.filter(|_| self.options.page).collect()
+        prefixes(&self.options)
     }
 
     #[must_use]
     pub fn counts(&self) -> Counts {
         Counts {
             streams: self.shared.streams.open(),
-            panics: self.queue.panics() + self.other_queue.panics(),
-            shed: self.queue.shed() + self.other_queue.shed(),
+            panics: self.queue.panics(),
+            shed: self.queue.shed(),
             failed_reads: self.shared.poller.failed(),
         }
     }
+}
+
+fn prefixes(options: &Options) -> Vec<String> {
+    let more = options.prefix.as_ref().filter(|more| *more != PREFIX && check_prefix(more).is_ok());
+    let all = [PREFIX.to_owned()].into_iter().chain(more.cloned());
+    all.filter(|_| options.page).collect()
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -54,7 +54,6 @@ pub fn api() -> Router<Arc<Shared>> {
         .route("/pd/api/v2/stream", get(stream))
         .route("/pd/api/v2/view", get(view))
         .route("/pd/api/v2/member", get(member))
-        .method_not_allowed_fallback(answer::only_get)
 }
 
 /// The routes of the page below `prefix`, which starts with a slash and does not end with one.
@@ -76,7 +75,6 @@ pub fn page(prefix: &str) -> Router<Arc<Shared>> {
         .route(&format!("{prefix}/"), get(shell))
         .route(&format!("{prefix}/assets/{{hash}}/{{*path}}"), get(file))
         .route(&format!("{prefix}/{{*path}}"), get(nothing))
-        .nest(prefix, api())
 }
 
 async fn shell(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> Response<Body> {

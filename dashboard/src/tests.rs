@@ -8,9 +8,7 @@ use api::{
     Check, CheckCause, Code, Figure, Health, Liveness, MemberList, MemberRole, MemberRow, NodeState,
     Severity, StoreRow, StoreState, Subject, View,
 };
-use axum::Router;
 use axum::body::Body;
-use axum::routing::get;
 use futures::FutureExt;
 use futures::future::{BoxFuture, pending};
 use http::{Method, Request, Response, StatusCode};
@@ -20,7 +18,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tower::ServiceExt;
 
-use crate::{Dashboard, Depth, Options, Places, Source, SourceView, TakePlace, check_prefix};
+use crate::{Dashboard, Depth, Options, Source, SourceView, check_prefix};
 
 pub(crate) fn health(verdict: Severity) -> Health {
     Health {
@@ -168,7 +166,7 @@ impl Source for TestSource {
 
 struct Bed {
     dashboard: Dashboard,
-    router: Router,
+    permits: Arc<Semaphore>,
     shown: Arc<TestSource>,
     _stop: DropGuard,
 }
@@ -177,10 +175,8 @@ impl Bed {
     fn new(options: Options) -> Self {
         let (shown, stop) = (Arc::new(TestSource::default()), CancellationToken::new());
         let source: Arc<dyn Source> = Arc::clone(&shown) as _;
-        let dashboard =
-            Dashboard::start(source, options, Places { own: places(8), others: places(8) }, stop.clone())
-                .unwrap();
-        Self { router: dashboard.router(), dashboard, shown, _stop: stop.drop_guard() }
+        let dashboard = Dashboard::start(source, options, stop.clone()).unwrap();
+        Self { permits: Arc::new(Semaphore::new(8)), dashboard, shown, _stop: stop.drop_guard() }
     }
 
     fn with_stores(stores: Vec<StoreRow>) -> Self {
@@ -191,7 +187,8 @@ impl Bed {
 
     async fn ask(&self, method: Method, path: &str) -> Response<Body> {
         let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
-        self.router.clone().oneshot(request).await.unwrap()
+        let work = |request| self.dashboard.router().oneshot(request).map(Result::unwrap).boxed();
+        self.dashboard.queue().run("", request, Arc::clone(&self.permits).acquire_owned(), work).await
     }
 
     async fn get(&self, path: &str) -> (StatusCode, String) {
@@ -214,22 +211,16 @@ impl Bed {
     }
 }
 
-fn places(count: usize) -> TakePlace {
-    let places = Arc::new(Semaphore::new(count));
-    Box::new(move || Arc::clone(&places).acquire_owned().map(|place| Box::new(place) as _).boxed())
-}
-
 fn options() -> Options {
     Options { version: "0.1.0", page: true, prefix: Some("/ops/pd".into()), panic_word: None }
 }
 
 /// All routes, each with a path that it answers.
-const ROUTES: [&str; 12] = [
+const ROUTES: [&str; 11] = [
     "/dashboard",
     "/dashboard/",
     "/dashboard/assets/0/main.js",
     "/dashboard/nothing",
-    "/dashboard/pd/api/v2/stores",
     "/pd/api/v2/stores",
     "/pd/api/v2/operators",
     "/pd/api/v2/members",
@@ -327,7 +318,6 @@ async fn the_page_s_files_lie_below_their_hash() {
         (moved.status(), &moved.headers()["location"]),
         (StatusCode::PERMANENT_REDIRECT, &"pd/".parse().unwrap())
     );
-    assert_eq!(bed.get("/ops/pd/pd/api/v2/stores").await.0, StatusCode::OK);
     let off = Bed::new(Options { page: false, ..options() });
     *off.shown.view.lock() = Some(a_view(vec![]));
     off.has_view().await;
@@ -450,23 +440,6 @@ async fn requests_that_hang_are_given_up_and_make_room() {
     assert!([StatusCode::OK, StatusCode::SERVICE_UNAVAILABLE].contains(&member.0));
     assert!(bed.dashboard.counts().shed >= 8);
     assert_eq!(bed.get("/pd/api/v2/member").await.0, StatusCode::OK);
-}
-
-#[tokio::test]
-async fn guarded_routes_that_wait_leave_the_places_of_the_page_free() {
-    let bed = Bed::new(options());
-    let routes = Router::new()
-        .route("/hang", get(|| async { pending::<&str>().await }))
-        .route("/quick", get(|| async { "quick" }));
-    let routes = bed.dashboard.guard(routes);
-    let ask = |path: &str| routes.clone().oneshot(Request::builder().uri(path).body(Body::empty()).unwrap());
-    assert_eq!(ask("/quick").await.unwrap().headers()["x-content-type-options"], "nosniff");
-    let hang = futures::future::join_all((0..16).map(|_| ask("/hang")));
-    tokio::select! {
-        biased;
-        _ = hang => panic!("the requests that hang were answered first"),
-        (status, _) = bed.get("/pd/api/v2/member") => assert_eq!(status, StatusCode::OK),
-    }
 }
 
 #[tokio::test]

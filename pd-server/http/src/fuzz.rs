@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use crate::codec::json_body;
-use crate::codec::path::places;
+use crate::codec::path::parameters;
 use crate::codec::query::{Query, id, integer, read_key};
 use crate::member::members;
 use crate::scheduling::{checkers, operators};
@@ -65,7 +65,7 @@ pub fn store_body(data: &[u8]) {
 
 /// Parts of a path. Escaped bytes must come back unchanged, except for invalid UTF-8.
 pub fn path_part(data: &[u8]) {
-    let _ = places("/region/id/{id}/label/{key}", &String::from_utf8_lossy(data));
+    let _ = parameters("/region/id/{id}/label/{key}", &String::from_utf8_lossy(data));
     let escaped: String = data.iter().map(|byte| format!("%{byte:02x}")).collect();
-    assert_eq!(places("/label/{key}", &format!("/label/{escaped}")), [String::from_utf8_lossy(data)]);
+    assert_eq!(parameters("/label/{key}", &format!("/label/{escaped}")), [String::from_utf8_lossy(data)]);
 }

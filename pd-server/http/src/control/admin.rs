@@ -1,27 +1,27 @@
 //! The log level of this process, and numbers that tools raise when they restore a backup.
 
-use axum::Router;
-use axum::extract::State;
-use axum::routing::post;
 use bytes::Bytes;
 use http::StatusCode;
-use pd_cluster::LeaderSessions;
+use pd_front::Need::{Admin, Operate};
+use pd_front::Responder::{Leader, Local};
 use pd_records::config::LogLevel;
 use pd_records::ids::IdError;
 use pd_records::logging;
+use pd_records::markers::Marker;
 use pd_records::tso::{ResetError, Timestamp, TimestampReset};
 use serde_json::{Map, Value};
 use tracing::info;
 
-use super::markers;
+use crate::HttpResult;
 use crate::codec::{json, json_body, query};
-use crate::{AppRoutes, HttpResult, leading, not_written};
+use crate::routing::{Route, Session, not_written};
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v1/admin/log", post(set_log_level))
-        .route("/pd/api/v1/admin/reset-ts", post(reset_ts))
-        .route("/pd/api/v1/admin/base-alloc-id", post(raise_ids))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::post("/pd/api/v1/admin/log", Operate, Local, set_log_level).label("SetLogLevel"),
+        Route::post("/pd/api/v1/admin/reset-ts", Admin, Leader, reset_ts).label("ResetTS"),
+        Route::post("/pd/api/v1/admin/base-alloc-id", Admin, Leader, raise_ids).label("recoverAllocID"),
+    ]
 }
 
 /// Changes the log level of this process at once. Each member has its own level.
@@ -36,16 +36,15 @@ async fn set_log_level(body: Bytes) -> HttpResult {
 }
 
 /// Moves timestamps forward. A tool that restores a backup does this, so that new timestamps are above the restored ones.
-async fn reset_ts(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
+async fn reset_ts(session: Session, body: Bytes) -> HttpResult {
     let input: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
     let ts = json_body::field(&input, "tso").and_then(Value::as_str).and_then(|ts| query::id(ts).ok());
     let ts = ts.ok_or_else(|| json::bad_request("invalid tso value"))?;
     let forced = json_body::field(&input, "force-use-larger").map_or(Some(false), Value::as_bool);
     let forced = forced.ok_or_else(|| json::bad_request("invalid force-use-larger value"))?;
-    let session = leading(&sessions).await?;
     let gap_max = session.replicated_config().now().pd_server.max_gap_reset_ts.0;
     let reset = TimestampReset { target: Timestamp::of_composed(ts), gap_max, forced };
-    match session.tso().reset(session.kv(), &session.keys, session.term, reset).await {
+    match session.tso().reset(&session.writer, &session.keys, reset).await {
         Ok(()) => Ok(json::ok(&"Reset ts successfully.")),
         Err(ResetError::Kv(error)) => Err(not_written(&error, &error.to_string())),
         Err(ResetError::Tso(error)) => Err(json::error(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())),
@@ -54,7 +53,7 @@ async fn reset_ts(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpRe
 }
 
 /// Raises the last ID for a tool that restores a backup with the IDs of its stores and Regions. All later IDs are above it.
-async fn raise_ids(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
+async fn raise_ids(session: Session, body: Bytes) -> HttpResult {
     let input: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
     let Some(text) = json_body::field(&input, "id").and_then(Value::as_str).filter(|text| !text.is_empty())
     else {
@@ -64,8 +63,7 @@ async fn raise_ids(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpR
     };
     let id =
         query::id(text).map_err(|_| json::bad_request(format!("id: {text:?} is not a number of 64 bits")))?;
-    let session = leading(&sessions).await?;
-    if !markers::is_snapshot_recovering(&session).await.map_err(json::failed)? {
+    if !Marker::SnapshotRecovering.is_set(session.kv(), &session.keys).await.map_err(json::failed)? {
         let text = "can only recover alloc id when recovering mark marked";
         return Err(json::error(StatusCode::FORBIDDEN, text));
     }

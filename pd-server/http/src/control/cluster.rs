@@ -3,36 +3,60 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::{any, get};
-use http::{Response, StatusCode};
-use pd_cluster::{CallError, Cluster, LeaderSession, LeaderSessions};
+use http::{Method, Response, StatusCode};
+use pd_cluster::{CallError, Cluster, LeaderSession};
+use pd_front::Need::{Nothing, Read};
+use pd_front::Responder::{Leader, Local};
 use pd_kv::{keys, wall_clock};
 use pd_records::config::{ReplicatedConfig, format_duration};
 use scheduler::{DrState, TroubleKinds};
 use serde::Serialize;
 
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::query::Query;
 use crate::codec::{json, query, units};
-use crate::{AppRoutes, HttpResult, bootstrapped, not_leader};
+use crate::routing::{Route, Session, not_leader};
 
 /// Start of the process in seconds since 1970. This is the time when the routes were created, which is close enough.
 static STARTED_S: LazyLock<i64> = LazyLock::new(|| wall_clock::now_ns() / 1_000_000_000);
 /// The text that tikv/pd prints for a missing time.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
-pub fn routes() -> AppRoutes {
+pub fn routes() -> Vec<Route> {
     LazyLock::force(&STARTED_S);
-    Router::new()
-        .route("/pd/api/v1/cluster", get(cluster))
-        .route("/pd/api/v1/cluster/status", any(status))
-        .route("/pd/api/v1/replication_mode/status", any(replication_mode))
-        .route("/pd/api/v1/status", get(process))
-        .route("/pd/api/v1/min-resolved-ts", get(min_resolved))
-        .route("/pd/api/v1/min-resolved-ts/{store_id}", get(min_resolved_of))
+    let mut routes = vec![
+        Route::get("/pd/api/v1/cluster", Read, Leader, cluster).label("GetCluster"),
+        Route::get("/pd/api/v1/cluster/status", Read, Leader, status).label("GetClusterStatus"),
+        Route::get("/pd/api/v1/replication_mode/status", Read, Leader, replication_mode)
+            .label("GetReplicationModeStatus"),
+        Route::get("/pd/api/v1/status", Read, Local, process).label("GetPDStatus"),
+        Route::get("/pd/api/v1/min-resolved-ts", Read, Leader, min_resolved).label("GetMinResolvedTS"),
+        Route::get("/pd/api/v1/min-resolved-ts/{store_id}", Read, Leader, min_resolved_of)
+            .label("GetStoreMinResolvedTS"),
+        Route::get("/pd/api/v1/version", Nothing, Local, version).label("GetVersion"),
+    ];
+    // tikv/pd treats all methods like GET on these two paths.
+    for method in [Method::POST, Method::PUT, Method::PATCH, Method::DELETE] {
+        routes.push(Route::new(method.clone(), "/pd/api/v1/cluster/status", Read, Leader, status));
+        routes.push(Route::new(method, "/pd/api/v1/replication_mode/status", Read, Leader, replication_mode));
+    }
+    routes
+}
+
+#[derive(Serialize)]
+struct VersionView {
+    version: String,
+    build_time: &'static str,
+    hash: &'static str,
+    branch: &'static str,
+}
+
+async fn version(State(config): State<ReplicatedConfig>) -> Response<Body> {
+    let version = config.now().version_for_clients();
+    json::ok(&VersionView { version, build_time: "", hash: "", branch: "" })
 }
 
 #[derive(Serialize)]
@@ -42,8 +66,7 @@ struct ClusterView {
 }
 
 /// The cluster ID and the configured number of replicas. Also answers before the cluster is bootstrapped.
-async fn cluster(State(sessions): State<LeaderSessions>) -> HttpResult {
-    let Ok(session) = sessions.serve().await else { return Err(not_leader(&sessions)) };
+async fn cluster(session: Session) -> HttpResult {
     Ok(json::ok(&ClusterView {
         id: session.cluster_id,
         max_peer_count: session.replicated_config().now().replication.max_replicas,
@@ -59,15 +82,12 @@ struct StatusView {
 }
 
 /// Returns whether the cluster is bootstrapped, and whether its data has been replicated for the first time.
-async fn status(State(sessions): State<LeaderSessions>) -> HttpResult {
-    let Ok(session) = sessions.serve().await else { return Err(not_leader(&sessions)) };
+async fn status(session: Session) -> HttpResult {
     let key = session.keys.bootstrap_time();
     let stored = session.kv().off_thread(move |kv| kv.get(&key)).await.map_err(json::failed)?;
     let bootstrapped_at = stored.and_then(|found| keys::decode_be(&found.value).ok());
     let (is_initialized, dr_status) = match session.cluster() {
-        Ok(cluster) => {
-            (is_replicated(&cluster).await.map_err(|_| not_leader(&sessions))?, cluster.dr_status())
-        }
+        Ok(cluster) => (is_replicated(&cluster).await.map_err(|_| not_leader())?, cluster.dr_status()),
         Err(_) => (false, None),
     };
     Ok(json::ok(&StatusView {
@@ -108,8 +128,8 @@ fn is_zero(number: &u64) -> bool {
 }
 
 /// How data is replicated between data centres.
-async fn replication_mode(State(sessions): State<LeaderSessions>) -> HttpResult {
-    let (session, cluster) = bootstrapped(&sessions).await?;
+async fn replication_mode(session: Session) -> HttpResult {
+    let cluster = session.bootstrapped()?;
     let mode = session.replicated_config().now().replication_mode.replication_mode.clone();
     let dr_auto_sync = cluster.dr_status().map_or_else(DrAutoSyncView::default, |status| DrAutoSyncView {
         label_key: status.label_key.clone(),
@@ -163,9 +183,9 @@ struct MinResolvedTsView {
 }
 
 /// The smallest resolved timestamp of the cluster. With `scope`, that of all stores (`cluster`) or of some (`1,2`).
-async fn min_resolved(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
-    let (session, cluster) = bootstrapped(&sessions).await?;
-    let Ok(seen) = cluster.min_resolved().await else { return Err(not_leader(&sessions)) };
+async fn min_resolved(session: Session, query: Query) -> HttpResult {
+    let cluster = session.bootstrapped()?;
+    let Ok(seen) = cluster.min_resolved().await else { return Err(not_leader()) };
     let scope = query.text("scope");
     let ids: Vec<u64> = match scope.as_ref() {
         "" => return Ok(json::ok(&min_resolved_view(&session, seen.cluster, None))),
@@ -181,14 +201,14 @@ async fn min_resolved(State(sessions): State<LeaderSessions>, query: Query) -> H
 }
 
 /// The smallest resolved timestamp of one store.
-async fn min_resolved_of(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> HttpResult {
+async fn min_resolved_of(session: Session, Path(id): Path<String>) -> HttpResult {
     let id = query::id(&id).map_err(json::bad_request)?;
-    let (session, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     if !cluster.stores().table.contains_key(&id) {
         let text = format!("[PD:core:ErrStoreNotFound]store {id} not found");
         return Err(json::error(StatusCode::NOT_FOUND, &text));
     }
-    let Ok(seen) = cluster.min_resolved().await else { return Err(not_leader(&sessions)) };
+    let Ok(seen) = cluster.min_resolved().await else { return Err(not_leader()) };
     Ok(json::ok(&min_resolved_view(&session, seen.of(id), None)))
 }
 

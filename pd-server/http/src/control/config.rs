@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::get;
 use bytes::Bytes;
 use http::{HeaderMap, Response, StatusCode};
-use pd_cluster::LeaderSessions;
+use pd_cluster::{LeaderSession, LeaderSessions};
+use pd_front::Need::{Operate, Read};
+use pd_front::Responder::{Leader, LeaderOrLocal};
 use pd_kv::keys::Keys;
 use pd_kv::state::{KeyRange, Kv};
 use pd_records::config::{
-    Config, ConfigChangeError, Draft, LabelProperty, LogLevel, ReplicatedConfig, SettingError, Settings,
+    Config, ConfigChangeError, Draft, LabelProperty, LogLevel, ReplicatedConfig, SettingError,
     change_controller, controller_setting, default_document, process_document, schedule_section, version,
 };
 use pd_records::logging;
@@ -22,26 +22,41 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use tracing::info;
 
+use crate::HttpResult;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body};
-use crate::routing::leader_connection::nothing_done;
+use crate::routing::{Route, Session, not_written};
 use crate::tenant::resource_groups;
-use crate::{AppRoutes, HttpResult, not_leader, not_written};
 
 /// Header with the name of the caller.
 const CALLER: &str = "x-caller-id";
 const UPDATED: &str = "The config is updated.";
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v1/config", get(whole).post(change))
-        .route("/pd/api/v1/config/default", get(defaults))
-        .route("/pd/api/v1/config/schedule", get(schedule).post(change_schedule))
-        .route("/pd/api/v1/config/replicate", get(replication).post(change_replication))
-        .route("/pd/api/v1/config/pd-server", get(pd_server))
-        .route("/pd/api/v1/config/cluster-version", get(cluster_version).post(change_cluster_version))
-        .route("/pd/api/v1/config/label-property", get(label_properties).post(change_label_property))
-        .route("/pd/api/v1/config/replication-mode", get(replication_mode).post(change_replication_mode))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/config", Read, LeaderOrLocal, whole).label("GetConfig"),
+        Route::post("/pd/api/v1/config", Operate, Leader, change).label("SetConfig"),
+        Route::get("/pd/api/v1/config/default", Read, Leader, defaults).label("GetDefaultConfig"),
+        Route::get("/pd/api/v1/config/schedule", Read, Leader, schedule).label("GetScheduleConfig"),
+        Route::post("/pd/api/v1/config/schedule", Operate, Leader, change_schedule)
+            .label("SetScheduleConfig"),
+        Route::get("/pd/api/v1/config/replicate", Read, Leader, replication).label("GetReplicationConfig"),
+        Route::post("/pd/api/v1/config/replicate", Operate, Leader, change_replication)
+            .label("SetReplicationConfig"),
+        Route::get("/pd/api/v1/config/pd-server", Read, Leader, pd_server).label("GetPDServerConfig"),
+        Route::get("/pd/api/v1/config/cluster-version", Read, Leader, cluster_version)
+            .label("GetClusterVersion"),
+        Route::post("/pd/api/v1/config/cluster-version", Operate, Leader, change_cluster_version)
+            .label("SetClusterVersion"),
+        Route::get("/pd/api/v1/config/label-property", Read, Leader, label_properties)
+            .label("GetLabelPropertyConfig"),
+        Route::post("/pd/api/v1/config/label-property", Operate, Leader, change_label_property)
+            .label("SetLabelPropertyConfig"),
+        Route::get("/pd/api/v1/config/replication-mode", Read, Leader, replication_mode)
+            .label("GetReplicationModeConfig"),
+        Route::post("/pd/api/v1/config/replication-mode", Operate, Leader, change_replication_mode)
+            .label("SetReplicationModeConfig"),
+    ]
 }
 
 /// This member's own configuration and the shared one. Each member answers for itself.
@@ -51,7 +66,7 @@ async fn whole(
     State(kv): State<Kv>,
     State(sessions): State<LeaderSessions>,
 ) -> Response<Body> {
-    let stores = stores(&kv, &sessions).await;
+    let stores = stores(&kv, sessions.current().as_deref()).await;
     json::ok(&process_document(&config, log_level(&config), &replicated_config.now(), &stores))
 }
 
@@ -60,38 +75,33 @@ async fn defaults() -> Response<Body> {
     json::ok(&default_document())
 }
 
-async fn schedule(State(kv): State<Kv>, State(sessions): State<LeaderSessions>) -> HttpResult {
-    let stores = stores(&kv, &sessions).await;
-    show(&sessions, |settings| schedule_section(settings, &stores)).await
+async fn schedule(session: Session) -> HttpResult {
+    let stores = stores(session.kv(), Some(&session)).await;
+    Ok(json::ok(&schedule_section(&session.replicated_config().now(), &stores)))
 }
 
-async fn replication(State(sessions): State<LeaderSessions>) -> HttpResult {
-    show(&sessions, |settings| settings.section("replication")).await
+async fn replication(session: Session) -> Response<Body> {
+    json::ok(&session.replicated_config().now().section("replication"))
 }
 
-async fn pd_server(State(sessions): State<LeaderSessions>) -> HttpResult {
-    show(&sessions, |settings| settings.section("pd-server")).await
+async fn pd_server(session: Session) -> Response<Body> {
+    json::ok(&session.replicated_config().now().section("pd-server"))
 }
 
-async fn replication_mode(State(sessions): State<LeaderSessions>) -> HttpResult {
-    show(&sessions, |settings| settings.section("replication-mode")).await
+async fn replication_mode(session: Session) -> Response<Body> {
+    json::ok(&session.replicated_config().now().section("replication-mode"))
 }
 
-async fn cluster_version(State(sessions): State<LeaderSessions>) -> HttpResult {
-    show(&sessions, |settings| settings.cluster_version.clone()).await
+async fn cluster_version(session: Session) -> Response<Body> {
+    json::ok(&session.replicated_config().now().cluster_version)
 }
 
-async fn label_properties(State(sessions): State<LeaderSessions>) -> HttpResult {
-    show(&sessions, |settings| settings.label_property.clone().unwrap_or_default()).await
+async fn label_properties(session: Session) -> Response<Body> {
+    json::ok(&session.replicated_config().now().label_property.clone().unwrap_or_default())
 }
 
 /// Changes items by name, either all or none. With `ttlSecond` the change is temporary, and 0 ends it.
-async fn change(
-    State(sessions): State<LeaderSessions>,
-    query: Query,
-    headers: HeaderMap,
-    body: Bytes,
-) -> HttpResult {
+async fn change(session: Session, query: Query, headers: HeaderMap, body: Bytes) -> HttpResult {
     let items = object(&body).map_err(json::bad_request)?;
     let seconds = match query.text("ttlSecond") {
         text if text.is_empty() => None,
@@ -105,9 +115,8 @@ async fn change(
         return Ok(json::ok(&"The input is empty."));
     }
     if let Some(seconds) = seconds {
-        let Ok(session) = sessions.serve().await else { return Ok(answer(Ok(None), UPDATED)) };
         let edit = |draft: &mut Draft| change_for(draft, &items, session.ttl_start_ms(), seconds);
-        return Ok(answer(configure(&sessions, &headers, edit).await, UPDATED));
+        return Ok(answer(configure(&session, &headers, edit).await, UPDATED));
     }
     // The log level belongs to this process and is not replicated. It changes after everything else.
     let (levels, others): (Vec<_>, Vec<_>) = items.iter().partition(|(name, _)| is_log(name));
@@ -130,13 +139,12 @@ async fn change(
     }
     if !replicated.is_empty() {
         let edit = |draft: &mut Draft| replicated.iter().try_for_each(|(name, value)| draft.set(name, value));
-        let changed = configure(&sessions, &headers, edit).await;
-        if !matches!(changed, Ok(Some(()))) {
+        let changed = configure(&session, &headers, edit).await;
+        if changed.is_err() {
             return Ok(answer(changed, UPDATED));
         }
     }
     if !controller.is_empty() {
-        let session = sessions.serve().await.map_err(|_| not_leader(&sessions))?;
         session.resource_groups.change_controller(&controller).await.map_err(resource_groups::refused)?;
     }
     if let Some(level) = level {
@@ -146,41 +154,29 @@ async fn change(
     Ok(json::ok(&UPDATED))
 }
 
-async fn change_schedule(
-    State(sessions): State<LeaderSessions>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> HttpResult {
-    change_section(&sessions, &headers, &body, "schedule", UPDATED).await
+async fn change_schedule(session: Session, headers: HeaderMap, body: Bytes) -> HttpResult {
+    change_section(&session, &headers, &body, "schedule", UPDATED).await
 }
 
-async fn change_replication(
-    State(sessions): State<LeaderSessions>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> HttpResult {
-    change_section(&sessions, &headers, &body, "replication", UPDATED).await
+async fn change_replication(session: Session, headers: HeaderMap, body: Bytes) -> HttpResult {
+    change_section(&session, &headers, &body, "replication", UPDATED).await
 }
 
-async fn change_replication_mode(
-    State(sessions): State<LeaderSessions>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> HttpResult {
+async fn change_replication_mode(session: Session, headers: HeaderMap, body: Bytes) -> HttpResult {
     let updated = "The replication mode config is updated.";
-    change_section(&sessions, &headers, &body, "replication-mode", updated).await
+    change_section(&session, &headers, &body, "replication-mode", updated).await
 }
 
 /// Changes items of one section.
 async fn change_section(
-    sessions: &LeaderSessions,
+    session: &Session,
     headers: &HeaderMap,
     body: &[u8],
     section: &str,
     updated: &str,
 ) -> HttpResult {
     let items: Map<String, Value> = json_body::parse(body).map_err(json::bad_body)?;
-    let changed = configure(sessions, headers, |draft| draft.set_section(section, &items)).await;
+    let changed = configure(session, headers, |draft| draft.set_section(section, &items)).await;
     Ok(match &changed {
         // For a value of a wrong type, tikv/pd has a separate form of error.
         Err(ConfigChangeError::Refused(refused @ SettingError::Kind(_))) => {
@@ -194,11 +190,7 @@ async fn change_section(
     })
 }
 
-async fn change_cluster_version(
-    State(sessions): State<LeaderSessions>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> HttpResult {
+async fn change_cluster_version(session: Session, headers: HeaderMap, body: Bytes) -> HttpResult {
     let fields: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
     let text = match json_body::field(&fields, "cluster-version") {
         Some(Value::String(text)) => text,
@@ -213,16 +205,12 @@ async fn change_cluster_version(
             return Err(json::answer(StatusCode::INTERNAL_SERVER_ERROR, &failed));
         }
     };
-    let changed = configure(&sessions, &headers, |draft| draft.set_cluster_version(&version)).await;
+    let changed = configure(&session, &headers, |draft| draft.set_cluster_version(&version)).await;
     Ok(answer(changed, "The cluster version is updated."))
 }
 
 /// Adds or removes a label property, which gives a label of stores a meaning.
-async fn change_label_property(
-    State(sessions): State<LeaderSessions>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> HttpResult {
+async fn change_label_property(session: Session, headers: HeaderMap, body: Bytes) -> HttpResult {
     let fields: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
     let mut texts = [("type", ""), ("action", ""), ("label-key", ""), ("label-value", "")];
     for (name, text) in &mut texts {
@@ -235,8 +223,8 @@ async fn change_label_property(
     let [(_, kind), (_, action), (_, key), (_, value)] = texts;
     let label = LabelProperty { key: key.to_owned(), value: value.to_owned() };
     let changed = match input::plain(action).as_str() {
-        "set" => configure(&sessions, &headers, |draft| draft.set_label_property(kind, label.clone())).await,
-        "delete" => configure(&sessions, &headers, |draft| draft.forget_label_property(kind, &label)).await,
+        "set" => configure(&session, &headers, |draft| draft.set_label_property(kind, label.clone())).await,
+        "delete" => configure(&session, &headers, |draft| draft.forget_label_property(kind, &label)).await,
         _ => return Err(json::bad_request(format!("unknown action {action}: set and delete are known"))),
     };
     Ok(answer(changed, UPDATED))
@@ -255,29 +243,19 @@ pub fn log_level(config: &Config) -> LogLevel {
     logging::level().unwrap_or(config.log.level)
 }
 
-/// Shows a part of the shared configuration, from the leader.
-async fn show<T: Serialize>(sessions: &LeaderSessions, part: impl FnOnce(&Settings) -> T) -> HttpResult {
-    let Ok(session) = sessions.serve().await else { return Err(not_leader(sessions)) };
-    let shown = part(&session.replicated_config().now());
-    let shown = session.confirm(shown).await.map_err(|_| not_leader(sessions))?;
-    Ok(json::ok(&shown.into_inner()))
-}
-
-/// Changes the shared configuration on its leader. Returns `None` if this member does not lead.
+/// Changes the shared configuration on its leader.
 pub async fn configure(
-    sessions: &LeaderSessions,
+    session: &Session,
     headers: &HeaderMap,
     edit: impl Fn(&mut Draft) -> Result<(), SettingError>,
-) -> Result<Option<()>, ConfigChangeError> {
-    let Ok(session) = sessions.serve().await else { return Ok(None) };
+) -> Result<(), ConfigChangeError> {
     let by = headers.get(CALLER).and_then(|name| name.to_str().ok()).unwrap_or("http");
-    session.configure(by, edit).await.map(|_| Some(()))
+    session.configure(by, edit).await.map(drop)
 }
 
-pub fn answer(changed: Result<Option<()>, ConfigChangeError>, updated: &str) -> Response<Body> {
+pub fn answer(changed: Result<(), ConfigChangeError>, updated: &str) -> Response<Body> {
     match changed {
-        Ok(Some(())) => json::ok(&updated),
-        Ok(None) => nothing_done(json::error(StatusCode::SERVICE_UNAVAILABLE, "not leader: ask again")),
+        Ok(()) => json::ok(&updated),
         Err(ConfigChangeError::Refused(refusal)) => json::bad_request(refusal.to_string()),
         Err(ref error @ ConfigChangeError::Write(ref failed)) => not_written(failed, &error.to_string()),
         Err(error @ ConfigChangeError::Contended) => {
@@ -329,8 +307,8 @@ fn read_level(name: &str, value: &Value) -> Result<LogLevel, String> {
 }
 
 /// The stores that are not removed. Each is shown with its limit.
-async fn stores(kv: &Kv, sessions: &LeaderSessions) -> Vec<u64> {
-    if let Some(cluster) = sessions.current().and_then(|session| session.cluster().ok()) {
+async fn stores(kv: &Kv, session: Option<&LeaderSession>) -> Vec<u64> {
+    if let Some(cluster) = session.and_then(|session| session.cluster().ok()) {
         return cluster.stores().present();
     }
     let keys = Keys::new(kv.cluster_id().unwrap_or(0));

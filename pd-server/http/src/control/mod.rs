@@ -1,8 +1,22 @@
 //! The cluster as a whole: its status, configuration and maintenance.
 
-pub mod admin;
-pub mod cluster;
+mod admin;
+mod cluster;
 pub mod config;
-pub mod maintenance;
-pub mod markers;
-pub mod service_middleware;
+mod maintenance;
+mod markers;
+mod service_middleware;
+
+use crate::routing::Route;
+
+pub fn routes() -> Vec<Route> {
+    [
+        admin::routes(),
+        cluster::routes(),
+        config::routes(),
+        maintenance::routes(),
+        markers::routes(),
+        service_middleware::routes(),
+    ]
+    .concat()
+}

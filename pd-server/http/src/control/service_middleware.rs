@@ -1,12 +1,16 @@
 //! tikv/pd's `service-middleware`: limits for single calls and routes, and the switch of the audit log.
 
-use axum::Router;
+use std::sync::Arc;
+
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::{get, post};
 use bytes::Bytes;
-use http::Response;
-use pd_cluster::LeaderSessions;
+use http::header::CONTENT_TYPE;
+use http::{Request, Response};
+use pd_front::Api;
+use pd_front::Need::{Admin, Operate, Read};
+use pd_front::Responder::Leader;
 use pd_limits::CallLimit;
 use pd_records::config::Flag;
 use pd_records::service_middleware::{LimitTarget, MiddlewareConfig, MiddlewareError, ServiceMiddleware};
@@ -14,15 +18,18 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
+use crate::HttpResult;
 use crate::codec::{json, json_body, query};
-use crate::routing::route_labels;
-use crate::{AppRoutes, HttpResult, leading, not_written};
+use crate::routing::{Route, RouteEndpoint, Session, not_written};
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v1/service-middleware/config", get(show).post(switch))
-        .route("/pd/api/v1/service-middleware/config/rate-limit", post(limit_route))
-        .route("/pd/api/v1/service-middleware/config/grpc-rate-limit", post(limit_call))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/service-middleware/config", Read, Leader, show).exempt(),
+        Route::post("/pd/api/v1/service-middleware/config", Admin, Leader, switch).exempt(),
+        Route::post("/pd/api/v1/service-middleware/config/rate-limit", Operate, Leader, limit_route).exempt(),
+        Route::post("/pd/api/v1/service-middleware/config/grpc-rate-limit", Operate, Leader, limit_call)
+            .exempt(),
+    ]
 }
 
 /// A change of a limit. A missing number stays as it is, and 0 removes it.
@@ -50,11 +57,7 @@ async fn show(State(middleware): State<ServiceMiddleware>) -> Response<Body> {
 }
 
 /// Changes switches, either all or none.
-async fn switch(
-    State(middleware): State<ServiceMiddleware>,
-    State(sessions): State<LeaderSessions>,
-    body: Bytes,
-) -> HttpResult {
+async fn switch(State(middleware): State<ServiceMiddleware>, session: Session, body: Bytes) -> HttpResult {
     let asked: Map<String, Value> =
         json_body::parse(&body).map_err(|malformed| json::bad_request(malformed.text))?;
     let mut switches = Vec::new();
@@ -76,46 +79,59 @@ async fn switch(
             }
         }
     };
-    change(&middleware, &sessions, edit, "The service-middleware config is updated.").await
+    change(&middleware, &session, edit, "The service-middleware config is updated.").await
 }
 
 async fn limit_route(
+    Extension(endpoint): Extension<Arc<RouteEndpoint>>,
     State(middleware): State<ServiceMiddleware>,
-    State(sessions): State<LeaderSessions>,
+    session: Session,
     body: Bytes,
 ) -> HttpResult {
     let asked = read(&body).map_err(json::bad_request)?;
-    let labelled = route_labels::route(&asked.label);
+    let table = &endpoint.api.table;
     let (method, path) = match &*input::plain(&asked.r#type) {
         "path" if asked.path.is_empty() => return Err(json::bad_request("path: it is missing")),
         "path" if asked.method.is_empty() => {
             return Err(json::bad_request(format!("path: {} needs a method, such as GET", asked.path)));
         }
         "path" => (&*asked.method, &*asked.path),
-        "label" => labelled.as_ref().unwrap_or(&asked.label).split_once(' ').ok_or_else(|| {
-            let text = format!(
-                "label: {:?} is no route; write method and path, such as \"GET /pd/api/v1/regions\"",
-                asked.label
-            );
-            json::bad_request(text)
-        })?,
+        "label" => {
+            table.name_of_label(&asked.label).unwrap_or(&asked.label).split_once(' ').ok_or_else(|| {
+                let text = format!(
+                    "label: {:?} is no route; write method and path, such as \"GET /pd/api/v1/regions\"",
+                    asked.label
+                );
+                json::bad_request(text)
+            })?
+        }
         other => return Err(json::bad_request(format!("type: {other:?} is none of path and label"))),
     };
-    let target = LimitTarget::route(method, path).ok_or_else(|| {
+    let target = table.limit_name(method, path).map(LimitTarget::Route).ok_or_else(|| {
         json::bad_request(format!("path: {method} {path} is no route that can have a limit"))
     })?;
-    limit(&middleware, &sessions, target, &asked, "Rate limiter is updated.").await
+    limit(&middleware, &session, target, &asked, "Rate limiter is updated.").await
 }
 
 async fn limit_call(
+    Extension(endpoint): Extension<Arc<RouteEndpoint>>,
     State(middleware): State<ServiceMiddleware>,
-    State(sessions): State<LeaderSessions>,
+    session: Session,
     body: Bytes,
 ) -> HttpResult {
     let asked = read(&body).map_err(json::bad_request)?;
-    let target = LimitTarget::call(&asked.label)
+    let target = call_name(&*endpoint.api.grpc, &asked.label)
+        .map(LimitTarget::Call)
         .ok_or_else(|| json::bad_request(format!("label: there is no gRPC call {:?}", asked.label)))?;
-    limit(&middleware, &sessions, target, &asked, "gRPC limiter is updated.").await
+    limit(&middleware, &session, target, &asked, "gRPC limiter is updated.").await
+}
+
+/// The name under which a gRPC call is limited, or `None` if it is not served. As in tikv/pd, the calls of the service
+/// `pdpb.PD` can be given without it.
+fn call_name(grpc: &dyn Api, label: &str) -> Option<String> {
+    let path = if label.starts_with('/') { label.to_owned() } else { format!("/pdpb.PD/{label}") };
+    let mut probe = Request::post(path).header(CONTENT_TYPE, "application/grpc").body(Body::empty()).ok()?;
+    grpc.route(&mut probe).ok()?.name().map(str::to_owned)
 }
 
 /// Reads a change of a limit, and checks its numbers.
@@ -130,7 +146,7 @@ fn read(body: &[u8]) -> Result<LimitChange, String> {
 
 async fn limit(
     middleware: &ServiceMiddleware,
-    sessions: &LeaderSessions,
+    session: &Session,
     target: LimitTarget,
     asked: &LimitChange,
     done: &'static str,
@@ -146,17 +162,16 @@ async fn limit(
             limit.concurrency = concurrency.unwrap_or(limit.concurrency);
         });
     };
-    change(middleware, sessions, edit, done).await
+    change(middleware, session, edit, done).await
 }
 
 async fn change(
     middleware: &ServiceMiddleware,
-    sessions: &LeaderSessions,
+    session: &Session,
     edit: impl Fn(&mut MiddlewareConfig),
     done: &'static str,
 ) -> HttpResult {
-    let session = leading(sessions).await?;
-    match middleware.change(session.term, edit).await {
+    match middleware.change(&session.writer, edit).await {
         Ok(()) => Ok(json::text(done)),
         Err(error @ MiddlewareError::Contended) => Err(json::failed(error)),
         Err(MiddlewareError::Write(error)) => Err(not_written(&error, &error.to_string())),

@@ -17,35 +17,50 @@ use std::io;
 use std::sync::Arc;
 
 use api::{MemberRow, View};
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::Request;
-use axum::middleware::Next;
-use axum::{Router, middleware};
-use dashboard::{Dashboard, Depth, Options, Places, Source, SourceView, TakePlace, answer};
+use dashboard::{Dashboard, Depth, Options, Source, SourceView};
 use fetch::Fetch;
 use folder::Folder;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use http::{Method, Response};
+use http::Response;
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
 use leaders::Leaders;
 use members::Others;
 use meter::Meter;
 use pd_cluster::app_state::AppState;
+use pd_front::Need::Read;
+use pd_front::Responder::Local;
 use pd_kv::wall_clock::now_ms;
-use pd_limits::Budget;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 use view::Viewer;
 
+use crate::routing::{Lane, Route, RouteEndpoint};
+
 /// A request panics if its query has `panic=<value of this variable>`. Tests use this to show that a panic ends only
 /// that request. Release builds ignore the variable. A debug build that finds it logs a warning at its start.
 const PANIC_WORD: &str = "PD_TEST_DASHBOARD_PANIC";
 
-/// Starts the dashboard. Returns its routes and all of the v2 API. Below each path prefix of the page, the routes of
-/// `api` are available, too, so that a proxy needs only one rule. All of these routes run on the dashboard's thread and
-/// within its limits.
-pub fn start(app: &AppState, api: &Router, stop: &CancellationToken) -> io::Result<Router> {
+/// The web page, and the API routes that the dashboard serves from its snapshots. All of them only read.
+pub fn routes() -> Vec<Route> {
+    let route = |path: &str| Route::get(path, Read, Local, serve).lane(Lane::Page);
+    let api =
+        dashboard::openapi().paths.paths.into_keys().map(|path| route(&path).documented(dashboard::openapi));
+    api.chain([route("/dashboard/{*path}")]).collect()
+}
+
+async fn serve(Extension(endpoint): Extension<Arc<RouteEndpoint>>, request: Request) -> Response<Body> {
+    let Ok(response) = TowerToHyperService::new(endpoint.api.dashboard.router()).call(request).await;
+    response
+}
+
+/// Starts the dashboard's thread, and registers its metrics.
+pub fn start(app: &AppState, stop: &CancellationToken) -> io::Result<Arc<Dashboard>> {
     let leaders = Leaders::follow(&app.pd, stop.clone());
     let folder = Folder::new(app.pd.config.data_dir.clone());
     let source = Arc::new(PageSource {
@@ -70,16 +85,10 @@ pub fn start(app: &AppState, api: &Router, stop: &CancellationToken) -> io::Resu
         warn!(%error, "the page is below /dashboard only");
     }
     let options = Options { version: pd_records::OWN_VERSION, page: config.enabled, prefix, panic_word };
-    let places =
-        Places { own: places_of(&pd_limits::PAGE_REQUESTS), others: places_of(&pd_limits::V2_REQUESTS) };
-    let dashboard = Dashboard::start(source, options, places, stop.clone())?;
-    let v2 = crate::v2_routes(app);
-    let below = dashboard.guard(api.clone().merge(v2.clone())).layer(middleware::from_fn(only_read));
-    let nested = dashboard.prefixes().iter().fold(Router::new(), |all, at| all.nest(at, below.clone()));
-    let page =
-        crate::bounded(dashboard.router(), &pd_limits::PAGE_ANSWERS).merge(nested).merge(dashboard.guard(v2));
+    let dashboard = Arc::new(Dashboard::start(source, options, stop.clone())?);
+    let counted = Arc::clone(&dashboard);
     app.metrics.register(move |out| {
-        let counts = dashboard.counts();
+        let counts = counted.counts();
         out.gauge("pd_dashboard_streams", "Open streams of the web page.", counts.streams as f64);
         let help = "Requests of the web page that panicked.";
         out.counter("pd_dashboard_panics_total", help, counts.panics as f64);
@@ -88,22 +97,7 @@ pub fn start(app: &AppState, api: &Router, stop: &CancellationToken) -> io::Resu
         let help = "Snapshots for the web page that failed.";
         out.counter("pd_dashboard_failed_looks_total", help, counts.failed_reads as f64);
     });
-    Ok(page.layer(middleware::from_fn_with_state(app.pd.members.clone(), crate::admit_members)))
-}
-
-fn places_of(budget: &'static Budget) -> TakePlace {
-    Box::new(move || budget.take(1).map(|place| Box::new(place) as _).boxed())
-}
-
-/// Routes below the page's own prefixes are read-only.
-async fn only_read(request: Request, next: Next) -> Response<Body> {
-    let mut response = if matches!(*request.method(), Method::GET | Method::HEAD) {
-        next.run(request).await
-    } else {
-        answer::only_get().await
-    };
-    answer::secure(response.headers_mut());
-    response
+    Ok(dashboard)
 }
 
 /// The data source of the page on this member.

@@ -5,22 +5,21 @@
 mod request;
 mod response;
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use axum::body::Body;
-use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
-use http_body_util::Full;
-use hyper::body::Incoming;
+use pd_front::{Api, Endpoint, Policy, Rejection, RequestContext};
 use pd_kv::state::compute_in_place;
-use pd_limits::BODIES;
+use pd_limits::Limits;
 use pd_records::author::{CALLER, FORWARDED_FOR};
 use prost_reflect::{DescriptorPool, MethodDescriptor};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 use tonic::Status;
 
-use crate::routing::refusal::refusal;
+use crate::routing::rejection::rejection;
 use crate::routing::{body_limit, other_sites};
 
 const PREFIXES: [&str; 2] = ["/v3/", "/v3beta/"];
@@ -40,7 +39,7 @@ const METADATA: [HeaderName; 3] = [AUTHORIZATION, CALLER, FORWARDED_FOR];
 
 /// Largest body of a login, which anyone can send without credentials.
 const LOGIN_BYTES_MAX: usize = 16 << 10;
-/// Largest input that [`translate`] handles on an async thread.
+/// Largest input that [`Translator::run`] handles on an async thread.
 const INLINE_BYTES_MAX: usize = 4 << 10;
 
 static DESCRIPTORS: LazyLock<Option<DescriptorPool>> =
@@ -52,7 +51,7 @@ pub fn has_path(uri: &Uri) -> bool {
 }
 
 /// The path of the gRPC call that a path of the gateway stands for.
-pub fn call_path(uri: &Uri) -> Option<&'static str> {
+fn call_path(uri: &Uri) -> Option<&'static str> {
     let rest = PREFIXES.iter().find_map(|prefix| uri.path().strip_prefix(prefix))?;
     CALLS.iter().find(|(path, _)| *path == rest).map(|(_, call)| *call)
 }
@@ -63,27 +62,22 @@ fn method_of(call_path: &str) -> Option<MethodDescriptor> {
     service.methods().find(|method| method.name() == name)
 }
 
-/// Runs the translation of an input of this size. Large ones leave the async threads, which also serve timestamps, and run
-/// one at a time, because their trees of values take many times the memory of the input.
-async fn translate<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
-    static TURN: Mutex<()> = Mutex::const_new(());
-    if bytes <= INLINE_BYTES_MAX {
-        return work();
-    }
-    let _turn = TURN.lock().await;
-    compute_in_place(work)
+pub struct Gateway {
+    grpc: Arc<dyn Api>,
+    translator: Arc<Translator>,
 }
 
-/// A gRPC call that a client has sent as JSON.
-pub struct GatewayCall(MethodDescriptor);
+impl Gateway {
+    pub fn new(grpc: Arc<dyn Api>) -> Self {
+        Self { grpc, translator: Arc::default() }
+    }
 
-impl GatewayCall {
     /// Gives a request the path and the headers of its call. The body stays unread until the call is admitted.
     ///
     /// # Errors
     /// The response for a request from a web page, or for a path or method that is not served.
-    pub fn begin<B>(request: &mut Request<B>) -> Result<Self, Box<Response<Body>>> {
-        if let Some(refused) = other_sites::refuse_writes(request) {
+    pub fn route(&self, request: &mut Request<Body>) -> Result<Arc<dyn Endpoint>, Box<Response<Body>>> {
+        if let Some(refused) = other_sites::reject_writes(request) {
             return Err(Box::new(refused));
         }
         let Some((path, method)) = call_path(request.uri()).and_then(|path| Some((path, method_of(path)?)))
@@ -91,7 +85,8 @@ impl GatewayCall {
             return Err(Box::new(response::of_status(&not_served())));
         };
         if request.method() != Method::POST {
-            let mut refused = refusal(request.uri(), StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
+            let mut refused =
+                rejection(request.uri().path(), StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
             refused.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
             return Err(Box::new(refused));
         }
@@ -104,40 +99,108 @@ impl GatewayCall {
         }
         *request.headers_mut() = metadata;
         *request.uri_mut() = Uri::from_static(path);
-        Ok(Self(method))
+        let call = self.grpc.route(request)?;
+        Ok(Arc::new(GatewayCall { method, call, translator: Arc::clone(&self.translator) }))
+    }
+}
+
+/// Bounds the memory of all translations on this member.
+struct Translator {
+    turn: Mutex<()>,
+    large_fields: Arc<Semaphore>,
+}
+
+impl Default for Translator {
+    fn default() -> Self {
+        Self {
+            turn: Mutex::default(),
+            large_fields: Arc::new(Semaphore::new(response::LARGE_FIELDS_BYTES_MAX)),
+        }
+    }
+}
+
+impl Translator {
+    /// Runs the translation of an input of this size. Large ones leave the async threads, which also serve timestamps, and
+    /// run one at a time, because their trees of values take many times the memory of the input.
+    async fn run<T>(&self, bytes: usize, work: impl FnOnce() -> T) -> T {
+        if bytes <= INLINE_BYTES_MAX {
+            return work();
+        }
+        let _turn = self.turn.lock().await;
+        compute_in_place(work)
+    }
+}
+
+/// A gRPC call that a client has sent as JSON.
+struct GatewayCall {
+    method: MethodDescriptor,
+    call: Arc<dyn Endpoint>,
+    translator: Arc<Translator>,
+}
+
+impl Endpoint for GatewayCall {
+    fn policy(&self) -> Policy {
+        self.call.policy()
     }
 
+    fn name(&self) -> Option<&str> {
+        self.call.name()
+    }
+
+    fn reject(&self, request: &Request<Body>, rejection: &Rejection) -> Response<Body> {
+        self.respond(self.call.reject(request, rejection))
+    }
+
+    fn call(
+        self: Arc<Self>,
+        json: Request<Body>,
+        context: RequestContext,
+    ) -> BoxFuture<'static, Response<Body>> {
+        Box::pin(async move {
+            self.respond(match self.read_body(json, context.limits()).await {
+                Ok(request) => Arc::clone(&self.call).call(request, context).await,
+                Err(rejected) => rejected,
+            })
+        })
+    }
+}
+
+impl GatewayCall {
     /// Reads the JSON body, whatever its content type, and replaces it with the message of the call.
     ///
     /// # Errors
     /// The response for a body that is invalid or exceeds a limit.
-    pub async fn read_body(&self, json: Request<Incoming>) -> Result<Request<Full<Bytes>>, Response<Body>> {
-        let (head, json) = body_limit::read_body(json.map(Body::new)).await?.into_parts();
-        if self.0.name() == "Authenticate" && json.len() > LOGIN_BYTES_MAX {
+    async fn read_body(&self, json: Request<Body>, limits: &Limits) -> Result<Request<Body>, Response<Body>> {
+        let (head, json) = body_limit::read_body(json, limits, false).await?.into_parts();
+        if self.method.name() == "Authenticate" && json.len() > LOGIN_BYTES_MAX {
             let text = format!("request body exceeds the limit of {} KiB", LOGIN_BYTES_MAX >> 10);
-            return Err(refusal(&head.uri, StatusCode::PAYLOAD_TOO_LARGE, &text));
+            return Err(rejection(head.uri.path(), StatusCode::PAYLOAD_TOO_LARGE, &text));
         }
         // The body still counts while it waits for its turn.
-        let Ok(_held) = BODIES.try_take(json.len()) else {
+        let Ok(_held) = limits.bodies.try_take(json.len()) else {
             let text = "too many request bodies are waiting, so nothing was done; try again";
             return Err(Status::resource_exhausted(text).into_http());
         };
-        match translate(json.len(), || request::encode(&self.0.input(), &json)).await {
-            Ok(message) => Ok(Request::from_parts(head, Full::new(message))),
+        match self.translator.run(json.len(), || request::encode(&self.method.input(), &json)).await {
+            Ok(message) => Ok(Request::from_parts(head, Body::from(message))),
             Err(reason) => Err(Status::invalid_argument(reason).into_http()),
         }
     }
 
     /// Translates the result of the call.
-    pub fn respond(&self, result: Response<Body>) -> Response<Body> {
+    fn respond(&self, result: Response<Body>) -> Response<Body> {
         // The limits for HTTP bodies respond in HTTP's own terms.
         if result.status() != StatusCode::OK {
             return result;
         }
-        match Status::from_header_map(result.headers()) {
+        let (head, body) = result.into_parts();
+        let mut response = match Status::from_header_map(&head.headers) {
             Some(status) => response::of_status(&status),
-            None => response::of_message(self.0.output(), result.into_body()),
-        }
+            None => response::of_message(Arc::clone(&self.translator), self.method.output(), body),
+        };
+        // They hold the permits of the response.
+        *response.extensions_mut() = head.extensions;
+        response
     }
 }
 
@@ -154,10 +217,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_path_stands_for_a_served_unary_call() {
+    fn each_path_stands_for_a_unary_call() {
         for (_, call) in CALLS {
             let method = method_of(call).unwrap();
-            assert!(pd_records::access::is_served(call), "{call}");
             assert!(!method.is_client_streaming() && !method.is_server_streaming(), "{call}");
         }
     }

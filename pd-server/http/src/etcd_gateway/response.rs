@@ -3,6 +3,8 @@
 //! A range can have gigabytes of keys, so a message is translated field by field while the client reads it. A field
 //! is buffered as a whole, and can have 8 MiB if it is a range in a transaction.
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use bytes::{Buf, Bytes, BytesMut};
 use futures::stream;
@@ -13,15 +15,16 @@ use pd_limits::READ_WITHIN;
 use prost::encoding::{WireType, decode_varint};
 use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
 use serde_json::{Value as Json, json};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tonic::{Code, Status};
+
+use super::Translator;
 
 /// Most bytes of a message that are translated in one step, so that other tasks of the thread do not wait for long.
 const STEP_BYTES: usize = 16 << 10;
 /// Most bytes of fields longer than a step, in all responses together. A field counts until its JSON has been sent.
-const LARGE_FIELDS_BYTES_MAX: usize = 32 << 20;
-static LARGE_FIELDS: Semaphore = Semaphore::const_new(LARGE_FIELDS_BYTES_MAX);
+pub const LARGE_FIELDS_BYTES_MAX: usize = 32 << 20;
 /// gRPC sends a compression flag and the length before a message.
 const PREFIX_BYTES: usize = 5;
 const OPTIONS: SerializeOptions = SerializeOptions::new().use_proto_field_name(true);
@@ -49,8 +52,9 @@ pub fn of_status(status: &Status) -> Response<Body> {
 
 /// The response for the body of a successful call. If the call fails midway, the connection closes before the JSON is
 /// complete.
-pub fn of_message(kind: MessageDescriptor, body: Body) -> Response<Body> {
-    let translation = Translation { body, unread: Bytes::new(), writer: Some(JsonWriter::new(kind)) };
+pub(super) fn of_message(translator: Arc<Translator>, kind: MessageDescriptor, body: Body) -> Response<Body> {
+    let translation =
+        Translation { translator, body, unread: Bytes::new(), writer: Some(JsonWriter::new(kind)) };
     with_json(StatusCode::OK, Body::from_stream(stream::try_unfold(translation, Translation::next)))
 }
 
@@ -62,6 +66,7 @@ fn with_json(status: StatusCode, body: Body) -> Response<Body> {
 }
 
 struct Translation {
+    translator: Arc<Translator>,
     body: Body,
     /// The rest of the newest frame of `body`.
     unread: Bytes,
@@ -73,7 +78,7 @@ struct Translation {
 struct JsonPart {
     json: String,
     _source: Bytes,
-    _large_field: Option<SemaphorePermit<'static>>,
+    _large_field: Option<OwnedSemaphorePermit>,
 }
 
 impl AsRef<[u8]> for JsonPart {
@@ -89,7 +94,7 @@ impl Translation {
         loop {
             let large_field = field_length(&writer.pending).filter(|length| *length > STEP_BYTES);
             if let Some(length) = large_field.filter(|_| permit.is_none()) {
-                permit = Some(reserve(length).await?);
+                permit = Some(reserve(&self.translator, length).await?);
             }
             if self.unread.is_empty() {
                 let frame = self.body.frame().await.ok_or_else(incomplete)?;
@@ -111,7 +116,7 @@ impl Translation {
                 false => std::mem::take(&mut self.unread),
             };
             let completed = large_field.filter(|length| *length <= writer.pending.len() + source.len());
-            let json = super::translate(completed.unwrap_or(0), || writer.write(&source)).await?;
+            let json = self.translator.run(completed.unwrap_or(0), || writer.write(&source)).await?;
             if !json.is_empty() {
                 self.writer = Some(writer);
                 let part = JsonPart { json, _source: source, _large_field: permit };
@@ -122,9 +127,12 @@ impl Translation {
 }
 
 /// Waits until there is room for a large field.
-async fn reserve(bytes: usize) -> Result<SemaphorePermit<'static>, Status> {
+async fn reserve(translator: &Translator, bytes: usize) -> Result<OwnedSemaphorePermit, Status> {
     let bytes = u32::try_from(bytes.min(LARGE_FIELDS_BYTES_MAX)).unwrap_or(u32::MAX);
-    let permit = timeout(READ_WITHIN, LARGE_FIELDS.acquire_many(bytes)).await.ok().and_then(Result::ok);
+    let permit = timeout(READ_WITHIN, Arc::clone(&translator.large_fields).acquire_many_owned(bytes))
+        .await
+        .ok()
+        .and_then(Result::ok);
     permit.ok_or_else(|| Status::resource_exhausted("other clients have not read their large responses"))
 }
 
@@ -234,7 +242,7 @@ mod tests {
         frames.push(Frame::trailers(trailers));
         let body = Body::new(StreamBody::new(stream::iter(frames.into_iter().map(Ok::<_, Status>))));
         let kind = method_of("/etcdserverpb.KV/Range").unwrap().output();
-        Some(of_message(kind, body).into_body().collect().await.ok()?.to_bytes())
+        Some(of_message(Arc::default(), kind, body).into_body().collect().await.ok()?.to_bytes())
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -243,12 +251,13 @@ mod tests {
         let message = RangeResponse { kvs: vec![kv], ..Default::default() }.encode_to_vec();
         let body = Body::from([&[0; PREFIX_BYTES][..], &message].concat());
         let kind = method_of("/etcdserverpb.KV/Range").unwrap().output();
-        let mut json = of_message(kind, body).into_body();
+        let translator = Arc::<Translator>::default();
+        let mut json = of_message(Arc::clone(&translator), kind, body).into_body();
         let part = json.frame().await.unwrap().unwrap().into_data().unwrap();
         assert!(part == format!(r#"{{"kvs":[{{"value":"{}"}}"#, "A".repeat(4 * STEP_BYTES)));
-        assert_eq!(LARGE_FIELDS.available_permits(), LARGE_FIELDS_BYTES_MAX - message.len());
+        assert_eq!(translator.large_fields.available_permits(), LARGE_FIELDS_BYTES_MAX - message.len());
         drop(part);
-        assert_eq!(LARGE_FIELDS.available_permits(), LARGE_FIELDS_BYTES_MAX);
+        assert_eq!(translator.large_fields.available_permits(), LARGE_FIELDS_BYTES_MAX);
     }
 
     #[tokio::test]

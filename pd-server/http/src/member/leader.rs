@@ -1,26 +1,28 @@
 //! The leader: show it, make it resign, transfer leadership.
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::{get, post};
 use http::{Response, StatusCode};
-use pd_cluster::LeaderSessions;
-use pd_cluster::app_state::AppState;
+use pd_front::Need::{Operate, Read};
+use pd_front::Responder::Leader;
 use pd_member::leadership::{Leadership, TransferError};
 use pd_member::{MemberId, Members, Membership};
 use serde::Serialize;
 
 use crate::codec::json;
 use crate::codec::path::Path;
-use crate::not_leader;
-use crate::routing::leader_connection::nothing_done;
+use crate::routing::{Route, not_leader, nothing_done};
 
-pub fn routes() -> Router<AppState> {
-    Router::new()
-        .route("/pd/api/v1/leader", get(leader))
-        .route("/pd/api/v1/leader/resign", post(resign))
-        .route("/pd/api/v1/leader/transfer/{name}", post(transfer))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/leader", Read, Leader, leader).label("GetLeader"),
+        Route::post("/pd/api/v1/leader/resign", Operate, Leader, resign)
+            .moves_leadership()
+            .label("ResignLeader"),
+        Route::post("/pd/api/v1/leader/transfer/{name}", Operate, Leader, transfer)
+            .moves_leadership()
+            .label("TransferLeader"),
+    ]
 }
 
 /// The leader, with exactly the fields that tikv/pd returns.
@@ -33,10 +35,7 @@ struct LeaderView {
 }
 
 /// The leader, if it can serve.
-async fn leader(
-    State(leadership): State<Leadership>,
-    State(sessions): State<LeaderSessions>,
-) -> Response<Body> {
+async fn leader(State(leadership): State<Leadership>) -> Response<Body> {
     match leadership.wait_for_leader().await {
         Some(leader) => json::ok(&LeaderView {
             name: leader.name,
@@ -44,15 +43,12 @@ async fn leader(
             peer_urls: leader.peer_urls,
             client_urls: leader.client_urls,
         }),
-        None => not_leader(&sessions),
+        None => not_leader(),
     }
 }
 
 /// Answers once leadership is transferred. A leader without other members keeps it, which is no error, as in tikv/pd.
-async fn resign(
-    State(membership): State<Membership>,
-    State(sessions): State<LeaderSessions>,
-) -> Response<Body> {
+async fn resign(State(membership): State<Membership>) -> Response<Body> {
     let done = match membership.transfer(None).await {
         Err(TransferError::NoTransferee) => Ok(membership.members().own().id),
         done => done,
@@ -60,8 +56,8 @@ async fn resign(
     match done {
         // Without `nothing_done`, because that mark lets the caller repeat the request at the next leader. That leader
         // would then resign, although the request meant the former one.
-        Err(TransferError::NotLeader(_)) => not_leader(&sessions),
-        done => answer(&sessions, done, "The resign command is submitted."),
+        Err(TransferError::NotLeader(_)) => not_leader(),
+        done => answer(done, "The resign command is submitted."),
     }
 }
 
@@ -69,7 +65,6 @@ async fn resign(
 async fn transfer(
     State(membership): State<Membership>,
     State(members): State<Members>,
-    State(sessions): State<LeaderSessions>,
     Path(name): Path<String>,
 ) -> Response<Body> {
     let Some(to) = members.list().into_iter().find(|member| member.name == name) else {
@@ -78,13 +73,13 @@ async fn transfer(
         return json::error(StatusCode::INTERNAL_SERVER_ERROR, &text);
     };
     let done = membership.transfer(Some(to.id)).await;
-    answer(&sessions, done, "The transfer command is submitted.")
+    answer(done, "The transfer command is submitted.")
 }
 
-fn answer(sessions: &LeaderSessions, done: Result<MemberId, TransferError>, words: &str) -> Response<Body> {
+fn answer(done: Result<MemberId, TransferError>, words: &str) -> Response<Body> {
     match done {
         Ok(_) => json::ok(&words),
-        Err(TransferError::NotLeader(_)) => nothing_done(not_leader(sessions)),
+        Err(TransferError::NotLeader(_)) => nothing_done(),
         Err(error @ (TransferError::NoTransferee | TransferError::NotTaken(_))) => {
             let text = format!("leadership was not transferred: {error}");
             json::error(StatusCode::INTERNAL_SERVER_ERROR, &text)

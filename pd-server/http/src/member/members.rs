@@ -3,35 +3,41 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
-use axum::routing::{delete, get};
 use futures::future;
 use http::{Response, StatusCode};
-use pd_cluster::LeaderSessions;
-use pd_cluster::app_state::AppState;
+use pd_front::Need::{Admin, Read};
+use pd_front::RequestContext;
+use pd_front::Responder::{Leader, LeaderOrLocal, Local};
 use pd_kv::state::Kv;
 use pd_member::leadership::Leadership;
 use pd_member::{Member, MemberChangeError, MemberId, MemberState, Members, Membership, answers};
 use pd_records::config::Config;
 use serde::Serialize;
 
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::{json, json_body, query};
-use crate::routing::leader_connection::nothing_done;
-use crate::{HttpResult, not_leader, not_written};
+use crate::routing::{Route, not_written, nothing_done};
 
 /// Longest time for an answer to a ping. A member that takes longer counts as unhealthy.
 const PING_LIMIT: Duration = Duration::from_secs(1);
 
-pub fn routes() -> Router<AppState> {
-    Router::new()
-        .route("/pd/api/v1/health", get(health))
-        .route("/pd/health", get(health))
-        .route("/pd/api/v1/members", get(members))
-        .route("/pd/api/v1/members/name/{name}", delete(delete_by_name).post(set_property))
-        .route("/pd/api/v1/members/id/{id}", delete(delete_by_id))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/health", Read, Local, health).label("GetHealthStatus"),
+        Route::get("/pd/health", Read, Local, health),
+        Route::get("/pd/api/v1/members", Read, LeaderOrLocal, members).label("GetMembers"),
+        Route::delete("/pd/api/v1/members/name/{name}", Admin, Leader, delete_by_name)
+            .moves_leadership()
+            .label("DeleteMemberByName"),
+        Route::post("/pd/api/v1/members/name/{name}", Admin, Leader, set_property)
+            .label("SetMemberPropertyByName"),
+        Route::delete("/pd/api/v1/members/id/{id}", Admin, Leader, delete_by_id)
+            .moves_leadership()
+            .label("DeleteMemberByID"),
+    ]
 }
 
 /// The only property of a member that can be set.
@@ -142,7 +148,6 @@ async fn members(
 async fn delete_by_name(
     State(members): State<Members>,
     State(membership): State<Membership>,
-    State(sessions): State<LeaderSessions>,
     Path(name): Path<String>,
 ) -> HttpResult {
     let found = members.list().into_iter().find(|member| member.name == name);
@@ -152,25 +157,21 @@ async fn delete_by_name(
     Ok(match membership.remove(id).await {
         Ok(_) => json::ok(&format!("removed, pd: {name}")),
         Err(MemberChangeError::NotFound) => unknown(&name),
-        Err(error) => refused(&sessions, &error),
+        Err(error) => refused(&error),
     })
 }
 
-async fn delete_by_id(
-    State(membership): State<Membership>,
-    State(sessions): State<LeaderSessions>,
-    Path(text): Path<String>,
-) -> HttpResult {
+async fn delete_by_id(State(membership): State<Membership>, Path(text): Path<String>) -> HttpResult {
     let id = query::id(&text).map_err(json::bad_request)?;
-    membership.remove(MemberId(id)).await.map_err(|error| refused(&sessions, &error))?;
+    membership.remove(MemberId(id)).await.map_err(|error| refused(&error))?;
     Ok(json::ok(&format!("removed, pd: {id}")))
 }
 
 /// Sets the priority of a member as leader: `{"leader-priority": 3}`. Other properties are ignored, as in tikv/pd.
 async fn set_property(
+    context: RequestContext,
     State(members): State<Members>,
     State(membership): State<Membership>,
-    State(sessions): State<LeaderSessions>,
     Path(name): Path<String>,
     body: Bytes,
 ) -> HttpResult {
@@ -181,10 +182,10 @@ async fn set_property(
         json_body::parse(&body).map_err(json::bad_body)?;
     let Some(value) = json_body::field(&properties, LEADER_PRIORITY) else { return Ok(json::ok(&"success")) };
     let Some(priority) = integer(value) else { return Err(json::bad_request("bad format leader priority")) };
-    Ok(match membership.set_priority(id, priority).await {
+    Ok(match membership.set_priority(id, priority, context.audit()).await {
         Ok(()) => json::ok(&"success"),
         Err(MemberChangeError::NotFound) => unknown(&name),
-        Err(error) => refused(&sessions, &error),
+        Err(error) => refused(&error),
     })
 }
 
@@ -201,10 +202,10 @@ fn unknown(name: &str) -> Response<Body> {
 }
 
 /// The answer of tikv/pd when its etcd refuses, with our reason.
-fn refused(sessions: &LeaderSessions, error: &MemberChangeError) -> Response<Body> {
+fn refused(error: &MemberChangeError) -> Response<Body> {
     let reason = match error {
         // This is checked first, so nothing was done.
-        MemberChangeError::NotLeader(_) => return nothing_done(not_leader(sessions)),
+        MemberChangeError::NotLeader(_) => return nothing_done(),
         // Tools know this text.
         MemberChangeError::NotFound => {
             "etcdserver: member not found: etcdserver: member not found".to_owned()

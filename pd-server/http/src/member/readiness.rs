@@ -1,79 +1,72 @@
 //! Probes for load balancers and orchestrators. Each member answers for itself.
 
-use axum::Router;
+use std::sync::Arc;
+
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::get;
-use http::{HeaderValue, Response, StatusCode};
+use http::{HeaderValue, Request, Response, StatusCode};
 use pd_cluster::LeaderSessions;
-use pd_cluster::app_state::AppState;
+use pd_front::Need::Nothing;
+use pd_front::Responder::Local;
+use pd_front::{Api, Endpoint};
 use pd_member::leadership::Leadership;
 use pd_member::{Members, Waiting};
 use serde::Serialize;
-use utoipa::OpenApi;
 
 use crate::codec::json;
 use crate::codec::query::Query;
-use crate::routing::leader_connection::nothing_done;
+use crate::routing::{Lane, Route, mark_nothing_done};
+use crate::v2::annotation;
 
 /// The names under which `exclude` skips the check for a leader: ours, tikv/pd's and etcd's.
 const LEADER_CHECK: [&str; 3] = ["leader", "etcd-linearizable-read", "linearizable_read"];
+const ALIVE: &str = "[+]process ok\n";
 
-/// The routes of a member that has not joined its group yet. It is alive and answers a ping. It is not ready, and says
-/// what it waits for. All other requests are refused with the same text.
-pub fn routes_before_start(waiting: Waiting) -> Router {
-    Router::new()
-        .route("/pd/api/v2/livez", get(alive))
-        .route("/livez", get(alive))
-        .route("/pd/api/v1/ping", get(crate::ping))
-        .route("/pd/ping", get(crate::ping))
-        .route("/pd/api/v2/ready", get(not_ready_yet))
-        .route("/pd/api/v2/readyz", get(not_ready_yet))
-        .route("/readyz", get(not_ready_yet))
-        .route("/health", get(not_healthy_yet))
-        .fallback(not_started)
-        .with_state(waiting)
+/// The API of a member that has not joined its group yet. It is alive, but not ready, and says what it waits for.
+pub struct BeforeStart(pub Waiting);
+
+impl Api for BeforeStart {
+    fn route(&self, request: &mut Request<Body>) -> Result<Arc<dyn Endpoint>, Box<Response<Body>>> {
+        let reason = self.0.text();
+        Err(Box::new(match (request.method().is_safe(), request.uri().path()) {
+            (true, "/pd/api/v2/livez" | "/livez") => {
+                passed(&Query::parse(request.uri().query().unwrap_or_default()), ALIVE)
+            }
+            (true, "/pd/api/v1/ping" | "/pd/ping") => json::empty(),
+            (true, "/pd/api/v2/ready" | "/pd/api/v2/readyz" | "/readyz") => not_ready(&reason),
+            (true, "/health") => unhealthy(&reason),
+            // tikv/pd sends this text while it starts.
+            _ => mark_nothing_done(json::error(
+                StatusCode::SERVICE_UNAVAILABLE,
+                &format!("server not started: {reason}"),
+            )),
+        }))
+    }
 }
 
-async fn not_ready_yet(State(waiting): State<Waiting>) -> Response<Body> {
-    not_ready(&waiting.text())
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v2/ready", Nothing, Local, ready).documented(annotation!(ready)).lane(Lane::V1),
+        Route::get("/pd/api/v2/livez", Nothing, Local, alive).documented(annotation!(alive)).lane(Lane::V1),
+        Route::get("/pd/api/v2/readyz", Nothing, Local, has_leader)
+            .documented(annotation!(has_leader))
+            .lane(Lane::V1),
+        Route::get("/livez", Nothing, Local, alive),
+        Route::get("/readyz", Nothing, Local, has_leader),
+        Route::get("/health", Nothing, Local, health),
+        Route::get("/version", Nothing, Local, version),
+        Route::get("/pd/api/v1/ping", Nothing, Local, ping).label("Ping"),
+        Route::get("/pd/ping", Nothing, Local, ping),
+    ]
 }
 
-async fn not_healthy_yet(State(waiting): State<Waiting>) -> Response<Body> {
-    unhealthy(&waiting.text())
-}
-
-/// The refusal that tikv/pd sends while it starts.
-async fn not_started(State(waiting): State<Waiting>) -> Response<Body> {
-    let text = format!("server not started: {}", waiting.text());
-    nothing_done(json::error(StatusCode::SERVICE_UNAVAILABLE, &text))
-}
-
-pub fn routes() -> Router<AppState> {
-    Router::new()
-        .route("/pd/api/v2/ready", get(ready))
-        .route("/pd/api/v2/livez", get(alive))
-        .route("/pd/api/v2/readyz", get(has_leader))
-        .route("/livez", get(alive))
-        .route("/readyz", get(has_leader))
-        .route("/health", get(health))
-        .route("/version", get(version))
-}
+async fn ping() {}
 
 #[derive(Serialize)]
 struct Ready {
     region_loaded: bool,
     is_bootstrapped: bool,
 }
-
-/// The OpenAPI description of these routes, which is merged into the whole document.
-pub fn openapi() -> utoipa::openapi::OpenApi {
-    Described::openapi()
-}
-
-#[derive(OpenApi)]
-#[openapi(paths(ready, alive, has_leader))]
-struct Described;
 
 /// Whether the Regions are known well enough to plan. A member that does not lead has none to know and is ready,
 /// unless its part in the group is over.
@@ -119,7 +112,7 @@ async fn ready(
     responses((status = 200, description = "It does", body = String, content_type = "text/plain"))
 )]
 async fn alive(query: Query) -> Response<Body> {
-    passed(&query, "[+]process ok\n")
+    passed(&query, ALIVE)
 }
 
 /// This member knows a leader that can serve, and keeps up with applying its log.

@@ -183,7 +183,7 @@ fn write_queues(out: &mut Families, pd: &Pd, sessions: &LeaderSessions) {
         let batches = load.heartbeat_batches;
         queues.push(("region-heartbeat-batches".to_owned(), batches.waiting, batches.limit));
     }
-    for budget in pd_limits::budgets() {
+    for budget in pd.limits.budgets() {
         queues.push((budget.queue.to_owned(), budget.used(), budget.max()));
         // The share of the budget for clients with the role `read`.
         queues.extend(budget.share().map(|share| (format!("read-{}", budget.queue), share.used, share.max)));

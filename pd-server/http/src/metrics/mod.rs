@@ -13,20 +13,24 @@ mod stores;
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::get;
 use http::{HeaderValue, Response, StatusCode};
 use pd_cluster::health::HealthMonitor;
 use pd_cluster::metrics::{Families, Metrics};
 use pd_cluster::{LeaderSession, LeaderSessions, PlannerQueries};
+use pd_front::Need::Read;
+use pd_front::RequestContext;
+use pd_front::Responder::Local;
+use pd_limits::Limits;
 use pd_member::leadership::{Confirmed, NotLeader};
 use pd_member::pd::Pd;
 
 use self::region_kinds::RegionKinds;
-use crate::AppRoutes;
 use crate::codec::json;
+use crate::routing::{Lane, Route};
+
+pub use self::member::register;
 
 /// The content type of the text format.
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
@@ -39,12 +43,12 @@ struct ScrapeState {
     region_kinds: RegionKinds,
 }
 
-/// Creates the route. Call this only once per [`Metrics`], because it also registers the member's counters.
-pub fn routes(metrics: &Metrics, pd: &Arc<Pd>) -> AppRoutes {
-    member::register(metrics, Arc::clone(pd));
+pub fn routes() -> Vec<Route> {
     let shared = Arc::new(ScrapeState::default());
-    let handler = move |metrics, pd, sessions, monitor| scrape(metrics, pd, sessions, monitor, shared);
-    Router::new().route("/metrics", get(handler))
+    let handler = move |metrics, pd, sessions, monitor, context| {
+        scrape(metrics, pd, sessions, monitor, context, shared)
+    };
+    vec![Route::get("/metrics", Read, Local, handler).lane(Lane::Metrics)]
 }
 
 async fn scrape(
@@ -52,13 +56,14 @@ async fn scrape(
     State(pd): State<Arc<Pd>>,
     State(sessions): State<LeaderSessions>,
     State(monitor): State<Arc<HealthMonitor>>,
+    context: RequestContext,
     shared: Arc<ScrapeState>,
 ) -> Response<Body> {
     let mut out = metrics.gather();
     member::write(&mut out, &pd, &sessions).await;
     cluster::write_health(&mut out, &monitor).await;
     if let Some(session) = sessions.current()
-        && let Ok(confirmed) = of_leader(&session, &metrics, &shared).await
+        && let Ok(confirmed) = of_leader(&session, &metrics, &shared, context.limits()).await
     {
         out.append(confirmed.into_inner());
     }
@@ -70,6 +75,7 @@ async fn of_leader(
     session: &Arc<LeaderSession>,
     metrics: &Metrics,
     shared: &ScrapeState,
+    limits: &Limits,
 ) -> Result<Confirmed<Families>, NotLeader> {
     // Checks the lease first, because the result would be dropped without one.
     session.confirm_now(())?;
@@ -80,7 +86,7 @@ async fn of_leader(
         cluster::write(&mut out, replicated_config, &cluster, planned.as_ref());
         stores::write_counts(&mut out, &metrics.stores, &cluster.stores().table);
         let placement = planned.as_ref().map(|planned| &planned.placement);
-        shared.region_kinds.write(&mut out, session, &cluster, placement).await;
+        shared.region_kinds.write(&mut out, session, &cluster, placement, &limits.region_passes).await;
         if let Some(planned) = planned {
             stores::write(&mut out, &cluster, &planned.stores);
             planned.hot_regions.write(&mut out, &cluster.stores().table);

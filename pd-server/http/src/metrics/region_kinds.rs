@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use pd_cluster::metrics::Families;
 use pd_cluster::{Cluster, LeaderSession, count_kinds};
 use pd_kv::term::Term;
+use pd_limits::Budget;
 use scheduler::Placement;
 use tokio::sync::Mutex;
 
@@ -38,6 +39,7 @@ impl RegionKinds {
         session: &LeaderSession,
         cluster: &Cluster,
         placement: Option<&Arc<Placement>>,
+        passes: &Budget,
     ) {
         // Held while Regions are counted, so that two scrapes at once share one count.
         let mut kept = self.kept.lock().await;
@@ -47,7 +49,7 @@ impl RegionKinds {
             && let Some(placement) = placement
         {
             let began = Instant::now();
-            let counts = count_kinds(cluster, placement).await;
+            let counts = count_kinds(cluster, placement, passes).await;
             let made = Instant::now();
             *kept = Some(CachedCounts { term: session.term, made, took: made - began, counts });
         }

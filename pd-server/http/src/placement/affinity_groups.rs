@@ -4,30 +4,35 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
-use axum::routing::get;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use pd_cluster::{Cluster, GroupPhase, GroupState, LeaderSessions, RuleChangeError};
+use pd_cluster::{Cluster, GroupPhase, GroupState, RuleChangeError};
+use pd_front::Need::{Operate, Read};
+use pd_front::Responder::Leader;
 use pd_records::author::Author;
 use pd_records::region_labels::{AffinityError, AffinityGroupRecord, GroupRanges, KeyRangeRecord, LabelSet};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::rules;
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body};
-use crate::{AppRoutes, HttpResult, bootstrapped, not_leader};
+use crate::routing::{Route, Session, not_leader};
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v2/affinity-groups", get(list).post(create).patch(change_ranges))
-        .route("/pd/api/v2/affinity-groups/{id}", get(one).put(place).delete(delete))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v2/affinity-groups", Read, Leader, list).large_body(),
+        Route::post("/pd/api/v2/affinity-groups", Operate, Leader, create).large_body(),
+        Route::patch("/pd/api/v2/affinity-groups", Operate, Leader, change_ranges).large_body(),
+        Route::get("/pd/api/v2/affinity-groups/{id}", Read, Leader, one).large_body(),
+        Route::put("/pd/api/v2/affinity-groups/{id}", Operate, Leader, place).large_body(),
+        Route::delete("/pd/api/v2/affinity-groups/{id}", Operate, Leader, delete).large_body(),
+    ]
 }
 
 #[derive(Serialize)]
@@ -116,31 +121,26 @@ struct StoresBody {
 }
 
 /// All groups, or those with the IDs in the query. Unknown ones are left out.
-async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
+async fn list(session: Session, query: Query) -> HttpResult {
     let given = query.all("ids").map(|id| String::from_utf8_lossy(id).trim().to_owned());
     let ids: BTreeSet<String> = given.filter(|id| !id.is_empty()).collect();
     ids.iter().try_for_each(|id| AffinityGroupRecord::check_id(id)).map_err(|error| wrong(&error))?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
-    several(&sessions, &cluster, query.has("ids").then_some(&ids)).await
+    let cluster = session.bootstrapped()?;
+    several(&session, &cluster, query.has("ids").then_some(&ids)).await
 }
 
-async fn one(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> HttpResult {
+async fn one(session: Session, Path(id): Path<String>) -> HttpResult {
     AffinityGroupRecord::check_id(&id).map_err(|error| wrong(&error))?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
-    single(&sessions, &cluster, &id).await
+    let cluster = session.bootstrapped()?;
+    single(&session, &cluster, &id).await
 }
 
 /// Creates groups. With `?delete`, it deletes groups.
-async fn create(
-    State(sessions): State<LeaderSessions>,
-    query: Query,
-    author: Author,
-    body: Bytes,
-) -> HttpResult {
+async fn create(session: Session, query: Query, author: Author, body: Bytes) -> HttpResult {
     if query.has("delete") {
         let DeleteBody { ids, force } = read(&body).map_err(malformed)?;
         let deleted = json::v2_style(StatusCode::OK, &DeletedView { deleted: &ids });
-        change(&sessions, author, move |set, _| set.delete_groups(&ids, force)).await?;
+        change(&session, author, move |set, _| set.delete_groups(&ids, force)).await?;
         return Ok(deleted);
     }
     let NewGroupsBody { affinity_groups } = read(&body).map_err(malformed)?;
@@ -154,58 +154,52 @@ async fn create(
     }
     let ids: BTreeSet<String> = groups.keys().cloned().collect();
     let cluster =
-        change(&sessions, author, move |set, now_ms| set.create_groups(&groups, skips_existing, now_ms))
+        change(&session, author, move |set, now_ms| set.create_groups(&groups, skips_existing, now_ms))
             .await?;
-    several(&sessions, &cluster, Some(&ids)).await
+    several(&session, &cluster, Some(&ids)).await
 }
 
 /// Removes key ranges from groups, and then adds others.
-async fn change_ranges(State(sessions): State<LeaderSessions>, author: Author, body: Bytes) -> HttpResult {
+async fn change_ranges(session: Session, author: Author, body: Bytes) -> HttpResult {
     let RangesChange { add, remove } = read(&body).map_err(malformed)?;
     let (add, remove) = (by_group(add).map_err(malformed)?, by_group(remove).map_err(malformed)?);
     let ids: BTreeSet<String> = add.keys().chain(remove.keys()).cloned().collect();
-    let cluster = change(&sessions, author, move |set, _| set.change_group_ranges(&add, &remove)).await?;
-    several(&sessions, &cluster, Some(&ids)).await
+    let cluster = change(&session, author, move |set, _| set.change_group_ranges(&add, &remove)).await?;
+    several(&session, &cluster, Some(&ids)).await
 }
 
 /// Chooses the stores of a group.
-async fn place(
-    State(sessions): State<LeaderSessions>,
-    Path(id): Path<String>,
-    author: Author,
-    body: Bytes,
-) -> HttpResult {
+async fn place(session: Session, Path(id): Path<String>, author: Author, body: Bytes) -> HttpResult {
     let StoresBody { leader_store_id: leader, voter_store_ids: voters } = read(&body).map_err(malformed)?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     let stores = cluster.stores();
     if let Some(unknown) = voters.iter().find(|store| !stores.has(**store)) {
         return Err(wrong(&AffinityError::Content(format!("store {unknown} does not exist"))));
     }
     let group = id.clone();
-    let cluster = change(&sessions, author, move |set, _| set.place_group(&group, leader, &voters)).await?;
-    single(&sessions, &cluster, &id).await
+    let cluster = change(&session, author, move |set, _| set.place_group(&group, leader, &voters)).await?;
+    single(&session, &cluster, &id).await
 }
 
-async fn delete(
-    State(sessions): State<LeaderSessions>,
-    Path(id): Path<String>,
-    query: Query,
-    author: Author,
-) -> HttpResult {
+async fn delete(session: Session, Path(id): Path<String>, query: Query, author: Author) -> HttpResult {
     let force = boolean(&query, "force").map_err(malformed)?;
-    change(&sessions, author, move |set, _| set.delete_groups(std::slice::from_ref(&id), force)).await?;
+    change(&session, author, move |set, _| set.delete_groups(std::slice::from_ref(&id), force)).await?;
     Ok(json::v2_style(StatusCode::OK, &"Affinity group deleted successfully."))
 }
 
-async fn several(sessions: &LeaderSessions, cluster: &Cluster, ids: Option<&BTreeSet<String>>) -> HttpResult {
-    let states = cluster.affinity_groups(ids).await.map_err(|_| not_leader(sessions))?;
+async fn several(session: &Session, cluster: &Cluster, ids: Option<&BTreeSet<String>>) -> HttpResult {
+    let states =
+        cluster.affinity_groups(ids, &session.limits().region_passes).await.map_err(|_| not_leader())?;
     let affinity_groups = states.into_iter().map(|state| (state.group.id.clone(), state.into())).collect();
     Ok(json::v2_style(StatusCode::OK, &AffinityGroupsView { affinity_groups }))
 }
 
-async fn single(sessions: &LeaderSessions, cluster: &Cluster, id: &str) -> HttpResult {
+async fn single(session: &Session, cluster: &Cluster, id: &str) -> HttpResult {
     let ids = BTreeSet::from([id.to_owned()]);
-    let states = cluster.affinity_groups(Some(&ids)).await.map_err(|_| not_leader(sessions))?;
+    let states = cluster
+        .affinity_groups(Some(&ids), &session.limits().region_passes)
+        .await
+        .map_err(|_| not_leader())?;
     match states.into_iter().next() {
         Some(state) => Ok(json::v2_style(StatusCode::OK, &AffinityGroupView::from(state))),
         None => Err(wrong(&AffinityError::NotFound(id.to_owned()))),
@@ -214,16 +208,16 @@ async fn single(sessions: &LeaderSessions, cluster: &Cluster, id: &str) -> HttpR
 
 /// Makes a change of all groups that the request names, or of none.
 async fn change(
-    sessions: &LeaderSessions,
+    session: &Session,
     author: Author,
     edit: impl Fn(&mut LabelSet, u64) -> Result<(), AffinityError> + Send + Sync + 'static,
 ) -> Result<Arc<Cluster>, Response<Body>> {
-    let (_, cluster) = bootstrapped(sessions).await?;
+    let cluster = session.bootstrapped()?;
     let edit = move |set: &mut LabelSet, now_ms| edit(set, now_ms).map_err(RuleChangeError::from);
     match cluster.change_region_labels(author, edit).await {
         Ok(()) => Ok(cluster),
         Err(RuleChangeError::Affinity(error)) => Err(wrong(&error)),
-        Err(error) => Err(rules::refused(sessions, &error, true)),
+        Err(error) => Err(rules::refused(&error, true)),
     }
 }
 

@@ -1,5 +1,11 @@
 //! The rules that say where Regions belong.
 
-pub mod affinity_groups;
-pub mod region_labels;
-pub mod rules;
+mod affinity_groups;
+mod region_labels;
+mod rules;
+
+use crate::routing::Route;
+
+pub fn routes() -> Vec<Route> {
+    [affinity_groups::routes(), region_labels::routes(), rules::routes()].concat()
+}

@@ -3,31 +3,47 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use pd_cluster::{LeaderSessions, PresentLabels, RuleChangeError};
+use pd_cluster::{PresentLabels, RuleChangeError};
+use pd_front::Need::{Operate, Read};
+use pd_front::Responder::Leader;
 use pd_records::author::Author;
 use pd_records::region_labels::{LabelRuleRecord, LabelSet};
 use serde::{Deserialize, Serialize};
 
 use super::rules::refused;
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::{json, json_body};
 use crate::region::regions::find;
-use crate::{AppRoutes, HttpResult, bootstrapped};
+use crate::routing::{Route, Session};
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v1/config/region-label/rules", get(rules).patch(change_rules))
-        .route("/pd/api/v1/config/region-label/rules/ids", get(by_ids))
-        .route("/pd/api/v1/config/region-label/rule", post(set_rule))
-        .route("/pd/api/v1/config/region-label/rule/{id}", get(rule).delete(delete_rule))
-        .route("/pd/api/v1/region/id/{id}/labels", get(labels))
-        .route("/pd/api/v1/region/id/{id}/label/{key}", get(label))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/config/region-label/rules", Read, Leader, rules)
+            .bulk()
+            .large_body()
+            .label("GetAllRegionLabelRules"),
+        Route::patch("/pd/api/v1/config/region-label/rules", Operate, Leader, change_rules)
+            .large_body()
+            .label("PatchRegionLabelRules"),
+        Route::get("/pd/api/v1/config/region-label/rules/ids", Read, Leader, by_ids)
+            .large_body()
+            .label("GetRegionLabelRulesByIDs"),
+        Route::post("/pd/api/v1/config/region-label/rule", Operate, Leader, set_rule)
+            .large_body()
+            .label("SetRegionLabelRule"),
+        Route::get("/pd/api/v1/config/region-label/rule/{id}", Read, Leader, rule)
+            .large_body()
+            .label("GetRegionLabelRuleByID"),
+        Route::delete("/pd/api/v1/config/region-label/rule/{id}", Operate, Leader, delete_rule)
+            .large_body()
+            .label("DeleteRegionLabelRule"),
+        Route::get("/pd/api/v1/region/id/{id}/labels", Read, Leader, labels).label("GetRegionLabels"),
+        Route::get("/pd/api/v1/region/id/{id}/label/{key}", Read, Leader, label).label("GetRegionLabelByKey"),
+    ]
 }
 
 /// A change of several rules.
@@ -45,24 +61,24 @@ struct RegionLabelView<'a> {
     value: &'a str,
 }
 
-async fn present(sessions: &LeaderSessions) -> Result<Arc<PresentLabels>, Response<Body>> {
-    let (_, cluster) = bootstrapped(sessions).await?;
+fn present(session: &Session) -> Result<Arc<PresentLabels>, Response<Body>> {
+    let cluster = session.bootstrapped()?;
     Ok(cluster.region_labels())
 }
 
-async fn rules(State(sessions): State<LeaderSessions>) -> HttpResult {
-    Ok(json::ok(&present(&sessions).await?.set.rules().collect::<Vec<_>>()))
+async fn rules(session: Session) -> HttpResult {
+    Ok(json::ok(&present(&session)?.set.rules().collect::<Vec<_>>()))
 }
 
 /// The rules with the IDs in the body.
-async fn by_ids(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
+async fn by_ids(session: Session, body: Bytes) -> HttpResult {
     let wanted: BTreeSet<String> = json_body::parse(&body).map_err(json::bad_body)?;
-    let present = present(&sessions).await?;
+    let present = present(&session)?;
     Ok(json::ok(&wanted.iter().filter_map(|id| present.set.rule(id)).collect::<Vec<_>>()))
 }
 
-async fn rule(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> HttpResult {
-    match present(&sessions).await?.set.rule(&id) {
+async fn rule(session: Session, Path(id): Path<String>) -> HttpResult {
+    match present(&session)?.set.rule(&id) {
         Some(rule) => Ok(json::ok(rule)),
         None => Err(json::answer(StatusCode::NOT_FOUND, &())),
     }
@@ -70,20 +86,20 @@ async fn rule(State(sessions): State<LeaderSessions>, Path(id): Path<String>) ->
 
 /// Makes a change and answers with `done`. The error names the wrong rule if the request has several.
 async fn change(
-    sessions: &LeaderSessions,
+    session: &Session,
     author: Author,
     has_several: bool,
     done: Response<Body>,
     edit: impl Fn(&mut LabelSet, u64) -> Result<(), RuleChangeError> + Send + Sync + 'static,
 ) -> HttpResult {
-    let (_, cluster) = bootstrapped(sessions).await?;
+    let cluster = session.bootstrapped()?;
     match cluster.change_region_labels(author, edit).await {
         Ok(()) => Ok(done),
-        Err(error) => Err(refused(sessions, &error, has_several)),
+        Err(error) => Err(refused(&error, has_several)),
     }
 }
 
-async fn set_rule(State(sessions): State<LeaderSessions>, author: Author, body: Bytes) -> HttpResult {
+async fn set_rule(session: Session, author: Author, body: Bytes) -> HttpResult {
     let rule: LabelRuleRecord = json_body::parse(&body).map_err(json::bad_body)?;
     let done = json::ok(&"Update region label rule successfully.");
     let edit = move |set: &mut LabelSet, now_ms| -> Result<(), RuleChangeError> {
@@ -91,10 +107,10 @@ async fn set_rule(State(sessions): State<LeaderSessions>, author: Author, body: 
         set.set(rule.clone().begun(now_ms));
         Ok(())
     };
-    change(&sessions, author, false, done, edit).await
+    change(&session, author, false, done, edit).await
 }
 
-async fn change_rules(State(sessions): State<LeaderSessions>, author: Author, body: Bytes) -> HttpResult {
+async fn change_rules(session: Session, author: Author, body: Bytes) -> HttpResult {
     let RulesChange { sets, deletes } = json_body::parse(&body).map_err(json::bad_body)?;
     let done = json::ok(&"Update region label rules successfully.");
     let edit = move |set: &mut LabelSet, now_ms| -> Result<(), RuleChangeError> {
@@ -107,36 +123,29 @@ async fn change_rules(State(sessions): State<LeaderSessions>, author: Author, bo
         }
         Ok(())
     };
-    change(&sessions, author, true, done, edit).await
+    change(&session, author, true, done, edit).await
 }
 
 /// Deletes a stored rule. The automatic rule of a keyspace is not stored, so it cannot be deleted unless a user has
 /// changed it.
-async fn delete_rule(
-    State(sessions): State<LeaderSessions>,
-    Path(id): Path<String>,
-    author: Author,
-) -> HttpResult {
+async fn delete_rule(session: Session, Path(id): Path<String>, author: Author) -> HttpResult {
     let edit = move |set: &mut LabelSet, _| {
         if set.delete(&id) { Ok(()) } else { Err(RuleChangeError::NoLabelRule(id.clone())) }
     };
-    change(&sessions, author, false, json::text("Delete rule successfully."), edit).await
+    change(&session, author, false, json::text("Delete rule successfully."), edit).await
 }
 
-async fn labels(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> HttpResult {
-    let region = find(&sessions, &id).await?.meta;
-    let present = present(&sessions).await?;
+async fn labels(session: Session, Path(id): Path<String>) -> HttpResult {
+    let region = find(&session, &id)?.meta;
+    let present = present(&session)?;
     let labels = present.compiled.of_region(&region.start_key, &region.end_key);
     Ok(json::ok(&labels.into_iter().map(|(key, value)| RegionLabelView { key, value }).collect::<Vec<_>>()))
 }
 
 /// The value of one label. Empty if the Region does not have it.
-async fn label(
-    State(sessions): State<LeaderSessions>,
-    Path((id, key)): Path<(String, String)>,
-) -> HttpResult {
-    let region = find(&sessions, &id).await?.meta;
-    let present = present(&sessions).await?;
+async fn label(session: Session, Path((id, key)): Path<(String, String)>) -> HttpResult {
+    let region = find(&session, &id)?.meta;
+    let present = present(&session)?;
     let labels = present.compiled.of_region(&region.start_key, &region.end_key);
     Ok(json::ok(labels.get(key.as_str()).unwrap_or(&"")))
 }

@@ -5,45 +5,82 @@ mod write;
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
 use http::{Response, StatusCode};
-use pd_cluster::{Cluster, LeaderSessions};
-use pd_records::config::ReplicatedConfig;
+use pd_cluster::Cluster;
+use pd_front::Need::{Operate, Read};
+use pd_front::Responder::Leader;
 use pd_records::placement_rules::{RuleRecord, RuleSet};
 use scheduler::{
     Cause, Peer, PeerFit, PeerId, PeerRole, Place, PlacementRules, RegionFit, RuleName, StoreId,
 };
 use serde::Serialize;
 
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::{json, query};
 use crate::region::region_view::role_of;
 use crate::region::regions::find;
-use crate::{AppRoutes, HttpResult, bootstrapped, not_leader};
+use crate::routing::{Route, Session, not_leader};
 
 pub use self::write::refused;
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v1/config/rules", get(rules).post(write::set_rules))
-        .route("/pd/api/v1/config/rules/batch", post(write::batch))
-        .route("/pd/api/v1/config/rules/group/{group}", get(of_group))
-        .route("/pd/api/v1/config/rules/region/{region}", get(of_region))
-        .route("/pd/api/v1/config/rules/region/{region}/detail", get(fit))
-        .route("/pd/api/v1/config/rules/key/{key}", get(of_key))
-        .route("/pd/api/v1/config/rule", post(write::set_rule))
-        .route("/pd/api/v1/config/rule/{group}/{id}", get(rule).delete(write::delete_rule))
-        .route("/pd/api/v1/config/rule_group", post(write::set_group))
-        .route("/pd/api/v1/config/rule_group/{id}", get(group).delete(write::reset_group))
-        .route("/pd/api/v1/config/rule_groups", get(groups))
-        .route("/pd/api/v1/config/placement-rule", get(bundles).post(write::set_bundles))
-        .route(
-            "/pd/api/v1/config/placement-rule/{group}",
-            get(bundle).post(write::set_bundle).delete(write::delete_bundles),
-        )
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/config/rules", Read, Leader, rules).bulk().large_body().label("GetAllRules"),
+        Route::post("/pd/api/v1/config/rules", Operate, Leader, write::set_rules)
+            .dry_run()
+            .large_body()
+            .label("SetAllRules"),
+        Route::post("/pd/api/v1/config/rules/batch", Operate, Leader, write::batch)
+            .dry_run()
+            .large_body()
+            .label("BatchRules"),
+        Route::get("/pd/api/v1/config/rules/group/{group}", Read, Leader, of_group)
+            .large_body()
+            .label("GetRuleByGroup"),
+        Route::get("/pd/api/v1/config/rules/region/{region}", Read, Leader, of_region)
+            .large_body()
+            .label("GetRulesByRegion"),
+        Route::get("/pd/api/v1/config/rules/region/{region}/detail", Read, Leader, fit)
+            .large_body()
+            .label("CheckRegionPlacementRule"),
+        Route::get("/pd/api/v1/config/rules/key/{key}", Read, Leader, of_key)
+            .large_body()
+            .label("GetRulesByKey"),
+        Route::post("/pd/api/v1/config/rule", Operate, Leader, write::set_rule).dry_run().label("SetRule"),
+        Route::get("/pd/api/v1/config/rule/{group}/{id}", Read, Leader, rule).label("GetRuleByGroupAndID"),
+        Route::delete("/pd/api/v1/config/rule/{group}/{id}", Operate, Leader, write::delete_rule)
+            .dry_run()
+            .label("DeleteRuleByGroup"),
+        Route::post("/pd/api/v1/config/rule_group", Operate, Leader, write::set_group)
+            .dry_run()
+            .label("SetGroupConfig"),
+        Route::get("/pd/api/v1/config/rule_group/{id}", Read, Leader, group).label("GetGroupConfig"),
+        Route::delete("/pd/api/v1/config/rule_group/{id}", Operate, Leader, write::reset_group)
+            .dry_run()
+            .label("DeleteGroupConfig"),
+        Route::get("/pd/api/v1/config/rule_groups", Read, Leader, groups).bulk().label("GetAllGroupConfigs"),
+        Route::get("/pd/api/v1/config/placement-rule", Read, Leader, bundles)
+            .bulk()
+            .large_body()
+            .label("GetPlacementRules"),
+        Route::post("/pd/api/v1/config/placement-rule", Operate, Leader, write::set_bundles)
+            .dry_run()
+            .large_body()
+            .label("SetPlacementRules"),
+        Route::get("/pd/api/v1/config/placement-rule/{group}", Read, Leader, bundle)
+            .large_body()
+            .label("GetPlacementRuleByGroup"),
+        Route::post("/pd/api/v1/config/placement-rule/{group}", Operate, Leader, write::set_bundle)
+            .dry_run()
+            .large_body()
+            .label("SetPlacementRuleByGroup"),
+        Route::delete("/pd/api/v1/config/placement-rule/{group}", Operate, Leader, write::delete_bundles)
+            .dry_run()
+            .large_body()
+            .label("DeletePlacementRuleByGroup"),
+    ]
 }
 
 #[derive(Serialize)]
@@ -79,86 +116,57 @@ impl From<&Peer> for PeerMeta {
     }
 }
 
-/// Placement rules are switched off in the configuration.
-struct Disabled;
-
-impl From<Disabled> for Response<Body> {
-    fn from(_: Disabled) -> Self {
-        let text = "[PD:placement:ErrPlacementDisabled]placement rules feature is disabled";
-        json::error(StatusCode::PRECONDITION_FAILED, text)
+fn check_enabled(session: &Session) -> Result<(), Response<Body>> {
+    if session.replicated_config().now().replication.enable_placement_rules.0 {
+        return Ok(());
     }
-}
-
-fn check_enabled(replicated_config: &ReplicatedConfig) -> Result<(), Disabled> {
-    if replicated_config.now().replication.enable_placement_rules.0 { Ok(()) } else { Err(Disabled) }
+    let text = "[PD:placement:ErrPlacementDisabled]placement rules feature is disabled";
+    Err(json::error(StatusCode::PRECONDITION_FAILED, text))
 }
 
 /// The present rules. Before the cluster is bootstrapped, there is only the default rule.
-async fn present(
-    sessions: &LeaderSessions,
-    replicated_config: &ReplicatedConfig,
-) -> Result<Arc<RuleSet>, Response<Body>> {
-    check_enabled(replicated_config)?;
-    let session = sessions.serve().await.map_err(|_| not_leader(sessions))?;
+fn present(session: &Session) -> Result<Arc<RuleSet>, Response<Body>> {
+    check_enabled(session)?;
     Ok(match session.cluster() {
         Ok(cluster) => cluster.placement_rules(),
-        Err(_) => Arc::new(RuleSet::default().with_default(&replicated_config.now())),
+        Err(_) => Arc::new(RuleSet::default().with_default(&session.replicated_config().now())),
     })
 }
 
-async fn rules(
-    State(sessions): State<LeaderSessions>,
-    State(replicated_config): State<ReplicatedConfig>,
-) -> HttpResult {
-    Ok(json::ok(&present(&sessions, &replicated_config).await?.rules()))
+async fn rules(session: Session) -> HttpResult {
+    Ok(json::ok(&present(&session)?.rules()))
 }
 
 /// The rules of a group, or `null` if it has none.
-async fn of_group(
-    State(sessions): State<LeaderSessions>,
-    State(replicated_config): State<ReplicatedConfig>,
-    Path(name): Path<String>,
-) -> HttpResult {
-    let present = present(&sessions, &replicated_config).await?;
+async fn of_group(session: Session, Path(name): Path<String>) -> HttpResult {
+    let present = present(&session)?;
     let rules = present.rules_of(&name);
     Ok(json::ok(&(!rules.is_empty()).then_some(rules)))
 }
 
 /// The rules that apply to a Region, or `null` if it must be split first.
-async fn of_region(
-    State(sessions): State<LeaderSessions>,
-    State(replicated_config): State<ReplicatedConfig>,
-    Path(id): Path<String>,
-) -> HttpResult {
-    check_enabled(&replicated_config)?;
-    let view = find(&sessions, &id).await?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
-    let (set, planned) = (cluster.placement_rules(), planned(&sessions, &cluster).await?);
+async fn of_region(session: Session, Path(id): Path<String>) -> HttpResult {
+    check_enabled(&session)?;
+    let view = find(&session, &id)?;
+    let cluster = session.bootstrapped()?;
+    let (set, planned) = (cluster.placement_rules(), planned(&cluster).await?);
     Ok(json::ok(&applied(&set, &planned, &view.meta.start_key, &view.meta.end_key)))
 }
 
-async fn of_key(
-    State(sessions): State<LeaderSessions>,
-    State(replicated_config): State<ReplicatedConfig>,
-    Path(key): Path<String>,
-) -> HttpResult {
+async fn of_key(session: Session, Path(key): Path<String>) -> HttpResult {
     let key = query::hex_key(key.as_bytes()).map_err(json::bad_request)?;
-    let set = present(&sessions, &replicated_config).await?;
-    let session = sessions.serve().await.map_err(|_| not_leader(&sessions))?;
+    let set = present(&session)?;
     let Ok(cluster) = session.cluster() else { return Ok(json::ok(&set.rules())) };
-    let planned = planned(&sessions, &cluster).await?;
+    let planned = planned(&cluster).await?;
     // A range with only this key.
     let next = [key.as_slice(), b"\0"].concat();
     Ok(json::ok(&applied(&set, &planned, &key, &next)))
 }
 
 /// The rules that the planner follows.
-async fn planned(
-    sessions: &LeaderSessions,
-    cluster: &Cluster,
-) -> Result<Arc<PlacementRules>, Response<Body>> {
+async fn planned(cluster: &Cluster) -> Result<Arc<PlacementRules>, Response<Body>> {
     let planned = cluster.plan(|planner, _| Arc::clone(planner.rules())).await;
-    planned.map_err(|_| not_leader(sessions))
+    planned.map_err(|_| not_leader())
 }
 
 /// The rules that apply to a key range. `None` if there are several lists of rules.
@@ -176,60 +184,38 @@ fn applied<'a>(
     Some(rules.iter().filter_map(|rule| set.rule(&rule.name())).collect())
 }
 
-async fn rule(
-    State(sessions): State<LeaderSessions>,
-    State(replicated_config): State<ReplicatedConfig>,
-    Path((group_id, id)): Path<(String, String)>,
-) -> HttpResult {
-    match present(&sessions, &replicated_config).await?.rule(&RuleName { group_id, id }) {
+async fn rule(session: Session, Path((group_id, id)): Path<(String, String)>) -> HttpResult {
+    match present(&session)?.rule(&RuleName { group_id, id }) {
         Some(rule) => Ok(json::ok(rule)),
         None => Err(json::error(StatusCode::NOT_FOUND, "[PD:placement:ErrRuleNotFound]rule not found")),
     }
 }
 
-async fn group(
-    State(sessions): State<LeaderSessions>,
-    State(replicated_config): State<ReplicatedConfig>,
-    Path(id): Path<String>,
-) -> HttpResult {
-    match present(&sessions, &replicated_config).await?.group(&id) {
+async fn group(session: Session, Path(id): Path<String>) -> HttpResult {
+    match present(&session)?.group(&id) {
         Some(group) => Ok(json::ok(&group)),
         None => Err(json::answer(StatusCode::NOT_FOUND, &())),
     }
 }
 
-async fn groups(
-    State(sessions): State<LeaderSessions>,
-    State(replicated_config): State<ReplicatedConfig>,
-) -> HttpResult {
-    Ok(json::ok(&present(&sessions, &replicated_config).await?.groups()))
+async fn groups(session: Session) -> HttpResult {
+    Ok(json::ok(&present(&session)?.groups()))
 }
 
-async fn bundles(
-    State(sessions): State<LeaderSessions>,
-    State(replicated_config): State<ReplicatedConfig>,
-) -> HttpResult {
-    Ok(json::ok(&present(&sessions, &replicated_config).await?.bundles()))
+async fn bundles(session: Session) -> HttpResult {
+    Ok(json::ok(&present(&session)?.bundles()))
 }
 
 /// A group with its rules. The rules of an unknown group are `null`.
-async fn bundle(
-    State(sessions): State<LeaderSessions>,
-    State(replicated_config): State<ReplicatedConfig>,
-    Path(name): Path<String>,
-) -> HttpResult {
-    Ok(json::ok(&present(&sessions, &replicated_config).await?.bundle(&name)))
+async fn bundle(session: Session, Path(name): Path<String>) -> HttpResult {
+    Ok(json::ok(&present(&session)?.bundle(&name)))
 }
 
 /// Shows which replicas of a Region fill which rule, and which are surplus.
-async fn fit(
-    State(sessions): State<LeaderSessions>,
-    State(replicated_config): State<ReplicatedConfig>,
-    Path(id): Path<String>,
-) -> HttpResult {
-    check_enabled(&replicated_config)?;
-    let view = find(&sessions, &id).await?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
+async fn fit(session: Session, Path(id): Path<String>) -> HttpResult {
+    check_enabled(&session)?;
+    let view = find(&session, &id)?;
+    let cluster = session.bootstrapped()?;
     let set = cluster.placement_rules();
     let planned = cluster.plan(move |planner, now| {
         let rules = applied(&set, planner.rules(), &view.meta.start_key, &view.meta.end_key);
@@ -246,7 +232,7 @@ async fn fit(
             .collect();
         (rules, fit, scores, view.leader.id)
     });
-    let (rules, fit, scores, leader) = planned.await.map_err(|_| not_leader(&sessions))?;
+    let (rules, fit, scores, leader) = planned.await.map_err(|_| not_leader())?;
     Ok(json::ok(&fits_of(rules, &fit, &scores, leader)))
 }
 

@@ -2,25 +2,28 @@
 
 use std::fmt::Write;
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
-use axum::routing::post;
 use bytes::Bytes;
 use http::Response;
-use pd_cluster::LeaderSessions;
+use pd_front::Need::Operate;
+use pd_front::Responder::Leader;
 use pd_kv::redaction::user_data;
 use scheduler::KeyRange;
 use serde::Deserialize;
 
+use crate::HttpResult;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body, query};
-use crate::{AppRoutes, HttpResult, bootstrapped, not_leader};
+use crate::routing::{Route, Session, not_leader};
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v1/regions/accelerate-schedule", post(check_one))
-        .route("/pd/api/v1/regions/accelerate-schedule/batch", post(check_several))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::post("/pd/api/v1/regions/accelerate-schedule", Operate, Leader, check_one)
+            .label("AccelerateRegionsScheduleInRange"),
+        Route::post("/pd/api/v1/regions/accelerate-schedule/batch", Operate, Leader, check_several)
+            .large_body()
+            .label("AccelerateRegionsScheduleInRanges"),
+    ]
 }
 
 /// The first key and the end of a range, in hex.
@@ -48,18 +51,18 @@ impl RangeInput {
     }
 }
 
-async fn check_one(State(sessions): State<LeaderSessions>, query: Query, body: Bytes) -> HttpResult {
+async fn check_one(session: Session, query: Query, body: Bytes) -> HttpResult {
     let input: RangeInput =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
-    check(&sessions, &query, vec![input.range().map_err(json::bad_request)?]).await?;
+    check(&session, &query, vec![input.range().map_err(json::bad_request)?]).await?;
     Ok(json::text(format!("Accelerate regions scheduling in a given range {}", input.text())))
 }
 
-async fn check_several(State(sessions): State<LeaderSessions>, query: Query, body: Bytes) -> HttpResult {
+async fn check_several(session: Session, query: Query, body: Bytes) -> HttpResult {
     let inputs: Vec<RangeInput> =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
     let ranges: Result<Vec<KeyRange>, String> = inputs.iter().map(RangeInput::range).collect();
-    check(&sessions, &query, ranges.map_err(json::bad_request)?).await?;
+    check(&session, &query, ranges.map_err(json::bad_request)?).await?;
     let mut text = "Accelerate regions scheduling in given ranges: ".to_owned();
     for input in &inputs {
         // Writing to a string cannot fail.
@@ -68,16 +71,12 @@ async fn check_several(State(sessions): State<LeaderSessions>, query: Query, bod
     Ok(json::text(text))
 }
 
-async fn check(
-    sessions: &LeaderSessions,
-    query: &Query,
-    ranges: Vec<KeyRange>,
-) -> Result<(), Response<Body>> {
+async fn check(session: &Session, query: &Query, ranges: Vec<KeyRange>) -> Result<(), Response<Body>> {
     // The planner checks whole ranges, so `limit` only has to be a number.
     query.integer("limit", 0).map_err(json::bad_request)?;
-    let (_, cluster) = bootstrapped(sessions).await?;
+    let cluster = session.bootstrapped()?;
     let asked = cluster.plan(move |planner, now| planner.check_soon(now, ranges)).await;
-    asked.map_err(|_| not_leader(sessions))
+    asked.map_err(|_| not_leader())
 }
 
 #[cfg(test)]

@@ -3,32 +3,38 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use axum::Router;
 use axum::extract::State;
-use axum::routing::get;
 use bytes::Bytes;
+use pd_cluster::HotStore;
 use pd_cluster::hot_history::{HistoryFilter, HotHistory, HotRegionRecord};
-use pd_cluster::{HotStore, LeaderSessions};
+use pd_front::Need::Read;
+use pd_front::RequestContext;
+use pd_front::Responder::{Leader, Local};
 use pd_kv::wall_clock;
-use pd_limits::LONG_READS;
 use pd_records::config::ReplicatedConfig;
 use scheduler::{HotPeer, Load, LoadKind, Planner, RegionId, Time};
 use serde::Serialize;
 
+use crate::HttpResult;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body, query, units};
+use crate::routing::{Route, Session, not_leader};
 use crate::store::store_view::ShortNumber;
-use crate::{AppRoutes, HttpResult, bootstrapped, not_leader};
 
-pub fn routes() -> AppRoutes {
-    let of_kind =
-        |kind| get(move |sessions: State<LeaderSessions>, query: Query| regions(sessions, query, kind));
-    Router::new()
-        .route("/pd/api/v1/hotspot/regions/read", of_kind(LoadKind::Read))
-        .route("/pd/api/v1/hotspot/regions/write", of_kind(LoadKind::Write))
-        .route("/pd/api/v1/hotspot/regions/history", get(history))
-        .route("/pd/api/v1/hotspot/stores", get(stores))
-        .route("/pd/api/v1/hotspot/buckets", get(buckets))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/hotspot/regions/read", Read, Leader, read_regions)
+            .bulk()
+            .label("GetHotReadRegions"),
+        Route::get("/pd/api/v1/hotspot/regions/write", Read, Leader, write_regions)
+            .bulk()
+            .label("GetHotWriteRegions"),
+        Route::get("/pd/api/v1/hotspot/regions/history", Read, Local, history)
+            .bulk()
+            .label("GetHistoryHotRegions"),
+        Route::get("/pd/api/v1/hotspot/stores", Read, Leader, stores).label("GetHotStores"),
+        Route::get("/pd/api/v1/hotspot/buckets", Read, Leader, buckets).bulk().label("GetHotBuckets"),
+    ]
 }
 
 /// Values by store. The IDs are text and sorted as text.
@@ -71,16 +77,24 @@ struct HotPeerView {
     last_update_time: String,
 }
 
+async fn read_regions(session: Session, query: Query) -> HttpResult {
+    regions(session, query, LoadKind::Read).await
+}
+
+async fn write_regions(session: Session, query: Query) -> HttpResult {
+    regions(session, query, LoadKind::Write).await
+}
+
 /// The hot Regions of the stores in `store_id`, which can be repeated, or of all stores.
-async fn regions(State(sessions): State<LeaderSessions>, query: Query, kind: LoadKind) -> HttpResult {
+async fn regions(session: Session, query: Query, kind: LoadKind) -> HttpResult {
     let asked = ids(&query, "store_id").map_err(json::bad_request)?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     let known = cluster.stores();
     if let Some(unknown) = asked.iter().find(|id| !known.table.contains_key(*id)) {
         return Err(json::failed(format!("[PD:core:ErrStoreNotFound]store {unknown} not found")));
     }
     let hot = cluster.hot_stores(kind, asked).await;
-    let Ok((hot, now)) = hot else { return Err(not_leader(&sessions)) };
+    let Ok((hot, now)) = hot else { return Err(not_leader()) };
     let view = |is_wanted: fn(&HotPeer) -> bool| {
         let view = |hot: &HotStore| {
             let peers: Vec<HotPeerView> =
@@ -112,15 +126,16 @@ struct HotHistoryView {
 async fn history(
     State(replicated_config): State<ReplicatedConfig>,
     State(history): State<HotHistory>,
+    context: RequestContext,
     body: Bytes,
 ) -> HttpResult {
     let filter: HistoryFilter =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
     let days = replicated_config.now().schedule.hot_regions_reserved_days;
-    let place = LONG_READS.take(1).await;
+    let permit = context.limits().long_reads.take(1).await;
     let read = move || {
-        // The read goes on if the client gives up, and keeps its place.
-        let _place = place;
+        // The read goes on if the client gives up, and keeps its permit.
+        let _permit = permit;
         history.read(&filter, days)
     };
     let found = tokio::task::spawn_blocking(read).await.map_err(json::failed)?.map_err(json::bad_request)?;
@@ -179,10 +194,10 @@ struct StoreRates {
     cpu_read_rate: ByStore<ShortNumber>,
 }
 
-async fn stores(State(sessions): State<LeaderSessions>) -> HttpResult {
-    let (_, cluster) = bootstrapped(&sessions).await?;
+async fn stores(session: Session) -> HttpResult {
+    let cluster = session.bootstrapped()?;
     let loads = cluster.plan(|planner, _| planner.store_loads().collect::<Vec<_>>()).await;
-    let Ok(loads) = loads else { return Err(not_leader(&sessions)) };
+    let Ok(loads) = loads else { return Err(not_leader()) };
     let rates = |rate: fn(&Load, &Load) -> f64| {
         let rates =
             loads.iter().map(|(store, read, written)| (store.to_string(), ShortNumber(rate(read, written))));
@@ -211,11 +226,11 @@ struct BucketView {
 }
 
 /// The hot buckets of the Regions in `region_id`, which can be repeated, or of all hot Regions.
-async fn buckets(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
+async fn buckets(session: Session, query: Query) -> HttpResult {
     let asked = ids(&query, "region_id").map_err(json::bad_request)?;
-    let (session, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     let Ok(hot) = cluster.plan(|planner, _| hot_regions(planner)).await else {
-        return Err(not_leader(&sessions));
+        return Err(not_leader());
     };
     let wanted = if asked.is_empty() { hot } else { asked };
     let degree_min = session.replicated_config().now().schedule.hot_region_cache_hits_threshold;

@@ -1,12 +1,28 @@
 //! Regions: lookups, lists, statistics, splitting and scattering.
 
-pub mod accelerate;
-pub mod hotspot;
-pub mod region_checks;
-pub mod region_list;
-pub mod region_rank;
+mod accelerate;
+mod hotspot;
+mod region_checks;
+mod region_list;
+mod region_rank;
 pub mod region_view;
 pub mod regions;
 pub mod scatter;
-pub mod split;
-pub mod stats;
+mod split;
+mod stats;
+
+use crate::routing::Route;
+
+pub fn routes() -> Vec<Route> {
+    [
+        accelerate::routes(),
+        hotspot::routes(),
+        region_checks::routes(),
+        region_rank::routes(),
+        regions::routes(),
+        scatter::routes(),
+        split::routes(),
+        stats::routes(),
+    ]
+    .concat()
+}

@@ -1,36 +1,45 @@
 //! Regions that need attention, by kind. Also checks whether a range satisfies its placement rules.
 
-use axum::Router;
-use axum::extract::State;
-use axum::routing::get;
-use pd_cluster::{LeaderSessions, RegionKind, RegionScan};
+use pd_cluster::{RegionKind, RegionScan};
+use pd_front::Need::Read;
+use pd_front::Responder::Leader;
 
 use super::region_list;
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::query::Query;
 use crate::codec::{json, query};
-use crate::{AppRoutes, HttpResult, bootstrapped, not_found, not_leader};
+use crate::routing::{Route, Session, not_found, not_leader};
 
 /// The planner looks for a store for at most this many misplaced Regions per request, because heartbeats wait meanwhile.
 const MISPLACED_MAX: usize = 64;
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v1/regions/check/{kind}", get(check))
-        .route("/pd/api/v1/regions/replicated", get(replicated))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/regions/check/{kind}", Read, Leader, check).bulk(),
+        Route::get("/pd/api/v1/regions/replicated", Read, Leader, replicated)
+            .bulk()
+            .label("CheckRegionsReplicated"),
+    ]
 }
 
 /// The Regions of one kind.
-async fn check(State(sessions): State<LeaderSessions>, Path(name): Path<String>) -> HttpResult {
+async fn check(session: Session, Path(name): Path<String>) -> HttpResult {
     let Some(kind) = RegionKind::named(&name) else { return Err(not_found()) };
-    let (_, cluster) = bootstrapped(&sessions).await?;
-    let Ok(placement) = cluster.placement().await else { return Err(not_leader(&sessions)) };
-    Ok(region_list::select(cluster.regions(), usize::MAX, kind.select(&cluster, &placement)).await)
+    let cluster = session.bootstrapped()?;
+    let Ok(placement) = cluster.placement().await else { return Err(not_leader()) };
+    Ok(region_list::select(
+        cluster.regions(),
+        &session.limits().region_passes,
+        usize::MAX,
+        kind.select(&cluster, &placement),
+    )
+    .await)
 }
 
 /// Returns whether the Regions between two hex keys satisfy their placement rules, which TiDB shows in `SHOW PLACEMENT`.
 /// As in tikv/pd, the health of the replicas does not matter, and `PENDING` means that no store can take a replica.
-async fn replicated(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
+async fn replicated(session: Session, query: Query) -> HttpResult {
     let key = |name: &str| match query.get(name) {
         Some(text) => query::hex_key(text),
         None => Err(format!("{name} is missing: a range is given by startKey and endKey in hex")),
@@ -42,14 +51,14 @@ async fn replicated(State(sessions): State<LeaderSessions>, query: Query) -> Htt
     if !end.is_empty() && start >= end {
         return Err(json::bad_request("endKey should be greater than startKey"));
     }
-    let (_, cluster) = bootstrapped(&sessions).await?;
-    let Ok(placement) = cluster.placement().await else { return Err(not_leader(&sessions)) };
+    let cluster = session.bootstrapped()?;
+    let Ok(placement) = cluster.placement().await else { return Err(not_leader()) };
     let mut misplaced = Vec::new();
     // Nothing is known about the replicas of keys whose Region has not reported yet.
     let (mut has_gap, mut known_until) = (false, Some(start.clone()));
     let mut start_key = Vec::new();
     let mut pass = RegionScan::new(&start, &end);
-    pass.visit_remaining(cluster.regions().reported(), |region| {
+    pass.visit_remaining(cluster.regions().reported(), &session.limits().region_passes, |region| {
         if let Some(until) = &mut known_until {
             region.copy_start_key(&mut start_key);
             has_gap |= start_key > *until;
@@ -68,6 +77,6 @@ async fn replicated(State(sessions): State<LeaderSessions>, query: Query) -> Htt
     }
     let lacks_store =
         cluster.plan(move |planner, now| misplaced.iter().any(|id| planner.lacks_store_for(now, *id)));
-    let Ok(lacks_store) = lacks_store.await else { return Err(not_leader(&sessions)) };
+    let Ok(lacks_store) = lacks_store.await else { return Err(not_leader()) };
     Ok(json::ok(&if lacks_store { "PENDING" } else { "INPROGRESS" }))
 }

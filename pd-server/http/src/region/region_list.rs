@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::stream;
 use http::Response;
 use pd_cluster::{PAGES_PER_TURN, RegionFilter, RegionScan, Routes};
+use pd_limits::Budget;
 use scheduler::{RegionReader, RegionView};
 
 use super::region_view::{write_list, write_region};
@@ -20,11 +21,11 @@ const PART_BYTES: usize = 64 << 10;
 
 /// `{"count":N,"regions":[...]}` with at most `limit` selected Regions, in key order. The count of a long list is from
 /// the start of the answer and may be outdated.
-pub async fn select(routes: &Routes, limit: usize, select: RegionFilter) -> Response<Body> {
+pub async fn select(routes: &Routes, passes: &Budget, limit: usize, select: RegionFilter) -> Response<Body> {
     let reader = routes.reported().clone();
     let (mut count, mut first) = (0, Vec::new());
     RegionScan::new(&[], &[])
-        .visit_remaining(&reader, |region| {
+        .visit_remaining(&reader, passes, |region| {
             if select(region) {
                 count += 1;
                 if first.len() < AT_ONCE_MAX {
@@ -41,14 +42,14 @@ pub async fn select(routes: &Routes, limit: usize, select: RegionFilter) -> Resp
 }
 
 /// All Regions that have keys from `start` up to `end`, in the same form as [`select`].
-pub async fn range(routes: &Routes, start: &[u8], end: &[u8]) -> Response<Body> {
+pub async fn range(routes: &Routes, passes: &Budget, start: &[u8], end: &[u8]) -> Response<Body> {
     let first = routes.scan(start, end, AT_ONCE_MAX + 1);
     if first.len() <= AT_ONCE_MAX {
         return whole(&first);
     }
     let (reader, mut count) = (routes.reported().clone(), 0);
     RegionScan::new(start, end)
-        .visit_remaining(&reader, |_| {
+        .visit_remaining(&reader, passes, |_| {
             count += 1;
             true
         })

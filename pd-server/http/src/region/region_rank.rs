@@ -4,17 +4,18 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use axum::Router;
-use axum::extract::State;
-use axum::routing::get;
-use pd_cluster::{LeaderSessions, RegionScan};
+use pd_cluster::RegionScan;
+use pd_front::Need::Read;
+use pd_front::Responder::Leader;
 use scheduler::{RegionId, RegionRef};
 use serde::Serialize;
 
 use super::region_list;
+use crate::HttpResult;
 use crate::codec::json;
+use crate::codec::path::Path;
 use crate::codec::query::Query;
-use crate::{AppRoutes, HttpResult, bootstrapped};
+use crate::routing::{Route, Session, not_found};
 
 /// Default number of Regions in a list.
 const LIMIT_DEFAULT: i64 = 16;
@@ -27,18 +28,14 @@ const SIZE_BOUND: u64 = 1;
 /// Default width of a bar for numbers of keys.
 const KEYS_BOUND: u64 = 1_000;
 
-pub fn routes() -> AppRoutes {
-    let mut routes = Router::new();
-    for measure in RankedValue::ALL {
-        let path = format!("/pd/api/v1/regions/{}", measure.name());
-        routes = routes.route(
-            &path,
-            get(move |sessions: State<LeaderSessions>, query: Query| largest(sessions, query, measure)),
-        );
-    }
-    routes
-        .route("/pd/api/v1/regions/check/hist-size", get(sizes))
-        .route("/pd/api/v1/regions/check/hist-keys", get(keys))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/regions/{rank}", Read, Leader, largest).bulk(),
+        Route::get("/pd/api/v1/regions/check/hist-size", Read, Leader, sizes)
+            .bulk()
+            .label("GetSizeHistogram"),
+        Route::get("/pd/api/v1/regions/check/hist-keys", Read, Leader, keys).bulk().label("GetKeysHistogram"),
+    ]
 }
 
 /// The value by which Regions are ranked.
@@ -56,30 +53,19 @@ enum RankedValue {
 }
 
 impl RankedValue {
-    const ALL: [RankedValue; 9] = [
-        RankedValue::WriteFlow,
-        RankedValue::ReadFlow,
-        RankedValue::WriteQuery,
-        RankedValue::ReadQuery,
-        RankedValue::ConfVer,
-        RankedValue::Version,
-        RankedValue::Size,
-        RankedValue::Keys,
-        RankedValue::Cpu,
-    ];
-
-    const fn name(self) -> &'static str {
-        match self {
-            RankedValue::WriteFlow => "writeflow",
-            RankedValue::ReadFlow => "readflow",
-            RankedValue::WriteQuery => "writequery",
-            RankedValue::ReadQuery => "readquery",
-            RankedValue::ConfVer => "confver",
-            RankedValue::Version => "version",
-            RankedValue::Size => "size",
-            RankedValue::Keys => "keys",
-            RankedValue::Cpu => "cpu",
-        }
+    fn named(name: &str) -> Option<Self> {
+        Some(match name {
+            "writeflow" => Self::WriteFlow,
+            "readflow" => Self::ReadFlow,
+            "writequery" => Self::WriteQuery,
+            "readquery" => Self::ReadQuery,
+            "confver" => Self::ConfVer,
+            "version" => Self::Version,
+            "size" => Self::Size,
+            "keys" => Self::Keys,
+            "cpu" => Self::Cpu,
+            _ => return None,
+        })
     }
 
     fn of(self, region: &RegionRef<'_>) -> u64 {
@@ -104,15 +90,16 @@ pub fn limit(query: &Query) -> Result<usize, String> {
 }
 
 /// The largest Regions first. Of equal ones, the one with the lowest ID comes first.
-async fn largest(State(sessions): State<LeaderSessions>, query: Query, measure: RankedValue) -> HttpResult {
+async fn largest(session: Session, Path(rank): Path<String>, query: Query) -> HttpResult {
+    let measure = RankedValue::named(&rank).ok_or_else(not_found)?;
     let limit = limit(&query).map_err(json::bad_request)?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     let routes = cluster.regions();
     // The smallest Region in the heap is on top.
     let mut kept: BinaryHeap<Reverse<(u64, Reverse<RegionId>)>> = BinaryHeap::new();
     if limit > 0 {
         let mut pass = RegionScan::new(&[], &[]);
-        pass.visit_remaining(routes.reported(), |region| {
+        pass.visit_remaining(routes.reported(), &session.limits().region_passes, |region| {
             let score = (measure.of(region), Reverse(region.id()));
             if kept.len() < limit {
                 kept.push(Reverse(score));
@@ -138,29 +125,24 @@ struct Bar {
 }
 
 /// Histogram of the sizes of Regions in MiB.
-async fn sizes(sessions: State<LeaderSessions>, query: Query) -> HttpResult {
-    histogram(sessions, query, SIZE_BOUND, RankedValue::Size).await
+async fn sizes(session: Session, query: Query) -> HttpResult {
+    histogram(session, query, SIZE_BOUND, RankedValue::Size).await
 }
 
 /// Histogram of the numbers of keys in Regions.
-async fn keys(sessions: State<LeaderSessions>, query: Query) -> HttpResult {
-    histogram(sessions, query, KEYS_BOUND, RankedValue::Keys).await
+async fn keys(session: Session, query: Query) -> HttpResult {
+    histogram(session, query, KEYS_BOUND, RankedValue::Keys).await
 }
 
-async fn histogram(
-    State(sessions): State<LeaderSessions>,
-    query: Query,
-    bound_min: u64,
-    measure: RankedValue,
-) -> HttpResult {
+async fn histogram(session: Session, query: Query, bound_min: u64, measure: RankedValue) -> HttpResult {
     let bound = match query.integer("bound", 0) {
         Ok(bound) => u64::try_from(bound).unwrap_or(0).max(bound_min),
         Err(text) => return Err(json::bad_request(&text)),
     };
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     let mut bars: BTreeMap<u64, u64> = BTreeMap::new();
     let mut pass = RegionScan::new(&[], &[]);
-    pass.visit_remaining(cluster.regions().reported(), |region| {
+    pass.visit_remaining(cluster.regions().reported(), &session.limits().region_passes, |region| {
         *bars.entry(measure.of(region) / bound).or_default() += 1;
         bars.len() <= BARS_MAX
     })

@@ -2,54 +2,51 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
-use axum::routing::get;
 use http::{Response, StatusCode, Uri};
-use pd_cluster::{LeaderSessions, RegionFilter, RegionScan};
+use pd_cluster::{RegionFilter, RegionScan};
+use pd_front::Need::Read;
+use pd_front::Responder::Leader;
 use pd_kv::redaction;
 use pd_records::keyspaces;
 use pd_records::keyspaces::{KeyMode, KeyspaceError, KeyspaceRef};
 use scheduler::{PeerRole, RegionId, RegionView, StoreId};
 use serde::Serialize;
 
-use super::{region_checks, region_list, region_rank};
+use super::{region_list, region_rank};
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::query::Query;
 use crate::codec::{json, query};
-use crate::{AppRoutes, HttpResult, bootstrapped};
+use crate::routing::{Route, Session};
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v1/region/id/{id}", get(by_id))
-        .route("/pd/api/v1/region/key/{key}", get(by_key))
-        .route("/pd/api/v1/regions", get(all))
-        .route("/pd/api/v1/regions/count", get(count))
-        .route("/pd/api/v1/regions/key", get(from_key))
-        .route("/pd/api/v1/regions/store/{id}", get(of_store))
-        .route("/pd/api/v1/regions/keyspace/id/{id}", get(of_keyspace))
-        .route("/pd/api/v1/regions/sibling/{id}", get(siblings))
-        .route("/pd/api/v1/regions/range-holes", get(holes))
-        .merge(region_checks::routes())
-        .merge(region_rank::routes())
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/region/id/{id}", Read, Leader, by_id).label("GetRegionByID"),
+        Route::get("/pd/api/v1/region/key/{key}", Read, Leader, by_key).label("GetRegion"),
+        Route::get("/pd/api/v1/regions", Read, Leader, all).bulk().label("GetRegions"),
+        Route::get("/pd/api/v1/regions/count", Read, Leader, count).label("GetRegionCount"),
+        Route::get("/pd/api/v1/regions/key", Read, Leader, from_key).bulk().label("ScanRegions"),
+        Route::get("/pd/api/v1/regions/store/{id}", Read, Leader, of_store).bulk().label("GetStoreRegions"),
+        Route::get("/pd/api/v1/regions/keyspace/id/{id}", Read, Leader, of_keyspace)
+            .bulk()
+            .label("GetKeyspaceRegions"),
+        Route::get("/pd/api/v1/regions/sibling/{id}", Read, Leader, siblings).label("GetRegionSiblings"),
+        Route::get("/pd/api/v1/regions/range-holes", Read, Leader, holes).bulk().label("GetRangeHoles"),
+    ]
 }
 
-/// One Region by its id.
-async fn by_id(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> Response<Body> {
+async fn by_id(session: Session, Path(id): Path<String>) -> HttpResult {
     if query::id(&id) == Ok(0) {
-        return json::bad_request("[PD:region:ErrRegionInvalidID]invalid region id 0");
+        return Err(json::bad_request("[PD:region:ErrRegionInvalidID]invalid region id 0"));
     }
-    match find(&sessions, &id).await {
-        Ok(view) => region_list::one(&view),
-        Err(answer) => answer,
-    }
+    Ok(region_list::one(&find(&session, &id)?))
 }
 
 /// The Region with the ID from a path, or else the answer that says why there is none.
-pub async fn find(sessions: &LeaderSessions, id: &str) -> Result<RegionView, Response<Body>> {
+pub fn find(session: &Session, id: &str) -> Result<RegionView, Response<Body>> {
     let id = query::id(id).map_err(json::bad_request)?;
-    let (_, cluster) = bootstrapped(sessions).await?;
+    let cluster = session.bootstrapped()?;
     let missing = || {
         let text = format!("[PD:region:ErrRegionNotFound]region {id} not found");
         json::error(StatusCode::NOT_FOUND, &text)
@@ -58,11 +55,11 @@ pub async fn find(sessions: &LeaderSessions, id: &str) -> Result<RegionView, Res
 }
 
 /// The Region that contains a key. The key is the last part of the path, and may contain any escaped bytes.
-async fn by_key(State(sessions): State<LeaderSessions>, uri: Uri, query: Query) -> HttpResult {
+async fn by_key(session: Session, uri: Uri, query: Query) -> HttpResult {
     let last = uri.path().rsplit('/').next().unwrap_or_default();
     let key = query::decode(last).and_then(|given| query::read_key(&given, &query));
     let key = key.map_err(json::bad_request)?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     Ok(match cluster.regions().get(&key) {
         Some(view) => region_list::one(&view),
         None => {
@@ -74,11 +71,9 @@ async fn by_key(State(sessions): State<LeaderSessions>, uri: Uri, query: Query) 
 }
 
 /// All Regions, streamed.
-async fn all(State(sessions): State<LeaderSessions>) -> Response<Body> {
-    match bootstrapped(&sessions).await {
-        Ok((_, cluster)) => region_list::all(cluster.regions()),
-        Err(answer) => answer,
-    }
+async fn all(session: Session) -> HttpResult {
+    let cluster = session.bootstrapped()?;
+    Ok(region_list::all(cluster.regions()))
 }
 
 #[derive(Serialize)]
@@ -88,11 +83,9 @@ struct Count {
 }
 
 /// How many Regions there are.
-async fn count(State(sessions): State<LeaderSessions>) -> Response<Body> {
-    match bootstrapped(&sessions).await {
-        Ok((_, cluster)) => json::ok(&Count { count: cluster.regions().len(), regions: None }),
-        Err(answer) => answer,
-    }
+async fn count(session: Session) -> HttpResult {
+    let cluster = session.bootstrapped()?;
+    Ok(json::ok(&Count { count: cluster.regions().len(), regions: None }))
 }
 
 /// The `limit` of a scan, or `None` if it is 0 or negative. TiDB asks for all Regions of a table in this way, and does not
@@ -102,25 +95,21 @@ fn scan_limit(query: &Query) -> Result<Option<usize>, String> {
 }
 
 /// Regions from one key up to another.
-async fn from_key(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
+async fn from_key(session: Session, query: Query) -> HttpResult {
     let limit = scan_limit(&query).map_err(json::bad_request)?;
     let (start, end) = match (query.key("key"), query.key("end_key")) {
         (Ok(start), Ok(end)) => (start, end),
         (Err(text), _) | (_, Err(text)) => return Err(json::bad_request(&text)),
     };
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     Ok(match limit {
         Some(limit) => region_list::whole(&cluster.regions().scan(&start, &end, limit)),
-        None => region_list::range(cluster.regions(), &start, &end).await,
+        None => region_list::range(cluster.regions(), &session.limits().region_passes, &start, &end).await,
     })
 }
 
 /// Regions with a replica on a store. `type` selects a role. Returns all of them unless `limit` is set.
-async fn of_store(
-    State(sessions): State<LeaderSessions>,
-    Path(id): Path<String>,
-    query: Query,
-) -> HttpResult {
+async fn of_store(session: Session, Path(id): Path<String>, query: Query) -> HttpResult {
     let id = match query::integer(&id).map(u64::try_from) {
         Ok(Ok(id)) => StoreId(id),
         Ok(Err(_)) => return Err(json::bad_request(format!("invalid store id {id}"))),
@@ -150,19 +139,15 @@ async fn of_store(
         Ok(limit) => usize::try_from(limit).unwrap_or(usize::MAX),
         Err(text) => return Err(json::bad_request(&text)),
     };
-    let (_, cluster) = bootstrapped(&sessions).await?;
-    Ok(region_list::select(cluster.regions(), limit, select).await)
+    let cluster = session.bootstrapped()?;
+    Ok(region_list::select(cluster.regions(), &session.limits().region_passes, limit, select).await)
 }
 
 /// Regions that contain keys of a keyspace.
-async fn of_keyspace(
-    State(sessions): State<LeaderSessions>,
-    Path(id): Path<String>,
-    query: Query,
-) -> HttpResult {
+async fn of_keyspace(session: Session, Path(id): Path<String>, query: Query) -> HttpResult {
     let id = query::id(&id).map_err(json::bad_request)?;
     let limit = scan_limit(&query).map_err(json::bad_request)?;
-    let (session, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     let known = match u32::try_from(id) {
         Ok(id) => session.keyspaces().find(KeyspaceRef::Id(id)).await,
         Err(_) => Err(KeyspaceError::NotFound),
@@ -177,7 +162,13 @@ async fn of_keyspace(
             let (start, end) = (region.start_key(), region.end_key());
             ranges.iter().any(|keys| start < keys.end && (end.is_empty() || keys.start < end))
         });
-        return Ok(region_list::select(cluster.regions(), usize::MAX, overlaps).await);
+        return Ok(region_list::select(
+            cluster.regions(),
+            &session.limits().region_passes,
+            usize::MAX,
+            overlaps,
+        )
+        .await);
     };
     let mut views: Vec<RegionView> = Vec::new();
     for keys in ranges {
@@ -191,9 +182,9 @@ async fn of_keyspace(
 }
 
 /// The Regions before and after a Region.
-async fn siblings(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> HttpResult {
-    let view = find(&sessions, &id).await?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
+async fn siblings(session: Session, Path(id): Path<String>) -> HttpResult {
+    let view = find(&session, &id)?;
+    let cluster = session.bootstrapped()?;
     let routes = cluster.regions();
     let right = if view.meta.end_key.is_empty() { None } else { routes.get(&view.meta.end_key) };
     // If the neighbour is unknown, the lookup can return an older Region that contained its keys.
@@ -203,12 +194,12 @@ async fn siblings(State(sessions): State<LeaderSessions>, Path(id): Path<String>
 }
 
 /// Parts of the key space without a known Region, as pairs of hex keys.
-async fn holes(State(sessions): State<LeaderSessions>) -> HttpResult {
-    let (_, cluster) = bootstrapped(&sessions).await?;
+async fn holes(session: Session) -> HttpResult {
+    let cluster = session.bootstrapped()?;
     let hex = |key: &[u8]| hex::encode_upper(key);
     let (mut holes, mut covered, mut to_the_end) = (Vec::new(), bytes::Bytes::new(), false);
     let mut pass = RegionScan::new(&[], &[]);
-    pass.visit_remaining(cluster.regions().reported(), |region| {
+    pass.visit_remaining(cluster.regions().reported(), &session.limits().region_passes, |region| {
         let start = region.start_key();
         if start != covered {
             holes.push([hex(&covered), hex(&start)]);

@@ -1,25 +1,25 @@
 //! Spreads Regions over the stores, chosen by ID or by key range.
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
-use axum::routing::post;
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use pd_cluster::{CallError, Cluster, LeaderSessions};
+use pd_cluster::{CallError, Cluster};
+use pd_front::Need::Operate;
+use pd_front::Responder::Leader;
 use scheduler::RegionId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::region_rank;
+use crate::HttpResult;
 use crate::codec::{json, json_body, query};
-use crate::{AppRoutes, HttpResult, bootstrapped, not_leader};
+use crate::routing::{Route, Session, not_leader};
 
 /// How often refused Regions are tried again, unless the request has another number. It takes about 3 s.
 const RETRIES_DEFAULT: u64 = 5;
 
-pub fn routes() -> AppRoutes {
-    Router::new().route("/pd/api/v1/regions/scatter", post(scatter))
+pub fn routes() -> Vec<Route> {
+    vec![Route::post("/pd/api/v1/regions/scatter", Operate, Leader, scatter).label("ScatterRegions")]
 }
 
 #[derive(Default, Deserialize)]
@@ -73,7 +73,7 @@ impl Selection<'_> {
     }
 }
 
-async fn scatter(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
+async fn scatter(session: Session, body: Bytes) -> HttpResult {
     let input: ScatterInput =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
     let selection = match (&input.start_key, &input.end_key, query::whole_numbers(&input.regions_id)) {
@@ -83,13 +83,13 @@ async fn scatter(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpRes
             return Err(json::bad_request("give either regions_id, a list of IDs, or start_key and end_key"));
         }
     };
-    let processed_percentage = run(&sessions, selection, &input).await?.map_err(json::bad_request)?;
+    let processed_percentage = run(&session, selection, &input).await?.map_err(json::bad_request)?;
     Ok(json::ok(&ScatterView { processed_percentage, error: None }))
 }
 
 /// Serves the operator `scatter-regions`. As in tikv/pd, it requires `region_ids` even with a range, ignores a range with
 /// an empty key, and reports a failure in the field `error` of a successful response.
-pub async fn create_operators(sessions: &LeaderSessions, body: &[u8]) -> HttpResult {
+pub async fn create_operators(session: &Session, body: &[u8]) -> HttpResult {
     let input: ScatterInput =
         json_body::parse(body).map_err(|malformed| json::bad_request(&malformed.text))?;
     let ids = query::whole_numbers(&input.region_ids)
@@ -98,7 +98,7 @@ pub async fn create_operators(sessions: &LeaderSessions, body: &[u8]) -> HttpRes
         (Some(start), Some(end)) if !start.is_empty() && !end.is_empty() => Selection::Range(start, end),
         _ => Selection::Ids(ids),
     };
-    let (processed_percentage, error) = match run(sessions, selection, &input).await? {
+    let (processed_percentage, error) = match run(session, selection, &input).await? {
         Ok(percentage) => (percentage, String::new()),
         Err(error) => (0, error),
     };
@@ -107,11 +107,11 @@ pub async fn create_operators(sessions: &LeaderSessions, body: &[u8]) -> HttpRes
 
 /// Returns the percentage of the Regions that were processed. The inner error is a mistake of the caller.
 async fn run(
-    sessions: &LeaderSessions,
+    session: &Session,
     selection: Selection<'_>,
     input: &ScatterInput,
 ) -> Result<Result<u64, String>, Response<Body>> {
-    let (_, cluster) = bootstrapped(sessions).await?;
+    let cluster = session.bootstrapped()?;
     let regions = match selection.regions(&cluster) {
         Ok(regions) => regions,
         Err(text) => return Ok(Err(text)),
@@ -121,7 +121,7 @@ async fn run(
     match cluster.scatter(regions, &input.group, retries, false).await {
         Ok(scattered) => Ok(Ok(scattered.finished_percentage())),
         Err(CallError::Planner(refusal)) => Ok(Err(refusal.to_string())),
-        Err(CallError::Over) => Err(not_leader(sessions)),
+        Err(CallError::Over) => Err(not_leader()),
         Err(error) => Err(json::error(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())),
     }
 }

@@ -2,20 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use axum::Router;
-use axum::extract::State;
-use axum::routing::post;
 use bytes::Bytes;
 use http::StatusCode;
-use pd_cluster::{CallError, LeaderSessions, percentage};
+use pd_cluster::{CallError, percentage};
+use pd_front::Need::Operate;
+use pd_front::Responder::Leader;
 use scheduler::Refusal;
 use serde::{Deserialize, Serialize};
 
+use crate::HttpResult;
 use crate::codec::{json, json_body, query};
-use crate::{AppRoutes, HttpResult, bootstrapped, not_leader};
+use crate::routing::{Route, Session, not_leader};
 
-pub fn routes() -> AppRoutes {
-    Router::new().route("/pd/api/v1/regions/split", post(split))
+pub fn routes() -> Vec<Route> {
+    vec![Route::post("/pd/api/v1/regions/split", Operate, Leader, split).label("SplitRegions")]
 }
 
 #[derive(Deserialize)]
@@ -33,7 +33,7 @@ struct SplitView {
     regions_id: Vec<u64>,
 }
 
-async fn split(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
+async fn split(session: Session, body: Bytes) -> HttpResult {
     let input: SplitInput =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
     if input.split_keys.is_empty() {
@@ -42,7 +42,7 @@ async fn split(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResul
     let key = |text: &String| query::hex_key(text.as_bytes()).map(Bytes::from);
     let keys: Result<BTreeSet<Bytes>, String> = input.split_keys.iter().map(key).collect();
     let keys = keys.map_err(|error| json::bad_request(format!("split_keys: {error}")))?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     match cluster.split_at(&keys).await {
         Ok(regions) => Ok(json::ok(&SplitView {
             processed_percentage: percentage(regions.len(), keys.len()),
@@ -52,7 +52,7 @@ async fn split(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResul
             Err(json::bad_request(refusal.to_string()))
         }
         Err(CallError::Planner(refusal)) => Err(json::error(StatusCode::CONFLICT, &refusal.to_string())),
-        Err(CallError::Over) => Err(not_leader(&sessions)),
+        Err(CallError::Over) => Err(not_leader()),
         Err(error) => Err(json::error(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())),
     }
 }

@@ -3,20 +3,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use axum::Router;
-use axum::extract::State;
-use axum::routing::get;
-use pd_cluster::{CallError, Cluster, EMPTY_MIB, LeaderSessions, RegionScan};
+use pd_cluster::{CallError, Cluster, EMPTY_MIB, RegionScan};
+use pd_front::Need::Read;
+use pd_front::Responder::Leader;
 use scheduler::{Load, LoadKind, PeerId, RegionId, RegionRef, StoreId};
 use serde::Serialize;
 
 use super::hotspot::ByStore;
+use crate::HttpResult;
 use crate::codec::json;
 use crate::codec::query::Query;
-use crate::{AppRoutes, HttpResult, bootstrapped, not_leader};
+use crate::routing::{Route, Session, not_leader};
 
-pub fn routes() -> AppRoutes {
-    Router::new().route("/pd/api/v1/stats/region", get(regions))
+pub fn routes() -> Vec<Route> {
+    vec![Route::get("/pd/api/v1/stats/region", Read, Leader, regions).bulk().label("GetRegionStatus")]
 }
 
 /// Sizes are in MiB. The maps are `null` if only the count is requested.
@@ -73,20 +73,20 @@ type HotLoads = BTreeMap<(RegionId, StoreId, LoadKind), Load>;
 
 /// Sums from `start_key` to `end_key`. With `count`, only the number of Regions. With `use_hot`, the response also has the
 /// traffic, and lists exactly the stores of `engine`, even those without a replica.
-async fn regions(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
+async fn regions(session: Session, query: Query) -> HttpResult {
     let (start, end) = match (query.key("start_key"), query.key("end_key")) {
         (Ok(start), Ok(end)) => (start, end),
         (Err(text), _) | (_, Err(text)) => return Err(json::bad_request(&text)),
     };
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     let only_count = query.has("count");
     let uses_hot = query.has("use_hot") && !only_count;
     let hot = if uses_hot { hot_loads(&cluster).await } else { Ok(HotLoads::new()) };
-    let Ok(hot) = hot else { return Err(not_leader(&sessions)) };
+    let Ok(hot) = hot else { return Err(not_leader()) };
     let mut stats = RegionStats::default();
     let mut shares: BTreeMap<u64, StoreShare> = BTreeMap::new();
     let mut pass = RegionScan::new(&start, &end);
-    pass.visit_remaining(cluster.regions().reported(), |region| {
+    pass.visit_remaining(cluster.regions().reported(), &session.limits().region_passes, |region| {
         stats.count += 1;
         if !only_count {
             add(&mut stats, &mut shares, region, &hot);

@@ -10,40 +10,28 @@ use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, Response, StatusCode, Version, header};
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
-use pd_limits::{
-    BODIES, BODY_BYTES_MAX, Budget, BudgetPart, OverBudget, RECEIVED_WITHIN, RULES_BODIES,
-    RULES_BODY_BYTES_MAX, is_reader,
-};
+use pd_limits::{BODY_BYTES_MAX, Budget, Limits, OverBudget, Permit, RECEIVED_WITHIN, RULES_BODY_BYTES_MAX};
 use tokio::time::timeout;
 
-use super::refusal::refusal;
+use super::rejection::rejection;
 
 /// Most bytes of a refused body that are read and dropped.
 const DRAINED_BYTES_MAX: usize = 64 << 20;
 /// Longest time for reading a refused body.
 const DRAINED_FOR: Duration = Duration::from_secs(2);
 
-/// Prefixes of the routes to which TiDB sends an entry for each table and partition.
-const RULES_ROUTES: [&str; 5] = [
-    "/pd/api/v1/config/placement-rule",
-    "/pd/api/v1/config/region-label/",
-    "/pd/api/v1/config/rules",
-    "/pd/api/v1/regions/accelerate-schedule/batch",
-    "/pd/api/v2/affinity-groups",
-];
-
 /// The limits for the body of one request.
 #[derive(Clone, Copy)]
-struct BodyLimits {
+struct BodyLimits<'a> {
     bytes_max: usize,
-    budget: &'static Budget,
+    budget: &'a Budget,
     within: Duration,
 }
 
 /// A large body, which counts against its budget for as long as it is in memory.
 struct CountedBody {
     bytes: BytesMut,
-    _held: BudgetPart,
+    _held: Permit,
 }
 
 impl AsRef<[u8]> for CountedBody {
@@ -61,19 +49,24 @@ enum BodyError {
     BrokenOff(axum::Error),
 }
 
-/// Returns the request with its complete body, or else the answer to send.
-pub async fn read_body(mut request: Request) -> Result<http::Request<Bytes>, Response<Body>> {
-    let mut limits = BodyLimits { bytes_max: BODY_BYTES_MAX, budget: &BODIES, within: RECEIVED_WITHIN };
-    if RULES_ROUTES.iter().any(|route| request.uri().path().starts_with(route)) && !is_reader() {
-        limits = BodyLimits { bytes_max: RULES_BODY_BYTES_MAX, budget: &RULES_BODIES, ..limits };
-        // axum would apply a limit of its own when the handler extracts the body.
-        DefaultBodyLimit::disable().apply(&mut request);
-    }
-    read_body_within(limits, request).await
+/// Returns the request with its complete body, or else the response to send. Clients that may only read never get the
+/// higher limit of `is_large`.
+pub async fn read_body(
+    mut request: Request,
+    limits: &Limits,
+    is_large: bool,
+) -> Result<http::Request<Bytes>, Response<Body>> {
+    let (bytes_max, budget) = match is_large && !limits.is_of_readers() {
+        true => (RULES_BODY_BYTES_MAX, &limits.rule_bodies),
+        false => (BODY_BYTES_MAX, &limits.bodies),
+    };
+    // axum would apply a limit of its own when the handler extracts the body.
+    DefaultBodyLimit::disable().apply(&mut request);
+    read_body_within(BodyLimits { bytes_max, budget, within: RECEIVED_WITHIN }, request).await
 }
 
 async fn read_body_within(
-    limits: BodyLimits,
+    limits: BodyLimits<'_>,
     request: Request,
 ) -> Result<http::Request<Bytes>, Response<Body>> {
     let (parts, body) = request.into_parts();
@@ -102,7 +95,7 @@ async fn read_body_within(
             (StatusCode::BAD_REQUEST, format!("the body cannot be read: {error}; nothing was done"))
         }
     };
-    let mut refused = refusal(&parts.uri, status, &text);
+    let mut refused = rejection(parts.uri.path(), status, &text);
     // HTTP/1 would read the rest of the body as the next request, so the connection is closed. HTTP/2 does not have
     // this problem, nor this header.
     if parts.version < Version::HTTP_2 {
@@ -111,7 +104,7 @@ async fn read_body_within(
     Err(refused)
 }
 
-async fn read(mut body: Body, limits: BodyLimits) -> Result<Bytes, BodyError> {
+async fn read(mut body: Body, limits: BodyLimits<'_>) -> Result<Bytes, BodyError> {
     let taken = take(&mut body, limits).await;
     if let Err(BodyError::TooLarge | BodyError::NoRoom(_)) = taken {
         let _ = timeout(DRAINED_FOR, drain(body)).await;
@@ -119,7 +112,7 @@ async fn read(mut body: Body, limits: BodyLimits) -> Result<Bytes, BodyError> {
     taken
 }
 
-async fn take(body: &mut Body, limits: BodyLimits) -> Result<Bytes, BodyError> {
+async fn take(body: &mut Body, limits: BodyLimits<'_>) -> Result<Bytes, BodyError> {
     if body.size_hint().lower() > limits.bytes_max as u64 {
         return Err(BodyError::TooLarge);
     }
@@ -163,15 +156,15 @@ mod tests {
         Body::from_stream(stream::iter(parts))
     }
 
-    fn budget() -> &'static Budget {
-        Box::leak(Box::new(Budget::of_bytes("test", BODY_BYTES_MAX)))
+    fn budget() -> Budget {
+        Budget::of_bytes("test", BODY_BYTES_MAX)
     }
 
     async fn refused(limit: Duration, body: Body) -> (StatusCode, String) {
-        refused_with(limit, budget(), body).await
+        refused_with(limit, &budget(), body).await
     }
 
-    async fn refused_with(limit: Duration, budget: &'static Budget, body: Body) -> (StatusCode, String) {
+    async fn refused_with(limit: Duration, budget: &Budget, body: Body) -> (StatusCode, String) {
         let request = Request::builder().uri("/pd/api/v1/config").body(body).unwrap();
         let answer =
             read_body_within(BodyLimits { bytes_max: BODY_BYTES_MAX, budget, within: limit }, request)
@@ -187,7 +180,10 @@ mod tests {
     async fn a_body_is_taken_whole_or_not_at_all() {
         let half = || Ok(Bytes::from(vec![b' '; BODY_BYTES_MAX / 2]));
         let request = Request::builder().body(parts(vec![half(), half()])).unwrap();
-        assert_eq!(read_body(request).await.unwrap().into_body().len(), BODY_BYTES_MAX);
+        assert_eq!(
+            read_body(request, &Limits::new(), false).await.unwrap().into_body().len(),
+            BODY_BYTES_MAX
+        );
 
         let one_too_many = parts(vec![half(), half(), Ok(Bytes::from_static(b" "))]);
         for large in [one_too_many, Body::from(vec![b' '; BODY_BYTES_MAX + 1])] {
@@ -203,7 +199,7 @@ mod tests {
 
     #[tokio::test]
     async fn bodies_that_are_being_read_are_bounded_together() {
-        let budget = budget();
+        let budget = &budget();
         let _taken = budget.try_take(1).unwrap();
         let half = || Ok(Bytes::from(vec![b' '; BODY_BYTES_MAX / 2]));
         for body in [parts(vec![half(), half()]), Body::from(vec![b' '; BODY_BYTES_MAX])] {
@@ -222,15 +218,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_large_body_counts_until_it_is_dropped_and_readers_cannot_send_one() {
-        let request = || {
-            let body = Body::from(vec![b' '; BODY_BYTES_MAX + 1]);
-            Request::builder().uri("/pd/api/v1/config/region-label/rules/ids").body(body).unwrap()
-        };
-        let read = read_body(request()).await.unwrap();
-        assert_eq!(RULES_BODIES.used(), BODY_BYTES_MAX + 1);
+        let request = || Request::new(Body::from(vec![b' '; BODY_BYTES_MAX + 1]));
+        let limits = Limits::new();
+        let read = read_body(request(), &limits, true).await.unwrap();
+        assert_eq!(limits.rule_bodies.used(), BODY_BYTES_MAX + 1);
         drop(read);
-        assert_eq!(RULES_BODIES.used(), 0);
-        let refused = pd_limits::as_reader(true, read_body(request())).await.unwrap_err();
+        assert_eq!(limits.rule_bodies.used(), 0);
+        let refused = read_body(request(), limits.of_readers(), true).await.unwrap_err();
         assert_eq!(refused.status(), StatusCode::PAYLOAD_TOO_LARGE);
     }
 

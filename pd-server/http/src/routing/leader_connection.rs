@@ -1,5 +1,6 @@
 //! Forwards a request to the leader: connects, sends the request, and returns the answer.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -7,10 +8,12 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header};
 use http_body_util::Full;
 use hyper_util::rt::TokioIo;
-use pd_member::leadership::{Leadership, LeadershipState};
+use pd_front::RequestContext;
+use pd_member::leadership::LeadershipState;
+use pd_member::pd::Pd;
 use pd_member::{Member, MemberId};
-use pd_records::access::{ClientCertificate, forward_certificate};
-use pd_records::author::{Author, FORWARDED_FOR};
+use pd_records::access::forward_certificate;
+use pd_records::author::FORWARDED_FOR;
 use tls::{Protocol, Stream, Tls};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
@@ -18,17 +21,17 @@ use tracing::debug;
 /// Longest time for one attempt to connect to the leader.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
 /// Longest time until the leader starts to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Marks a forwarded request. The value is the name of the member that forwarded it.
 pub const REDIRECTOR: HeaderName = HeaderName::from_static("pd-redirector");
-/// Marks the refusal of a member that does not lead. The member has done nothing, so the caller (another member or
-/// `pd-ctl`) can repeat the request elsewhere without doing it twice.
-pub const NOT_LEADER: HeaderName = HeaderName::from_static("pd-not-leader");
+/// Marks the error of a member that does not lead. That member has done nothing, so the caller (another member or `pd-ctl`)
+/// can repeat the request elsewhere without carrying it out twice.
+const NOT_LEADER: HeaderName = HeaderName::from_static("pd-not-leader");
 
-/// Marks a refusal of this member: the request has had no effect.
-pub fn nothing_done(mut refusal: Response<Body>) -> Response<Body> {
-    refusal.headers_mut().insert(NOT_LEADER, HeaderValue::from_static("true"));
-    refusal
+/// Tells the client that its request has had no effect.
+pub fn mark_nothing_done(mut error: Response<Body>) -> Response<Body> {
+    error.headers_mut().insert(NOT_LEADER, HeaderValue::from_static("true"));
+    error
 }
 
 /// Headers that belong to one connection. They are not forwarded, and neither are headers that `Connection` names.
@@ -52,81 +55,94 @@ pub struct LeaderConnection {
 }
 
 /// Why the leader gave no answer.
-pub enum ForwardError {
+pub enum Failure {
     /// The request had no effect.
-    Nothing(String),
+    NothingDone(String),
     /// The request may or may not have had an effect.
     Unknown(String),
 }
 
-/// Connects to a member, using the first of its client URLs that accepts.
-pub async fn reach(tls: &Tls, member: &Member) -> Option<LeaderConnection> {
-    for url in &member.client_urls {
-        let authority = tls::without_scheme(url).to_owned();
-        match timeout(CONNECT_MAX, tls.connect(&authority, Protocol::Http1)).await {
-            Ok(Ok(stream)) => return Some(LeaderConnection { leader: member.id, stream, authority }),
-            Ok(Err(error)) => debug!(url, %error, "the leader cannot be reached"),
-            Err(_) => debug!(url, "the leader did not answer in time"),
+impl LeaderConnection {
+    /// Connects to a member, using the first of its client URLs that accepts.
+    pub async fn open(tls: &Tls, member: &Member) -> Option<Self> {
+        for url in &member.client_urls {
+            let authority = tls::without_scheme(url).to_owned();
+            match timeout(CONNECT_MAX, tls.connect(&authority, Protocol::Http1)).await {
+                Ok(Ok(stream)) => return Some(Self { leader: member.id, stream, authority }),
+                Ok(Err(error)) => debug!(url, %error, "the leader cannot be reached"),
+                Err(_) => debug!(url, "the leader did not answer in time"),
+            }
+        }
+        None
+    }
+
+    /// Sends the request to the leader and streams the answer back. If another member becomes leader, the old leader still
+    /// has `late_response_within` to answer.
+    pub async fn send(
+        self,
+        pd: &Pd,
+        request: &Request<Bytes>,
+        context: &RequestContext,
+        late_response_within: Duration,
+    ) -> Result<Response<Body>, Failure> {
+        let Self { leader, stream, authority } = self;
+        let Some(outgoing) = outgoing(request, context, &authority, &pd.members.own().name) else {
+            return Err(Failure::NothingDone(failed("the path cannot be passed on")));
+        };
+        let (mut sender, connection) = match hyper::client::conn::http1::handshake(TokioIo::new(stream)).await
+        {
+            Ok(made) => made,
+            Err(error) => return Err(Failure::NothingDone(failed(error))),
+        };
+        // Ends when the answer is read or dropped, or when the leader closes the connection.
+        tokio::spawn(async move {
+            if let Err(error) = connection.await {
+                debug!(%error, "connection to the leader ended");
+            }
+        });
+        let mut leadership = pd.leadership.subscribe();
+        let leads_no_more =
+            |state: &LeadershipState| state.leader.as_ref().map(|known| known.id) != Some(leader);
+        let given_up = async {
+            // A leader that hangs does not answer, but its successor can.
+            let _ = leadership.wait_for(leads_no_more).await;
+            sleep(late_response_within).await;
+        };
+        let answered = tokio::select! {
+            answered = timeout(RESPONSE_TIMEOUT, sender.send_request(outgoing)) => answered,
+            () = given_up => return Err(Failure::Unknown(failed("the leader changed before it answered"))),
+        };
+        match answered {
+            Ok(Ok(answer)) if answer.headers().contains_key(NOT_LEADER) => {
+                Err(Failure::NothingDone(failed("the leader changed before it was reached")))
+            }
+            Ok(Ok(answer)) => {
+                let (parts, body) = answer.into_parts();
+                let mut response = Response::new(Body::new(body));
+                *response.status_mut() = parts.status;
+                *response.headers_mut() = passed_on(parts.headers);
+                Ok(response)
+            }
+            Ok(Err(error)) => Err(Failure::Unknown(failed(error))),
+            Err(_) => Err(Failure::Unknown(failed(format!(
+                "the leader did not respond within {} s",
+                RESPONSE_TIMEOUT.as_secs()
+            )))),
         }
     }
-    None
 }
 
-/// Sends the request to the leader and streams the answer back. If another member becomes leader, the old leader still
-/// has `late_answer_within` to answer.
-pub async fn send(
-    leadership: &Leadership,
-    own_name: &str,
-    reached: LeaderConnection,
-    request: &Request<Bytes>,
-    late_answer_within: Duration,
-) -> Result<Response<Body>, ForwardError> {
-    let LeaderConnection { leader, stream, authority } = reached;
-    let Some(outgoing) = outgoing(request, &authority, own_name) else {
-        return Err(ForwardError::Nothing("the path cannot be passed on".to_owned()));
-    };
-    let (mut sender, connection) = match hyper::client::conn::http1::handshake(TokioIo::new(stream)).await {
-        Ok(made) => made,
-        Err(error) => return Err(ForwardError::Nothing(error.to_string())),
-    };
-    // Ends when the answer is read or dropped, or when the leader closes the connection.
-    tokio::spawn(async move {
-        if let Err(error) = connection.await {
-            debug!(%error, "connection to the leader ended");
-        }
-    });
-    let mut leadership = leadership.subscribe();
-    let leads_no_more = |state: &LeadershipState| state.leader.as_ref().map(|known| known.id) != Some(leader);
-    let given_up = async {
-        // A leader that hangs does not answer, but its successor can.
-        let _ = leadership.wait_for(leads_no_more).await;
-        sleep(late_answer_within).await;
-    };
-    let answered = tokio::select! {
-        answered = timeout(ANSWER_MAX, sender.send_request(outgoing)) => answered,
-        () = given_up => return Err(ForwardError::Unknown("the leader changed before it answered".to_owned())),
-    };
-    match answered {
-        Ok(Ok(answer)) if answer.headers().contains_key(NOT_LEADER) => {
-            Err(ForwardError::Nothing("the leader changed before it was reached".to_owned()))
-        }
-        Ok(Ok(answer)) => {
-            let (parts, body) = answer.into_parts();
-            let mut response = Response::new(Body::new(body));
-            *response.status_mut() = parts.status;
-            *response.headers_mut() = passed_on(parts.headers);
-            Ok(response)
-        }
-        Ok(Err(error)) => Err(ForwardError::Unknown(error.to_string())),
-        Err(_) => Err(ForwardError::Unknown(format!(
-            "the leader does not answer within {} s",
-            ANSWER_MAX.as_secs()
-        ))),
-    }
+fn failed(reason: impl Display) -> String {
+    format!("[PD:apiutil:ErrRedirect]redirect failed: {reason}")
 }
 
 /// The request in the form for the leader. `None` if its path cannot be sent.
-fn outgoing(request: &Request<Bytes>, authority: &str, own_name: &str) -> Option<Request<Full<Bytes>>> {
+fn outgoing(
+    request: &Request<Bytes>,
+    context: &RequestContext,
+    authority: &str,
+    own_name: &str,
+) -> Option<Request<Full<Bytes>>> {
     let target = request.uri().path_and_query().map_or("/", |path| path.as_str());
     let mut outgoing = Request::new(Full::new(request.body().clone()));
     *outgoing.method_mut() = request.method().clone();
@@ -135,9 +151,8 @@ fn outgoing(request: &Request<Bytes>, authority: &str, own_name: &str) -> Option
     // A member name can be invalid as a header value, but the mark is still needed.
     let mark = HeaderValue::from_str(own_name).unwrap_or(HeaderValue::from_static("pd"));
     outgoing.headers_mut().insert(REDIRECTOR, mark);
-    let certificate = request.extensions().get::<ClientCertificate>().map(|certificate| &*certificate.0);
-    forward_certificate(certificate, outgoing.headers_mut());
-    let client = Author::of(request.headers(), request.extensions()).address;
+    forward_certificate(context.connection().certificate.as_deref(), outgoing.headers_mut());
+    let client = context.author(request.headers()).address;
     if let Some(client) = HeaderValue::from_str(&client).ok().filter(|client| !client.is_empty()) {
         outgoing.headers_mut().insert(FORWARDED_FOR, client);
     }
@@ -157,13 +172,10 @@ fn passed_on(mut headers: HeaderMap) -> HeaderMap {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-    use http::Request;
+    use super::*;
 
-    use super::{REDIRECTOR, outgoing};
-
-    #[test]
-    fn headers_of_the_connection_are_not_forwarded() {
+    #[tokio::test]
+    async fn headers_of_the_connection_are_not_forwarded() {
         let request = Request::post("http://old:1/pd//x?y=%ff")
             .header("connection", "keep-alive, X-Mine")
             .header("connection", "te")
@@ -175,12 +187,13 @@ mod tests {
             .header("pd-redirector", "somebody")
             .body(Bytes::from_static(b"{}"))
             .unwrap();
-        let outgoing = outgoing(&request, "leader:2", "pd-1").unwrap();
+        let context = RequestContext::for_test(&pd_limits::Limits::new());
+        let outgoing = outgoing(&request, &context, "leader:2", "pd-1").unwrap();
         assert_eq!(outgoing.uri(), "/pd//x?y=%ff");
         let headers = outgoing.headers();
         let names: Vec<&str> = headers.keys().map(http::HeaderName::as_str).collect();
-        // The fourth header says that the client has no certificate.
-        assert_eq!(headers.len(), 4, "{names:?}");
+        // The other two headers describe the client's certificate and address.
+        assert_eq!(headers.len(), 5, "{names:?}");
         assert_eq!(
             (&headers["host"], &headers[REDIRECTOR], &headers["x-caller-id"]),
             (&"leader:2".parse().unwrap(), &"pd-1".parse().unwrap(), &"me".parse().unwrap())

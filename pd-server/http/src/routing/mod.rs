@@ -1,10 +1,20 @@
-//! How a request reaches its handler.
+//! How a request reaches its handler: the table finds its route, the client port admits it by the route's policy, and
+//! the proxy runs the handler on this member or forwards the request to the leader.
 
-pub mod audit;
 pub mod body_limit;
-pub mod leader_connection;
-pub mod long_answers;
+mod endpoint;
+mod leader_connection;
+mod long_responses;
 pub mod other_sites;
-pub mod proxy;
-pub mod refusal;
-pub mod route_labels;
+mod proxy;
+pub mod rejection;
+mod route;
+mod session;
+mod table;
+
+pub use self::endpoint::{HttpApi, RouteEndpoint};
+pub use self::leader_connection::mark_nothing_done;
+pub use self::rejection::not_found;
+pub use self::route::{Lane, Route};
+pub use self::session::{Session, not_leader, not_written, nothing_done};
+pub use self::table::RouteTable;

@@ -7,51 +7,43 @@
 //! read the page's API, so that a page continues with another member when its own one is gone.
 
 use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::middleware::Next;
-use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ORIGIN, VARY};
-use http::{HeaderMap, HeaderValue, Response, StatusCode, Uri, header};
+use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, VARY};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, header};
 use pd_member::Members;
 
-use super::refusal::refusal;
+use super::rejection::rejection;
 
 /// Browsers add this header.
 const FETCHED_BY: &str = "sec-fetch-site";
 
 /// Returns the refusal for a request with which a page would change something.
-pub fn refuse_writes<B>(request: &Request<B>) -> Option<Response<Body>> {
+pub fn reject_writes<B>(request: &Request<B>) -> Option<Response<Body>> {
     let text = "a page in a browser may change nothing here: use pd-ctl, or a tool that sends no Origin";
     let is_refused = !request.method().is_safe() && is_of_a_page(request.headers());
-    is_refused.then(|| refusal(request.uri(), StatusCode::FORBIDDEN, text))
+    is_refused.then(|| rejection(request.uri().path(), StatusCode::FORBIDDEN, text))
 }
 
 fn is_of_a_page(headers: &HeaderMap) -> bool {
     headers.contains_key(header::ORIGIN) || headers.contains_key(FETCHED_BY)
 }
 
-/// Lets the pages of this group's members read the answer.
-pub async fn admit_members(State(members): State<Members>, request: Request, next: Next) -> Response<Body> {
-    let origin = request.headers().get(ORIGIN).filter(|_| request.method().is_safe()).cloned();
-    let mut response = next.run(request).await;
-    let Some(origin) = origin else { return response };
-    let headers = response.headers_mut();
+/// Lets a page read the response if its `origin` is a member of this group.
+pub fn allow_members(members: &Members, origin: HeaderValue, headers: &mut HeaderMap) {
     headers.append(VARY, HeaderValue::from_static("origin"));
-    let members = members.list();
-    if is_among(&origin, members.iter().flat_map(|member| &member.client_urls)) {
+    if is_among(&origin, members.list().iter().flat_map(|member| &member.client_urls)) {
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
         headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("x-request-id"));
     }
-    response
 }
 
 /// True if one of these URLs has this origin.
 fn is_among<'a>(origin: &HeaderValue, mut urls: impl Iterator<Item = &'a String>) -> bool {
-    let Some(origin) = origin.to_str().ok().and_then(place) else { return false };
-    urls.any(|url| place(url).as_ref() == Some(&origin))
+    let Some(origin) = origin.to_str().ok().and_then(origin_of) else { return false };
+    urls.any(|url| origin_of(url).as_ref() == Some(&origin))
 }
 
 /// Scheme, host and port, which make an origin. `localhost` and `127.0.0.1` count as the same host.
-fn place(url: &str) -> Option<(String, String, u16)> {
+fn origin_of(url: &str) -> Option<(String, String, u16)> {
     let uri: Uri = url.parse().ok()?;
     let scheme = uri.scheme_str()?.to_ascii_lowercase();
     let port = uri.port_u16().unwrap_or(if scheme == "https" { 443 } else { 80 });

@@ -1,269 +1,175 @@
-//! Lets any member answer. Requests that only the leader can handle are forwarded to it, over one hop and without a
-//! redirect. This is one middleware in front of all routes, and handlers do not know about it.
+//! Lets any member respond. Requests that only the leader can handle are forwarded to it, over one hop and without a
+//! redirect.
 //!
-//! It also ensures that an answer is sent only if this member still led after it read the state. A request that can be
-//! repeated safely (a read, or one without an effect) is sent to the next leader within the same wait.
+//! The proxy also ensures that a response is sent only if this member still led after it read the state. If it did not, a
+//! request that is safe to repeat (a read, or one that had no effect) goes to the next leader within the same wait.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::middleware::Next;
 use bytes::Bytes;
-use http::{Method, Response, StatusCode};
+use http::{Request, Response, StatusCode};
+use pd_cluster::app_state::AppState;
+use pd_front::{RequestContext, Responder};
 use pd_kv::term::Term;
-use pd_member::Members;
-use pd_member::leadership::{Leadership, NotLeader};
-use pd_records::config::Config;
-use pd_records::logging::AuditLog;
+use pd_member::leadership::NotLeader;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::leader_connection::{ForwardError, LeaderConnection};
-use super::refusal::{is_v2, refusal};
-use super::{audit, body_limit, leader_connection, other_sites};
+use super::Route;
+use super::leader_connection::{self, Failure, LeaderConnection, mark_nothing_done};
+use super::rejection::{is_v2, rejection};
+use super::session::LeadershipLost;
+use crate::codec::json;
 
-/// Longest wait for a leader that answers. An election takes less than a second.
+/// The longest wait for a leader. An election takes less than a second.
 const LEADER_WAIT: Duration = Duration::from_secs(3);
-/// Longest wait for a leader if this member can also answer the request itself. Deployment tools wait only a few
-/// seconds for the list of members, and start the next member once they have it.
+/// The longest wait for a leader if this member can also respond itself. Deployment tools wait only a few seconds for
+/// the list of members, and start the next member once they have it.
 const LEADER_WAIT_FOR_OWN_VIEW: Duration = Duration::from_millis(500);
-/// Pause before the next attempt to find the leader.
+/// The pause before the next attempt to find the leader.
 const RETRY: Duration = Duration::from_millis(50);
-/// How long a write may still be answered after another member became leader. By then it was carried out or refused.
-const LATE_ANSWER_WITHIN: Duration = Duration::from_millis(500);
-/// How long a request that changes the leader may still be answered after that change. The old leader answers once the
-/// new one has taken over.
-const TRANSFER_ANSWER_WITHIN: Duration = Duration::from_secs(8);
+/// How long a former leader may still respond to a write. By then it has carried it out or rejected it.
+const LATE_RESPONSE_WITHIN: Duration = Duration::from_millis(500);
+/// The same for a request that moves leadership, to which the former leader responds once the new one has taken over.
+const TRANSFER_RESPONSE_WITHIN: Duration = Duration::from_secs(8);
 
-/// Paths that each member answers for itself.
-const ANSWERED_HERE: &[&str] = &[
-    "/health",
-    "/livez",
-    "/metrics",
-    "/pd/api/v1/admin/log",
-    "/pd/api/v1/health",
-    "/pd/api/v1/hotspot/regions/history",
-    "/pd/api/v1/ping",
-    "/pd/api/v1/status",
-    "/pd/api/v1/version",
-    "/pd/api/v2/audit",
-    "/pd/api/v2/config",
-    "/pd/api/v2/livez",
-    "/pd/api/v2/openapi.json",
-    "/pd/api/v2/ready",
-    "/pd/api/v2/readyz",
-    "/pd/health",
-    "/pd/ping",
-    "/readyz",
-    "/version",
-];
-/// Prefixes of such paths.
-const ANSWERED_HERE_BELOW: &[&str] = &["/dashboard", "/pd/api/v2/docs"];
-/// Paths that the leader answers. Without a leader, each member answers them from its own state.
-const ANSWERED_WITHOUT_LEADER: &[&str] = &["/pd/api/v1/config", "/pd/api/v1/members", "/pd/api/v2/health"];
-
-/// Why there is no answer.
-struct Failure {
-    text: String,
-    /// True if the request had no effect.
-    is_undone: bool,
-}
-
-/// What a member needs to find the leader, and to connect to it.
-struct LeaderSearch {
-    leadership: Leadership,
-    members: Members,
-    config: Arc<Config>,
-}
-
-/// Passes a request to this member's handlers, or forwards it to the leader.
-pub async fn forward(
-    State(leadership): State<Leadership>,
-    State(members): State<Members>,
-    State(config): State<Arc<Config>>,
-    State(log): State<AuditLog>,
-    request: Request,
-    next: Next,
+/// Runs the handler of `route` on the member that its policy names.
+pub async fn respond(
+    app: &AppState,
+    route: &Route,
+    request: &Request<Bytes>,
+    context: &RequestContext,
 ) -> Response<Body> {
-    if let Some(refused) = other_sites::refuse_writes(&request) {
-        return refused;
+    let proxy = Proxy { app, route, request, context };
+    if route.policy.responder == Responder::Local {
+        return proxy.run(None).await;
     }
-    let request = match body_limit::read_body(request).await {
-        Ok(request) => request,
-        Err(refused) => return refused,
-    };
-    if is_answered_here(request.uri().path()) {
-        return run(&log, &request, next).await;
-    }
-    let is_read = request.method().is_safe();
-    // The v2 API does not wait for a leader. It answers at once, and says when to ask again.
-    let has_own_view = is_read && ANSWERED_WITHOUT_LEADER.contains(&request.uri().path());
-    let wait = match (is_v2(request.uri()), has_own_view) {
+    let (path, is_read) = (request.uri().path(), request.method().is_safe());
+    let has_own_view = route.policy.responder == Responder::LeaderOrLocal;
+    let wait = match (is_v2(path), has_own_view) {
+        // The v2 API responds immediately, and says when to try again.
         (true, _) => Duration::ZERO,
         (false, true) => LEADER_WAIT_FOR_OWN_VIEW,
         (false, false) => LEADER_WAIT,
     };
     let deadline = Instant::now() + wait;
-    let search = LeaderSearch { leadership, members, config };
     let failure = loop {
-        let failure = match ask(&search, &log, &request, &next, deadline).await {
-            Ok(answer) => return answer,
+        let failure = match proxy.attempt(deadline).await {
+            Ok(response) => return response,
             Err(failure) => failure,
         };
-        if !(is_read || failure.is_undone) || Instant::now() >= deadline {
+        if !(is_read || matches!(failure, Failure::NothingDone(_))) || Instant::now() >= deadline {
             break failure;
         }
         sleep(RETRY).await;
     };
     if has_own_view {
-        return run(&log, &request, next).await;
+        return proxy.run(None).await;
     }
-    let Failure { mut text, is_undone } = failure;
-    if !is_read && !is_undone {
-        text.push_str("; whether the request was carried out is not known: look before you repeat it");
-    }
-    let refused = refusal(request.uri(), StatusCode::SERVICE_UNAVAILABLE, &text);
-    if is_undone { leader_connection::nothing_done(refused) } else { refused }
-}
-
-/// One attempt, on this member or on the leader.
-async fn ask(
-    search: &LeaderSearch,
-    log: &AuditLog,
-    request: &http::Request<Bytes>,
-    next: &Next,
-    deadline: Instant,
-) -> Result<Response<Body>, Failure> {
-    let is_forwarded = request.headers().contains_key(leader_connection::REDIRECTOR);
-    match find_leader(search, is_forwarded, deadline).await {
-        LeaderLocation::Here(term) => lead(&search.leadership, log, term, request, next.clone()).await,
-        LeaderLocation::There(leader) => {
-            let late_answer_within = late_answer_within(request.method(), request.uri().path());
-            leader_connection::send(
-                &search.leadership,
-                &search.members.own().name,
-                leader,
-                request,
-                late_answer_within,
-            )
-            .await
-            .map_err(|lost| {
-                let (reason, is_undone) = match lost {
-                    ForwardError::Nothing(reason) => (reason, true),
-                    ForwardError::Unknown(reason) => (reason, false),
-                };
-                Failure { text: format!("[PD:apiutil:ErrRedirect]redirect failed: {reason}"), is_undone }
-            })
-        }
-        LeaderLocation::NotHere => {
-            let text = "[PD:apiutil:ErrRedirectToNotLeader]redirect to not leader";
-            Ok(leader_connection::nothing_done(refusal(
-                request.uri(),
-                StatusCode::INTERNAL_SERVER_ERROR,
-                text,
-            )))
-        }
-        LeaderLocation::Nobody => {
-            let text = "[PD:apiutil:ErrRedirectNoLeader]redirect finds no leader; ask again, or see who votes: \
-                        GET /pd/api/v1/health";
-            Err(Failure { text: text.to_owned(), is_undone: true })
-        }
+    let unavailable = |text: &str| rejection(path, StatusCode::SERVICE_UNAVAILABLE, text);
+    match failure {
+        Failure::NothingDone(text) => mark_nothing_done(unavailable(&text)),
+        Failure::Unknown(text) if is_read => unavailable(&text),
+        Failure::Unknown(text) => unavailable(&format!(
+            "{text}; whether the request was carried out is not known: look before you repeat it"
+        )),
     }
 }
 
-/// Answers as the leader of `term`. The lease is checked again after the handler (rule 1, item 10). An answer from this
-/// member's state is sent only if the member led in the same term after it read the state. This includes refusals,
-/// because a client takes "not found" as "removed". For a streamed list, it holds only for the start.
-async fn lead(
-    leadership: &Leadership,
-    log: &AuditLog,
-    term: Term,
-    request: &http::Request<Bytes>,
-    next: Next,
-) -> Result<Response<Body>, Failure> {
-    let answer = run(log, request, next).await;
-    if answer.headers().contains_key(leader_connection::NOT_LEADER) {
-        let text = "not leader: leadership was lost before the request was handled".to_owned();
-        return Err(Failure { text, is_undone: true });
-    }
-    if stands_without_leadership(request.method(), request.uri().path(), answer.status()) {
-        return Ok(answer);
-    }
-    let confirmed = leadership.confirm(term, answer).await.map_err(|NotLeader| Failure {
-        text: "not leader: leadership was lost before the answer".to_owned(),
-        is_undone: false,
-    })?;
-    Ok(confirmed.into_inner())
+struct Proxy<'a> {
+    app: &'a AppState,
+    route: &'a Route,
+    request: &'a Request<Bytes>,
+    context: &'a RequestContext,
 }
 
-async fn run(log: &AuditLog, request: &http::Request<Bytes>, next: Next) -> Response<Body> {
-    audit::follow(log, request, next.run(request.clone().map(Body::from))).await
-}
-
-/// True if the answer is valid although this member no longer leads. This holds for a successful change of the leader.
-/// It also holds for a refused write, because the handler knows better than the proxy what happened.
-fn stands_without_leadership(method: &Method, path: &str, status: StatusCode) -> bool {
-    let is_done = status.is_success() && moves_leadership(method, path);
-    is_done || !method.is_safe() && status == StatusCode::SERVICE_UNAVAILABLE
-}
-
-/// True for requests that can end this member's leadership.
-fn moves_leadership(method: &Method, path: &str) -> bool {
-    match *method {
-        Method::POST => path.starts_with("/pd/api/v1/leader/"),
-        Method::DELETE => path.starts_with("/pd/api/v1/members/"),
-        _ => false,
-    }
-}
-
-/// How long to wait for an answer from a member that no longer leads.
-fn late_answer_within(method: &Method, path: &str) -> Duration {
-    if moves_leadership(method, path) {
-        TRANSFER_ANSWER_WITHIN
-    } else if method.is_safe() {
-        Duration::ZERO
-    } else {
-        LATE_ANSWER_WITHIN
-    }
-}
-
-fn is_answered_here(path: &str) -> bool {
-    ANSWERED_HERE.binary_search(&path).is_ok()
-        || ANSWERED_HERE_BELOW.iter().any(|start| path.starts_with(start))
-}
-
-/// Where the leader is.
-enum LeaderLocation {
-    /// This member is the leader.
-    Here(Term),
-    /// Another member, with a connection to it.
-    There(LeaderConnection),
-    /// The member that forwarded the request thought that this one leads. There is no second hop, so that member tries
-    /// again.
-    NotHere,
-    Nobody,
-}
-
-/// Searches for the leader until it can be reached or `deadline` is over. Makes at least one attempt.
-async fn find_leader(search: &LeaderSearch, is_forwarded: bool, deadline: Instant) -> LeaderLocation {
-    loop {
-        if let Ok(term) = search.leadership.serve().await {
-            return LeaderLocation::Here(term);
+impl Proxy<'_> {
+    /// Searches for the leader until `deadline`, but at least once, and gives it the request.
+    async fn attempt(&self, deadline: Instant) -> Result<Response<Body>, Failure> {
+        let pd = &self.app.pd;
+        loop {
+            if let Ok(term) = pd.leadership.serve().await {
+                return self.lead(term).await;
+            }
+            // There is no second hop, so the member that forwarded the request tries again.
+            if self.request.headers().contains_key(leader_connection::REDIRECTOR) {
+                let text = "[PD:apiutil:ErrRedirectToNotLeader]redirect to not leader";
+                return Ok(mark_nothing_done(rejection(
+                    self.request.uri().path(),
+                    StatusCode::INTERNAL_SERVER_ERROR,
+                    text,
+                )));
+            }
+            if let Ok(Some(leader)) = timeout_at(deadline, pd.leadership.wait_for_leader()).await
+                && leader.id != pd.members.own().id
+                && let Some(connection) = LeaderConnection::open(&pd.config.tls, &leader).await
+            {
+                return self.forward(connection).await;
+            }
+            if Instant::now() >= deadline {
+                let text = "[PD:apiutil:ErrRedirectNoLeader]redirect finds no leader; ask again, or see who votes: \
+                            GET /pd/api/v1/health";
+                return Err(Failure::NothingDone(text.to_owned()));
+            }
+            sleep(RETRY).await;
         }
-        if is_forwarded {
-            return LeaderLocation::NotHere;
+    }
+
+    async fn forward(&self, connection: LeaderConnection) -> Result<Response<Body>, Failure> {
+        let late_response_within = match (self.route.moves_leadership, self.request.method().is_safe()) {
+            (true, _) => TRANSFER_RESPONSE_WITHIN,
+            (false, true) => Duration::ZERO,
+            (false, false) => LATE_RESPONSE_WITHIN,
+        };
+        connection.send(&self.app.pd, self.request, self.context, late_response_within).await
+    }
+
+    /// Responds as the leader of `term`, and checks the lease again after the handler has read the state. This includes
+    /// errors, because a client takes "not found" to mean "removed". For a streamed list, it covers only the start.
+    async fn lead(&self, term: Term) -> Result<Response<Body>, Failure> {
+        let mut response = self.run(Some(term)).await;
+        match response.extensions().get() {
+            Some(LeadershipLost::BeforeAnyChange) => {
+                let text = "not leader: leadership was lost before the request was handled";
+                return Err(Failure::NothingDone(text.to_owned()));
+            }
+            Some(LeadershipLost::Midway) => response = self.not_leader(),
+            None => {}
         }
-        if let Ok(Some(leader)) = timeout_at(deadline, search.leadership.wait_for_leader()).await
-            && leader.id != search.members.own().id
-            && let Some(reached) = leader_connection::reach(&search.config.tls, &leader).await
-        {
-            return LeaderLocation::There(reached);
+        // A transfer that succeeded is true without leadership, and so is a write that the handler knows to have failed.
+        let is_transferred = self.route.moves_leadership && response.status().is_success();
+        let is_failed_write =
+            !self.request.method().is_safe() && response.status() == StatusCode::SERVICE_UNAVAILABLE;
+        if is_transferred || is_failed_write {
+            return Ok(response);
         }
-        if Instant::now() >= deadline {
-            return LeaderLocation::Nobody;
+        match self.app.pd.leadership.confirm(term, response).await {
+            Ok(confirmed) => Ok(confirmed.into_inner()),
+            Err(NotLeader) => {
+                Err(Failure::Unknown("not leader: leadership was lost before the response".to_owned()))
+            }
         }
-        sleep(RETRY).await;
+    }
+
+    /// Runs the handler on this member. With a `term`, it can extract the leader's session.
+    async fn run(&self, term: Option<Term>) -> Response<Body> {
+        let mut request = self.request.clone().map(Body::from);
+        if let Some(term) = term {
+            request.extensions_mut().insert(term);
+        }
+        let response = (self.route.handler)(request, self.app.clone()).await;
+        self.context.end_audit(response.status().is_success());
+        response
+    }
+
+    fn not_leader(&self) -> Response<Body> {
+        let text = match self.app.sessions.other_leader() {
+            Some(leader) => {
+                format!("not leader: ask the leader {} at {}", leader.name, leader.client_urls.join(","))
+            }
+            None => "not leader: there is no leader at the moment, try again".to_owned(),
+        };
+        json::error(StatusCode::SERVICE_UNAVAILABLE, &text)
     }
 }
 

@@ -1,25 +1,27 @@
 //! Checkers: show their state, pause and resume them.
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
-use axum::routing::get;
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use pd_cluster::LeaderSessions;
+use pd_front::Need::{Operate, Read};
+use pd_front::Responder::Leader;
 use scheduler::CheckerName;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::{json, json_body};
-use crate::{AppRoutes, HttpResult, bootstrapped, not_leader};
+use crate::routing::{Route, Session, not_leader};
 
 /// Longest pause: one year.
 const PAUSE_MAX_S: u64 = 365 * 24 * 3600;
 
-pub fn routes() -> AppRoutes {
-    Router::new().route("/pd/api/v1/checker/{name}", get(state).post(pause))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/checker/{name}", Read, Leader, state).label("GetCheckerStatus"),
+        Route::post("/pd/api/v1/checker/{name}", Operate, Leader, pause).label("PauseOrResumeChecker"),
+    ]
 }
 
 #[derive(Serialize)]
@@ -27,25 +29,25 @@ struct Paused {
     paused: bool,
 }
 
-async fn state(State(sessions): State<LeaderSessions>, Path(name): Path<String>) -> HttpResult {
-    let (_, cluster) = bootstrapped(&sessions).await?;
+async fn state(session: Session, Path(name): Path<String>) -> HttpResult {
+    let cluster = session.bootstrapped()?;
     let Some(checker) = CheckerName::of_name(&name) else { return Err(unknown(&name)) };
     let paused = move |planner: &mut scheduler::Planner, now| {
         planner.checkers(now).any(|(c, p)| c == checker && p.is_some())
     };
-    let paused = cluster.plan(paused).await.map_err(|_| not_leader(&sessions))?;
+    let paused = cluster.plan(paused).await.map_err(|_| not_leader())?;
     Ok(json::ok(&Paused { paused }))
 }
 
 /// Pauses a checker for `delay` seconds. 0 resumes it.
-async fn pause(State(sessions): State<LeaderSessions>, Path(name): Path<String>, body: Bytes) -> HttpResult {
+async fn pause(session: Session, Path(name): Path<String>, body: Bytes) -> HttpResult {
     let delay = read_delay(&body).map_err(json::bad_request)?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     let Some(checker) = CheckerName::of_name(&name) else { return Err(unknown(&name)) };
     Ok(match cluster.plan(move |planner, now| planner.pause_checker(now, checker, delay * 1_000)).await {
         Ok(()) if delay == 0 => json::ok(&"Resume the checker successfully."),
         Ok(()) => json::ok(&"Pause the checker successfully."),
-        Err(_) => not_leader(&sessions),
+        Err(_) => not_leader(),
     })
 }
 

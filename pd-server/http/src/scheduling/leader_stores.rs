@@ -1,12 +1,11 @@
 //! `evict-leader-scheduler` moves the leaders away from the stores that it names. tiup and tidb-operator name a store
 //! before they restart it. `grant-leader-scheduler` moves leaders to the stores that it names.
 
-use axum::Router;
-use axum::extract::State;
-use axum::routing::delete;
 use http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
-use pd_cluster::{CallError, LeaderSessions, StoreRefusal};
+use pd_cluster::{CallError, StoreRefusal};
+use pd_front::Need::Operate;
+use pd_front::Responder::Leader;
 use pd_records::config::Draft;
 use pd_records::config::schedulers::{HexRange, LeaderStores};
 use scheduler::SchedulerName;
@@ -14,11 +13,12 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::schedulers::NOT_FOUND;
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::{json, json_body, query};
 use crate::control::config::{answer, configure};
+use crate::routing::{Route, Session, not_found};
 use crate::store::stores::refused;
-use crate::{AppRoutes, HttpResult, bootstrapped, not_found};
 
 /// Most transfers per batch, as in tikv/pd.
 const BATCH_MAX: u64 = 10;
@@ -28,8 +28,8 @@ const LAST: &str = "The last store has been deleted";
 const NOT_NAMED: &str = "[PD:scheduler:ErrScheduleConfigNotExist]the config does not exist";
 
 /// Routes of these schedulers only. They also use the routes for all schedulers.
-pub fn routes() -> AppRoutes {
-    Router::new().route("/pd/api/v1/scheduler-config/{name}/delete/{store_id}", delete(remove_store))
+pub fn routes() -> Vec<Route> {
+    vec![Route::delete("/pd/api/v1/scheduler-config/{name}/delete/{store_id}", Operate, Leader, remove_store)]
 }
 
 /// The fields of a request.
@@ -79,7 +79,7 @@ fn read_ranges(value: &Value) -> Result<Vec<HexRange>, String> {
 
 /// Adds a store. The first one creates the scheduler.
 pub async fn add(
-    sessions: &LeaderSessions,
+    session: &Session,
     headers: &HeaderMap,
     scheduler: SchedulerName,
     input: &Map<String, Value>,
@@ -87,12 +87,12 @@ pub async fn add(
     if json_body::field(input, "store_id").is_none() {
         return Err(json::bad_request("missing store id"));
     }
-    apply(sessions, headers, scheduler, input).await
+    apply(session, headers, scheduler, input).await
 }
 
 /// Adds a store or changes settings. The scheduler exists as soon as it has a store.
 pub async fn apply(
-    sessions: &LeaderSessions,
+    session: &Session,
     headers: &HeaderMap,
     scheduler: SchedulerName,
     input: &Map<String, Value>,
@@ -101,10 +101,10 @@ pub async fn apply(
     if wanted.batch.is_some() && scheduler != SchedulerName::EvictLeader {
         return Err(json::bad_request(format!("Config item is not found: batch of {scheduler}")));
     }
-    let (_, cluster) = bootstrapped(sessions).await?;
+    let cluster = session.bootstrapped()?;
     let stores = cluster.stores();
     if let Some(id) = wanted.store.filter(|id| !stores.has(*id)) {
-        return Err(refused(&CallError::Store(StoreRefusal::NotFound(id)), sessions));
+        return Err(refused(&CallError::Store(StoreRefusal::NotFound(id))));
     }
     let is_new = Mutex::new(false);
     let edit = |draft: &mut Draft| {
@@ -123,20 +123,20 @@ pub async fn apply(
         named.put_into(&mut entries, scheduler);
         draft.set_schedulers(&entries)
     };
-    let changed = configure(sessions, headers, edit).await;
+    let changed = configure(session, headers, edit).await;
     let done = if *is_new.lock() { CREATED } else { APPLIED };
     Ok(answer(changed, done))
 }
 
 /// Removes a store from the scheduler. The scheduler ends with its last store.
 pub async fn remove(
-    sessions: &LeaderSessions,
+    session: &Session,
     headers: &HeaderMap,
     scheduler: SchedulerName,
     store: &str,
 ) -> HttpResult {
     let id = query::id(store).map_err(json::bad_request)?;
-    bootstrapped(sessions).await?;
+    session.bootstrapped()?;
     let before = Mutex::new((0, false));
     let edit = |draft: &mut Draft| {
         let mut entries = draft.schedule.schedulers_v2.clone();
@@ -150,8 +150,8 @@ pub async fn remove(
         named.put_into(&mut entries, scheduler);
         draft.set_schedulers(&entries)
     };
-    let changed = configure(sessions, headers, edit).await;
-    if !matches!(changed, Ok(Some(()))) {
+    let changed = configure(session, headers, edit).await;
+    if changed.is_err() {
         return Ok(answer(changed, LAST));
     }
     let before = *before.lock();
@@ -164,13 +164,13 @@ pub async fn remove(
 }
 
 async fn remove_store(
-    State(sessions): State<LeaderSessions>,
+    session: Session,
     headers: HeaderMap,
     Path((name, store)): Path<(String, String)>,
 ) -> HttpResult {
     let scheduler = SchedulerName::of_name(&name).filter(|scheduler| names_stores(*scheduler));
     let scheduler = scheduler.ok_or_else(not_found)?;
-    remove(&sessions, &headers, scheduler, &store).await
+    remove(&session, &headers, scheduler, &store).await
 }
 
 /// True for the schedulers whose settings are stores.

@@ -1,9 +1,23 @@
 //! Schedulers, checkers and their operators.
 
 pub mod checkers;
-pub mod leader_stores;
-pub mod operator_text;
+mod leader_stores;
+mod operator_text;
 pub mod operators;
-pub mod range_schedulers;
-pub mod scheduler_config;
-pub mod schedulers;
+mod range_schedulers;
+mod scheduler_config;
+mod schedulers;
+
+use crate::routing::Route;
+
+pub fn routes() -> Vec<Route> {
+    [
+        checkers::routes(),
+        leader_stores::routes(),
+        operators::routes(),
+        range_schedulers::routes(),
+        scheduler_config::routes(),
+        schedulers::routes(),
+    ]
+    .concat()
+}

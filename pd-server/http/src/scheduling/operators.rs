@@ -1,34 +1,39 @@
 //! Operators that people request, and the results of all operators.
 
-use axum::Router;
-use axum::extract::State;
-use axum::routing::get;
 use bytes::Bytes;
 use http::StatusCode;
 use pd_cluster::operators::kind_bits;
-use pd_cluster::{CallError, LeaderSessions, OperatorRecord};
+use pd_cluster::{CallError, OperatorRecord};
+use pd_front::Need::{Operate, Read};
+use pd_front::Responder::Leader;
 use pd_kv::redaction::user_data;
 use scheduler::{OperatorRequest, Refusal, RegionId, SplitPolicy, StoreId, TargetRole};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::operator_text;
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body, query};
 use crate::region::scatter;
-use crate::{AppRoutes, HttpResult, bootstrapped, not_leader};
+use crate::routing::{Route, Session, not_leader};
 
 /// Most bytes in all keys of one split. An operator is sent to its store, stored and shown as a whole.
 const SPLIT_BYTES_MAX: usize = 64 << 10;
 /// Tools search for this text.
 const NOT_FOUND: &str = "[PD:operator:ErrOperatorNotFound]operator not found";
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v1/operators", get(list).post(create).delete(cancel_all))
-        .route("/pd/api/v1/operators/records", get(records))
-        .route("/pd/api/v1/operators/{region_id}", get(of_region).delete(cancel))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/operators", Read, Leader, list).bulk().label("GetOperators"),
+        Route::post("/pd/api/v1/operators", Operate, Leader, create).label("CreateOperator"),
+        Route::delete("/pd/api/v1/operators", Operate, Leader, cancel_all).label("DeleteOperators"),
+        Route::get("/pd/api/v1/operators/records", Read, Leader, records).bulk().label("GetOperatorRecords"),
+        Route::get("/pd/api/v1/operators/{region_id}", Read, Leader, of_region).label("GetOperatorsByRegion"),
+        Route::delete("/pd/api/v1/operators/{region_id}", Operate, Leader, cancel)
+            .label("DeleteOperatorByRegion"),
+    ]
 }
 
 /// An operator as a JSON object, which `object` selects.
@@ -50,9 +55,9 @@ struct EpochView {
 }
 
 /// The running operators. `kind` (can be repeated) selects some, and `object` returns objects.
-async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
-    let (_, cluster) = bootstrapped(&sessions).await?;
-    let Ok(running) = cluster.operators().await else { return Err(not_leader(&sessions)) };
+async fn list(session: Session, query: Query) -> HttpResult {
+    let cluster = session.bootstrapped()?;
+    let Ok(running) = cluster.operators().await else { return Err(not_leader()) };
     let picks = query.has("kind");
     let wanted: u32 = query
         .all("kind")
@@ -85,21 +90,21 @@ fn object(record: &OperatorRecord) -> Object {
 }
 
 /// The running operator of a Region, or the result of the last one.
-async fn of_region(State(sessions): State<LeaderSessions>, Path(region): Path<String>) -> HttpResult {
+async fn of_region(session: Session, Path(region): Path<String>) -> HttpResult {
     let region = query::id(&region).map(RegionId).map_err(json::bad_request)?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     Ok(match cluster.operator_of(region).await {
         Ok(Some(record)) => {
             let status = operator_text::status(&record.status);
             json::ok(&format!("status: {status}, operator: {}", operator_text::line(&record)))
         }
         Ok(None) => json::error(StatusCode::INTERNAL_SERVER_ERROR, NOT_FOUND),
-        Err(_) => not_leader(&sessions),
+        Err(_) => not_leader(),
     })
 }
 
 /// Operators that ended since `from` (seconds since 1970), newest first.
-async fn records(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
+async fn records(session: Session, query: Query) -> HttpResult {
     let from = match query.text("from") {
         text if text.is_empty() => 0,
         text => match text.parse::<i64>() {
@@ -109,8 +114,8 @@ async fn records(State(sessions): State<LeaderSessions>, query: Query) -> HttpRe
             }
         },
     };
-    let (_, cluster) = bootstrapped(&sessions).await?;
-    let Ok(records) = cluster.operator_records().await else { return Err(not_leader(&sessions)) };
+    let cluster = session.bootstrapped()?;
+    let Ok(records) = cluster.operator_records().await else { return Err(not_leader()) };
     let from_ns = from.saturating_mul(1_000_000_000);
     let lines: Vec<String> = records
         .iter()
@@ -123,31 +128,31 @@ async fn records(State(sessions): State<LeaderSessions>, query: Query) -> HttpRe
     Ok(json::ok(&lines))
 }
 
-async fn cancel(State(sessions): State<LeaderSessions>, Path(region): Path<String>) -> HttpResult {
+async fn cancel(session: Session, Path(region): Path<String>) -> HttpResult {
     let region = query::id(&region).map(RegionId).map_err(json::bad_request)?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     Ok(match cluster.plan(move |planner, now| planner.cancel_operator(now, region)).await {
         Ok(Ok(())) => json::ok(&"The pending operator is canceled."),
         Ok(Err(_)) => json::error(StatusCode::INTERNAL_SERVER_ERROR, NOT_FOUND),
-        Err(_) => not_leader(&sessions),
+        Err(_) => not_leader(),
     })
 }
 
-async fn cancel_all(State(sessions): State<LeaderSessions>) -> HttpResult {
-    let (_, cluster) = bootstrapped(&sessions).await?;
-    cluster.plan(scheduler::Planner::cancel_all_operators).await.map_err(|_| not_leader(&sessions))?;
+async fn cancel_all(session: Session) -> HttpResult {
+    let cluster = session.bootstrapped()?;
+    cluster.plan(scheduler::Planner::cancel_all_operators).await.map_err(|_| not_leader())?;
     Ok(json::ok(&"All pending operators are canceled."))
 }
 
 /// Starts an operator that a person requested.
-async fn create(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
+async fn create(session: Session, body: Bytes) -> HttpResult {
     let input: Map<String, Value> =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
     let name = json_body::field(&input, "name").and_then(Value::as_str);
     if name.is_some_and(|name| input::same(name, "scatter-regions")) {
-        return scatter::create_operators(&sessions, &body).await;
+        return scatter::create_operators(&session, &body).await;
     }
-    let (session, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     let has_rules = session.replicated_config().now().replication.enable_placement_rules.0;
     let request = match read(&input, has_rules) {
         Ok(request) => request,
@@ -168,7 +173,7 @@ async fn create(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResu
             };
             json::error(status, &refusal_text(&request, &refusal))
         }
-        Err(CallError::Over) => not_leader(&sessions),
+        Err(CallError::Over) => not_leader(),
         Err(error) => json::error(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()),
     })
 }

@@ -3,13 +3,11 @@
 
 use std::time::Duration;
 
-use axum::Router;
-use axum::extract::State;
-use axum::routing::put;
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
-use pd_cluster::LeaderSessions;
+use pd_front::Need::Operate;
+use pd_front::Responder::Leader;
 use pd_kv::redaction::user_data;
 use pd_kv::wall_clock;
 use pd_records::config::Draft;
@@ -18,23 +16,23 @@ use scheduler::SchedulerName;
 use serde_json::{Map, Value};
 
 use super::schedulers::{CREATED, EXISTED, NOT_FOUND, REMOVED};
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body, query, units};
 use crate::control::config::{answer, configure};
-use crate::{AppRoutes, HttpResult, bootstrapped, not_found};
+use crate::routing::{Route, Session, not_found};
 
 /// Routes of these schedulers only. They also use the routes for all schedulers.
-pub fn routes() -> AppRoutes {
-    Router::new().route("/pd/api/v1/scheduler-config/{name}/job", put(put_job).delete(cancel_job))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::put("/pd/api/v1/scheduler-config/{name}/job", Operate, Leader, put_job),
+        Route::delete("/pd/api/v1/scheduler-config/{name}/job", Operate, Leader, cancel_job),
+    ]
 }
 
 /// Adds a key range that is kept spread. Its keys are escaped as in a URL.
-pub async fn add_range(
-    sessions: &LeaderSessions,
-    headers: &HeaderMap,
-    input: &Map<String, Value>,
-) -> HttpResult {
+pub async fn add_range(session: &Session, headers: &HeaderMap, input: &Map<String, Value>) -> HttpResult {
     let key = |name| query::decode(text(input, name)?).map_err(|error| format!("{name}: {error}"));
     let range = || -> Result<ScatterRange, String> {
         let (start_key, end_key) = (key("start_key")?, key("end_key")?);
@@ -46,7 +44,7 @@ pub async fn add_range(
         range.check().map(|()| range)
     };
     let range = range().map_err(json::bad_request)?;
-    bootstrapped(sessions).await?;
+    session.bootstrapped()?;
     let edit = |draft: &mut Draft| {
         let mut entries = draft.schedule.schedulers_v2.clone();
         if !range.add_to(&mut entries) {
@@ -54,12 +52,12 @@ pub async fn add_range(
         }
         draft.set_schedulers(&entries)
     };
-    Ok(answer(configure(sessions, headers, edit).await, CREATED))
+    Ok(answer(configure(session, headers, edit).await, CREATED))
 }
 
 /// Changes the keys of a range. As in tikv/pd, they are not escaped here, and a missing key stays as it is.
 pub async fn change_range(
-    sessions: &LeaderSessions,
+    session: &Session,
     headers: &HeaderMap,
     name: &str,
     input: &Map<String, Value>,
@@ -85,37 +83,33 @@ pub async fn change_range(
         range.add_to(&mut entries);
         draft.set_schedulers(&entries)
     };
-    match configure(sessions, headers, edit).await {
-        Ok(Some(())) if *was_there.lock() => Ok(json::ok(&Value::Null)),
-        Ok(Some(())) => Err(not_found()),
+    match configure(session, headers, edit).await {
+        Ok(()) if *was_there.lock() => Ok(json::ok(&Value::Null)),
+        Ok(()) => Err(not_found()),
         changed => Ok(answer(changed, "")),
     }
 }
 
 /// Ends the spread of a key range. Its Regions stay where they are until the balance moves them.
-pub async fn remove_range(sessions: &LeaderSessions, headers: &HeaderMap, name: &str) -> HttpResult {
-    bootstrapped(sessions).await?;
+pub async fn remove_range(session: &Session, headers: &HeaderMap, name: &str) -> HttpResult {
+    session.bootstrapped()?;
     let was_there = Mutex::new(false);
     let edit = |draft: &mut Draft| {
         let mut entries = draft.schedule.schedulers_v2.clone();
         *was_there.lock() = ScatterRange::remove_from(&mut entries, name);
         draft.set_schedulers(&entries)
     };
-    let changed = configure(sessions, headers, edit).await;
-    if matches!(changed, Ok(Some(()))) && !*was_there.lock() {
+    let changed = configure(session, headers, edit).await;
+    if changed.is_ok() && !*was_there.lock() {
         return Err(json::error(StatusCode::NOT_FOUND, NOT_FOUND));
     }
     Ok(answer(changed, REMOVED))
 }
 
 /// Adds a job. The first one creates the scheduler.
-pub async fn add_job(
-    sessions: &LeaderSessions,
-    headers: &HeaderMap,
-    input: &Map<String, Value>,
-) -> HttpResult {
+pub async fn add_job(session: &Session, headers: &HeaderMap, input: &Map<String, Value>) -> HttpResult {
     let job = read_job(input, wall_clock::now_ms()).map_err(json::bad_request)?;
-    bootstrapped(sessions).await?;
+    session.bootstrapped()?;
     let edit = |draft: &mut Draft| {
         let mut entries = draft.schedule.schedulers_v2.clone();
         let mut jobs = RangeJobs::read(&entries)?;
@@ -123,27 +117,22 @@ pub async fn add_job(
         jobs.put_into(&mut entries);
         draft.set_schedulers(&entries)
     };
-    Ok(answer(configure(sessions, headers, edit).await, CREATED))
+    Ok(answer(configure(session, headers, edit).await, CREATED))
 }
 
-async fn put_job(
-    State(sessions): State<LeaderSessions>,
-    headers: HeaderMap,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> HttpResult {
+async fn put_job(session: Session, headers: HeaderMap, Path(name): Path<String>, body: Bytes) -> HttpResult {
     if !has_jobs(&name) {
         return Err(not_found());
     }
     let input: Map<String, Value> =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
-    let added = add_job(&sessions, &headers, &input).await?;
+    let added = add_job(&session, &headers, &input).await?;
     // On success, tikv/pd answers this route with `null`.
     Ok(if added.status().is_success() { json::ok(&Value::Null) } else { added })
 }
 
 async fn cancel_job(
-    State(sessions): State<LeaderSessions>,
+    session: Session,
     headers: HeaderMap,
     Path(name): Path<String>,
     query: Query,
@@ -156,7 +145,7 @@ async fn cancel_job(
     }
     let id =
         query::id(&query.text("job-id")).map_err(|error| json::bad_request(format!("job-id: {error}")))?;
-    bootstrapped(&sessions).await?;
+    session.bootstrapped()?;
     let edit = |draft: &mut Draft| {
         let mut entries = draft.schedule.schedulers_v2.clone();
         let mut jobs = RangeJobs::read(&entries)?;
@@ -164,8 +153,8 @@ async fn cancel_job(
         jobs.put_into(&mut entries);
         draft.set_schedulers(&entries)
     };
-    Ok(match configure(&sessions, &headers, edit).await {
-        Ok(Some(())) => json::ok(&Value::Null),
+    Ok(match configure(&session, &headers, edit).await {
+        Ok(()) => json::ok(&Value::Null),
         changed => answer(changed, ""),
     })
 }

@@ -1,13 +1,12 @@
 //! Settings of single schedulers, in the form that tools for tikv/pd know.
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
 use bytes::Bytes;
 use http::{HeaderMap, Response};
 use parking_lot::Mutex;
-use pd_cluster::{Cluster, LeaderSession, LeaderSessions};
+use pd_cluster::{Cluster, LeaderSession};
+use pd_front::Need::{Operate, Read};
+use pd_front::Responder::Leader;
 use pd_records::config::schedulers::{LeaderStores, RangeJobs, ScatterRange};
 use pd_records::config::{Draft, schedulers};
 use scheduler::SchedulerName;
@@ -16,31 +15,34 @@ use serde_json::{Map, Value};
 use super::leader_stores;
 use super::range_schedulers::{change_range, job_view};
 use super::schedulers::{listed, named};
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::{json, json_body, query};
 use crate::control::config::{answer, configure};
-use crate::{AppRoutes, HttpResult, bootstrapped, not_found, not_leader};
+use crate::routing::{Route, Session, not_found, not_leader};
 
 const UPDATED: &str = "Config is updated.";
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v1/scheduler-config", get(all))
-        .route("/pd/api/v1/scheduler-config/{name}/list", get(show))
-        .route("/pd/api/v1/scheduler-config/{name}/config", post(change))
-        .route("/pd/api/v1/scheduler-config/{name}/roles", get(show_roles).post(change_roles))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/scheduler-config", Read, Leader, all),
+        Route::get("/pd/api/v1/scheduler-config/{name}/list", Read, Leader, show),
+        Route::post("/pd/api/v1/scheduler-config/{name}/config", Operate, Leader, change),
+        Route::get("/pd/api/v1/scheduler-config/{name}/roles", Read, Leader, show_roles),
+        Route::post("/pd/api/v1/scheduler-config/{name}/roles", Operate, Leader, change_roles),
+    ]
 }
 
-async fn all(State(sessions): State<LeaderSessions>) -> HttpResult {
-    let (session, cluster) = bootstrapped(&sessions).await?;
-    let shown = views(&sessions, &session, &cluster).await?;
+async fn all(session: Session) -> HttpResult {
+    let cluster = session.bootstrapped()?;
+    let shown = views(&session, &cluster).await?;
     Ok(json::ok(&shown.into_iter().map(|(_, name, view)| (name, view)).collect::<Map<String, Value>>()))
 }
 
-async fn show(State(sessions): State<LeaderSessions>, Path(name): Path<String>) -> HttpResult {
-    let (session, cluster) = bootstrapped(&sessions).await?;
+async fn show(session: Session, Path(name): Path<String>) -> HttpResult {
+    let cluster = session.bootstrapped()?;
     let (scheduler, part) = named(&name).ok_or_else(not_found)?;
-    let mut shown = views(&sessions, &session, &cluster).await?.into_iter();
+    let mut shown = views(&session, &cluster).await?.into_iter();
     // Without the name of a range, the first one is shown.
     let is_asked = |(known, full, _): &(SchedulerName, String, Value)| {
         *known == scheduler && (part.is_empty() || input::same(full, &name))
@@ -52,14 +54,13 @@ async fn show(State(sessions): State<LeaderSessions>, Path(name): Path<String>) 
 
 /// The settings of all schedulers that are present, with the names under which they are listed.
 async fn views(
-    sessions: &LeaderSessions,
-    session: &LeaderSession,
+    session: &Session,
     cluster: &Cluster,
 ) -> Result<Vec<(SchedulerName, String, Value)>, Response<Body>> {
     let found = cluster
         .plan(|planner, _| (planner.evicted_stores().collect::<Vec<_>>(), planner.network_slow_store()))
         .await;
-    let (evicted, slow_network) = found.map_err(|_| not_leader(sessions))?;
+    let (evicted, slow_network) = found.map_err(|_| not_leader())?;
     let settings = session.replicated_config().now();
     let entries = &settings.schedule.schedulers_v2;
     let mut all = Vec::new();
@@ -91,31 +92,26 @@ async fn views(
     Ok(all)
 }
 
-async fn change(
-    State(sessions): State<LeaderSessions>,
-    headers: HeaderMap,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> HttpResult {
+async fn change(session: Session, headers: HeaderMap, Path(name): Path<String>, body: Bytes) -> HttpResult {
     let input = read_settings(&body).map_err(json::bad_request)?;
-    let (session, _) = bootstrapped(&sessions).await?;
+    session.bootstrapped()?;
     if let Some((SchedulerName::ScatterRange, range)) = named(&name) {
-        return change_range(&sessions, &headers, range, &input).await;
+        return change_range(&session, &headers, range, &input).await;
     }
     let scheduler = present(&session, &name).ok_or_else(not_found)?;
     check_required(scheduler, &input).map_err(json::bad_request)?;
     match scheduler {
         SchedulerName::EvictLeader | SchedulerName::GrantLeader => {
-            leader_stores::apply(&sessions, &headers, scheduler, &input).await
+            leader_stores::apply(&session, &headers, scheduler, &input).await
         }
         SchedulerName::BalanceRange => {
             let path = "/pd/api/v1/scheduler-config/balance-range-scheduler/job";
             Err(json::bad_request(format!("update config is not supported: add a job with PUT {path}")))
         }
         SchedulerName::EvictSlowStore | SchedulerName::EvictSlowTrend => {
-            apply(&sessions, &headers, scheduler, &input, "Config updated.").await
+            apply(&session, &headers, scheduler, &input, "Config updated.").await
         }
-        _ => apply(&sessions, &headers, scheduler, &input, UPDATED).await,
+        _ => apply(&session, &headers, scheduler, &input, UPDATED).await,
     }
 }
 
@@ -152,31 +148,31 @@ fn check_required(scheduler: SchedulerName, input: &Map<String, Value>) -> Resul
 }
 
 /// The roles whose replicas `shuffle-region-scheduler` moves.
-async fn show_roles(State(sessions): State<LeaderSessions>, Path(name): Path<String>) -> HttpResult {
+async fn show_roles(session: Session, Path(name): Path<String>) -> HttpResult {
     if SchedulerName::of_name(&name) != Some(SchedulerName::ShuffleRegion) {
         return Err(not_found());
     }
-    show(State(sessions), Path(name)).await
+    show(session, Path(name)).await
 }
 
 /// Sets the roles whose replicas `shuffle-region-scheduler` moves.
 async fn change_roles(
-    State(sessions): State<LeaderSessions>,
+    session: Session,
     headers: HeaderMap,
     Path(name): Path<String>,
     body: Bytes,
 ) -> HttpResult {
     let roles: Vec<String> =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
-    let (session, _) = bootstrapped(&sessions).await?;
+    session.bootstrapped()?;
     let scheduler = present(&session, &name).filter(|scheduler| *scheduler == SchedulerName::ShuffleRegion);
     let scheduler = scheduler.ok_or_else(not_found)?;
     let input = Map::from_iter([("roles".to_owned(), Value::from(roles))]);
-    apply(&sessions, &headers, scheduler, &input, UPDATED).await
+    apply(&session, &headers, scheduler, &input, UPDATED).await
 }
 
 async fn apply(
-    sessions: &LeaderSessions,
+    session: &Session,
     headers: &HeaderMap,
     scheduler: SchedulerName,
     input: &Map<String, Value>,
@@ -189,12 +185,12 @@ async fn apply(
         *has_changed.lock() = changes;
         if changes { draft.set_schedulers(&entries) } else { Ok(()) }
     };
-    let changed = configure(sessions, headers, edit).await;
+    let changed = configure(session, headers, edit).await;
     let same = "Config is the same with origin, so do nothing.";
     let text = if *has_changed.lock() { updated } else { same };
     let text = format!("{text}{}", schedulers::without_effect(scheduler, input));
     // As in tikv/pd, this scheduler answers with plain text.
-    let is_plain = scheduler == SchedulerName::BalanceHotRegion && matches!(changed, Ok(Some(())));
+    let is_plain = scheduler == SchedulerName::BalanceHotRegion && changed.is_ok();
     Ok(if is_plain { json::text(text) } else { answer(changed, &text) })
 }
 

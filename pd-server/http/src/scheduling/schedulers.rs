@@ -5,12 +5,11 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use axum::Router;
-use axum::extract::State;
-use axum::routing::{delete, get};
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
-use pd_cluster::{Cluster, LeaderSessions};
+use pd_cluster::Cluster;
+use pd_front::Need::{Operate, Read};
+use pd_front::Responder::Leader;
 use pd_kv::wall_clock;
 use pd_records::config::schedulers::ScatterRange;
 use pd_records::config::{ConfigChangeError, Draft, SchedulerEntry, SettingError, schedulers};
@@ -20,11 +19,12 @@ use serde_json::{Map, Value};
 
 use super::checkers::read_delay;
 use super::{leader_stores, range_schedulers, scheduler_config};
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body, units};
 use crate::control::config::{answer, configure};
-use crate::{AppRoutes, HttpResult, bootstrapped, not_leader};
+use crate::routing::{Route, Session, not_leader};
 
 /// Tools search for this text.
 pub const NOT_FOUND: &str = "[PD:scheduler:ErrSchedulerNotFound]scheduler not found";
@@ -32,11 +32,15 @@ pub const EXISTED: &str = "[PD:scheduler:ErrSchedulerExisted]scheduler existed";
 pub const CREATED: &str = "The scheduler is created.";
 pub const REMOVED: &str = "The scheduler is removed.";
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v1/schedulers", get(list).post(add))
-        .route("/pd/api/v1/schedulers/{name}", delete(remove).post(pause))
-        .route("/pd/api/v1/schedulers/diagnostic/{name}", get(diagnose))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/schedulers", Read, Leader, list).label("GetSchedulers"),
+        Route::post("/pd/api/v1/schedulers", Operate, Leader, add).label("CreateScheduler"),
+        Route::delete("/pd/api/v1/schedulers/{name}", Operate, Leader, remove).label("DeleteScheduler"),
+        Route::post("/pd/api/v1/schedulers/{name}", Operate, Leader, pause).label("PauseOrResumeScheduler"),
+        Route::get("/pd/api/v1/schedulers/diagnostic/{name}", Read, Leader, diagnose)
+            .label("getDiagnosticResult"),
+    ]
 }
 
 /// Finds a scheduler by its name in a path. Some names continue with a part of the scheduler: a store, as in
@@ -71,10 +75,10 @@ struct PausedView {
 
 /// The enabled schedulers. With `status=paused` or `status=disabled`, the ones in that state. `timestamp` adds the
 /// start and end of a pause.
-async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
-    let (session, cluster) = bootstrapped(&sessions).await?;
+async fn list(session: Session, query: Query) -> HttpResult {
+    let cluster = session.bootstrapped()?;
     let entries = session.replicated_config().now().schedule.schedulers_v2.clone();
-    let Ok((states, now)) = states(&cluster, &entries).await else { return Err(not_leader(&sessions)) };
+    let Ok((states, now)) = states(&cluster, &entries).await else { return Err(not_leader()) };
     let names = |wanted: fn(&SchedulerState) -> bool| -> Vec<String> {
         states.iter().filter(|(_, state)| wanted(state)).map(|(name, _)| name.clone()).collect()
     };
@@ -103,12 +107,12 @@ async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResul
 }
 
 /// Adds a scheduler.
-async fn add(State(sessions): State<LeaderSessions>, headers: HeaderMap, body: Bytes) -> HttpResult {
+async fn add(session: Session, headers: HeaderMap, body: Bytes) -> HttpResult {
     let input = scheduler_config::read_settings(&body).map_err(json::bad_request)?;
     let Some(name) = json_body::field(&input, "name").and_then(Value::as_str) else {
         return Err(json::bad_request("missing scheduler name"));
     };
-    bootstrapped(&sessions).await?;
+    session.bootstrapped()?;
     let Some(scheduler) = SchedulerName::of_name(name) else {
         let exist = SchedulerName::ALL.map(SchedulerName::name).join(", ");
         let text = format!("unknown scheduler: {name} does not exist here; those that exist: {exist}");
@@ -116,29 +120,25 @@ async fn add(State(sessions): State<LeaderSessions>, headers: HeaderMap, body: B
     };
     match scheduler {
         SchedulerName::EvictLeader | SchedulerName::GrantLeader => {
-            return leader_stores::add(&sessions, &headers, scheduler, &input).await;
+            return leader_stores::add(&session, &headers, scheduler, &input).await;
         }
-        SchedulerName::ScatterRange => return range_schedulers::add_range(&sessions, &headers, &input).await,
-        SchedulerName::BalanceRange => return range_schedulers::add_job(&sessions, &headers, &input).await,
+        SchedulerName::ScatterRange => return range_schedulers::add_range(&session, &headers, &input).await,
+        SchedulerName::BalanceRange => return range_schedulers::add_job(&session, &headers, &input).await,
         _ => {}
     }
     let settings = schedulers::settings_in(scheduler, &input);
     if scheduler == SchedulerName::GrantHotRegion && settings.len() < 2 {
         return Err(json::bad_request("missing store-leader-id or store-id"));
     }
-    Ok(match switch(&sessions, &headers, scheduler, Some(&settings)).await {
-        (Ok(Some(())), false) => json::bad_request(EXISTED),
+    Ok(match switch(&session, &headers, scheduler, Some(&settings)).await {
+        (Ok(()), false) => json::bad_request(EXISTED),
         (changed, _) => answer(changed, CREATED),
     })
 }
 
 /// Removes a scheduler. Its running operators continue.
-async fn remove(
-    State(sessions): State<LeaderSessions>,
-    headers: HeaderMap,
-    Path(name): Path<String>,
-) -> HttpResult {
-    bootstrapped(&sessions).await?;
+async fn remove(session: Session, headers: HeaderMap, Path(name): Path<String>) -> HttpResult {
+    session.bootstrapped()?;
     let Some((scheduler, part)) = named(&name) else {
         // The configuration can contain a name that does not exist here, for example from a file.
         let was_listed = AtomicBool::new(false);
@@ -146,8 +146,8 @@ async fn remove(
             was_listed.store(draft.forget_scheduler(&name)?, Relaxed);
             Ok(())
         };
-        let changed = configure(&sessions, &headers, forget).await;
-        if matches!(changed, Ok(Some(()))) && !was_listed.load(Relaxed) {
+        let changed = configure(&session, &headers, forget).await;
+        if changed.is_ok() && !was_listed.load(Relaxed) {
             return Err(json::error(StatusCode::NOT_FOUND, NOT_FOUND));
         }
         return Ok(answer(changed, REMOVED));
@@ -155,12 +155,12 @@ async fn remove(
     match (scheduler, part) {
         (_, "") => {}
         (SchedulerName::ScatterRange, range) => {
-            return range_schedulers::remove_range(&sessions, &headers, range).await;
+            return range_schedulers::remove_range(&session, &headers, range).await;
         }
-        (_, store) => return leader_stores::remove(&sessions, &headers, scheduler, store).await,
+        (_, store) => return leader_stores::remove(&session, &headers, scheduler, store).await,
     }
-    Ok(match switch(&sessions, &headers, scheduler, None).await {
-        (Ok(Some(())), false) => json::error(StatusCode::NOT_FOUND, NOT_FOUND),
+    Ok(match switch(&session, &headers, scheduler, None).await {
+        (Ok(()), false) => json::error(StatusCode::NOT_FOUND, NOT_FOUND),
         (changed, _) => answer(changed, REMOVED),
     })
 }
@@ -168,25 +168,25 @@ async fn remove(
 /// Adds a scheduler with these settings, or removes it. The second value is true if this changed anything. It is determined
 /// inside the change, so that only one of two equal requests at the same time succeeds.
 async fn switch(
-    sessions: &LeaderSessions,
+    session: &Session,
     headers: &HeaderMap,
     scheduler: SchedulerName,
     settings: Option<&Map<String, Value>>,
-) -> (Result<Option<()>, ConfigChangeError>, bool) {
+) -> (Result<(), ConfigChangeError>, bool) {
     let was_other = AtomicBool::new(false);
     let edit = |draft: &mut Draft| {
         let was_in = draft.planner_config().schedulers.contains(&scheduler);
         was_other.store(was_in != settings.is_some(), Relaxed);
         if was_in == settings.is_some() { Ok(()) } else { put(draft, scheduler, settings) }
     };
-    let changed = configure(sessions, headers, edit).await;
+    let changed = configure(session, headers, edit).await;
     (changed, was_other.load(Relaxed))
 }
 
 /// Pauses one scheduler, one range of `scatter-range-scheduler`, or `all`, for `delay` seconds. 0 resumes.
-async fn pause(State(sessions): State<LeaderSessions>, Path(name): Path<String>, body: Bytes) -> HttpResult {
+async fn pause(session: Session, Path(name): Path<String>, body: Bytes) -> HttpResult {
     let delay = read_delay(&body).map_err(json::bad_request)?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     let range = match named(&name) {
         Some((SchedulerName::ScatterRange, range)) if !range.is_empty() => Some(range.to_owned()),
         _ => None,
@@ -210,7 +210,7 @@ async fn pause(State(sessions): State<LeaderSessions>, Path(name): Path<String>,
     Ok(match cluster.plan(work).await {
         Ok(true) => json::ok(&"Pause or resume the scheduler successfully."),
         Ok(false) => json::error(StatusCode::INTERNAL_SERVER_ERROR, NOT_FOUND),
-        Err(_) => not_leader(&sessions),
+        Err(_) => not_leader(),
     })
 }
 
@@ -224,8 +224,8 @@ struct Diagnosis {
 
 /// The state of a scheduler as one word. If it creates no operators, the answer names a store that accepts no replica,
 /// and the reason.
-async fn diagnose(State(sessions): State<LeaderSessions>, Path(name): Path<String>) -> HttpResult {
-    let (_, cluster) = bootstrapped(&sessions).await?;
+async fn diagnose(session: Session, Path(name): Path<String>) -> HttpResult {
+    let cluster = session.bootstrapped()?;
     let Some(scheduler) = SchedulerName::of_name(&name) else {
         return Err(json::error(StatusCode::NOT_FOUND, NOT_FOUND));
     };
@@ -234,7 +234,7 @@ async fn diagnose(State(sessions): State<LeaderSessions>, Path(name): Path<Strin
     let (status, summary) = cluster
         .plan(move |planner, now| status(planner, scheduler, &stores, now))
         .await
-        .map_err(|_| not_leader(&sessions))?;
+        .map_err(|_| not_leader())?;
     Ok(json::ok(&Diagnosis { name: scheduler.name(), status, summary, timestamp }))
 }
 

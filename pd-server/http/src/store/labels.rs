@@ -2,23 +2,25 @@
 
 use std::collections::BTreeSet;
 
-use axum::Router;
-use axum::extract::State;
-use axum::routing::get;
-use pd_cluster::LeaderSessions;
+use pd_front::Need::Read;
+use pd_front::Responder::Leader;
 use regex::{Regex, RegexBuilder};
 use serde::Serialize;
 
 use super::stores::show;
+use crate::HttpResult;
 use crate::codec::json;
 use crate::codec::query::Query;
-use crate::{AppRoutes, HttpResult, bootstrapped};
+use crate::routing::{Route, Session};
 
 /// Most bytes of a compiled pattern. Labels are short words, and so are patterns for them.
 const PATTERN_BYTES_MAX: usize = 256 << 10;
 
-pub fn routes() -> AppRoutes {
-    Router::new().route("/pd/api/v1/labels", get(labels)).route("/pd/api/v1/labels/stores", get(stores))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/labels", Read, Leader, labels).label("GetLabels"),
+        Route::get("/pd/api/v1/labels/stores", Read, Leader, stores).bulk().label("GetStoresByLabel"),
+    ]
 }
 
 #[derive(Serialize)]
@@ -28,8 +30,8 @@ struct LabelView {
 }
 
 /// Each pair of key and value once, in the order of the stores.
-async fn labels(State(sessions): State<LeaderSessions>) -> HttpResult {
-    let (_, cluster) = bootstrapped(&sessions).await?;
+async fn labels(session: Session) -> HttpResult {
+    let cluster = session.bootstrapped()?;
     let stores = cluster.stores();
     let (mut seen, mut labels) = (BTreeSet::new(), Vec::new());
     for label in stores.table.values().flat_map(|record| &record.meta.labels) {
@@ -41,7 +43,7 @@ async fn labels(State(sessions): State<LeaderSessions>) -> HttpResult {
 }
 
 /// Stores with a label that matches the patterns `name` (for its key) and `value`. Case is ignored.
-async fn stores(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
+async fn stores(session: Session, query: Query) -> HttpResult {
     let compile = |name: &str| {
         let refuse = |error| format!("[PD:regexp:ErrRegexpCompile]{name}: error parsing regexp: {error}");
         pattern(&query.text(name)).map_err(refuse)
@@ -50,7 +52,7 @@ async fn stores(State(sessions): State<LeaderSessions>, query: Query) -> HttpRes
         (Ok(key), Ok(value)) => (key, value),
         (Err(text), _) | (_, Err(text)) => return Err(json::bad_request(&text)),
     };
-    show(&sessions, |record, _| {
+    show(&session, |record, _| {
         record.meta.labels.iter().any(|label| key.is_match(&label.key) && value.is_match(&label.value))
     })
     .await

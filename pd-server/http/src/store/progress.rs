@@ -1,19 +1,19 @@
 //! Progress of stores that are being removed or prepared, and the time that they still need.
 
-use axum::Router;
-use axum::extract::State;
-use axum::routing::get;
 use http::StatusCode;
-use pd_cluster::{LeaderSessions, prepared_bytes};
+use pd_cluster::prepared_bytes;
+use pd_front::Need::Read;
+use pd_front::Responder::Leader;
 use scheduler::{NodeState, StoreProgress, StoreState};
 use serde::Serialize;
 
+use crate::HttpResult;
 use crate::codec::query::Query;
 use crate::codec::{json, query};
-use crate::{AppRoutes, HttpResult, bootstrapped, not_leader};
+use crate::routing::{Route, Session, not_leader};
 
-pub fn routes() -> AppRoutes {
-    Router::new().route("/pd/api/v1/stores/progress", get(progress))
+pub fn routes() -> Vec<Route> {
+    vec![Route::get("/pd/api/v1/stores/progress", Read, Leader, progress).label("GetStoresProgress")]
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -30,16 +30,16 @@ struct ProgressView {
 }
 
 /// The progress of one store (`id`), or the mean of all stores that are `removing` or `preparing` (`action`).
-async fn progress(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
+async fn progress(session: Session, query: Query) -> HttpResult {
     let (id, action) = (query.text("id"), query.text("action"));
     if id.is_empty() && action.is_empty() {
         return Err(json::bad_request("need query parameters"));
     }
     let id = if id.is_empty() { None } else { Some(query::id(&id).map_err(json::bad_input)?) };
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     let asked = cluster.plan(|planner, now| planner.store_progress(now).collect::<Vec<StoreProgress>>());
-    let all = asked.await.map_err(|_| not_leader(&sessions))?;
-    let stores = cluster.summaries().await.map_err(|_| not_leader(&sessions))?;
+    let all = asked.await.map_err(|_| not_leader())?;
+    let stores = cluster.summaries().await.map_err(|_| not_leader())?;
     let up = stores.iter().filter(|store| store.node_state.store_state() == StoreState::Up);
     let needed = prepared_bytes(up.map(|store| store.region_size_bytes));
     let views = all.iter().map(|store| view(store, needed));

@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use axum::Router;
-use axum::extract::State;
-use axum::routing::{get, post};
 use bytes::Bytes;
-use pd_cluster::{LeaderSessions, RecoveryOrder, RecoveryRefusal, TimedRecovery};
+use pd_cluster::{RecoveryOrder, RecoveryRefusal, TimedRecovery};
+use pd_front::Need::{Admin, Read};
+use pd_front::Responder::Leader;
 use pd_kv::redaction;
 use pd_records::author::Author;
 use scheduler::{PeerRole, Recovery, RecoveryStage, RegionMeta, StageRecord, StorePlan};
@@ -15,8 +14,9 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::stores::refused;
+use crate::HttpResult;
 use crate::codec::{json, json_body, query, units};
-use crate::{AppRoutes, HttpResult, bootstrapped};
+use crate::routing::{Route, Session};
 
 /// Longest time that can be set, in seconds: one day.
 const TIMEOUT_MAX_S: u64 = 24 * 60 * 60;
@@ -25,41 +25,45 @@ const PLAN_TIMEOUT_S: u64 = 60;
 /// Most lines, and most IDs in one line, that are shown of a long list.
 const SHOWN_MAX: usize = 1_000;
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v1/admin/unsafe/remove-failed-stores", post(start))
-        .route("/pd/api/v1/admin/unsafe/remove-failed-stores/abort", post(abort))
-        .route("/pd/api/v1/admin/unsafe/remove-failed-stores/show", get(show))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::post("/pd/api/v1/admin/unsafe/remove-failed-stores", Admin, Leader, start)
+            .label("RemoveFailedStores"),
+        Route::post("/pd/api/v1/admin/unsafe/remove-failed-stores/abort", Admin, Leader, abort)
+            .label("AbortFailedStoresRemoval"),
+        Route::get("/pd/api/v1/admin/unsafe/remove-failed-stores/show", Read, Leader, show)
+            .label("GetFailedStoresRemovalStatus"),
+    ]
 }
 
 /// Starts a recovery, which goes on after the answer.
-async fn start(State(sessions): State<LeaderSessions>, author: Author, body: Bytes) -> HttpResult {
+async fn start(session: Session, author: Author, body: Bytes) -> HttpResult {
     let input: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
     let order = read(&input).map_err(json::bad_request)?;
-    let (session, _) = bootstrapped(&sessions).await?;
+    session.bootstrapped()?;
     match session.remove_failed_stores(order, author).await {
         Ok(()) => Ok(json::ok(&"Request has been accepted.")),
-        Err(RecoveryRefusal::Call(error)) => Err(refused(&error, &sessions)),
+        Err(RecoveryRefusal::Call(error)) => Err(refused(&error)),
         Err(refusal) => Err(json::failed(refusal)),
     }
 }
 
-async fn abort(State(sessions): State<LeaderSessions>) -> HttpResult {
-    let (_, cluster) = bootstrapped(&sessions).await?;
+async fn abort(session: Session) -> HttpResult {
+    let cluster = session.bootstrapped()?;
     match cluster.abort_recovery().await {
         Ok(true) => Ok(json::ok(&"Request has been accepted.")),
         Ok(false) => Err(json::bad_request("no unsafe recovery is running")),
-        Err(error) => Err(refused(&error, &sessions)),
+        Err(error) => Err(refused(&error)),
     }
 }
 
-async fn show(State(sessions): State<LeaderSessions>) -> HttpResult {
-    let (_, cluster) = bootstrapped(&sessions).await?;
+async fn show(session: Session) -> HttpResult {
+    let cluster = session.bootstrapped()?;
     let views = cluster.with_recovery(|last| match last {
         Some(timed) => views(timed),
         None => vec![StageView { info: "No on-going recovery.".to_owned(), ..StageView::default() }],
     });
-    views.await.map(|views| json::ok(&views)).map_err(|error| refused(&error, &sessions))
+    views.await.map(|views| json::ok(&views)).map_err(|error| refused(&error))
 }
 
 fn read(input: &Map<String, Value>) -> Result<RecoveryOrder, String> {

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
 use bytes::Bytes;
 use http::{HeaderMap, Response, StatusCode};
-use pd_cluster::{Cluster, LeaderSession, LeaderSessions, StoreRefusal, WeightChange};
+use pd_cluster::{Cluster, LeaderSession, StoreRefusal, WeightChange};
+use pd_front::Need::{Operate, Read};
+use pd_front::Responder::Leader;
 use pd_records::author::Author;
 use pd_records::config::{Draft, SettingError, StoreLimit};
 use proto::metapb;
@@ -17,25 +16,28 @@ use scheduler::LimitKind;
 use serde_json::{Map, Number, Value};
 
 use super::stores::{read_labels, refused};
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body, query};
 use crate::control::config::{answer, configure};
-use crate::{AppRoutes, HttpResult, bootstrapped};
+use crate::routing::{Route, Session};
 
 /// A rate from this value on limits nothing.
 const RATE_MAX: f64 = 1e8;
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v1/stores/limit", get(show).post(limit_all))
-        .route("/pd/api/v1/store/{id}/limit", post(limit_one))
-        .route("/pd/api/v1/store/{id}/weight", post(weigh))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/stores/limit", Read, Leader, show).label("GetAllStoresLimit"),
+        Route::post("/pd/api/v1/stores/limit", Operate, Leader, limit_all).label("SetAllStoresLimit"),
+        Route::post("/pd/api/v1/store/{id}/limit", Operate, Leader, limit_one).label("SetStoreLimit"),
+        Route::post("/pd/api/v1/store/{id}/weight", Operate, Leader, weigh).label("SetStoreWeight"),
+    ]
 }
 
 /// The permanent limits of all stores. `include_tombstone` adds removed stores.
-async fn show(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
-    let (session, cluster) = bootstrapped(&sessions).await?;
+async fn show(session: Session, query: Query) -> HttpResult {
+    let cluster = session.bootstrapped()?;
     let asked = query.text("include_tombstone");
     let with_gone = match input::boolean(&asked) {
         Some(with_gone) => with_gone,
@@ -60,7 +62,7 @@ async fn show(State(sessions): State<LeaderSessions>, query: Query) -> HttpResul
 
 /// Sets the limit of one store. With `ttlSecond` it is temporary.
 async fn limit_one(
-    State(sessions): State<LeaderSessions>,
+    session: Session,
     headers: HeaderMap,
     Path(id): Path<String>,
     query: Query,
@@ -68,24 +70,19 @@ async fn limit_one(
 ) -> HttpResult {
     let id = query::id(&id).map_err(json::bad_request)?;
     let wanted = read_limit(&body).map_err(json::bad_request)?;
-    let (session, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     if let Some(answer) = refuse_unknown(&cluster, id).or_else(|| refuse_version(&session)) {
         return Err(answer);
     }
     let until_ms = read_expiry_ms(&query, &session).map_err(json::bad_request)?;
     let edit = |draft: &mut Draft| limit(draft, &[id], &wanted, until_ms);
-    Ok(answer(configure(&sessions, &headers, edit).await, "The store's limit is updated."))
+    Ok(answer(configure(&session, &headers, edit).await, "The store's limit is updated."))
 }
 
 /// Sets the limit of all stores, or of the stores that have any of the given labels. With `ttlSecond` it is temporary.
-async fn limit_all(
-    State(sessions): State<LeaderSessions>,
-    headers: HeaderMap,
-    query: Query,
-    body: Bytes,
-) -> HttpResult {
+async fn limit_all(session: Session, headers: HeaderMap, query: Query, body: Bytes) -> HttpResult {
     let wanted = read_limit(&body).map_err(json::bad_request)?;
-    let (session, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     if let Some(answer) = refuse_version(&session) {
         return Err(answer);
     }
@@ -105,7 +102,7 @@ async fn limit_all(
                 schedule.store_limit.values_mut().for_each(|limit| *limit = wanted.on(*limit));
             })
         };
-        return Ok(answer(configure(&sessions, &headers, edit).await, DONE));
+        return Ok(answer(configure(&session, &headers, edit).await, DONE));
     };
     let meant = stores.table.values().filter(|r| r.meta.node_state() != NodeState::Removed);
     let meant: Vec<u64> =
@@ -114,23 +111,18 @@ async fn limit_all(
         return Err(json::bad_request(nobody(labels)));
     }
     let edit = |draft: &mut Draft| limit(draft, &meant, &wanted, until_ms);
-    Ok(answer(configure(&sessions, &headers, edit).await, DONE))
+    Ok(answer(configure(&session, &headers, edit).await, DONE))
 }
 
 /// Sets both weights of a store.
-async fn weigh(
-    State(sessions): State<LeaderSessions>,
-    Path(id): Path<String>,
-    author: Author,
-    body: Bytes,
-) -> HttpResult {
+async fn weigh(session: Session, Path(id): Path<String>, author: Author, body: Bytes) -> HttpResult {
     let id = query::id(&id).map_err(json::bad_request)?;
     let wanted = match read_weights(&body) {
         Ok((leader, region)) => WeightChange { leader, region },
         Err(text) => return Err(json::bad_request(&text)),
     };
-    let (_, cluster) = bootstrapped(&sessions).await?;
-    cluster.weigh_store(id, wanted, author).await.map_err(|error| refused(&error, &sessions))?;
+    let cluster = session.bootstrapped()?;
+    cluster.weigh_store(id, wanted, author).await.map_err(|error| refused(&error))?;
     Ok(json::ok(&"The store's weight is updated."))
 }
 

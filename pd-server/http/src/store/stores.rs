@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{delete, get, post};
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use pd_cluster::{CallError, Cluster, LABELS_MAX, LabelChange, LeaderSessions, StoreRecord, StoreRefusal};
+use pd_cluster::{CallError, Cluster, LABELS_MAX, LabelChange, StoreRecord, StoreRefusal};
+use pd_front::Need::{Admin, Operate, Read};
+use pd_front::Responder::Leader;
 use pd_records::author::Author;
 use pd_records::config::label;
 use proto::metapb;
@@ -18,19 +17,24 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::store_view::{StoreView, state_name, view};
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body, query};
-use crate::{AppRoutes, HttpResult, bootstrapped, not_leader, not_written};
+use crate::routing::{Route, Session, not_leader, not_written};
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v1/stores", get(stores))
-        .route("/pd/api/v1/stores/check", get(check))
-        .route("/pd/api/v1/stores/remove-tombstone", delete(remove_tombstone))
-        .route("/pd/api/v1/store/{id}", get(store).delete(remove))
-        .route("/pd/api/v1/store/{id}/state", post(set_state))
-        .route("/pd/api/v1/store/{id}/label", post(set_labels).delete(delete_label))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/stores", Read, Leader, stores).bulk().label("GetAllStores"),
+        Route::get("/pd/api/v1/stores/check", Read, Leader, check).bulk().label("GetStoresByState"),
+        Route::delete("/pd/api/v1/stores/remove-tombstone", Admin, Leader, remove_tombstone)
+            .label("RemoveTombStone"),
+        Route::get("/pd/api/v1/store/{id}", Read, Leader, store).label("GetStore"),
+        Route::delete("/pd/api/v1/store/{id}", Admin, Leader, remove).label("DeleteStore"),
+        Route::post("/pd/api/v1/store/{id}/state", Admin, Leader, set_state).label("SetStoreState"),
+        Route::post("/pd/api/v1/store/{id}/label", Operate, Leader, set_labels).label("SetStoreLabel"),
+        Route::delete("/pd/api/v1/store/{id}/label", Operate, Leader, delete_label).label("DeleteStoreLabel"),
+    ]
 }
 
 #[derive(Serialize)]
@@ -41,11 +45,11 @@ struct StoresView {
 
 /// The stores that `wanted` selects, by ID.
 pub async fn show(
-    sessions: &LeaderSessions,
+    session: &Session,
     wanted: impl Fn(&StoreRecord, Option<&StoreSummary>) -> bool,
 ) -> HttpResult {
-    let (_, cluster) = bootstrapped(sessions).await?;
-    let Ok(summaries) = summaries(&cluster).await else { return Err(not_leader(sessions)) };
+    let cluster = session.bootstrapped()?;
+    let Ok(summaries) = summaries(&cluster).await else { return Err(not_leader()) };
     let table = cluster.stores();
     let known = table.table.values().map(|record| (record, summaries.get(&record.meta.id)));
     let shown = known.filter(|(record, summary)| wanted(record, *summary));
@@ -54,7 +58,7 @@ pub async fn show(
 }
 
 /// Stores in the given states (`state=0`, `1`, `2`, can be repeated). By default, all stores that are not removed.
-async fn stores(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
+async fn stores(session: Session, query: Query) -> HttpResult {
     let mut states = Vec::new();
     for value in query.all("state") {
         match query::integer(&String::from_utf8_lossy(value)) {
@@ -71,7 +75,7 @@ async fn stores(State(sessions): State<LeaderSessions>, query: Query) -> HttpRes
     if states.is_empty() {
         states = vec![i64::from(i32::from(StoreState::Up)), i64::from(i32::from(StoreState::Offline))];
     }
-    show(&sessions, |record, _| states.contains(&i64::from(record.meta.state))).await
+    show(&session, |record, _| states.contains(&i64::from(record.meta.state))).await
 }
 
 /// How a state selects stores.
@@ -97,7 +101,7 @@ const CHECKED: [(&str, StoreFilter); 9] = [
 ];
 
 /// Stores in the states with the given names. By default, all stores, including tombstones.
-async fn check(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
+async fn check(session: Session, query: Query) -> HttpResult {
     let mut wanted = Vec::new();
     for value in query.all("state").filter(|value| !value.is_empty()) {
         let name = String::from_utf8_lossy(value);
@@ -106,7 +110,7 @@ async fn check(State(sessions): State<LeaderSessions>, query: Query) -> HttpResu
             None => return Err(json::bad_request(format!("unknown StoreState: {name}"))),
         }
     }
-    show(&sessions, |record, summary| {
+    show(&session, |record, summary| {
         wanted.is_empty()
             || wanted.iter().any(|wanted| match wanted {
                 StoreFilter::Decided(states) => states.contains(&record.meta.node_state()),
@@ -116,32 +120,27 @@ async fn check(State(sessions): State<LeaderSessions>, query: Query) -> HttpResu
     .await
 }
 
-async fn store(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> HttpResult {
+async fn store(session: Session, Path(id): Path<String>) -> HttpResult {
     let id = query::id(&id).map_err(json::bad_input)?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     let stores = cluster.stores();
     let Some(record) = stores.table.get(&id) else {
-        return Err(refused(&CallError::Store(StoreRefusal::NotFound(id)), &sessions));
+        return Err(refused(&CallError::Store(StoreRefusal::NotFound(id))));
     };
-    let Ok(summary) = cluster.summary(id).await else { return Err(not_leader(&sessions)) };
+    let Ok(summary) = cluster.summary(id).await else { return Err(not_leader()) };
     Ok(json::ok(&view(record, summary.as_ref())))
 }
 
 /// Starts the removal of a store. With `force`, its data counts as lost for good. `if-silent` then refuses a store that may
 /// be alive.
-async fn remove(
-    State(sessions): State<LeaderSessions>,
-    Path(id): Path<String>,
-    query: Query,
-    author: Author,
-) -> HttpResult {
+async fn remove(session: Session, Path(id): Path<String>, query: Query, author: Author) -> HttpResult {
     let id = query::id(&id).map_err(json::bad_input)?;
     // "Destroyed" cannot be undone, so a value that is not understood is an error.
     let destroyed = query.flag("force").map_err(json::bad_request)?;
     let if_silent = query.flag("if-silent").map_err(json::bad_request)?;
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     if destroyed && if_silent {
-        let Ok(summaries) = summaries(&cluster).await else { return Err(not_leader(&sessions)) };
+        let Ok(summaries) = summaries(&cluster).await else { return Err(not_leader()) };
         let health = summaries.get(&id).map(|summary| summary.health);
         if health.is_some_and(StoreHealth::sends_heartbeats) {
             let text = format!(
@@ -157,7 +156,7 @@ async fn remove(
             return Err(json::bad_request(text));
         }
     }
-    cluster.remove_store(id, destroyed, author).await.map_err(|error| refused(&error, &sessions))?;
+    cluster.remove_store(id, destroyed, author).await.map_err(|error| refused(&error))?;
     Ok(json::ok(&"The store is set as Offline."))
 }
 
@@ -165,30 +164,25 @@ async fn remove(
 const SETTABLE: [(&str, bool); 2] = [("Up", true), ("Offline", false)];
 
 /// Starts the removal of a store (`state=Offline`) or cancels it (`state=Up`).
-async fn set_state(
-    State(sessions): State<LeaderSessions>,
-    Path(id): Path<String>,
-    query: Query,
-    author: Author,
-) -> HttpResult {
+async fn set_state(session: Session, Path(id): Path<String>, query: Query, author: Author) -> HttpResult {
     let id = query::id(&id).map_err(json::bad_input)?;
     let state = query.text("state");
     let Some(serves) = input::choose(&state, &SETTABLE) else {
         return Err(json::bad_request(format!("invalid state {state}")));
     };
-    let (_, cluster) = bootstrapped(&sessions).await?;
+    let cluster = session.bootstrapped()?;
     let done = if serves {
         cluster.back_up_store(id, author).await
     } else {
         cluster.remove_store(id, false, author).await
     };
-    done.map_err(|error| refused(&error, &sessions))?;
+    done.map_err(|error| refused(&error))?;
     Ok(json::ok(&"The store's state is updated."))
 }
 
 /// Adds labels to a store. With `force`, they replace the existing labels, but `engine` stays unless the request names it.
 async fn set_labels(
-    State(sessions): State<LeaderSessions>,
+    session: Session,
     Path(id): Path<String>,
     query: Query,
     author: Author,
@@ -199,41 +193,30 @@ async fn set_labels(
     let given: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
     let labels = read_labels(given).map_err(json::bad_request)?;
     let change = if alone { LabelChange::Replace(labels) } else { LabelChange::Merge(labels) };
-    relabel(&sessions, id, change, author, "The store's label is updated.").await
+    relabel(&session, id, change, author, "The store's label is updated.").await
 }
 
 /// Deletes a label. The body is its key.
-async fn delete_label(
-    State(sessions): State<LeaderSessions>,
-    Path(id): Path<String>,
-    author: Author,
-    body: Bytes,
-) -> HttpResult {
+async fn delete_label(session: Session, Path(id): Path<String>, author: Author, body: Bytes) -> HttpResult {
     let id = query::id(&id).map_err(json::bad_input)?;
     let key: String = json_body::parse(&body).map_err(json::bad_body)?;
     if let Err(text) = label::check_key(&key) {
         return Err(json::bad_request(&text));
     }
     let done = format!("The label {key} is deleted for store {id}.");
-    relabel(&sessions, id, LabelChange::Delete(key), author, &done).await
+    relabel(&session, id, LabelChange::Delete(key), author, &done).await
 }
 
-async fn relabel(
-    sessions: &LeaderSessions,
-    id: u64,
-    change: LabelChange,
-    author: Author,
-    done: &str,
-) -> HttpResult {
-    let (_, cluster) = bootstrapped(sessions).await?;
-    cluster.relabel_store(id, change, author).await.map_err(|error| refused(&error, sessions))?;
+async fn relabel(session: &Session, id: u64, change: LabelChange, author: Author, done: &str) -> HttpResult {
+    let cluster = session.bootstrapped()?;
+    cluster.relabel_store(id, change, author).await.map_err(|error| refused(&error))?;
     Ok(json::ok(&done))
 }
 
 /// Deletes the records of removed stores, except those that Regions still name.
-async fn remove_tombstone(State(sessions): State<LeaderSessions>, author: Author) -> HttpResult {
-    let (_, cluster) = bootstrapped(&sessions).await?;
-    let Ok(summaries) = summaries(&cluster).await else { return Err(not_leader(&sessions)) };
+async fn remove_tombstone(session: Session, author: Author) -> HttpResult {
+    let cluster = session.bootstrapped()?;
+    let Ok(summaries) = summaries(&cluster).await else { return Err(not_leader()) };
     let stores = cluster.stores();
     let gone = stores.table.values().filter(|record| record.meta.node_state() == NodeState::Removed);
     let (mut left, mut failed) = (Vec::new(), Vec::new());
@@ -246,7 +229,7 @@ async fn remove_tombstone(State(sessions): State<LeaderSessions>, author: Author
             // Another request may have deleted it already.
             Ok(()) | Err(CallError::Store(StoreRefusal::NotFound(_))) => {}
             // A member that no longer leads cannot delete the others either.
-            Err(CallError::Over) => return Err(not_leader(&sessions)),
+            Err(CallError::Over) => return Err(not_leader()),
             Err(error) => failed.push(format!("{id} ({error})")),
         }
     }
@@ -275,7 +258,7 @@ pub fn read_labels(given: Map<String, Value>) -> Result<Vec<metapb::StoreLabel>,
 }
 
 /// The answer to a refused or failed change of a store.
-pub fn refused(error: &CallError, sessions: &LeaderSessions) -> Response<Body> {
+pub fn refused(error: &CallError) -> Response<Body> {
     let status = match error {
         CallError::Store(refusal) => match refusal {
             StoreRefusal::NotFound(_) => StatusCode::NOT_FOUND,
@@ -304,7 +287,7 @@ pub fn refused(error: &CallError, sessions: &LeaderSessions) -> Response<Body> {
         CallError::Write(error) if error.is_callers_mistake() => StatusCode::BAD_REQUEST,
         CallError::Write(failed) => return not_written(failed, &error.to_string()),
         CallError::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
-        CallError::Over => return not_leader(sessions),
+        CallError::Over => return not_leader(),
     };
     json::error(status, &error.to_string())
 }

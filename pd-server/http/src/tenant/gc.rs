@@ -1,26 +1,24 @@
 //! Safe points of garbage collection.
 
-use axum::Router;
-use axum::extract::State;
-use axum::routing::{delete, get};
 use http::StatusCode;
-use pd_cluster::LeaderSessions;
+use pd_front::Need::{Operate, Read};
+use pd_front::Responder::Leader;
 use pd_records::gc::{BarrierScope, GcCaller, GcError, GcScope, ServiceSafePoint};
 use pd_records::keyspaces::KeyspaceError;
 use serde::Serialize;
 
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::{json, query};
-use crate::{AppRoutes, HttpResult, bootstrapped, not_written};
+use crate::routing::{Route, Session, not_written};
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v1/gc/safepoint", get(safe_points))
-        .route("/pd/api/v1/gc/safepoint/{service_id}", delete(remove))
-}
-
-pub fn v2_routes() -> AppRoutes {
-    Router::new().route("/pd/api/v2/gc/safepoint/{keyspace_id}", get(of_keyspace))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v1/gc/safepoint", Read, Leader, safe_points).label("GetGCSafePoint"),
+        Route::delete("/pd/api/v1/gc/safepoint/{service_id}", Operate, Leader, remove)
+            .label("DeleteGCSafePoint"),
+        Route::get("/pd/api/v2/gc/safepoint/{keyspace_id}", Read, Leader, of_keyspace),
+    ]
 }
 
 #[derive(Serialize)]
@@ -33,8 +31,8 @@ struct SafePointList {
 }
 
 /// All barriers as service safe points, and the transaction safe point as that of the garbage collector.
-async fn safe_points(State(sessions): State<LeaderSessions>) -> HttpResult {
-    let (session, _) = bootstrapped(&sessions).await?;
+async fn safe_points(session: Session) -> HttpResult {
+    session.bootstrapped()?;
     let leader = session.gc_leader();
     let scope = GcScope::Unified;
     let state = session.safe_points().state(&session.keys, scope).await.map_err(json::failed)?;
@@ -50,8 +48,8 @@ async fn safe_points(State(sessions): State<LeaderSessions>) -> HttpResult {
 }
 
 /// Removes the safe point of a service, if it has one.
-async fn remove(State(sessions): State<LeaderSessions>, Path(service_id): Path<String>) -> HttpResult {
-    let (session, _) = bootstrapped(&sessions).await?;
+async fn remove(session: Session, Path(service_id): Path<String>) -> HttpResult {
+    session.bootstrapped()?;
     let leader = session.gc_leader();
     let scope = BarrierScope::One(GcScope::Unified);
     let removed = session.safe_points().delete_barrier(leader, scope, &service_id).await;
@@ -70,11 +68,11 @@ struct KeyspaceSafePointView {
 }
 
 /// The GC safe point of a keyspace.
-async fn of_keyspace(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> HttpResult {
+async fn of_keyspace(session: Session, Path(id): Path<String>) -> HttpResult {
     let Some(keyspace_id) = query::id(&id).ok().and_then(|id| u32::try_from(id).ok()) else {
         return Err(json::v2_style(StatusCode::BAD_REQUEST, &format!("invalid keyspace ID: {id}")));
     };
-    let (session, _) = bootstrapped(&sessions).await?;
+    session.bootstrapped()?;
     let failed = |error: GcError| {
         let status = match error {
             GcError::Keyspace(KeyspaceError::NotFound) => StatusCode::NOT_FOUND,

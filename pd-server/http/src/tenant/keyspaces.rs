@@ -2,30 +2,32 @@
 
 use std::collections::BTreeMap;
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, patch, post, put};
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use pd_cluster::{CallError, KeyspaceCreationError, LeaderSessions};
+use pd_cluster::{CallError, KeyspaceCreationError};
+use pd_front::Need::{Operate, Read};
+use pd_front::Responder::Leader;
 use pd_records::keyspaces::{KEYSPACES_MAX, Keyspace, KeyspaceError, KeyspaceRef, KeyspaceState};
 use serde::{Deserialize, Serialize};
 
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body, query};
-use crate::routing::leader_connection;
-use crate::{AppRoutes, HttpResult, bootstrapped, not_leader};
+use crate::routing::{Route, Session, not_leader, nothing_done};
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/pd/api/v2/keyspaces", get(list).post(create))
-        .route("/pd/api/v2/keyspaces/id", post(create_with_id).get(named_id))
-        .route("/pd/api/v2/keyspaces/{name}", get(by_name))
-        .route("/pd/api/v2/keyspaces/id/{id}", get(by_id))
-        .route("/pd/api/v2/keyspaces/{name}/config", patch(configure))
-        .route("/pd/api/v2/keyspaces/{name}/state", put(move_to))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v2/keyspaces", Read, Leader, list),
+        Route::post("/pd/api/v2/keyspaces", Operate, Leader, create),
+        Route::post("/pd/api/v2/keyspaces/id", Operate, Leader, create_with_id),
+        Route::get("/pd/api/v2/keyspaces/id", Read, Leader, named_id),
+        Route::get("/pd/api/v2/keyspaces/{name}", Read, Leader, by_name),
+        Route::get("/pd/api/v2/keyspaces/id/{id}", Read, Leader, by_id),
+        Route::patch("/pd/api/v2/keyspaces/{name}/config", Operate, Leader, configure),
+        Route::put("/pd/api/v2/keyspaces/{name}/state", Operate, Leader, move_to),
+    ]
 }
 
 #[derive(Serialize)]
@@ -68,7 +70,7 @@ struct Page {
     next_page_token: String,
 }
 
-async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
+async fn list(session: Session, query: Query) -> HttpResult {
     let start = match query.text("page_token") {
         token if token.is_empty() => 0,
         token => u32::try_from(query::id(&token).map_err(wrong)?)
@@ -78,9 +80,8 @@ async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResul
         Ok(0) | Err(_) => KEYSPACES_MAX,
         Ok(limit) => KEYSPACES_MAX.min(limit),
     };
-    let (session, _) = bootstrapped(&sessions).await?;
-    let mut found =
-        session.keyspaces().list(start, limit + 1).await.map_err(|error| refused(&sessions, &error))?;
+    session.bootstrapped()?;
+    let mut found = session.keyspaces().list(start, limit + 1).await.map_err(|error| refused(&error))?;
     let next = if found.len() > limit { found.pop() } else { None };
     Ok(json::v2_style(
         StatusCode::OK,
@@ -91,25 +92,25 @@ async fn list(State(sessions): State<LeaderSessions>, query: Query) -> HttpResul
     ))
 }
 
-async fn by_name(State(sessions): State<LeaderSessions>, Path(name): Path<String>) -> HttpResult {
-    one(&sessions, KeyspaceRef::Name(name)).await
+async fn by_name(session: Session, Path(name): Path<String>) -> HttpResult {
+    one(&session, KeyspaceRef::Name(name)).await
 }
 
 /// A keyspace can have the name `id`.
-async fn named_id(State(sessions): State<LeaderSessions>) -> HttpResult {
-    one(&sessions, KeyspaceRef::Name("id".to_owned())).await
+async fn named_id(session: Session) -> HttpResult {
+    one(&session, KeyspaceRef::Name("id".to_owned())).await
 }
 
-async fn by_id(State(sessions): State<LeaderSessions>, Path(id): Path<String>) -> HttpResult {
+async fn by_id(session: Session, Path(id): Path<String>) -> HttpResult {
     let Some(id) = query::id(&id).ok().and_then(|id| u32::try_from(id).ok()) else {
         return Err(wrong("invalid keyspace id".to_owned()));
     };
-    one(&sessions, KeyspaceRef::Id(id)).await
+    one(&session, KeyspaceRef::Id(id)).await
 }
 
-async fn one(sessions: &LeaderSessions, keyspace: KeyspaceRef) -> HttpResult {
-    let (session, _) = bootstrapped(sessions).await?;
-    Ok(shown(sessions, session.keyspaces().find(keyspace).await))
+async fn one(session: &Session, keyspace: KeyspaceRef) -> HttpResult {
+    session.bootstrapped()?;
+    Ok(shown(session.keyspaces().find(keyspace).await))
 }
 
 #[derive(Deserialize)]
@@ -120,9 +121,9 @@ struct CreateBody {
     config: BTreeMap<String, String>,
 }
 
-async fn create(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
+async fn create(session: Session, body: Bytes) -> HttpResult {
     let body: CreateBody = json_body::parse(&body).map_err(|malformed| wrong(malformed.text))?;
-    created(&sessions, None, body).await
+    created(&session, None, body).await
 }
 
 #[derive(Deserialize)]
@@ -131,22 +132,22 @@ struct ChosenId {
     id: Option<u32>,
 }
 
-async fn create_with_id(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
+async fn create_with_id(session: Session, body: Bytes) -> HttpResult {
     let ChosenId { id } = json_body::parse(&body).map_err(|malformed| wrong(malformed.text))?;
     if id.is_none() {
         return Err(wrong("keyspace id is empty".to_owned()));
     }
     let body: CreateBody = json_body::parse(&body).map_err(|malformed| wrong(malformed.text))?;
-    created(&sessions, id, body).await
+    created(&session, id, body).await
 }
 
-async fn created(sessions: &LeaderSessions, id: Option<u32>, body: CreateBody) -> HttpResult {
+async fn created(session: &Session, id: Option<u32>, body: CreateBody) -> HttpResult {
     let CreateBody { name, config } = body;
-    let (session, _) = bootstrapped(sessions).await?;
+    session.bootstrapped()?;
     match session.create_keyspace(id, name, config).await {
-        Ok(keyspace) => Ok(shown(sessions, Ok(keyspace))),
-        Err(KeyspaceCreationError::Keyspace(error)) => Err(refused(sessions, &error)),
-        Err(KeyspaceCreationError::Call(CallError::Over)) => Err(not_leader(sessions)),
+        Ok(keyspace) => Ok(shown(Ok(keyspace))),
+        Err(KeyspaceCreationError::Keyspace(error)) => Err(refused(&error)),
+        Err(KeyspaceCreationError::Call(CallError::Over)) => Err(not_leader()),
         Err(error @ (KeyspaceCreationError::Halted | KeyspaceCreationError::Recovering)) => {
             Err(json::v2_style(StatusCode::CONFLICT, &error.to_string()))
         }
@@ -164,16 +165,12 @@ struct ConfigBody {
     preconditions: BTreeMap<String, Option<String>>,
 }
 
-async fn configure(
-    State(sessions): State<LeaderSessions>,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> HttpResult {
+async fn configure(session: Session, Path(name): Path<String>, body: Bytes) -> HttpResult {
     let ConfigBody { config, preconditions } =
         json_body::parse(&body).map_err(|malformed| wrong(malformed.text))?;
-    let (session, _) = bootstrapped(&sessions).await?;
+    session.bootstrapped()?;
     let edit = |keyspace: &mut Keyspace| keyspace.configure(&config, &preconditions);
-    Ok(shown(&sessions, session.keyspaces().change(KeyspaceRef::Name(name), edit).await))
+    Ok(shown(session.keyspaces().change(KeyspaceRef::Name(name), edit).await))
 }
 
 #[derive(Deserialize)]
@@ -182,36 +179,32 @@ struct StateBody {
     state: String,
 }
 
-async fn move_to(
-    State(sessions): State<LeaderSessions>,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> HttpResult {
+async fn move_to(session: Session, Path(name): Path<String>, body: Bytes) -> HttpResult {
     let StateBody { state } = json_body::parse(&body).map_err(|malformed| wrong(malformed.text))?;
     let Some(to) = KeyspaceState::of_name(&state) else {
         let shown: String = state.chars().take(32).collect();
         let text = format!("unknown target state: {shown}, it is ENABLED, DISABLED, ARCHIVED or TOMBSTONE");
         return Err(wrong(text));
     };
-    let (session, _) = bootstrapped(&sessions).await?;
-    Ok(shown(&sessions, session.move_keyspace(KeyspaceRef::Name(name), to).await))
+    session.bootstrapped()?;
+    Ok(shown(session.move_keyspace(KeyspaceRef::Name(name), to).await))
 }
 
 fn wrong(text: String) -> Response<Body> {
     json::v2_style(StatusCode::BAD_REQUEST, &text)
 }
 
-fn shown(sessions: &LeaderSessions, keyspace: Result<Keyspace, KeyspaceError>) -> Response<Body> {
+fn shown(keyspace: Result<Keyspace, KeyspaceError>) -> Response<Body> {
     match keyspace {
         Ok(keyspace) => json::v2_style(StatusCode::OK, &KeyspaceView::from(keyspace)),
-        Err(error) => refused(sessions, &error),
+        Err(error) => refused(&error),
     }
 }
 
-fn refused(sessions: &LeaderSessions, error: &KeyspaceError) -> Response<Body> {
+fn refused(error: &KeyspaceError) -> Response<Body> {
     let status = match error {
         KeyspaceError::Kv(error) if error.is_leadership_lost() => {
-            return leader_connection::nothing_done(not_leader(sessions));
+            return nothing_done();
         }
         KeyspaceError::Kv(_) => StatusCode::SERVICE_UNAVAILABLE,
         KeyspaceError::Precondition(_) | KeyspaceError::Contended => StatusCode::CONFLICT,

@@ -1,7 +1,13 @@
 //! Keyspaces, and their garbage collection and resource groups.
 
-pub mod gc;
-pub mod keyspaces;
-pub mod resource_group_json;
+mod gc;
+mod keyspaces;
+mod resource_group_json;
 pub mod resource_groups;
-pub mod service_limits;
+mod service_limits;
+
+use crate::routing::Route;
+
+pub fn routes() -> Vec<Route> {
+    [gc::routes(), keyspaces::routes(), resource_groups::routes(), service_limits::routes()].concat()
+}

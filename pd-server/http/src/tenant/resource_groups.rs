@@ -1,35 +1,38 @@
 //! Resource groups, and the configuration of the clients that keep to their limits. These routes answer errors as text.
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode};
-use pd_cluster::{LeaderSession, LeaderSessions};
+use pd_cluster::LeaderSession;
+use pd_front::Need::{Operate, Read};
+use pd_front::Responder::Leader;
 use pd_records::keyspaces;
 use pd_records::keyspaces::NO_KEYSPACE_ID;
 use pd_records::resource_control::{GroupError, GroupId};
 use serde_json::{Map, Value};
 
 use super::resource_group_json::GroupJson;
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body};
-use crate::{AppRoutes, HttpResult, leading, not_leader, not_written};
+use crate::routing::{Route, Session, not_written};
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
-pub fn routes() -> AppRoutes {
-    Router::new()
-        .route("/resource-manager/api/v1/config/group", post(add).put(modify))
-        .route("/resource-manager/api/v1/config/group/{name}", get(group).delete(delete))
-        .route("/resource-manager/api/v1/config/groups", get(groups))
-        .route("/resource-manager/api/v1/config/controller", get(controller).post(change_controller))
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::post("/resource-manager/api/v1/config/group", Operate, Leader, add),
+        Route::put("/resource-manager/api/v1/config/group", Operate, Leader, modify),
+        Route::get("/resource-manager/api/v1/config/group/{name}", Read, Leader, group),
+        Route::delete("/resource-manager/api/v1/config/group/{name}", Operate, Leader, delete),
+        Route::get("/resource-manager/api/v1/config/groups", Read, Leader, groups),
+        Route::get("/resource-manager/api/v1/config/controller", Read, Leader, controller),
+        Route::post("/resource-manager/api/v1/config/controller", Operate, Leader, change_controller),
+    ]
 }
 
-async fn groups(State(sessions): State<LeaderSessions>, query: Query) -> HttpResult {
-    let session = sessions.serve().await.map_err(|_| not_leader(&sessions))?;
+async fn groups(session: Session, query: Query) -> HttpResult {
     let keyspace_id = keyspace_id(&session, &query).await?;
     let groups = session.resource_groups.list(keyspace_id).await.map_err(refused)?;
     let with_stats = wants_stats(&query);
@@ -37,8 +40,7 @@ async fn groups(State(sessions): State<LeaderSessions>, query: Query) -> HttpRes
     Ok(json::v2_style(StatusCode::OK, &shown))
 }
 
-async fn group(State(sessions): State<LeaderSessions>, Path(name): Path<String>, query: Query) -> HttpResult {
-    let session = sessions.serve().await.map_err(|_| not_leader(&sessions))?;
+async fn group(session: Session, Path(name): Path<String>, query: Query) -> HttpResult {
     let id = GroupId { keyspace_id: keyspace_id(&session, &query).await?, name };
     let group = session.resource_groups.get(&id).await.map_err(refused)?;
     Ok(json::v2_style(StatusCode::OK, &GroupJson::of(group, wants_stats(&query))))
@@ -49,40 +51,31 @@ fn wants_stats(query: &Query) -> bool {
     query.flag("with_stats").unwrap_or(false)
 }
 
-async fn add(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
+async fn add(session: Session, body: Bytes) -> HttpResult {
     let asked = json_body::parse::<GroupJson>(&body).map_err(|malformed| wrong(malformed.text))?;
-    let session = leading(&sessions).await?;
     session.resource_groups.add(asked.into()).await.map_err(refused)?;
     Ok(text(StatusCode::OK, "Success!"))
 }
 
-async fn modify(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
+async fn modify(session: Session, body: Bytes) -> HttpResult {
     let asked = json_body::parse::<GroupJson>(&body).map_err(|malformed| wrong(malformed.text))?;
-    let session = leading(&sessions).await?;
     session.resource_groups.modify(asked.into()).await.map_err(refused)?;
     Ok(text(StatusCode::OK, "Success!"))
 }
 
-async fn delete(
-    State(sessions): State<LeaderSessions>,
-    Path(name): Path<String>,
-    query: Query,
-) -> HttpResult {
-    let session = leading(&sessions).await?;
+async fn delete(session: Session, Path(name): Path<String>, query: Query) -> HttpResult {
     let id = GroupId { keyspace_id: keyspace_id(&session, &query).await?, name };
     session.resource_groups.delete(&id).await.map_err(refused)?;
     Ok(text(StatusCode::OK, "Success!"))
 }
 
-async fn controller(State(sessions): State<LeaderSessions>) -> HttpResult {
-    let session = sessions.serve().await.map_err(|_| not_leader(&sessions))?;
+async fn controller(session: Session) -> HttpResult {
     let controller = session.resource_groups.controller().await.map_err(refused)?;
     Ok(json::v2_style(StatusCode::OK, &controller))
 }
 
-async fn change_controller(State(sessions): State<LeaderSessions>, body: Bytes) -> HttpResult {
+async fn change_controller(session: Session, body: Bytes) -> HttpResult {
     let changes: Map<String, Value> = json_body::parse(&body).map_err(|malformed| wrong(malformed.text))?;
-    let session = leading(&sessions).await?;
     let done = session.resource_groups.change_controller(&changes).await;
     done.map_err(refused)?;
     Ok(text(StatusCode::OK, "Success!"))

@@ -3,10 +3,18 @@
 use api::{ApiError, AuditList};
 use axum::extract::{RawQuery, State};
 use dashboard::answer;
+use pd_front::Need::Admin;
+use pd_front::Responder::Local;
 use pd_records::logging::AuditLog;
 
+use super::annotation;
 use super::error_response::{Answer, ErrorResponse};
 use super::parameters::Parameters;
+use crate::routing::Route;
+
+pub fn routes() -> Vec<Route> {
+    vec![Route::get("/pd/api/v2/audit", Admin, Local, audit).documented(annotation!(audit))]
+}
 
 /// Who changed what at the member that is asked. Most changes are made by the leader of that time.
 #[utoipa::path(
@@ -22,7 +30,7 @@ use super::parameters::Parameters;
         (status = 400, description = "A parameter is wrong", body = ApiError),
     )
 )]
-pub async fn audit(State(log): State<AuditLog>, RawQuery(query): RawQuery) -> Answer {
+async fn audit(State(log): State<AuditLog>, RawQuery(query): RawQuery) -> Answer {
     let parameters = Parameters::parse(query.as_deref(), &["since_ms", "until_ms"])?;
     let since_ms = parameters.integer("since_ms", 0, i64::MAX as usize)?.unwrap_or_default();
     let until_ms = parameters.integer("until_ms", 0, i64::MAX as usize)?.unwrap_or(usize::MAX);

@@ -6,12 +6,20 @@ use std::sync::Arc;
 use api::{ApiError, ConfigView};
 use axum::extract::{RawQuery, State};
 use dashboard::answer;
+use pd_front::Need::Read;
+use pd_front::Responder::Local;
 use pd_kv::wall_clock;
 use pd_records::config::{Config, ReplicatedConfig, config_items};
 
+use super::annotation;
 use super::error_response::Answer;
 use super::parameters::Parameters;
 use crate::control::config::log_level;
+use crate::routing::Route;
+
+pub fn routes() -> Vec<Route> {
+    vec![Route::get("/pd/api/v2/config", Read, Local, config).documented(annotation!(config))]
+}
 
 /// The configuration of the member that is asked, item by item.
 #[utoipa::path(
@@ -24,7 +32,7 @@ use crate::control::config::log_level;
         (status = 400, description = "A parameter is wrong", body = ApiError),
     )
 )]
-pub async fn config(
+async fn config(
     State(config): State<Arc<Config>>,
     State(replicated_config): State<ReplicatedConfig>,
     RawQuery(query): RawQuery,

@@ -1,44 +1,48 @@
-//! The OpenAPI document and a page to browse it. Both come from the program itself: no network is needed.
+//! The OpenAPI document and a page to browse it. Both are part of the program, so they need no internet access.
+
+use std::sync::Arc;
 
 use api::ApiError;
 use axum::body::Body;
 use axum::extract::RawQuery;
-use axum::middleware;
+use axum::response::{IntoResponse, Redirect};
 use dashboard::answer;
-use http::header::{CONTENT_SECURITY_POLICY, Entry, LOCATION};
-use http::{HeaderValue, Response};
-use utoipa::OpenApi;
-use utoipa::openapi::Info;
-use utoipa_swagger_ui::{Config, SwaggerUi};
+use http::header::{CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
+use http::{Response, StatusCode, Uri};
+use pd_front::Need::Read;
+use pd_front::Responder::Local;
+use utoipa::openapi::{Info, OpenApi, Paths};
+use utoipa_swagger_ui::Config;
 
+use super::annotation;
 use super::error_response::Answer;
 use super::parameters::Parameters;
-use crate::AppRoutes;
+use crate::routing::Route;
 
-/// Path of the page.
-const PAGE: &str = "/pd/api/v2/docs";
-
-/// Content security policy of the page. It can load from its own server, and set styles, which it needs. Only scripts
-/// of this program run, and the page shows no user data.
+/// The content security policy of the page, which needs inline styles. Only this program's scripts run there, and the page
+/// shows no user data.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; \
                       font-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'";
 
-/// General information in the OpenAPI document.
-#[derive(OpenApi)]
-#[openapi()]
-struct Head;
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v2/openapi.json", Read, Local, openapi).documented(annotation!(openapi)),
+        Route::get("/pd/api/v2/docs/{*path}", Read, Local, async |uri: Uri| {
+            ([(CONTENT_SECURITY_POLICY, POLICY)], page(uri.path()))
+        }),
+    ]
+}
 
-/// A document without routes.
-pub fn head() -> utoipa::openapi::OpenApi {
-    let mut head = Head::openapi();
-    head.info = Info::new("Placement driver", pd_records::OWN_VERSION);
-    head.info.description = Some(
-        "The routes of our own. Those of tikv/pd, under /pd/api/v1, answer as tikv/pd does. Moments are milliseconds \
-         since 1970; what is not known is null."
+pub fn document() -> OpenApi {
+    let mut info = Info::new("Placement driver", pd_records::OWN_VERSION);
+    info.description = Some(
+        "This server's own routes. The routes under /pd/api/v1 respond as they do in tikv/pd. Times are in milliseconds \
+         since 1970, and unknown values are null."
             .to_owned(),
     );
-    head
+    let parts = crate::routes().into_iter().filter_map(|route| route.document);
+    parts.fold(OpenApi::new(info, Paths::new()), |all, part| all.merge_from(part()))
 }
 
 /// This document.
@@ -51,24 +55,21 @@ pub fn head() -> utoipa::openapi::OpenApi {
         (status = 400, description = "A parameter that does not exist", body = ApiError),
     )
 )]
-pub async fn openapi(RawQuery(query): RawQuery) -> Answer {
+async fn openapi(RawQuery(query): RawQuery) -> Answer {
     Parameters::parse(query.as_deref(), &[])?;
-    Ok(answer::json(&super::described().1))
+    Ok(answer::json(&document()))
 }
 
-/// The page can only read, as all pages here. It loads the document by a relative path, so that it works behind a
-/// prefix or a tunnel.
-pub fn routes() -> AppRoutes {
+/// Serves Swagger UI, which may only read. All its links are relative, so that it works behind a prefix or a tunnel.
+fn page(path: &str) -> Response<Body> {
+    let Some((_, name)) = path.split_once("/docs/") else { return Redirect::to("docs/").into_response() };
     let config = Config::from("../openapi.json").supported_submit_methods(["get"]);
-    let routes: AppRoutes = SwaggerUi::new(PAGE).config(config).into();
-    routes.layer(middleware::map_response(finish))
-}
-
-/// Sets the page's own policy. Makes its redirect relative, because the page may be behind a prefix.
-async fn finish(mut response: Response<Body>) -> Response<Body> {
-    response.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
-    if let Entry::Occupied(mut to) = response.headers_mut().entry(LOCATION) {
-        to.insert(HeaderValue::from_static("docs/"));
+    match utoipa_swagger_ui::serve(name, Arc::new(config)) {
+        Ok(Some(file)) => {
+            let encoding = file.gzpipped.then_some([(CONTENT_ENCODING, "gzip")]);
+            ([(CONTENT_TYPE, file.content_type)], encoding, file.bytes).into_response()
+        }
+        Ok(None) => StatusCode::NOT_FOUND.into_response(),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }
-    response
 }

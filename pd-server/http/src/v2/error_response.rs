@@ -5,22 +5,20 @@ use axum::body::Body;
 use axum::response::IntoResponse;
 use dashboard::answer;
 use http::{Response, StatusCode};
-use pd_cluster::LeaderSessions;
 
-use crate::routing::leader_connection::nothing_done;
+use crate::routing::nothing_done;
 
-/// The code of a member that does not lead. It marks a request without any effect.
-const NO_LEADER: &str = "NO_LEADER";
-/// When a client should try again after "busy" or "no leader", in ms.
+/// When a client should try again after status 503, in ms.
 const RETRY_MS: u64 = 1_000;
 
 /// The answer of a v2 route.
 pub type Answer = Result<Response<Body>, ErrorResponse>;
 
 #[derive(Debug)]
-pub struct ErrorResponse {
-    status: StatusCode,
-    error: Box<ApiError>,
+pub enum ErrorResponse {
+    /// This member has lost leadership, and the request has had no effect.
+    NotLeader,
+    Other(StatusCode, Box<ApiError>),
 }
 
 impl ErrorResponse {
@@ -66,15 +64,6 @@ impl ErrorResponse {
         Self::unavailable("BUSY", text)
     }
 
-    /// Status 503: this member does not lead.
-    pub fn no_leader(sessions: &LeaderSessions) -> Self {
-        let text = match sessions.other_leader() {
-            Some(leader) => format!("this member does not lead, {} does: try again", leader.name),
-            None => "there is no leader at the moment".to_owned(),
-        };
-        Self::unavailable(NO_LEADER, text)
-    }
-
     /// Status 503: the cluster is not bootstrapped.
     pub fn not_bootstrapped() -> Self {
         let text = "no store has ever started here: start one with this member's client URL";
@@ -87,13 +76,15 @@ impl ErrorResponse {
     }
 
     fn of(status: StatusCode, error: ApiError) -> Self {
-        Self { status, error: Box::new(error) }
+        Self::Other(status, Box::new(error))
     }
 }
 
 impl IntoResponse for ErrorResponse {
     fn into_response(self) -> Response<Body> {
-        let answer = answer::error(self.status, &self.error);
-        if self.error.code == NO_LEADER { nothing_done(answer) } else { answer }
+        match self {
+            Self::NotLeader => nothing_done(),
+            Self::Other(status, error) => answer::error(status, &error),
+        }
     }
 }

@@ -5,24 +5,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{ApiError, Forecast};
-use axum::extract::{RawQuery, State};
+use axum::extract::RawQuery;
 use dashboard::answer;
 use pd_cluster::health::forecast::to_api;
-use pd_cluster::{Cluster, ForecastError, LeaderSession, LeaderSessions};
+use pd_cluster::{Cluster, ForecastError, LeaderSession};
+use pd_front::Need::Read;
+use pd_front::Responder::Leader;
 use pd_records::config::Draft;
 use scheduler::{ClusterChange, Rate, StoreId, StoreLabel, StoreLimit};
 use serde_json::Value;
 
-use super::admission::admitted_for;
+use super::admission::admitted;
+use super::annotation;
 use super::error_response::{Answer, ErrorResponse};
 use super::parameters::Parameters;
+use crate::routing::{Route, Session};
 
 /// Longest time for an answer. The planning ends earlier, but the copy of many Regions takes time, too.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+const FORECAST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Most stores that can join.
 const JOINED_MAX: usize = 1_000;
 /// Highest store limit, in replicas per minute.
 const LIMIT_MAX: usize = 1_000_000;
+
+pub fn routes() -> Vec<Route> {
+    vec![Route::get("/pd/api/v2/forecast", Read, Leader, forecast).documented(annotation!(forecast))]
+}
 
 /// What the planner does after a change: moves, time, and what finds no place. Without a parameter: what it does anyway.
 #[utoipa::path(
@@ -43,17 +51,18 @@ const LIMIT_MAX: usize = 1_000_000;
         (status = 503, description = "No leader, or another forecast is being made", body = ApiError),
     )
 )]
-pub async fn forecast(State(sessions): State<LeaderSessions>, RawQuery(query): RawQuery) -> Answer {
+async fn forecast(session: Session, RawQuery(query): RawQuery) -> Answer {
     let parameters =
         Parameters::parse(query.as_deref(), &["drain", "lose", "join", "labels", "limit", "set"])?;
-    let forecast = admitted_for(ANSWER_MAX, &sessions, async |session, cluster| {
+    let forecast = admitted(&session, FORECAST_TIMEOUT, async |cluster| {
         let change = change(&parameters, &session, &cluster).await?;
-        let planned = cluster.forecast(change).await.map_err(|error| match error {
-            ForecastError::Call(_) => ErrorResponse::no_leader(&sessions),
-            ForecastError::Busy | ForecastError::Refused(_) | ForecastError::Failed(_) => {
-                ErrorResponse::busy(error.to_string())
-            }
-        });
+        let planned =
+            cluster.forecast(change, &session.limits().forecasts).await.map_err(|error| match error {
+                ForecastError::Call(_) => ErrorResponse::NotLeader,
+                ForecastError::Busy | ForecastError::Refused(_) | ForecastError::Failed(_) => {
+                    ErrorResponse::busy(error.to_string())
+                }
+            });
         Ok(to_api(&planned?))
     });
     Ok(answer::json(&forecast.await?))

@@ -6,9 +6,17 @@ use api::{ApiError, Health};
 use axum::extract::{RawQuery, State};
 use dashboard::answer;
 use pd_cluster::health::HealthMonitor;
+use pd_front::Need::Read;
+use pd_front::Responder::LeaderOrLocal;
 
+use super::annotation;
 use super::error_response::Answer;
 use super::parameters::Parameters;
+use crate::routing::Route;
+
+pub fn routes() -> Vec<Route> {
+    vec![Route::get("/pd/api/v2/health", Read, LeaderOrLocal, health).documented(annotation!(health))]
+}
 
 /// The health status of the cluster, and each problem with its cause.
 #[utoipa::path(
@@ -20,7 +28,7 @@ use super::parameters::Parameters;
         (status = 400, description = "A parameter that does not exist", body = ApiError),
     )
 )]
-pub async fn health(State(monitor): State<Arc<HealthMonitor>>, RawQuery(query): RawQuery) -> Answer {
+async fn health(State(monitor): State<Arc<HealthMonitor>>, RawQuery(query): RawQuery) -> Answer {
     Parameters::parse(query.as_deref(), &[])?;
     Ok(answer::json(&monitor.health().await))
 }

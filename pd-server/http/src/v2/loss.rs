@@ -3,17 +3,23 @@
 use std::sync::Arc;
 
 use api::{ApiError, StoreLoss};
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, RawQuery, State};
+use axum::extract::{RawQuery, State};
 use dashboard::answer;
-use pd_cluster::LeaderSessions;
 use pd_cluster::health::HealthMonitor;
+use pd_front::Need::Read;
+use pd_front::Responder::Leader;
 use scheduler::StoreId;
 
-use super::admission::admitted;
+use super::admission::{QUERY_TIMEOUT, admitted};
 use super::error_response::{Answer, ErrorResponse};
-use super::parameters;
 use super::parameters::Parameters;
+use super::{annotation, parameters};
+use crate::codec::path::Path;
+use crate::routing::{Route, Session};
+
+pub fn routes() -> Vec<Route> {
+    vec![Route::get("/pd/api/v2/loss/store/{id}", Read, Leader, store).documented(annotation!(store))]
+}
 
 /// What it would mean if a Store went now: Regions that would be lost, on one replica, or without a majority.
 #[utoipa::path(
@@ -28,15 +34,15 @@ use super::parameters::Parameters;
         (status = 503, description = "No leader, or too many questions at once", body = ApiError),
     )
 )]
-pub async fn store(
-    State(sessions): State<LeaderSessions>,
+async fn store(
+    session: Session,
     State(monitor): State<Arc<HealthMonitor>>,
-    id: Result<Path<String>, PathRejection>,
+    Path(id): Path<String>,
     RawQuery(query): RawQuery,
 ) -> Answer {
     Parameters::parse(query.as_deref(), &[])?;
-    let id = parameters::id(id)?;
-    let loss = admitted(&sessions, async |session, cluster| {
+    let id = parameters::id(&id)?;
+    let loss = admitted(&session, QUERY_TIMEOUT, async |cluster| {
         if !cluster.stores().table.contains_key(&id) {
             return Err(ErrorResponse::not_found("store", id, "pd-ctl store"));
         }

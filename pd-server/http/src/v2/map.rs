@@ -6,13 +6,16 @@ use api::{ApiError, Heat, HeatLane, KeyMap, Trouble};
 use axum::extract::{RawQuery, State};
 use dashboard::answer;
 use http::HeaderMap;
-use pd_cluster::LeaderSessions;
 use pd_cluster::health::{HealthMonitor, KeyMapAnswer};
+use pd_front::Need::Read;
+use pd_front::Responder::Leader;
 use scheduler::{By, CellTrouble, MapRequest};
 
-use super::admission::admitted;
+use super::admission::{QUERY_TIMEOUT, admitted};
+use super::annotation;
 use super::error_response::{Answer, ErrorResponse};
 use super::parameters::Parameters;
+use crate::routing::{Route, Session};
 
 /// Default number of columns, for a wide screen.
 const CELLS: usize = 1_500;
@@ -21,6 +24,10 @@ const CELLS_MAX: usize = 4_096;
 /// Most bytes of keys in an answer. In hex they are twice as long. With very long keys there are fewer columns, so that
 /// the answer stays well below the limit for answers.
 const KEY_BYTES_MAX: usize = 1 << 20;
+
+pub fn routes() -> Vec<Route> {
+    vec![Route::get("/pd/api/v2/map", Read, Leader, map).documented(annotation!(map))]
+}
 
 /// The key space, or a part of it, in columns with leader, heat, rule, trouble and operators.
 #[utoipa::path(
@@ -39,22 +46,22 @@ const KEY_BYTES_MAX: usize = 1 << 20;
         (status = 503, description = "No leader, or too many questions at once", body = ApiError),
     )
 )]
-pub async fn map(
-    State(sessions): State<LeaderSessions>,
+async fn map(
+    session: Session,
     State(monitor): State<Arc<HealthMonitor>>,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Answer {
     let request = request(query.as_deref())?;
-    let made = admitted(&sessions, async |session, _| {
+    let made = admitted(&session, QUERY_TIMEOUT, async |_| {
         let made = monitor.key_map(&session, request.clone()).await;
-        let mapped = made.ok_or_else(|| ErrorResponse::no_leader(&sessions))?;
+        let mapped = made.ok_or(ErrorResponse::NotLeader)?;
         let keys = mapped.map.cells.iter().map(|cell| cell.start.len());
         match fewer(keys.len(), keys.sum()) {
             None => Ok(mapped),
             Some(cells) => {
                 let made = monitor.key_map(&session, MapRequest { cells, ..request }).await;
-                made.ok_or_else(|| ErrorResponse::no_leader(&sessions))
+                made.ok_or(ErrorResponse::NotLeader)
             }
         }
     });

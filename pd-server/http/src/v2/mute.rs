@@ -1,28 +1,37 @@
 //! Mutes of checks. The leader sets and removes them, in the replicated state.
 
 use api::{ApiError, Code, Mute, MuteList, MuteRequest, Subject};
-use axum::extract::{RawQuery, State};
+use axum::extract::RawQuery;
 use bytes::Bytes;
 use dashboard::answer;
+use pd_cluster::LeaderSession;
 use pd_cluster::health::mutes;
 use pd_cluster::health::mutes::{MUTES_MAX, Unmutable};
-use pd_cluster::{LeaderSession, LeaderSessions};
+use pd_front::Need::{Operate, Read};
+use pd_front::Responder::Leader;
 use pd_kv::redaction::user_data;
 use pd_kv::state::{Compare, Op, Txn};
 use pd_kv::wall_clock::now_ms;
 use scheduler::RegionId;
 use tracing::info;
 
+use super::annotation;
 use super::error_response::{Answer, ErrorResponse};
 use super::parameters::Parameters;
 use crate::codec::json_body;
 use crate::codec::json_body::Malformed;
-
-/// Path of these routes.
-pub const PATH: &str = "/pd/api/v2/health/mute";
+use crate::routing::{Route, Session};
 
 /// Attempts to write when others change mutes at the same time.
 const TRIES: usize = 4;
+
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v2/health/mute", Read, Leader, list).documented(annotation!(list)),
+        Route::post("/pd/api/v2/health/mute", Operate, Leader, mute).documented(annotation!(mute)),
+        Route::delete("/pd/api/v2/health/mute", Operate, Leader, unmute).documented(annotation!(unmute)),
+    ]
+}
 
 /// The mutes in force.
 #[utoipa::path(
@@ -35,9 +44,8 @@ const TRIES: usize = 4;
         (status = 503, description = "No leader", body = ApiError),
     )
 )]
-pub async fn list(State(sessions): State<LeaderSessions>, RawQuery(query): RawQuery) -> Answer {
+async fn list(session: Session, RawQuery(query): RawQuery) -> Answer {
     Parameters::parse(query.as_deref(), &[])?;
-    let session = sessions.serve().await.map_err(|_| ErrorResponse::no_leader(&sessions))?;
     let known = read(&session).await?.map(|value| mutes::decode(&value)).unwrap_or_default();
     Ok(answer::json(&MuteList { mutes: mutes::in_force(&known, now_ms()) }))
 }
@@ -57,7 +65,7 @@ pub async fn list(State(sessions): State<LeaderSessions>, RawQuery(query): RawQu
         (status = 503, description = "No leader, or others mute at the same moment", body = ApiError),
     )
 )]
-pub async fn mute(State(sessions): State<LeaderSessions>, RawQuery(query): RawQuery, body: Bytes) -> Answer {
+async fn mute(session: Session, RawQuery(query): RawQuery, body: Bytes) -> Answer {
     Parameters::parse(query.as_deref(), &[])?;
     let malformed = |malformed: Malformed| ErrorResponse::parameter("body", malformed.text);
     let mut named: serde_json::Value = json_body::parse(&body).map_err(malformed)?;
@@ -66,9 +74,9 @@ pub async fn mute(State(sessions): State<LeaderSessions>, RawQuery(query): RawQu
     }
     let request: MuteRequest = json_body::parse(named.to_string().as_bytes()).map_err(malformed)?;
     if let Some(subject) = &request.subject {
-        known(&sessions, subject).await?;
+        known(&session, subject)?;
     }
-    let all = change(&sessions, |all, now_ms| {
+    let all = change(&session, |all, now_ms| {
         mutes::with(all, &request, now_ms).map_err(|why| match why {
             Unmutable::Field(name, text) => ErrorResponse::parameter(name, text),
             Unmutable::Full => {
@@ -100,11 +108,11 @@ pub async fn mute(State(sessions): State<LeaderSessions>, RawQuery(query): RawQu
         (status = 503, description = "No leader, or others mute at the same moment", body = ApiError),
     )
 )]
-pub async fn unmute(State(sessions): State<LeaderSessions>, RawQuery(query): RawQuery) -> Answer {
+async fn unmute(session: Session, RawQuery(query): RawQuery) -> Answer {
     let parameters = Parameters::parse(query.as_deref(), &["code", "subject"])?;
     let code = code(parameters.get("code").unwrap_or_default())?;
     let subject = parameters.get("subject").map(subject).transpose()?;
-    let all = change(&sessions, |all, now_ms| {
+    let all = change(&session, |all, now_ms| {
         let left = mutes::without(all, code, subject.as_ref(), now_ms);
         let was = mutes::in_force(all, now_ms).len();
         if left.len() == was { Err(ErrorResponse::not_muted(code)) } else { Ok(left) }
@@ -131,8 +139,7 @@ fn code(named: &str) -> Result<Code, ErrorResponse> {
 }
 
 /// Checks that the subject exists. Otherwise a mute with a typing error would look as if it worked.
-async fn known(sessions: &LeaderSessions, subject: &Subject) -> Result<(), ErrorResponse> {
-    let session = sessions.serve().await.map_err(|_| ErrorResponse::no_leader(sessions))?;
+fn known(session: &Session, subject: &Subject) -> Result<(), ErrorResponse> {
     let cluster = session.cluster().ok();
     let (is_there, what, next) = match subject {
         Subject::Store(id) => {
@@ -172,12 +179,11 @@ fn subject(text: &str) -> Result<Subject, ErrorResponse> {
 
 /// Reads the mutes, changes them and writes them. Repeats this if another change came in between.
 async fn change(
-    sessions: &LeaderSessions,
+    session: &Session,
     change: impl Fn(&[Mute], u64) -> Result<Vec<Mute>, ErrorResponse>,
 ) -> Result<Vec<Mute>, ErrorResponse> {
-    let session = sessions.serve().await.map_err(|_| ErrorResponse::no_leader(sessions))?;
     for _ in 0..TRIES {
-        let seen = read(&session).await?;
+        let seen = read(session).await?;
         let known = seen.as_ref().map(|value| mutes::decode(value)).unwrap_or_default();
         let now_ms = now_ms();
         let all = change(&known, now_ms)?;
@@ -187,9 +193,9 @@ async fn change(
             None => Op::delete(key.clone()),
         };
         let txn = Txn::of(vec![write]).when(Compare::unchanged(key, seen));
-        let written = session.kv().txn(session.term, txn).await;
+        let written = session.writer.txn(txn).await;
         let written = written.map_err(|error| match error.is_leadership_lost() {
-            true => ErrorResponse::no_leader(sessions),
+            true => ErrorResponse::NotLeader,
             false => ErrorResponse::busy(format!("the mutes are not written: {error}")),
         })?;
         if written.succeeded {

@@ -1,7 +1,5 @@
 //! Query parameters of v2 routes. An error names the wrong parameter.
 
-use axum::extract::Path;
-use axum::extract::rejection::PathRejection;
 use bytes::Bytes;
 
 use super::error_response::ErrorResponse;
@@ -62,8 +60,7 @@ impl Parameters {
 }
 
 /// An ID from a path, which is a positive whole number.
-pub fn id(text: Result<Path<String>, PathRejection>) -> Result<u64, ErrorResponse> {
-    let Path(text) = text.map_err(|rejection| ErrorResponse::parameter("id", rejection.to_string()))?;
+pub fn id(text: &str) -> Result<u64, ErrorResponse> {
     match text.parse() {
         Ok(id) if id > 0 => Ok(id),
         Ok(_) | Err(_) => {

@@ -3,14 +3,21 @@
 use std::sync::Arc;
 
 use api::ApiError;
-use axum::extract::{RawQuery, State};
+use axum::extract::RawQuery;
 use dashboard::answer;
-use pd_cluster::LeaderSessions;
+use pd_front::Need::Read;
+use pd_front::Responder::Leader;
 use scheduler::{Event, Input, Time};
 
-use super::admission::admitted;
+use super::admission::{QUERY_TIMEOUT, admitted};
+use super::annotation;
 use super::error_response::{Answer, ErrorResponse};
 use super::parameters::Parameters;
+use crate::routing::{Route, Session};
+
+pub fn routes() -> Vec<Route> {
+    vec![Route::get("/pd/api/v2/planner", Read, Leader, planner).documented(annotation!(planner))]
+}
 
 /// The scheduling settings, placement rules and label rules, for the simulator of the same version.
 #[utoipa::path(
@@ -23,14 +30,14 @@ use super::parameters::Parameters;
         (status = 503, description = "No leader, or too many questions at once", body = ApiError),
     )
 )]
-pub async fn planner(State(sessions): State<LeaderSessions>, RawQuery(query): RawQuery) -> Answer {
+async fn planner(session: Session, RawQuery(query): RawQuery) -> Answer {
     Parameters::parse(query.as_deref(), &[])?;
-    let lines = admitted(&sessions, async |_, cluster| {
+    let lines = admitted(&session, QUERY_TIMEOUT, async |cluster| {
         // The rules can be many, so the planner's thread does not copy them.
         let set = cluster.plan(|planner, _| {
             (planner.config().clone(), Arc::clone(planner.rules()), Arc::clone(planner.labels()))
         });
-        let (config, rules, labels) = set.await.map_err(|_| ErrorResponse::no_leader(&sessions))?;
+        let (config, rules, labels) = set.await.map_err(|_| ErrorResponse::NotLeader)?;
         let (rules, labels) = (Arc::unwrap_or_clone(rules), Arc::unwrap_or_clone(labels));
         let inputs = [Input::Config(config), Input::Rules(rules), Input::Labels(labels)];
         Ok(inputs.map(|input| Event { at: Time(0), input }.to_string()))

@@ -3,20 +3,30 @@
 use std::sync::Arc;
 
 use api::{ApiError, Why};
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, RawQuery, State};
+use axum::extract::{RawQuery, State};
 use dashboard::answer;
+use pd_cluster::Cluster;
 use pd_cluster::health::failed_tombstones::FailedTombstone;
 use pd_cluster::health::why::{RegionFacts, StoreFacts};
 use pd_cluster::health::{HealthMonitor, why};
-use pd_cluster::{Cluster, LeaderSessions};
+use pd_front::Need::Read;
+use pd_front::Responder::Leader;
 use pd_kv::wall_clock::now_ms;
 use scheduler::{RegionId, StoreId};
 
-use super::admission::admitted;
+use super::admission::{QUERY_TIMEOUT, admitted};
 use super::error_response::{Answer, ErrorResponse};
-use super::parameters;
 use super::parameters::Parameters;
+use super::{annotation, parameters};
+use crate::codec::path::Path;
+use crate::routing::{Route, Session};
+
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pd/api/v2/why/region/{id}", Read, Leader, region).documented(annotation!(region)),
+        Route::get("/pd/api/v2/why/store/{id}", Read, Leader, store).documented(annotation!(store)),
+    ]
+}
 
 /// Explains the state of a Region, and what the planner does about it. With `store`, also why that store gets no replica of it.
 #[utoipa::path(
@@ -34,15 +44,11 @@ use super::parameters::Parameters;
         (status = 503, description = "No leader, or too many questions at once", body = ApiError),
     )
 )]
-pub async fn region(
-    State(sessions): State<LeaderSessions>,
-    id: Result<Path<String>, PathRejection>,
-    RawQuery(query): RawQuery,
-) -> Answer {
+async fn region(session: Session, Path(id): Path<String>, RawQuery(query): RawQuery) -> Answer {
     let parameters = Parameters::parse(query.as_deref(), &["store"])?;
-    let id = parameters::id(id)?;
+    let id = parameters::id(&id)?;
     let store = parameters.integer("store", 1, usize::MAX)?.map(|store| StoreId(store as u64));
-    let why = admitted(&sessions, async |_, cluster| {
+    let why = admitted(&session, QUERY_TIMEOUT, async |cluster| {
         let unknown = || ErrorResponse::not_found("region", id, "pd-ctl region");
         let view = cluster.regions().get_by_id(RegionId(id)).ok_or_else(unknown)?;
         let asked = view.clone();
@@ -50,7 +56,7 @@ pub async fn region(
             let fit = store.map(|store| planner.why_not_store(now, &asked, store));
             (RegionFacts::ask(planner, now, &asked), fit)
         });
-        let (facts, fit) = facts.await.map_err(|_| ErrorResponse::no_leader(&sessions))?;
+        let (facts, fit) = facts.await.map_err(|_| ErrorResponse::NotLeader)?;
         let why = why::region(facts.ok_or_else(unknown)?, &view, now_ms());
         let Some((fit, store)) = fit.zip(store) else { return Ok(adapt_to_recovery(why, &cluster)) };
         let fit = fit.map_err(|_| unknown())?;
@@ -73,21 +79,21 @@ pub async fn region(
         (status = 503, description = "No leader, or too many questions at once", body = ApiError),
     )
 )]
-pub async fn store(
-    State(sessions): State<LeaderSessions>,
+async fn store(
+    session: Session,
     State(monitor): State<Arc<HealthMonitor>>,
-    id: Result<Path<String>, PathRejection>,
+    Path(id): Path<String>,
     RawQuery(query): RawQuery,
 ) -> Answer {
     Parameters::parse(query.as_deref(), &[])?;
-    let id = parameters::id(id)?;
-    let why = admitted(&sessions, async |_, cluster| {
+    let id = parameters::id(&id)?;
+    let why = admitted(&session, QUERY_TIMEOUT, async |cluster| {
         let unknown = || ErrorResponse::not_found("store", id, "pd-ctl store");
         // The planner still knows stores whose record was deleted.
         let without_tombstone =
             cluster.stores().table.get(&id).map(|record| FailedTombstone::of(record)).ok_or_else(unknown)?;
         let facts = cluster.plan(move |planner, now| StoreFacts::ask(planner, now, StoreId(id))).await;
-        let facts = facts.map_err(|_| ErrorResponse::no_leader(&sessions))?.ok_or_else(unknown)?;
+        let facts = facts.map_err(|_| ErrorResponse::NotLeader)?.ok_or_else(unknown)?;
         let caused = why::caused_by(monitor.health().await, id);
         Ok(adapt_to_recovery(why::store(facts, without_tombstone.as_ref(), &caused, now_ms()), &cluster))
     });

@@ -4,15 +4,16 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{FromRef, FromRequestParts};
+use axum::extract::FromRequestParts;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Response, StatusCode};
+use pd_cluster::app_state::AppState;
 use pd_cluster::health::forecast::to_api;
-use pd_cluster::{CallError, Cluster, ForecastError, LeaderSession, LeaderSessions, RuleChangeError};
+use pd_cluster::{CallError, Cluster, ForecastError, RuleChangeError};
 use pd_kv::state::run_to_completion;
 use pd_records::author::Author;
-use pd_records::config::{Draft, ReplicatedConfig};
+use pd_records::config::Draft;
 use pd_records::placement_rules::{BadRule, Bundle, GroupRecord, RuleRecord, RuleSet};
 use regex::Regex;
 use scheduler::{ClusterChange, Refusal, RuleName};
@@ -21,10 +22,11 @@ use serde_json::Value;
 use tracing::warn;
 
 use super::check_enabled;
+use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body};
-use crate::{HttpResult, bootstrapped, not_leader, not_written};
+use crate::routing::{Session, not_leader, not_written};
 
 /// Most rules that an answer names because too few stores match them.
 const SHORT_RULES_MAX: usize = 8;
@@ -41,8 +43,7 @@ struct RuleOperation {
 
 /// Extracts everything that a handler needs to change rules.
 pub struct RuleChange {
-    sessions: LeaderSessions,
-    session: Arc<LeaderSession>,
+    session: Session,
     cluster: Arc<Cluster>,
     author: Author,
     /// The request has more than one rule, so an error must name the wrong one.
@@ -51,23 +52,19 @@ pub struct RuleChange {
     is_dry_run: bool,
 }
 
-impl<S: Sync> FromRequestParts<S> for RuleChange
-where
-    LeaderSessions: FromRef<S>,
-    ReplicatedConfig: FromRef<S>,
-{
+impl FromRequestParts<AppState> for RuleChange {
     type Rejection = Response<Body>;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Self::Rejection> {
-        let sessions = LeaderSessions::from_ref(state);
-        let (session, cluster) = bootstrapped(&sessions).await?;
-        check_enabled(&ReplicatedConfig::from_ref(state))?;
+    async fn from_request_parts(parts: &mut Parts, app: &AppState) -> Result<Self, Self::Rejection> {
+        let session = Session::from_request_parts(parts, app).await?;
+        let Ok(author) = Author::from_request_parts(parts, app).await;
+        let cluster = session.bootstrapped()?;
+        check_enabled(&session)?;
         let query = Query::parse(parts.uri.query().unwrap_or_default());
         Ok(RuleChange {
-            sessions,
             session,
             cluster,
-            author: Author::of(&parts.headers, &parts.extensions),
+            author,
             has_several: true,
             is_dry_run: query.flag("dry-run").map_err(json::bad_request)?,
         })
@@ -87,7 +84,7 @@ impl RuleChange {
         }
         let short_before = self.short_rules().await;
         let changed = self.cluster.change_placement_rules(self.author.clone(), edit).await;
-        changed.map_err(|error| refused(&self.sessions, &error, self.has_several))?;
+        changed.map_err(|error| refused(&error, self.has_several))?;
         let short = self.short_rules().await;
         let newly_short = short.iter().filter(|rule| !short_before.contains(rule)).take(SHORT_RULES_MAX);
         let warnings: String = newly_short.map(|rule| format!(" Warning: {rule}.")).collect();
@@ -101,11 +98,11 @@ impl RuleChange {
 
     async fn forecast(&self, edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync) -> HttpResult {
         let rules = self.cluster.try_placement_rules(edit).await;
-        let rules = rules.map_err(|error| refused(&self.sessions, &error, self.has_several))?;
+        let rules = rules.map_err(|error| refused(&error, self.has_several))?;
         let change = ClusterChange { rules: rules.map(Arc::new), ..ClusterChange::default() };
-        match self.cluster.forecast(change).await {
+        match self.cluster.forecast(change, &self.session.limits().forecasts).await {
             Ok(forecast) => Ok(json::ok(&to_api(&forecast))),
-            Err(ForecastError::Call(_)) => Err(not_leader(&self.sessions)),
+            Err(ForecastError::Call(_)) => Err(not_leader()),
             Err(busy @ ForecastError::Busy) => {
                 Err(json::error(StatusCode::SERVICE_UNAVAILABLE, &busy.to_string()))
             }
@@ -127,7 +124,7 @@ impl RuleChange {
 
 /// The answer to a change of placement rules or label rules that was refused. If the request had several rules, it names
 /// the wrong one.
-pub fn refused(sessions: &LeaderSessions, error: &RuleChangeError, has_several: bool) -> Response<Body> {
+pub fn refused(error: &RuleChangeError, has_several: bool) -> Response<Body> {
     let text = error.to_string();
     match error {
         RuleChangeError::Rule(bad) if has_several => {
@@ -144,7 +141,7 @@ pub fn refused(sessions: &LeaderSessions, error: &RuleChangeError, has_several: 
         RuleChangeError::Write(failed) if failed.is_callers_mistake() => json::bad_request(text),
         RuleChangeError::Write(failed) => not_written(failed, &text),
         RuleChangeError::Contended => json::error(StatusCode::SERVICE_UNAVAILABLE, &text),
-        RuleChangeError::Call(CallError::Over) => not_leader(sessions),
+        RuleChangeError::Call(CallError::Over) => not_leader(),
         RuleChangeError::Call(_) => json::failed(text),
     }
 }

@@ -1,48 +1,62 @@
-//! Answers to requests that reach no handler. They are plain text, as from tikv/pd's redirector. Under `/pd/api/v2`
-//! they have the form of that API.
-
-use std::error::Error;
+//! Responses to requests that reach no handler. They are plain text, as from tikv/pd's redirector, except under
+//! `/pd/api/v2`, where they have the JSON form of that API.
 
 use api::ApiError;
 use axum::body::Body;
 use dashboard::answer;
-use http::{HeaderValue, Request, Response, StatusCode, Uri, header};
+use http::{HeaderValue, Request, Response, StatusCode, header};
+use pd_front::Rejection;
 use pd_records::access::AccessError;
 
 use crate::codec::json;
 
-/// When a client should try again if there is no leader or too much to do, in ms.
+/// When a client should try again if there is no leader or too much load, in ms.
 const RETRY_MS: u64 = 1_000;
 
-/// True for paths of the v2 API.
-pub fn is_v2(uri: &Uri) -> bool {
-    uri.path().starts_with("/pd/api/v2/")
+pub fn is_v2(path: &str) -> bool {
+    path.starts_with("/pd/api/v2/")
 }
 
-/// Refuses a caller without the role that it needs. With `has_users`, a person in a browser is asked for a password.
-pub fn refuse<B>(request: &Request<B>, error: &AccessError, has_users: bool) -> Response<Body> {
-    let (uri, headers, text) = (request.uri(), request.headers(), error.to_string());
+/// The response for a request that the client port has rejected. If there are users, a browser is asked for a password.
+pub fn not_admitted<B>(request: &Request<B>, reason: &Rejection) -> Response<Body> {
+    let (path, headers) = (request.uri().path(), request.headers());
+    let (error, has_users) = match reason {
+        Rejection::Access { error, has_users } => (error, *has_users),
+        Rejection::Limit(text) => return rejection(path, StatusCode::TOO_MANY_REQUESTS, text),
+    };
     let is_browser =
         headers.get(header::ACCEPT).is_some_and(|types| types.as_bytes().starts_with(b"text/html"));
     let may_log_in = has_users && is_browser && !headers.contains_key(header::AUTHORIZATION);
     if matches!(error, AccessError::Denied { .. }) && !may_log_in {
-        return refusal(uri, StatusCode::FORBIDDEN, &text);
+        return rejection(path, StatusCode::FORBIDDEN, &error.to_string());
     }
-    let mut response = refusal(uri, StatusCode::UNAUTHORIZED, &text);
-    // Browsers then ask for a password.
+    let mut response = rejection(path, StatusCode::UNAUTHORIZED, &error.to_string());
     let scheme = HeaderValue::from_static("Basic realm=\"pd\", charset=\"UTF-8\"");
     response.headers_mut().insert(header::WWW_AUTHENTICATE, scheme);
     response
 }
 
-/// Refuses a request of a client that sends too many.
-pub fn too_many_requests(uri: &Uri, refused: &impl Error) -> Response<Body> {
-    refusal(uri, StatusCode::TOO_MANY_REQUESTS, &refused.to_string())
+pub fn unknown_path(path: &str) -> Response<Body> {
+    // TiDB asks for the microservices of tikv/pd, and gets the response of a tikv/pd that runs without them.
+    if path.starts_with("/pd/api/v2/ms/") {
+        return json::v2_style(StatusCode::NOT_FOUND, &"not support microservice");
+    }
+    if !is_v2(path) {
+        return not_found();
+    }
+    let text = format!("there is no route {path}; /pd/api/v2/docs lists all routes");
+    let mut response = answer::error(StatusCode::NOT_FOUND, &ApiError::new("NOT_FOUND", text));
+    answer::secure(response.headers_mut());
+    response
 }
 
-/// The answer to a request that reaches no handler.
-pub fn refusal(uri: &Uri, status: StatusCode, text: &str) -> Response<Body> {
-    if !is_v2(uri) {
+/// The response of tikv/pd's router for an unknown path.
+pub fn not_found() -> Response<Body> {
+    rejection("", StatusCode::NOT_FOUND, "404 page not found")
+}
+
+pub fn rejection(path: &str, status: StatusCode, text: &str) -> Response<Body> {
+    if !is_v2(path) {
         let kind = HeaderValue::from_static("text/plain; charset=utf-8");
         return json::with_type(status, kind, Body::from(format!("{text}\n")));
     }
@@ -70,7 +84,10 @@ mod tests {
             let request = headers
                 .iter()
                 .fold(Request::get("/dashboard/"), |it, (name, value)| it.header(*name, *value));
-            let answer = refuse(&request.body(()).unwrap(), &denied, has_users);
+            let answer = not_admitted(
+                &request.body(()).unwrap(),
+                &Rejection::Access { error: denied.clone(), has_users },
+            );
             (answer.status().as_u16(), answer.headers().contains_key(header::WWW_AUTHENTICATE))
         };
         let page = ("accept", "text/html,*/*");

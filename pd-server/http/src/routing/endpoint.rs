@@ -1,0 +1,161 @@
+//! Presents the routes to the client port, and takes an admitted request through the limits of its lane.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use dashboard::Dashboard;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use http::header::ORIGIN;
+use http::{Request, Response};
+use pd_cluster::app_state::AppState;
+use pd_front::{Api, Audit, Cost, Endpoint, Need, Policy, Rejection, RequestContext, Responder};
+
+use super::table::{Match, with_path};
+use super::{Lane, Route, RouteTable, body_limit, long_responses, other_sites, proxy, rejection};
+use crate::etcd_gateway::{self, Gateway};
+
+pub struct HttpApi {
+    shared: Arc<Shared>,
+    /// `None` if the configuration turns it off.
+    gateway: Option<Gateway>,
+}
+
+/// What the endpoints of all routes share.
+pub struct Shared {
+    app: AppState,
+    pub table: RouteTable,
+    pub dashboard: Arc<Dashboard>,
+    pub grpc: Arc<dyn Api>,
+}
+
+impl HttpApi {
+    pub fn new(app: &AppState, table: RouteTable, dashboard: Arc<Dashboard>, grpc: Arc<dyn Api>) -> Self {
+        let gateway = app.pd.config.has_etcd_gateway().then(|| Gateway::new(Arc::clone(&grpc)));
+        Self { shared: Arc::new(Shared { app: app.clone(), table, dashboard, grpc }), gateway }
+    }
+}
+
+impl Api for HttpApi {
+    fn route(&self, request: &mut Request<Body>) -> Result<Arc<dyn Endpoint>, Box<Response<Body>>> {
+        if let Some(gateway) = self.gateway.as_ref().filter(|_| etcd_gateway::has_path(request.uri())) {
+            return gateway.route(request);
+        }
+        let method = request.method().clone();
+        Ok(match self.shared.table.find(&method, request.uri_mut()) {
+            Some(Match { route, prefix_bytes }) => {
+                let policy = route.policy_of(request.uri());
+                Arc::new(RouteEndpoint { api: Arc::clone(&self.shared), route, policy, prefix_bytes })
+            }
+            None => Arc::new(UnknownPath(if method.is_safe() { Need::Read } else { Need::Admin })),
+        })
+    }
+}
+
+/// The route of one request. Its handler finds it in the request's extensions.
+pub struct RouteEndpoint {
+    pub api: Arc<Shared>,
+    route: Arc<Route>,
+    policy: Policy,
+    prefix_bytes: usize,
+}
+
+impl Endpoint for RouteEndpoint {
+    fn policy(&self) -> Policy {
+        self.policy
+    }
+
+    fn name(&self) -> Option<&str> {
+        self.route.name.as_deref()
+    }
+
+    fn reject(&self, request: &Request<Body>, rejection: &Rejection) -> Response<Body> {
+        rejection::not_admitted(request, rejection)
+    }
+
+    fn call(
+        self: Arc<Self>,
+        mut request: Request<Body>,
+        context: RequestContext,
+    ) -> BoxFuture<'static, Response<Body>> {
+        let permits = match self.route.lane {
+            Lane::V1 | Lane::Metrics if self.prefix_bytes == 0 => {
+                return self.respond(request, context).boxed();
+            }
+            Lane::V1 | Lane::Metrics | Lane::V2 => context.limits().v2_requests.clone(),
+            Lane::Page => context.limits().page_requests.clone(),
+        };
+        let path = request.uri().path().get(self.prefix_bytes..);
+        if let Some(uri) = path.and_then(|path| with_path(request.uri(), path)) {
+            *request.uri_mut() = uri;
+        }
+        async move {
+            let origin = request.headers().get(ORIGIN).filter(|_| request.method().is_safe()).cloned();
+            let work = |request| Arc::clone(&self).respond(request, context).boxed();
+            let mut response =
+                self.api.dashboard.queue().run(self.path(), request, permits.take(1), work).await;
+            if let Some(origin) = origin {
+                other_sites::allow_members(&self.api.app.pd.members, origin, response.headers_mut());
+            }
+            response
+        }
+        .boxed()
+    }
+}
+
+impl RouteEndpoint {
+    /// The path of the route, with its parameters in braces.
+    pub fn path(&self) -> &str {
+        &self.route.path
+    }
+
+    async fn respond(self: Arc<Self>, request: Request<Body>, context: RequestContext) -> Response<Body> {
+        if let Some(rejected) = other_sites::reject_writes(&request) {
+            return rejected;
+        }
+        let limits = context.limits();
+        let mut request = match body_limit::read_body(request, limits, self.route.has_large_body).await {
+            Ok(request) => request,
+            Err(rejected) => return rejected,
+        };
+        if !request.method().is_safe() {
+            context.set_audit_body(request.body());
+            let author = context.author(request.headers());
+            request.extensions_mut().insert(author);
+        }
+        request.extensions_mut().insert(context.clone());
+        request.extensions_mut().insert(Arc::clone(&self));
+        let response = proxy::respond(&self.api.app, &self.route, &request, &context).await;
+        match self.route.lane {
+            Lane::V1 => long_responses::admit(&limits.v1_responses, response),
+            Lane::V2 => long_responses::admit(&limits.v2_responses, response),
+            Lane::Page => long_responses::admit(&limits.page_responses, response),
+            Lane::Metrics => response,
+        }
+    }
+}
+
+/// Responds with status 404 to a caller that has this role.
+struct UnknownPath(Need);
+
+impl Endpoint for UnknownPath {
+    fn policy(&self) -> Policy {
+        Policy::new(self.0, Responder::Local, Audit::Never, Cost::Normal)
+    }
+
+    fn name(&self) -> Option<&str> {
+        None
+    }
+
+    fn reject(&self, request: &Request<Body>, rejection: &Rejection) -> Response<Body> {
+        rejection::not_admitted(request, rejection)
+    }
+
+    fn call(
+        self: Arc<Self>,
+        request: Request<Body>,
+        _: RequestContext,
+    ) -> BoxFuture<'static, Response<Body>> {
+        std::future::ready(rejection::unknown_path(request.uri().path())).boxed()
+    }
+}

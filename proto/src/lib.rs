@@ -9,6 +9,10 @@
 #![allow(missing_docs, clippy::all, clippy::pedantic, reason = "generated code has its own style")]
 
 pub mod codec;
+mod headers;
+pub mod methods;
+
+pub use headers::{RequestWithHeader, ResponseWithHeader};
 
 include!(concat!(env!("OUT_DIR"), "/mod.rs"));
 

@@ -17,6 +17,7 @@ mod recovery;
 mod regions;
 mod rules;
 mod stores;
+mod tool_writes;
 
 pub use bootstrap::BadBootstrap;
 pub use cluster::Cluster;
@@ -56,3 +57,4 @@ pub use stores::refusal::StoreRefusal;
 pub use stores::scores::Scores;
 pub use stores::weights::WeightChange;
 pub use stores::{StoreHeartbeat, StoreRecord, StoreTable, TombstoneFailure, text};
+pub use tool_writes::ClientTxnError;

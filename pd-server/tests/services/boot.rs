@@ -10,24 +10,30 @@ use tonic::Code;
 
 use crate::heartbeats::Heartbeats;
 use crate::ports;
-use crate::server::{PdConnection, Server, TIMEOUT};
+use crate::server::{Deadline, PdConnection, Server, TIMEOUT};
+
+/// A store whose address is reserved for this test process.
+pub fn store(id: u64, labels: &[(&str, &str)]) -> metapb::Store {
+    let address = ports::store_address(id).unwrap();
+    let label = |&(key, value): &(&str, &str)| metapb::StoreLabel { key: key.into(), value: value.into() };
+    let (labels, version) = (labels.iter().map(label).collect(), "8.5.0".to_owned());
+    metapb::Store { id, peer_address: address.clone(), address, labels, version, ..Default::default() }
+}
+
+/// The heartbeat of a store with an empty disk.
+pub fn empty_store(store_id: u64) -> pdpb::StoreStats {
+    pdpb::StoreStats { store_id, capacity: 1 << 40, available: 1 << 40, ..Default::default() }
+}
 
 /// The first store with its first Region.
 pub fn first_store() -> (metapb::Store, metapb::Region) {
-    let store = metapb::Store {
-        id: 1,
-        address: ports::store_address(1).unwrap(),
-        peer_address: ports::store_address(1).unwrap(),
-        version: "8.5.0".to_owned(),
-        ..Default::default()
-    };
     let region = metapb::Region {
         id: 2,
         region_epoch: Some(metapb::RegionEpoch { conf_ver: 1, version: 1 }),
         peers: vec![metapb::Peer { id: 3, store_id: 1, ..Default::default() }],
         ..Default::default()
     };
-    (store, region)
+    (store(1, &[]), region)
 }
 
 /// Bootstraps the cluster and registers its first store.
@@ -37,9 +43,7 @@ pub async fn bootstrap(pd: &mut PdConnection) {
         pdpb::BootstrapRequest { header: pd.header(), store: Some(store.clone()), region: Some(region) };
     let answer = pd.client.bootstrap(request).await.unwrap().into_inner();
     assert_eq!(answer.header.unwrap().error, None);
-    let request = pdpb::PutStoreRequest { header: pd.header(), store: Some(store) };
-    let answer = pd.client.put_store(request).await.unwrap().into_inner();
-    assert_eq!(answer.header.unwrap().error, None);
+    pd.put_store(store).await;
 }
 
 #[tokio::test]
@@ -80,8 +84,7 @@ async fn tools_mark_a_restore_and_raise_ids() {
 #[tokio::test]
 async fn the_record_of_the_cluster_can_be_replaced() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
+    let mut pd = server.bootstrap().await;
     let (own, header) = (pd.cluster_id, pd.header());
     for (id, max_peer_count, refusal) in [
         (own, 5, None),
@@ -125,8 +128,7 @@ async fn finds_the_first_region(pd: &mut PdConnection) {
 #[tokio::test]
 async fn the_first_region_is_known_before_its_first_heartbeat() {
     let mut server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
+    let mut pd = server.bootstrap().await;
     finds_the_first_region(&mut pd).await;
     server.restart();
     let mut pd = server.connect().await;
@@ -155,11 +157,8 @@ async fn the_first_region_is_known_before_its_first_heartbeat() {
 #[tokio::test]
 async fn a_new_leader_omits_a_stored_heartbeat_time_that_may_be_outdated() {
     let mut server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
-    let stats = Some(pdpb::StoreStats { store_id: 1, ..Default::default() });
-    let request = pdpb::StoreHeartbeatRequest { header: pd.header(), stats, ..Default::default() };
-    pd.client.store_heartbeat(request).await.unwrap();
+    let mut pd = server.bootstrap().await;
+    pd.store_heartbeat(empty_store(1)).await;
     tokio::time::sleep(Duration::from_millis(scheduler::DISCONNECTED_MS + 2_000)).await;
     server.restart();
     let mut pd = server.connect().await;
@@ -181,10 +180,7 @@ async fn a_store_boots_step_by_step() {
     assert_eq!(pd.client.get_members(ask(wrong)).await.unwrap().into_inner(), first);
     assert_ne!(first.header.as_ref().unwrap().cluster_id, 0);
     let leader = first.leader.clone().unwrap();
-    assert_eq!(
-        (leader.name.as_str(), &leader.client_urls),
-        ("pd1", &vec![format!("http://{}", server.client)])
-    );
+    assert_eq!((leader.name.as_str(), &leader.client_urls), ("pd1", &vec![server.url()]));
     assert_eq!((first.etcd_leader, first.members), (first.leader, vec![leader]));
     let info = pd.client.get_cluster_info(pdpb::GetClusterInfoRequest::default()).await.unwrap().into_inner();
     assert_eq!(info.service_modes, [i32::from(pdpb::ServiceMode::PdSvcMode)]);
@@ -194,7 +190,7 @@ async fn a_store_boots_step_by_step() {
     assert!(!recovering.unwrap().into_inner().marked);
 
     // Resource control: settings and controller exist, and a watch from the revision in the header repeats them.
-    let mut meta = MetaStorageClient::connect(format!("http://{}", server.client)).await.unwrap();
+    let mut meta = MetaStorageClient::connect(server.url()).await.unwrap();
     let get = |key: &str, end: &str| meta_storagepb::GetRequest {
         header: None,
         key: key.to_owned().into(),
@@ -268,10 +264,9 @@ async fn a_store_boots_step_by_step() {
     let (known, unknown) = (resolved(1), resolved(99));
     pd.client.report_min_resolved_ts(known).await.unwrap();
     let kept = format!("/pd/{}/raft/min_resolved_ts", pd.cluster_id);
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Deadline::start();
     while meta.get(get(&kept, "")).await.unwrap().into_inner().kvs.first().is_none_or(|kv| kv.value != "4d") {
-        assert!(Instant::now() < until, "the minimum of resolved timestamps is not kept");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        deadline.pause("the minimum of resolved timestamps is not kept").await;
     }
     let status = pd.client.report_min_resolved_ts(unknown).await.unwrap_err();
     assert_eq!(
@@ -295,14 +290,13 @@ async fn a_member_alone_names_its_dead_url_until_a_store_reaches_it() {
     let server = Server::within("set -- \"$@\" --advertise-client-urls http://127.0.0.1:1");
     let mut pd = server.connect().await;
     let until_named = async |is_named: bool| {
-        let until = Instant::now() + TIMEOUT;
+        let deadline = Deadline::start();
         loop {
             let (_, health) = server.http("GET", "/pd/api/v2/health").await;
             if health.contains("MEMBER_WRONG_URL") == is_named {
                 return health;
             }
-            assert!(Instant::now() < until, "{health}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            deadline.pause(&format!("{health}")).await;
         }
     };
     let health = until_named(true).await;

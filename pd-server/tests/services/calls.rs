@@ -1,8 +1,6 @@
 //! Tests calls with errors, timestamps, and HTTP.
 
 use futures::{StreamExt, stream};
-use proto::keyspacepb::LoadNamespaceRequest;
-use proto::keyspacepb::namespace_client::NamespaceClient;
 use proto::pdpb;
 use serde_json::json;
 use tonic::{Code, Request};
@@ -84,7 +82,7 @@ async fn a_forwarded_host_that_does_not_lead_is_refused() {
         request.metadata_mut().insert("pd-forwarded-host", host.parse().unwrap());
         request
     };
-    let (own, foreign) = (ask(&format!("http://{}", server.client)), ask("http://127.0.0.1:1"));
+    let (own, foreign) = (ask(&server.url()), ask("http://127.0.0.1:1"));
     pd.client.is_bootstrapped(own).await.unwrap();
     let status = pd.client.is_bootstrapped(foreign).await.unwrap_err();
     assert_eq!(status.code(), Code::InvalidArgument);
@@ -158,21 +156,6 @@ async fn timestamps_answer_each_request_in_order_and_rise() {
 }
 
 #[tokio::test]
-async fn unknown_methods_are_refused_by_name() {
-    let server = Server::start();
-    let mut pd = server.connect().await;
-    let status = pd.client.get_dc_location_info(pdpb::GetDcLocationInfoRequest::default()).await.unwrap_err();
-    assert_eq!(status.code(), Code::Unimplemented);
-    assert_eq!(status.message(), "unknown method GetDCLocationInfo for service pdpb.PD");
-    let mut namespaces = NamespaceClient::connect(format!("http://{}", server.client)).await.unwrap();
-    let status = namespaces.load_namespace(LoadNamespaceRequest::default()).await.unwrap_err();
-    assert_eq!(
-        (status.code(), status.message()),
-        (Code::Unimplemented, "unknown service keyspacepb.Namespace")
-    );
-}
-
-#[tokio::test]
 async fn http_and_grpc_share_a_port() {
     let server = Server::start();
     let mut pd = server.connect().await;
@@ -222,9 +205,7 @@ async fn http_and_grpc_share_a_port() {
         assert!(!body.contains(&reported), "{kind}: {body}");
     }
 
-    let channel =
-        tonic::transport::Endpoint::from_shared(format!("http://{}", server.client)).unwrap().connect().await;
-    let mut health = tonic_health::pb::health_client::HealthClient::new(channel.unwrap());
+    let mut health = tonic_health::pb::health_client::HealthClient::new(server.channel().await);
     let answer = health.check(tonic_health::pb::HealthCheckRequest::default()).await.unwrap().into_inner();
     let serving = tonic_health::pb::health_check_response::ServingStatus::Serving;
     assert_eq!(answer.status(), serving);

@@ -11,7 +11,7 @@ use crate::server::Server;
 
 async fn connect(server: &Server) -> DiagnosticsClient<Channel> {
     server.connect().await;
-    DiagnosticsClient::connect(format!("http://{}", server.client)).await.unwrap()
+    DiagnosticsClient::connect(server.url()).await.unwrap()
 }
 
 async fn search(

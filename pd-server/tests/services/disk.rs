@@ -15,7 +15,7 @@ const WRITES_MAX: u32 = 300;
 async fn a_member_that_cannot_write_ends_as_a_program_that_failed() {
     let mut server = Server::within(LIMITS);
     server.connect().await;
-    let mut meta = MetaStorageClient::connect(format!("http://{}", server.client)).await.unwrap();
+    let mut meta = MetaStorageClient::connect(server.url()).await.unwrap();
     let mut taken = 0;
     loop {
         let put =

@@ -1,7 +1,5 @@
 //! Tests DR Auto-Sync. The test plays one store in each data centre.
 
-use std::time::{Duration, Instant};
-
 use proto::replication_modepb::{
     DrAutoSyncState, RegionReplicationState, RegionReplicationStatus, ReplicationStatus,
     StoreDrAutoSyncStatus,
@@ -9,10 +7,9 @@ use proto::replication_modepb::{
 use proto::{metapb, pdpb};
 use serde_json::{Value, json};
 
-use crate::boot::{bootstrap, first_store};
+use crate::boot::{bootstrap, store};
 use crate::heartbeats::{Heartbeats, region};
-use crate::ports;
-use crate::server::{PdConnection, Server, TIMEOUT};
+use crate::server::{Deadline, PdConnection, Server, until};
 
 const CONFIG: &str = "/pd/api/v1/config/replication-mode";
 
@@ -29,13 +26,7 @@ impl TwoDataCentres {
     async fn start(mut pd: PdConnection) -> Self {
         bootstrap(&mut pd).await;
         for (id, dc) in [(1, "a"), (2, "b"), (9, "a")] {
-            let address = ports::store_address(id).unwrap();
-            let label = metapb::StoreLabel { key: "dc".into(), value: dc.into() };
-            let (first, _) = first_store();
-            let store =
-                metapb::Store { id, peer_address: address.clone(), address, labels: vec![label], ..first };
-            let request = pdpb::PutStoreRequest { header: pd.header(), store: Some(store) };
-            assert_eq!(pd.client.put_store(request).await.unwrap().into_inner().header.unwrap().error, None);
+            pd.put_store(store(id, &[("dc", dc)])).await;
         }
         let peer = |id| metapb::Peer { id: id + 2, store_id: id, ..Default::default() };
         let region = metapb::Region { peers: vec![peer(1), peer(2)], ..region(2, "", "", 2) };
@@ -54,7 +45,7 @@ impl TwoDataCentres {
 
     /// Sends heartbeats of the living stores, which confirm each state, until PD has this state.
     async fn reach(&mut self, living: &[u64], state: DrAutoSyncState) {
-        let until = Instant::now() + TIMEOUT;
+        let deadline = Deadline::start();
         loop {
             for store in living {
                 if let Some(status) = self.heartbeat(*store).await.and_then(|status| status.dr_auto_sync) {
@@ -69,17 +60,8 @@ impl TwoDataCentres {
                 state_id: self.state_id,
             };
             self.heartbeats.send_with(&self.region, Some(recovered)).await;
-            assert!(Instant::now() < until, "{state:?} is not reached");
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            deadline.pause(&format!("{state:?} is not reached")).await;
         }
-    }
-}
-
-async fn eventually(what: &str, is_so: impl Fn() -> bool) {
-    let until = Instant::now() + TIMEOUT;
-    while !is_so() {
-        assert!(Instant::now() < until, "{what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
@@ -105,14 +87,13 @@ async fn a_lost_data_centre_is_left_behind_and_synchronized_again() {
 
     stores.reach(&[1], DrAutoSyncState::Async).await;
     // TiKV sends Raft messages only to the available stores, so the empty store must be one of them.
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Deadline::start();
     loop {
         stores.reach(&[1], DrAutoSyncState::Async).await;
         if stores.heartbeat(9).await.unwrap().dr_auto_sync.unwrap().available_stores == [1, 9] {
             break;
         }
-        assert!(Instant::now() < until, "the empty store does not become available");
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        deadline.pause("the empty store does not become available").await;
     }
     let (_, text) = server.http("GET", "/pd/api/v1/replication_mode/status").await;
     let shown: Value = serde_json::from_str(&text).unwrap();
@@ -122,15 +103,14 @@ async fn a_lost_data_centre_is_left_behind_and_synchronized_again() {
     assert!(refused.message.contains("pause-region-split"), "{}", refused.message);
     let file = server.data_dir().join("DR_STATE");
     let is_async = || std::fs::read_to_string(&file).is_ok_and(|text| text.contains(r#""state":"async""#));
-    eventually("the file has the state", is_async).await;
+    until("the file has the state", is_async).await;
 
     stores.reach(&[1, 2], DrAutoSyncState::Sync).await;
     let (status, text) = server.http_json("POST", CONFIG, &json!({"replication-mode": "majority"})).await;
     assert_eq!(status, 200, "{text}");
-    eventually("the file is removed", || !file.exists()).await;
-    let until = Instant::now() + TIMEOUT;
+    until("the file is removed", || !file.exists()).await;
+    let deadline = Deadline::start();
     while stores.heartbeat(1).await != Some(ReplicationStatus::default()) {
-        assert!(Instant::now() < until, "the stores still get a state");
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        deadline.pause("the stores still get a state").await;
     }
 }

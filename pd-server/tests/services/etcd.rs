@@ -29,10 +29,9 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-use crate::boot::bootstrap;
 use crate::server::{Server, TIMEOUT};
 
 /// Keys and values as `key=value`, in order.
@@ -50,7 +49,7 @@ async fn range(kv: &mut KvClient<Channel>, asked: RangeRequest) -> Result<RangeR
 async fn ranges_have_all_options_of_etcd() {
     let server = Server::start();
     server.connect().await;
-    let url = format!("http://{}", server.client);
+    let url = server.url();
     let mut meta = MetaStorageClient::connect(url.clone()).await.unwrap();
     let mut revisions = Vec::new();
     for (key, value) in [("/t/a", "3"), ("/t/b", "1"), ("/t/c", "2"), ("/t/a", "4")] {
@@ -111,7 +110,7 @@ async fn any_member_answers_as_an_etcd() {
     let mut ids = Vec::new();
     for server in &servers {
         server.connect().await;
-        let url = format!("http://{}", server.client);
+        let url = server.url();
         let mut maintenance = MaintenanceClient::connect(url.clone()).await.unwrap();
         let status = maintenance.status(StatusRequest {}).await.unwrap().into_inner();
         let header = status.header.unwrap();
@@ -140,11 +139,6 @@ async fn any_member_answers_as_an_etcd() {
     assert_eq!(ids.len(), 3, "each tells of itself");
 }
 
-pub async fn channel(server: &Server) -> Channel {
-    server.connect().await;
-    Endpoint::from_shared(format!("http://{}", server.client)).unwrap().connect().await.unwrap()
-}
-
 pub fn put(key: &str, value: impl Into<bytes::Bytes>) -> proto::etcdserverpb::PutRequest {
     proto::etcdserverpb::PutRequest { key: key.to_owned().into(), value: value.into(), ..Default::default() }
 }
@@ -153,7 +147,7 @@ pub fn put(key: &str, value: impl Into<bytes::Bytes>) -> proto::etcdserverpb::Pu
 async fn a_lease_ends_with_its_keys_and_pds_own_keys_are_refused() {
     let server = Server::start();
     let cluster_id = server.connect().await.cluster_id;
-    let channel = channel(&server).await;
+    let channel = server.channel().await;
     let (mut kv, mut leases) = (KvClient::new(channel.clone()), LeaseClient::new(channel.clone()));
     let granted = leases.lease_grant(LeaseGrantRequest { ttl: 1, id: 0 }).await.unwrap().into_inner();
     assert!(granted.id > 0 && granted.ttl == 2, "{granted:?}");
@@ -188,9 +182,8 @@ async fn a_lease_ends_with_its_keys_and_pds_own_keys_are_refused() {
 #[tokio::test]
 async fn a_transaction_sees_one_safe_point_while_pd_moves_it() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
-    let mut kv = KvClient::new(channel(&server).await);
+    let mut pd = server.bootstrap().await;
+    let mut kv = KvClient::new(server.channel().await);
     let moving = tokio::spawn(async move {
         for safe_point in 1..=300 {
             let request = pdpb::UpdateGcSafePointRequest { header: pd.header(), safe_point };
@@ -268,7 +261,7 @@ pub async fn next(answers: &mut Streaming<WatchResponse>) -> WatchResponse {
 #[tokio::test]
 async fn a_large_revision_comes_in_fragments_if_the_client_asks_for_them() {
     let server = Server::start();
-    let channel = channel(&server).await;
+    let channel = server.channel().await;
     let mut kv = KvClient::new(channel.clone());
     let value = vec![b'v'; 1_000_000];
     kv.put(put("/f/1", value.clone())).await.unwrap();
@@ -294,7 +287,7 @@ async fn a_large_revision_comes_in_fragments_if_the_client_asks_for_them() {
 #[tokio::test]
 async fn a_watch_that_a_compaction_ends_keeps_its_id_until_the_client_cancels_it() {
     let server = Server::start();
-    let channel = channel(&server).await;
+    let channel = server.channel().await;
     let mut kv = KvClient::new(channel.clone());
     let revision = kv.put(put("/i", "1")).await.unwrap().into_inner().header.unwrap().revision;
     kv.compact(CompactionRequest { revision, physical: false }).await.unwrap();
@@ -333,7 +326,7 @@ async fn a_watch_that_a_compaction_ends_keeps_its_id_until_the_client_cancels_it
 #[tokio::test]
 async fn locks_and_elections_have_one_owner() {
     let server = Server::start();
-    let channel = channel(&server).await;
+    let channel = server.channel().await;
     let mut lease = LeaseClient::new(channel.clone());
     let ids = [7, 8];
     for id in ids {
@@ -376,7 +369,7 @@ async fn locks_and_elections_have_one_owner() {
 #[tokio::test]
 async fn pd_recover_gets_its_cluster_id_at_a_revision_that_is_raised_already() {
     let server = Server::start();
-    let mut kv = KvClient::new(channel(&server).await);
+    let mut kv = KvClient::new(server.channel().await);
     let keys = Keys::new(7);
     let is_new = Compare {
         key: keys.cluster(),

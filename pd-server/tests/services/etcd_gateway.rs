@@ -1,16 +1,13 @@
 //! Tests etcd's JSON gateway. The expected statuses and bodies are those of tikv/pd 8.5.
 
-use std::time::{Duration, Instant};
-
-use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest};
 use serde_json::{Value, json};
 
-use crate::etcd::{channel, put};
-use crate::server::{Server, TIMEOUT, send};
+use crate::etcd::put;
+use crate::server::{Deadline, Server, send};
 
 /// Posts a body with the content type of `curl -d`. Returns the status and the JSON, or the text if it is no JSON.
 async fn post_with(server: &Server, path: &str, headers: &[(&str, &str)], body: &str) -> (u16, Value) {
@@ -31,7 +28,7 @@ async fn post(server: &Server, path: &str, body: Value) -> Value {
 async fn every_member_serves_keys_as_json() {
     let servers = Server::group(3);
     let cluster_id = servers[0].connect().await.cluster_id;
-    let mut kv = KvClient::new(channel(&servers[0]).await);
+    let mut kv = KvClient::new(servers[0].channel().await);
     // Together, the values are too long for one page, so the response is streamed.
     let long = "v".repeat(600 << 10);
     for n in 0..4 {
@@ -109,7 +106,7 @@ async fn every_member_serves_keys_as_json() {
 #[tokio::test]
 async fn the_gateway_checks_users_and_audits_their_writes() {
     let server = Server::start();
-    let mut auth = AuthClient::new(channel(&server).await);
+    let mut auth = AuthClient::new(server.channel().await);
     for (name, role) in [("root", "root"), ("alice", "operate"), ("bob", "read")] {
         let add = AuthUserAddRequest { name: name.into(), password: "secret".into(), ..Default::default() };
         auth.user_add(add).await.unwrap();
@@ -140,11 +137,10 @@ async fn the_gateway_checks_users_and_audits_their_writes() {
         assert_eq!(found, status, "{path} with {credentials:?}: {json}");
     }
 
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Deadline::start();
     let is_put =
         |line: &str| ["alice", "/etcdserverpb.KV/Put", "127.0.0.1:"].iter().all(|part| line.contains(part));
     while !std::fs::read_to_string(server.data_dir().join("audit_keys.log")).unwrap().lines().any(is_put) {
-        assert!(Instant::now() < until, "the audit log lacks the write");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        deadline.pause("the audit log lacks the write").await;
     }
 }

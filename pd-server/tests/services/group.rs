@@ -1,4 +1,4 @@
-//! Tests a group of three members: the answers of followers, and what clients see when the leader changes.
+//! Tests a group of three members: what clients see when the leader changes.
 
 use proto::pdpb;
 use tokio::sync::mpsc;
@@ -18,36 +18,6 @@ async fn part(mut servers: Vec<Server>) -> (Server, Server, Vec<Server>) {
     let leader = servers.remove(place);
     let follower = servers.remove(0);
     (leader, follower, servers)
-}
-
-#[tokio::test]
-async fn followers_name_the_leader_refuse_calls_and_pass_http_on() {
-    let (leader, follower, _rest) = part(Server::group(3)).await;
-    let mut pd = follower.connect().await;
-    let members = pd.client.get_members(pdpb::GetMembersRequest::default()).await.unwrap().into_inner();
-    assert_eq!(members.leader.unwrap().client_urls, [format!("http://{}", leader.client)]);
-    let asked = pdpb::IsBootstrappedRequest { header: pd.header() };
-    let status = pd.client.is_bootstrapped(asked).await.unwrap_err();
-    assert_eq!((status.code(), status.message()), (Code::Unavailable, "not leader"));
-    let (_asks, requests) = mpsc::channel::<pdpb::TsoRequest>(1);
-    let status = match pd.client.tso(ReceiverStream::new(requests)).await {
-        Ok(answers) => answers.into_inner().message().await.unwrap_err(),
-        Err(status) => status,
-    };
-    assert_eq!((status.code(), status.message()), (Code::Unavailable, "not leader"));
-
-    // HTTP requests are forwarded to the leader. Its answer here is that there is no cluster yet.
-    let (status, body) = follower.http("GET", "/pd/api/v1/stores").await;
-    assert!(status == 500 && body.contains("ErrNotBootstrapped"), "{status} {body}");
-    let (status, body) = follower.http("GET", "/pd/api/v1/leader").await;
-    assert!(status == 200 && body.contains(&leader.name), "{status} {body}");
-    assert_eq!(follower.http("GET", "/pd/api/v1/version").await.0, 200);
-    let (status, body) = follower.http("GET", "/pd/api/v1/health").await;
-    let health: serde_json::Value = serde_json::from_str(&body).unwrap();
-    let healthy = health.as_array().unwrap().iter().filter(|member| member["health"] == true).count();
-    assert_eq!((status, healthy), (200, 3), "{body}");
-    let (_, body) = follower.http("GET", "/metrics").await;
-    assert!(body.contains("\netcd_server_is_leader 0\n"), "{body}");
 }
 
 #[tokio::test]

@@ -1,16 +1,14 @@
 //! Tests heartbeats of Regions, lookups, splits, and the removal of stores.
 
-use std::time::{Duration, Instant};
-
 use proto::replication_modepb::RegionReplicationStatus;
 use proto::{metapb, pdpb};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 
-use crate::boot::{bootstrap, first_store};
+use crate::boot::{first_store, store};
 use crate::ports;
-use crate::server::{PdConnection, Server, TIMEOUT};
+use crate::server::{Deadline, PdConnection, Server, TIMEOUT};
 
 pub struct Heartbeats {
     sender: mpsc::Sender<pdpb::RegionHeartbeatRequest>,
@@ -74,23 +72,21 @@ async fn region_by_id(pd: &mut PdConnection, region_id: u64) -> Option<metapb::R
 }
 
 pub async fn wait_for_region(pd: &mut PdConnection, id: u64, version: u64) -> metapb::Region {
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Deadline::start();
     loop {
         if let Some(region) = region_by_id(pd, id).await
             && region.region_epoch.unwrap().version == version
         {
             return region;
         }
-        assert!(Instant::now() < until, "region {id} of version {version} does not appear");
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.pause(&format!("region {id} of version {version} does not appear")).await;
     }
 }
 
 #[tokio::test]
 async fn heartbeats_feed_the_look_ups() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
+    let mut pd = server.bootstrap().await;
     let mut heartbeats = Heartbeats::open(&mut pd).await;
     let three = [region(7, "", "b", 3), region(8, "b", "d", 3), region(9, "d", "", 3)];
     for region in &three {
@@ -169,8 +165,7 @@ async fn heartbeats_feed_the_look_ups() {
 #[tokio::test]
 async fn while_half_of_a_split_is_known_no_key_gets_a_region_that_lacks_it() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
+    let mut pd = server.bootstrap().await;
     let heartbeats = Heartbeats::open(&mut pd).await;
     heartbeats.send(&region(7, "", "", 3)).await;
     wait_for_region(&mut pd, 7, 3).await;
@@ -191,8 +186,7 @@ async fn while_half_of_a_split_is_known_no_key_gets_a_region_that_lacks_it() {
 #[tokio::test]
 async fn an_unknown_store_ends_its_stream() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
+    let mut pd = server.bootstrap().await;
     let mut heartbeats = Heartbeats::open(&mut pd).await;
     let mut foreign = region(7, "", "", 1);
     foreign.peers[0].store_id = 77;
@@ -205,29 +199,15 @@ async fn an_unknown_store_ends_its_stream() {
 #[tokio::test]
 async fn a_store_that_is_about_to_stop_loses_its_leaders() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
-    let (first, _) = first_store();
-    let address = ports::store_address(2).unwrap();
-    let second = metapb::Store { id: 2, address: address.clone(), peer_address: address, ..first };
-    let request = pdpb::PutStoreRequest { header: pd.header(), store: Some(second) };
-    assert_eq!(pd.client.put_store(request).await.unwrap().into_inner().header.unwrap().error, None);
+    let mut pd = server.bootstrap().await;
+    pd.put_store(store(2, &[])).await;
     let mut led = region(2, "", "", 5);
     led.peers.push(metapb::Peer { id: 21, store_id: 2, ..Default::default() });
     let mut heartbeats = Heartbeats::open(&mut pd).await;
     heartbeats.send(&led).await;
     wait_for_region(&mut pd, 2, 5).await;
     for store_id in [2, 1] {
-        let stats = pdpb::StoreStats {
-            store_id,
-            capacity: 1 << 40,
-            available: 1 << 40,
-            is_stopping: store_id == 1,
-            ..Default::default()
-        };
-        let request =
-            pdpb::StoreHeartbeatRequest { header: pd.header(), stats: Some(stats), ..Default::default() };
-        pd.client.store_heartbeat(request).await.unwrap();
+        pd.store_heartbeat(pdpb::StoreStats { is_stopping: store_id == 1, ..empty_store(store_id) }).await;
     }
     let to = tokio::time::timeout(TIMEOUT, async {
         loop {
@@ -243,8 +223,7 @@ async fn a_store_that_is_about_to_stop_loses_its_leaders() {
 #[tokio::test]
 async fn splits_get_fresh_ids_unless_the_picture_is_old() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
+    let mut pd = server.bootstrap().await;
     let heartbeats = Heartbeats::open(&mut pd).await;
     heartbeats.send(&region(7, "", "", 5)).await;
     wait_for_region(&mut pd, 7, 5).await;
@@ -294,8 +273,7 @@ async fn splits_get_fresh_ids_unless_the_picture_is_old() {
 #[tokio::test]
 async fn a_taken_address_is_free_after_the_store_is_a_tombstone() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
+    let mut pd = server.bootstrap().await;
     let (store, _) = first_store();
     // A second store, which holds all the data.
     let second = metapb::Store {
@@ -304,8 +282,7 @@ async fn a_taken_address_is_free_after_the_store_is_a_tombstone() {
         peer_address: String::new(),
         ..store.clone()
     };
-    let second = pdpb::PutStoreRequest { header: pd.header(), store: Some(second) };
-    assert_eq!(pd.client.put_store(second).await.unwrap().into_inner().header.unwrap().error, None);
+    pd.put_store(second).await;
     let heartbeats = Heartbeats::open(&mut pd).await;
     let mut elsewhere = region(2, "", "", 1);
     elsewhere.peers[0].store_id = 2;
@@ -326,7 +303,7 @@ async fn a_taken_address_is_free_after_the_store_is_a_tombstone() {
     assert_eq!(status, 400, "it would leave fewer stores than replicas: {body}");
     let (status, body) = server.http("DELETE", "/pd/api/v1/store/1?force").await;
     assert_eq!((status, body.as_str()), (200, "\"The store is set as Offline.\"\n"));
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Deadline::start();
     loop {
         let request = pdpb::GetStoreRequest { header: pd.header(), store_id: 1 };
         let found = pd.client.get_store(request).await.unwrap().into_inner().store.unwrap();
@@ -334,8 +311,7 @@ async fn a_taken_address_is_free_after_the_store_is_a_tombstone() {
             assert_eq!(found.node_state(), metapb::NodeState::Removed);
             break;
         }
-        assert!(Instant::now() < until, "the empty store is no tombstone yet");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        deadline.pause("the empty store is no tombstone yet").await;
     }
     let answer = pd.client.put_store(twin).await.unwrap().into_inner();
     assert_eq!(answer.header.unwrap().error, None);
@@ -357,8 +333,7 @@ async fn a_taken_address_is_free_after_the_store_is_a_tombstone() {
 #[tokio::test]
 async fn streams_end_with_not_leader_when_the_server_stops() {
     let mut server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
+    let mut pd = server.bootstrap().await;
     let mut heartbeats = Heartbeats::open(&mut pd).await;
     heartbeats.send(&region(7, "", "", 1)).await;
     wait_for_region(&mut pd, 7, 1).await;

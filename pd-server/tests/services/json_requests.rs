@@ -3,17 +3,10 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use crate::boot::bootstrap;
 use crate::server::{Server, send};
 
 const LABEL_RULE: &str = "/pd/api/v1/config/region-label/rule";
 const AFFINITY_GROUPS: &str = "/pd/api/v2/affinity-groups";
-
-async fn bootstrapped() -> Server {
-    let server = Server::start();
-    bootstrap(&mut server.connect().await).await;
-    server
-}
 
 async fn post(server: &Server, path: &str, body: &str) -> (u16, String) {
     let response = send(&server.client, "POST", path, &[], Bytes::copy_from_slice(body.as_bytes())).await;
@@ -28,7 +21,8 @@ async fn get(server: &Server, path: &str) -> Value {
 
 #[tokio::test]
 async fn fields_match_in_any_letter_case() {
-    let server = bootstrapped().await;
+    let server = Server::start();
+    server.bootstrap().await;
     for (path, body, shown_at, pointer, expected) in [
         (
             "/pd/api/v1/config/rule",
@@ -98,7 +92,8 @@ async fn fields_match_in_any_letter_case() {
 
 #[tokio::test]
 async fn a_resource_group_keeps_its_limits_if_a_change_has_none() {
-    let server = bootstrapped().await;
+    let server = Server::start();
+    server.bootstrap().await;
     let path = "/resource-manager/api/v1/config/group";
     let limits = json!({"r_u": {"settings": {"fill_rate": 5}}});
     for (method, priority, limits) in
@@ -114,7 +109,8 @@ async fn a_resource_group_keeps_its_limits_if_a_change_has_none() {
 
 #[tokio::test]
 async fn missing_fields_and_wrong_parameters_are_rejected() {
-    let server = bootstrapped().await;
+    let server = Server::start();
+    server.bootstrap().await;
     let label_rule = |label: Value, range: Value| {
         json!({"id": "l", "labels": [label], "rule_type": "key-range", "data": [range]}).to_string()
     };

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::boot::{bootstrap, first_store};
 use crate::heartbeats::Heartbeats;
-use crate::server::{PdConnection, Server, TIMEOUT};
+use crate::server::{Deadline, PdConnection, Server, TIMEOUT};
 
 /// Splits the only Region of a store wherever PD asks for it.
 async fn split_on_request(mut pd: PdConnection) {
@@ -59,9 +59,8 @@ async fn ask(server: &Server, method: &str, path: &str, body: Value) -> (u16, Va
 #[tokio::test]
 async fn a_new_keyspace_gets_regions_of_its_own() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
-    let mut keyspaces = KeyspaceClient::connect(format!("http://{}", server.client)).await.unwrap();
+    let mut pd = server.bootstrap().await;
+    let mut keyspaces = KeyspaceClient::connect(server.url()).await.unwrap();
     let header = pd.header();
     let watch = wire::WatchKeyspacesRequest { header: header.clone() };
     let mut changes = keyspaces.watch_keyspaces(watch).await.unwrap().into_inner();
@@ -121,10 +120,9 @@ async fn a_cancelled_bootstrap_still_creates_the_configured_keyspaces() {
     while timeout(patience, pd.client.bootstrap(request.clone())).await.is_err() {
         patience += Duration::from_millis(1);
     }
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Deadline::start();
     while ask(&server, "GET", "/first", Value::Null).await.0 != 200 {
-        assert!(Instant::now() < deadline, "the keyspace was not created");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        deadline.pause("the keyspace was not created").await;
     }
 }
 
@@ -160,8 +158,7 @@ async fn keyspaces_can_have_configured_names_and_chosen_ids() {
 #[tokio::test]
 async fn keyspaces_change_only_in_order() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
+    let mut pd = server.bootstrap().await;
     let config = json!({"keyspace.wait-region-split": false});
     assert_eq!(server.http_json("POST", "/pd/api/v1/config", &config).await.0, 200);
     for (name, text) in [
@@ -181,7 +178,7 @@ async fn keyspaces_change_only_in_order() {
     assert!(status == 400 && refused.as_str().unwrap().contains("gc_management_type"), "{refused}");
     assert_eq!(ask(&server, "PUT", "/DEFAULT/state", json!({"state": "disabled"})).await.0, 400);
     assert_eq!(ask(&server, "PUT", "/own/state", json!({"state": "off"})).await.0, 400);
-    let mut keyspaces = KeyspaceClient::connect(format!("http://{}", server.client)).await.unwrap();
+    let mut keyspaces = KeyspaceClient::connect(server.url()).await.unwrap();
     for state in [wire::KeyspaceState::Disabled, wire::KeyspaceState::Enabled] {
         let header = pd.header();
         let keyspace = Some(wire::update_keyspace_state_request::Keyspace::Id(1));

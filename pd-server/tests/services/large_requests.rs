@@ -1,7 +1,6 @@
 //! Tests the largest requests that TiKV, TiDB and their tools send, and the log of requests that exceed a limit.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use pd_kv::keys::Keys;
@@ -12,24 +11,17 @@ use proto::{metapb, pdpb};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use crate::boot::bootstrap;
-use crate::etcd::{channel, watch};
+use crate::etcd::watch;
 use crate::heartbeats::{Heartbeats, region, wait_for_region};
-use crate::server::{PdConnection, Server, TIMEOUT};
+use crate::server::{Deadline, Server, TIMEOUT};
 
 /// Number of tables in a large change of rules. Its request has more than 2 MiB, and it needs about ten log entries.
 const TABLES: u64 = 600;
 /// TiDB's limit for the partitions of a table.
 const PARTITIONS: u64 = 8_192;
 const BUNDLES: &str = "/pd/api/v1/config/placement-rule?partial=true";
-
-async fn bootstrapped(server: &Server) -> PdConnection {
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
-    pd
-}
 
 /// An encoded key in hexadecimal, as long as the first key of a table.
 fn key(table: u64) -> String {
@@ -52,15 +44,7 @@ fn bundles(followers: u64) -> Value {
 
 /// Reads a resource as soon as there is a leader.
 async fn get(server: &Server, path: &str) -> Value {
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        let (status, body) = server.http("GET", path).await;
-        if status == 200 {
-            return serde_json::from_str(&body).unwrap();
-        }
-        assert!(Instant::now() < until, "{status} {body}");
-        sleep(Duration::from_millis(20)).await;
-    }
+    server.wait_for(path, |_| true).await
 }
 
 /// The number of followers that all tables have, or `None` if no table has rules. Fails if the tables differ.
@@ -81,7 +65,7 @@ async fn interrupt(servers: &mut [Server], keys: &Keys, change: &Value, record: 
     let name = get(&servers[0], "/pd/api/v1/leader").await["name"].clone();
     let leader = servers.iter_mut().find(|server| name == server.name).unwrap();
     let key = [&keys.staged_placement_rules()[..], record.as_bytes()].concat().into();
-    let mut events = watch(channel(leader).await, WatchCreateRequest { key, ..Default::default() }).await;
+    let mut events = watch(leader.channel().await, WatchCreateRequest { key, ..Default::default() }).await;
     let body = change.to_string();
     let request = format!(
         "POST {BUNDLES} HTTP/1.1\r\nhost: {}\r\ncontent-length: {}\r\n\r\n{body}",
@@ -98,7 +82,7 @@ async fn interrupt(servers: &mut [Server], keys: &Keys, change: &Value, record: 
 async fn count_keys(server: &Server, prefix: Bytes) -> i64 {
     let KeyRange { start: key, end } = KeyRange::prefix(prefix);
     let request = RangeRequest { key, range_end: end.unwrap(), count_only: true, ..Default::default() };
-    KvClient::new(channel(server).await).range(request).await.unwrap().into_inner().count
+    KvClient::new(server.channel().await).range(request).await.unwrap().into_inner().count
 }
 
 #[tokio::test]
@@ -106,7 +90,7 @@ async fn a_large_change_of_rules_is_complete_or_absent_after_a_failover() {
     let mut servers = Server::group(3);
     servers[0].connect().await;
     let name = get(&servers[0], "/pd/api/v1/leader").await["name"].clone();
-    let pd = bootstrapped(servers.iter().find(|server| name == server.name).unwrap()).await;
+    let pd = servers.iter().find(|server| name == server.name).unwrap().bootstrap().await;
     let keys = Keys::new(pd.cluster_id);
 
     // The leader almost always dies before the commit here, but a slow test can be too late for that.
@@ -123,7 +107,7 @@ async fn a_large_change_of_rules_is_complete_or_absent_after_a_failover() {
 #[tokio::test]
 async fn large_changes_of_placement_rules_and_label_rules_are_stored() {
     let server = Server::start();
-    let keys = Keys::new(bootstrapped(&server).await.cluster_id);
+    let keys = Keys::new(server.bootstrap().await.cluster_id);
     let (status, body) = server.http_json("POST", BUNDLES, &bundles(2)).await;
     assert_eq!(status, 200, "{body}");
 
@@ -158,7 +142,7 @@ async fn large_changes_of_placement_rules_and_label_rules_are_stored() {
 #[tokio::test]
 async fn a_split_into_65_536_regions_is_granted_and_rejections_are_logged_once() {
     let server = Server::with_log_file();
-    let mut pd = bootstrapped(&server).await;
+    let mut pd = server.bootstrap().await;
     let heartbeats = Heartbeats::open(&mut pd).await;
     heartbeats.send(&region(7, "", "", 1)).await;
     let mut region = wait_for_region(&mut pd, 7, 1).await;
@@ -190,7 +174,7 @@ async fn a_split_into_65_536_regions_is_granted_and_rejections_are_logged_once()
         ("/pd/api/v1/config", "1 MiB"),
         ("/pdpb.PD/PutStore", "message length too large"),
     ];
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Deadline::start();
     for (request, reason) in expected {
         let lines = loop {
             let log = std::fs::read_to_string(server.log_file()).unwrap();
@@ -200,8 +184,7 @@ async fn a_split_into_65_536_regions_is_granted_and_rejections_are_logged_once()
             if !lines.is_empty() {
                 break lines;
             }
-            assert!(Instant::now() < until, "{request} is not in the log: {log}");
-            sleep(Duration::from_millis(20)).await;
+            deadline.pause(&format!("{request} is not in the log: {log}")).await;
         };
         assert!(lines.len() == 1 && lines[0].contains(reason), "{lines:?}");
     }
@@ -210,7 +193,7 @@ async fn a_split_into_65_536_regions_is_granted_and_rejections_are_logged_once()
 #[tokio::test]
 async fn a_store_heartbeat_may_be_larger_during_a_recovery() {
     let server = Server::start();
-    let mut pd = bootstrapped(&server).await;
+    let mut pd = server.bootstrap().await;
     let region = metapb::Region { start_key: vec![1; 1 << 20].into(), ..Default::default() };
     let state = proto::raft_serverpb::RegionLocalState { region: Some(region), ..Default::default() };
     let peer = pdpb::PeerReport { region_state: Some(state), ..Default::default() };
@@ -234,16 +217,15 @@ async fn a_store_heartbeat_may_be_larger_during_a_recovery() {
 async fn a_range_of_regions_without_a_limit_is_not_cut() {
     const REGIONS: u64 = 10_250;
     let server = Server::start();
-    let mut pd = bootstrapped(&server).await;
+    let mut pd = server.bootstrap().await;
     let heartbeats = Heartbeats::open(&mut pd).await;
     for id in 1..=REGIONS {
         let [start_key, end_key] = [id, id + 1].map(|number| Bytes::from(format!("{number:05}")));
         heartbeats.send(&metapb::Region { start_key, end_key, ..region(100 + id, "", "", 2) }).await;
     }
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Deadline::start();
     while get(&server, "/pd/api/v1/regions/count").await["count"] != REGIONS {
-        assert!(Instant::now() < until, "some Regions do not appear");
-        sleep(Duration::from_millis(20)).await;
+        deadline.pause("some Regions do not appear").await;
     }
     let listed = get(&server, "/pd/api/v1/regions/key?key=00002&end_key=10249&limit=-1").await;
     let regions = listed["regions"].as_array().unwrap();
@@ -253,7 +235,7 @@ async fn a_range_of_regions_without_a_limit_is_not_cut() {
 #[tokio::test]
 async fn a_job_of_balance_range_may_have_a_range_for_each_partition() {
     let server = Server::start();
-    bootstrapped(&server).await;
+    server.bootstrap().await;
     let keys =
         |first: u64| (0..PARTITIONS).map(|n| format!("t{:017}", 2 * n + first)).collect::<Vec<_>>().join(",");
     let job = json!({"name": "balance-range-scheduler", "engine": "tikv", "rule": "leader-scatter",

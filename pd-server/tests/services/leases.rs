@@ -10,13 +10,13 @@ use proto::mvccpb::event::EventType;
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::etcd::{attach, channel, grant, next, watch};
+use crate::etcd::{attach, grant, next, watch};
 use crate::server::{Server, TIMEOUT};
 
 #[tokio::test]
 async fn leases_that_expire_together_lose_their_keys_in_one_revision_each() {
     let server = Server::start();
-    let channel = channel(&server).await;
+    let channel = server.channel().await;
     let asked = WatchCreateRequest { key: "/l/".into(), range_end: "/l0".into(), ..Default::default() };
     let mut changes = watch(channel.clone(), asked).await;
     // The keys of one lease fit into a log entry, but those of two leases do not.
@@ -47,7 +47,7 @@ async fn leases_that_expire_together_lose_their_keys_in_one_revision_each() {
 #[tokio::test]
 async fn the_next_leader_finishes_the_revocation_of_a_large_lease() {
     let mut server = Server::start();
-    let before = channel(&server).await;
+    let before = server.channel().await;
     let id = grant(&before, 600).await;
     // Their deletion needs four log entries.
     attach(&before, id, (0..16_000).map(|number| format!("/l/{number:05}"))).await.unwrap();
@@ -62,7 +62,7 @@ async fn the_next_leader_finishes_the_revocation_of_a_large_lease() {
     // The kill can come after the last entry. This shows that the lease has ended with the first one in any case.
     assert_eq!((marked.mod_revision, marked.value), (deleted.mod_revision, "0".into()));
 
-    let after = channel(&server).await;
+    let after = server.channel().await;
     let asked = LeaseTimeToLiveRequest { id, keys: false };
     let time = LeaseClient::new(after.clone()).lease_time_to_live(asked).await.unwrap().into_inner();
     assert_eq!(time.ttl, -1, "the lease lives on without its first keys");
@@ -75,7 +75,7 @@ async fn the_next_leader_finishes_the_revocation_of_a_large_lease() {
 #[tokio::test]
 async fn the_log_names_a_key_of_an_expired_lease() {
     let server = Server::with_log_file();
-    let channel = channel(&server).await;
+    let channel = server.channel().await;
     let key = "/topology/tidb/10.0.0.7:4000/ttl";
     // On a busy machine, the lease can expire before it has the key.
     while attach(&channel, grant(&channel, 2).await, [key.to_owned()].into_iter()).await.is_err() {}
@@ -93,7 +93,7 @@ async fn the_log_names_a_key_of_an_expired_lease() {
 #[tokio::test]
 async fn only_the_lease_of_a_tidb_server_id_is_restored() {
     let server = Server::start();
-    let channel = channel(&server).await;
+    let channel = server.channel().await;
     let put = async |lease, key: &str| attach(&channel, lease, [key.to_owned()].into_iter()).await;
     assert_eq!(put(71, "/tidb/ddl/fg/owner/47").await.unwrap_err().code(), Code::NotFound);
     for (id, key) in [(72, "/tidb/server_id/1290"), (73, "/keyspaces/tidb/5/tidb/server_id/8")] {

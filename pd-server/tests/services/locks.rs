@@ -13,7 +13,7 @@ use proto::v3lockpb::{LockRequest, UnlockRequest};
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
-use crate::etcd::{attach, channel, grant, next, watch};
+use crate::etcd::{attach, grant, next, watch};
 use crate::server::{Server, TIMEOUT};
 
 /// Number of calls that are cancelled, each a little later than the one before.
@@ -29,7 +29,7 @@ async fn created(channel: &Channel, key: &Bytes) -> Option<i64> {
 #[tokio::test]
 async fn a_cancelled_lock_call_of_the_holder_does_not_release_the_lock() {
     let server = Server::start();
-    let channel = channel(&server).await;
+    let channel = server.channel().await;
     let (holder, others) = (grant(&channel, 600).await, grant(&channel, 600).await);
     let (mut locks, mut election) = (LockClient::new(channel.clone()), ElectionClient::new(channel.clone()));
     let lock = LockRequest { name: "/lock".into(), lease: holder };
@@ -55,7 +55,7 @@ async fn a_cancelled_lock_call_of_the_holder_does_not_release_the_lock() {
 #[tokio::test]
 async fn a_lease_keeps_its_place_while_one_of_its_calls_waits() {
     let server = Server::start();
-    let channel = channel(&server).await;
+    let channel = server.channel().await;
     let (holder, waiter) = (grant(&channel, 600).await, grant(&channel, 600).await);
     let campaign = |lease, value: &'static str| {
         let mut election = ElectionClient::new(channel.clone());
@@ -81,7 +81,7 @@ async fn a_lease_keeps_its_place_while_one_of_its_calls_waits() {
 #[tokio::test]
 async fn a_lease_leaves_the_queue_when_its_last_call_is_cancelled() {
     let server = Server::start();
-    let channel = channel(&server).await;
+    let channel = server.channel().await;
     let (holder, waiter) = (grant(&channel, 600).await, grant(&channel, 600).await);
     let mut locks = LockClient::new(channel.clone());
     let held = locks.lock(LockRequest { name: "/lock".into(), lease: holder }).await.unwrap().into_inner();

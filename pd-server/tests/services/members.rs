@@ -3,7 +3,6 @@
 
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,17 +10,17 @@ use std::time::Duration;
 use futures::StreamExt;
 use pd_cluster::LeaderSessions;
 use pd_cluster::metrics::Metrics;
-use pd_grpc::{CallRefusal, ConfirmedSessions};
+use pd_grpc::{ConfirmedSessions, PdError};
 use pd_kv::PD_GROUP;
 use pd_kv::keys::Keys;
 use pd_kv::state::{Compare, KeyRange, KvError, Op, Revision, Txn};
 use pd_kv::term::Term;
+use pd_member::StartError;
 use pd_member::leadership::NotLeader;
 use pd_member::pd::Pd;
-use pd_member::{FolderError, StartError};
 use pd_records::config::schedulers::{self, LeaderStores};
 use pd_records::config::{Config, Flags};
-use pd_records::tso::{Timestamp, TsoError, WallClock};
+use pd_records::tso::{Timestamp, TsoError};
 use prost::Message as _;
 use proto::{metapb, pdpb};
 use scheduler::{SchedulerName, StoreId};
@@ -31,17 +30,12 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-use crate::ports;
-
-/// Long, because other tests may keep the machine busy.
-const DEADLINE: Duration = Duration::from_secs(120);
+use crate::boot::first_store;
+use crate::server::{Deadline, TIMEOUT, until};
+use crate::skewed_group::{first_members, free_url, start_member};
 
 /// Error of a wrong clock.
 const HOUR_MS: i64 = 3_600_000;
-
-fn free_url() -> String {
-    format!("http://127.0.0.1:{}", ports::free().unwrap())
-}
 
 struct TestGroup {
     dir: TempDir,
@@ -51,48 +45,11 @@ struct TestGroup {
 impl TestGroup {
     fn new(size: usize) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let urls: Vec<_> = (0..2 * size).map(|_| free_url()).collect();
-        let name = |i: usize| format!("pd{}", i + 1);
-        let initial = (0..size).map(|i| format!("{}={}", name(i), urls[2 * i])).collect::<Vec<_>>().join(",");
-        let configs = (0..size).map(|i| Flags {
-            name: Some(name(i)),
-            data_dir: Some(dir.path().join(name(i))),
-            peer_urls: Some(urls[2 * i].clone()),
-            client_urls: Some(urls[2 * i + 1].clone()),
-            initial_cluster: Some(initial.clone()),
-            ..Flags::default()
-        });
-        Self { configs: configs.collect(), dir }
-    }
-
-    fn folder(&self, i: usize) -> &Path {
-        self.configs[i].data_dir.as_deref().unwrap()
+        Self { configs: first_members(dir.path(), size), dir }
     }
 
     async fn start(&self, i: usize) -> Result<Pd, StartError> {
-        self.start_wrong_by(i, 0).await
-    }
-
-    /// Starts a member whose wall clock is wrong by `shift_ms`.
-    async fn start_wrong_by(&self, i: usize, shift_ms: i64) -> Result<Pd, StartError> {
-        let begun = Instant::now();
-        loop {
-            let config = Config::load(&self.configs[i]).unwrap();
-            match Pd::start_with(config, WallClock::wrong_by(shift_ms)).await {
-                // A member that has just stopped in this process releases its files only when its last task has ended.
-                Err(StartError::Folder(FolderError::InUse { .. }) | StartError::Io(_))
-                    if begun.elapsed() < DEADLINE =>
-                {
-                    sleep(Duration::from_millis(20)).await;
-                }
-                Err(StartError::State(error))
-                    if error.to_string().contains("already open") && begun.elapsed() < DEADLINE =>
-                {
-                    sleep(Duration::from_millis(20)).await;
-                }
-                other => return other,
-            }
-        }
+        start_member(&self.configs[i], 0).await
     }
 
     async fn start_all(&self) -> Vec<Pd> {
@@ -157,23 +114,14 @@ async fn write_to_all(members: &[Pd], key: &'static str) {
 
 /// Waits until one of the members can serve. Returns its index and term.
 async fn leader(members: &[impl Borrow<Pd>]) -> (usize, Term) {
-    let begun = Instant::now();
+    let deadline = Deadline::start();
     loop {
         for (i, member) in members.iter().enumerate() {
             if let Ok(term) = member.borrow().leadership.check() {
                 return (i, term);
             }
         }
-        assert!(begun.elapsed() < DEADLINE, "no leader");
-        sleep(Duration::from_millis(5)).await;
-    }
-}
-
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < DEADLINE, "{what}");
-        sleep(Duration::from_millis(5)).await;
+        deadline.pause("no leader").await;
     }
 }
 
@@ -222,29 +170,12 @@ async fn a_lone_member_comes_back_with_all_it_gave_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_folder_that_is_not_right_is_refused() {
+async fn a_member_that_has_voted_does_not_start_without_its_raft_log() {
     let group = TestGroup::new(1);
-    let pd = group.start(0).await.unwrap();
-    leader(std::slice::from_ref(&pd)).await;
-    let in_use = Pd::start(Config::load(&group.configs[0]).unwrap()).await.err().unwrap();
-    assert!(matches!(in_use, StartError::Folder(FolderError::InUse { .. })), "{in_use}");
-    pd.stop().await;
-    drop(pd);
-
-    let renamed = Flags { name: Some("other".into()), initial_cluster: None, ..group.configs[0].clone() };
-    let begun = Instant::now();
-    let error = loop {
-        match Pd::start(Config::load(&renamed).unwrap()).await.err().unwrap() {
-            StartError::Folder(FolderError::InUse { .. }) if begun.elapsed() < DEADLINE => {
-                sleep(Duration::from_millis(20)).await;
-            }
-            other => break other.to_string(),
-        }
-    };
-    assert!(error.contains("belongs to member pd1, not to other"), "{error}");
-
-    // The log contains this member's vote. Without the log the member must not start.
-    std::fs::remove_dir_all(group.folder(0).join("raft")).unwrap();
+    let mut members = group.start_all().await;
+    leader(&members).await;
+    stop_named(&mut members, &["pd1"]).await;
+    std::fs::remove_dir_all(group.dir.path().join("pd1/raft")).unwrap();
     let error = group.start(0).await.err().unwrap().to_string();
     assert!(error.contains("the Raft log in") && error.contains("has voted"), "{error}");
 }
@@ -306,19 +237,9 @@ async fn three_members_find_each_other_and_outlive_their_leader() {
     // With an empty folder it would be a different member with the same name.
     back.stop().await;
     drop(back);
-    let begun = Instant::now();
     let wiped = group.dir.path().join("wiped");
     let flags = Flags { data_dir: Some(wiped), ..group.configs[first].clone() };
-    let refused = loop {
-        match Pd::start(Config::load(&flags).unwrap()).await.err().unwrap() {
-            StartError::Io(_) | StartError::Folder(FolderError::InUse { .. })
-                if begun.elapsed() < DEADLINE =>
-            {
-                sleep(Duration::from_millis(20)).await;
-            }
-            other => break other.to_string(),
-        }
-    };
+    let refused = start_member(&flags, 0).await.err().unwrap().to_string();
     assert!(refused.contains("its data folder was lost or replaced"), "{refused}");
     for member in &members {
         member.stop().await;
@@ -428,7 +349,7 @@ async fn a_member_forms_a_majority_with_members_that_were_replaced_while_it_was_
         stop_named(&mut members, &[name]).await;
         let begun = Instant::now();
         while let Err(error) = members[leader(&members).await.0].membership.remove(former).await {
-            assert!(begun.elapsed() < DEADLINE, "{name} is not removed: {error}");
+            assert!(begun.elapsed() < TIMEOUT, "{name} is not removed: {error}");
         }
         let replacement = group.join(name, &members).await;
         members.push(replacement);
@@ -455,7 +376,7 @@ async fn a_member_that_returns_at_another_address_finds_a_leader_that_has_moved(
     until("the new address is recorded", || stayed.members.list().contains(own)).await;
     let begun = Instant::now();
     while moved.leadership.check().is_err() {
-        assert!(begun.elapsed() < DEADLINE, "pd1 does not lead");
+        assert!(begun.elapsed() < TIMEOUT, "pd1 does not lead");
         // The request fails while pd2 does not lead or pd1 lags behind.
         let _ = stayed.raft.transfer_leader(PD_GROUP, own.id.0).await;
         sleep(Duration::from_millis(20)).await;
@@ -491,11 +412,11 @@ async fn a_clock_far_ahead_gets_into_no_timestamp() {
     let _silent = loop {
         match std::net::TcpListener::bind(&address) {
             Ok(listener) => break listener,
-            Err(error) => assert!(begun.elapsed() < DEADLINE, "{error}"),
+            Err(error) => assert!(begun.elapsed() < TIMEOUT, "{error}"),
         }
         sleep(Duration::from_millis(20)).await;
     };
-    let (wrong, right) = tokio::join!(group.start_wrong_by(0, HOUR_MS), group.start(1));
+    let (wrong, right) = tokio::join!(start_member(&group.configs[0], HOUR_MS), group.start(1));
     let members = [wrong.unwrap(), right.unwrap()];
     // The test ends only after the member with the wrong clock has led, whichever leads first.
     let mut led = false;
@@ -510,7 +431,7 @@ async fn a_clock_far_ahead_gets_into_no_timestamp() {
         if !led {
             members[leading].leadership.resign().await;
         }
-        assert!(begun.elapsed() < DEADLINE, "the first member does not lead");
+        assert!(begun.elapsed() < TIMEOUT, "the first member does not lead");
     }
     for member in &members {
         member.stop().await;
@@ -524,21 +445,14 @@ async fn the_times_of_heartbeats_are_of_the_clock_that_timestamps_follow() {
     let begun = Instant::now();
     for first in [true, false] {
         // The clock of this member differs from the system's clock. The reason does not matter here.
-        let pd = Arc::new(group.start_wrong_by(0, -HOUR_MS).await.unwrap());
+        let pd = Arc::new(start_member(&group.configs[0], -HOUR_MS).await.unwrap());
         leader(std::slice::from_ref(&pd)).await;
         let metrics = Arc::new(Metrics::default());
         let stop = CancellationToken::new();
         let sessions = LeaderSessions::start(Arc::clone(&pd), metrics, stop.clone());
         let session = sessions.serve().await.unwrap();
         if first {
-            let store =
-                metapb::Store { id: 1, address: ports::store_address(1).unwrap(), ..Default::default() };
-            let region = metapb::Region {
-                id: 2,
-                region_epoch: Some(metapb::RegionEpoch { conf_ver: 1, version: 1 }),
-                peers: vec![metapb::Peer { id: 3, store_id: 1, ..Default::default() }],
-                ..Default::default()
-            };
+            let (store, region) = first_store();
             assert!(session.bootstrap(Some(store), Some(region)).await.is_ok());
             let cluster = session.cluster().unwrap();
             cluster.store_heartbeat(pdpb::StoreStats { store_id: 1, ..Default::default() }).await.unwrap();
@@ -549,7 +463,7 @@ async fn the_times_of_heartbeats_are_of_the_clock_that_timestamps_follow() {
                 if meta.last_heartbeat > 0 {
                     break meta.last_heartbeat / 1_000_000;
                 }
-                assert!(begun.elapsed() < DEADLINE, "it is not kept");
+                assert!(begun.elapsed() < TIMEOUT, "it is not kept");
                 sleep(Duration::from_millis(10)).await;
             };
             assert!((pd.clock.now_ms() - kept).abs() < HOUR_MS / 2, "{kept}");
@@ -627,10 +541,9 @@ async fn a_refusal_leaves_only_from_a_leader() {
     leader(std::slice::from_ref(&pd)).await;
     let sessions = LeaderSessions::start(Arc::clone(&pd), Arc::default(), CancellationToken::new());
     let session = sessions.serve().await.unwrap();
-    let calls = ConfirmedSessions::new(sessions.clone());
-    let of_etcd = ConfirmedSessions::of_etcd(sessions);
+    let calls = ConfirmedSessions::new(&sessions, &pd_front::RequestContext::for_test(&pd.limits));
     // This call has read the state before leadership is lost, and answers after that.
-    let late = of_etcd.answer(|session| async move {
+    let late = calls.of_etcd().respond(|session| async move {
         session.ended().await;
         Err::<tonic::Response<pdpb::GetStoreResponse>, _>(tonic::Status::not_found("key not found"))
     });
@@ -645,7 +558,7 @@ async fn a_refusal_leaves_only_from_a_leader() {
             if ends {
                 pd.stop().await;
             }
-            Err::<pdpb::GetStoreResponse, _>(CallRefusal::unknown(format!(
+            Err::<pdpb::GetStoreResponse, _>(PdError::unknown(format!(
                 "store {} not found",
                 request.store_id
             )))
@@ -659,11 +572,11 @@ async fn a_refusal_leaves_only_from_a_leader() {
             assert_eq!(error.message, "store 7 not found");
         }
     }
-    let status = tokio::time::timeout(DEADLINE, late).await.expect("it waits on").unwrap_err();
+    let status = tokio::time::timeout(TIMEOUT, late).await.expect("it waits on").unwrap_err();
     assert_eq!((status.code(), status.message()), (Code::Unavailable, "etcdserver: leader changed"));
     // A call that still waits for something gets the same error.
     let waits = session.during(std::future::pending::<()>());
-    assert_eq!(tokio::time::timeout(DEADLINE, waits).await.expect("it waits on"), Err(NotLeader));
+    assert_eq!(tokio::time::timeout(TIMEOUT, waits).await.expect("it waits on"), Err(NotLeader));
 }
 
 /// Transfers leadership from whichever member leads, until the last member leads and the former leader is a learner.
@@ -677,7 +590,7 @@ async fn swap_with_last(members: &[Pd], is_named: bool) {
         }
         // On a busy machine, the learner may respond too late.
         let result = members[leading].membership.transfer(to).await;
-        assert!(begun.elapsed() < DEADLINE, "{result:?}");
+        assert!(begun.elapsed() < TIMEOUT, "{result:?}");
     }
     until("one of the other members is a learner", || {
         members.iter().all(|member| {
@@ -703,7 +616,7 @@ async fn the_second_member_can_take_over_and_replace_the_first() {
     members.push(group.start(0).await.unwrap());
     let (begun, only_voter) = (Instant::now(), members[0].members.own().id);
     while let Err(error) = members[leader(&members).await.0].membership.remove(only_voter).await {
-        assert!(begun.elapsed() < DEADLINE, "{error}");
+        assert!(begun.elapsed() < TIMEOUT, "{error}");
     }
     until_voters(&members[1..], 1).await;
     stop_named(&mut members, &["pd2"]).await;

@@ -31,7 +31,7 @@ async fn no_page_changes_anything() {
 async fn only_pages_of_members_read_the_api_of_the_page() {
     let server = Server::start();
     server.connect().await;
-    let own = format!("http://{}", server.client);
+    let own = server.url();
     let allowed = async |path: &str, origin: &str| {
         let answer = server.whole("GET", path, &[("origin", origin)]).await;
         let header = answer.headers().get("access-control-allow-origin");

@@ -1,15 +1,11 @@
 //! Tests that the routes act on the parameters and fields that tikv/pd acts on, and reject those that it rejects.
 
-use std::time::{Duration, Instant};
-
 use bytes::Bytes;
-use proto::{metapb, pdpb};
 use serde_json::Value;
 
-use crate::boot::first_store;
-use crate::ports;
+use crate::boot::store;
 use crate::scatter::table;
-use crate::server::{Server, TIMEOUT, send};
+use crate::server::{Deadline, Server, send};
 
 /// The method and the path below `/pd/api/v1/`, the body, the status, and a part of the response. JSON is compared in its
 /// compact form.
@@ -168,12 +164,7 @@ async fn parameters_take_effect_or_are_rejected_as_in_tikv_pd() {
     let server = Server::start();
     let mut pd = server.connect().await;
     let _heartbeats = table(&server, &mut pd).await;
-    let address = ports::store_address(4).unwrap();
-    let labels = vec![metapb::StoreLabel { key: "engine".into(), value: "tiflash".into() }];
-    let store =
-        metapb::Store { id: 4, address: address.clone(), peer_address: address, labels, ..first_store().0 };
-    let request = pdpb::PutStoreRequest { header: pd.header(), store: Some(store) };
-    assert_eq!(pd.client.put_store(request).await.unwrap().into_inner().header.unwrap().error, None);
+    pd.put_store(store(4, &[("engine", "tiflash")])).await;
 
     let mut wrong = Vec::new();
     for (request, body, status, part) in
@@ -201,10 +192,9 @@ async fn probes_can_leave_out_the_check_for_a_leader() {
     let mut group = Server::group(2);
     group[0].connect().await;
     group.truncate(1);
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Deadline::start();
     while group[0].http("GET", "/readyz").await.0 == 200 {
-        assert!(Instant::now() < until, "the member stays ready without a majority");
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        deadline.pause("the member stays ready without a majority").await;
     }
     for path in [
         "/pd/api/v2/readyz?exclude=etcd-linearizable-read",

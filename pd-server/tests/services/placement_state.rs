@@ -1,32 +1,18 @@
 //! Tests what TiDB reads for `SHOW PLACEMENT` and `SHOW TABLE ... DISTRIBUTIONS`.
 
-use std::time::{Duration, Instant};
-
 use proto::{metapb, pdpb};
 use serde_json::{Value, json};
 
+use crate::boot::{empty_store, store};
 use crate::heartbeats::Heartbeats;
-use crate::ports;
 use crate::scatter::{part, table};
-use crate::server::{PdConnection, Server, TIMEOUT};
-
-/// Gets a path below `/pd/api/v1` until the response is as expected.
-async fn wait_for(server: &Server, path: &str, is_expected: impl Fn(&Value) -> bool) -> Value {
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        let (_, body) = server.http("GET", &format!("/pd/api/v1/{path}")).await;
-        let response: Value = serde_json::from_str(&body).unwrap();
-        if is_expected(&response) {
-            return response;
-        }
-        assert!(Instant::now() < until, "{path}: {body}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
+use crate::server::{PdConnection, Server};
 
 /// Waits for this state of the Region from `b` to `c`.
 async fn wait_for_state(server: &Server, state: &str) {
-    wait_for(server, "regions/replicated?startKey=62&endKey=63", |response| response == state).await;
+    server
+        .wait_for("/pd/api/v1/regions/replicated?startKey=62&endKey=63", |response| response == state)
+        .await;
 }
 
 /// Replaces all rules. Each has a role, a count, and constraints.
@@ -34,8 +20,7 @@ async fn set_rules(server: &Server, rules: &[(&str, u64, Value)]) {
     let rule = |(id, (role, count, constraints)): (usize, &(&str, u64, Value))| json!({"group_id": "pd", "id": id.to_string(), "role": role, "count": count, "label_constraints": constraints});
     let rules: Vec<Value> = rules.iter().enumerate().map(rule).collect();
     let bundle = json!({"group_id": "pd", "rules": rules});
-    let (status, body) = server.http_json("POST", "/pd/api/v1/config/placement-rule/pd", &bundle).await;
-    assert_eq!(status, 200, "{body}");
+    server.post("config/placement-rule/pd", bundle).await;
 }
 
 fn zone(op: &str, value: &str) -> Value {
@@ -43,17 +28,8 @@ fn zone(op: &str, value: &str) -> Value {
 }
 
 async fn put_store(pd: &mut PdConnection, id: u64, key: &str, value: &str) {
-    let address = ports::store_address(id).unwrap();
-    let labels = vec![metapb::StoreLabel { key: key.into(), value: value.into() }];
-    let (first, _) = crate::boot::first_store();
-    let store = metapb::Store { id, address: address.clone(), peer_address: address, labels, ..first };
-    let request = pdpb::PutStoreRequest { header: pd.header(), store: Some(store) };
-    assert_eq!(pd.client.put_store(request).await.unwrap().into_inner().header.unwrap().error, None);
-    let stats =
-        pdpb::StoreStats { store_id: id, capacity: 1 << 40, available: 1 << 40, ..Default::default() };
-    let request =
-        pdpb::StoreHeartbeatRequest { header: pd.header(), stats: Some(stats), ..Default::default() };
-    pd.client.store_heartbeat(request).await.unwrap();
+    pd.put_store(store(id, &[(key, value)])).await;
+    pd.store_heartbeat(empty_store(id)).await;
 }
 
 #[tokio::test]
@@ -128,18 +104,18 @@ async fn the_distribution_of_a_table_has_engines_and_traffic() {
             peer_stats: vec![reads],
             ..Default::default()
         };
-        let request =
-            pdpb::StoreHeartbeatRequest { header: pd.header(), stats: Some(stats), ..Default::default() };
-        pd.client.store_heartbeat(request).await.unwrap();
+        pd.store_heartbeat(stats).await;
     }
     let reads = json!({"1": 1_000_000, "2": 0, "3": 0, "4": 0});
-    let all = wait_for(&server, "stats/region?use_hot", |all| all["store_leader_read_bytes"] == reads).await;
+    let all = server
+        .wait_for("/pd/api/v1/stats/region?use_hot", |all| all["store_leader_read_bytes"] == reads)
+        .await;
     assert_eq!(all["store_engine"], json!({"1": "tikv", "2": "tikv", "3": "tikv", "4": "tiflash"}));
     assert_eq!(all["store_peer_count"], json!({"1": 4, "2": 4, "3": 4, "4": 0}));
 
-    let cold = wait_for(&server, "stats/region?start_key=c&use_hot&engine=tikv", |_| true).await;
+    let cold = server.wait_for("/pd/api/v1/stats/region?start_key=c&use_hot&engine=tikv", |_| true).await;
     assert_eq!(cold["store_peer_read_bytes"], json!({"1": 0, "2": 0, "3": 0}));
-    let plain = wait_for(&server, "stats/region", |_| true).await;
+    let plain = server.wait_for("/pd/api/v1/stats/region", |_| true).await;
     assert_eq!(plain.get("store_engine"), None);
 }
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::etcd::{channel, next, watch};
+use crate::etcd::{next, watch};
 use crate::server::Server;
 
 type Client = ResourceManagerClient<Channel>;
@@ -55,7 +55,7 @@ async fn acquire(client: &mut Client, group: &str, client_unique_id: u64, value:
 async fn clients_share_the_tokens_of_their_group() {
     let mut server = Server::start();
     server.connect().await;
-    let mut client = Client::connect(format!("http://{}", server.client)).await.unwrap();
+    let mut client = Client::connect(server.url()).await.unwrap();
     add(&mut client, group("batch", 1_000)).await.unwrap();
     add(&mut client, group("free", -1)).await.unwrap();
 
@@ -81,7 +81,7 @@ async fn clients_share_the_tokens_of_their_group() {
     // Groups survive a restart. Tokens do not: a new leader starts with full buckets.
     server.restart();
     server.connect().await;
-    let mut client = Client::connect(format!("http://{}", server.client)).await.unwrap();
+    let mut client = Client::connect(server.url()).await.unwrap();
     assert_eq!(acquire(&mut client, "batch", 2, 900.0).await, (900.0, 0));
 }
 
@@ -89,7 +89,7 @@ async fn clients_share_the_tokens_of_their_group() {
 async fn consumption_survives_a_restart() {
     let mut server = Server::start();
     server.connect().await;
-    let connection = channel(&server).await;
+    let connection = server.channel().await;
     let mut client = Client::new(connection.clone());
     add(&mut client, group("batch", -1)).await.unwrap();
     let key = "resource_group/states/batch".into();
@@ -99,7 +99,7 @@ async fn consumption_survives_a_restart() {
 
     server.restart();
     server.connect().await;
-    acquire(&mut Client::new(channel(&server).await), "batch", 1, 1.0).await;
+    acquire(&mut Client::new(server.channel().await), "batch", 1, 1.0).await;
     let (_, body) = server.http("GET", "/resource-manager/api/v1/config/group/batch?with_stats=true").await;
     let shown: Value = serde_json::from_str(&body).unwrap();
     assert_eq!(shown["ru_consumption"]["r_r_u"].as_f64(), Some(14.0), "{body}");
@@ -109,7 +109,7 @@ async fn consumption_survives_a_restart() {
 async fn a_keyspace_limits_all_its_groups_together() {
     let mut server = Server::start();
     server.connect().await;
-    let mut client = Client::connect(format!("http://{}", server.client)).await.unwrap();
+    let mut client = Client::connect(server.url()).await.unwrap();
     add(&mut client, group("free", -1)).await.unwrap();
     let route = "/resource-manager/api/v1/config/keyspace/service-limit";
     let shown = |limit: u64| (200, format!("{{\n    \"service_limit\": {limit}\n}}"));
@@ -128,7 +128,7 @@ async fn a_keyspace_limits_all_its_groups_together() {
     server.connect().await;
     assert_eq!(server.http("GET", route).await, shown(100));
     assert_eq!(server.http("GET", &format!("{route}/DEFAULT")).await, shown(5));
-    let mut client = Client::connect(format!("http://{}", server.client)).await.unwrap();
+    let mut client = Client::connect(server.url()).await.unwrap();
     // The client gets the saved tokens of one second, and those of the next ten.
     let (tokens, trickle_ms) = acquire(&mut client, "free", 1, 1e9).await;
     assert!((100.0..1_101.0).contains(&tokens) && trickle_ms > 0, "{tokens} over {trickle_ms} ms");
@@ -143,7 +143,7 @@ async fn a_keyspace_limits_all_its_groups_together() {
 async fn wrong_groups_are_refused_and_change_nothing() {
     let server = Server::start();
     server.connect().await;
-    let mut client = Client::connect(format!("http://{}", server.client)).await.unwrap();
+    let mut client = Client::connect(server.url()).await.unwrap();
     let wrong = [
         // This input crashes tikv/pd.
         (wire::ResourceGroup { mode: GroupMode::Unknown.into(), ..group("rg", 1) }, "mode is 0"),

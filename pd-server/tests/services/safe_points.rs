@@ -1,15 +1,13 @@
 //! Tests which services hold back garbage collection, and how far it can go.
 
-use std::time::Instant;
-
 use proto::meta_storagepb::meta_storage_client::MetaStorageClient;
 use proto::meta_storagepb::{GetRequest, PutRequest};
 use proto::pdpb;
 use tonic::{Code, Status};
 
 use crate::boot::bootstrap;
-use crate::server::{PdConnection, Server, TIMEOUT};
-use crate::skewed_group::{POLL, SkewedGroup};
+use crate::server::{Deadline, PdConnection, Server};
+use crate::skewed_group::SkewedGroup;
 
 /// How far a slow clock is behind. It is longer than [`TTL_S`].
 const SKEW_MS: i64 = 3_600_000;
@@ -40,8 +38,7 @@ async fn collect(pd: &mut PdConnection, safe_point: u64) -> Result<u64, Status> 
 #[tokio::test]
 async fn services_hold_garbage_collection_back_until_they_expire() {
     let mut server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
+    let mut pd = server.bootstrap().await;
     let is = |service: &str, safe_point| (service.to_owned(), safe_point);
     assert_eq!(ask(&mut pd, "br", 3_600, 10).await.unwrap(), is("gc_worker", 0));
     assert_eq!(ask(&mut pd, "short", 1, 20).await.unwrap(), is("gc_worker", 0));
@@ -60,28 +57,25 @@ async fn services_hold_garbage_collection_back_until_they_expire() {
     assert_eq!(ask(&mut pd, "", 0, 0).await.unwrap(), is("gc_worker", 10));
     assert_eq!(ask(&mut pd, "gc_worker", i64::MAX, 300).await.unwrap(), is("br", 10));
     ask(&mut pd, "br", 0, 0).await.unwrap();
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Deadline::start();
     while ask(&mut pd, "gc_worker", i64::MAX, 300).await.unwrap() != is("gc_worker", 300) {
-        assert!(Instant::now() < until, "a service of one second does not expire");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        deadline.pause("a service of one second does not expire").await;
     }
 }
 
 #[tokio::test]
 async fn the_health_status_names_what_holds_garbage_collection_back() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
+    let mut pd = server.bootstrap().await;
     let reports = async |text: &str| {
-        let until = Instant::now() + TIMEOUT;
+        let deadline = Deadline::start();
         while !server.http("GET", "/pd/api/v2/health").await.1.contains(text) {
-            assert!(Instant::now() < until, "the health status does not say {text:?}");
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            deadline.pause(&format!("the health status does not say {text:?}")).await;
         }
     };
     ask(&mut pd, "br", 3_600, 10).await.unwrap();
     reports("service br holds garbage collection back").await;
-    let mut meta = MetaStorageClient::connect(format!("http://{}", server.client)).await.unwrap();
+    let mut meta = MetaStorageClient::connect(server.url()).await.unwrap();
     meta.put(PutRequest { key: TXN_SAFE_POINT.into(), value: "junk".into(), ..Default::default() })
         .await
         .unwrap();
@@ -92,8 +86,7 @@ async fn the_health_status_names_what_holds_garbage_collection_back() {
 #[tokio::test]
 async fn barriers_and_transactions_hold_the_transaction_safe_point_back() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
+    let mut pd = server.bootstrap().await;
     let advance = async |pd: &mut PdConnection, target| {
         let request = pdpb::AdvanceTxnSafePointRequest { header: pd.header(), keyspace_scope: None, target };
         let answer = pd.client.advance_txn_safe_point(request).await.unwrap().into_inner();
@@ -119,7 +112,7 @@ async fn barriers_and_transactions_hold_the_transaction_safe_point_back() {
     };
     pd.client.set_global_gc_barrier(all.clone()).await.unwrap().into_inner().new_barrier_info.unwrap();
     let transaction = format!("{MIN_START_TS}tidb-1");
-    let mut meta = MetaStorageClient::connect(format!("http://{}", server.client)).await.unwrap();
+    let mut meta = MetaStorageClient::connect(server.url()).await.unwrap();
     let put = PutRequest { key: transaction.into(), value: "40".into(), ..Default::default() };
     meta.put(put).await.unwrap();
 
@@ -161,9 +154,8 @@ async fn barriers_and_transactions_hold_the_transaction_safe_point_back() {
 #[tokio::test]
 async fn the_gc_safe_point_moves_forward_only_and_readers_learn_of_it() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
-    let mut meta = MetaStorageClient::connect(format!("http://{}", server.client)).await.unwrap();
+    let mut pd = server.bootstrap().await;
+    let mut meta = MetaStorageClient::connect(server.url()).await.unwrap();
     let mut readable_from = async || {
         let get = GetRequest { key: TXN_SAFE_POINT.into(), ..Default::default() };
         meta.get(get).await.unwrap().into_inner().kvs.pop().map(|kv| kv.value)
@@ -175,7 +167,7 @@ async fn the_gc_safe_point_moves_forward_only_and_readers_learn_of_it() {
 
     // A transaction safe point that another client wrote stays if it is ahead. An invalid one gives an error that names
     // its key.
-    let mut meta = MetaStorageClient::connect(format!("http://{}", server.client)).await.unwrap();
+    let mut meta = MetaStorageClient::connect(server.url()).await.unwrap();
     let write = |value: &'static str| PutRequest {
         key: TXN_SAFE_POINT.into(),
         value: value.into(),
@@ -193,7 +185,7 @@ async fn the_gc_safe_point_moves_forward_only_and_readers_learn_of_it() {
 
 /// Writes the transaction safe point as TiDB up to v8.5 does, without asking PD.
 async fn put_txn_safe_point(server: &Server, value: &'static str) {
-    let mut meta = MetaStorageClient::connect(format!("http://{}", server.client)).await.unwrap();
+    let mut meta = MetaStorageClient::connect(server.url()).await.unwrap();
     let put = PutRequest { key: TXN_SAFE_POINT.into(), value: value.into(), ..Default::default() };
     meta.put(put).await.unwrap();
 }
@@ -201,8 +193,7 @@ async fn put_txn_safe_point(server: &Server, value: &'static str) {
 #[tokio::test]
 async fn a_lowered_transaction_safe_point_admits_no_barrier_below_the_gc_safe_point() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
+    let mut pd = server.bootstrap().await;
     assert_eq!(collect(&mut pd, 1_000).await.unwrap(), 1_000);
     put_txn_safe_point(&server, "500").await;
     assert_eq!(ask(&mut pd, "br", TTL_S, 700).await.unwrap(), ("gc_worker".to_owned(), 1_000));
@@ -211,8 +202,7 @@ async fn a_lowered_transaction_safe_point_admits_no_barrier_below_the_gc_safe_po
 #[tokio::test]
 async fn a_raised_transaction_safe_point_does_not_take_the_gc_safe_point_past_a_barrier() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
+    let mut pd = server.bootstrap().await;
     put_txn_safe_point(&server, "500").await;
     assert_eq!(ask(&mut pd, "br", TTL_S, 600).await.unwrap().1, 500);
     put_txn_safe_point(&server, "1000").await;
@@ -258,10 +248,10 @@ async fn a_barrier_holds_although_the_only_voter_that_its_leader_reached_was_beh
 
     group.members[2].start().await;
     let mut pd = group.lead(2).await;
-    let (until, clock) = (Instant::now() + TIMEOUT, |index: usize| group.members[index].pd().clock.now_ms());
+    let clock = |index: usize| group.members[index].pd().clock.now_ms();
+    let deadline = Deadline::start();
     while clock(2) - clock(1) < SKEW_MS / 2 {
-        assert!(Instant::now() < until, "the leader does not learn the other correct clock");
-        tokio::time::sleep(POLL).await;
+        deadline.pause("the leader does not learn the other correct clock").await;
     }
     assert_eq!(collect(&mut pd, 1_000).await.unwrap(), 600);
     group.stop().await;

@@ -1,15 +1,12 @@
 //! Tests the calls with which TiDB scatters the Regions of a new table, and waits until that is done.
 
-use std::time::{Duration, Instant};
-
 use bytes::Bytes;
 use proto::{metapb, pdpb};
 use serde_json::json;
 
-use crate::boot::{bootstrap, first_store};
+use crate::boot::{bootstrap, empty_store, store};
 use crate::heartbeats::{Heartbeats, region, wait_for_region};
-use crate::ports;
-use crate::server::{PdConnection, Server, TIMEOUT};
+use crate::server::{Deadline, PdConnection, Server};
 
 const KEYS: [&str; 5] = ["", "b", "c", "d", ""];
 
@@ -17,20 +14,12 @@ const KEYS: [&str; 5] = ["", "b", "c", "d", ""];
 pub async fn table(server: &Server, pd: &mut PdConnection) -> Heartbeats {
     bootstrap(pd).await;
     let limits = json!({"leader-schedule-limit": 0, "region-schedule-limit": 0, "replica-schedule-limit": 0});
-    assert_eq!(server.http_json("POST", "/pd/api/v1/config", &limits).await.0, 200);
-    let (first, _) = first_store();
+    server.post("config", limits).await;
     for id in [2, 3] {
-        let address = ports::store_address(id).unwrap();
-        let store = metapb::Store { id, address: address.clone(), peer_address: address, ..first.clone() };
-        let request = pdpb::PutStoreRequest { header: pd.header(), store: Some(store) };
-        assert_eq!(pd.client.put_store(request).await.unwrap().into_inner().header.unwrap().error, None);
+        pd.put_store(store(id, &[])).await;
     }
     for store_id in [1, 2, 3] {
-        let stats =
-            pdpb::StoreStats { store_id, capacity: 1 << 40, available: 1 << 40, ..Default::default() };
-        let request =
-            pdpb::StoreHeartbeatRequest { header: pd.header(), stats: Some(stats), ..Default::default() };
-        pd.client.store_heartbeat(request).await.unwrap();
+        pd.store_heartbeat(empty_store(store_id)).await;
     }
     let heartbeats = Heartbeats::open(pd).await;
     for nth in 0..4 {
@@ -86,10 +75,9 @@ async fn a_table_is_scattered_as_tidb_does_it() {
     moved.peers.swap(0, 1);
     let of_leader = Heartbeats::open(&mut pd).await;
     of_leader.send(&moved).await;
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Deadline::start();
     while operator(&mut pd, 11).await.status() == pdpb::OperatorStatus::Running {
-        assert!(Instant::now() < until, "the operator does not end");
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.pause("the operator does not end").await;
     }
     let ended = operator(&mut pd, 11).await;
     assert_eq!((ended.status(), &ended.desc[..]), (pdpb::OperatorStatus::Success, &b"scatter-region"[..]));

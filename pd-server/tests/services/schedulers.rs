@@ -7,7 +7,7 @@ use proto::{metapb, pdpb};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::boot::first_store;
+use crate::boot::{empty_store, first_store};
 use crate::heartbeats::{Heartbeats, region, wait_for_region};
 use crate::server::{PdConnection, Server, TIMEOUT};
 
@@ -37,11 +37,11 @@ impl MockStores {
         let listeners = STORES.map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
         for (id, listener) in STORES.into_iter().zip(&listeners) {
             let (address, (first, region)) = (listener.local_addr().unwrap().to_string(), first_store());
-            let store = Some(metapb::Store { id, address: address.clone(), peer_address: address, ..first });
+            let store = metapb::Store { id, address: address.clone(), peer_address: address, ..first };
             if id == STORES[0] {
                 let request = pdpb::BootstrapRequest {
                     header: pd.header(),
-                    store: store.clone(),
+                    store: Some(store.clone()),
                     region: Some(region),
                 };
                 assert_eq!(
@@ -49,8 +49,7 @@ impl MockStores {
                     None
                 );
             }
-            let request = pdpb::PutStoreRequest { header: pd.header(), store };
-            assert_eq!(pd.client.put_store(request).await.unwrap().into_inner().header.unwrap().error, None);
+            pd.put_store(store).await;
         }
         let heartbeats = Heartbeats::open(&mut pd).await;
         for (id, keys) in (FIRST_REGION..).zip(KEYS.windows(2)) {
@@ -63,12 +62,7 @@ impl MockStores {
             heartbeats.send(&metapb::Region { peers, ..region(id, keys[0], keys[1], 5) }).await;
             wait_for_region(&mut pd, id, 5).await;
         }
-        let stats = STORES.map(|store_id| pdpb::StoreStats {
-            store_id,
-            capacity: 1 << 40,
-            available: 1 << 40,
-            ..Default::default()
-        });
+        let stats = STORES.map(empty_store);
         let stores = MockStores { server, pd, heartbeats, stats, _listeners: listeners };
         for balance in ["leader", "region", "hot-region"] {
             let path = format!("/pd/api/v1/schedulers/balance-{balance}-scheduler");
@@ -77,16 +71,9 @@ impl MockStores {
         stores
     }
 
-    async fn post(&self, path: &str, body: Value) {
-        let (status, text) = self.server.http_json("POST", &format!("/pd/api/v1/{path}"), &body).await;
-        assert_eq!(status, 200, "{path}: {text}");
-    }
-
     async fn report(&mut self) {
         for stats in &self.stats {
-            let (header, stats) = (self.pd.header(), Some(stats.clone()));
-            let request = pdpb::StoreHeartbeatRequest { header, stats, ..Default::default() };
-            self.pd.client.store_heartbeat(request).await.unwrap();
+            self.pd.store_heartbeat(stats.clone()).await;
         }
     }
 
@@ -108,13 +95,16 @@ impl MockStores {
 #[tokio::test]
 async fn the_batch_of_an_eviction_starts_more_transfers_than_the_limit() {
     let mut stores = MockStores::start().await;
-    stores.post("scheduler-config/evict-stopping-store-scheduler/config", json!({"batch": 6})).await;
+    stores.server.post("scheduler-config/evict-stopping-store-scheduler/config", json!({"batch": 6})).await;
     stores.stats[0].is_stopping = true;
     stores.report_until("v1/operators", "evict-stopping-store {", 6).await;
 
     stores.stats[0].is_stopping = false;
     stores.report().await;
-    stores.post("schedulers", json!({"name": "evict-leader-scheduler", "store_id": 1, "batch": 10})).await;
+    stores
+        .server
+        .post("schedulers", json!({"name": "evict-leader-scheduler", "store_id": 1, "batch": 10}))
+        .await;
     stores.report_until("v1/operators", "transfer leader: store 1", 10).await;
 }
 
@@ -122,7 +112,10 @@ async fn the_batch_of_an_eviction_starts_more_transfers_than_the_limit() {
 async fn a_store_with_a_slow_network_is_listed_and_loses_its_leaders() {
     const SETTINGS: &str = "scheduler-config/evict-slow-store-scheduler";
     let mut stores = MockStores::start().await;
-    stores.post(&format!("{SETTINGS}/config"), json!({"enable-network-slow-store": true, "batch": 7})).await;
+    stores
+        .server
+        .post(&format!("{SETTINGS}/config"), json!({"enable-network-slow-store": true, "batch": 7}))
+        .await;
     let lists = async |stores: &MockStores| {
         let (_, text) = stores.server.http("GET", &format!("/pd/api/v1/{SETTINGS}/list")).await;
         let shown: Value = serde_json::from_str(&text).unwrap();
@@ -138,7 +131,7 @@ async fn a_store_with_a_slow_network_is_listed_and_loses_its_leaders() {
     assert_eq!(lists(&stores).await, json!([[], [1], [1]]));
 
     stores.stats[0].network_slow_scores.clear();
-    stores.post(&format!("{SETTINGS}/config"), json!({"recovery-duration": 0})).await;
+    stores.server.post(&format!("{SETTINGS}/config"), json!({"recovery-duration": 0})).await;
     stores.report().await;
     assert_eq!(lists(&stores).await, json!([[], [], []]));
 }
@@ -148,16 +141,16 @@ async fn ranges_are_paused_and_resumed_one_by_one() {
     let stores = MockStores::start().await;
     for (name, start, end) in [("one", "b", "d"), ("two", "d", "f")] {
         let range = json!({"name": "scatter-range-scheduler", "start_key": start, "end_key": end, "range_name": name});
-        stores.post("schedulers", range).await;
+        stores.server.post("schedulers", range).await;
     }
     let paused = async |stores: &MockStores| {
         let (_, text) = stores.server.http("GET", "/pd/api/v1/schedulers?status=paused").await;
         serde_json::from_str::<Value>(&text).unwrap()
     };
-    stores.post("schedulers/scatter-range-scheduler-one", json!({"delay": 600})).await;
+    stores.server.post("schedulers/scatter-range-scheduler-one", json!({"delay": 600})).await;
     assert_eq!(paused(&stores).await, json!(["scatter-range-scheduler-one"]));
-    stores.post("schedulers/scatter-range-scheduler", json!({"delay": 600})).await;
-    stores.post("schedulers/scatter-range-scheduler-one", json!({"delay": 0})).await;
+    stores.server.post("schedulers/scatter-range-scheduler", json!({"delay": 600})).await;
+    stores.server.post("schedulers/scatter-range-scheduler-one", json!({"delay": 0})).await;
     assert_eq!(paused(&stores).await, json!(["scatter-range-scheduler-two"]));
     let unknown = "/pd/api/v1/schedulers/scatter-range-scheduler-three";
     assert_eq!(stores.server.http_json("POST", unknown, &json!({"delay": 600})).await.0, 500);
@@ -166,8 +159,8 @@ async fn ranges_are_paused_and_resumed_one_by_one() {
 #[tokio::test]
 async fn the_hottest_bucket_of_a_large_hot_region_is_split_off() {
     let mut stores = MockStores::start().await;
-    stores.post("config", json!({"max-movable-hot-peer-size": 4})).await;
-    stores.post("schedulers", json!({"name": "split-bucket-scheduler"})).await;
+    stores.server.post("config", json!({"max-movable-hot-peer-size": 4})).await;
+    stores.server.post("schedulers", json!({"name": "split-bucket-scheduler"})).await;
     let region_id = FIRST_REGION + 1;
     let first = &mut stores.stats[0];
     first.interval = Some(pdpb::TimeInterval { start_timestamp: 0, end_timestamp: 10 });
@@ -235,7 +228,7 @@ async fn only_a_forced_removal_goes_below_max_replicas() {
     stores.report().await;
     for (region_id, force) in [(FIRST_REGION, false), (FIRST_REGION + 1, true)] {
         let request = json!({"name": "remove-peer", "region_id": region_id, "store_id": 2, "force": force});
-        stores.post("operators", request).await;
+        stores.server.post("operators", request).await;
     }
     let first_command = timeout(TIMEOUT, async {
         loop {
@@ -255,7 +248,7 @@ async fn a_label_that_denies_scheduling_for_a_limited_time_needs_no_attention() 
         let labels = json!([{"key": "schedule", "value": "deny", "ttl": ttl}]);
         let data = json!([{"start_key": "", "end_key": ""}]);
         let rule = json!({"id": id, "labels": labels, "rule_type": "key-range", "data": data});
-        stores.post("config/region-label/rule", rule).await;
+        stores.server.post("config/region-label/rule", rule).await;
     }
     stores.report_until("v2/health", "label rule by-hand keeps its regions", 1).await;
 }

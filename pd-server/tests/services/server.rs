@@ -8,8 +8,9 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::TokioIo;
 use proto::pdpb::pd_client::PdClient;
-use proto::pdpb::{self};
+use proto::{metapb, pdpb};
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
 use tempfile::TempDir;
 use tonic::transport::Channel;
 
@@ -17,6 +18,32 @@ use crate::ports;
 
 /// Longest time for any step of a test.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Pause between two checks of a condition.
+const POLL: Duration = Duration::from_millis(10);
+
+/// Paces a loop that waits for a condition, and fails the test after [`TIMEOUT`].
+pub struct Deadline(Instant);
+
+impl Deadline {
+    pub fn start() -> Self {
+        Self(Instant::now() + TIMEOUT)
+    }
+
+    /// Pauses before the next attempt. Panics with `failure` if the time is up.
+    pub async fn pause(&self, failure: &str) {
+        assert!(Instant::now() < self.0, "{failure}");
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Waits until a condition holds.
+pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Deadline::start();
+    while !holds() {
+        deadline.pause(&format!("timed out waiting until {what}")).await;
+    }
+}
 
 /// A server process, which is killed on drop.
 pub struct Server {
@@ -77,6 +104,10 @@ impl Server {
         self.launch();
     }
 
+    pub fn url(&self) -> String {
+        format!("http://{}", self.client)
+    }
+
     pub fn data_dir(&self) -> PathBuf {
         self.folder.path().join("data")
     }
@@ -105,9 +136,9 @@ impl Server {
 
     /// Connects a client, once the server has a leader.
     pub async fn connect(&self) -> PdConnection {
-        let until = Instant::now() + TIMEOUT;
+        let deadline = Deadline::start();
         loop {
-            if let Ok(mut client) = PdClient::connect(format!("http://{}", self.client)).await
+            if let Ok(mut client) = PdClient::connect(self.url()).await
                 && let Ok(answer) = client.get_members(pdpb::GetMembersRequest::default()).await
             {
                 let answer = answer.into_inner();
@@ -115,9 +146,21 @@ impl Server {
                     return PdConnection { client, cluster_id: answer.header.unwrap().cluster_id };
                 }
             }
-            assert!(Instant::now() < until, "no leader in time");
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            deadline.pause("no leader in time").await;
         }
+    }
+
+    /// Connects a client and bootstraps the cluster.
+    pub async fn bootstrap(&self) -> PdConnection {
+        let mut pd = self.connect().await;
+        crate::boot::bootstrap(&mut pd).await;
+        pd
+    }
+
+    /// A channel for any gRPC service, once the server has a leader.
+    pub async fn channel(&self) -> Channel {
+        self.connect().await;
+        Channel::from_shared(self.url()).unwrap().connect().await.unwrap()
     }
 
     fn launch(&mut self) {
@@ -155,16 +198,39 @@ impl Server {
     }
 
     /// Sends JSON. Returns status and body.
-    pub async fn http_json(&self, method: &str, path: &str, body: &serde_json::Value) -> (u16, String) {
-        let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
-        let answer = send(&self.client, method, path, &[], body).await;
-        (answer.status().as_u16(), answer.into_body())
+    pub async fn http_json(&self, method: &str, path: &str, body: &Value) -> (u16, String) {
+        send_json(&self.client, method, path, body).await
+    }
+
+    /// Posts JSON to a path below `/pd/api/v1`, and expects success.
+    pub async fn post(&self, path: &str, body: Value) {
+        let (status, text) = self.http_json("POST", &format!("/pd/api/v1/{path}"), &body).await;
+        assert_eq!(status, 200, "{path}: {text}");
+    }
+
+    /// Repeats a `GET` until it succeeds with JSON that is as expected.
+    pub async fn wait_for(&self, path: &str, is_expected: impl Fn(&Value) -> bool) -> Value {
+        let deadline = Deadline::start();
+        loop {
+            let (status, body) = self.http("GET", path).await;
+            match serde_json::from_str(&body) {
+                Ok(json) if status == 200 && is_expected(&json) => return json,
+                _ => deadline.pause(&format!("{path}: {status} {body}")).await,
+            }
+        }
     }
 
     /// Sends a request without a body, and returns the complete answer.
     pub async fn whole(&self, method: &str, path: &str, headers: &[(&str, &str)]) -> http::Response<String> {
         send(&self.client, method, path, headers, Bytes::new()).await
     }
+}
+
+/// Sends JSON, or no body for `null`, to the server at `address`. Returns the status and the body.
+pub async fn send_json(address: &str, method: &str, path: &str, body: &Value) -> (u16, String) {
+    let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
+    let response = send(address, method, path, &[], body).await;
+    (response.status().as_u16(), response.into_body())
 }
 
 /// Sends an HTTP request to the server at `address`, and returns the complete response.
@@ -203,6 +269,18 @@ pub struct PdConnection {
 impl PdConnection {
     pub fn header(&self) -> Option<pdpb::RequestHeader> {
         Some(pdpb::RequestHeader { cluster_id: self.cluster_id, ..Default::default() })
+    }
+
+    /// Registers a store, and expects success.
+    pub async fn put_store(&mut self, store: metapb::Store) {
+        let request = pdpb::PutStoreRequest { header: self.header(), store: Some(store) };
+        assert_eq!(self.client.put_store(request).await.unwrap().into_inner().header.unwrap().error, None);
+    }
+
+    pub async fn store_heartbeat(&mut self, stats: pdpb::StoreStats) -> pdpb::StoreHeartbeatResponse {
+        let request =
+            pdpb::StoreHeartbeatRequest { header: self.header(), stats: Some(stats), ..Default::default() };
+        self.client.store_heartbeat(request).await.unwrap().into_inner()
     }
 }
 

@@ -1,7 +1,7 @@
-//! A group whose members run in the test's process, so that each can have its own wall clock.
+//! Groups whose members run in the test's process, so that each can have its own wall clock.
 
+use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use pd_member::pd::Pd;
 use pd_member::{FolderError, StartError};
@@ -11,13 +11,45 @@ use pd_server::server::{self, Listeners};
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{self};
 use tempfile::TempDir;
-use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::server::{PdConnection, TIMEOUT, free_address};
+use crate::server::{Deadline, PdConnection, free_address};
 
-/// Pause between two checks of a condition.
-pub const POLL: Duration = Duration::from_millis(20);
+/// The flags of the first members of a group, which are named pd1, pd2 and so on.
+pub fn first_members(directory: &Path, size: usize) -> Vec<Flags> {
+    let peers: Vec<_> = (1..=size).map(|n| (format!("pd{n}"), free_url())).collect();
+    let all: Vec<_> = peers.iter().map(|(name, peer)| format!("{name}={peer}")).collect();
+    let flags = |(name, peer): (String, String)| Flags {
+        data_dir: Some(directory.join(&name)),
+        name: Some(name),
+        peer_urls: Some(peer),
+        client_urls: Some(free_url()),
+        initial_cluster: Some(all.join(",")),
+        ..Flags::default()
+    };
+    peers.into_iter().map(flags).collect()
+}
+
+pub fn free_url() -> String {
+    format!("http://{}", free_address())
+}
+
+/// Starts a member whose clock is `skew_ms` ahead of the system's clock. It waits for the files and ports of a member that
+/// has just stopped, which releases them only when its last task has ended.
+pub async fn start_member(flags: &Flags, skew_ms: i64) -> Result<Pd, StartError> {
+    let deadline = Deadline::start();
+    loop {
+        match Pd::start_with(Config::load(flags).unwrap(), WallClock::wrong_by(skew_ms)).await {
+            Err(error @ (StartError::Folder(FolderError::InUse { .. }) | StartError::Io(_))) => {
+                deadline.pause(&error.to_string()).await;
+            }
+            Err(StartError::State(error)) if error.to_string().contains("already open") => {
+                deadline.pause(&error.to_string()).await;
+            }
+            started => return started,
+        }
+    }
+}
 
 pub struct SkewedGroup {
     pub members: Vec<SkewedMember>,
@@ -38,25 +70,13 @@ impl SkewedGroup {
     /// Prepares one member for each clock skew, without starting them.
     pub fn new(skews_ms: &[i64]) -> Self {
         let directory = TempDir::new().unwrap();
-        let peers: Vec<String> = skews_ms.iter().map(|_| format!("http://{}", free_address())).collect();
-        let all: Vec<String> = peers.iter().enumerate().map(|(i, peer)| format!("pd{i}={peer}")).collect();
-        let member = |(i, peer): (usize, String)| {
-            let address = free_address();
-            let flags = Flags {
-                name: Some(format!("pd{i}")),
-                data_dir: Some(directory.path().join(format!("pd{i}"))),
-                peer_urls: Some(peer),
-                client_urls: Some(format!("http://{address}")),
-                initial_cluster: Some(all.join(",")),
-                ..Flags::default()
-            };
-            SkewedMember { flags, address, skew_ms: skews_ms[i], pd: None }
+        let member = |(flags, &skew_ms): (Flags, &i64)| {
+            let address = flags.client_urls.as_ref().unwrap().replace("http://", "");
+            SkewedMember { flags, address, skew_ms, pd: None }
         };
-        Self {
-            members: peers.into_iter().enumerate().map(member).collect(),
-            stop_serving: CancellationToken::new(),
-            _directory: directory,
-        }
+        let members =
+            first_members(directory.path(), skews_ms.len()).into_iter().zip(skews_ms).map(member).collect();
+        Self { members, stop_serving: CancellationToken::new(), _directory: directory }
     }
 
     pub async fn start(skews_ms: &[i64]) -> Self {
@@ -67,7 +87,8 @@ impl SkewedGroup {
 
     /// Makes a member the leader.
     pub async fn elect(&self, index: usize) {
-        let (pd, until) = (self.members[index].pd(), Instant::now() + TIMEOUT);
+        let pd = self.members[index].pd();
+        let deadline = Deadline::start();
         while pd.leadership.check().is_err() {
             for other in self.members.iter().filter_map(|member| member.pd.as_ref()) {
                 if !Arc::ptr_eq(other, pd) && other.leadership.is_leading() {
@@ -75,15 +96,15 @@ impl SkewedGroup {
                     let _ = other.leadership.transfer(Some(pd.members.own().id)).await;
                 }
             }
-            assert!(Instant::now() < until, "member {index} does not become the leader");
-            sleep(POLL).await;
+            deadline.pause(&format!("member {index} does not become the leader")).await;
         }
     }
 
     /// Makes a member the leader, lets it serve clients, and connects to it. This member cannot be restarted afterwards,
     /// because its services keep the data directory locked.
     pub async fn lead(&self, index: usize) -> PdConnection {
-        let (member, until) = (&self.members[index], Instant::now() + TIMEOUT);
+        let member = &self.members[index];
+        let deadline = Deadline::start();
         let pd = member.pd();
         let listeners = Listeners::bind(&pd.config.client_urls, &pd.config.tls).await.unwrap();
         tokio::spawn(server::run(Arc::clone(pd), listeners, self.stop_serving.clone()));
@@ -96,8 +117,7 @@ impl SkewedGroup {
             if connection.client.is_bootstrapped(request).await.is_ok() {
                 return connection;
             }
-            assert!(Instant::now() < until, "member {index} does not serve");
-            sleep(POLL).await;
+            deadline.pause(&format!("member {index} does not serve")).await;
         }
     }
 
@@ -113,20 +133,7 @@ impl SkewedMember {
     }
 
     pub async fn start(&mut self) {
-        let until = Instant::now() + TIMEOUT;
-        let pd = loop {
-            let config = Config::load(&self.flags).unwrap();
-            match Box::pin(Pd::start_with(config, WallClock::wrong_by(self.skew_ms))).await {
-                // A member that has just stopped releases its files only when its last task has ended.
-                Err(StartError::Folder(FolderError::InUse { .. }) | StartError::Io(_))
-                    if Instant::now() < until =>
-                {
-                    sleep(POLL).await;
-                }
-                started => break Arc::new(started.unwrap()),
-            }
-        };
-        self.pd = Some(pd);
+        self.pd = Some(Arc::new(start_member(&self.flags, self.skew_ms).await.unwrap()));
     }
 
     pub async fn stop(&mut self) {

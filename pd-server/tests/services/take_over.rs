@@ -1,7 +1,5 @@
 //! Tests a takeover that is interrupted while it copies the records of tikv/pd.
 
-use std::io::Read;
-
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{Op, Txn};
 
@@ -11,7 +9,7 @@ use crate::skewed_group::SkewedGroup;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_takeover_keeps_no_records_of_the_interrupted_one() {
     let (source, mut database) = (tempfile::tempdir().unwrap(), Vec::new());
-    let packed = include_bytes!("../../src/take_over/member-snap-db.gz");
+    let packed = include_bytes!("../../kv/src/takeover/member-snap-db.gz");
     flate2::read::GzDecoder::new(&packed[..]).read_to_end(&mut database).unwrap();
     ports::move_store(&mut database, "127.0.0.1:20160").unwrap();
     std::fs::create_dir_all(source.path().join("member/snap")).unwrap();

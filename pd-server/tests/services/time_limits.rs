@@ -1,24 +1,19 @@
 //! Tests that Region labels and temporary settings last for their TTL, although one member's clock is wrong.
 
-use std::time::Instant;
-
 use pd_kv::keys::Keys;
 use proto::pdpb;
 use serde_json::{Value, json};
 
 use crate::boot::bootstrap;
 use crate::heartbeats::{Heartbeats, region};
-use crate::server::{TIMEOUT, send};
-use crate::skewed_group::{POLL, SkewedGroup, SkewedMember};
+use crate::server::{Deadline, send_json};
+use crate::skewed_group::{SkewedGroup, SkewedMember};
 
 /// Longer than the TTLs in these tests.
 const SKEW_MS: i64 = 3_600_000;
 
 async fn request(member: &SkewedMember, method: &str, path: &str, body: &Value) -> (u16, String) {
-    let path = format!("/pd/api/v1/{path}");
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    let response = send(&member.address, method, &path, &[], body.into()).await;
-    (response.status().as_u16(), response.into_body())
+    send_json(&member.address, method, &format!("/pd/api/v1/{path}"), body).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,20 +66,18 @@ async fn the_times_of_a_range_job_follow_the_clocks_of_the_majority() {
     });
     let (status, body) = request(&group.members[0], "POST", "schedulers", &job).await;
     assert_eq!(status, 200, "{body}");
-    let (heartbeats, until) = (Heartbeats::open(&mut pd).await, Instant::now() + TIMEOUT);
+    let heartbeats = Heartbeats::open(&mut pd).await;
+    let deadline = Deadline::start();
     let recorded_ms = loop {
         heartbeats.send(&region(2, "", "", 5)).await;
-        let stats = Some(pdpb::StoreStats { store_id: 1, ..Default::default() });
-        let heartbeat = pdpb::StoreHeartbeatRequest { header: pd.header(), stats, ..Default::default() };
-        pd.client.store_heartbeat(heartbeat).await.unwrap();
+        pd.store_heartbeat(pdpb::StoreStats { store_id: 1, ..Default::default() }).await;
         let config = group.members[0].pd().replicated_config.now();
         let entry = config.schedule.schedulers_v2.iter().find(|entry| entry.kind == "balance-range");
         let jobs: Value = serde_json::from_str(&entry.unwrap().args_payload).unwrap();
         if let Some(time) = jobs[0]["start"].as_i64().or_else(|| jobs[0]["finish"].as_i64()) {
             break time;
         }
-        assert!(Instant::now() < until, "the job does not begin: {jobs}");
-        tokio::time::sleep(POLL).await;
+        deadline.pause(&format!("the job does not begin: {jobs}")).await;
     };
     let age_ms = group.members[2].pd().clock.now_ms() - recorded_ms;
     assert!(age_ms < SKEW_MS / 2, "by the clocks of the majority, the job began {age_ms} ms ago");

@@ -72,7 +72,7 @@ async fn the_external_timestamp_follows_the_others() {
 async fn one_group_of_timestamps_serves_all_keyspaces() {
     let server = Server::start();
     let pd = server.connect().await;
-    let url = format!("http://{}", server.client);
+    let url = server.url();
     let mut tso = tsopb::tso_client::TsoClient::connect(url.clone()).await.unwrap();
     let header = |keyspace_group_id| {
         Some(tsopb::RequestHeader { cluster_id: pd.cluster_id, keyspace_group_id, ..Default::default() })

@@ -1,47 +1,26 @@
 //! Tests what TiDB and the tools around it read from PD: versions, resolved timestamps, store limits and member URLs.
 
-use std::time::{Duration, Instant};
-
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::{MemberListRequest, MemberUpdateRequest};
-use proto::{metapb, pdpb};
+use proto::pdpb;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use crate::boot::{bootstrap, first_store};
-use crate::etcd::channel;
+use crate::boot::store;
 use crate::heartbeats::{Heartbeats, region};
-use crate::ports;
-use crate::server::{PdConnection, Server, TIMEOUT};
-
-async fn register(pd: &mut PdConnection, id: u64, engine: &str) {
-    let address = ports::store_address(id).unwrap();
-    let labels = vec![metapb::StoreLabel { key: "engine".into(), value: engine.into() }];
-    let store = metapb::Store { id, peer_address: address.clone(), address, labels, ..first_store().0 };
-    let request = pdpb::PutStoreRequest { header: pd.header(), store: Some(store) };
-    assert_eq!(pd.client.put_store(request).await.unwrap().into_inner().header.unwrap().error, None);
-}
+use crate::server::Server;
 
 /// Waits until the response to `GET path` has this value at a JSON pointer.
 async fn until_shown(server: &Server, path: &str, pointer: &str, expected: Value) {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        let (_, body) = server.http("GET", path).await;
-        if serde_json::from_str::<Value>(&body).unwrap().pointer(pointer) == Some(&expected) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{path} does not have {expected} at {pointer}: {body}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    server.wait_for(path, |json| json.pointer(pointer) == Some(&expected)).await;
 }
 
 #[tokio::test]
 async fn tiflash_and_stores_without_leaders_do_not_hold_back_the_resolved_timestamp() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
-    register(&mut pd, 4, "tiflash").await;
-    register(&mut pd, 5, "tikv").await;
+    let mut pd = server.bootstrap().await;
+    pd.put_store(store(4, &[("engine", "tiflash")])).await;
+    pd.put_store(store(5, &[("engine", "tikv")])).await;
     let heartbeats = Heartbeats::open(&mut pd).await;
     heartbeats.send(&region(2, "", "", 2)).await;
     let report = pdpb::ReportMinResolvedTsRequest { header: pd.header(), store_id: 1, min_resolved_ts: 77 };
@@ -58,7 +37,7 @@ async fn tiflash_and_stores_without_leaders_do_not_hold_back_the_resolved_timest
 #[tokio::test]
 async fn clients_are_told_the_cluster_version_unless_it_is_overridden() {
     let server = Server::start();
-    bootstrap(&mut server.connect().await).await;
+    server.bootstrap().await;
     let set = async |version: &str| {
         server.http_json("POST", "/pd/api/v1/config", &json!({ "reported-version": version })).await.0
     };
@@ -75,22 +54,21 @@ async fn clients_are_told_the_cluster_version_unless_it_is_overridden() {
 #[tokio::test]
 async fn a_new_tiflash_store_gets_a_higher_limit_unless_the_user_has_set_a_default() {
     let server = Server::start();
-    let mut pd = server.connect().await;
-    bootstrap(&mut pd).await;
+    let mut pd = server.bootstrap().await;
     let (route, limit) =
         ("/pd/api/v1/stores/limit", |rate: u64| json!({"add-peer": rate, "remove-peer": rate}));
-    register(&mut pd, 4, "tiflash").await;
+    pd.put_store(store(4, &[("engine", "tiflash")])).await;
     until_shown(&server, route, "", json!({"1": limit(15), "4": limit(30)})).await;
     assert_eq!(server.http_json("POST", route, &json!({"rate": 200})).await.0, 200);
-    register(&mut pd, 4, "tiflash").await;
-    register(&mut pd, 5, "tiflash").await;
+    pd.put_store(store(4, &[("engine", "tiflash")])).await;
+    pd.put_store(store(5, &[("engine", "tiflash")])).await;
     until_shown(&server, route, "", json!({"1": limit(200), "4": limit(200), "5": limit(200)})).await;
 }
 
 #[tokio::test]
 async fn a_member_update_confirms_the_announced_peer_urls() {
     let server = Server::start();
-    let mut client = ClusterClient::new(channel(&server).await);
+    let mut client = ClusterClient::new(server.channel().await);
     let members = client.member_list(MemberListRequest::default()).await.unwrap().into_inner().members;
     let same = MemberUpdateRequest { id: members[0].id, peer_ur_ls: members[0].peer_ur_ls.clone() };
     assert_eq!(client.member_update(same.clone()).await.unwrap().into_inner().members, members);

@@ -22,7 +22,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Streaming};
 
-use crate::etcd::{channel, grant, next, put, watch, watch_stream};
+use crate::etcd::{grant, next, put, watch, watch_stream};
 use crate::server::{Server, TIMEOUT};
 
 const PASSWORD: &str = "a secret";
@@ -67,7 +67,7 @@ async fn assert_ends<T>(stream: &mut Streaming<T>, what: &str) {
 #[tokio::test]
 async fn streams_from_before_auth_enable_end_before_their_next_message() {
     let server = Server::start();
-    let channel = channel(&server).await;
+    let channel = server.channel().await;
     let of = |key: Bytes| WatchCreateRequest { key, ..Default::default() };
     let (requests, mut responses) = watch_stream(channel.clone(), of("/quiet".into())).await;
     let mut events = watch(channel.clone(), of("/app".into())).await;
@@ -98,7 +98,7 @@ async fn streams_from_before_auth_enable_end_before_their_next_message() {
 #[tokio::test]
 async fn the_write_that_enables_users_is_hidden_from_clients_without_a_password() {
     let server = Server::start();
-    let (channel, key) = (channel(&server).await, users_key(&server).await);
+    let (channel, key) = (server.channel().await, users_key(&server).await);
     add_user(&channel, "root", "root").await;
     let mut of_etcd =
         watch(channel.clone(), WatchCreateRequest { key: key.clone(), ..Default::default() }).await;
@@ -121,7 +121,7 @@ async fn the_write_that_enables_users_is_hidden_from_clients_without_a_password(
 #[tokio::test]
 async fn calls_that_wait_fail_only_if_their_own_user_has_changed() {
     let server = Server::start();
-    let channel = channel(&server).await;
+    let channel = server.channel().await;
     for (name, role) in [("root", "root"), ("app", "operate")] {
         add_user(&channel, name, role).await;
     }
@@ -162,7 +162,7 @@ async fn calls_that_wait_fail_only_if_their_own_user_has_changed() {
 #[tokio::test]
 async fn a_hashed_password_is_rejected_and_the_old_password_stays_valid() {
     let server = Server::start();
-    let channel = channel(&server).await;
+    let channel = server.channel().await;
     add_user(&channel, "root", "root").await;
     let change = AuthUserChangePasswordRequest {
         name: "root".into(),

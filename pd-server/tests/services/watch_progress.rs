@@ -6,7 +6,7 @@ use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest};
 
-use crate::etcd::{channel, next, put, watch_stream};
+use crate::etcd::{next, put, watch_stream};
 use crate::server::Server;
 
 const PROGRESS: RequestUnion = RequestUnion::ProgressRequest(WatchProgressRequest {});
@@ -14,7 +14,7 @@ const PROGRESS: RequestUnion = RequestUnion::ProgressRequest(WatchProgressReques
 #[tokio::test]
 async fn progress_is_never_below_the_start_of_a_watch() {
     let server = Server::start();
-    let channel = channel(&server).await;
+    let channel = server.channel().await;
     let mut kv = KvClient::new(channel.clone());
     let start_revision = kv.put(put("/other", "")).await.unwrap().into_inner().header.unwrap().revision + 50;
     let asked = WatchCreateRequest { key: "/p".into(), start_revision, ..Default::default() };
@@ -30,7 +30,7 @@ async fn progress_is_never_below_the_start_of_a_watch() {
 #[tokio::test]
 async fn progress_is_never_below_a_delivered_event() {
     let server = Server::start();
-    let (own, other) = (channel(&server).await, channel(&server).await);
+    let (own, other) = (server.channel().await, server.channel().await);
     let asked = WatchCreateRequest { key: "/p".into(), ..Default::default() };
     let (requests, mut responses) = watch_stream(own, asked.clone()).await;
     // A member wakes all watches before it announces a revision, so many other watches prolong the time in between.

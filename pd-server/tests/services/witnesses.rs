@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use proto::eraftpb::ConfChangeType;
-use proto::{metapb, pdpb};
-use serde_json::{Value, json};
+use proto::metapb;
+use serde_json::json;
 use tokio::time::timeout;
 
-use crate::boot::{bootstrap, first_store};
+use crate::boot::{empty_store, store};
 use crate::heartbeats::{Heartbeats, region, wait_for_region};
-use crate::ports;
 use crate::server::{PdConnection, Server, TIMEOUT};
 
 const STORES: [u64; 3] = [1, 2, 3];
@@ -25,14 +24,9 @@ struct MockStores {
 
 impl MockStores {
     async fn start(server: &Server) -> MockStores {
-        let mut pd = server.connect().await;
-        bootstrap(&mut pd).await;
+        let mut pd = server.bootstrap().await;
         for id in &STORES[1..] {
-            let address = ports::store_address(*id).unwrap();
-            let store =
-                metapb::Store { id: *id, address: address.clone(), peer_address: address, ..first_store().0 };
-            let request = pdpb::PutStoreRequest { header: pd.header(), store: Some(store) };
-            assert_eq!(pd.client.put_store(request).await.unwrap().into_inner().header.unwrap().error, None);
+            pd.put_store(store(*id, &[])).await;
         }
         let mut region = region(2, "", "", 5);
         // PD does not give out these IDs during the test.
@@ -47,11 +41,7 @@ impl MockStores {
 
     async fn report(&mut self) {
         for store_id in STORES {
-            let stats =
-                pdpb::StoreStats { store_id, capacity: 1 << 40, available: 1 << 40, ..Default::default() };
-            let header = self.pd.header();
-            let request = pdpb::StoreHeartbeatRequest { header, stats: Some(stats), ..Default::default() };
-            self.pd.client.store_heartbeat(request).await.unwrap();
+            self.pd.store_heartbeat(empty_store(store_id)).await;
         }
         self.heartbeats.send(&self.region).await;
     }
@@ -88,25 +78,20 @@ impl MockStores {
     }
 }
 
-async fn post(server: &Server, path: &str, body: Value) {
-    let (status, text) = server.http_json("POST", &format!("/pd/api/v1/{path}"), &body).await;
-    assert_eq!(status, 200, "{path}: {text}");
-}
-
 /// Asks for three voters, of which the third one may be a witness.
 async fn set_rules(server: &Server, is_witness: bool) {
     let rules = json!([
         {"group_id": "pd", "id": "default", "role": "voter", "count": 2},
         {"group_id": "pd", "id": "third", "role": "voter", "count": 1, "is_witness": is_witness},
     ]);
-    post(server, "config/rules", rules).await;
+    server.post("config/rules", rules).await;
 }
 
 #[tokio::test]
 async fn a_witness_is_added_and_switched_as_the_rules_ask() {
     let server = Server::start();
     let mut stores = MockStores::start(&server).await;
-    post(&server, "config", json!({"enable-witness": "true", "leader-schedule-limit": 0})).await;
+    server.post("config", json!({"enable-witness": "true", "leader-schedule-limit": 0})).await;
     set_rules(&server, true).await;
     assert_eq!(stores.carry_out().await, "AddLearnerNode on store 3: witness true");
     assert_eq!(stores.carry_out().await, "AddNode on store 3: witness true");
@@ -122,6 +107,6 @@ async fn a_witness_is_added_and_switched_as_the_rules_ask() {
         }
     });
     waits.await.unwrap();
-    post(&server, "config", json!({"switch-witness-interval": "0s"})).await;
+    server.post("config", json!({"switch-witness-interval": "0s"})).await;
     assert_eq!(stores.carry_out().await, "switch: witness true");
 }

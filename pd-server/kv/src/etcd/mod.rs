@@ -5,6 +5,7 @@
 //! before it writes, such as the end of a lease, excludes the other writes to these keys while it runs.
 
 mod leases;
+mod queue;
 mod queue_calls;
 mod transaction;
 
@@ -14,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 pub use leases::RemainingTime;
 use pd_limits::Budget;
-pub use queue_calls::QueueCall;
+pub use queue::{Queue, QueueEntry, QueueError, QueueObserver, QueueWaiter};
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};

@@ -27,7 +27,7 @@ struct CallsOfKey {
 }
 
 /// One running call. If the last call of a key is dropped before any has got the lock, the key is deleted.
-pub struct QueueCall {
+pub(super) struct QueueCall {
     etcd: Etcd,
     key: Bytes,
 }

@@ -307,7 +307,7 @@ fn spawn_owner(
     heartbeats: mpsc::Receiver<HeartbeatBatch>,
     over: CancellationToken,
 ) -> Result<(), KvError> {
-    let failed = |error: std::io::Error| KvError::Storage(format!("cannot start the cluster owner: {error}"));
+    let failed = |error: std::io::Error| KvError::Storage(format!("cannot start the owner thread: {error}"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().map_err(failed)?;
     let work = move || {
         // The leader term ends with this thread, whatever the cause: a member without an owner must not continue to

@@ -218,8 +218,8 @@ impl LeaderSession {
                 warn!(
                     cluster_id = self.cluster_id,
                     expected = asked,
-                    "stores or clients of another cluster call this empty PD group; if their PD group was lost, restore a \
-                     snapshot of it, or run: pd-ctl recover pd-recovered --cluster-id {asked}"
+                    "stores or clients of another cluster are calling this empty PD group; if their own PD group \
+                     was lost, restore a snapshot of it, or run: pd-ctl recover pd-recovered --cluster-id {asked}"
                 );
             }
         })

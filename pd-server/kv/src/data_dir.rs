@@ -44,53 +44,57 @@ pub struct MemberId(pub u64);
 /// Why a data folder cannot be used. Nothing in it was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
-    #[error("data folder {}: {reason}; the process needs a folder that it can write to", path.display())]
+    #[error("data directory {}: {reason}; the process needs a directory that it can write to", path.display())]
     Unusable { path: PathBuf, reason: String },
-    #[error("data folder {} is in use by process {holder}; stop that one, or choose another --data-dir", path.display())]
+    #[error("data directory {} is in use by process {holder}; stop that process, or choose another --data-dir", path.display())]
     InUse { path: PathBuf, holder: String },
-    #[error("data folder {}: {error}", path.display())]
+    #[error("data directory {}: {error}", path.display())]
     Upgrade { path: PathBuf, error: io::Error },
-    #[error("data folder {} holds {found} and no {RECORD}: it is not one of ours; choose an empty --data-dir", path.display())]
+    #[error("data directory {} contains {found} but no {RECORD}, so it does not belong to this program; choose an \
+         empty --data-dir", path.display())]
     Foreign { path: PathBuf, found: String },
     #[error(
-        "data folder {} is of tikv/pd, and this program leaves it as it is. To take its cluster over, stop all members of \
-         tikv/pd and start this one with an empty --data-dir and --take-over {}; others join it then. An empty --data-dir alone \
-         begins another cluster, which the stores of this one refuse",
+        "data directory {} belongs to tikv/pd and was left unchanged. To take over its cluster, stop all tikv/pd \
+         members, start this member with an empty --data-dir and --take-over {}, and let the other members join \
+         it. An empty --data-dir alone would create a new cluster, which the existing stores reject",
         .0.display(),
         .0.display()
     )]
     OfTikvPd(PathBuf),
     #[error(
-        "{} is broken: {reason}; restore it from a copy, or replace this member: `pd-ctl member delete name NAME` on a living \
-         one, then start it with an empty --data-dir and --join",
+        "{} is broken: {reason}; restore it from a copy, or replace this member: run `pd-ctl member delete name \
+         NAME` on a healthy member, then start it with an empty --data-dir and --join",
         path.display()
     )]
     Broken { path: PathBuf, reason: String },
-    #[error("data folder {} belongs to member {folder}, not to {asked}; start with --name {folder}, or choose another --data-dir", path.display())]
+    #[error("data directory {} belongs to member {folder}, not to {asked}; start with --name {folder}, or choose \
+         another --data-dir", path.display())]
     OtherName { path: PathBuf, folder: String, asked: String },
     #[error(
-        "data folder {} belongs to member {name}, which was removed from its group for good; to add a member again, start it \
-         with an empty --data-dir and --join",
+        "data directory {} belongs to member {name}, which was removed from its group for good; to add a member \
+         again, start it with an empty --data-dir and --join",
         path.display()
     )]
     Removed { path: PathBuf, name: String },
     #[error(
-        "the leader counts on entries that member {name} with id {} has acknowledged, and its log does not hold them: its data \
-         folder {} is an old copy or has lost files, and with its votes the group could lose what it has acknowledged. Replace \
-         it: on a living member run `pd-ctl member delete name {name}`, then start it with an empty --data-dir and --join",
+        "member {name} with id {} has acknowledged entries that are missing from its log, so its data directory \
+         {} is an old copy or has lost files. If it voted, the group could lose acknowledged writes. Replace it: \
+         run `pd-ctl member delete name {name}` on a healthy member, then start it with an empty --data-dir and \
+         --join",
         id.0,
         path.display()
     )]
     EntriesLost { path: PathBuf, name: String, id: MemberId },
     #[error(
-        "data folder {} belongs to member {name}, which had begun to join a group; start it with --join again, or choose \
-         another --data-dir",
+        "data directory {} belongs to member {name}, which had begun to join a group; start it with --join again, \
+         or choose another --data-dir",
         path.display()
     )]
     HalfJoined { path: PathBuf, name: String },
     #[error(
-        "the Raft log in {} is gone, but member {name} has voted in its group: starting without it could undo what was \
-         acknowledged; on a living member run `pd-ctl member delete name {name}`, then start it with an empty --data-dir and --join",
+        "the Raft log in {} is gone, but member {name} has voted in its group, so starting without the log could \
+         undo acknowledged writes. Replace it: run `pd-ctl member delete name {name}` on a healthy member, then \
+         start it with an empty --data-dir and --join",
         path.display()
     )]
     LogLost { path: PathBuf, name: String },
@@ -225,7 +229,7 @@ impl DataFolder {
             write(path, &record).map_err(unusable)?;
         }
         if let Err(error) = disk::make_private(path) {
-            info!(path = %path.display(), %error, "other users may be able to read the data folder");
+            info!(path = %path.display(), %error, "other users may be able to read the data directory");
         }
         let space = Space::watch(path).map_err(unusable)?;
         Ok(Self { path: path.to_path_buf(), space, record: Mutex::new(record), _lock: lock })
@@ -260,7 +264,7 @@ impl DataFolder {
     pub fn add_sign_of_a_member(&self) {
         if let Err(error) = disk::create_folder(&self.path.join(SIGN_OF_A_MEMBER)) {
             // The member itself does not need the folder, and its next start tries again.
-            warn!(%error, "data folder: {SIGN_OF_A_MEMBER} is not created; start scripts may take the folder for an empty one");
+            warn!(%error, "data directory: cannot create {SIGN_OF_A_MEMBER}, so start scripts may consider the directory empty");
         }
     }
 
@@ -330,7 +334,10 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<MemberRecord, FolderError> {
     let record: MemberRecord = serde_json::from_slice(bytes).map_err(|error| broken(error.to_string()))?;
     if !(1..=FORMAT).contains(&record.format) {
         let newest = FORMAT;
-        return Err(broken(format!("its format is {}, this program knows 1 to {newest}", record.format)));
+        return Err(broken(format!(
+            "its format is {}, but this program supports only 1 to {newest}",
+            record.format
+        )));
     }
     if record.member_id.0 == 0 {
         return Err(broken("member_id is 0".into()));
@@ -442,7 +449,7 @@ mod tests {
         drop(folder);
         let refused = DataFolder::open(dir.path(), "pd4").err().unwrap().to_string();
         let id = id.0.to_string();
-        let words = [id.as_str(), "does not hold them", "pd-ctl member delete name pd4", "--join"];
+        let words = [id.as_str(), "missing from its log", "pd-ctl member delete name pd4", "--join"];
         assert!(words.iter().all(|word| refused.contains(word)), "{refused}");
     }
 

@@ -130,10 +130,10 @@ impl RestoredSnapshot {
         };
         match removed.and_then(|()| File::open(data_dir)?.sync_all()) {
             Ok(()) => {
-                info!(path = %path.display(), "this member has its cluster, so the snapshot was removed");
+                info!(path = %path.display(), "removed the snapshot, because this member already has a cluster");
             }
             Err(error) => {
-                warn!(path = %path.display(), %error, "the snapshot is not needed any more, and cannot be removed");
+                warn!(path = %path.display(), %error, "the snapshot is no longer needed, but cannot be removed");
             }
         }
     }

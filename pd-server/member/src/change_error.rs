@@ -16,14 +16,14 @@ pub enum MemberChangeError {
     NotFound,
     /// The only voter cannot be removed.
     #[error(
-        "{name} is the only voting member: without it there is no group; add members first (pd-server --join), or stop its \
-         process if the group is to end"
+        "{name} is the only voting member, so it cannot be removed; add members first (pd-server --join), or stop \
+         its process to shut down the group"
     )]
     LastVoter { name: String },
     /// The remaining voters would have no majority that answers.
     #[error(
-        "without {name} {left} voting members are left, of which {needed} must answer, and {} does not answer: start that \
-         one again, or remove it first (pd-ctl member delete name {})",
+        "removing {name} would leave {left} voting members, of which {needed} must respond, but {} does not \
+         respond; restart that member, or remove it first (pd-ctl member delete name {})",
         silent.join(", "), silent.first().map_or("", String::as_str)
     )]
     NoQuorum {
@@ -37,11 +37,12 @@ pub enum MemberChangeError {
     #[error("{0}")]
     Unwanted(String),
     /// A leader must transfer its leadership before it is removed, and that failed.
-    #[error("{name} leads, and its leadership cannot be transferred: {reason}; try again")]
+    #[error("{name} is the leader, and its leadership cannot be transferred: {reason}; try again")]
     NotTransferred { name: String, reason: String },
     /// The group did not agree in time. The change may still be applied later.
     #[error(
-        "not agreed within {} s: it may or may not be done later; look at the members (pd-ctl member) and ask again",
+        "the group did not agree on the change within {} s, but may still apply it; check the members (pd-ctl \
+         member) and try again",
         CHANGE_MAX.as_secs()
     )]
     Slow,
@@ -94,7 +95,7 @@ mod tests {
         let silent = NotRemovable::NoQuorum { left: 2, needed: 2, silent: vec![MemberId(3)] };
         let member = member_records.by_name("pd2").unwrap().member.clone();
         let text = not_removable(silent, &member, &member_records).to_string();
-        assert!(text.contains("without pd2 2 voting members are left, of which 2 must answer"), "{text}");
+        assert!(text.contains("pd2 would leave 2 voting members, of which 2 must respond"), "{text}");
         assert!(text.contains("pd-ctl member delete name pd3"), "{text}");
         let text = not_removable(NotRemovable::LastVoter, &member, &member_records).to_string();
         assert!(text.contains("pd2 is the only voting member") && text.contains("--join"), "{text}");

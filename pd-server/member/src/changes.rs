@@ -191,7 +191,7 @@ impl Membership {
             name: own.name.clone(),
             reason: error.to_string(),
         };
-        info!(name = own.name, "the leader is being removed: it transfers its leadership first");
+        info!(name = own.name, "this leader is being removed, so it transfers its leadership first");
         self.transfer(None).await.map_err(not_transferred)?;
         let deadline = Instant::now() + CHANGE_MAX;
         let asked = async {
@@ -253,7 +253,7 @@ impl Membership {
             loop {
                 match self.kv.writer(term).change_members(changes.clone(), records.clone()).await {
                     Err(KvError::Propose(ProposeError::Busy(busy))) => {
-                        debug!(%busy, "change of members waits");
+                        debug!(%busy, "the membership change has to wait");
                     }
                     done => return done,
                 }

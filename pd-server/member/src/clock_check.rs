@@ -41,7 +41,7 @@ impl Facts {
         let ahead = newest.0.duration_since(now).unwrap_or_default();
         if ahead > OFF_MAX {
             let (file, ahead) = (newest.1.display(), rounded(ahead));
-            return Some(format!("{file} was written {ahead} ahead of what the wall clock shows now"));
+            return Some(format!("{file} was written {ahead} ahead of the wall clock"));
         }
         let gone = Duration::from_nanos(now_ns.saturating_sub(bound_ns));
         (gone > OFF_MAX && self.is_unsynchronised).then(|| {
@@ -56,9 +56,8 @@ impl Facts {
     /// timestamps that were given out after it.
     pub(crate) fn warning_if_behind(now_ns: u64, bound_ns: u64) -> Option<String> {
         let behind = Duration::from_nanos(bound_ns.saturating_sub(now_ns));
-        (behind > BEHIND_MAX).then(|| {
-            format!("the snapshot has timestamps {} ahead of what the wall clock shows now", rounded(behind))
-        })
+        (behind > BEHIND_MAX)
+            .then(|| format!("the snapshot has timestamps {} ahead of the wall clock", rounded(behind)))
     }
 
     /// Sets the modification time of files from the future to now, so that they cause no doubt at the next start.

@@ -87,7 +87,8 @@ pub enum HandshakeRefusal {
     #[error("this is not the handshake of a member: {0}")]
     NotAMember(String),
     #[error(
-        "member {theirs} belongs to cluster {their_cluster}, member {ours} to cluster {our_cluster}; check the peer URLs and data folders"
+        "member {theirs} belongs to cluster {their_cluster}, member {ours} to cluster {our_cluster}; check the \
+         peer URLs and data directories"
     )]
     OtherCluster { theirs: String, their_cluster: u64, ours: String, our_cluster: u64 },
     #[error(
@@ -95,10 +96,10 @@ pub enum HandshakeRefusal {
     )]
     SameName(String),
     #[error(
-        "member {name} is known here with id {known}, but comes with id {found}. If `pd-ctl health` shows {name} as well, \
-         another one has that name: choose another --name. Else its data folder was lost or replaced, and it must not come back \
-         under its name, or it could vote twice. Replace it then: on a living member run `pd-ctl member delete name {name}`, and \
-         start it with an empty --data-dir and --join"
+        "member {name} is known here with id {known}, but connected with id {found}. If `pd-ctl health` shows \
+         {name} as healthy, the name is taken, so choose another --name. Otherwise its data directory was lost or \
+         replaced, and it cannot simply return because it could vote twice. In that case, run `pd-ctl member \
+         delete name {name}` on a healthy member, then start it with an empty --data-dir and --join"
     )]
     OtherIncarnation { name: String, known: u64, found: u64 },
     #[error(
@@ -107,9 +108,10 @@ pub enum HandshakeRefusal {
     Removed { name: String, id: u64 },
     #[error("this member is about to join its group and does not know the others yet")]
     Joining,
-    #[error("{name} is no member of this group, which consists of {}", members.join(", "))]
+    #[error("{name} is not a member of this group, which consists of {}", members.join(", "))]
     Unknown { name: String, members: Vec<String> },
-    #[error("member {name} was started with initial-cluster {}, this one with {}; all first members need the same", theirs.join(", "), ours.join(", "))]
+    #[error("member {name} was started with initial-cluster {}, but this member with {}; all initial members need the \
+         same value", theirs.join(", "), ours.join(", "))]
     OtherInitialCluster { name: String, theirs: Vec<String>, ours: Vec<String> },
 }
 
@@ -324,7 +326,7 @@ mod tests {
         assert!(check_handshake(&ours, &copied).is_err(), "the same id from another folder");
 
         let stranger = check_handshake(&ours, &identity("pd9", 9)).unwrap_err().to_string();
-        assert_eq!(stranger, "pd9 is no member of this group, which consists of pd1, pd2");
+        assert_eq!(stranger, "pd9 is not a member of this group, which consists of pd1, pd2");
         let fresh = identity("pd1", 1);
         assert!(matches!(
             check_handshake(&fresh, &identity("pd9", 9)),

@@ -25,7 +25,8 @@ const ASK_PAUSE: Duration = Duration::from_millis(500);
 /// The URLs of `--join` belong to more than one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "--join names members of different clusters ({0}); name only members of the one that this member is to join"
+    "--join names members of different clusters ({0}); list only members of the cluster that this member should \
+     join"
 )]
 pub struct OtherClusters(String);
 
@@ -49,7 +50,7 @@ pub async fn look_before_joining(
     waiting: &Waiting,
 ) -> Result<(), OtherClusters> {
     let urls = texts(urls);
-    waiting.set("joining: looks who is there", urls.iter().cloned());
+    waiting.set("joining: contacting the members in --join", urls.iter().cloned());
     MemberAnswers::of(tls, &urls).await.one_cluster()
 }
 
@@ -95,7 +96,7 @@ pub async fn join(
     waiting: &Waiting,
 ) -> Result<Vec<AgreedMember>, StartError> {
     let mut logged = BTreeSet::new();
-    waiting.set("joining: asks to be taken in", urls.iter().cloned());
+    waiting.set("joining: asking the group to add this member", urls.iter().cloned());
     loop {
         let survey = MemberAnswers::of(directory.tls(), urls).await;
         survey.one_cluster()?;
@@ -159,7 +160,7 @@ impl MemberAnswers {
             return Ok(());
         }
         let named: Vec<String> =
-            known.map(|(url, (cluster, _))| format!("{url} is of cluster {cluster}")).collect();
+            known.map(|(url, (cluster, _))| format!("{url} belongs to cluster {cluster}")).collect();
         Err(OtherClusters(named.join(", ")))
     }
 

@@ -52,8 +52,8 @@ pub async fn follow(raft: raft_core::Handle, stop: CancellationToken) {
                 lapses,
                 mean_sync_ms,
                 heard_ms,
-                "the lease ran out while this member led, and timestamps stood still: its disk or its way to the others is too \
-                 slow"
+                "the leader's lease ran out and timestamps paused, because its disk or its network to the other \
+                 members is too slow"
             );
         }
         before = now;

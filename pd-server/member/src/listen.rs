@@ -165,7 +165,7 @@ async fn serve_connection(stream: Stream, opened: Instant, tls: Tls, routes: Rou
         ended = serving => ended,
         // A member connects again at once, and then shows its present certificate.
         () = distrust => {
-            info!("a connection at a peer URL is closed, because its certificate is not trusted any more");
+            info!("closed a connection at a peer URL, because its certificate is no longer trusted");
             return;
         }
     };

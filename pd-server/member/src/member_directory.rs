@@ -254,7 +254,8 @@ impl MemberDirectory {
         } else {
             warn!(
                 by = theirs.name,
-                leader, "a member says that this one was removed; ignored, because there is a leader"
+                leader,
+                "ignored a member's claim that this member was removed, because it still has a leader"
             );
         }
     }
@@ -267,7 +268,7 @@ impl MemberDirectory {
             if let Err(error) = self.folder.mark_entries_lost() {
                 // The Raft log also records the loss. So the member stays silent, and its next start ends in the same
                 // way.
-                error!(%error, "the data folder cannot record that entries were lost");
+                error!(%error, "the data directory cannot record that entries were lost");
             }
             self.end_membership(MembershipEnd::of_entries_lost(&self.own, self.folder.path()));
         }
@@ -285,7 +286,7 @@ impl MemberDirectory {
         }
         if let Err(error) = self.folder.mark_removed() {
             // The other members refuse this one anyway.
-            error!(%error, "the data folder cannot record that this member was removed");
+            error!(%error, "the data directory cannot record that this member was removed");
         }
         self.end_membership(MembershipEnd::of_removed(&self.own, self.folder.path(), source));
     }
@@ -321,7 +322,7 @@ impl MemberDirectory {
             let role = if votes {
                 "this member votes from now on"
             } else {
-                "this member learns and does not vote yet"
+                "this member is a learner and does not vote yet"
             };
             info!(name = self.own.name, part = role, "role in the group");
         }
@@ -486,7 +487,7 @@ impl MemberDirectory {
             warn!(member = name(id), "a member {url}");
         }
         for id in before.keys().filter(|id| !wrong.contains_key(id)) {
-            info!(member = name(id), "a member is reached at its URLs");
+            info!(member = name(id), "a member is reachable at its URLs");
         }
     }
 

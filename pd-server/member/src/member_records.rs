@@ -184,7 +184,7 @@ fn records(view: &StateView, range: &KeyRange) -> Vec<KeyValue> {
     match view.range(range, 0, None) {
         Ok(found) => found.kvs,
         Err(error) => {
-            warn!(%error, "records of members cannot be read");
+            warn!(%error, "cannot read the member records");
             Vec::new()
         }
     }

@@ -35,7 +35,7 @@ pub enum RemovalSource {
 impl MembershipEnd {
     pub(super) fn of_removed(own: &Member, folder: &Path, reported: RemovalSource) -> Self {
         let text = format!(
-            "member {} with id {} was removed from its group; its data folder {} cannot be used any more",
+            "member {} with id {} was removed from its group; its data directory {} can no longer be used",
             own.name,
             own.id.0,
             folder.display()

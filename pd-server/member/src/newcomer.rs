@@ -30,8 +30,8 @@ pub(super) fn check_newcomer(
     }
     if let Some(known) = member_records.members.get(&MemberId(newcomer.member_id)) {
         return unwanted(format!(
-            "member {} comes with id {}, which is that of member {}: its data folder is a copy; start it with an empty \
-             --data-dir",
+            "member {} has id {}, which belongs to member {}, so its data directory is a copy; start it with an \
+             empty --data-dir",
             newcomer.name, newcomer.member_id, known.member.name
         ));
     }
@@ -46,8 +46,8 @@ pub(super) fn check_newcomer(
         match ServerUrl::parse(url) {
             Ok(url) if url.is_wildcard() => {
                 return unwanted(format!(
-                    "member {} advertises {url}, which nobody can connect to: start it with --advertise-client-urls and \
-                     --advertise-peer-urls that name its host",
+                    "member {} advertises {url}, which nobody can connect to; start it with \
+                     --advertise-client-urls and --advertise-peer-urls that name its host",
                     newcomer.name
                 ));
             }
@@ -59,21 +59,21 @@ pub(super) fn check_newcomer(
         if let Some(url) = newcomer.client_urls.iter().find(|url| is_among(&known.member.client_urls, url)) {
             let name = &known.member.name;
             return unwanted(format!(
-                "client URL {url} is that of member {name}; choose another --advertise-client-urls, or remove {name} first \
-                 (pd-ctl member delete name {name})"
+                "client URL {url} belongs to member {name}; choose another --advertise-client-urls, or remove \
+                 {name} first (pd-ctl member delete name {name})"
             ));
         }
         if let Some(url) = newcomer.peer_urls.iter().find(|url| is_among(&known.member.peer_urls, url)) {
             let name = &known.member.name;
             return unwanted(format!(
-                "peer URL {url} is that of member {name}; choose another --advertise-peer-urls, or remove {name} first \
-                 (pd-ctl member delete name {name})"
+                "peer URL {url} belongs to member {name}; choose another --advertise-peer-urls, or remove {name} \
+                 first (pd-ctl member delete name {name})"
             ));
         }
     }
     if member_records.members.len() >= MEMBERS_MAX {
         return unwanted(format!(
-            "the group has {} members, at most {MEMBERS_MAX} make sense",
+            "the group has {} members, and at most {MEMBERS_MAX} are allowed",
             member_records.members.len()
         ));
     }
@@ -88,9 +88,9 @@ fn is_among(urls: &[String], url: &str) -> bool {
 pub(super) fn has_forgotten(member: &Member) -> MemberChangeError {
     let name = &member.name;
     MemberChangeError::Unwanted(format!(
-        "member {name} with id {} votes or has acknowledged entries, and its data folder holds nothing of it: it is an old \
-         copy or has lost files. Replace it: on a living member run `pd-ctl member delete name {name}`, then start it with an \
-         empty --data-dir and --join",
+        "member {name} with id {} has voted or acknowledged entries, but its data directory has no trace of that, \
+         so it is an old copy or has lost files. Replace it: run `pd-ctl member delete name {name}` on a healthy \
+         member, then start it with an empty --data-dir and --join",
         member.id.0
     ))
 }
@@ -145,10 +145,10 @@ mod tests {
             &MemberIdentity { peer_urls: vec!["http://pd2:2380".into()], ..identity("pd4", 4) },
             &member_records,
         );
-        assert!(text.contains("http://pd2:2380 is that of member pd2"), "{text}");
+        assert!(text.contains("http://pd2:2380 belongs to member pd2"), "{text}");
         let other_form = MemberIdentity { peer_urls: vec!["http://PD2.:2380/".into()], ..identity("pd4", 4) };
         let text = refused(&other_form, &member_records);
-        assert!(text.contains("http://PD2.:2380/ is that of member pd2"), "{text}");
+        assert!(text.contains("http://PD2.:2380/ belongs to member pd2"), "{text}");
         let text =
             refused(&MemberIdentity { client_urls: Vec::new(), ..identity("pd4", 4) }, &member_records);
         assert!(text.contains("names no peer URL or no client URL"), "{text}");
@@ -156,7 +156,7 @@ mod tests {
             &MemberIdentity { client_urls: vec!["http://pd2:2379".into()], ..identity("pd4", 4) },
             &member_records,
         );
-        assert!(text.contains("http://pd2:2379 is that of member pd2"), "{text}");
+        assert!(text.contains("http://pd2:2379 belongs to member pd2"), "{text}");
         let text = refused(
             &MemberIdentity { client_urls: vec!["nonsense".into()], ..identity("pd4", 4) },
             &member_records,
@@ -170,7 +170,7 @@ mod tests {
         let text = refused(&identity("x/../\n<b>", 4), &member_records);
         assert!(text.contains("is no name"), "{text}");
         let text = refused(&identity("pd4", 2), &member_records);
-        assert!(text.contains("id 2, which is that of member pd2"), "{text}");
+        assert!(text.contains("id 2, which belongs to member pd2"), "{text}");
         let (_, full) = group(9);
         assert!(refused(&identity("pd10", 10), &full).contains("at most 9"));
     }

@@ -354,7 +354,8 @@ async fn restored(config: &Config, clock: &WallClock) -> Result<Option<Arc<Resto
     let Some(found) = found.await.map_err(io::Error::other)?? else { return Ok(None) };
     if config.initial_cluster.len() > 1 || !config.join.is_empty() {
         let reason = format!(
-            "{}: a group is restored by one member, without join and with itself alone in initial-cluster; let others join it",
+            "{}: a group is restored by one member; start it without join and with only itself in \
+             initial-cluster, then let the others join it",
             found.path().display()
         );
         return Err(io::Error::new(io::ErrorKind::InvalidInput, reason).into());
@@ -372,14 +373,15 @@ fn log_unusual_settings(config: &Config, directory: &MemberDirectory) {
         return;
     }
     if !config.join.is_empty() {
-        info!("this member has its group already; join only counts at the first start");
+        info!("this member already belongs to a group; join only has an effect at the first start");
         return;
     }
     let mut configured: Vec<_> = config.initial_cluster.iter().map(|member| member.name.as_str()).collect();
     configured.sort_unstable();
     if configured != agreement.members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>() {
         info!(
-            "initial-cluster does not name the members that the group began with; after the first start, only its URLs count, while no leader is known"
+            "initial-cluster differs from the members that the group began with; after the first start, its URLs \
+             are only used to look for members while no leader is known"
         );
     }
 }

@@ -83,7 +83,7 @@ rpcs! { impl Cluster for ClusterService;
         let membership = self.membership()?;
         let handshake = request.metadata().get_bin(NEWCOMER).and_then(|value| value.to_bytes().ok());
         let Some(handshake) = handshake else {
-            let text = "a member joins by itself: start it with --join and a URL of this group";
+            let text = "a member adds itself to the group: start it with --join and a URL of this group";
             return Err(Status::failed_precondition(text));
         };
         let member = membership.add(&handshake).await.map_err(|error| refusal(&error))?;
@@ -149,7 +149,7 @@ rpcs! { impl Reads for ClusterService;
         let (kv, leadership) = (membership.kv(), membership.leadership());
         let is_member = membership.members().get(MemberId(asked.member_id)).is_some();
         if !is_member || kv.cluster_id() != Some(asked.cluster_id) {
-            return Err(Status::failed_precondition("no member of this group"));
+            return Err(Status::failed_precondition("not a member of this group"));
         }
         let term = leadership.check()?;
         // A follower can apply an entry before the leader. A client may have seen its event there already.

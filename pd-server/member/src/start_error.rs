@@ -13,13 +13,14 @@ pub enum StartError {
     Folder(#[from] FolderError),
     /// The replicated state cannot be opened.
     #[error(
-        "{0}; if its files are damaged, keep the folder as it is and stop this member: the others go on without it, and it \
-         has to be replaced: `pd-ctl member delete name NAME`, then start it with an empty --data-dir and --join (removing the \
-         folder `state` alone helps only while the log still reaches back to the first entry)"
+        "{0}; if its files are damaged, keep the directory as it is and stop this member; the others continue \
+         without it. To replace it, run `pd-ctl member delete name NAME`, then start it with an empty --data-dir \
+         and --join (removing only the directory `state` works only if the Raft log still begins with its first \
+         entry)"
     )]
     State(io::Error),
     /// The replicated state cannot be opened, but its files are not damaged.
-    #[error("{error}; nothing is damaged: {remedy}, and start this member again on the same folder")]
+    #[error("{error}; nothing is damaged: {remedy}, and start this member again with the same directory")]
     StateInaccessible {
         /// The error of the system.
         error: io::Error,
@@ -34,8 +35,8 @@ pub enum StartError {
     Raft(raft_core::Error),
     /// Data that this member acknowledged may be lost, so it must not continue (rule 3).
     #[error(
-        "{0}. To replace it, keep this folder as it is: on a living member run `pd-ctl member delete name NAME`, then start it \
-         with an empty --data-dir and --join"
+        "{0}. To replace it, keep this directory as it is, run `pd-ctl member delete name NAME` on a healthy \
+         member, then start it with an empty --data-dir and --join"
     )]
     Lost(raft_core::Error),
     /// Another member refuses this one.
@@ -52,7 +53,8 @@ pub enum StartError {
     OtherClusters(#[from] OtherClusters),
     /// The wall clock is doubtful.
     #[error(
-        "{0}. No other member is there to compare the clock with. Set it right, or start once with --accept-clock if it is right"
+        "{0}. There is no other member to compare the clock with. Correct the clock, or start once with \
+         --accept-clock if it is right"
     )]
     Clock(String),
 }
@@ -96,7 +98,7 @@ impl StartError {
         let remedy = match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "make room on its disk",
             io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-                "let its user write there (owner and mode of the folder, mount options)"
+                "give its user write access (check the owner and mode of the directory, and the mount options)"
             }
             _ => return Self::State(error),
         };

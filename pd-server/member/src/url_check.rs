@@ -219,14 +219,14 @@ impl UrlCheckTarget<'_> {
                 ProbeResult::Member { id, cluster } if is_here(id, cluster) => may_be_right = true,
                 ProbeResult::Member { id, .. } => {
                     let other = match name(id).filter(|_| id != self.member.id) {
-                        Some(name) => format!("member {name} answers"),
-                        None => "a member of another cluster answers".to_owned(),
+                        Some(name) => format!("member {name} responds"),
+                        None => "a member of another cluster responds".to_owned(),
                     };
                     return UrlCheckResult::Taken(wrong(url, other));
                 }
                 ProbeResult::Unclear => may_be_right = true,
                 ProbeResult::Nobody(reason) => {
-                    nobody.get_or_insert_with(|| wrong(url, format!("no member answers ({reason})")));
+                    nobody.get_or_insert_with(|| wrong(url, format!("no member responds ({reason})")));
                 }
             }
         }
@@ -315,7 +315,7 @@ mod tests {
         assert_eq!(url.to_string(), text);
         for other in [member(9, 7), member(2, 8)] {
             let UrlCheckResult::Taken(url) = judged(&[("http://a", other)]) else { panic!("it is not pd-2") };
-            assert!(url.to_string().contains("a member of another cluster answers"), "{url}");
+            assert!(url.to_string().contains("a member of another cluster responds"), "{url}");
         }
     }
 

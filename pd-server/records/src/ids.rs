@@ -34,13 +34,13 @@ pub enum IdError {
     #[error(transparent)]
     Reserve(#[from] KvError),
     /// There are no IDs left.
-    #[error("ids are exhausted: {0} more do not fit into 64 bits")]
+    #[error("IDs are exhausted: {0} more do not fit into 64 bits")]
     Exhausted(u64),
     /// The stored end of the window cannot be read.
     #[error("alloc_id: {0}")]
     Broken(#[from] DecodeError),
     /// Somebody else has moved the window again and again.
-    #[error("alloc_id is being changed by someone else")]
+    #[error("alloc_id was changed concurrently")]
     Contended,
     /// A tool wants to allocate IDs again.
     #[error("alloc_id can only rise: IDs up to {last} are in use, so it cannot become {asked}")]

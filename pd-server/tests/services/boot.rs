@@ -300,7 +300,7 @@ async fn a_member_alone_names_its_dead_url_until_a_store_reaches_it() {
         }
     };
     let health = until_named(true).await;
-    assert!(health.contains("http://127.0.0.1:1, where no member answers"), "{health}");
+    assert!(health.contains("http://127.0.0.1:1, where no member responds"), "{health}");
 
     // Behind some routers only the member itself does not reach its URL.
     bootstrap(&mut pd).await;

@@ -240,7 +240,7 @@ async fn three_members_find_each_other_and_outlive_their_leader() {
     let wiped = group.dir.path().join("wiped");
     let flags = Flags { data_dir: Some(wiped), ..group.configs[first].clone() };
     let refused = start_member(&flags, 0).await.err().unwrap().to_string();
-    assert!(refused.contains("its data folder was lost or replaced"), "{refused}");
+    assert!(refused.contains("its data directory was lost or replaced"), "{refused}");
     for member in &members {
         member.stop().await;
     }
@@ -256,7 +256,7 @@ async fn members_that_mean_different_groups_do_not_begin() {
         ended = Pd::start(Config::load(&group.configs[0]).unwrap()) => ended.err().unwrap(),
         ended = Pd::start(Config::load(&other).unwrap()) => ended.err().unwrap(),
     };
-    assert!(error.to_string().contains("all first members need the same"), "{error}");
+    assert!(error.to_string().contains("all initial members need the same"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

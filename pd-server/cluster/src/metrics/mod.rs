@@ -46,8 +46,7 @@ impl Default for Metrics {
     fn default() -> Self {
         let registry = Registry::new();
         let counter = |name, help| registered(&registry, IntCounter::new(name, help));
-        let looked_up =
-            Opts::new("pd_core_query_region_count", "Keys and IDs in batched look-ups of Regions.");
+        let looked_up = Opts::new("pd_core_query_region_count", "Keys and IDs in batched Region lookups.");
         let metrics = Self {
             region_heartbeats: AtomicU64::default(),
             store_heartbeats: counter("pd_scheduler_store_heartbeat_total", "Store heartbeats."),
@@ -57,7 +56,7 @@ impl Default for Metrics {
             ),
             planner_deaths: counter(
                 "pd_planner_deaths_total",
-                "Panics of the planner. A new planner starts after each.",
+                "Number of times that the planner panicked and was restarted.",
             ),
             token_requests: counter("pd_resource_manager_token_requests_total", "Requests for tokens."),
             query_region: Arc::default(),
@@ -68,7 +67,7 @@ impl Default for Metrics {
         };
         let query_region = Arc::clone(&metrics.query_region);
         metrics.register(move |out| {
-            let help = "Time to answer one batch of look-ups.";
+            let help = "Time to respond to one batch of Region lookups.";
             out.histogram("pd_server_query_region_duration_seconds", help, &query_region.tally(), 1e-9);
         });
         metrics

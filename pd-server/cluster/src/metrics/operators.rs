@@ -35,11 +35,7 @@ impl Operators {
         };
         Self {
             running: Mutex::default(),
-            events: counters(
-                "pd_schedule_operators_count",
-                "Events of operators by cause.",
-                &["type", "event"],
-            ),
+            events: counters("pd_schedule_operators_count", "Operator events by cause.", &["type", "event"]),
             finished: histograms(
                 "pd_schedule_finish_operators_duration_seconds",
                 "Duration of finished operators by cause.",

@@ -15,7 +15,7 @@ const PLANNING_MAX: Duration = Duration::from_secs(10);
 /// Why there is no forecast.
 #[derive(Debug, thiserror::Error)]
 pub enum ForecastError {
-    #[error("another forecast is being made: try again")]
+    #[error("another forecast is in progress; try again")]
     Busy,
     /// The planner refuses the change, for example because a store has just been removed.
     #[error(transparent)]

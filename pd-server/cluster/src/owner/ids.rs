@@ -88,7 +88,7 @@ impl Owner {
                 }
             }
             Err(error) => {
-                warn!(%error, "no ids for the planner");
+                warn!(%error, "cannot reserve IDs for the planner");
                 for waiting_request in waiting {
                     let error = Err(error.clone().into());
                     let _ = match waiting_request {

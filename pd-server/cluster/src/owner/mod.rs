@@ -385,7 +385,7 @@ impl Owner {
     fn send_store_meta(&mut self, meta: &proto::metapb::Store) {
         let now = self.now();
         if let Err(refusal) = self.planner.handle_store_meta(now, records::store_meta(meta)) {
-            warn!(store = meta.id, %refusal, "the planner refuses this store");
+            warn!(store = meta.id, %refusal, "the planner rejected this store");
         }
     }
 
@@ -396,7 +396,7 @@ impl Owner {
         }
         let (now, last_heartbeat) = (self.now(), self.clock.time(meta.last_heartbeat));
         if let Err(refusal) = self.planner.handle_recorded_heartbeat(now, StoreId(meta.id), last_heartbeat) {
-            warn!(store = meta.id, %refusal, "the planner refuses the time of this store's last heartbeat");
+            warn!(store = meta.id, %refusal, "the planner rejected the time of this store's last heartbeat");
         }
     }
 
@@ -437,7 +437,7 @@ impl Owner {
     fn weigh(&mut self, store: StoreId, weights: StoreWeights) {
         let now = self.now();
         if let Err(refusal) = self.planner.handle_store_weights(now, store, weights) {
-            warn!(store = store.0, %refusal, "the planner refuses this store's weights");
+            warn!(store = store.0, %refusal, "the planner rejected this store's weights");
         }
     }
 

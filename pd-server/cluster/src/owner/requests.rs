@@ -45,10 +45,10 @@ pub enum CallError {
     #[error("cannot write: {0}")]
     Write(#[from] KvError),
     /// No IDs could be reserved.
-    #[error("cannot reserve ids: {0}")]
+    #[error("cannot reserve IDs: {0}")]
     Ids(#[from] IdError),
     /// Too many requests are waiting.
-    #[error("busy: {0} wait already")]
+    #[error("busy: {0} requests are already waiting")]
     Busy(usize),
     /// This member's leader term is over.
     #[error("not leader")]

@@ -163,7 +163,7 @@ impl DrLeader {
             let pause = match self.decide().await {
                 Ok(()) => PAUSE,
                 Err(error) => {
-                    warn!(%error, "the state of DR Auto-Sync cannot be followed; trying again");
+                    warn!(%error, "cannot update the DR Auto-Sync state; trying again");
                     RETRY
                 }
             };

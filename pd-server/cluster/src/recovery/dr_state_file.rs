@@ -30,7 +30,7 @@ async fn keep(kv: Kv, path: PathBuf) {
         let pause = match kv.off_thread(move |kv| write(kv, &file)).await {
             Ok(()) => PAUSE,
             Err(error) => {
-                warn!(%error, "the file with the state of DR Auto-Sync is old; trying again");
+                warn!(%error, "cannot update the DR_STATE file; trying again");
                 RETRY
             }
         };

@@ -113,7 +113,7 @@ impl LeaderSession {
         let over = self.over();
         tokio::spawn(async move {
             if over.run_until_cancelled_owned(work).await.is_none() {
-                warn!("this member does not lead any more, so its unsafe recovery ends; start it again");
+                warn!("the unsafe recovery stopped because this member lost its leadership; start it again");
             }
         });
         answer.await.map_err(|_| CallError::Over)?
@@ -197,7 +197,7 @@ impl Cluster {
             } else if health(*id).is_some_and(StoreHealth::sends_heartbeats) {
                 "is up and connected"
             } else if health(*id).is_some_and(StoreHealth::is_awaited) {
-                "may be alive: PD has just got another leader, try again in a minute"
+                "may be alive: the PD leader has just changed; try again in a minute"
             } else {
                 continue;
             };
@@ -295,7 +295,7 @@ impl Cluster {
                     })
                     .await?;
                 }
-                Err(error) => warn!(%error, "no ids for the recovery yet"),
+                Err(error) => warn!(%error, "cannot reserve IDs for the recovery yet"),
             }
         }
     }
@@ -330,7 +330,10 @@ async fn recover(
         }
         Ok((lost, request)) => {
             let (from, caller) = (&author.address, &author.caller);
-            warn!(?lost, from, caller, "unsafe recovery begins: data that only lost stores had is given up");
+            warn!(
+                ?lost,
+                from, caller, "unsafe recovery begins: data that only the lost stores held is discarded"
+            );
             let began_ns = cluster.now_ns();
             let started_now = cluster.with_recovery(move |last| {
                 let recovery = Recovery::start(Time(0), request);

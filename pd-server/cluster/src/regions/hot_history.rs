@@ -135,7 +135,7 @@ impl HotHistory {
     /// Opens the files in a data folder. If that fails, the member logs it and serves without them.
     pub fn open(folder: &Path) -> Self {
         let file = RotatingFile::open(&folder.join(FILE), ROTATION);
-        Self(file.inspect_err(|error| warn!(%error, "hot Regions are not recorded")).ok().map(Arc::new))
+        Self(file.inspect_err(|error| warn!(%error, "cannot record hot Regions")).ok().map(Arc::new))
     }
 
     /// Blocks on the disk.
@@ -145,7 +145,7 @@ impl HotHistory {
             // A record has only texts and numbers, so this cannot fail.
             let Ok(line) = serde_json::to_string(record) else { continue };
             if let Err(error) = file.write_all((line + "\n").as_bytes()) {
-                warn!(%error, "hot Regions are missing in the history");
+                warn!(%error, "some hot Regions are missing from the history");
                 return;
             }
         }
@@ -167,7 +167,7 @@ impl HotHistory {
                 }
                 if found.len() == RECORDS_MAX {
                     return Err(format!(
-                        "more than {RECORDS_MAX} records: ask for a shorter time, or for fewer stores or Regions"
+                        "more than {RECORDS_MAX} records match; ask for a shorter period, or for fewer stores or Regions"
                     ));
                 }
                 found.push(record);

@@ -24,13 +24,14 @@ pub enum KeyspaceCreationError {
     Call(#[from] CallError),
     /// No split is granted while scheduling is halted.
     #[error(
-        "no keyspace was created, because no region can be split for it while scheduling is halted; see what would move: \
-         pd-ctl plan set halt-scheduling false; then run: pd-ctl config set halt-scheduling false"
+        "no keyspace was created, because no region can be split for it while scheduling is halted. To see what \
+         would move, run: pd-ctl plan set halt-scheduling false; then run: pd-ctl config set halt-scheduling \
+         false"
     )]
     Halted,
     #[error(
-        "no keyspace was created, because no region can be split for it during an unsafe recovery; its progress: pd-ctl \
-         unsafe remove-failed-stores show"
+        "no keyspace was created, because no region can be split for it during an unsafe recovery. To see its \
+         progress, run: pd-ctl unsafe remove-failed-stores show"
     )]
     Recovering,
     /// Stores did not split their Regions in time. The text is the planner's last refusal, if there was one.
@@ -68,7 +69,7 @@ impl LeaderSession {
             match keyspaces.create(None, &name, state, BTreeMap::new(), self.now_s()).await {
                 Ok(keyspace) => self.split_for(keyspace.id),
                 Err(KeyspaceError::Exists) => {}
-                Err(error) => warn!(name, %error, "keyspace of `keyspace.pre-alloc` not created"),
+                Err(error) => warn!(name, %error, "cannot create a keyspace listed in `keyspace.pre-alloc`"),
             }
         }
     }

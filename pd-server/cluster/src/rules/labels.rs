@@ -103,7 +103,7 @@ impl RegionLabelOwner {
         let present = PresentLabels::new(changing.stored.set(), &changing.keyspaces, key_mode, now_ms(&wall));
         let present = present.unwrap_or_else(|error| {
             // Only a client that writes the records itself can cause this. The member must be able to lead anyway.
-            error!(%error, "the stored label rules cannot be used; no Region has labels");
+            error!(%error, "the stored label rules are invalid, so no Region has labels");
             PresentLabels::none(key_mode)
         });
         let (present, changing) = (ArcSwap::from_pointee(present), Mutex::new(changing));
@@ -157,7 +157,7 @@ impl RegionLabelOwner {
             if (is_over || !changing.is_followed)
                 && let Err(error) = self.follow(&mut changing).await
             {
-                warn!(%error, "the planner does not follow the label rules yet");
+                warn!(%error, "the label rules have not reached the planner yet");
             }
         }
     }
@@ -167,7 +167,7 @@ impl RegionLabelOwner {
         let mut changing = self.changing.lock().await;
         changing.is_followed = false;
         if let Err(error) = self.follow(&mut changing).await {
-            warn!(%error, "the planner does not follow the label rules of keyspaces yet");
+            warn!(%error, "the label rules of keyspaces have not reached the planner yet");
         }
     }
 
@@ -180,7 +180,7 @@ impl RegionLabelOwner {
         // If this fails, `maintain` tries again.
         changing.is_followed = false;
         if let Err(error) = self.follow(&mut changing).await {
-            warn!(%error, "the label rules of keyspaces do not follow key-type yet");
+            warn!(%error, "the label rules of keyspaces do not reflect the new key-type yet");
         }
     }
 

@@ -43,7 +43,7 @@ pub enum RuleChangeError {
     Affinity(#[from] AffinityError),
     #[error("cannot write the rules: {0}")]
     Write(#[from] KvError),
-    #[error("the rules are being changed by others; try again")]
+    #[error("the rules were changed concurrently; try again")]
     Contended,
     #[error(transparent)]
     Call(#[from] CallError),
@@ -107,7 +107,7 @@ impl PlacementRuleOwner {
     /// it.
     pub async fn follow_configuration(&self) {
         if let Err(error) = self.try_to_follow().await {
-            warn!(%error, "the planner does not follow the changed placement rules yet");
+            warn!(%error, "the changed placement rules have not reached the planner yet");
         }
     }
 
@@ -321,7 +321,10 @@ fn warn_of_other_default(set: &RuleSet, settings: &Settings) {
         && rule.isolation_level == configured.isolation_level;
     if !is_same {
         let (count, max_replicas) = (rule.count, configured.count);
-        warn!(count, max_replicas, "the default placement rule differs from the configuration, and applies");
+        warn!(
+            count,
+            max_replicas, "the default placement rule differs from the configuration and takes precedence"
+        );
     }
 }
 

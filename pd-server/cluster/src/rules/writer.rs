@@ -23,7 +23,7 @@ pub(crate) async fn finish_changes(writer: &Writer, keys: &Keys) -> Result<(), K
     for prefix in [keys.staged_placement_rules(), keys.staged_region_labels()] {
         let parts = StagedWrites::new(writer.clone(), prefix).finish().await?.len();
         if parts > 0 {
-            info!(parts, "a change of rules that the previous leader had begun is complete");
+            info!(parts, "completed a rule change that the previous leader had begun");
         }
     }
     Ok(())
@@ -71,7 +71,7 @@ impl RuleWriter {
             return Ok(None);
         }
         let mut written = staged.finish().await.map_err(|error| {
-            warn!(%error, "a large change of rules was interrupted; the next leader completes it");
+            warn!(%error, "a large rule change was interrupted; the next leader will complete it");
             // The change is committed, so the client must not be told that nothing was written.
             if error.is_leadership_lost() { KvError::from(ProposeError::Unknown) } else { error }
         })?;

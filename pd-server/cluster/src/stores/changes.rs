@@ -423,7 +423,7 @@ pub fn read_cluster_version(kv: &Kv, keys: &Keys) -> Result<Version, KvError> {
     match config.get(CLUSTER_VERSION) {
         None => Ok(none),
         Some(value) => value.as_str().and_then(|text| Version::parse(text).ok()).ok_or_else(|| {
-            KvError::Storage(format!("replicated configuration: cluster-version {value} is none"))
+            KvError::Storage(format!("replicated configuration: cluster-version {value} is not a version"))
         }),
     }
 }

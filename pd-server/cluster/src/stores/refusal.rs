@@ -30,8 +30,9 @@ pub enum StoreRefusal {
     Incompatible { cluster: Version, store: Version },
     /// Another store has this address.
     #[error(
-        "duplicated store {kind}: {asked}, already registered by {holder}; if the data of store {id} is lost for good, as with its \
-         disk, run `pd-ctl store delete {id} --lost` and start this store again; else start this store with an address of its own"
+        "duplicated store {kind}: {asked}, already registered by {holder}; if the data of store {id} is lost for \
+         good, for example with its disk, run `pd-ctl store delete {id} --lost` and start this store again; \
+         otherwise give this store an address of its own"
     )]
     Duplicate {
         /// `address` or `peer address`.
@@ -48,15 +49,15 @@ pub enum StoreRefusal {
     #[error("[PD:cluster:ErrInvalidStoreID]invalid store id {0}, not found")]
     InvalidId(u64),
     /// Only the record of a removed store can be deleted.
-    #[error("store {0} is not tombstone; take it out first: DELETE /pd/api/v1/store/{0}")]
+    #[error("store {0} is not tombstone; remove it first: DELETE /pd/api/v1/store/{0}")]
     NotRemoved(u64),
     /// A label to delete does not exist.
     #[error("the label key {key} does not exist on store {id}")]
     NoLabel { id: u64, key: String },
     /// The store would have too many labels.
     #[error(
-        "store {id} would have {count} labels of {bytes} bytes together; at most {LABELS_MAX} labels of \
-         {LABELS_BYTES_MAX} bytes are kept: take some away first"
+        "store {id} would have {count} labels with {bytes} bytes in total, but at most {LABELS_MAX} labels and \
+         {LABELS_BYTES_MAX} bytes are allowed; delete some first"
     )]
     TooManyLabels {
         id: u64,
@@ -69,7 +70,7 @@ pub enum StoreRefusal {
     #[error("a label of store {id}: {text}")]
     BadLabel { id: u64, text: String },
     /// The record is too large to store.
-    #[error("the record of store {id} would have {bytes} bytes; at most {RECORD_BYTES_MAX} are kept")]
+    #[error("the record of store {id} would have {bytes} bytes, but at most {RECORD_BYTES_MAX} are allowed")]
     TooLarge { id: u64, bytes: usize },
     /// With `strictly-match-label` a store must have all location labels.
     #[error("label configuration is incorrect, need to specify the key: {0} ")]

@@ -36,7 +36,7 @@ pub(crate) fn load(kv: &Kv, keys: &Keys, store: u64) -> StoreWeights {
         let Some(found) = kv.get(&key)? else { return Ok(Weight::default()) };
         let text = String::from_utf8_lossy(&found.value).into_owned();
         let weight =
-            text.parse().map_err(|_| KvError::Storage(format!("the weight {text:?} is no number")))?;
+            text.parse().map_err(|_| KvError::Storage(format!("the weight {text:?} is not a number")))?;
         Ok(Weight::from_f64(weight))
     };
     let read = || -> Result<StoreWeights, KvError> {
@@ -44,7 +44,7 @@ pub(crate) fn load(kv: &Kv, keys: &Keys, store: u64) -> StoreWeights {
         Ok(StoreWeights { leader, region: weight(keys.store_region_weight(store))? })
     };
     read().unwrap_or_else(|error| {
-        warn!(store, %error, "the store's weights cannot be read: they count as 1");
+        warn!(store, %error, "cannot read the store's weights; using 1");
         StoreWeights::default()
     })
 }

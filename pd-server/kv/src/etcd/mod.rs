@@ -80,7 +80,7 @@ pub enum LeaseError {
     Exists,
     #[error("requested lease not found")]
     NotFound,
-    #[error("there are {LEASES_MAX} leases already: revoke some of them")]
+    #[error("there are {LEASES_MAX} leases already, which is the limit; revoke some of them")]
     TooMany,
     #[error(transparent)]
     State(#[from] KvError),

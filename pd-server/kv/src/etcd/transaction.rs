@@ -98,7 +98,7 @@ pub enum TransactionError {
     KeyNotFound,
     #[error("requested lease not found")]
     LeaseNotFound,
-    #[error("the keys of this lease are too long together: attach others to another lease")]
+    #[error("the keys attached to this lease exceed its size limit; attach further keys to another lease")]
     LeaseIsFull,
     #[error(
         "{} cannot be written: the keys below /pd/ and resource_group/ are reserved for the placement driver",

@@ -69,7 +69,7 @@ pub struct Machine {
 impl Drop for Machine {
     fn drop(&mut self) {
         if let Err(error) = self.tables.sync() {
-            tracing::warn!(%error, "the state is not synced; the next start repeats it from the Raft log");
+            tracing::warn!(%error, "cannot sync the state; the next start replays it from the Raft log");
         }
     }
 }
@@ -165,7 +165,7 @@ impl Machine {
             ));
         };
         if !evaluate(&self.tables, &mut records, &txn).map_err(storage)?.succeeded {
-            return Ok(Err("the records of the members have changed meanwhile".to_owned()));
+            return Ok(Err("the member records were changed concurrently".to_owned()));
         }
         Ok(Ok(records))
     }

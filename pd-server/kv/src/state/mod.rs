@@ -98,7 +98,7 @@ pub enum KvError {
         compacted: Revision,
     },
     /// The requested revision does not exist yet.
-    #[error("revision {} is not there yet, the newest is {}", asked.0, newest.0)]
+    #[error("revision {} does not exist yet, the newest is {}", asked.0, newest.0)]
     Future { asked: Revision, newest: Revision },
     /// More than [`TXN_OPERATIONS_MAX`] conditions or operations.
     #[error("too many operations in a transaction: {found}, at most {TXN_OPERATIONS_MAX}")]
@@ -176,7 +176,7 @@ impl Kv {
         max_wait: Duration,
         read: impl FnOnce(&Self) -> Result<T, KvError> + Send + 'static,
     ) -> Result<T, KvError> {
-        let late = || KvError::Storage("the disk did not answer in time".into());
+        let late = || KvError::Storage("the disk did not respond in time".into());
         let place = Arc::clone(&self.display_reads).try_acquire_owned().map_err(|_| late())?;
         let read = self.off_thread(move |kv| {
             // Held until the disk has answered, even if the caller no longer waits.

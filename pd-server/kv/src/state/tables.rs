@@ -50,7 +50,7 @@ impl FoundKey {
 
 /// The error for stored data that cannot be decoded.
 pub(super) fn broken(what: &str) -> KvError {
-    KvError::Storage(format!("{what} has a broken form"))
+    KvError::Storage(format!("{what} is malformed"))
 }
 
 impl From<io::Error> for KvError {

@@ -40,7 +40,7 @@ impl Database {
         let places = std::iter::once(0).chain((9..=16).map(|power| 1_u64 << power));
         let metas = places.filter_map(|at| meta(&file, at));
         let newest = metas.max_by_key(|(transaction, ..)| *transaction);
-        let (_, page_bytes, root) = newest.ok_or_else(|| broken("no page that tells where it begins"))?;
+        let (_, page_bytes, root) = newest.ok_or_else(|| broken("no valid meta page"))?;
         Ok(Self { file, page_bytes, root })
     }
 
@@ -55,7 +55,7 @@ impl Database {
             ControlFlow::Continue(())
         };
         self.walk(self.root, DEPTH_MAX, &mut is_found).map(drop)?;
-        let found = found.ok_or_else(|| broken("it holds no keys of etcd"))?;
+        let found = found.ok_or_else(|| broken("it contains no etcd keys"))?;
         let mut plain = |key: &[u8], value: &[u8], _: bool| visit(key, value);
         match number(&found, 0)? {
             // A small bucket is stored inside its parent, as a page after the bucket's header.
@@ -69,7 +69,7 @@ impl Database {
         if short(&page, 8)? != BRANCH {
             return entries(&page, visit);
         }
-        let depth = depth.checked_sub(1).ok_or_else(|| broken("its tree has no end"))?;
+        let depth = depth.checked_sub(1).ok_or_else(|| broken("its tree is too deep"))?;
         for entry in 0..usize::from(short(&page, 10)?) {
             let below = number(&page, HEADER_BYTES + entry * ENTRY_BYTES + 8)?;
             if self.walk(below, depth, visit)?.is_break() {
@@ -111,7 +111,7 @@ fn meta(file: &File, at: u64) -> Option<(u64, usize, u64)> {
 
 fn entries(page: &[u8], visit: &mut VisitEntry<'_>) -> io::Result<ControlFlow<()>> {
     if short(page, 8)? != LEAF {
-        return Err(broken("a page of another kind than expected"));
+        return Err(broken("a page of an unexpected kind"));
     }
     for entry in 0..usize::from(short(page, 10)?) {
         let at = HEADER_BYTES + entry * ENTRY_BYTES;
@@ -146,5 +146,5 @@ fn number(from: &[u8], at: usize) -> io::Result<u64> {
 }
 
 fn broken(what: &str) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, format!("damaged, or no database of etcd: {what}"))
+    io::Error::new(ErrorKind::InvalidData, format!("damaged, or not an etcd database: {what}"))
 }

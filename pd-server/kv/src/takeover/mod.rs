@@ -70,7 +70,7 @@ impl Inheritance {
         if rustix::fs::flock(&file, FlockOperation::NonBlockingLockShared).is_err() {
             return Err(io::Error::new(
                 io::ErrorKind::ResourceBusy,
-                "tikv/pd still runs on it; stop it first",
+                "tikv/pd is still running on it; stop it first",
             ));
         }
         let mut records = BTreeMap::new();
@@ -96,7 +96,7 @@ impl Inheritance {
     pub fn of(records: impl Iterator<Item = KeyValue>) -> Result<Self, String> {
         let mut records: BTreeMap<Bytes, KeyValue> =
             records.map(|record| (record.key.clone(), record)).collect();
-        let cluster_id = records.remove(keys::CLUSTER_ID).ok_or("it holds no cluster of tikv/pd")?;
+        let cluster_id = records.remove(keys::CLUSTER_ID).ok_or("it contains no tikv/pd cluster")?;
         let cluster_id = keys::decode_be(&cluster_id.value).map_err(|error| error.to_string())?;
         let revision = records.values().map(|record| record.mod_revision.unsigned_abs()).max().unwrap_or(0);
         records.retain(|_, record| Kind::of(cluster_id, record).left_out.is_none());
@@ -130,7 +130,7 @@ impl Inheritance {
 type Newest = BTreeMap<Bytes, KeyValue>;
 
 fn take(records: &mut Newest, bytes: &mut usize, revision: &[u8], record: &[u8]) -> Result<(), String> {
-    let record = KeyValue::decode(record).map_err(|error| format!("a record of etcd is damaged: {error}"))?;
+    let record = KeyValue::decode(record).map_err(|error| format!("an etcd record is damaged: {error}"))?;
     // etcd keeps the older versions of a key for some time, but only the newest one counts.
     if let Some(older) = records.remove(&record.key) {
         *bytes -= older.key.len() + older.value.len();

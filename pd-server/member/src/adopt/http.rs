@@ -142,7 +142,7 @@ async fn ask(tls: &Tls, url: impl Display, method: Method, path: &str) -> Result
         }
     };
     let answer = timeout(ANSWER_TIMEOUT, exchange).await;
-    let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {ANSWER_TIMEOUT:?}")));
+    let answer = answer.unwrap_or_else(|_| Err(format!("no response within {ANSWER_TIMEOUT:?}")));
     // The query can have a key.
     let path = path.split('?').next().unwrap_or_default();
     answer.map_err(|reason| format!("{method} {path}: {reason}"))

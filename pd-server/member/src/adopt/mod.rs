@@ -58,7 +58,7 @@ pub(crate) async fn adopt(
     let holder = old.holder().await.map_err(|error| failed(error.to_string()))?;
     if !matches!(&holder, Holder::NewGroup(holder) if holder.member_id == own.member_id) {
         check_group(&old).await.map_err(failed)?;
-        waiting.set("reads the Regions of the old group", std::iter::empty());
+        waiting.set("reading the Regions of the old group", std::iter::empty());
         // Only a leader of the old group knows the Regions, and there is no leader after the fence.
         let known = http::regions(tls, url, regions).await.map_err(failed)?;
         regions.written().await;
@@ -78,7 +78,7 @@ pub(crate) async fn adopt(
                 )));
             }
         };
-        warn!(reason, "the take-over is tried again at the next member of the old group");
+        warn!(reason, "retrying the takeover with the next member of the old group");
         sleep(TRY_PAUSE).await;
         (asked, tries) = (old.at_member(tries), tries + 1);
     }
@@ -149,13 +149,13 @@ async fn stop_and_read(
         let reason = match old.timestamps().await {
             Timestamps::Refused => break,
             Timestamps::Unknown(reason) if Instant::now() >= silent_until => {
-                warn!(reason, "a member of the old group does not answer clearly; it counts as stopped");
+                warn!(reason, "a member of the old group gave no clear response, so it counts as stopped");
                 break;
             }
             Timestamps::Unknown(reason) => reason,
-            Timestamps::Given(name) => format!("{name} still gives out timestamps"),
+            Timestamps::Given(name) => format!("{name} still allocates timestamps"),
         };
-        waiting.set("waits until the old group has stopped", std::iter::once(reason));
+        waiting.set("waiting for the old group to stop", std::iter::once(reason));
         sleep(LOOK_PAUSE).await;
     }
     // The old group has stopped, so its PD records no longer change.

@@ -77,7 +77,7 @@ impl LeaderTerm {
             }
             self.tso.set_state(self.term.0, TsoState::Preparing);
             self.leadership.set_preparing(self.term);
-            info!(term = self.term.0, "the group has another cluster ID, so the leader prepares again");
+            info!(term = self.term.0, "the cluster ID has changed, so the leader prepares again");
         }
     }
 
@@ -164,7 +164,7 @@ impl LeaderTerm {
     /// Draws a cluster ID, or takes over a cluster of tikv/pd. If the log already has an ID that this member has not
     /// applied yet, that ID stays.
     async fn draw_cluster_id(&self) -> Result<u64, KvError> {
-        let no_id = || KvError::Storage("the cluster's id cannot be read".into());
+        let no_id = || KvError::Storage("the cluster ID cannot be read".into());
         let drawn = match &self.leadership.origin {
             Origin::Own => {
                 let seconds = self.clock.now_ns() / 1_000_000_000;
@@ -261,7 +261,7 @@ impl LeaderTerm {
                     BOUND_PAUSE
                 }
                 Err(error) => {
-                    warn!(term = self.term.0, %error, "bound of timestamps not raised");
+                    warn!(term = self.term.0, %error, "cannot raise the timestamp bound");
                     RETRY_PAUSE
                 }
             };
@@ -288,7 +288,7 @@ impl LeaderTerm {
                         continue;
                     }
                     Err(error) => {
-                        warn!(term = self.term.0, %error, "records of members not written");
+                        warn!(term = self.term.0, %error, "cannot write the member records");
                         sleep(RETRY_PAUSE).await;
                         continue;
                     }

@@ -81,7 +81,7 @@ impl RegionFile {
                 self.open = Some(OpenRegionFile { file, whole_bytes, appended_bytes });
             }
             Err(error) => {
-                warn!(file = %path.display(), %error, "a part of the Regions is lost; stores will report them");
+                warn!(file = %path.display(), %error, "some Regions in the file are lost; stores will report them");
             }
         }
         Some(content)
@@ -214,7 +214,7 @@ impl FileContent {
         let mut content = FileContent { bytes, blocks: Vec::new(), whole: 0, damage: None };
         let mut at = HEAD.len();
         if !content.bytes.starts_with(&HEAD) {
-            content.damage = Some("its format is of another version");
+            content.damage = Some("its format belongs to another version");
             return content;
         }
         while let Some(head) = content.bytes.get(at..).filter(|rest| !rest.is_empty()) {
@@ -266,11 +266,11 @@ impl FileContent {
         for block in blocks {
             let decoded = decode(&self.bytes[block.clone()], |region| {
                 if let Err(refusal) = put(region) {
-                    warn!(%refusal, "a Region in the file is left out");
+                    warn!(%refusal, "skipped a Region in the file");
                 }
             });
             if let Err(error) = decoded {
-                warn!(%error, "a part of the Regions is left out; stores will report them");
+                warn!(%error, "some Regions are skipped; stores will report them");
             }
         }
     }

@@ -139,7 +139,7 @@ async fn take(
         match tokio::task::spawn_blocking(work).await {
             Ok(Some(Ok(()))) => {}
             Ok(Some(Err(Damaged))) => {
-                debug!("damaged Regions from the leader");
+                debug!("received damaged Regions from the leader");
                 *follower = Follower::default();
                 return AGAIN_AFTER;
             }

@@ -62,7 +62,7 @@ rpcs! { impl MembersApi for RegionsService;
             return Err(Status::failed_precondition("another cluster"));
         }
         if source.members.get(MemberId(request.member_id)).is_none() {
-            return Err(Status::failed_precondition("no member of this group"));
+            return Err(Status::failed_precondition("not a member of this group"));
         }
         let term = source.leadership.term();
         let known = source.regions.known();

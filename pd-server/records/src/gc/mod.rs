@@ -97,7 +97,7 @@ pub enum GcError {
     #[error("{key}: {error}")]
     Broken { key: String, error: String },
     /// Other clients change the transaction safe point all the time.
-    #[error("the transaction safe point is being changed by others, try again")]
+    #[error("the transaction safe point was changed concurrently, try again")]
     Contended,
     #[error(
         "[PD:gc:ErrDecreasingTxnSafePoint]trying to update txn safe point to a smaller value, current value: {current}, given: {given}"
@@ -269,7 +269,7 @@ impl SafePoints {
             };
             if barriers.iter().filter(|other| other.id != barrier.id).count() >= BARRIERS_MAX {
                 let text =
-                    format!("{BARRIERS_MAX} services have a safe point already: remove some of them first");
+                    format!("{BARRIERS_MAX} services have a safe point already, which is the limit; remove some of them first");
                 return Err(GcError::Refused(text));
             }
             let put = Op::put(scope.key(leader.keys, &barrier.id), scope.encode(&barrier));

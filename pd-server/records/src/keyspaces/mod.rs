@@ -44,12 +44,12 @@ pub enum KeyspaceError {
     Precondition(String),
     #[error("the settings of a keyspace have {bytes} bytes, at most {max} are allowed")]
     LongConfig { bytes: usize, max: usize },
-    #[error("there are {KEYSPACES_MAX} keyspaces, more are not allowed")]
+    #[error("there are {KEYSPACES_MAX} keyspaces, which is the limit")]
     TooMany,
     #[error("there are no keyspace IDs left")]
     NoIds,
     /// Others change the same records all the time.
-    #[error("the keyspace is being changed by others, try again")]
+    #[error("the keyspace was changed concurrently, try again")]
     Contended,
     /// The replicated state cannot be read or written.
     #[error(transparent)]

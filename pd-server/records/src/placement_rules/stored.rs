@@ -37,7 +37,7 @@ impl StoredRules {
             };
             if let Err(problem) = problem {
                 let key = String::from_utf8_lossy(&record.key).into_owned();
-                warn!(key, problem, "the record of a placement rule is broken and left out");
+                warn!(key, problem, "the record of a placement rule is corrupt and was skipped");
             }
             revisions.was_read(record);
         }
@@ -76,7 +76,7 @@ impl StoredRules {
 fn read_rule(set: &mut RuleSet, keys: &Keys, key: &Bytes, value: &[u8]) -> Result<(), String> {
     let rule: RuleRecord = serde_json::from_slice(value).map_err(|error| error.to_string())?;
     if keys.placement_rule(&rule.group_id, &rule.id) != *key {
-        return Err(format!("it is that of rule {}", rule.name()));
+        return Err(format!("it belongs to rule {}", rule.name()));
     }
     rule.to_rule().map_err(|error| error.to_string())?;
     set.set_rule(rule);
@@ -86,7 +86,7 @@ fn read_rule(set: &mut RuleSet, keys: &Keys, key: &Bytes, value: &[u8]) -> Resul
 fn read_group(set: &mut RuleSet, keys: &Keys, key: &Bytes, value: &[u8]) -> Result<(), String> {
     let group: GroupRecord = serde_json::from_slice(value).map_err(|error| error.to_string())?;
     if keys.rule_group(&group.id) != *key {
-        return Err(format!("it is that of group {}", group.id));
+        return Err(format!("it belongs to group {}", group.id));
     }
     set.set_group(group).map_err(|error| error.to_string())
 }

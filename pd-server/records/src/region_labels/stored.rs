@@ -28,7 +28,7 @@ impl StoredLabels {
                 Ok(rule) => set.set(rule),
                 Err(problem) => {
                     let key = String::from_utf8_lossy(&record.key).into_owned();
-                    warn!(key, problem, "the record of a label rule is broken and left out");
+                    warn!(key, problem, "the record of a label rule is corrupt and was skipped");
                 }
             }
             revisions.was_read(record);
@@ -38,7 +38,7 @@ impl StoredLabels {
                 Ok(group) => set.set_group(group),
                 Err(problem) => {
                     let key = String::from_utf8_lossy(&record.key).into_owned();
-                    warn!(key, problem, "the record of an affinity group is broken and left out");
+                    warn!(key, problem, "the record of an affinity group is corrupt and was skipped");
                 }
             }
             revisions.was_read(record);
@@ -72,7 +72,7 @@ impl StoredLabels {
 fn read_rule(keys: &Keys, record: &KeyValue) -> Result<LabelRuleRecord, String> {
     let rule: LabelRuleRecord = serde_json::from_slice(&record.value).map_err(|error| error.to_string())?;
     if keys.region_label(&rule.id) != record.key {
-        return Err(format!("it is that of rule {}", rule.id));
+        return Err(format!("it belongs to rule {}", rule.id));
     }
     rule.to_rule().map_err(|error| error.to_string())?;
     Ok(rule)
@@ -82,7 +82,7 @@ fn read_group(keys: &Keys, record: &KeyValue) -> Result<AffinityGroupRecord, Str
     let group: AffinityGroupRecord =
         serde_json::from_slice(&record.value).map_err(|error| error.to_string())?;
     if keys.affinity_group(&group.id) != record.key {
-        return Err(format!("it is that of group {}", group.id));
+        return Err(format!("it belongs to group {}", group.id));
     }
     group.check().map_err(|error| error.to_string())?;
     Ok(group)

@@ -22,7 +22,7 @@ pub fn format(at_s: u64) -> String {
 /// Reads a time in seconds since 1970. The time zone must be UTC: other names mean different offsets in different
 /// places. Like Go, this treats them as UTC.
 pub fn parse(text: &str) -> Result<u64, String> {
-    let wrong = || format!("{text:?} is no date, such as {:?}", format(1_797_865_445));
+    let wrong = || format!("{text:?} is not a date such as {:?}", format(1_797_865_445));
     let words: Vec<&str> = text.split_ascii_whitespace().collect();
     let [_, month, date, time, _, year] = words[..] else { return Err(wrong()) };
     let month = MONTHS.iter().zip(1..).find(|(name, _)| **name == month).ok_or_else(wrong)?.1;
@@ -49,7 +49,7 @@ mod tests {
         for bad in
             ["", "2026-12-21T15:04:05Z", "Mon Foo 21 15:04:05 UTC 2026", "Mon Dec 21 25:04:05 UTC 2026"]
         {
-            assert!(parse(bad).unwrap_err().contains("is no date"), "{bad}");
+            assert!(parse(bad).unwrap_err().contains("is not a date"), "{bad}");
         }
         assert!(format(u64::MAX).ends_with("9999"));
     }

@@ -135,7 +135,7 @@ impl StoredGroups {
                         groups.insert(id, group);
                     }
                     (_, Ok(_) | Err(_)) => {
-                        warn!(key = %String::from_utf8_lossy(&record.key), "record of a resource group is broken");
+                        warn!(key = %String::from_utf8_lossy(&record.key), "the record of a resource group is corrupt");
                     }
                 }
             }
@@ -191,8 +191,9 @@ impl ResourceGroups {
         {
             let groups = self.groups.lock();
             if groups.len() >= GROUPS_MAX && !groups.contains_key(&id) {
-                let text =
-                    format!("there are {GROUPS_MAX} resource groups already: delete some of them first");
+                let text = format!(
+                    "there are {GROUPS_MAX} resource groups already, which is the limit; delete some of them first"
+                );
                 return Err(GroupError::Refused(text));
             }
         }
@@ -271,7 +272,9 @@ impl ResourceGroups {
 
     pub async fn set_service_limit(&self, keyspace_id: u32, rate: Number) -> Result<(), GroupError> {
         if rate.as_f64().is_none_or(|rate| rate < 0.0) {
-            return Err(GroupError::Refused(format!("service_limit: {rate} is negative, 0 is no limit")));
+            return Err(GroupError::Refused(format!(
+                "service_limit: {rate} is negative; use 0 for no limit"
+            )));
         }
         let alone = self.alone().await;
         let put = vec![Op::put(keys::service_limit(keyspace_id), rate.to_string())];

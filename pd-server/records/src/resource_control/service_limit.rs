@@ -61,7 +61,7 @@ impl ServiceLimits {
             match (keys::service_limit_of(&record.key), serde_json::from_slice(&record.value)) {
                 (Some(keyspace_id), Ok(rate)) => limits.set(keyspace_id, rate),
                 (_, Ok(_) | Err(_)) => {
-                    warn!(key = %String::from_utf8_lossy(&record.key), "record of a service limit is broken");
+                    warn!(key = %String::from_utf8_lossy(&record.key), "the record of a service limit is corrupt");
                 }
             }
         }

@@ -18,7 +18,7 @@ pub enum ExternalTimestampError {
     Ahead,
     #[error("the external timestamp should be larger than current external timestamp")]
     Back,
-    #[error("the external timestamp is being changed by others, try again")]
+    #[error("the external timestamp was changed concurrently, try again")]
     Contended,
 }
 

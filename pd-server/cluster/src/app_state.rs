@@ -1,5 +1,5 @@
-//! All owners of this member's data. Only the code that builds routes and services sees all of them. A handler names the
-//! parts that it uses.
+//! The parts of a member that hold its data. Only the code that builds routes and services sees all of them, while a
+//! handler names just the parts that it uses.
 
 use std::ops::Deref;
 use std::sync::Arc;

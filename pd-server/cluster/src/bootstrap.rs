@@ -6,7 +6,7 @@ use pd_kv::state::{Compare, Op, Txn};
 use prost::Message;
 use proto::metapb;
 
-/// Why a bootstrap request was refused. Stores log these texts.
+/// Why a bootstrap request was rejected. Stores log these texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadBootstrap {
     #[error("missing store meta for bootstrap {0}")]

@@ -193,9 +193,9 @@ impl Cluster {
     pub async fn apply_configuration(&self) {
         self.rules.follow_configuration().await;
         self.labels.follow_configuration().await;
-        let (done, answer) = oneshot::channel();
+        let (done, response) = oneshot::channel();
         if self.requests.send(Request::Reconfigure(Some(done))).await.is_ok() {
-            let _ = answer.await;
+            let _ = response.await;
         }
     }
 
@@ -204,7 +204,7 @@ impl Cluster {
         &self.heartbeats
     }
 
-    /// Sends the owner a request that has no answer.
+    /// Sends the owner a request that has no response.
     pub async fn notify(&self, request: Request) {
         let _ = self.requests.send(request).await;
     }
@@ -311,7 +311,7 @@ fn spawn_owner(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().map_err(failed)?;
     let work = move || {
         // The leader term ends with this thread, whatever the cause: a member without an owner must not continue to
-        // answer.
+        // response.
         let guard = over.clone().drop_guard();
         let planner = runtime.block_on(owner.run(requests, heartbeats, over));
         loan.give_back(planner.into_regions());

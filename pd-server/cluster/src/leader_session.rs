@@ -199,15 +199,15 @@ impl LeaderSession {
         self.cluster.load_full().ok_or(NotBootstrapped)
     }
 
-    /// Confirms an answer if this member still leads in this term. Call it after the state was read. A lease that
+    /// Confirms a response if this member still leads in this term. Call it after the state was read. A lease that
     /// lapsed for a moment can come back within [`HOLD_MAX`].
-    pub fn confirm<T>(&self, answer: T) -> impl Future<Output = Result<Confirmed<T>, NotLeader>> {
-        self.pd.leadership.confirm(self.term, answer)
+    pub fn confirm<T>(&self, response: T) -> impl Future<Output = Result<Confirmed<T>, NotLeader>> {
+        self.pd.leadership.confirm(self.term, response)
     }
 
     /// Like `confirm`, but without waiting for the lease.
-    pub fn confirm_now<T>(&self, answer: T) -> Result<Confirmed<T>, NotLeader> {
-        self.pd.leadership.confirm_now(self.term, answer)
+    pub fn confirm_now<T>(&self, response: T) -> Result<Confirmed<T>, NotLeader> {
+        self.pd.leadership.confirm_now(self.term, response)
     }
 
     /// Checks that a request is meant for this cluster.
@@ -321,7 +321,7 @@ impl LeaderSession {
         Ok(done)
     }
 
-    /// Creates the cluster with its first store and Region, in one transaction. Its owner runs before the answer is
+    /// Creates the cluster with its first store and Region, in one transaction. Its owner runs before the response is
     /// sent.
     pub async fn bootstrap(
         &self,
@@ -382,8 +382,8 @@ impl LeaderSessions {
         Some(session.as_ref()?.expected_cluster_id.load(Relaxed)).filter(|id| *id != 0)
     }
 
-    /// The leader term in which this member may answer now. If the leader is not ready yet, the caller waits up to
-    /// [`HOLD_MAX`]. A member that does not lead refuses at once.
+    /// The leader term in which this member may respond now. If the leader is not ready yet, the caller waits up to
+    /// [`HOLD_MAX`]. A member that does not lead rejects the request immediately.
     pub async fn serve(&self) -> Result<Arc<LeaderSession>, NotLeader> {
         self.wait_in(&self.current).await
     }

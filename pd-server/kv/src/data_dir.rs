@@ -1,7 +1,7 @@
-//! The data folder, which gives a process its identity as a member of its group.
+//! The data directory, which gives a process its identity as a member of its group.
 //!
 //! ```text
-//! LOCK         held by the process that uses the folder; contains its process ID
+//! LOCK         held by the process that uses the directory; contains its process ID
 //! member.json  the identity of this member, and the members with which it agreed to begin the group
 //! reserve      space that is freed when the disk is full
 //! regions      the Regions as this member last knew them
@@ -10,8 +10,8 @@
 //! DR_STATE     the state of two data centres, for people
 //! member/wal/  empty; start scripts of deployment tools look for it
 //! ```
-//! The member's Raft ID is chosen at random when the folder is created, together with the folder's incarnation. No
-//! other folder ever gets the same ID. A member that lost its folder therefore comes back with a new ID, and cannot
+//! The member's Raft ID is chosen at random when the directory is created, together with the directory's incarnation. No
+//! other directory ever gets the same ID. A member that lost its directory therefore comes back with a new ID, and cannot
 //! cast a second vote in place of its old one (rule 3).
 
 use std::fs::{self, File};
@@ -30,20 +30,20 @@ use crate::takeover;
 const LOCK: &str = "LOCK";
 const RECORD: &str = "member.json";
 const RECORD_DRAFT: &str = "member.json.draft";
-/// Start scripts of deployment tools consider a data folder empty if it does not contain this folder.
+/// Start scripts of deployment tools consider a data directory empty if it does not contain this directory.
 const SIGN_OF_A_MEMBER: &str = "member/wal";
 const STATE: &str = "state";
-/// The format of the data folder. In format 1, the replicated state was a sled database.
+/// The format of the data directory. In format 1, the replicated state was a sled database.
 const FORMAT: u32 = 2;
 
-/// A member's Raft ID. It is chosen at random when the data folder is created, is never 0, and is never used again.
+/// A member's Raft ID. It is chosen at random when the data directory is created, is never 0, and is never used again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct MemberId(pub u64);
 
-/// Why a data folder cannot be used. Nothing in it was changed.
+/// Why a data directory cannot be used. Nothing in it was changed.
 #[derive(Debug, thiserror::Error)]
-pub enum FolderError {
+pub enum DataDirError {
     #[error("data directory {}: {reason}; the process needs a directory that it can write to", path.display())]
     Unusable { path: PathBuf, reason: String },
     #[error("data directory {} is in use by process {holder}; stop that process, or choose another --data-dir", path.display())]
@@ -67,9 +67,9 @@ pub enum FolderError {
         path.display()
     )]
     Broken { path: PathBuf, reason: String },
-    #[error("data directory {} belongs to member {folder}, not to {asked}; start with --name {folder}, or choose \
+    #[error("data directory {} belongs to member {owner}, not to {asked}; start with --name {owner}, or choose \
          another --data-dir", path.display())]
-    OtherName { path: PathBuf, folder: String, asked: String },
+    OtherName { path: PathBuf, owner: String, asked: String },
     #[error(
         "data directory {} belongs to member {name}, which was removed from its group for good; to add a member \
          again, start it with an empty --data-dir and --join",
@@ -100,8 +100,8 @@ pub enum FolderError {
     LogLost { path: PathBuf, name: String },
 }
 
-impl FolderError {
-    /// Whether another start with the same folder and command must fail in the same way, whatever the other members do.
+impl DataDirError {
+    /// Whether another start with the same directory and command must fail in the same way, whatever the other members do.
     pub fn is_final(&self) -> bool {
         match self {
             Self::Unusable { .. } | Self::InUse { .. } | Self::Upgrade { .. } => false,
@@ -123,7 +123,7 @@ pub struct MemberRecord {
     format: u32,
     pub name: String,
     pub member_id: MemberId,
-    /// Random number in hexadecimal that identifies the data folder.
+    /// Random number in hexadecimal that identifies the data directory.
     pub incarnation: String,
     /// The members with which this one began or joined the group. `None` until they are known.
     pub group: Option<Agreement>,
@@ -167,8 +167,8 @@ pub struct AgreedMember {
     pub client_urls: Vec<String>,
 }
 
-/// A data folder that this process uses.
-pub struct DataFolder {
+/// A data directory that this process uses.
+pub struct DataDir {
     path: PathBuf,
     space: Arc<Space>,
     record: Mutex<MemberRecord>,
@@ -176,23 +176,23 @@ pub struct DataFolder {
     _lock: File,
 }
 
-impl DataFolder {
-    /// Whether the folder has no member yet. Changes nothing on disk.
+impl DataDir {
+    /// Whether the directory has no member yet. Changes nothing on disk.
     pub fn is_new(path: &Path) -> bool {
         !path.join(RECORD).exists()
     }
 
-    /// Opens or creates the folder for the member with this name.
-    pub fn open(path: &Path, name: &str) -> Result<Self, FolderError> {
+    /// Opens or creates the directory for the member with this name.
+    pub fn open(path: &Path, name: &str) -> Result<Self, DataDirError> {
         let unusable =
-            |error: io::Error| FolderError::Unusable { path: path.to_path_buf(), reason: error.to_string() };
+            |error: io::Error| DataDirError::Unusable { path: path.to_path_buf(), reason: error.to_string() };
         disk::create_folder(path).and_then(|()| disk::sync_existing_folder(path)).map_err(unusable)?;
         let lock = lock(path)?;
         let record = match fs::read(path.join(RECORD)) {
             Ok(bytes) => parse(&path.join(RECORD), &bytes)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 if takeover::is_of_tikv_pd(path) {
-                    return Err(FolderError::OfTikvPd(path.to_path_buf()));
+                    return Err(DataDirError::OfTikvPd(path.to_path_buf()));
                 }
                 refuse_foreign(path)?;
                 let record = draw(name);
@@ -202,17 +202,17 @@ impl DataFolder {
             Err(error) => return Err(unusable(error)),
         };
         if record.name != name {
-            return Err(FolderError::OtherName {
+            return Err(DataDirError::OtherName {
                 path: path.to_path_buf(),
-                folder: record.name,
+                owner: record.name,
                 asked: name.to_owned(),
             });
         }
         if record.removed {
-            return Err(FolderError::Removed { path: path.to_path_buf(), name: record.name });
+            return Err(DataDirError::Removed { path: path.to_path_buf(), name: record.name });
         }
         if record.entries_lost {
-            return Err(FolderError::EntriesLost {
+            return Err(DataDirError::EntriesLost {
                 path: path.to_path_buf(),
                 name: record.name,
                 id: record.member_id,
@@ -221,9 +221,9 @@ impl DataFolder {
         let mut record = record;
         if record.format < FORMAT {
             // If there is not enough disk space for the conversion, the older version must still be able to use the
-            // folder.
+            // directory.
             check_upgrade(&path.join(STATE))
-                .map_err(|error| FolderError::Upgrade { path: path.to_path_buf(), error })?;
+                .map_err(|error| DataDirError::Upgrade { path: path.to_path_buf(), error })?;
             // The record comes before the state, so that an older version never opens a state that is partly converted.
             record.format = FORMAT;
             write(path, &record).map_err(unusable)?;
@@ -259,11 +259,11 @@ impl DataFolder {
         self.keep(|record| record.entries_lost = true)
     }
 
-    /// Creates the folder by which start scripts of deployment tools recognize a member. They start such a member
+    /// Creates the directory by which start scripts of deployment tools recognize a member. They start such a member
     /// without `--join` and `--initial-cluster`, so it must be in its group by then.
     pub fn add_sign_of_a_member(&self) {
         if let Err(error) = disk::create_folder(&self.path.join(SIGN_OF_A_MEMBER)) {
-            // The member itself does not need the folder, and its next start tries again.
+            // The member itself does not need the directory, and its next start tries again.
             warn!(%error, "data directory: cannot create {SIGN_OF_A_MEMBER}, so start scripts may consider the directory empty");
         }
     }
@@ -294,15 +294,15 @@ impl DataFolder {
     }
 }
 
-/// The name of the member whose folder this is, or `None` if its record cannot be read.
+/// The name of the member whose directory this is, or `None` if its record cannot be read.
 pub fn name_in(path: &Path) -> Option<String> {
     let record = path.join(RECORD);
     parse(&record, &fs::read(&record).ok()?).ok().map(|record| record.name)
 }
 
-fn lock(path: &Path) -> Result<File, FolderError> {
+fn lock(path: &Path) -> Result<File, DataDirError> {
     let unusable =
-        |error: io::Error| FolderError::Unusable { path: path.to_path_buf(), reason: error.to_string() };
+        |error: io::Error| DataDirError::Unusable { path: path.to_path_buf(), reason: error.to_string() };
     let mut options = File::options();
     let mut file = options
         .read(true)
@@ -318,7 +318,7 @@ fn lock(path: &Path) -> Result<File, FolderError> {
             // The process ID only makes the error text more helpful, so a failed read does not matter.
             let _ = file.read_to_string(&mut holder);
             let holder = if holder.trim().is_empty() { "(unknown)" } else { holder.trim() };
-            return Err(FolderError::InUse { path: path.to_path_buf(), holder: holder.to_owned() });
+            return Err(DataDirError::InUse { path: path.to_path_buf(), holder: holder.to_owned() });
         }
         Err(error) => return Err(unusable(error.into())),
     }
@@ -329,8 +329,8 @@ fn lock(path: &Path) -> Result<File, FolderError> {
     Ok(file)
 }
 
-fn parse(path: &Path, bytes: &[u8]) -> Result<MemberRecord, FolderError> {
-    let broken = |reason: String| FolderError::Broken { path: path.to_path_buf(), reason };
+fn parse(path: &Path, bytes: &[u8]) -> Result<MemberRecord, DataDirError> {
+    let broken = |reason: String| DataDirError::Broken { path: path.to_path_buf(), reason };
     let record: MemberRecord = serde_json::from_slice(bytes).map_err(|error| broken(error.to_string()))?;
     if !(1..=FORMAT).contains(&record.format) {
         let newest = FORMAT;
@@ -356,16 +356,16 @@ fn check_upgrade(state: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Refuses a folder that has files but no record. Another program wrote them, or the record was lost.
-fn refuse_foreign(path: &Path) -> Result<(), FolderError> {
+/// Rejects a directory that has files but no record. Another program wrote them, or the record was lost.
+fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
     let unusable =
-        |error: io::Error| FolderError::Unusable { path: path.to_path_buf(), reason: error.to_string() };
+        |error: io::Error| DataDirError::Unusable { path: path.to_path_buf(), reason: error.to_string() };
     for entry in fs::read_dir(path).map_err(unusable)? {
         let name = entry.map_err(unusable)?.file_name();
-        // `lost+found` exists in the root folder of some file systems.
+        // `lost+found` exists in the root directory of some file systems.
         if ![LOCK, RECORD_DRAFT, api::RESTORED_FILE, "lost+found"].iter().any(|known| name == *known) {
             let found = name.to_string_lossy().into_owned();
-            return Err(FolderError::Foreign { path: path.to_path_buf(), found });
+            return Err(DataDirError::Foreign { path: path.to_path_buf(), found });
         }
     }
     Ok(())
@@ -386,10 +386,10 @@ fn draw(name: &str) -> MemberRecord {
     }
 }
 
-fn write(folder: &Path, record: &MemberRecord) -> io::Result<()> {
+fn write(data_dir: &Path, record: &MemberRecord) -> io::Result<()> {
     let mut text = serde_json::to_string_pretty(record)?;
     text.push('\n');
-    disk::replace(&folder.join(RECORD), text.as_bytes())
+    disk::replace(&data_dir.join(RECORD), text.as_bytes())
 }
 
 #[cfg(test)]
@@ -408,57 +408,57 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_keeps_its_identity() {
+    fn a_directory_keeps_its_identity() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a/b");
-        let first = DataFolder::open(&path, "pd1").unwrap();
+        let first = DataDir::open(&path, "pd1").unwrap();
         let record = first.record();
         assert_ne!(record.member_id, MemberId(0));
         first.agree(agreement(true)).unwrap();
         drop(first);
-        let again = DataFolder::open(&path, "pd1").unwrap().record();
+        let again = DataDir::open(&path, "pd1").unwrap().record();
         assert_eq!(again, MemberRecord { group: Some(agreement(true)), ..record.clone() });
-        let other = DataFolder::open(&dir.path().join("c"), "pd1").unwrap().record();
+        let other = DataDir::open(&dir.path().join("c"), "pd1").unwrap().record();
         assert!(other.member_id != record.member_id && other.incarnation != record.incarnation);
     }
 
     #[test]
-    fn a_folder_remembers_that_it_joins_and_that_it_was_removed() {
+    fn a_directory_remembers_that_it_joins_and_that_it_was_removed() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("pd4");
-        let folder = DataFolder::open(&path, "pd4").unwrap();
+        let data_dir = DataDir::open(&path, "pd4").unwrap();
         let text = || fs::read_to_string(path.join(RECORD)).unwrap();
         let marks = ["joins", "removed", "entries_lost"];
         assert!(!marks.iter().any(|mark| text().contains(mark)), "{}", text());
-        folder.begin_to_join().unwrap();
-        drop(folder);
-        let folder = DataFolder::open(&path, "pd4").unwrap();
-        assert!(folder.record().joins && !folder.record().removed);
-        folder.mark_removed().unwrap();
-        drop(folder);
-        let refused = DataFolder::open(&path, "pd4").err().unwrap().to_string();
+        data_dir.begin_to_join().unwrap();
+        drop(data_dir);
+        let data_dir = DataDir::open(&path, "pd4").unwrap();
+        assert!(data_dir.record().joins && !data_dir.record().removed);
+        data_dir.mark_removed().unwrap();
+        drop(data_dir);
+        let refused = DataDir::open(&path, "pd4").err().unwrap().to_string();
         assert!(refused.contains("was removed from its group") && refused.contains("--join"), "{refused}");
     }
 
     #[test]
-    fn a_folder_that_lost_entries_is_refused_with_what_to_do() {
+    fn a_directory_that_lost_entries_is_rejected_with_what_to_do() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = DataFolder::open(dir.path(), "pd4").unwrap();
-        let id = folder.record().member_id;
-        folder.mark_entries_lost().unwrap();
-        drop(folder);
-        let refused = DataFolder::open(dir.path(), "pd4").err().unwrap().to_string();
+        let data_dir = DataDir::open(dir.path(), "pd4").unwrap();
+        let id = data_dir.record().member_id;
+        data_dir.mark_entries_lost().unwrap();
+        drop(data_dir);
+        let refused = DataDir::open(dir.path(), "pd4").err().unwrap().to_string();
         let id = id.0.to_string();
         let words = [id.as_str(), "missing from its log", "pd-ctl member delete name pd4", "--join"];
         assert!(words.iter().all(|word| refused.contains(word)), "{refused}");
     }
 
     #[test]
-    fn errors_say_why_a_folder_cannot_be_used() {
+    fn errors_say_why_a_directory_cannot_be_used() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("pd1");
-        let held = DataFolder::open(&path, "pd1").unwrap();
-        let refusal = |path: &Path, name: &str| DataFolder::open(path, name).err().unwrap().to_string();
+        let held = DataDir::open(&path, "pd1").unwrap();
+        let refusal = |path: &Path, name: &str| DataDir::open(path, name).err().unwrap().to_string();
         let in_use = refusal(&path, "pd1");
         let pid = std::process::id().to_string();
         assert!(
@@ -494,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn without_room_for_the_upgrade_the_folder_stays_as_it_is() {
+    fn without_room_for_the_upgrade_the_directory_stays_as_it_is() {
         let dir = tempfile::tempdir().unwrap();
         let format_1 = r#"{"format":1,"name":"pd1","member_id":1,"incarnation":"","group":null}"#;
         fs::write(dir.path().join(RECORD), format_1).unwrap();
@@ -502,11 +502,11 @@ mod tests {
         fs::create_dir_all(&state).unwrap();
         // Larger than any disk here. The file is sparse and takes no space.
         File::create(state.join("db")).unwrap().set_len(8 << 40).unwrap();
-        let refused = DataFolder::open(dir.path(), "pd1").err().unwrap();
+        let refused = DataDir::open(dir.path(), "pd1").err().unwrap();
         assert!(refused.to_string().contains("make room") && !refused.is_final(), "{refused}");
         assert_eq!(fs::read_to_string(dir.path().join(RECORD)).unwrap(), format_1);
         fs::remove_file(state.join("db")).unwrap();
-        assert_eq!(DataFolder::open(dir.path(), "pd1").unwrap().record().format, FORMAT);
+        assert_eq!(DataDir::open(dir.path(), "pd1").unwrap().record().format, FORMAT);
     }
 
     #[test]

@@ -438,7 +438,7 @@ impl Keys {
         self.under(&format!("member/{member_id}/binary_version"))
     }
 
-    /// The folder of a member's program: text.
+    /// The directory of a member's program: text.
     pub fn member_deploy_path(&self, member_id: u64) -> Bytes {
         self.under(&format!("member/{member_id}/deploy_path"))
     }
@@ -453,7 +453,7 @@ impl Keys {
         self.under(&format!("member/{member_id}/program_version"))
     }
 
-    /// The incarnation of a member, which identifies its data folder: text. tikv/pd does not have this key.
+    /// The incarnation of a member, which identifies its data directory: text. tikv/pd does not have this key.
     pub fn member_incarnation(&self, member_id: u64) -> Bytes {
         self.under(&format!("member/{member_id}/incarnation"))
     }
@@ -715,7 +715,7 @@ mod tests {
     }
 
     #[test]
-    fn other_forms_are_refused() {
+    fn other_forms_are_rejected() {
         for value in [&b""[..], b"1234567", b"123456789"] {
             assert!(decode_be(value).is_err(), "{value:?}");
         }

@@ -1,5 +1,5 @@
-//! How keys and values of users are shown in logs and in texts for people, such as errors. `security.redact-info-log` decides
-//! this. A field of an answer whose purpose is the key has the key itself.
+//! Redacts users' keys and values in logs and error messages, according to `security.redact-info-log`. A response field
+//! whose purpose is to return a key is never redacted.
 
 use std::borrow::Cow;
 use std::sync::OnceLock;

@@ -1,4 +1,4 @@
-//! Starts a new group from a snapshot of another one. `pd-ctl snapshot restore` puts the file into the empty data folder of
+//! Starts a new group from a snapshot of another one. `pd-ctl snapshot restore` puts the file into the empty data directory of
 //! the first member, and its first leader writes the records into the new state.
 //!
 //! The old group went on after the snapshot. So IDs and revisions continue far above those of the snapshot, and scheduling
@@ -38,7 +38,7 @@ const BOUND_AHEAD_NS: u64 = 10_000_000_000;
 /// Highest revision of a snapshot. etcd's API has signed revisions, and the new group needs room above it.
 const REVISION_MAX: u64 = 1 << 62;
 
-/// A snapshot in the data folder of a new group.
+/// A snapshot in the data directory of a new group.
 #[derive(Debug)]
 pub struct RestoredSnapshot {
     path: PathBuf,
@@ -62,7 +62,7 @@ pub struct Parts {
 }
 
 impl RestoredSnapshot {
-    /// Finds the snapshot in a data folder and reads all of it, because the checksum comes last.
+    /// Finds the snapshot in a data directory and reads all of it, because the checksum comes last.
     pub fn find(data_dir: &Path) -> io::Result<Option<Self>> {
         let path = data_dir.join(RESTORED_FILE);
         let about = |error: &io::Error, advice: &str| {
@@ -121,7 +121,7 @@ impl RestoredSnapshot {
         Ok(Parts { reader, adapted: self.adapted.clone(), has_ended: false, next: None })
     }
 
-    /// Removes the file from the data folder of a member that has its cluster. After a power cut, it must not come back.
+    /// Removes the file from the data directory of a member that has its cluster. After a power cut, it must not come back.
     pub fn remove_from(data_dir: &Path) {
         let path = data_dir.join(RESTORED_FILE);
         let removed = match std::fs::remove_file(&path) {
@@ -224,7 +224,7 @@ fn number(records: &BTreeMap<Bytes, Bytes>, key: &Bytes) -> io::Result<u64> {
     })
 }
 
-/// The configuration with `halt-scheduling`. Otherwise the planner would at once remove replicas, for example because the
+/// The configuration with `halt-scheduling`. Otherwise the planner would immediately remove replicas, for example because the
 /// snapshot is older than a higher `max-replicas` or than some stores. A damaged configuration is reported where it is read.
 pub fn halted(config: Option<&Bytes>) -> Bytes {
     let parsed = config.map_or_else(|| Ok(Map::new()), |bytes| serde_json::from_slice(bytes));
@@ -245,12 +245,12 @@ mod tests {
 
     use super::*;
 
-    fn folder(records: &[(Bytes, Bytes)]) -> tempfile::TempDir {
-        let folder = tempfile::tempdir().unwrap();
+    fn directory(records: &[(Bytes, Bytes)]) -> tempfile::TempDir {
+        let directory = tempfile::tempdir().unwrap();
         let mut encoder = SnapshotEncoder::new(SnapshotHead { cluster_id: 7, revision: 12 });
         records.iter().for_each(|(key, value)| encoder.add(key, value).unwrap());
-        std::fs::write(folder.path().join(RESTORED_FILE), encoder.finish()).unwrap();
-        folder
+        std::fs::write(directory.path().join(RESTORED_FILE), encoder.finish()).unwrap();
+        directory
     }
 
     #[test]
@@ -267,8 +267,8 @@ mod tests {
             ("c".into(), Bytes::new()),
             (keys.timestamp(), keys::encode_be(9)),
         ];
-        let folder = folder(&records);
-        let found = RestoredSnapshot::find(folder.path()).unwrap().unwrap();
+        let directory = directory(&records);
+        let found = RestoredSnapshot::find(directory.path()).unwrap().unwrap();
         assert_eq!((found.cluster_id, found.revision, found.records), (7, Revision(12), 7));
         assert_eq!(found.bound_ns, 9);
         let mut parts = found.parts().unwrap();
@@ -290,9 +290,9 @@ mod tests {
         ];
         assert_eq!(parts.next_part().unwrap(), Some(adapted));
         assert_eq!(parts.next_part().unwrap(), None);
-        RestoredSnapshot::remove_from(folder.path());
-        RestoredSnapshot::remove_from(folder.path());
-        assert!(RestoredSnapshot::find(folder.path()).unwrap().is_none());
+        RestoredSnapshot::remove_from(directory.path());
+        RestoredSnapshot::remove_from(directory.path());
+        assert!(RestoredSnapshot::find(directory.path()).unwrap().is_none());
     }
 
     #[test]
@@ -323,19 +323,19 @@ mod tests {
     #[test]
     fn a_file_that_cannot_be_restored_is_named_with_the_reason() {
         let keys = Keys::new(7);
-        let refused = |folder: &tempfile::TempDir| {
-            let error = RestoredSnapshot::find(folder.path()).unwrap_err().to_string();
+        let refused = |directory: &tempfile::TempDir| {
+            let error = RestoredSnapshot::find(directory.path()).unwrap_err().to_string();
             assert!(error.contains(RESTORED_FILE), "{error}");
             error
         };
-        assert!(refused(&folder(&[])).contains("no store had registered"));
-        let unreadable = folder(&[(keys.cluster(), "x".into()), (keys.alloc_id(), "5".into())]);
+        assert!(refused(&directory(&[])).contains("no store had registered"));
+        let unreadable = directory(&[(keys.cluster(), "x".into()), (keys.alloc_id(), "5".into())]);
         assert!(refused(&unreadable).contains("/pd/7/alloc_id"));
-        let too_high = folder(&[]);
+        let too_high = directory(&[]);
         let encoder = SnapshotEncoder::new(SnapshotHead { cluster_id: 7, revision: u64::MAX });
         std::fs::write(too_high.path().join(RESTORED_FILE), encoder.finish()).unwrap();
         assert!(refused(&too_high).contains("exceeds the limit"));
-        let cut = folder(&[(keys.cluster(), "x".into())]);
+        let cut = directory(&[(keys.cluster(), "x".into())]);
         let path = cut.path().join(RESTORED_FILE);
         let mut bytes = std::fs::read(&path).unwrap();
         bytes.pop();

@@ -20,7 +20,7 @@ pub enum MemberChangeError {
          its process to shut down the group"
     )]
     LastVoter { name: String },
-    /// The remaining voters would have no majority that answers.
+    /// The remaining voters would have no majority that responds.
     #[error(
         "removing {name} would leave {left} voting members, of which {needed} must respond, but {} does not \
          respond; restart that member, or remove it first (pd-ctl member delete name {})",
@@ -29,9 +29,9 @@ pub enum MemberChangeError {
     NoQuorum {
         name: String,
         left: usize,
-        /// How many of the remaining voters must answer.
+        /// How many of the remaining voters must respond.
         needed: usize,
-        /// The remaining voters that do not answer.
+        /// The remaining voters that do not respond.
         silent: Vec<String>,
     },
     #[error("{0}")]
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refused_removal_names_who_does_not_answer() {
+    fn a_rejected_removal_names_who_does_not_respond() {
         let agreed = |id: u64| AgreedMember {
             name: format!("pd{id}"),
             member_id: MemberId(id),

@@ -30,7 +30,7 @@ pub(super) const CHANGE_MAX: Duration = Duration::from_secs(5);
 /// Pause before a change is tried again that met another change or a leadership transfer.
 pub(super) const AGAIN: Duration = Duration::from_millis(20);
 
-/// How long to wait for new answers from members. Before a removal, the remaining voters must answer, and before a
+/// How long to wait for new responses from members. Before a removal, the remaining voters must respond, and before a
 /// promotion, the new voters. This is the time of many heartbeats.
 const SIGN_OF_LIFE_MAX: Duration = Duration::from_secs(1);
 
@@ -65,7 +65,7 @@ impl Membership {
     /// existing member again succeeds.
     ///
     /// # Errors
-    /// This member is not the leader, or the group refuses the new member.
+    /// This member is not the leader, or the group rejects the new member.
     pub async fn add(&self, handshake: &[u8]) -> Result<Member, MemberChangeError> {
         // A separate task finishes the change even if the new member disconnects.
         let (membership, handshake) = (self.clone(), handshake.to_vec());
@@ -171,7 +171,7 @@ impl Membership {
         true
     }
 
-    /// Counts only members that answer messages sent from now on, because one that has just died still looks alive.
+    /// Counts only members that respond to messages sent from now on, because one that has just died still looks alive.
     pub(super) async fn check_removal(&self, id: MemberId) -> Result<(), NotRemovable> {
         let (begun, since) = (Instant::now(), BootTime::now());
         loop {

@@ -12,23 +12,23 @@ use tracing::info;
 const OFF_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// How far the timestamps of a snapshot may be ahead of the clock. A leader reserves them for 3 s.
 const BEHIND_MAX: Duration = Duration::from_secs(10);
-/// Most files that are checked. A data folder has some dozens.
+/// Most files that are checked. A data directory has some dozens.
 const FILES_MAX: usize = 10_000;
-/// Folder of systemd's time service. It exists while the service runs, and contains a file while the clock is
+/// Directory of systemd's time service. It exists while the service runs, and contains a file while the clock is
 /// synchronised.
 const TIME_SERVICE: &str = "/run/systemd/timesync";
 
 /// Facts about the time that do not come from the clock.
 #[derive(Debug, Default)]
 pub(crate) struct Facts {
-    /// The files of the data folder with their modification times.
+    /// The files of the data directory with their modification times.
     files: Vec<(SystemTime, PathBuf)>,
     /// True if the system reports that its clock is not synchronised.
     is_unsynchronised: bool,
 }
 
 impl Facts {
-    /// Collects the facts. Call it before anything is written to the folder.
+    /// Collects the facts. Call it before anything is written to the directory.
     pub fn of(data_dir: &Path) -> Self {
         Self { files: files(data_dir), is_unsynchronised: is_unsynchronised(Path::new(TIME_SERVICE)) }
     }
@@ -64,7 +64,7 @@ impl Facts {
     pub fn accept(&self) {
         let now = SystemTime::now();
         for (_, path) in self.files.iter().filter(|(changed, _)| *changed > now) {
-            // If this fails, the next start refuses the clock again.
+            // If this fails, the next start rejects the clock again.
             let dated = File::open(path).and_then(|file| file.set_modified(now));
             info!(file = %path.display(), is_dated = dated.is_ok(), "a file had a modification time in the future; it is set to now");
         }
@@ -79,11 +79,11 @@ fn is_unsynchronised(service: &Path) -> bool {
     service.is_dir() && !service.join("synchronized").exists()
 }
 
-fn files(folder: &Path) -> Vec<(SystemTime, PathBuf)> {
-    let (mut found, mut folders) = (Vec::new(), vec![folder.to_path_buf()]);
-    while let Some(folder) = folders.pop() {
-        // Unreadable folders are skipped. The code that opens the data folder reports the error.
-        for entry in std::fs::read_dir(&folder).into_iter().flatten().flatten() {
+fn files(data_dir: &Path) -> Vec<(SystemTime, PathBuf)> {
+    let (mut found, mut folders) = (Vec::new(), vec![data_dir.to_path_buf()]);
+    while let Some(data_dir) = folders.pop() {
+        // Unreadable directories are skipped. The code that opens the data directory reports the error.
+        for entry in std::fs::read_dir(&data_dir).into_iter().flatten().flatten() {
             let Ok(meta) = entry.metadata() else { continue };
             if found.len() + folders.len() >= FILES_MAX {
                 return found;

@@ -69,11 +69,11 @@ enum HandshakeFailure {
 
 /// Waits at the first start until all members of `initial-cluster` have exchanged handshakes and each has saved the
 /// same set of members to disk. Only then may the group begin. Otherwise it could begin with a member that was replaced
-/// in the meantime. Returns the set, at once if the group has already begun. After an interrupted start it continues
+/// in the meantime. Returns the set, immediately if the group has already begun. After an interrupted start it continues
 /// where that one stopped.
 ///
 /// # Errors
-/// Another member refuses this one, or the agreement cannot be saved.
+/// Another member rejects this one, or the agreement cannot be saved.
 pub async fn agree(
     directory: &MemberDirectory,
     started: bool,
@@ -120,7 +120,7 @@ pub async fn agree(
 }
 
 /// Repeats the handshakes with all other members while the group runs. Each member has a task of its own, so one that
-/// does not answer delays no other. Follows changes of the membership.
+/// does not respond delays no other. Follows changes of the membership.
 pub async fn keep_up(directory: Arc<MemberDirectory>) {
     let mut changed = directory.changed();
     let mut membership_end = directory.membership_end();
@@ -137,7 +137,7 @@ pub async fn keep_up(directory: Arc<MemberDirectory>) {
         }
         tokio::select! {
             news = changed.changed() => if news.is_err() { return },
-            // A removed member must not contact the others any more.
+            // A removed member must not contact the others any longer.
             _ = membership_end.wait_for(Option::is_some) => return,
             Some(ended) = handshakes.join_next() => if let Ok(id) = ended { contacted.remove(&id); },
             // This task ends only when the process stops.
@@ -157,7 +157,7 @@ async fn look_elsewhere(directory: Arc<MemberDirectory>) {
         if status.borrow().leader != 0 {
             continue;
         }
-        // If all members have moved at once, only the command lines have the right addresses.
+        // If all members have moved at the same time, only the command lines have the right addresses.
         let configured: Vec<_> = directory
             .others_configured()
             .filter_map(|other| Some((other.name.clone(), other.peer_urls.first()?.to_string())))
@@ -212,7 +212,7 @@ async fn keep_up_with(directory: Arc<MemberDirectory>, id: MemberId) -> MemberId
 
 /// Sends a handshake to a member. Returns whether it succeeded. This member believes that it was removed only if the
 /// other one says so explicitly. A plain refusal proves nothing: if two members have not applied the same removal yet,
-/// each may refuse the other.
+/// each may reject the other.
 async fn handshake_with(directory: &MemberDirectory, other: &Member) -> bool {
     let url = other.peer_urls.first().map_or("", String::as_str);
     // Only debug lines, because the Raft core already logs problems with its connections to that member.
@@ -287,8 +287,8 @@ async fn handshake_at(directory: &MemberDirectory, name: &str, url: &str) -> Res
     let address = tls::without_scheme(url);
     let sent = BootTime::now();
     let greeted = greet_over(directory.tls(), address, directory.identity().to_bytes(), HANDSHAKE_TIMEOUT);
-    let answer = match greeted.await {
-        Ok(answer) => answer,
+    let response = match greeted.await {
+        Ok(response) => response,
         Err(GreetError::Refused { address, reason, notice }) => {
             let removal_notice = MemberIdentity::parse(&notice).ok().map(Box::new);
             return Err(HandshakeFailure::Refused(MemberRefused {
@@ -302,13 +302,13 @@ async fn handshake_at(directory: &MemberDirectory, name: &str, url: &str) -> Res
     };
     let received = BootTime::now();
     let theirs =
-        MemberIdentity::parse(&answer).map_err(|refusal| HandshakeFailure::NotYet(refusal.to_string()))?;
+        MemberIdentity::parse(&response).map_err(|refusal| HandshakeFailure::NotYet(refusal.to_string()))?;
     if theirs.name != name {
         return Err(HandshakeFailure::NotYet(format!("{address} is member {}", theirs.name)));
     }
     let at = BootTime(sent.0.midpoint(received.0));
     directory
-        .handle_handshake(&answer, Some(ClockReading { wall_ms: theirs.wall_ms, at }))
+        .handle_handshake(&response, Some(ClockReading { wall_ms: theirs.wall_ms, at }))
         .map_err(HandshakeFailure::NotYet)
 }
 

@@ -2,7 +2,7 @@ use std::sync::mpsc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use pd_kv::data_dir::DataFolder;
+use pd_kv::data_dir::DataDir;
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{Machine, testing};
 use pd_records::config::{Config, Flags};
@@ -35,10 +35,10 @@ impl TestMember {
     fn with_other(address: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let config = Config::load(&Flags::default()).unwrap();
-        let folder = Arc::new(DataFolder::open(&dir.path().join("data"), &config.name).unwrap());
+        let data_dir = Arc::new(DataDir::open(&dir.path().join("data"), &config.name).unwrap());
         let (machine, view) = Machine::open(dir.path().join("state"), &Arc::default()).unwrap();
         let clock = Arc::new(WallClock::default());
-        let directory = MemberDirectory::new(&config, folder, view, Arc::clone(&clock));
+        let directory = MemberDirectory::new(&config, data_dir, view, Arc::clone(&clock));
         let other = MemberIdentity {
             name: "pd-2".into(),
             member_id: 2,
@@ -90,9 +90,9 @@ fn identity_of(other: &Member) -> MemberIdentity {
     }
 }
 
-/// The other member as its peers see it. It answers or refuses as the test says.
+/// The other member as its peers see it. It responds or rejects as the test says.
 struct OtherMemberServer {
-    answer: Bytes,
+    response: Bytes,
     refusal: Option<(String, Bytes)>,
     asked: mpsc::Sender<()>,
     go_on: Mutex<mpsc::Receiver<()>>,
@@ -100,7 +100,7 @@ struct OtherMemberServer {
 
 impl Handshake for OtherMemberServer {
     fn greeting(&self) -> Bytes {
-        self.answer.clone()
+        self.response.clone()
     }
 
     fn admit(&self, _theirs: &[u8]) -> Result<(), String> {
@@ -132,7 +132,7 @@ async fn listener() -> (TcpListener, String) {
     (listener, address)
 }
 
-/// Returns whether a member believes that it was removed after the other one refuses its handshake like this. `leader`
+/// Returns whether a member believes that it was removed after the other one rejects its handshake like this. `leader`
 /// is the leader that it knows meanwhile.
 async fn believes(leader: Option<u64>, refusal: impl Fn(&TestMember) -> (String, MemberIdentity)) -> bool {
     let (listener, address) = listener().await;
@@ -144,7 +144,7 @@ async fn believes(leader: Option<u64>, refusal: impl Fn(&TestMember) -> (String,
     let (asked, _asked) = mpsc::channel();
     let (go, go_on) = mpsc::channel();
     let other = OtherMemberServer {
-        answer: Bytes::new(),
+        response: Bytes::new(),
         refusal: Some((reason, removal_notice.to_bytes())),
         asked,
         go_on: Mutex::new(go_on),
@@ -169,8 +169,8 @@ async fn a_member_that_applies_a_removal_during_a_handshake_is_not_removed_itsel
     let directory = Arc::new(directory);
     let (asked, is_asked) = mpsc::channel();
     let (go, go_on) = mpsc::channel();
-    let answer = identity_of(&other).to_bytes();
-    let peer = OtherMemberServer { answer, refusal: None, asked, go_on: Mutex::new(go_on) };
+    let response = identity_of(&other).to_bytes();
+    let peer = OtherMemberServer { response, refusal: None, asked, go_on: Mutex::new(go_on) };
     let routes = Routes::new(service(Arc::new(Nowhere), Arc::new(peer))).prepare();
     let serving = tokio::spawn(listen::accept(listener, Tls::default(), None, routes));
     let greeting = tokio::spawn({
@@ -179,7 +179,7 @@ async fn a_member_that_applies_a_removal_during_a_handshake_is_not_removed_itsel
     });
     tokio::task::spawn_blocking(move || is_asked.recv().unwrap()).await.unwrap();
 
-    // The other member's successful answer arrives after this member has applied the removal of that member.
+    // The other member's successful response arrives after this member has applied the removal of that member.
     let context = testing::txn(1, member_records::remove(&Keys::new(CLUSTER_ID), &other));
     let change = ConfChangeV2 { context, ..ConfChangeV2::default() };
     let next = ConfState::default();
@@ -263,7 +263,7 @@ fn the_address_of_a_later_member_is_kept_while_earlier_records_arrive() {
 }
 
 #[test]
-fn a_replaced_member_is_refused_before_its_removal_is_applied() {
+fn a_replaced_member_is_rejected_before_its_removal_is_applied() {
     let here = TestMember::with_other("127.0.0.1:1");
     let replaced = identity_of(&here.other).to_bytes();
     here.directory.handle_handshake(&replaced, None).unwrap();

@@ -81,7 +81,7 @@ pub struct Agreed {
     pub incarnation: String,
 }
 
-/// Why a handshake is refused. The other member receives the text, which must say what to do.
+/// Why a handshake is rejected. The other member receives the text, which must say what to do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HandshakeRefusal {
     #[error("this is not the handshake of a member: {0}")]
@@ -233,8 +233,8 @@ pub(super) fn check_against_records(
     let Some(known) = member_records.by_name(&theirs.name) else {
         return Err(HandshakeRefusal::Unknown { name: name(), members: member_records.names() });
     };
-    let other_folder = !known.incarnation.is_empty() && known.incarnation != theirs.incarnation;
-    if known.member.id.0 != theirs.member_id || other_folder {
+    let other_directory = !known.incarnation.is_empty() && known.incarnation != theirs.incarnation;
+    if known.member.id.0 != theirs.member_id || other_directory {
         return Err(HandshakeRefusal::OtherIncarnation {
             name: name(),
             known: known.member.id.0,
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn other_groups_with_the_same_cluster_id_and_removed_members_are_refused() {
+    fn other_groups_with_the_same_cluster_id_and_removed_members_are_rejected() {
         let ours = MemberIdentity { cluster_id: 10, ..agreed(identity("pd1", 1)) };
         let is_refused = |theirs: MemberIdentity| check_handshake(&ours, &theirs).is_err();
         assert!(is_refused(joined("pd3", 23, &[21, 22])), "a member of a restored group");

@@ -30,16 +30,16 @@ const ASK_PAUSE: Duration = Duration::from_millis(500);
 )]
 pub struct OtherClusters(String);
 
-/// The answers of the members at some URLs.
+/// The responses of the members at some URLs.
 #[derive(Debug, Default)]
-struct MemberAnswers {
+struct MemberResponses {
     /// Cluster ID and members by URL. The cluster ID is 0 if the member does not know it yet.
     by_url: BTreeMap<String, (u64, Vec<etcd::Member>)>,
-    /// One line for each URL that did not answer, with the reason.
+    /// One line for each URL that did not respond, with the reason.
     reasons: BTreeSet<String>,
 }
 
-/// Checks that these URLs belong to one cluster, as far as their members answer. This happens before anything is
+/// Checks that these URLs belong to one cluster, as far as their members respond. This happens before anything is
 /// written, here or in the group.
 ///
 /// # Errors
@@ -51,16 +51,16 @@ pub async fn look_before_joining(
 ) -> Result<(), OtherClusters> {
     let urls = texts(urls);
     waiting.set("joining: contacting the members in --join", urls.iter().cloned());
-    MemberAnswers::of(tls, &urls).await.one_cluster()
+    MemberResponses::of(tls, &urls).await.one_cluster()
 }
 
 /// Returns whether a group is running at one of these URLs. A member in a group lists its members, and any other one
-/// answers that it is not started.
+/// responds that it is not started.
 ///
 /// # Errors
 /// The URLs belong to more than one cluster.
 pub(super) async fn runs(tls: &Tls, urls: &BTreeSet<String>) -> Result<bool, OtherClusters> {
-    let survey = MemberAnswers::of(tls, urls).await;
+    let survey = MemberResponses::of(tls, urls).await;
     survey.one_cluster()?;
     Ok(!survey.by_url.is_empty())
 }
@@ -89,7 +89,7 @@ pub(super) async fn until_runs(
 /// members, including this one. Asking again does no harm.
 ///
 /// # Errors
-/// The group refuses this member, or the URLs belong to more than one cluster.
+/// The group rejects this member, or the URLs belong to more than one cluster.
 pub async fn join(
     directory: &MemberDirectory,
     urls: &BTreeSet<String>,
@@ -98,13 +98,13 @@ pub async fn join(
     let mut logged = BTreeSet::new();
     waiting.set("joining: asking the group to add this member", urls.iter().cloned());
     loop {
-        let survey = MemberAnswers::of(directory.tls(), urls).await;
+        let survey = MemberResponses::of(directory.tls(), urls).await;
         survey.one_cluster()?;
         let mut reasons = survey.reasons.clone();
         for url in survey.candidates() {
             let own = directory.own();
             if own.client_urls.contains(&url) {
-                // The group has added this member, but the answer was lost. This URL is its own, where nobody answers
+                // The group has added this member, but the response was lost. This URL is its own, where nobody responds
                 // yet.
                 continue;
             }
@@ -134,15 +134,15 @@ pub async fn join(
     }
 }
 
-impl MemberAnswers {
-    /// Asks all members at once, so that one that hangs delays no other.
+impl MemberResponses {
+    /// Asks all members concurrently, so that one that hangs delays no other.
     async fn of(tls: &Tls, urls: &BTreeSet<String>) -> Self {
         let asked = urls.iter().map(|url| async move { (url, ask_for_members(tls, url).await) });
         let mut survey = Self::default();
-        for (url, answer) in join_all(asked).await {
-            match answer {
-                Ok(answer) => {
-                    survey.by_url.insert(url.clone(), answer);
+        for (url, response) in join_all(asked).await {
+            match response {
+                Ok(response) => {
+                    survey.by_url.insert(url.clone(), response);
                 }
                 Err(MemberCallError::Refused(reason) | MemberCallError::Unanswered(reason)) => {
                     survey.reasons.insert(format!("{url}: {reason}"));
@@ -152,7 +152,7 @@ impl MemberAnswers {
         survey
     }
 
-    /// Ignores members that did not answer or do not know their cluster yet.
+    /// Ignores members that did not respond or do not know their cluster yet.
     fn one_cluster(&self) -> Result<(), OtherClusters> {
         let known = self.by_url.iter().filter(|(_, (cluster, _))| *cluster != 0);
         let clusters: BTreeSet<u64> = known.clone().map(|(_, (cluster, _))| *cluster).collect();
@@ -164,7 +164,7 @@ impl MemberAnswers {
         Err(OtherClusters(named.join(", ")))
     }
 
-    /// The URLs to ask: all that answered, and those of the members that they named.
+    /// The URLs to ask: all that responded, and those of the members that they named.
     fn candidates(&self) -> BTreeSet<String> {
         let named = self.by_url.values().flat_map(|(_, members)| members);
         let named = named.flat_map(|member| member.client_ur_ls.iter().cloned());
@@ -193,12 +193,12 @@ fn agreed(directory: &MemberDirectory, members: Vec<etcd::Member>) -> Vec<Agreed
 mod tests {
     use super::*;
 
-    fn survey(answers: &[(&str, u64, &str)]) -> MemberAnswers {
+    fn survey(answers: &[(&str, u64, &str)]) -> MemberResponses {
         let answers = answers.iter().map(|(url, cluster, client_url)| {
             let member = etcd::Member { client_ur_ls: vec![(*client_url).into()], ..etcd::Member::default() };
             ((*url).to_owned(), (*cluster, vec![member]))
         });
-        MemberAnswers { by_url: answers.collect(), ..MemberAnswers::default() }
+        MemberResponses { by_url: answers.collect(), ..MemberResponses::default() }
     }
 
     #[test]
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_answered_or_were_named_are_candidates() {
+    fn members_that_responded_or_were_named_are_candidates() {
         let asked = survey(&[("http://peer", 7, "http://client")]).candidates();
         assert_eq!(asked, ["http://client", "http://peer"].map(str::to_owned).into());
     }

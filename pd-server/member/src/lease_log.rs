@@ -1,5 +1,5 @@
-//! Logs that the lease ran out while this member led. Timestamps stood still during that time, and people look for the
-//! cause in the log.
+//! Logs when the leader's lease runs out, because timestamps pause during that time and operators look for the cause in
+//! the log.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -3,10 +3,10 @@
 //!
 //! This crate serves only the peer port. It does not know the client port, the stores or the running planner.
 
-pub mod adopt;
+mod adopt;
 mod change_error;
 mod changes;
-pub mod clock_check;
+mod clock_check;
 mod discovery;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
@@ -29,7 +29,6 @@ mod raft_directory;
 pub mod region_sync;
 #[cfg(test)]
 mod released_tests;
-mod rpcs;
 mod service;
 mod start_error;
 mod startup;
@@ -39,21 +38,24 @@ mod waiting;
 
 pub use change_error::MemberChangeError;
 pub use changes::Membership;
-pub use discovery::{MemberRefused, keep_up};
-pub use joining::{OtherClusters, look_before_joining};
-pub use listen::{PeerListeners, bind};
+pub use discovery::MemberRefused;
+use discovery::keep_up;
+pub use joining::OtherClusters;
+use joining::look_before_joining;
+use listen::PeerListeners;
+pub use listen::bind;
 pub use member_directory::MemberDirectory;
-pub use member_records::{put, put_leader, to_record};
+
 pub use members::Members;
 pub use membership_end::{MembershipEnd, MembershipEndReason, RemovalSource};
-pub use pd_kv::data_dir::{FolderError, MemberId};
-pub use peer_runtime::PeerRuntime;
+pub use pd_kv::data_dir::{DataDirError, MemberId};
+use peer_runtime::PeerRuntime;
 pub use ping::answers;
-pub use raft_directory::RaftDirectory;
+use raft_directory::RaftDirectory;
 use serde::Serialize;
 pub use service::ClusterService;
 pub use start_error::StartError;
-pub use startup::begin;
+use startup::begin;
 pub use url_check::WrongUrl;
 pub use waiting::Waiting;
 

@@ -25,7 +25,7 @@ use tracing::{debug, info, warn};
 
 use super::service::ClusterService;
 
-/// After this time without data the server pings the other member, and closes the connection if no answer comes within
+/// After this time without data the server pings the other member, and closes the connection if no response comes within
 /// the same time. A stopped process or a broken network would otherwise go unnoticed.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
@@ -163,7 +163,7 @@ async fn serve_connection(stream: Stream, opened: Instant, tls: Tls, routes: Rou
         .serve_connection(TokioIo::new(MinReadRate::new(stream, opened)), TowerToHyperService::new(routes));
     let ended = tokio::select! {
         ended = serving => ended,
-        // A member connects again at once, and then shows its present certificate.
+        // A member connects again immediately, and then shows its present certificate.
         () = distrust => {
             info!("closed a connection at a peer URL, because its certificate is no longer trusted");
             return;

@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use disk::Space;
 use parking_lot::Mutex;
 use pd_kv::PD_GROUP;
-use pd_kv::data_dir::{AgreedMember, Agreement, DataFolder};
+use pd_kv::data_dir::{AgreedMember, Agreement, DataDir};
 use pd_kv::state::StateView;
 use pd_records::config::{Config, InitialMember, MEMBERS_MAX};
 use pd_records::tso::{ClockReading, WallClock};
@@ -48,7 +48,7 @@ pub struct MemberDirectory {
     tls: Tls,
     /// Every client that reaches this member may do everything.
     is_open: bool,
-    folder: Arc<DataFolder>,
+    data_dir: Arc<DataDir>,
     view: StateView,
     /// The member records as last read. They are cached because they are needed often, and a read of the state may have
     /// to wait for writes.
@@ -83,11 +83,11 @@ pub struct HandshakeRecord {
 }
 
 impl MemberDirectory {
-    pub fn new(config: &Config, folder: Arc<DataFolder>, view: StateView, clock: Arc<WallClock>) -> Self {
+    pub fn new(config: &Config, data_dir: Arc<DataDir>, view: StateView, clock: Arc<WallClock>) -> Self {
         let texts = |urls: &[pd_records::config::ServerUrl]| urls.iter().map(ToString::to_string).collect();
         let own = Member {
             name: config.name.clone(),
-            id: folder.record().member_id,
+            id: data_dir.record().member_id,
             peer_urls: texts(&config.advertise_peer_urls),
             client_urls: texts(&config.advertise_client_urls),
             binary_version: COMPATIBLE_VERSION.into(),
@@ -100,7 +100,7 @@ impl MemberDirectory {
             initial: config.initial_cluster.clone(),
             tls: config.tls.clone(),
             is_open: config.is_open(),
-            folder,
+            data_dir,
             recorded: ArcSwap::from_pointee(MemberRecords::read(&view)),
             reloading: Mutex::default(),
             view,
@@ -126,9 +126,9 @@ impl MemberDirectory {
         &self.tls
     }
 
-    /// Free space on the disk of this member's data folder.
+    /// Free space on the disk of this member's data directory.
     pub fn space(&self) -> &Arc<Space> {
-        self.folder.space()
+        self.data_dir.space()
     }
 
     /// The other members of `initial-cluster`.
@@ -142,13 +142,13 @@ impl MemberDirectory {
         let _ = self.status.set(status);
     }
 
-    /// Whether the data folder has started to join a running group.
+    /// Whether the data directory has started to join a running group.
     pub fn joins(&self) -> bool {
-        self.folder.record().joins
+        self.data_dir.record().joins
     }
 
     pub fn identity(&self) -> MemberIdentity {
-        let record = self.folder.record();
+        let record = self.data_dir.record();
         let mut initial: Vec<String> = self.initial.iter().map(|member| member.name.clone()).collect();
         initial.sort_unstable();
         let (agreed, started) = record.group.map_or((Vec::new(), false), |group| {
@@ -217,7 +217,7 @@ impl MemberDirectory {
         let _ = tokio::task::spawn_blocking(move || directory.reload()).await;
     }
 
-    /// Reads the member records again. A member that has changed them calls this at once.
+    /// Reads the member records again. A member that has changed them calls this immediately.
     pub(crate) fn reload(&self) {
         // Prevents an older read from overwriting a newer one.
         let _reloading = self.reloading.lock();
@@ -265,12 +265,12 @@ impl MemberDirectory {
         let Some(mut status) = self.status.get().cloned() else { return };
         // An error means that the process is stopping.
         if status.wait_for(|status| status.lost_entries).await.is_ok() {
-            if let Err(error) = self.folder.mark_entries_lost() {
+            if let Err(error) = self.data_dir.mark_entries_lost() {
                 // The Raft log also records the loss. So the member stays silent, and its next start ends in the same
                 // way.
                 error!(%error, "the data directory cannot record that entries were lost");
             }
-            self.end_membership(MembershipEnd::of_entries_lost(&self.own, self.folder.path()));
+            self.end_membership(MembershipEnd::of_entries_lost(&self.own, self.data_dir.path()));
         }
     }
 
@@ -284,11 +284,11 @@ impl MemberDirectory {
         if self.membership_end.borrow().is_some() {
             return;
         }
-        if let Err(error) = self.folder.mark_removed() {
-            // The other members refuse this one anyway.
+        if let Err(error) = self.data_dir.mark_removed() {
+            // The other members reject this one anyway.
             error!(%error, "the data directory cannot record that this member was removed");
         }
-        self.end_membership(MembershipEnd::of_removed(&self.own, self.folder.path(), source));
+        self.end_membership(MembershipEnd::of_removed(&self.own, self.data_dir.path(), source));
     }
 
     /// Ends the process. Only the first reason is reported.
@@ -328,7 +328,7 @@ impl MemberDirectory {
         }
     }
 
-    /// Handles the handshake of another member, and refuses it if the sender is not in the group. `reading` is the
+    /// Handles the handshake of another member, and rejects it if the sender is not in the group. `reading` is the
     /// sender's clock if this member started the handshake.
     pub(crate) fn handle_handshake(
         &self,
@@ -342,7 +342,7 @@ impl MemberDirectory {
             self.handle_removal_notice(&theirs, RemovalSource::ByLeader);
             return Ok(());
         }
-        if self.folder.record().joins && self.agreement().is_none() {
+        if self.data_dir.record().joins && self.agreement().is_none() {
             return Err(HandshakeRefusal::Joining.to_string());
         }
         // The agreement can be made between these two reads. In the other order, an identity with an agreement would be
@@ -368,7 +368,7 @@ impl MemberDirectory {
             (a.member(), &a.agreed, a.started) != (b.member(), &b.agreed, b.started)
         });
         handshakes.insert(theirs.name.clone(), HandshakeRecord { identity: theirs, reading });
-        // Do this now and not after all members have answered, because a new leader waits for the clocks of a majority.
+        // Do this now and not after all members have responded, because a new leader waits for the clocks of a majority.
         self.update_clock_readings(&handshakes);
         drop(handshakes);
         if has_changed {
@@ -414,23 +414,23 @@ impl MemberDirectory {
     }
 
     pub(crate) fn agreement(&self) -> Option<Agreement> {
-        self.folder.record().group
+        self.data_dir.record().group
     }
 
     /// Saves an agreement durably.
     pub fn agree(&self, members: Vec<AgreedMember>, started: bool) -> std::io::Result<()> {
-        self.folder.agree(Agreement { members, started })?;
+        self.data_dir.agree(Agreement { members, started })?;
         self.refresh_addresses();
         Ok(())
     }
 
     /// Members whose replicated record differs from what they announce, including this member. Each comes with the
-    /// incarnation of its data folder.
+    /// incarnation of its data directory.
     pub fn unrecorded(&self) -> Vec<(Member, String)> {
         let recorded = self.recorded.load();
         let known = self.member_records();
         let handshakes = self.handshakes();
-        let own = (self.own.clone(), self.folder.record().incarnation);
+        let own = (self.own.clone(), self.data_dir.record().incarnation);
         std::iter::once(own)
             .chain(
                 handshakes
@@ -549,7 +549,7 @@ fn make_room(handshakes: &mut BTreeMap<String, HandshakeRecord>, member_records:
     }
 }
 
-/// The folder of this program, or an empty string if the system does not report it.
+/// The directory of this program, or an empty string if the system does not report it.
 fn deploy_path() -> String {
     let program = std::env::current_exe().ok();
     program.and_then(|program| Some(program.parent()?.display().to_string())).unwrap_or_default()

@@ -26,7 +26,7 @@ pub(crate) struct MemberRecords {
 pub(crate) struct RegisteredMember {
     /// The data that the member announces about itself.
     pub member: Member,
-    /// Identifies its data folder. Empty while this member does not know it.
+    /// Identifies its data directory. Empty while this member does not know it.
     pub incarnation: String,
     pub leader_priority: i32,
     /// The voter whose place this member takes, while they swap places.
@@ -108,7 +108,7 @@ impl MemberRecords {
         self.members.values().find(|known| known.member.name == name)
     }
 
-    /// Whether a handshake comes from the data folder that this member knows under its name.
+    /// Whether a handshake comes from the data directory that this member knows under its name.
     pub(crate) fn has_folder_of(&self, theirs: &MemberIdentity) -> bool {
         self.by_name(&theirs.name).is_some_and(|known| {
             known.member.id.0 == theirs.member_id

@@ -27,7 +27,7 @@ impl Members {
         self.directory.own()
     }
 
-    /// All members, including learners, sorted by ID. The fixed order keeps answers equal byte by byte.
+    /// All members, including learners, sorted by ID. The fixed order keeps responses equal byte by byte.
     pub fn list(&self) -> Vec<Member> {
         self.directory.members().into_values().collect()
     }
@@ -136,7 +136,7 @@ impl Members {
         };
         let seen = status.progress.iter().find(|seen| seen.id == id);
         let is_own = member.id == self.directory.own().id;
-        // A new leader does not know the log of a member that has not answered yet. That does not mean that the log is
+        // A new leader does not know the log of a member that has not responded yet. That does not mean that the log is
         // empty.
         let matched = seen.map(|seen| seen.matched).filter(|matched| *matched > 0);
         let index = matched.or(is_own.then_some(status.applied));

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{FolderError, Member};
+use super::{DataDirError, Member};
 
 /// This member has left its group, so its process ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,25 +28,25 @@ pub enum RemovalSource {
     ByState,
     /// From the leader that removed it.
     ByLeader,
-    /// From another member that refuses its handshake.
+    /// From another member that rejects its handshake.
     ByRefusal,
 }
 
 impl MembershipEnd {
-    pub(super) fn of_removed(own: &Member, folder: &Path, reported: RemovalSource) -> Self {
+    pub(super) fn of_removed(own: &Member, data_dir: &Path, reported: RemovalSource) -> Self {
         let text = format!(
             "member {} with id {} was removed from its group; its data directory {} can no longer be used",
             own.name,
             own.id.0,
-            folder.display()
+            data_dir.display()
         );
         Self { text, reason: MembershipEndReason::Removed(reported) }
     }
 
-    pub(super) fn of_entries_lost(own: &Member, folder: &Path) -> Self {
-        // Uses the same text as later starts with this folder.
+    pub(super) fn of_entries_lost(own: &Member, data_dir: &Path) -> Self {
+        // Uses the same text as later starts with this directory.
         let lost =
-            FolderError::EntriesLost { path: folder.to_path_buf(), name: own.name.clone(), id: own.id };
+            DataDirError::EntriesLost { path: data_dir.to_path_buf(), name: own.name.clone(), id: own.id };
         Self { text: lost.to_string(), reason: MembershipEndReason::EntriesLost }
     }
 }

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_newcomer_gets_advice() {
+    fn a_rejected_newcomer_gets_advice() {
         let (ours, mut member_records) = group(3);
         member_records.removed.insert(MemberId(9), "pd9".into());
         let refused = |newcomer: &MemberIdentity, member_records: &MemberRecords| {

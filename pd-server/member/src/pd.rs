@@ -9,7 +9,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pd_kv::PD_GROUP;
-use pd_kv::data_dir::DataFolder;
+use pd_kv::data_dir::DataDir;
 use pd_kv::keys::{self, Keys};
 use pd_kv::restore::RestoredSnapshot;
 use pd_kv::state::{Kv, Machine, Revision, StateView};
@@ -49,7 +49,7 @@ pub struct Pd {
     pub limits: Arc<Limits>,
     pub members: Members,
     pub membership: Membership,
-    /// Answers requests of other members. Peer URLs and client URLs both serve it.
+    /// Serves requests of other members. Peer URLs and client URLs both serve it.
     pub cluster_service: ClusterService,
     pub kv: Kv,
     /// The configuration that the group shares.
@@ -83,11 +83,11 @@ struct Running {
 }
 
 impl Pd {
-    /// Starts a member: opens its folder, finds the other members at the first start, and joins the Raft group. Returns
+    /// Starts a member: opens its directory, finds the other members at the first start, and joins the Raft group. Returns
     /// once it runs, possibly before there is a leader.
     ///
     /// # Errors
-    /// The folder, a file, a socket or the clock has a problem, or another member refuses this one.
+    /// The directory, a file, a socket or the clock has a problem, or another member rejects this one.
     pub async fn start(config: Config) -> Result<Self, StartError> {
         Self::start_with(config, WallClock::default()).await
     }
@@ -108,23 +108,23 @@ impl Pd {
     }
 
     async fn assemble(config: Config, clock: WallClock, waiting: &Waiting) -> Result<Self, StartError> {
-        if !config.join.is_empty() && DataFolder::is_new(&config.data_dir) {
+        if !config.join.is_empty() && DataDir::is_new(&config.data_dir) {
             crate::look_before_joining(&config.tls, &config.join, waiting).await?;
         }
-        if DataFolder::is_new(&config.data_dir) {
-            // This comes before the folder is created, so that a failed start leaves no folder behind.
+        if DataDir::is_new(&config.data_dir) {
+            // This comes before the directory is created, so that a failed start leaves no directory behind.
             check_origin(&config, &clock).await?;
         }
         let facts = Facts::of(&config.data_dir);
-        let folder = Arc::new(DataFolder::open(&config.data_dir, &config.name)?);
-        let (regions, regions_thread) = Regions::start(folder.path(), folder.space())?;
-        let (state, space) = (folder.state(), folder.space().clone());
+        let data_dir = Arc::new(DataDir::open(&config.data_dir, &config.name)?);
+        let (regions, regions_thread) = Regions::start(data_dir.path(), data_dir.space())?;
+        let (state, space) = (data_dir.state(), data_dir.space().clone());
         // This blocks: it waits for space on a full disk, and converts a state of format 1.
         let opened = tokio::task::spawn_blocking(move || Machine::open(state, &space)).await;
         let (machine, view) = opened.map_err(io::Error::other)?.map_err(StartError::of_state)?;
         let clock = Arc::new(clock);
         let directory =
-            Arc::new(MemberDirectory::new(&config, Arc::clone(&folder), view.clone(), Arc::clone(&clock)));
+            Arc::new(MemberDirectory::new(&config, Arc::clone(&data_dir), view.clone(), Arc::clone(&clock)));
         if is_alone(&config, &directory, &machine.mark().conf_state) {
             check_clock(&config, &facts, &view, &clock)?;
         }
@@ -149,7 +149,7 @@ impl Pd {
             debug!(group = envelope.group_id, "message for an unknown group dropped");
         });
         let runtime =
-            Runtime::start_on(folder.space(), RuntimeConfig::pd(folder.raft()), peers.clone(), orphan)?;
+            Runtime::start_on(data_dir.space(), RuntimeConfig::pd(data_dir.raft()), peers.clone(), orphan)?;
         let raft = runtime.handle().clone();
         peers.attach(raft.clone());
         let stop = CancellationToken::new();
@@ -164,7 +164,7 @@ impl Pd {
             Routes::new(regions_service.clone().server()),
         );
 
-        crate::begin(&config, &directory, &folder, &runtime, machine, waiting).await?;
+        crate::begin(&config, &directory, &data_dir, &runtime, machine, waiting).await?;
         let gone = || StartError::Raft(raft_core::Error::NoGroup(PD_GROUP));
         let status = raft.status(PD_GROUP).ok_or_else(gone)?;
         let lease = raft.lease(PD_GROUP).ok_or_else(gone)?;
@@ -301,7 +301,7 @@ async fn check_origin(config: &Config, clock: &WallClock) -> Result<(), StartErr
         adopt::check(url, &config.tls).await?;
     }
     match &config.take_over {
-        Some(path) => read_folder(path).await.map(drop),
+        Some(path) => read_data_dir(path).await.map(drop),
         None => Ok(()),
     }
 }
@@ -325,7 +325,7 @@ async fn origin(
     }
     let read = match (&config.adopt, &config.take_over) {
         (Some(url), _) => adopt::adopt(url, directory, regions, waiting).await,
-        (None, Some(path)) => read_folder(path).await,
+        (None, Some(path)) => read_data_dir(path).await,
         (None, None) => return Ok(Origin::Own),
     };
     match read {
@@ -338,16 +338,16 @@ async fn origin(
     }
 }
 
-async fn read_folder(path: &Path) -> Result<Inheritance, StartError> {
+async fn read_data_dir(path: &Path) -> Result<Inheritance, StartError> {
     let path = path.to_path_buf();
     let read = tokio::task::spawn_blocking({
         let path = path.clone();
         move || Inheritance::read(&path)
     });
-    read.await.map_err(io::Error::other)?.map_err(|error| StartError::TakeOver { path, error })
+    read.await.map_err(io::Error::other)?.map_err(|error| StartError::Takeover { path, error })
 }
 
-/// The snapshot with which the first leader starts, if there is one in the data folder.
+/// The snapshot with which the first leader starts, if there is one in the data directory.
 async fn restored(config: &Config, clock: &WallClock) -> Result<Option<Arc<RestoredSnapshot>>, StartError> {
     let path = config.data_dir.clone();
     let found = tokio::task::spawn_blocking(move || RestoredSnapshot::find(&path));
@@ -400,7 +400,7 @@ fn is_alone(config: &Config, directory: &MemberDirectory, membership: &ConfState
     }
 }
 
-/// A single member refuses a clock that contradicts known facts (rule 6).
+/// A single member rejects a clock that contradicts known facts (rule 6).
 fn check_clock(
     config: &Config,
     facts: &Facts,
@@ -457,9 +457,9 @@ mod tests {
             ..Flags::default()
         };
         let config = Config::load(&flags).unwrap();
-        let folder = Arc::new(DataFolder::open(&dir.path().join("data"), &config.name).unwrap());
+        let data_dir = Arc::new(DataDir::open(&dir.path().join("data"), &config.name).unwrap());
         let (_machine, view) = Machine::open(dir.path().join("state"), &Arc::default()).unwrap();
-        let directory = MemberDirectory::new(&config, folder, view, Arc::default());
+        let directory = MemberDirectory::new(&config, data_dir, view, Arc::default());
         let own = directory.own().id.0;
         let alone = |voters: Vec<u64>, learners: Vec<u64>| {
             is_alone(&config, &directory, &ConfState { voters, learners, ..ConfState::default() })

@@ -11,7 +11,7 @@ use super::members::HEALTHY_MS;
 /// A member has caught up if it lacks at most this many entries. A busy group appends some during each round trip.
 const LAG_MAX_ENTRIES: u64 = 100;
 
-/// Leadership is transferred only to a voter that has answered the leader within this time. This is twice the
+/// Leadership is transferred only to a voter that has responded to the leader within this time. This is twice the
 /// heartbeat interval. The Raft core has its own conditions in addition.
 const SILENCE_MAX_MS: u64 = 200;
 
@@ -20,19 +20,19 @@ const SILENCE_MAX_MS: u64 = 200;
 pub(crate) enum NotRemovable {
     /// The member is the only voter.
     LastVoter,
-    /// The remaining voters would have no majority that answers.
+    /// The remaining voters would have no majority that responds.
     NoQuorum {
         /// Number of voters that would remain.
         left: usize,
-        /// How many of them must answer.
+        /// How many of them must respond.
         needed: usize,
-        /// The remaining voters that do not answer.
+        /// The remaining voters that do not respond.
         silent: Vec<MemberId>,
     },
 }
 
 /// The learners to promote together now. All have caught up, and the number of voters is odd afterwards. A group with
-/// one voter gets two more at once. A single second voter could stop the group (rule 13) and would not make it safer.
+/// one voter gets two more in one step. A single second voter could stop the group (rule 13) and would not make it safer.
 pub(crate) fn promotions(status: &GroupStatus) -> Vec<MemberId> {
     let conf = &status.conf_state;
     if !conf.voters_outgoing.is_empty() {
@@ -45,7 +45,7 @@ pub(crate) fn promotions(status: &GroupStatus) -> Vec<MemberId> {
 }
 
 /// Whether these learners may become voters now. Each of them, and a majority of all voters including them, must have
-/// answered a message that the leader sent after `since`. A member that has just died still looks as if it had caught
+/// responded to a message that the leader sent after `since`. A member that has just died still looks as if it had caught
 /// up, and as a voter it would then be missing.
 pub(crate) fn may_promote(status: &GroupStatus, promoted: &[MemberId], since: BootTime) -> bool {
     let voters = status.conf_state.voters.iter().copied();
@@ -62,7 +62,7 @@ pub(crate) fn has_part(status: &GroupStatus, id: MemberId) -> bool {
         || status.progress.iter().any(|p| p.id == id.0 && p.matched > 0)
 }
 
-/// Whether the group can do without a member. A majority of the remaining voters must have answered a message that the
+/// Whether the group can do without a member. A majority of the remaining voters must have responded to a message that the
 /// leader sent after `since`.
 pub(crate) fn may_remove(status: &GroupStatus, id: MemberId, since: BootTime) -> Result<(), NotRemovable> {
     let voters = &status.conf_state.voters;
@@ -82,7 +82,7 @@ pub(crate) fn may_remove(status: &GroupStatus, id: MemberId, since: BootTime) ->
     Ok(())
 }
 
-/// The voter with the highest priority above the leader's own that could take over at once.
+/// The voter with the highest priority above the leader's own that could take over immediately.
 pub(crate) fn wanted_leader(
     status: &GroupStatus,
     unfit: &[u64],
@@ -94,7 +94,7 @@ pub(crate) fn wanted_leader(
     wanted.max_by_key(|id| (priority(*id), *id)).map(MemberId)
 }
 
-/// The other voters that could take over leadership at once.
+/// The other voters that could take over leadership immediately.
 pub(crate) fn able_to_lead(status: &GroupStatus, unfit: &[u64]) -> impl Iterator<Item = u64> {
     let voters = status.progress.iter().filter(|p| status.conf_state.voters.contains(&p.id));
     voters.filter(|p| is_fit_to_lead(p, status, unfit)).map(|p| p.id)
@@ -128,7 +128,7 @@ pub(crate) fn is_fit_to_lead(progress: &Progress, status: &GroupStatus, unfit: &
         && !progress.lost_entries
 }
 
-/// Whether a member has answered a message that this leader sent after `since`.
+/// Whether a member has responded to a message that this leader sent after `since`.
 fn answers(status: &GroupStatus, id: u64, since: BootTime) -> bool {
     id == status.id || status.progress.iter().any(|p| p.id == id && p.answered >= since)
 }
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn only_learners_that_have_caught_up_and_answer_are_promoted() {
+    fn only_learners_that_have_caught_up_and_respond_are_promoted() {
         let with = |third| promotions(&status(&[1], &[2, 3], &[(2, 1_000, 0), third]));
         assert_eq!(with((3, 900, 1_000)), ids(&[2, 3]));
         assert_eq!(with((3, 899, 0)), [], "lags");
@@ -203,12 +203,12 @@ mod tests {
     }
 
     #[test]
-    fn only_who_answers_from_now_on_is_promoted() {
+    fn only_who_responds_from_now_on_is_promoted() {
         let one = status(&[1], &[2, 3], &[(2, 1_000, 10), (3, 1_000, 500)]);
         assert!(may_promote(&one, &ids(&[2, 3]), BootTime(99_500)));
         assert!(!may_promote(&one, &ids(&[2, 3]), BootTime(99_501)), "3 may have died since");
         // The existing voters must be able to carry the change too. Of five voters, one is dead and one is silent, but
-        // three answer.
+        // three respond.
         let five = status(&[1, 6, 7], &[2, 3], &[(2, 1_000, 0), (3, 1_000, 0), (6, 0, 9_999), (7, 0, 9_999)]);
         assert!(may_promote(&five, &ids(&[2, 3]), BootTime(99_900)));
         let even = status(&[1, 6], &[2], &[(2, 1_000, 0), (6, 0, 9_999)]);

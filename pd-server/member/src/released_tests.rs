@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use pd_kv::data_dir::DataFolder;
+use pd_kv::data_dir::DataDir;
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{Machine, testing};
 use pd_records::config::{Config, Flags};
@@ -39,12 +39,12 @@ fn upgraded_member() -> (MemberDirectory, Machine, TempDir) {
         initial_cluster: Some(initial.into()),
         ..Flags::default()
     };
-    let folder = Arc::new(DataFolder::open(dir.path(), "pd-1").unwrap());
-    let (mut machine, view) = Machine::open(folder.state(), &Arc::default()).unwrap();
+    let data_dir = Arc::new(DataDir::open(dir.path(), "pd-1").unwrap());
+    let (mut machine, view) = Machine::open(data_dir.state(), &Arc::default()).unwrap();
     let cluster_id = MemberIdentity::parse(&recorded_bytes("pd-1")).unwrap().cluster_id;
     let data = testing::puts(1, [(Bytes::from(keys::CLUSTER_ID), keys::encode_be(cluster_id))]);
     machine.apply(vec![Committed::Normal { index: 1, term: 1, data }]).unwrap();
-    (MemberDirectory::new(&Config::load(&flags).unwrap(), folder, view, Arc::default()), machine, dir)
+    (MemberDirectory::new(&Config::load(&flags).unwrap(), data_dir, view, Arc::default()), machine, dir)
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! ask the new leader to remove it. It is served on client and peer URLs. The message has no field for the handshake of
 //! the new member, so the request metadata carries it.
 //!
-//! Only the peer URLs serve `memberpb.Reads`, with which followers answer linearizable reads.
+//! Only the peer URLs serve `memberpb.Reads`, with which followers serve linearizable reads.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -26,7 +26,6 @@ use super::change_error::MemberChangeError;
 use super::changes::Membership;
 use super::{Member, MemberId, MemberRole};
 use crate::leadership::{HOLD_MAX, NotLeader};
-use crate::rpcs;
 
 /// Metadata key with the handshake of the new member.
 const NEWCOMER: &str = "pd-member-bin";
@@ -34,13 +33,13 @@ const NEWCOMER: &str = "pd-member-bin";
 /// Timeout of one request to another member. Longer than a change of the membership may take.
 const ASK_MAX: Duration = Duration::from_secs(6);
 
-/// Timeout of the question which member answers at a URL.
+/// Timeout of the question which member responds at a URL.
 const WHO_MAX: Duration = Duration::from_secs(2);
 
 /// Timeout for connecting to a member.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
 
-/// The service. It answers "not started" until this member runs in its group.
+/// The service. It responds "not started" until this member runs in its group.
 #[derive(Clone, Default)]
 pub struct ClusterService {
     membership: Arc<OnceLock<Membership>>,
@@ -49,14 +48,14 @@ pub struct ClusterService {
 /// Why a request to another member failed.
 #[derive(Debug)]
 pub(super) enum MemberCallError {
-    /// The member has refused. Asking again would not change that.
+    /// The member has rejected the call. Asking again would not change that.
     Refused(String),
     /// The member cannot be reached, is not the leader, or cannot do it now.
     Unanswered(String),
 }
 
 impl ClusterService {
-    /// Starts to answer requests.
+    /// Starts to serve requests.
     pub fn open(&self, membership: Membership) {
         // Called only once, when the member runs, so this cannot fail.
         let _ = self.membership.set(membership);
@@ -75,7 +74,8 @@ impl ClusterService {
     }
 }
 
-rpcs! { impl Cluster for ClusterService;
+#[tonic::async_trait]
+impl Cluster for ClusterService {
     async fn member_add(
         &self,
         request: Request<MemberAddRequest>,
@@ -127,7 +127,7 @@ rpcs! { impl Cluster for ClusterService;
         }))
     }
 
-    /// Answers with the members that this one knows. It may lag behind the leader.
+    /// Responds with the members that this one knows. It may lag behind the leader.
     async fn member_list(
         &self,
         _request: Request<MemberListRequest>,
@@ -140,7 +140,8 @@ rpcs! { impl Cluster for ClusterService;
     }
 }
 
-rpcs! { impl Reads for ClusterService;
+#[tonic::async_trait]
+impl Reads for ClusterService {
     async fn get_read_revision(
         &self,
         request: Request<ReadRevisionRequest>,
@@ -190,7 +191,7 @@ pub(super) async fn ask_for_members(
     Ok((header.map_or(0, |header| header.cluster_id), members))
 }
 
-/// The result of asking which member answers at a URL.
+/// The result of asking which member responds at a URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ProbeResult {
     Member {
@@ -204,8 +205,8 @@ pub(super) enum ProbeResult {
     Nobody(String),
 }
 
-/// Finds out which member answers at a client or peer URL.
-pub(super) async fn who_answers(tls: &Tls, url: &str) -> ProbeResult {
+/// Finds out which member responds at a client or peer URL.
+pub(super) async fn who_responds(tls: &Tls, url: &str) -> ProbeResult {
     let mut client = match connect(tls, url).await {
         Ok(client) => client,
         Err(MemberCallError::Refused(reason) | MemberCallError::Unanswered(reason)) => {
@@ -267,7 +268,7 @@ fn refusal(error: &MemberChangeError) -> Status {
     }
 }
 
-/// As in etcd, answers about members have no revision.
+/// As in etcd, responses about members have no revision.
 fn header(membership: &Membership) -> etcd::ResponseHeader {
     etcd::ResponseHeader {
         cluster_id: membership.kv().cluster_id().unwrap_or(0),

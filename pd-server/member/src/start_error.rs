@@ -3,14 +3,14 @@
 use std::io;
 use std::path::PathBuf;
 
-use super::{FolderError, MemberRefused, OtherClusters};
+use super::{DataDirError, MemberRefused, OtherClusters};
 
 /// Why a member does not start. Each text names the cause and what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The data folder cannot be used.
+    /// The data directory cannot be used.
     #[error(transparent)]
-    Folder(#[from] FolderError),
+    DataDir(#[from] DataDirError),
     /// The replicated state cannot be opened.
     #[error(
         "{0}; if its files are damaged, keep the directory as it is and stop this member; the others continue \
@@ -39,12 +39,12 @@ pub enum StartError {
          member, then start it with an empty --data-dir and --join"
     )]
     Lost(raft_core::Error),
-    /// Another member refuses this one.
+    /// Another member rejects this one.
     #[error(transparent)]
     Refused(#[from] MemberRefused),
     /// The cluster of tikv/pd cannot be taken over.
     #[error("--take-over {}: {error}", path.display())]
-    TakeOver { path: PathBuf, error: io::Error },
+    Takeover { path: PathBuf, error: io::Error },
     /// The cluster of a running tikv/pd cannot be taken over.
     #[error("--adopt {url}: {reason}")]
     Adopt { url: String, reason: String },
@@ -74,19 +74,19 @@ impl From<raft_core::Error> for StartError {
 }
 
 impl StartError {
-    /// True if another start with the same folder and command would fail in the same way. A service manager should then
-    /// not restart the process. This is false if the group refuses the member, because its old entry may soon be
+    /// True if another start with the same directory and command would fail in the same way. A service manager should then
+    /// not restart the process. This is false if the group rejects the member, because its old entry may soon be
     /// removed there, and then it can join.
     pub fn is_final(&self) -> bool {
         match self {
-            Self::Folder(error) => error.is_final(),
+            Self::DataDir(error) => error.is_final(),
             Self::OtherClusters(_) | Self::Lost(_) => true,
             Self::State(_)
             | Self::StateInaccessible { .. }
             | Self::Io(_)
             | Self::Raft(_)
             | Self::Refused(_)
-            | Self::TakeOver { .. }
+            | Self::Takeover { .. }
             | Self::Adopt { .. }
             | Self::Clock(_) => false,
         }

@@ -1,16 +1,16 @@
 //! How a member gets into its group. It begins a new group with the others of `initial-cluster`, joins a running one,
-//! or continues from its data folder.
+//! or continues from its data directory.
 //!
 //! `--initial-cluster` and `--join` can be given together, so that one command line works for ever, with a new, a full
-//! or a lost data folder. A member with a new folder then first checks whether a group is running, and begins one only
+//! or a lost data directory. A member with a new directory then first checks whether a group is running, and begins one only
 //! if there is none. This never creates a second group. A group begins only after all members of `initial-cluster` have
-//! saved their agreement. So a running group has never agreed with a folder that has no agreement, and each of its
-//! members refuses such a folder.
+//! saved their agreement. So a running group has never agreed with a directory that has no agreement, and each of its
+//! members rejects such a directory.
 
 use std::collections::BTreeSet;
 
 use pd_kv::PD_GROUP;
-use pd_kv::data_dir::{AgreedMember, DataFolder, FolderError};
+use pd_kv::data_dir::{AgreedMember, DataDir, DataDirError};
 use pd_kv::state::Machine;
 use pd_records::config::{Config, ServerUrl};
 use proto::eraftpb::ConfState;
@@ -27,11 +27,11 @@ use super::waiting::Waiting;
 /// running group has added it. Others continue from disk.
 ///
 /// # Errors
-/// The data folder or the Raft log cannot be used, or other members refuse this one.
+/// The data directory or the Raft log cannot be used, or other members reject this one.
 pub async fn begin(
     config: &Config,
     directory: &MemberDirectory,
-    folder: &DataFolder,
+    data_dir: &DataDir,
     runtime: &Runtime,
     machine: Machine,
     waiting: &Waiting,
@@ -41,15 +41,15 @@ pub async fn begin(
     let on_disk = runtime.groups_on_disk().contains(&PD_GROUP);
     let name = || directory.own().name.clone();
     if started && !on_disk {
-        return Err(FolderError::LogLost { path: folder.raft(), name: name() }.into());
+        return Err(DataDirError::LogLost { path: data_dir.raft(), name: name() }.into());
     }
     let members = match agreement {
-        None if !config.join.is_empty() => first_start(config, directory, folder, waiting).await?,
+        None if !config.join.is_empty() => first_start(config, directory, data_dir, waiting).await?,
         None if directory.joins() => {
-            return Err(FolderError::HalfJoined { path: folder.path().to_path_buf(), name: name() }.into());
+            return Err(DataDirError::HalfJoined { path: data_dir.path().to_path_buf(), name: name() }.into());
         }
         // The group has added this member, but its log is empty. Either it has received nothing yet, or it has lost its
-        // log and with it its votes. The leader knows which, and refuses a member that lost them before it can do harm
+        // log and with it its votes. The leader knows which, and rejects a member that lost them before it can do harm
         // (rule 3).
         Some(agreement) if directory.joins() && runtime.is_log_empty(PD_GROUP)? => {
             // Ask only the members of the group that added this one, because --join may name others by now.
@@ -77,7 +77,7 @@ pub async fn begin(
         directory.agree(members, true)?;
         info!("{}", if directory.joins() { "the group was joined" } else { "the group has started" });
     }
-    folder.add_sign_of_a_member();
+    data_dir.add_sign_of_a_member();
     Ok(())
 }
 
@@ -86,20 +86,20 @@ pub async fn begin(
 async fn first_start(
     config: &Config,
     directory: &MemberDirectory,
-    folder: &DataFolder,
+    data_dir: &DataDir,
     waiting: &Waiting,
 ) -> Result<Vec<AgreedMember>, StartError> {
     let mut urls = texts(&config.join);
     // --join may be outdated, and one of the initial members may already be in a group.
     urls.extend(directory.others_configured().flat_map(|member| texts(&member.peer_urls)));
-    // A folder that has started to join must never begin a group, because the group may have added it already.
+    // A directory that has started to join must never begin a group, because the group may have added it already.
     if config.may_begin() && !directory.joins() {
         if let Some(members) = begin_unless_one_runs(directory, &urls, waiting).await? {
             return Ok(members);
         }
         info!("a group is already running: joining it instead of starting a new one");
     }
-    folder.begin_to_join()?;
+    data_dir.begin_to_join()?;
     let members = join(directory, &urls, waiting).await?;
     directory.agree(members.clone(), false)?;
     Ok(members)
@@ -120,7 +120,7 @@ async fn begin_unless_one_runs(
     };
     match agreed {
         Ok(members) => Ok(Some(members)),
-        // The refusal came from a member of a running group that was too busy to answer the first question.
+        // The refusal came from a member of a running group that was too busy to serve the first question.
         Err(StartError::Refused(_))
             if directory.agreement().is_none() && runs(directory.tls(), urls).await? =>
         {

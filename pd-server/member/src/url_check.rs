@@ -1,5 +1,5 @@
 //! Checks that each member can be reached at the URLs that it announces. A member that clients cannot reach must not
-//! lead, because they would get no timestamps. So the leader asks at each URL which member answers there, after every
+//! lead, because they would get no timestamps. So the leader asks at each URL which member responds there, after every
 //! announcement and from time to time.
 
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 use super::changes::Membership;
 use super::members::HEALTHY_MS;
 use super::ping::get;
-use super::service::{ProbeResult, who_answers};
+use super::service::{ProbeResult, who_responds};
 use super::{Member, MemberId};
 
 /// Pause between two checks of URLs that have not changed.
@@ -39,7 +39,7 @@ const ASK_MAX: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WrongUrl {
     url: String,
-    /// The result of the probe, such as "member pd-1 answers".
+    /// The result of the probe, such as "member pd-1 responds".
     found: String,
     /// The command-line flag that sets the URL.
     flag: &'static str,
@@ -48,7 +48,7 @@ pub struct WrongUrl {
 #[cfg(any(test, feature = "testing"))]
 impl WrongUrl {
     pub fn example() -> Self {
-        let (url, found) = ("http://127.0.0.1:2379".to_owned(), "member pd-1 answers".to_owned());
+        let (url, found) = ("http://127.0.0.1:2379".to_owned(), "member pd-1 responds".to_owned());
         Self { url, found, flag: "--advertise-client-urls" }
     }
 }
@@ -67,9 +67,9 @@ enum UrlCheckResult {
     Right,
     /// The member does not run. Another check reports that.
     Stopped,
-    /// Another member answers at one of the URLs.
+    /// Another member responds at one of the URLs.
     Taken(WrongUrl),
-    /// No member answers at any of the URLs. A member that is just starting looks the same.
+    /// No member responds at any of the URLs. A member that is just starting looks the same.
     Unreached(WrongUrl),
 }
 
@@ -187,7 +187,7 @@ impl Membership {
     async fn ask(&self, member: &Member, flag: &'static str, urls: &[String]) -> UrlCheckResult {
         let tls = self.members.directory().tls();
         let found =
-            join_all(urls.iter().map(|url| async move { (url.clone(), who_answers(tls, url).await) })).await;
+            join_all(urls.iter().map(|url| async move { (url.clone(), who_responds(tls, url).await) })).await;
         let asked = UrlCheckTarget { member, cluster: self.kv().cluster_id().unwrap_or(0), flag };
         asked.judge(found, |id| self.members.get(id).map(|other| other.name))
     }
@@ -231,7 +231,7 @@ impl UrlCheckTarget<'_> {
             }
         }
         match nobody {
-            // The member answers at another one of its URLs.
+            // The member responds at another one of its URLs.
             Some(_) if may_be_right => UrlCheckResult::Right,
             Some(url) => UrlCheckResult::Unreached(url),
             None => UrlCheckResult::Right,
@@ -240,7 +240,7 @@ impl UrlCheckTarget<'_> {
 }
 
 /// Whether another member reaches the leader as clients do. It forwards this request to the leader. `None` if its
-/// answer does not say.
+/// response does not say.
 async fn reaches_leader(tls: &Tls, other: &Member, leader: &str) -> Option<bool> {
     #[derive(Deserialize)]
     struct HealthReply {
@@ -306,12 +306,12 @@ mod tests {
     }
 
     #[test]
-    fn a_url_is_wrong_where_another_member_answers() {
+    fn a_url_is_wrong_where_another_member_responds() {
         let UrlCheckResult::Taken(url) = judged(&[("http://a", member(2, 7)), ("http://b", member(1, 7))])
         else {
             panic!("pd-1 answers there");
         };
-        let text = "announces http://b, where member pd-1 answers; start it again with its own --advertise-client-urls";
+        let text = "announces http://b, where member pd-1 responds; start it again with its own --advertise-client-urls";
         assert_eq!(url.to_string(), text);
         for other in [member(9, 7), member(2, 8)] {
             let UrlCheckResult::Taken(url) = judged(&[("http://a", other)]) else { panic!("it is not pd-2") };
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_unreached_only_if_it_answers_nowhere() {
+    fn a_member_is_unreached_only_if_it_responds_nowhere() {
         let nobody = || ProbeResult::Nobody("connection refused".into());
         assert_eq!(judged(&[("http://a", nobody()), ("http://b", member(2, 7))]), UrlCheckResult::Right);
         assert_eq!(
@@ -335,6 +335,6 @@ mod tests {
         let UrlCheckResult::Unreached(url) = judged(&[("http://a", nobody()), ("http://b", nobody())]) else {
             panic!("nobody answers");
         };
-        assert!(url.to_string().contains("http://a, where no member answers (connection refused)"), "{url}");
+        assert!(url.to_string().contains("http://a, where no member responds (connection refused)"), "{url}");
     }
 }

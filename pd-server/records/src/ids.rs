@@ -9,7 +9,7 @@ use pd_kv::state::{Compare, Kv, KvError, Op, Txn, TxnResult};
 use pd_kv::term::Term;
 use tokio::sync::Mutex;
 
-/// Number of IDs that are reserved at once, as in tikv/pd.
+/// Number of IDs that are reserved at a time, as in tikv/pd.
 pub const WINDOW: u64 = 1_000;
 
 /// Number of attempts to reserve a window. An attempt fails if somebody else has moved the window, such as an

@@ -41,8 +41,8 @@ pub async fn bootstrap(pd: &mut PdConnection) {
     let (store, region) = first_store();
     let request =
         pdpb::BootstrapRequest { header: pd.header(), store: Some(store.clone()), region: Some(region) };
-    let answer = pd.client.bootstrap(request).await.unwrap().into_inner();
-    assert_eq!(answer.header.unwrap().error, None);
+    let response = pd.client.bootstrap(request).await.unwrap().into_inner();
+    assert_eq!(response.header.unwrap().error, None);
     pd.put_store(store).await;
 }
 
@@ -92,8 +92,8 @@ async fn the_record_of_the_cluster_can_be_replaced() {
     ] {
         let cluster = Some(metapb::Cluster { id, max_peer_count });
         let put = pdpb::PutClusterConfigRequest { header: header.clone(), cluster };
-        let answer = pd.client.put_cluster_config(put).await.unwrap().into_inner();
-        assert_eq!(answer.header.unwrap().error.map(|error| error.message), refusal);
+        let response = pd.client.put_cluster_config(put).await.unwrap().into_inner();
+        assert_eq!(response.header.unwrap().error.map(|error| error.message), refusal);
         let get = pdpb::GetClusterConfigRequest { header: header.clone() };
         let found = pd.client.get_cluster_config(get).await.unwrap().into_inner();
         assert_eq!(found.cluster, Some(metapb::Cluster { id: own, max_peer_count: 5 }));
@@ -216,7 +216,7 @@ async fn a_store_boots_step_by_step() {
     let event = events.message().await.unwrap().unwrap().events.remove(0).kv.unwrap();
     assert_eq!((event.key.as_ref(), event.version), (&b"resource_group/settings/default"[..], 1));
 
-    // IDs: one, then five consecutive ones. The answer has the last of them.
+    // IDs: one, then five consecutive ones. The response has the last of them.
     let alloc = |count| pdpb::AllocIdRequest { header: pd.header(), count };
     let (one, five) = (alloc(0), alloc(5));
     let first = pd.client.alloc_id(one).await.unwrap().into_inner();
@@ -251,8 +251,8 @@ async fn a_store_boots_step_by_step() {
         ..Default::default()
     };
     let (known, unknown) = (heartbeat(1), heartbeat(99));
-    let answer = pd.client.store_heartbeat(known).await.unwrap().into_inner();
-    assert_eq!((answer.cluster_version.as_str(), answer.replication_status.is_some()), ("8.5.0", true));
+    let response = pd.client.store_heartbeat(known).await.unwrap().into_inner();
+    assert_eq!((response.cluster_version.as_str(), response.replication_status.is_some()), ("8.5.0", true));
     let error = pd.client.store_heartbeat(unknown).await.unwrap().into_inner().header.unwrap().error.unwrap();
     assert_eq!((error.r#type(), error.message.as_str()), (pdpb::ErrorType::Unknown, "store 99 not found"));
 

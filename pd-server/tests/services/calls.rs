@@ -21,18 +21,18 @@ async fn a_wrong_cluster_is_named_with_both_ids() {
     let status = pd.client.is_bootstrapped(pdpb::IsBootstrappedRequest { header: None }).await.unwrap_err();
     assert_eq!(status.message(), format!("mismatch cluster id, need {} but got 0", pd.cluster_id));
     let asks = stream::iter([pdpb::TsoRequest { header, count: 1, ..Default::default() }]);
-    let mut answers = pd.client.tso(asks).await.unwrap().into_inner();
-    let status = answers.message().await.unwrap_err();
+    let mut responses = pd.client.tso(asks).await.unwrap().into_inner();
+    let status = responses.message().await.unwrap_err();
     assert_eq!(status.code(), Code::FailedPrecondition);
 }
 
 #[tokio::test]
-async fn calls_are_refused_beyond_the_limits_that_users_set() {
+async fn calls_are_rejected_beyond_the_limits_that_users_set() {
     let server = Server::start();
     let mut pd = server.connect().await;
     let route = "/pd/api/v1/service-middleware/config";
     let once = 1e-6;
-    for (path, body, status, answer) in [
+    for (path, body, status, response) in [
         (
             "/grpc-rate-limit",
             json!({"label": "IsBootstrapped", "qps": once}),
@@ -52,7 +52,7 @@ async fn calls_are_refused_beyond_the_limits_that_users_set() {
         ("/rate-limit", json!({"type": "path", "path": "/metrics"}), 400, "qps and concurrency"),
     ] {
         let (found, text) = server.http_json("POST", &format!("{route}{path}"), &body).await;
-        assert!(found == status && text.contains(answer), "{path} {body}: {found} {text}");
+        assert!(found == status && text.contains(response), "{path} {body}: {found} {text}");
     }
     let (_, shown) = server.http("GET", route).await;
     assert!(shown.contains("\"IsBootstrapped\"") && shown.contains("\"enable-audit\": \"false\""), "{shown}");
@@ -74,7 +74,7 @@ async fn calls_are_refused_beyond_the_limits_that_users_set() {
 }
 
 #[tokio::test]
-async fn a_forwarded_host_that_does_not_lead_is_refused() {
+async fn a_forwarded_host_that_does_not_lead_is_rejected() {
     let server = Server::start();
     let mut pd = server.connect().await;
     let ask = |host: &str| {
@@ -107,9 +107,9 @@ async fn nothing_is_there_before_the_bootstrap() {
     errors.push(pd.client.get_gc_safe_point(safe_point).await.unwrap().into_inner().header);
     let heartbeat =
         stream::iter([pdpb::RegionHeartbeatRequest { header: header.clone(), ..Default::default() }]);
-    let mut answers = pd.client.region_heartbeat(heartbeat).await.unwrap().into_inner();
-    errors.push(answers.message().await.unwrap().unwrap().header);
-    assert!(answers.message().await.unwrap().is_none(), "the stream ends well");
+    let mut responses = pd.client.region_heartbeat(heartbeat).await.unwrap().into_inner();
+    errors.push(responses.message().await.unwrap().unwrap().header);
+    assert!(responses.message().await.unwrap().is_none(), "the stream ends well");
     for header in errors {
         let error = header.unwrap().error.unwrap();
         assert_eq!(error.r#type(), pdpb::ErrorType::NotBootstrapped);
@@ -118,7 +118,7 @@ async fn nothing_is_there_before_the_bootstrap() {
 }
 
 #[tokio::test]
-async fn timestamps_answer_each_request_in_order_and_rise() {
+async fn timestamps_serve_each_request_in_order_and_rise() {
     let server = Server::start();
     let mut pd = server.connect().await;
     let header = pd.header();
@@ -126,20 +126,20 @@ async fn timestamps_answer_each_request_in_order_and_rise() {
     let ask =
         move |count: &u32| pdpb::TsoRequest { header: header.clone(), count: *count, ..Default::default() };
     let asks: Vec<_> = counts.iter().map(&ask).collect();
-    let answers = pd.client.tso(stream::iter(asks)).await.unwrap().into_inner();
-    let answers: Vec<_> = answers.map(|answer| answer.unwrap()).collect().await;
-    assert_eq!(answers.iter().map(|answer| answer.count).collect::<Vec<_>>(), counts);
+    let responses = pd.client.tso(stream::iter(asks)).await.unwrap().into_inner();
+    let responses: Vec<_> = responses.map(|response| response.unwrap()).collect().await;
+    assert_eq!(responses.iter().map(|response| response.count).collect::<Vec<_>>(), counts);
     let mut last = (0, 0);
-    for answer in answers {
-        let timestamp = answer.timestamp.unwrap();
+    for response in responses {
+        let timestamp = response.timestamp.unwrap();
         assert_eq!(timestamp.suffix_bits, 0);
-        let lowest = (timestamp.physical, timestamp.logical - i64::from(answer.count) + 1);
+        let lowest = (timestamp.physical, timestamp.logical - i64::from(response.count) + 1);
         assert!(lowest > last && lowest.1 >= 0, "{lowest:?} after {last:?}");
         assert!(timestamp.logical < 1 << 18);
         last = (timestamp.physical, timestamp.logical);
     }
 
-    // A bad count ends the stream, after the answers to earlier requests.
+    // A bad count ends the stream, after the responses to earlier requests.
     for (count, text) in [
         (0, "[PD:tso:ErrGenerateTimestamp]generate timestamp failed, tso count should be positive"),
         (
@@ -147,10 +147,10 @@ async fn timestamps_answer_each_request_in_order_and_rise() {
             "[PD:tso:ErrGenerateTimestamp]generate timestamp failed, generate tso maximum number of retries exceeded",
         ),
     ] {
-        let mut answers =
+        let mut responses =
             pd.client.tso(stream::iter([ask(&3), ask(&count), ask(&1)])).await.unwrap().into_inner();
-        assert_eq!(answers.message().await.unwrap().unwrap().count, 3);
-        let status = answers.message().await.unwrap_err();
+        assert_eq!(responses.message().await.unwrap().unwrap().count, 3);
+        let status = responses.message().await.unwrap_err();
         assert_eq!((status.code(), status.message()), (Code::Unknown, text));
     }
 }
@@ -206,9 +206,9 @@ async fn http_and_grpc_share_a_port() {
     }
 
     let mut health = tonic_health::pb::health_client::HealthClient::new(server.channel().await);
-    let answer = health.check(tonic_health::pb::HealthCheckRequest::default()).await.unwrap().into_inner();
+    let response = health.check(tonic_health::pb::HealthCheckRequest::default()).await.unwrap().into_inner();
     let serving = tonic_health::pb::health_check_response::ServingStatus::Serving;
-    assert_eq!(answer.status(), serving);
+    assert_eq!(response.status(), serving);
     let watch = health.watch(tonic_health::pb::HealthCheckRequest::default()).await;
     let first = watch.unwrap().into_inner().message().await.unwrap().unwrap();
     assert_eq!(first.status(), serving);

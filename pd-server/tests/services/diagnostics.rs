@@ -18,11 +18,11 @@ async fn search(
     client: &mut DiagnosticsClient<Channel>,
     request: SearchLogRequest,
 ) -> Result<Vec<LogMessage>, Status> {
-    let mut answers = client.search_log(request).await?.into_inner();
+    let mut responses = client.search_log(request).await?.into_inner();
     let mut found = Vec::new();
-    while let Some(answer) = answers.message().await? {
-        assert!(!answer.messages.is_empty(), "TiDB reads nothing after an empty message");
-        found.extend(answer.messages);
+    while let Some(response) = responses.message().await? {
+        assert!(!response.messages.is_empty(), "TiDB reads nothing after an empty message");
+        found.extend(response.messages);
     }
     Ok(found)
 }
@@ -75,7 +75,7 @@ async fn the_machine_of_a_member_is_described() {
             let place = |item: &ServerInfoItem| (item.tp.clone(), item.name.clone());
             assert!(items.is_sorted_by_key(place), "{items:?}");
             for (kind, name, key) in values {
-                // Hardware and load have an item of the same name for the processors.
+                // Hardware and load have an item of the same name for the CPUs.
                 let named = items.iter().filter(|item| item.tp == kind && item.name == name);
                 let pair = named.flat_map(|item| &item.pairs).find(|pair| pair.key == key).unwrap();
                 assert!(pair.value.parse::<f64>().is_ok(), "{pair:?}");

@@ -35,9 +35,9 @@ use tonic::{Code, Status, Streaming};
 use crate::server::{Server, TIMEOUT};
 
 /// Keys and values as `key=value`, in order.
-fn shown(answer: &RangeResponse) -> String {
+fn shown(response: &RangeResponse) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let pairs = answer.kvs.iter().map(|kv| format!("{}={}", text(&kv.key), text(&kv.value)));
+    let pairs = response.kvs.iter().map(|kv| format!("{}={}", text(&kv.key), text(&kv.value)));
     pairs.collect::<Vec<_>>().join(" ")
 }
 
@@ -82,9 +82,13 @@ async fn ranges_have_all_options_of_etcd() {
         ),
     ];
     for (asked, keys, count, more) in cases {
-        let answer = range(&mut kv, asked.clone()).await.unwrap();
-        assert_eq!((shown(&answer).as_str(), answer.count, answer.more), (keys, count, more), "{asked:?}");
-        assert!(answer.header.unwrap().revision >= revisions[3]);
+        let response = range(&mut kv, asked.clone()).await.unwrap();
+        assert_eq!(
+            (shown(&response).as_str(), response.count, response.more),
+            (keys, count, more),
+            "{asked:?}"
+        );
+        assert!(response.header.unwrap().revision >= revisions[3]);
     }
     let first = range(&mut kv, all()).await.unwrap().kvs.remove(0);
     assert_eq!((first.create_revision, first.mod_revision, first.version), (revisions[0], revisions[3], 2));
@@ -105,7 +109,7 @@ async fn ranges_have_all_options_of_etcd() {
 }
 
 #[tokio::test]
-async fn any_member_answers_as_an_etcd() {
+async fn any_member_responds_as_an_etcd() {
     let servers = Server::group(3);
     let mut ids = Vec::new();
     for server in &servers {
@@ -125,9 +129,9 @@ async fn any_member_answers_as_an_etcd() {
         // A follower forwards the read while it lags, or has not heard from its leader lately.
         let answers_itself = async {
             loop {
-                let answer = range(&mut kv, asked.clone()).await.unwrap();
-                assert_eq!(answer.count, 1);
-                if answer.header.unwrap().member_id == header.member_id {
+                let response = range(&mut kv, asked.clone()).await.unwrap();
+                assert_eq!(response.count, 1);
+                if response.header.unwrap().member_id == header.member_id {
                     break;
                 }
             }
@@ -144,7 +148,7 @@ pub fn put(key: &str, value: impl Into<bytes::Bytes>) -> proto::etcdserverpb::Pu
 }
 
 #[tokio::test]
-async fn a_lease_ends_with_its_keys_and_pds_own_keys_are_refused() {
+async fn a_lease_ends_with_its_keys_and_pds_own_keys_are_rejected() {
     let server = Server::start();
     let cluster_id = server.connect().await.cluster_id;
     let channel = server.channel().await;
@@ -207,9 +211,9 @@ async fn a_transaction_sees_one_safe_point_while_pd_moves_it() {
         let success =
             vec![operation(Request::RequestTxn(inner)), operation(Request::RequestRange(read.clone()))];
         let txn = TxnRequest { compare: vec![compare], success, ..Default::default() };
-        let mut answer = kv.txn(txn).await.unwrap().into_inner();
-        if answer.succeeded {
-            let last = answer.responses.pop().and_then(|last| last.response);
+        let mut response = kv.txn(txn).await.unwrap().into_inner();
+        if response.succeeded {
+            let last = response.responses.pop().and_then(|last| last.response);
             let Some(Response::ResponseRange(found)) = last else { panic!("the answer has no range") };
             assert_eq!(version(&found), seen, "the safe point moved within the transaction");
         }
@@ -230,9 +234,9 @@ pub async fn watch_stream(
     sender.send(RequestUnion::CreateRequest(asked)).unwrap();
     let requests = UnboundedReceiverStream::new(requests).chain(tokio_stream::pending());
     let requests = requests.map(|request| WatchRequest { request_union: Some(request) });
-    let mut answers = WatchClient::new(channel).watch(requests).await.unwrap().into_inner();
-    assert!(next(&mut answers).await.created);
-    (sender, answers)
+    let mut responses = WatchClient::new(channel).watch(requests).await.unwrap().into_inner();
+    assert!(next(&mut responses).await.created);
+    (sender, responses)
 }
 
 /// Returns the ID of a new lease. `ttl` is in seconds.
@@ -254,8 +258,8 @@ pub async fn attach(channel: &Channel, lease: i64, keys: impl Iterator<Item = St
     Ok(())
 }
 
-pub async fn next(answers: &mut Streaming<WatchResponse>) -> WatchResponse {
-    timeout(TIMEOUT, answers.next()).await.unwrap().unwrap().unwrap()
+pub async fn next(responses: &mut Streaming<WatchResponse>) -> WatchResponse {
+    timeout(TIMEOUT, responses.next()).await.unwrap().unwrap().unwrap()
 }
 
 #[tokio::test]
@@ -276,7 +280,7 @@ async fn a_large_revision_comes_in_fragments_if_the_client_asks_for_them() {
         fragment,
         ..Default::default()
     };
-    let parts = |answer: &WatchResponse| (answer.events.len(), answer.fragment);
+    let parts = |response: &WatchResponse| (response.events.len(), response.fragment);
     let mut whole = watch(channel.clone(), asked(false)).await;
     assert_eq!(parts(&next(&mut whole).await), (2, false));
     let mut fragments = watch(channel, asked(true)).await;
@@ -304,7 +308,7 @@ async fn a_watch_that_a_compaction_ends_keeps_its_id_until_the_client_cancels_it
     let requests = [create(1, 1), create(1, 0), create(0, 0), create(0, 0), cancel, create(1, 0)];
     let requests = requests.map(|request| WatchRequest { request_union: Some(request) });
     let requests = tokio_stream::iter(requests).chain(tokio_stream::pending());
-    let mut answers = WatchClient::new(channel).watch(requests).await.unwrap().into_inner();
+    let mut responses = WatchClient::new(channel).watch(requests).await.unwrap().into_inner();
     for (watch_id, created, canceled, event) in [
         (1, true, false, "created"),
         (1, false, true, "ended by the compaction"),
@@ -314,9 +318,9 @@ async fn a_watch_that_a_compaction_ends_keeps_its_id_until_the_client_cancels_it
         (1, false, true, "cancelled"),
         (1, true, false, "created again"),
     ] {
-        let answer = next(&mut answers).await;
+        let response = next(&mut responses).await;
         assert_eq!(
-            (answer.watch_id, answer.created, answer.canceled),
+            (response.watch_id, response.created, response.canceled),
             (watch_id, created, canceled),
             "{event}"
         );

@@ -34,8 +34,8 @@ async fn while_a_leader_is_elected<T>(
 
 async fn store(pd: &mut PdClient<Channel>, changes: Vec<GlobalConfigItem>) -> Result<(), tonic::Status> {
     let request = pdpb::StoreGlobalConfigRequest { changes, config_path: PATH.into() };
-    let answer = while_a_leader_is_elected(async || pd.store_global_config(request.clone()).await).await?;
-    assert_eq!(answer.error, None);
+    let response = while_a_leader_is_elected(async || pd.store_global_config(request.clone()).await).await?;
+    assert_eq!(response.error, None);
     Ok(())
 }
 
@@ -111,7 +111,7 @@ async fn stores_of_version_7_read_resource_groups() {
 }
 
 #[tokio::test]
-async fn wrong_settings_are_refused_by_name_and_nothing_is_stored() {
+async fn wrong_settings_are_rejected_by_name_and_nothing_is_stored() {
     let server = Server::start();
     let mut pd = server.connect().await.client;
     let good = || change(EventType::Put, "good", "1");

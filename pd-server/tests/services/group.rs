@@ -36,7 +36,7 @@ async fn streams_end_with_leadership_and_the_next_leader_goes_on() {
 
     leader.terminate();
     for status in [
-        tokio::time::timeout(TIMEOUT, heartbeats.answers.message()).await.unwrap().unwrap_err(),
+        tokio::time::timeout(TIMEOUT, heartbeats.responses.message()).await.unwrap().unwrap_err(),
         tokio::time::timeout(TIMEOUT, timestamps.message()).await.unwrap().unwrap_err(),
     ] {
         assert_eq!((status.code(), status.message()), (Code::Unavailable, "not leader"));

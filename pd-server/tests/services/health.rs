@@ -126,12 +126,12 @@ fn a_disk_that_hangs_delays_neither_health_status_nor_metrics() {
     });
 }
 
-/// Occupies all threads for blocking work until the senders are dropped, like a disk that does not answer.
+/// Occupies all threads for blocking work until the senders are dropped, like a disk that does not respond.
 fn hang_reads() -> Vec<std::sync::mpsc::Sender<()>> {
     let hang = |_| {
-        let (answers, hangs) = std::sync::mpsc::channel();
+        let (responses, hangs) = std::sync::mpsc::channel();
         tokio::task::spawn_blocking(move || hangs.recv().is_err());
-        answers
+        responses
     };
     (0..BLOCKING_THREADS).map(hang).collect()
 }
@@ -142,7 +142,7 @@ async fn bootstrap(session: &LeaderSession) -> Result<(), BootstrapError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn questions_beyond_the_bound_are_refused_and_the_health_status_is_not() {
+async fn questions_beyond_the_bound_are_rejected_and_the_health_status_is_not() {
     let (group, app, address) = member().await;
     let (status, health) = get(&address, "/pd/api/v2/health").await;
     assert_eq!((status, health["verdict"].as_str()), (200, Some("attention")), "{health}");

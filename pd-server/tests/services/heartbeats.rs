@@ -12,15 +12,15 @@ use crate::server::{Deadline, PdConnection, Server, TIMEOUT};
 
 pub struct Heartbeats {
     sender: mpsc::Sender<pdpb::RegionHeartbeatRequest>,
-    pub answers: Streaming<pdpb::RegionHeartbeatResponse>,
+    pub responses: Streaming<pdpb::RegionHeartbeatResponse>,
     header: Option<pdpb::RequestHeader>,
 }
 
 impl Heartbeats {
     pub async fn open(pd: &mut PdConnection) -> Self {
         let (sender, requests) = mpsc::channel(1_024);
-        let answers = pd.client.region_heartbeat(ReceiverStream::new(requests)).await.unwrap().into_inner();
-        Self { sender, answers, header: pd.header() }
+        let responses = pd.client.region_heartbeat(ReceiverStream::new(requests)).await.unwrap().into_inner();
+        Self { sender, responses, header: pd.header() }
     }
 
     pub async fn send(&self, region: &metapb::Region) {
@@ -46,9 +46,9 @@ impl Heartbeats {
 
     async fn refusal(&mut self) -> pdpb::Error {
         loop {
-            let answer =
-                tokio::time::timeout(TIMEOUT, self.answers.message()).await.unwrap().unwrap().unwrap();
-            if let Some(error) = answer.header.unwrap().error {
+            let response =
+                tokio::time::timeout(TIMEOUT, self.responses.message()).await.unwrap().unwrap().unwrap();
+            if let Some(error) = response.header.unwrap().error {
                 return error;
             }
         }
@@ -84,7 +84,7 @@ pub async fn wait_for_region(pd: &mut PdConnection, id: u64, version: u64) -> me
 }
 
 #[tokio::test]
-async fn heartbeats_feed_the_look_ups() {
+async fn heartbeats_feed_the_lookups() {
     let server = Server::start();
     let mut pd = server.bootstrap().await;
     let mut heartbeats = Heartbeats::open(&mut pd).await;
@@ -118,9 +118,9 @@ async fn heartbeats_feed_the_look_ups() {
         (scan("", "c", -1), vec![7, 8]),
         (scan("d", "b", 0), vec![]),
     ] {
-        let answer = pd.client.scan_regions(request).await.unwrap().into_inner();
-        assert_eq!(answer.regions.iter().map(|r| r.region.as_ref().unwrap().id).collect::<Vec<_>>(), ids);
-        assert_eq!((answer.region_metas.len(), answer.leaders.len()), (ids.len(), ids.len()));
+        let response = pd.client.scan_regions(request).await.unwrap().into_inner();
+        assert_eq!(response.regions.iter().map(|r| r.region.as_ref().unwrap().id).collect::<Vec<_>>(), ids);
+        assert_eq!((response.region_metas.len(), response.leaders.len()), (ids.len(), ids.len()));
     }
     // The first Region reaches into both ranges, but counts once.
     let range = |start: &'static str, end: &'static str| pdpb::KeyRange {
@@ -129,21 +129,21 @@ async fn heartbeats_feed_the_look_ups() {
     };
     let ranges = vec![range("", "a"), range("aa", "c")];
     let batch = pdpb::BatchScanRegionsRequest { header: pd.header(), ranges, limit: 2, ..Default::default() };
-    let answer = pd.client.batch_scan_regions(batch).await.unwrap().into_inner();
-    assert_eq!(answer.regions.iter().map(|r| r.region.as_ref().unwrap().id).collect::<Vec<_>>(), [7, 8]);
+    let response = pd.client.batch_scan_regions(batch).await.unwrap().into_inner();
+    assert_eq!(response.regions.iter().map(|r| r.region.as_ref().unwrap().id).collect::<Vec<_>>(), [7, 8]);
     let (_, body) = server.http("GET", "/pd/api/v1/regions").await;
     let listed: serde_json::Value = serde_json::from_str(&body).unwrap();
     assert_eq!((listed["count"].as_u64(), listed["regions"][1]["start_key"].as_str()), (Some(3), Some("62")));
     assert_eq!(listed["regions"][2]["approximate_size"], 5);
 
-    // A report with an older epoch is refused. The error has both epochs, and nothing changes.
+    // A report with an older epoch is rejected. The error has both epochs, and nothing changes.
     heartbeats.send(&region(8, "b", "d", 2)).await;
     let error = heartbeats.refusal().await;
     assert_eq!(error.r#type(), pdpb::ErrorType::Unknown);
     assert!(error.message.contains("version:2") && error.message.contains("version:3"), "{}", error.message);
     assert_eq!(region_by_id(&mut pd, 8).await.as_ref(), Some(&three[1]));
 
-    // An invalid heartbeat is refused, and the stream continues.
+    // An invalid heartbeat is rejected, and the stream continues.
     heartbeats.send(&metapb::Region { id: 0, ..region(8, "b", "d", 4) }).await;
     assert!(heartbeats.refusal().await.message.starts_with("invalid request region, header:<cluster_id:"));
     heartbeats.send(&region(8, "b", "d", 4)).await;
@@ -152,7 +152,7 @@ async fn heartbeats_feed_the_look_ups() {
     // The store closes its side.
     drop(heartbeats.sender);
     let status = loop {
-        match heartbeats.answers.message().await {
+        match heartbeats.responses.message().await {
             Ok(Some(_)) => {}
             Ok(None) => panic!("the stream ended without a status"),
             Err(status) => break status,
@@ -175,10 +175,10 @@ async fn while_half_of_a_split_is_known_no_key_gets_a_region_that_lacks_it() {
     for keys in [&["x", "b"][..], &["b", "x"], &["b"]] {
         let keys = keys.iter().map(|key| (*key).into()).collect();
         let question = pdpb::QueryRegionRequest { header: pd.header(), keys, ..Default::default() };
-        let answers = pd.client.query_region(tokio_stream::once(question)).await.unwrap();
-        let answer = answers.into_inner().message().await.unwrap().unwrap();
-        let version = answer.regions_by_id[&7].region.as_ref().unwrap().region_epoch.unwrap().version;
-        found.push((answer.key_id_map, version));
+        let responses = pd.client.query_region(tokio_stream::once(question)).await.unwrap();
+        let response = responses.into_inner().message().await.unwrap().unwrap();
+        let version = response.regions_by_id[&7].region.as_ref().unwrap().region_epoch.unwrap().version;
+        found.push((response.key_id_map, version));
     }
     assert_eq!(found, [(vec![7, 0], 4), (vec![7, 7], 3), (vec![7], 3)]);
 }
@@ -191,7 +191,7 @@ async fn an_unknown_store_ends_its_stream() {
     let mut foreign = region(7, "", "", 1);
     foreign.peers[0].store_id = 77;
     heartbeats.send(&foreign).await;
-    let status = heartbeats.answers.message().await.unwrap_err();
+    let status = heartbeats.responses.message().await.unwrap_err();
     assert_eq!((status.code(), status.message()), (Code::Unknown, "invalid store ID 77, not found"));
     assert_eq!(region_by_id(&mut pd, 7).await, None);
 }
@@ -211,8 +211,8 @@ async fn a_store_that_is_about_to_stop_loses_its_leaders() {
     }
     let to = tokio::time::timeout(TIMEOUT, async {
         loop {
-            let answer = heartbeats.answers.message().await.unwrap().unwrap();
-            if let Some(transfer) = answer.transfer_leader {
+            let response = heartbeats.responses.message().await.unwrap().unwrap();
+            if let Some(transfer) = response.transfer_leader {
                 return transfer.peer.unwrap().store_id;
             }
         }
@@ -313,8 +313,8 @@ async fn a_taken_address_is_free_after_the_store_is_a_tombstone() {
         }
         deadline.pause("the empty store is no tombstone yet").await;
     }
-    let answer = pd.client.put_store(twin).await.unwrap().into_inner();
-    assert_eq!(answer.header.unwrap().error, None);
+    let response = pd.client.put_store(twin).await.unwrap().into_inner();
+    assert_eq!(response.header.unwrap().error, None);
     let heartbeat = pdpb::StoreHeartbeatRequest {
         header: pd.header(),
         stats: Some(pdpb::StoreStats { store_id: 1, ..Default::default() }),
@@ -340,7 +340,7 @@ async fn streams_end_with_not_leader_when_the_server_stops() {
     let (_asks, requests) = mpsc::channel::<pdpb::TsoRequest>(1);
     let mut timestamps = pd.client.tso(ReceiverStream::new(requests)).await.unwrap().into_inner();
     server.terminate();
-    let status = tokio::time::timeout(TIMEOUT, heartbeats.answers.message()).await.unwrap().unwrap_err();
+    let status = tokio::time::timeout(TIMEOUT, heartbeats.responses.message()).await.unwrap().unwrap_err();
     assert_eq!((status.code(), status.message()), (Code::Unavailable, "not leader"));
     let status = tokio::time::timeout(TIMEOUT, timestamps.message()).await.unwrap().unwrap_err();
     assert_eq!((status.code(), status.message()), (Code::Unavailable, "not leader"));

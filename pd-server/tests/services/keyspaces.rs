@@ -23,11 +23,11 @@ async fn split_on_request(mut pd: PdConnection) {
             heartbeats.send(region).await;
         }
         // PD repeats the command until the Region is split.
-        let Ok(answer) = timeout(Duration::from_millis(100), heartbeats.answers.message()).await else {
+        let Ok(response) = timeout(Duration::from_millis(100), heartbeats.responses.message()).await else {
             continue;
         };
-        let Ok(Some(answer)) = answer else { return };
-        let Some(split) = answer.split_region else { continue };
+        let Ok(Some(response)) = response else { return };
+        let Some(split) = response.split_region else { continue };
         assert_eq!(split.policy(), pdpb::CheckPolicy::Usekey);
         for key in split.keys {
             let inside = |region: &metapb::Region| {
@@ -52,8 +52,8 @@ async fn split_on_request(mut pd: PdConnection) {
 }
 
 async fn ask(server: &Server, method: &str, path: &str, body: Value) -> (u16, Value) {
-    let (status, answer) = server.http_json(method, &format!("/pd/api/v2/keyspaces{path}"), &body).await;
-    (status, serde_json::from_str(&answer).unwrap())
+    let (status, response) = server.http_json(method, &format!("/pd/api/v2/keyspaces{path}"), &body).await;
+    (status, serde_json::from_str(&response).unwrap())
 }
 
 #[tokio::test]

@@ -234,7 +234,7 @@ async fn three_members_find_each_other_and_outlive_their_leader() {
     let back = group.start(first).await.unwrap();
     until("the member catches up", || back.kv.get(b"written/meanwhile").unwrap().is_some()).await;
 
-    // With an empty folder it would be a different member with the same name.
+    // With an empty directory it would be a different member with the same name.
     back.stop().await;
     drop(back);
     let wiped = group.dir.path().join("wiped");
@@ -251,7 +251,7 @@ async fn members_that_mean_different_groups_do_not_begin() {
     let group = TestGroup::new(2);
     let mut other = group.configs[1].clone();
     other.initial_cluster = Some(format!("{},pd3={}", other.initial_cluster.unwrap(), free_url()));
-    // The member that asks first is refused and ends. The other one continues to wait for it.
+    // The member that asks first is rejected and ends. The other one continues to wait for it.
     let error = tokio::select! {
         ended = Pd::start(Config::load(&group.configs[0]).unwrap()) => ended.err().unwrap(),
         ended = Pd::start(Config::load(&other).unwrap()) => ended.err().unwrap(),
@@ -405,7 +405,7 @@ async fn a_clock_far_ahead_gets_into_no_timestamp() {
     }
     drop(members);
 
-    // All members start again except the third, whose address accepts connections and never answers. The clock of the
+    // All members start again except the third, whose address accepts connections and never responds. The clock of the
     // first one is an hour ahead.
     let address = group.configs[2].peer_urls.as_deref().unwrap().strip_prefix("http://").unwrap().to_owned();
     let begun = Instant::now();
@@ -509,7 +509,7 @@ async fn schedulers_of_the_first_release_keep_their_settings() {
             let mut config: Value = serde_json::from_slice(&config).unwrap();
             config["schedule"]["schedulers-v2"] = json!(old);
             let leader = r#"{"ranges":[{"end-key":"","start-key":""}],"batch":9}"#;
-            // A take-over from tikv/pd left this record, and nothing has changed it since.
+            // A takeover from tikv/pd left this record, and nothing has changed it since.
             let evict = r#"{"store-id-ranges":{"7":[]},"batch":3}"#;
             let records = vec![
                 Op::put(keys.config(), config.to_string()),
@@ -542,7 +542,7 @@ async fn a_refusal_leaves_only_from_a_leader() {
     let sessions = LeaderSessions::start(Arc::clone(&pd), Arc::default(), CancellationToken::new());
     let session = sessions.serve().await.unwrap();
     let calls = ConfirmedSessions::new(&sessions, &pd_front::RequestContext::for_test(&pd.limits));
-    // This call has read the state before leadership is lost, and answers after that.
+    // This call has read the state before leadership is lost, and responds after that.
     let late = calls.of_etcd().respond(|session| async move {
         session.ended().await;
         Err::<tonic::Response<pdpb::GetStoreResponse>, _>(tonic::Status::not_found("key not found"))
@@ -554,7 +554,7 @@ async fn a_refusal_leaves_only_from_a_leader() {
         let request = tonic::Request::new(pdpb::GetStoreRequest { header, store_id: 7 });
         let pd = Arc::clone(&pd);
         let work = |_, request: pdpb::GetStoreRequest| async move {
-            // Leadership is lost between the read of the state and the answer.
+            // Leadership is lost between the read of the state and the response.
             if ends {
                 pd.stop().await;
             }
@@ -563,12 +563,12 @@ async fn a_refusal_leaves_only_from_a_leader() {
                 request.store_id
             )))
         };
-        let answer = calls.lead(request, work).await;
+        let response = calls.lead(request, work).await;
         if ends {
-            let status = answer.unwrap_err();
+            let status = response.unwrap_err();
             assert_eq!((status.code(), status.message()), (Code::Unavailable, "not leader"));
         } else {
-            let error = answer.unwrap().into_inner().header.unwrap().error.unwrap();
+            let error = response.unwrap().into_inner().header.unwrap().error.unwrap();
             assert_eq!(error.message, "store 7 not found");
         }
     }

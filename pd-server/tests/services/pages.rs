@@ -26,15 +26,15 @@ async fn no_page_changes_anything() {
     }
 }
 
-/// Tests which answers a browser shows to a page of another origin.
+/// Tests which responses a browser shows to a page of another origin.
 #[tokio::test]
 async fn only_pages_of_members_read_the_api_of_the_page() {
     let server = Server::start();
     server.connect().await;
     let own = server.url();
     let allowed = async |path: &str, origin: &str| {
-        let answer = server.whole("GET", path, &[("origin", origin)]).await;
-        let header = answer.headers().get("access-control-allow-origin");
+        let response = server.whole("GET", path, &[("origin", origin)]).await;
+        let header = response.headers().get("access-control-allow-origin");
         header.map(|value| value.to_str().unwrap().to_owned())
     };
     for path in ["/pd/api/v2/members", "/dashboard/pd/api/v2/health", "/dashboard/pd/api/v1/members"] {

@@ -44,10 +44,10 @@ async fn acquire(client: &mut Client, group: &str, client_unique_id: u64, value:
         target_request_period_ms: 10_000,
         client_unique_id,
     };
-    let mut answers = client.acquire_token_buckets(stream::iter([request])).await.unwrap().into_inner();
-    let answer = answers.message().await.unwrap().unwrap().responses.remove(0);
-    assert_eq!(answer.resource_group_name, group);
-    let granted = answer.granted_r_u_tokens[0];
+    let mut responses = client.acquire_token_buckets(stream::iter([request])).await.unwrap().into_inner();
+    let response = responses.message().await.unwrap().unwrap().responses.remove(0);
+    assert_eq!(response.resource_group_name, group);
+    let granted = response.granted_r_u_tokens[0];
     (granted.granted_tokens.unwrap().tokens, granted.trickle_time_ms)
 }
 
@@ -140,7 +140,7 @@ async fn a_keyspace_limits_all_its_groups_together() {
 }
 
 #[tokio::test]
-async fn wrong_groups_are_refused_and_change_nothing() {
+async fn wrong_groups_are_rejected_and_change_nothing() {
     let server = Server::start();
     server.connect().await;
     let mut client = Client::connect(server.url()).await.unwrap();

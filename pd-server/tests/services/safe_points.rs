@@ -24,10 +24,10 @@ async fn ask(
 ) -> Result<(String, u64), Status> {
     let service_id = service_id.as_bytes().to_vec().into();
     let request = pdpb::UpdateServiceGcSafePointRequest { header: pd.header(), service_id, ttl, safe_point };
-    let answer = pd.client.update_service_gc_safe_point(request).await?.into_inner();
-    assert_eq!(answer.header.unwrap().error, None);
-    assert!(answer.ttl >= 0, "{} s", answer.ttl);
-    Ok((String::from_utf8(answer.service_id.to_vec()).unwrap(), answer.min_safe_point))
+    let response = pd.client.update_service_gc_safe_point(request).await?.into_inner();
+    assert_eq!(response.header.unwrap().error, None);
+    assert!(response.ttl >= 0, "{} s", response.ttl);
+    Ok((String::from_utf8(response.service_id.to_vec()).unwrap(), response.min_safe_point))
 }
 
 async fn collect(pd: &mut PdConnection, safe_point: u64) -> Result<u64, Status> {
@@ -89,9 +89,11 @@ async fn barriers_and_transactions_hold_the_transaction_safe_point_back() {
     let mut pd = server.bootstrap().await;
     let advance = async |pd: &mut PdConnection, target| {
         let request = pdpb::AdvanceTxnSafePointRequest { header: pd.header(), keyspace_scope: None, target };
-        let answer = pd.client.advance_txn_safe_point(request).await.unwrap().into_inner();
-        match answer.header.unwrap().error {
-            None => Ok((answer.old_txn_safe_point, answer.new_txn_safe_point, answer.blocker_description)),
+        let response = pd.client.advance_txn_safe_point(request).await.unwrap().into_inner();
+        match response.header.unwrap().error {
+            None => {
+                Ok((response.old_txn_safe_point, response.new_txn_safe_point, response.blocker_description))
+            }
             Some(error) => Err(error.message),
         }
     };

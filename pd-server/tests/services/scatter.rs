@@ -59,9 +59,9 @@ async fn a_table_is_scattered_as_tidb_does_it() {
     let _heartbeats = table(&server, &mut pd).await;
     for id in 10..14 {
         let request = scatter(&pd, &[id]);
-        let answer = pd.client.scatter_region(request).await.unwrap().into_inner();
-        assert_eq!(answer.header.unwrap().error, None);
-        assert_eq!((answer.finished_percentage, answer.failed_regions_id), (100, Vec::new()));
+        let response = pd.client.scatter_region(request).await.unwrap().into_inner();
+        assert_eq!(response.header.unwrap().error, None);
+        assert_eq!((response.finished_percentage, response.failed_regions_id), (100, Vec::new()));
     }
     // The first Region stays where it is. The second one gets another leader.
     let none = operator(&mut pd, 10).await.header.unwrap().error.unwrap();
@@ -92,14 +92,14 @@ async fn regions_that_cannot_be_scattered_are_named() {
     let (unknown, both) = (scatter(&pd, &[99]), scatter(&pd, &[10, 99]));
     let status = pd.client.scatter_region(unknown).await.unwrap_err();
     assert_eq!(status.message(), "[PD:region:ErrRegionNotFound]region 99 not found");
-    let answer = pd.client.scatter_region(both).await.unwrap().into_inner();
-    assert_eq!((answer.finished_percentage, answer.failed_regions_id), (50, vec![99]));
+    let response = pd.client.scatter_region(both).await.unwrap().into_inner();
+    assert_eq!((response.finished_percentage, response.failed_regions_id), (50, vec![99]));
     let single = |region_id| pdpb::ScatterRegionRequest { region_id, ..scatter(&pd, &[]) };
     let (known, unknown) = (single(10), single(99));
-    let answer = pd.client.scatter_region(known).await.unwrap().into_inner();
-    assert_eq!((answer.header.unwrap().error, answer.finished_percentage), (None, 100));
-    let answer = pd.client.scatter_region(unknown).await.unwrap().into_inner();
-    assert_eq!(answer.header.unwrap().error.unwrap().r#type(), pdpb::ErrorType::RegionNotFound);
+    let response = pd.client.scatter_region(known).await.unwrap().into_inner();
+    assert_eq!((response.header.unwrap().error, response.finished_percentage), (None, 100));
+    let response = pd.client.scatter_region(unknown).await.unwrap().into_inner();
+    assert_eq!(response.header.unwrap().error.unwrap().r#type(), pdpb::ErrorType::RegionNotFound);
 
     let body = json!({"regions_id": [10, 11], "group": "112"});
     let (status, body) = server.http_json("POST", "/pd/api/v1/regions/scatter", &body).await;
@@ -108,16 +108,16 @@ async fn regions_that_cannot_be_scattered_are_named() {
 
 /// With this limit, repetitions would take 20 minutes.
 #[tokio::test]
-async fn requests_that_can_never_succeed_are_refused_at_once() {
+async fn requests_that_can_never_succeed_are_rejected_immediately() {
     let server = Server::start();
     let mut pd = server.connect().await;
     let _heartbeats = table(&server, &mut pd).await;
     let group = "x".repeat(1_025);
     let request =
         pdpb::ScatterRegionRequest { group: group.clone(), retry_limit: 30, ..scatter(&pd, &[10, 11]) };
-    let answer = pd.client.scatter_region(request).await.unwrap().into_inner();
+    let response = pd.client.scatter_region(request).await.unwrap().into_inner();
     let text = "group: the name has 1025 bytes, at most 1024 are allowed";
-    assert_eq!(answer.header.unwrap().error.unwrap().message, text);
+    assert_eq!(response.header.unwrap().error.unwrap().message, text);
     let body = json!({"regions_id": [10, 11], "group": group, "retry_limit": 30});
     let (status, body) = server.http_json("POST", "/pd/api/v1/regions/scatter", &body).await;
     assert_eq!((status, body.contains(text)), (400, true), "{body}");
@@ -127,9 +127,9 @@ async fn requests_that_can_never_succeed_are_refused_at_once() {
 
     let split_keys = vec![Bytes::from(vec![b'k'; 65_537])];
     let request = pdpb::SplitRegionsRequest { header: pd.header(), split_keys, retry_limit: 1 };
-    let answer = pd.client.split_regions(request).await.unwrap().into_inner();
+    let response = pd.client.split_regions(request).await.unwrap().into_inner();
     let text = "split_keys: a key has 65537 bytes, at most 65536 are allowed";
-    assert_eq!(answer.header.unwrap().error.unwrap().message, text);
+    assert_eq!(response.header.unwrap().error.unwrap().message, text);
 }
 
 #[tokio::test]
@@ -141,14 +141,14 @@ async fn regions_are_split_and_scattered_in_one_call() {
     let split_keys = vec![Bytes::from("b"), Bytes::from("c")];
     let request =
         pdpb::SplitRegionsRequest { header: pd.header(), split_keys: split_keys.clone(), retry_limit: 1 };
-    let answer = pd.client.split_regions(request).await.unwrap().into_inner();
-    assert_eq!((answer.finished_percentage, answer.regions_id), (100, vec![11, 12]));
+    let response = pd.client.split_regions(request).await.unwrap().into_inner();
+    assert_eq!((response.finished_percentage, response.regions_id), (100, vec![11, 12]));
     let group = "112".to_owned();
     let request =
         pdpb::SplitAndScatterRegionsRequest { header: pd.header(), split_keys, group, retry_limit: 1 };
-    let answer = pd.client.split_and_scatter_regions(request).await.unwrap().into_inner();
-    assert_eq!((answer.split_finished_percentage, answer.scatter_finished_percentage), (100, 100));
-    assert_eq!(answer.regions_id, [11, 12]);
+    let response = pd.client.split_and_scatter_regions(request).await.unwrap().into_inner();
+    assert_eq!((response.split_finished_percentage, response.scatter_finished_percentage), (100, 100));
+    assert_eq!(response.regions_id, [11, 12]);
 }
 
 #[tokio::test]
@@ -159,7 +159,7 @@ async fn regions_are_split_and_checked_on_demand() {
     let range = |start: &str, end: &str| json!({"start_key": start, "end_key": end});
     let (split, check) = ("split", "accelerate-schedule");
     let batch = "accelerate-schedule/batch";
-    for (route, body, status, answer) in [
+    for (route, body, status, response) in [
         // Regions start at these keys already.
         (
             split,
@@ -184,6 +184,6 @@ async fn regions_are_split_and_checked_on_demand() {
         (batch, json!([range("62", "63"), range("x", "")]), 400, "start_key: "),
     ] {
         let found = server.http_json("POST", &format!("/pd/api/v1/regions/{route}"), &body).await;
-        assert!(found.0 == status && found.1.contains(answer), "{route} {body}: {found:?}");
+        assert!(found.0 == status && found.1.contains(response), "{route} {body}: {found:?}");
     }
 }

@@ -77,16 +77,16 @@ impl MockStores {
         }
     }
 
-    /// Sends heartbeats until the answer of this route contains the text at least `count` times. Returns the answer.
+    /// Sends heartbeats until the response of this route contains the text at least `count` times. Returns the response.
     async fn report_until(&mut self, path: &str, text: &str, count: usize) -> String {
         let until = Instant::now() + TIMEOUT;
         loop {
             self.report().await;
-            let (_, answer) = self.server.http("GET", &format!("/pd/api/{path}")).await;
-            if answer.matches(text).count() >= count {
-                return answer;
+            let (_, response) = self.server.http("GET", &format!("/pd/api/{path}")).await;
+            if response.matches(text).count() >= count {
+                return response;
             }
-            assert!(Instant::now() < until, "{path} does not have {text} {count} times: {answer}");
+            assert!(Instant::now() < until, "{path} does not have {text} {count} times: {response}");
             sleep(HEARTBEAT).await;
         }
     }
@@ -175,8 +175,8 @@ async fn the_hottest_bucket_of_a_large_hot_region_is_split_off() {
             stores.report().await;
             let end = stores.pd.client.report_buckets(tokio_stream::iter([report.clone()])).await;
             assert_eq!(end.unwrap_err().message(), "EOF");
-            if let Ok(answer) = timeout(HEARTBEAT, stores.heartbeats.answers.message()).await
-                && let Some(split) = answer.unwrap().unwrap().split_region
+            if let Ok(response) = timeout(HEARTBEAT, stores.heartbeats.responses.message()).await
+                && let Some(split) = response.unwrap().unwrap().split_region
             {
                 return split;
             }
@@ -198,9 +198,9 @@ async fn a_damaged_replica_is_removed_and_reported() {
     stores.report_until("v2/health", "store 2 reports damaged data in 1 replica", 1).await;
     let removed = timeout(TIMEOUT, async {
         loop {
-            let answer = stores.heartbeats.answers.message().await.unwrap().unwrap();
-            if let Some(change) = answer.change_peer_v2.and_then(|all| all.changes.into_iter().next()) {
-                return (answer.region_id, change.change_type(), change.peer.unwrap().store_id);
+            let response = stores.heartbeats.responses.message().await.unwrap().unwrap();
+            if let Some(change) = response.change_peer_v2.and_then(|all| all.changes.into_iter().next()) {
+                return (response.region_id, change.change_type(), change.peer.unwrap().store_id);
             }
         }
     });
@@ -232,9 +232,9 @@ async fn only_a_forced_removal_goes_below_max_replicas() {
     }
     let first_command = timeout(TIMEOUT, async {
         loop {
-            let answer = stores.heartbeats.answers.message().await.unwrap().unwrap();
-            if answer.change_peer_v2.is_some() {
-                return answer.region_id;
+            let response = stores.heartbeats.responses.message().await.unwrap().unwrap();
+            if response.change_peer_v2.is_some() {
+                return response.region_id;
             }
         }
     });

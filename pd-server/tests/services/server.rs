@@ -1,4 +1,4 @@
-//! A real server process with its own folder and ports.
+//! A real server process with its own directory and ports.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -52,7 +52,7 @@ pub struct Server {
     limits: &'static str,
     /// Whether the log goes to [`Self::log_file`]. Otherwise it goes to standard error, with that of the test.
     has_log_file: bool,
-    folder: TempDir,
+    directory: TempDir,
     pub name: String,
     pub client: String,
     peer: String,
@@ -71,11 +71,11 @@ impl Server {
             names.iter().zip(&peers).map(|(name, peer)| format!("{name}=http://{peer}")).collect();
         let initial_cluster = all.join(",");
         let start = |(name, peer): (String, String)| {
-            let (folder, client) = (TempDir::new().unwrap(), free_address());
+            let (directory, client) = (TempDir::new().unwrap(), free_address());
             let initial_cluster = initial_cluster.clone();
             let (limits, has_log_file) = (":", false);
             let mut server =
-                Self { process: None, limits, has_log_file, folder, name, client, peer, initial_cluster };
+                Self { process: None, limits, has_log_file, directory, name, client, peer, initial_cluster };
             server.launch();
             server
         };
@@ -98,7 +98,7 @@ impl Server {
         server
     }
 
-    /// Kills the process and starts it again with the same folder.
+    /// Kills the process and starts it again with the same directory.
     pub fn restart(&mut self) {
         self.kill();
         self.launch();
@@ -109,11 +109,11 @@ impl Server {
     }
 
     pub fn data_dir(&self) -> PathBuf {
-        self.folder.path().join("data")
+        self.directory.path().join("data")
     }
 
     pub fn log_file(&self) -> PathBuf {
-        self.folder.path().join("pd.log")
+        self.directory.path().join("pd.log")
     }
 
     pub fn terminate(&self) {
@@ -139,11 +139,11 @@ impl Server {
         let deadline = Deadline::start();
         loop {
             if let Ok(mut client) = PdClient::connect(self.url()).await
-                && let Ok(answer) = client.get_members(pdpb::GetMembersRequest::default()).await
+                && let Ok(response) = client.get_members(pdpb::GetMembersRequest::default()).await
             {
-                let answer = answer.into_inner();
-                if answer.leader.is_some() {
-                    return PdConnection { client, cluster_id: answer.header.unwrap().cluster_id };
+                let response = response.into_inner();
+                if response.leader.is_some() {
+                    return PdConnection { client, cluster_id: response.header.unwrap().cluster_id };
                 }
             }
             deadline.pause("no leader in time").await;
@@ -193,8 +193,8 @@ impl Server {
 
     /// The same with headers.
     pub async fn http_with(&self, method: &str, path: &str, headers: &[(&str, &str)]) -> (u16, String) {
-        let answer = self.whole(method, path, headers).await;
-        (answer.status().as_u16(), answer.into_body())
+        let response = self.whole(method, path, headers).await;
+        (response.status().as_u16(), response.into_body())
     }
 
     /// Sends JSON. Returns status and body.
@@ -220,7 +220,7 @@ impl Server {
         }
     }
 
-    /// Sends a request without a body, and returns the complete answer.
+    /// Sends a request without a body, and returns the complete response.
     pub async fn whole(&self, method: &str, path: &str, headers: &[(&str, &str)]) -> http::Response<String> {
         send(&self.client, method, path, headers, Bytes::new()).await
     }
@@ -247,8 +247,8 @@ pub async fn send(
     let request = http::Request::builder().method(method).uri(path).header("host", address);
     let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
     let request = request.body(Full::new(body)).unwrap();
-    let answer = sender.send_request(request).await.unwrap();
-    let (parts, body) = answer.into_parts();
+    let response = sender.send_request(request).await.unwrap();
+    let (parts, body) = response.into_parts();
     let body = body.collect().await.unwrap().to_bytes();
     connection.abort();
     http::Response::from_parts(parts, String::from_utf8(body.to_vec()).unwrap())

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use pd_member::pd::Pd;
-use pd_member::{FolderError, StartError};
+use pd_member::{DataDirError, StartError};
 use pd_records::config::{Config, Flags};
 use pd_records::tso::WallClock;
 use pd_server::server::{self, Listeners};
@@ -40,7 +40,7 @@ pub async fn start_member(flags: &Flags, skew_ms: i64) -> Result<Pd, StartError>
     let deadline = Deadline::start();
     loop {
         match Pd::start_with(Config::load(flags).unwrap(), WallClock::wrong_by(skew_ms)).await {
-            Err(error @ (StartError::Folder(FolderError::InUse { .. }) | StartError::Io(_))) => {
+            Err(error @ (StartError::DataDir(DataDirError::InUse { .. }) | StartError::Io(_))) => {
                 deadline.pause(&error.to_string()).await;
             }
             Err(StartError::State(error)) if error.to_string().contains("already open") => {

@@ -49,8 +49,8 @@ async fn the_external_timestamp_follows_the_others() {
     let mut pd = server.connect().await;
     let set = async |pd: &mut PdConnection, timestamp| {
         let request = pdpb::SetExternalTimestampRequest { header: pd.header(), timestamp };
-        let answer = pd.client.set_external_timestamp(request).await.unwrap().into_inner();
-        answer.header.unwrap().error.map(|error| (error.r#type(), error.message))
+        let response = pd.client.set_external_timestamp(request).await.unwrap().into_inner();
+        response.header.unwrap().error.map(|error| (error.r#type(), error.message))
     };
     let refused = set(&mut pd, 5).await.unwrap();
     assert_eq!(refused, (pdpb::ErrorType::InvalidValue, "cluster is not bootstrapped".to_owned()));

@@ -51,12 +51,12 @@ impl MockStores {
         let command = timeout(TIMEOUT, async {
             loop {
                 self.report().await;
-                let Ok(answer) = timeout(HEARTBEAT, self.heartbeats.answers.message()).await else {
+                let Ok(response) = timeout(HEARTBEAT, self.heartbeats.responses.message()).await else {
                     continue;
                 };
-                let answer = answer.unwrap().unwrap();
-                if answer.region_epoch == self.region.region_epoch {
-                    return answer;
+                let response = response.unwrap().unwrap();
+                if response.region_epoch == self.region.region_epoch {
+                    return response;
                 }
             }
         });

@@ -1,4 +1,4 @@
-//! Metrics whose values are read when somebody scrapes, in the types of the crate `prometheus`.
+//! Builds `prometheus` metric families from values that are read at scrape time.
 
 use std::collections::HashMap;
 
@@ -47,7 +47,7 @@ impl Families {
         self.histograms(name, help).tally(&[], tally, unit);
     }
 
-    /// The text format. The encoder refuses a family without samples, so those are left out.
+    /// The text format. The encoder rejects a family without samples, so those are left out.
     pub fn into_text(mut self) -> String {
         self.0.retain(|family| !family.get_metric().is_empty());
         TextEncoder.encode_to_string(&self.0).expect("each family has a name and samples")

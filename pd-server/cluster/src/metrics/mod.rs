@@ -1,5 +1,5 @@
 //! Counters of this process, in one registry. Modules that count depend on this one, and it depends on none of them.
-//! `http/metrics` answers `GET /metrics`, and `docs/metrics.md` lists all names.
+//! `pd-http` serves `GET /metrics`, and `docs/metrics.md` lists all names.
 //!
 //! Hot paths count without a lock and never look up a label.
 
@@ -32,7 +32,7 @@ pub struct Metrics {
     pub planner_deaths: IntCounter,
     /// Requests for tokens of resource groups.
     pub token_requests: IntCounter,
-    /// Time for each message of batched Region look-ups.
+    /// Time for each message of batched Region lookups.
     pub query_region: Arc<Durations>,
     /// Keys and ids in those messages.
     pub looked_up: IntCounter,

@@ -1,4 +1,4 @@
-//! Operators by cause. Few of them run at a time, so labels are looked up here.
+//! Operator metrics by cause. Few operators run at a time, so their labels are looked up on each event.
 
 use std::collections::BTreeMap;
 

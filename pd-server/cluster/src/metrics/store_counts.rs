@@ -17,7 +17,7 @@ pub struct CountsByStore(ArcSwap<BTreeMap<u64, Arc<StoreCounts>>>);
 pub struct StoreCounts {
     /// Region heartbeats that the planner accepted.
     pub heartbeats_taken: AtomicU64,
-    /// Region heartbeats that the planner refused.
+    /// Region heartbeats that the planner rejected.
     pub heartbeats_refused: AtomicU64,
     /// Heartbeat streams that were bound to the store.
     pub binds: AtomicU64,
@@ -27,7 +27,7 @@ pub struct StoreCounts {
     pub commands_dropped: AtomicU64,
     /// Reports of buckets that were kept.
     pub buckets_taken: AtomicU64,
-    /// Reports of buckets that were refused.
+    /// Reports of buckets that were rejected.
     pub buckets_refused: AtomicU64,
     /// Time in the planner for a Region heartbeat.
     pub region_heartbeats_took: Durations,

@@ -1,4 +1,4 @@
-//! Operators with wall-clock times, and for a while after their end.
+//! Operators as users see them: with wall-clock times, and still visible for a while after they have ended.
 
 pub(crate) mod log;
 pub(crate) mod scatter;

@@ -46,7 +46,7 @@ pub fn percentage(part: usize, all: usize) -> u64 {
 }
 
 impl Cluster {
-    /// Starts operators that spread the Regions of a group over the stores. Regions that are refused are tried again
+    /// Starts operators that spread the Regions of a group over the stores. Regions that are rejected are tried again
     /// up to `retries` times. Store limits apply to Regions with data unless `skips_limits` is set. The error is
     /// `BadRequest` if the name of the group is too long.
     pub async fn scatter(
@@ -82,7 +82,7 @@ impl Cluster {
     }
 
     /// Splits Regions at these keys, and waits until the stores have done so. Returns the Regions that start at one of
-    /// the keys. They are fewer than the keys if the time was too short. Refused at once while scheduling is halted, and
+    /// the keys. They are fewer than the keys if the time was too short. Rejected immediately while scheduling is halted, and
     /// if a key is too long.
     pub async fn split_at(&self, keys: &BTreeSet<Bytes>) -> Result<Vec<RegionId>, CallError> {
         if self.halted() {

@@ -1,5 +1,4 @@
-//! Runs forecasts, one at a time. A forecast shows the moves that a change would cause. `scheduler/src/forecast/` makes
-//! them.
+//! Runs forecasts, one at a time. A forecast, which `scheduler` computes, shows the moves that a change would cause.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +16,7 @@ const PLANNING_MAX: Duration = Duration::from_secs(10);
 pub enum ForecastError {
     #[error("another forecast is in progress; try again")]
     Busy,
-    /// The planner refuses the change, for example because a store has just been removed.
+    /// The planner rejects the change, for example because a store has just been removed.
     #[error(transparent)]
     Refused(#[from] Refusal),
     #[error(transparent)]

@@ -10,7 +10,7 @@ use tracing::warn;
 use super::Owner;
 use crate::owner::requests::{AddOperatorCall, AskSplit, CallError, Request};
 
-/// Most requests that wait for IDs. Further ones are refused.
+/// Most requests that wait for IDs. Further ones are rejected.
 const WAITING_MAX: usize = 1_024;
 /// Pause after a failed reservation of IDs.
 const IDS_RETRY: Duration = Duration::from_millis(200);

@@ -52,7 +52,7 @@ const ROUND_REQUESTS: usize = 256;
 /// Most batches of heartbeats handled in one round. Requests never wait for more than these.
 const ROUND_BATCHES: usize = 8;
 /// Pause after all waiting heartbeats are handled. Without it, each heartbeat of a thousand stores would wake the
-/// thread. The first heartbeat after a pause is handled at once.
+/// thread. The first heartbeat after a pause is handled immediately.
 const HEARTBEATS_PAUSE: Duration = Duration::from_millis(1);
 /// Interval of three checks: the minimum of the resolved timestamps, the records of stores that became silent, and
 /// whether prepared stores can go into service.
@@ -378,7 +378,7 @@ impl Owner {
         // Publishes also after a failure, so that a store whose tombstone could not be written is reported.
         self.publish();
         if let Some(written) = written {
-            written.answer_requester();
+            written.reply_to_requester();
         }
     }
 
@@ -522,7 +522,7 @@ impl Owner {
         let (replicated_config, requests) = (tasks.replicated_config.clone(), tasks.requests.clone());
         tasks.runtime.spawn(async move {
             let result = next.write(&writer, keys).await;
-            // The write may have raised the cluster version. A caller who gets an answer after this must see the new
+            // The write may have raised the cluster version. A caller who gets a response after this must see the new
             // one.
             replicated_config.refreshed().await;
             let _ = requests.send(Request::StoreWritten(result)).await;

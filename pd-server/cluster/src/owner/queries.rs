@@ -1,5 +1,5 @@
-//! Questions to the planner from parts that only show its data: the web page and the metrics. They are limited in
-//! number and time, because heartbeats come first.
+//! Read-only queries to the planner for the web page and the metrics. Their number and duration are limited, because
+//! heartbeats come first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ impl KnownStore {
     }
 }
 
-/// Limits one kind of caller to one question to the planner at a time. A question counts until the planner has answered
+/// Limits one kind of caller to one question to the planner at a time. A question counts until the planner has responded
 /// it, even if its caller has given up. Other callers wait for their turn until their timeout.
 pub struct PlannerQueries(Arc<Semaphore>);
 
@@ -45,7 +45,7 @@ impl Default for PlannerQueries {
 }
 
 impl PlannerQueries {
-    /// Asks the planner between two events of the owner. Returns `None` if there is no answer within `max_wait`.
+    /// Asks the planner between two events of the owner. Returns `None` if there is no response within `max_wait`.
     pub async fn ask<T: Send + 'static>(
         &self,
         cluster: &Cluster,
@@ -55,9 +55,9 @@ impl PlannerQueries {
         let asked = async {
             let place = Arc::clone(&self.0).acquire_owned().await.ok()?;
             let work = move |planner: &mut Planner, now: Time| {
-                let answer = question(planner, now);
+                let response = question(planner, now);
                 drop(place);
-                answer
+                response
             };
             cluster.plan(work).await.ok()
         };

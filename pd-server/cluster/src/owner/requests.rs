@@ -29,16 +29,16 @@ pub struct HeartbeatBatch {
     pub handled: Option<oneshot::Sender<()>>,
 }
 
-/// Sends the answer to the caller. It is no error if the caller no longer waits.
+/// Sends the response to the caller. It is no error if the caller no longer waits.
 pub type ReplySender<T> = oneshot::Sender<Result<T, CallError>>;
 
 /// Why the owner did not carry out a request.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
-    /// A change of a store was refused.
+    /// A change of a store was rejected.
     #[error(transparent)]
     Store(#[from] StoreRefusal),
-    /// The planner refused.
+    /// The planner rejected the request.
     #[error(transparent)]
     Planner(#[from] scheduler::Refusal),
     /// The change could not be written.
@@ -55,7 +55,7 @@ pub enum CallError {
     Over,
 }
 
-/// The answer to a store heartbeat.
+/// The response to a store heartbeat.
 #[derive(Clone, Debug)]
 pub struct StoreAnswer {
     pub cluster_version: String,
@@ -80,7 +80,7 @@ pub enum Request {
     MinResolvedTs {
         store: u64,
         ts: u64,
-        /// Answered at once. The timestamp is written later.
+        /// The owner responds immediately. The timestamp is written later.
         reply: ReplySender<()>,
     },
     /// The smallest resolved timestamps that the stores reported.
@@ -111,7 +111,7 @@ pub enum Request {
     },
     /// The last operator of each Region that ended recently, newest first.
     OperatorRecords(oneshot::Sender<Vec<OperatorRecord>>),
-    /// The configuration has changed. The answer is sent once the owner uses it.
+    /// The configuration has changed. The response is sent once the owner uses it.
     Reconfigure(Option<oneshot::Sender<()>>),
     /// Work on the planner that runs between two events.
     Plan(PlannerWork),
@@ -130,14 +130,14 @@ pub enum Request {
     IdsReserved(Result<IdRange, IdError>),
 }
 
-/// Sends the owner a request and waits for its answer.
+/// Sends the owner a request and waits for its response.
 pub async fn ask<T>(
     requests: &mpsc::Sender<Request>,
     request: impl FnOnce(oneshot::Sender<T>) -> Request,
 ) -> Result<T, CallError> {
-    let (reply, answer) = oneshot::channel();
+    let (reply, response) = oneshot::channel();
     requests.send(request(reply)).await.map_err(|_| CallError::Over)?;
-    answer.await.map_err(|_| CallError::Over)
+    response.await.map_err(|_| CallError::Over)
 }
 
 /// Runs `work` on the owner's thread, between two events.
@@ -156,7 +156,7 @@ pub async fn plan<T: Send + 'static>(
 
 pub struct AddOperatorCall {
     pub request: OperatorRequest,
-    /// Answered once the operator has started.
+    /// The owner responds once the operator has started.
     pub reply: ReplySender<OperatorId>,
 }
 

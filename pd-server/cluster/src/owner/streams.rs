@@ -1,4 +1,4 @@
-//! The heartbeat streams, one per store. Commands to stores are sent on them.
+//! The heartbeat streams, one per store, on which the leader sends its commands.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,7 +20,7 @@ pub const SEND_LIMIT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreMessage {
     Command(Command),
-    /// A Region heartbeat was refused.
+    /// A Region heartbeat was rejected.
     Refused {
         /// The peer that sent the heartbeat.
         leader: Peer,

@@ -1,4 +1,4 @@
-//! Runs the replication mode DR Auto-Sync while this member leads. [`DrState::next`] decides.
+//! Runs the DR Auto-Sync replication mode while this member leads. The state transitions are in [`DrState::next`].
 //!
 //! The state is a key of the group. Stores learn a state once it is written. Each state has an ID of its own, with which
 //! stores and Regions confirm it.

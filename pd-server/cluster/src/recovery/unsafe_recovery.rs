@@ -33,7 +33,7 @@ const LOOK: Duration = Duration::from_millis(200);
 /// The parameters of a requested recovery.
 #[derive(Clone, Debug)]
 pub struct RecoveryOrder {
-    /// The stores that are lost for good.
+    /// The stores that are lost permanently.
     pub lost: BTreeSet<u64>,
     /// All silent stores are lost, too. Regions whose replicas have damaged logs are recovered even if they have lost no
     /// store.
@@ -100,7 +100,7 @@ impl UnsafeRecovery {
 }
 
 impl LeaderSession {
-    /// Starts a recovery. Returns once the lost stores are removed for good. The rest runs in the background, until it is
+    /// Starts a recovery. Returns once the lost stores are removed permanently. The rest runs in the background, until it is
     /// done or this leader term is over.
     pub async fn remove_failed_stores(
         &self,
@@ -108,7 +108,7 @@ impl LeaderSession {
         author: Author,
     ) -> Result<(), RecoveryRefusal> {
         let cluster = self.cluster()?;
-        let (started, answer) = oneshot::channel();
+        let (started, response) = oneshot::channel();
         let work = recover(cluster, self.pd.ids.clone(), self.term, order, author, started);
         let over = self.over();
         tokio::spawn(async move {
@@ -116,7 +116,7 @@ impl LeaderSession {
                 warn!("the unsafe recovery stopped because this member lost its leadership; start it again");
             }
         });
-        answer.await.map_err(|_| CallError::Over)?
+        response.await.map_err(|_| CallError::Over)?
     }
 }
 
@@ -238,7 +238,7 @@ impl Cluster {
         lost
     }
 
-    /// Halts scheduling, and removes the lost stores for good, so that they cannot come back with old data. Returns them, and
+    /// Halts scheduling, and removes the lost stores permanently, so that they cannot come back with old data. Returns them, and
     /// what the recovery needs.
     async fn prepare(
         &self,

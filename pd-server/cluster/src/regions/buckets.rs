@@ -15,7 +15,7 @@ use crate::regions::routes::Routes;
 
 /// Bytes of an entry in addition to its message.
 const ENTRY_BYTES: usize = 128;
-/// When the memory is full, one in this many refused reports starts a search for Regions that no longer exist. The
+/// When the memory is full, one in this many rejected reports starts a search for Regions that no longer exist. The
 /// search visits every entry.
 const SWEEP_EVERY: u64 = 65_536;
 

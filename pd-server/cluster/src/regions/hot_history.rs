@@ -21,11 +21,11 @@ use tracing::warn;
 
 use crate::LeaderSessions;
 
-/// Name of the file in the data folder.
+/// Name of the file in the data directory.
 const FILE: &str = "hot-regions.log";
 /// Size of a file, and number of older ones. Together they hold the usual 7 days of three stores with 64 hot Regions each.
 const ROTATION: Rotation = Rotation { bytes_max: 16 << 20, age_max: None, files_max: Some(7) };
-/// Most records in an answer. They take about 10 MiB.
+/// Most records in a response. They take about 10 MiB.
 const RECORDS_MAX: usize = 32_768;
 /// Shortest time between two records of a Region.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ enum HotRegionType {
     Write,
 }
 
-/// A replica of a hot Region at one moment. The file has one record per line, in the form of tikv/pd's answers. Rates are per
+/// A replica of a hot Region at one moment. The file has one record per line, in the form of tikv/pd's responses. Rates are per
 /// second.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HotRegionRecord {
@@ -132,9 +132,9 @@ impl HotRegionRecord {
 }
 
 impl HotHistory {
-    /// Opens the files in a data folder. If that fails, the member logs it and serves without them.
-    pub fn open(folder: &Path) -> Self {
-        let file = RotatingFile::open(&folder.join(FILE), ROTATION);
+    /// Opens the files in a data directory. If that fails, the member logs it and serves without them.
+    pub fn open(directory: &Path) -> Self {
+        let file = RotatingFile::open(&directory.join(FILE), ROTATION);
         Self(file.inspect_err(|error| warn!(%error, "cannot record hot Regions")).ok().map(Arc::new))
     }
 
@@ -245,8 +245,8 @@ mod tests {
 
     #[test]
     fn the_history_has_what_was_recorded_and_is_wanted() {
-        let folder = tempfile::tempdir().unwrap();
-        let history = HotHistory::open(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let history = HotHistory::open(directory.path());
         let now = now_ms();
         let (old, read) =
             (record(7, now - 2 * DAY_MS, HotRegionType::Read), record(7, now, HotRegionType::Read));

@@ -1,5 +1,5 @@
 //! Looks up Regions in the planner's index. Until the first Region of the cluster sends a heartbeat, the bootstrapped
-//! record takes its place. If a store missed the answer to its Bootstrap request, it asks for this Region to find out
+//! record takes its place. If a store missed the response to its Bootstrap request, it asks for this Region to find out
 //! whether it is its own.
 
 use pd_kv::keys::Keys;

@@ -1,4 +1,4 @@
-//! Iteration over Regions. It reads the index that the planner publishes, so the owner is not asked.
+//! Iterates over the Region index that the planner publishes, without involving the owner thread.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! Changes of label rules and affinity groups: the group stores them, and then the planner follows them. Labels with a time
-//! limit end here.
+//! Changes label rules and affinity groups, and expires labels that have a TTL.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Changes of placement rules: the planner checks them, the group stores them, and then the planner follows them.
+//! Changes placement rules. The planner checks a change before the group stores it, and applies it afterwards.
 
 use std::sync::Arc;
 
@@ -306,7 +306,7 @@ fn compile(set: &RuleSet, is_enabled: bool) -> Result<PlacementRules, RuleError>
     if is_enabled { set.compile() } else { Ok(PlacementRules::default()) }
 }
 
-/// Like [`compile`], for rules that were read. Unlike a change by a user, they cannot be refused.
+/// Like [`compile`], for rules that were read. Unlike a change by a user, they cannot be rejected.
 fn compile_stored(set: &RuleSet, settings: &Settings) -> Result<PlacementRules, RuleError> {
     if is_enabled(settings) { set.compile_stored(settings) } else { Ok(PlacementRules::default()) }
 }

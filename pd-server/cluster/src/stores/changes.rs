@@ -1,5 +1,4 @@
-//! Writes changes of stores. Changes are written one at a time and in order, so that each is checked against durable
-//! data.
+//! Writes changes of stores one at a time and in order, so that each is checked against durable data.
 //!
 //! The owner never waits for a write. A background task proposes the change, and its result comes back as a request.
 
@@ -60,11 +59,11 @@ pub enum StoreChange {
     /// Remove a store.
     Remove {
         id: u64,
-        /// True if its data is lost for good.
+        /// True if its data is lost permanently.
         destroyed: bool,
         by: Requester,
     },
-    /// Remove a store for good at once, although Regions have replicas on it.
+    /// Remove a store immediately and permanently, although Regions have replicas on it.
     GiveUp(u64, Requester),
     /// Cancel the removal of a store.
     BackUp(u64, Requester),
@@ -106,7 +105,7 @@ impl RecordChange {
         }
     }
 
-    /// The store that is removed for good by this change.
+    /// The store that is removed permanently by this change.
     fn removed_store(&self) -> Option<u64> {
         let meta = self.meta()?;
         (meta.node_state() == metapb::NodeState::Removed).then_some(meta.id)
@@ -154,9 +153,9 @@ pub struct WrittenChange {
 }
 
 impl WrittenChange {
-    /// Answers the caller. Call it once everybody can see the change.
-    pub fn answer_requester(self) {
-        answer(self.by, Ok(()));
+    /// Responds to the caller. Call it once everybody can see the change.
+    pub fn reply_to_requester(self) {
+        response(self.by, Ok(()));
     }
 
     /// The author of the change.
@@ -191,7 +190,7 @@ pub struct StoreChanges {
 }
 
 impl StoreChanges {
-    /// Adds a request to the queue. If the queue is full, a request of a person or a store is refused. The leader's own
+    /// Adds a request to the queue. If the queue is full, a request of a person or a store is rejected. The leader's own
     /// requests are dropped, because they come again.
     pub fn push(&mut self, store_change: StoreChange) {
         let own = |known: &StoreChange| match (known, &store_change) {
@@ -214,12 +213,12 @@ impl StoreChanges {
             | StoreChange::BackUp(_, by)
             | StoreChange::Relabel { by, .. }
             | StoreChange::Weigh { by, .. }
-            | StoreChange::Purge(_, by) => answer(Some(by), Err(CallError::Busy(WAITING_MAX))),
+            | StoreChange::Purge(_, by) => response(Some(by), Err(CallError::Busy(WAITING_MAX))),
             StoreChange::SetTombstone(_) | StoreChange::Serve(_) | StoreChange::Heartbeat(_) => {}
         }
     }
 
-    /// The next proposal, if none is in progress. Also answers requests that are refused or change nothing.
+    /// The next proposal, if none is in progress. Also serves requests that are rejected or change nothing.
     pub fn next(
         &mut self,
         records: &StoreRecords,
@@ -243,7 +242,7 @@ impl StoreChanges {
         Some(proposal)
     }
 
-    /// Takes the next request that leads to a change. Answers the others on the way.
+    /// Takes the next request that leads to a change. Responds to the others on the way.
     fn take_decided(
         &mut self,
         records: &StoreRecords,
@@ -253,14 +252,14 @@ impl StoreChanges {
             let (decided, by) = decide(store_change, records, too_few_without);
             match decided {
                 Ok(Some(change)) => return Some(DecidedChange { change, by }),
-                Ok(None) => answer(by, Ok(())),
-                Err(refusal) => answer(by, Err(refusal.into())),
+                Ok(None) => response(by, Ok(())),
+                Err(refusal) => response(by, Err(refusal.into())),
             }
         }
         None
     }
 
-    /// Handles the result of the current proposal, and returns a durable change. The caller publishes it and answers
+    /// Handles the result of the current proposal, and returns a durable change. The caller publishes it and responds
     /// the waiting requests. `false` means that the configuration changed meanwhile, and the change is proposed again.
     ///
     /// If a tombstone could not be written, `records` notes the failure with the time `now_ns`, so that people learn why a
@@ -299,7 +298,7 @@ impl StoreChanges {
                 {
                     records.tombstone_failed(id, now_ns, error.to_string());
                 }
-                answer(decided.by, Err(error.into()));
+                response(decided.by, Err(error.into()));
                 None
             }
         }
@@ -323,7 +322,7 @@ impl Cluster {
         self.submit_change(author, |by| StoreChange::Remove { id, destroyed, by }).await
     }
 
-    /// Removes a store for good, although Regions have replicas on it. Returns once that is durable.
+    /// Removes a store permanently, although Regions have replicas on it. Returns once that is durable.
     pub async fn give_up_store(&self, id: u64, author: Author) -> Result<(), CallError> {
         self.submit_change(author, |by| StoreChange::GiveUp(id, by)).await
     }
@@ -370,10 +369,10 @@ impl Cluster {
     }
 }
 
-/// Answers the caller. It is no error if nobody waits any more.
-fn answer(caller: Option<Requester>, answer: Result<(), CallError>) {
+/// Responds to the caller. It is no error if nobody waits any longer.
+fn response(caller: Option<Requester>, response: Result<(), CallError>) {
     if let Some(caller) = caller {
-        let _ = caller.reply.send(answer);
+        let _ = caller.reply.send(response);
     }
 }
 
@@ -383,7 +382,7 @@ fn author(caller: Option<&Requester>) -> Author {
 }
 
 /// Checks a request against the durable data. The result is a change, nothing, or a refusal. The second value is the
-/// caller that waits for the answer.
+/// caller that waits for the response.
 fn decide(
     store_change: StoreChange,
     records: &StoreRecords,

@@ -1,7 +1,7 @@
 //! Labels of a store: how changes are checked, and how many labels are allowed.
 //!
 //! The same limits apply to stores that register and to people. All data of a store is one record, which is written as
-//! a whole with each change. A record that is too large could not be written any more, not even as a tombstone.
+//! a whole with each change. A record that is too large could not be written any longer, not even as a tombstone.
 
 use pd_records::config::label;
 use proto::metapb::StoreLabel;

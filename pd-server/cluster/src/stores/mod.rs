@@ -215,7 +215,7 @@ impl StoreRecords {
         Ok(Some(leaving))
     }
 
-    /// Removes a store whose data is lost for good, although Regions still name it. Returns the record to write, or `None`
+    /// Removes a store whose data is lost permanently, although Regions still name it. Returns the record to write, or `None`
     /// if the store is removed already.
     pub fn give_up(&self, id: u64) -> Result<Option<metapb::Store>, StoreRefusal> {
         let mut meta = self.get(id)?.meta.clone();

@@ -1,4 +1,4 @@
-//! When a new store changes from Preparing to Serving.
+//! Decides when a new store changes from Preparing to Serving.
 
 use proto::metapb::NodeState;
 

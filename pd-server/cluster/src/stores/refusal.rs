@@ -1,4 +1,4 @@
-//! Why a change of a store is refused.
+//! The reasons for rejecting a change of a store.
 
 use pd_records::config::version::BadVersion;
 use scheduler::Shortage;

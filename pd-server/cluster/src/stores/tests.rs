@@ -167,7 +167,7 @@ fn a_heartbeat_on_record_from_the_future_is_corrected_once() {
     let hour = 3_600 * 1_000_000_000;
     let meta = Store { last_heartbeat: 2 * hour, ..store(1, "8.5.1") };
     let of = || StoreRecords::new(vec![meta.clone()], Version::new(8, 5, 1));
-    // The store sends heartbeats: its record is written at once, not after an hour.
+    // The store sends heartbeats: its record is written immediately, not after an hour.
     let mut heard = of();
     heard.heartbeat(hour, StoreStats { store_id: 1, ..Default::default() }).unwrap();
     assert!(heard.heartbeat_is_due(1));

@@ -16,7 +16,7 @@ pub(super) struct Leases(Mutex<LeaseTable>);
 #[derive(Default)]
 struct LeaseTable {
     leases: BTreeMap<i64, ClientLease>,
-    /// When to look at each lease again. A renewal does not change it, so that it costs one look-up only.
+    /// When to look at each lease again. A renewal does not change it, so that it costs one lookup only.
     looks: BTreeSet<(Instant, i64)>,
 }
 

@@ -1,5 +1,5 @@
-//! What etcd's API has besides the state: leases of clients, and transactions that the leader resolves. This exists while
-//! a member leads. All writes to keys that clients may write go through it.
+//! The parts of etcd's API that only the leader provides: client leases, and transactions that must be resolved before
+//! they are proposed. Every write to a key that clients may write goes through this module.
 //!
 //! Only plain transactions get into the log, so that members of all versions apply it alike. An operation that must read
 //! before it writes, such as the end of a lease, excludes the other writes to these keys while it runs.
@@ -170,7 +170,7 @@ impl Etcd {
         };
         match self.writer.off_thread(resolve).await?? {
             TransactionStep::Done(result) => Ok(result),
-            TransactionStep::Write { ops, answer } => Ok(answer.with(self.writer.run(ops).await?)),
+            TransactionStep::Write { ops, response } => Ok(response.with(self.writer.run(ops).await?)),
         }
     }
 

@@ -114,7 +114,7 @@ impl Transaction {
         Self { then, ..Self::default() }
     }
 
-    /// Refuses an invalid transaction, by the rules of etcd.
+    /// Rejects an invalid transaction, by the rules of etcd.
     pub fn check(&self) -> Result<(), TransactionError> {
         self.check_size(TXN_OPERATIONS_MAX, &mut 0)?;
         written_once(&self.then)?;
@@ -262,7 +262,7 @@ impl Written {
     }
 }
 
-/// Refuses a transaction that may write a key twice. The branches of an inner transaction may write the same keys, because
+/// Rejects a transaction that may write a key twice. The branches of an inner transaction may write the same keys, because
 /// only one of them is executed.
 fn written_once(operations: &[Operation]) -> Result<Written, TransactionError> {
     let mut written = Written::default();
@@ -299,15 +299,15 @@ fn written_once(operations: &[Operation]) -> Result<Written, TransactionError> {
 /// What remains to be done after a transaction was resolved.
 pub(super) enum TransactionStep {
     Done(TransactionResult),
-    /// Execute these operations, and then complete the answer.
+    /// Execute these operations, and then complete the response.
     Write {
         ops: Vec<Op>,
-        answer: UnfinishedAnswer,
+        response: UnfinishedResult,
     },
 }
 
-/// The answer of a transaction, without the results of its operations.
-pub(super) struct UnfinishedAnswer {
+/// The response of a transaction, without the results of its operations.
+pub(super) struct UnfinishedResult {
     succeeded: bool,
     parts: Vec<Part>,
 }
@@ -318,7 +318,7 @@ enum Part {
     /// A read of an earlier revision, which is not done yet.
     Earlier(RangeRead),
     Known(RangeResult),
-    Txn(UnfinishedAnswer),
+    Txn(UnfinishedResult),
 }
 
 /// Decides at a revision which operations are executed. If none of them writes, it executes them as well.
@@ -331,12 +331,12 @@ pub(super) fn resolve(
     check_lease: &dyn Fn(u64, &Bytes) -> Result<(), TransactionError>,
 ) -> Result<TransactionStep, TransactionError> {
     let mut resolver = Resolver { kv, at, check_lease, ops: Vec::new(), bytes: 0 };
-    let mut answer = resolver.choose(txn)?;
+    let mut response = resolver.choose(txn)?;
     let ops = resolver.ops;
     // Last, because etcd reports what is wrong with a write before what is wrong with a read.
-    answer.read_earlier(kv, at)?;
+    response.read_earlier(kv, at)?;
     if ops.iter().any(|op| !matches!(op, Op::Range { .. })) {
-        return Ok(TransactionStep::Write { ops, answer });
+        return Ok(TransactionStep::Write { ops, response });
     }
     let read = |op: &Op| match op {
         Op::Range { range, limit } => {
@@ -346,7 +346,7 @@ pub(super) fn resolve(
         Op::Put { .. } | Op::Delete { .. } => None,
     };
     let results = ops.iter().filter_map(read).collect::<Result<_, _>>()?;
-    Ok(TransactionStep::Done(answer.with(TxnResult { succeeded: true, revision: at, results })))
+    Ok(TransactionStep::Done(response.with(TxnResult { succeeded: true, revision: at, results })))
 }
 
 struct Resolver<'a> {
@@ -361,7 +361,7 @@ struct Resolver<'a> {
 
 impl Resolver<'_> {
     /// Adds the operations of the branch that is executed.
-    fn choose(&mut self, txn: &Transaction) -> Result<UnfinishedAnswer, TransactionError> {
+    fn choose(&mut self, txn: &Transaction) -> Result<UnfinishedResult, TransactionError> {
         let mut succeeded = true;
         for condition in &txn.conditions {
             succeeded &= self.holds(condition)?;
@@ -386,7 +386,7 @@ impl Resolver<'_> {
                 Operation::Txn(txn) => Part::Txn(self.choose(txn)?),
             });
         }
-        Ok(UnfinishedAnswer { succeeded, parts })
+        Ok(UnfinishedResult { succeeded, parts })
     }
 
     fn holds(&self, Condition { compare, range }: &Condition) -> Result<bool, TransactionError> {
@@ -422,7 +422,7 @@ impl Resolver<'_> {
     }
 }
 
-impl UnfinishedAnswer {
+impl UnfinishedResult {
     fn read_earlier(&mut self, kv: &Kv, newest: Revision) -> Result<(), KvError> {
         for part in &mut self.parts {
             match part {
@@ -434,14 +434,14 @@ impl UnfinishedAnswer {
                     let limit = usize::try_from(*limit).unwrap_or(usize::MAX);
                     *part = Part::Known(kv.range(range, limit, Some(asked))?);
                 }
-                Part::Txn(answer) => answer.read_earlier(kv, newest)?,
+                Part::Txn(response) => response.read_earlier(kv, newest)?,
                 Part::Next | Part::Known(_) => {}
             }
         }
         Ok(())
     }
 
-    /// Completes the answer with the results of the operations, which are in the order of their execution.
+    /// Completes the response with the results of the operations, which are in the order of their execution.
     pub(super) fn with(self, done: TxnResult) -> TransactionResult {
         let branch = self.fill(&mut done.results.into_iter());
         TransactionResult { revision: done.revision, branch }
@@ -453,7 +453,7 @@ impl UnfinishedAnswer {
             Part::Next => results.next().map(OperationResult::Plain),
             Part::Known(range) => Some(OperationResult::Plain(OpResult::Range(range))),
             Part::Earlier(_) => None,
-            Part::Txn(answer) => Some(OperationResult::Txn(answer.fill(results))),
+            Part::Txn(response) => Some(OperationResult::Txn(response.fill(results))),
         };
         BranchResult { succeeded, results: self.parts.into_iter().filter_map(result).collect() }
     }

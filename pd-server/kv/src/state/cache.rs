@@ -12,7 +12,7 @@ use pd_limits::UNCOUNTED_RESPONSE_BYTES;
 use super::evaluate::Write;
 use super::model::{Event, EventKind, KeyValue, Revision};
 
-/// Most bytes of a cached key with its value. An answer with one such key needs no reserved memory.
+/// Most bytes of a cached key with its value. A response with one such key needs no reserved memory.
 const ENTRY_BYTES_MAX: usize = UNCOUNTED_RESPONSE_BYTES / 2;
 /// Most bytes of all cached keys. Above it, the cache forgets all of them, and reads bring back those that are in use.
 const ALL_ENTRIES_BYTES_MAX: usize = 8 << 20;

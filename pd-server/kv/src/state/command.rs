@@ -1,5 +1,5 @@
-//! The commands in the Raft log and the answers that applying them gives. Both are part of the format on disk, so
-//! fields may be added but never changed.
+//! The commands in the Raft log and the results of applying them. Both are part of the on-disk format, so fields may be
+//! added but never changed.
 
 use bytes::Bytes;
 use prost::Message;
@@ -12,7 +12,7 @@ use super::wire;
 /// on randomness.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StateCommand {
-    /// The proposer's term. An entry that is committed in another term is refused (rule 4).
+    /// The proposer's term. An entry that is committed in another term is rejected (rule 4).
     pub term: u64,
     pub action: StateAction,
 }
@@ -85,27 +85,27 @@ impl CommandResult {
     pub fn encode(&self) -> Bytes {
         let kind = match self {
             Self::Fenced { asked, term } => {
-                wire::WireAnswerKind::Fenced(wire::WireFenced { asked: *asked, term: *term })
+                wire::WireResultKind::Fenced(wire::WireFenced { asked: *asked, term: *term })
             }
-            Self::Txn(result) => wire::WireAnswerKind::Txn(wire::WireTxnResult::from(result)),
-            Self::Bound(bound) => wire::WireAnswerKind::Bound(wire::WireBound {
+            Self::Txn(result) => wire::WireResultKind::Txn(wire::WireTxnResult::from(result)),
+            Self::Bound(bound) => wire::WireResultKind::Bound(wire::WireBound {
                 start_ns: bound.start_ns,
                 bound_ns: bound.bound_ns,
             }),
-            Self::Compacted(revision) => wire::WireAnswerKind::Compacted(revision.0),
+            Self::Compacted(revision) => wire::WireResultKind::Compacted(revision.0),
         };
-        wire::WireAnswer { kind: Some(kind) }.encode_to_vec().into()
+        wire::WireResult { kind: Some(kind) }.encode_to_vec().into()
     }
 
     pub fn decode(data: &[u8]) -> Result<Self, String> {
-        let answer = wire::WireAnswer::decode(data).map_err(|e| e.to_string())?;
-        Ok(match answer.kind.ok_or("an empty answer")? {
-            wire::WireAnswerKind::Fenced(fenced) => Self::Fenced { asked: fenced.asked, term: fenced.term },
-            wire::WireAnswerKind::Txn(result) => Self::Txn(result.try_into()?),
-            wire::WireAnswerKind::Bound(bound) => {
+        let response = wire::WireResult::decode(data).map_err(|e| e.to_string())?;
+        Ok(match response.kind.ok_or("an empty answer")? {
+            wire::WireResultKind::Fenced(fenced) => Self::Fenced { asked: fenced.asked, term: fenced.term },
+            wire::WireResultKind::Txn(result) => Self::Txn(result.try_into()?),
+            wire::WireResultKind::Bound(bound) => {
                 Self::Bound(TimestampBound { start_ns: bound.start_ns, bound_ns: bound.bound_ns })
             }
-            wire::WireAnswerKind::Compacted(revision) => Self::Compacted(Revision(revision)),
+            wire::WireResultKind::Compacted(revision) => Self::Compacted(Revision(revision)),
         })
     }
 }
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_survive_the_way_back() {
+    fn results_survive_the_way_back() {
         let kv = KeyValue {
             key: "k".into(),
             value: "v".into(),
@@ -157,18 +157,18 @@ mod tests {
             OpResult::Delete { deleted: 1, previous: vec![kv] },
             OpResult::Range(range),
         ];
-        for answer in [
+        for response in [
             CommandResult::Fenced { asked: 1, term: 2 },
             CommandResult::Txn(TxnResult { succeeded: true, revision: Revision(3), results }),
             CommandResult::Bound(TimestampBound { start_ns: 1, bound_ns: 2 }),
             CommandResult::Compacted(Revision(8)),
         ] {
-            assert_eq!(CommandResult::decode(&answer.encode()), Ok(answer));
+            assert_eq!(CommandResult::decode(&response.encode()), Ok(response));
         }
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn nonsense_is_rejected() {
         assert!(StateCommand::decode(b"\xff\xff").is_err());
         assert!(StateCommand::decode(b"").is_err());
         let unknown = wire::WireCommand {

@@ -3,13 +3,13 @@
 use super::command::{CommandResult, StateCommand};
 use super::layout::{data_key, history_key, parse_data_key, parse_history_key};
 
-/// A command or answer that can be decoded must survive encoding and decoding.
+/// A command or result that can be decoded must survive encoding and decoding.
 pub fn state_command(data: &[u8]) {
     if let Ok(command) = StateCommand::decode(data) {
         assert_eq!(StateCommand::decode(&command.encode()), Ok(command));
     }
-    if let Ok(answer) = CommandResult::decode(data) {
-        assert_eq!(CommandResult::decode(&answer.encode()), Ok(answer));
+    if let Ok(response) = CommandResult::decode(data) {
+        assert_eq!(CommandResult::decode(&response.encode()), Ok(response));
     }
 }
 

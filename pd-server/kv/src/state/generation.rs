@@ -1,10 +1,10 @@
-//! The folder of the state machine. Each received snapshot is installed into a new generation. Then one atomic step
+//! The directory of the state machine. Each received snapshot is installed into a new generation. Then one atomic step
 //! replaces the pointer to the current generation, so that a crash leaves the old state or the new one, never a
 //! mixture.
 //!
 //! ```text
-//! <folder>/current   number of the current generation, as text
-//! <folder>/<number>  a map (crate `disk`)
+//! <directory>/current   number of the current generation, as text
+//! <directory>/<number>  a map (crate `disk`)
 //! ```
 
 use std::path::PathBuf;
@@ -14,16 +14,16 @@ const POINTER: &str = "current";
 
 #[derive(Clone, Debug)]
 pub(super) struct Generations {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Generations {
-    /// Opens or creates the folder and returns the number of the current generation. Removes other generations that a
+    /// Opens or creates the directory and returns the number of the current generation. Removes other generations that a
     /// crash left behind.
-    pub(super) fn open(folder: PathBuf) -> io::Result<(Self, u64)> {
-        disk::create_folder(&folder)?;
-        let generations = Self { folder };
-        let current = match fs::read_to_string(generations.folder.join(POINTER)) {
+    pub(super) fn open(directory: PathBuf) -> io::Result<(Self, u64)> {
+        disk::create_folder(&directory)?;
+        let generations = Self { directory };
+        let current = match fs::read_to_string(generations.directory.join(POINTER)) {
             Ok(text) => text.trim().parse().map_err(|_| generations.broken_pointer(&text))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 generations.set_current(1)?;
@@ -32,18 +32,18 @@ impl Generations {
             Err(error) => return Err(error),
         };
         // The process may have been killed right after the pointer was replaced.
-        disk::sync_folder(&generations.folder)?;
+        disk::sync_folder(&generations.directory)?;
         generations.remove_others(current)?;
         Ok((generations, current))
     }
 
     pub(super) fn path(&self, generation: u64) -> PathBuf {
-        self.folder.join(generation.to_string())
+        self.directory.join(generation.to_string())
     }
 
     /// Makes a generation the current one. Its files must be synced before.
     pub(super) fn set_current(&self, generation: u64) -> io::Result<()> {
-        disk::replace(&self.folder.join(POINTER), format!("{generation}\n").as_bytes())
+        disk::replace(&self.directory.join(POINTER), format!("{generation}\n").as_bytes())
     }
 
     /// Removes a generation that is not current. If that fails, the next start removes it.
@@ -55,7 +55,7 @@ impl Generations {
     }
 
     fn remove_others(&self, current: u64) -> io::Result<()> {
-        for entry in fs::read_dir(&self.folder)? {
+        for entry in fs::read_dir(&self.directory)? {
             let entry = entry?;
             let generation = entry.file_name().to_str().and_then(|name| name.parse::<u64>().ok());
             if generation.is_some_and(|generation| generation != current) {
@@ -66,7 +66,7 @@ impl Generations {
     }
 
     fn broken_pointer(&self, text: &str) -> io::Error {
-        let path = self.folder.join(POINTER);
+        let path = self.directory.join(POINTER);
         io::Error::new(
             io::ErrorKind::InvalidData,
             format!("{} must hold the number of a generation, not {text:?}", path.display()),

@@ -1,4 +1,4 @@
-//! Reads the events of a range from the history. The latest ones are in the cache, and all of them on the disk.
+//! Reads the events of a key range from the history, using the cache for recent ones and the disk otherwise.
 
 use bytes::Bytes;
 

@@ -75,8 +75,8 @@ impl Drop for Machine {
 }
 
 impl Machine {
-    pub fn open(folder: PathBuf, space: &Arc<Space>) -> io::Result<(Self, StateView)> {
-        let (generations, generation) = Generations::open(folder)?;
+    pub fn open(directory: PathBuf, space: &Arc<Space>) -> io::Result<(Self, StateView)> {
+        let (generations, generation) = Generations::open(directory)?;
         let tables = Arc::new(Tables::open(&generations.path(generation), space)?);
         let mark = tables.mark()?;
         let shared = Arc::new(SharedTables::new(Arc::clone(&tables)));
@@ -116,16 +116,16 @@ impl Machine {
         self.mark.term = term;
         self.mark_pending = true;
         let Some(command) = command else { return Ok(Outcome::default()) };
-        let answer = if command.term == term {
+        let response = if command.term == term {
             self.act(command.action, term)?
         } else {
             CommandResult::Fenced { asked: command.term, term }
         };
-        Ok(Outcome { output: answer.encode(), refused: false })
+        Ok(Outcome { output: response.encode(), refused: false })
     }
 
     /// Applies a change of membership together with the change of the member records. One batch has both, so neither
-    /// exists without the other. If a condition of the transaction does not hold, the change is refused.
+    /// exists without the other. If a condition of the transaction does not hold, the change is rejected.
     fn apply_change(&mut self, mark: Mark, context: &[u8]) -> io::Result<Outcome> {
         self.write()?;
         match self.records_of_change(context, mark.index, mark.term)? {
@@ -142,7 +142,7 @@ impl Machine {
         Ok(Outcome::default())
     }
 
-    /// The writes that belong to a change of membership, or the reason to refuse it. An empty context writes nothing:
+    /// The writes that belong to a change of membership, or the reason to reject it. An empty context writes nothing:
     /// it occurs when the group leaves a joint membership.
     fn records_of_change(
         &self,
@@ -250,7 +250,7 @@ impl Machine {
         Ok(self.tables.compacted())
     }
 
-    /// Writes the newest revision, and the revision before which no state can be read any more.
+    /// Writes the newest revision, and the revision before which no state can be read any longer.
     fn start_history(&mut self, newest: Revision, start: Revision) -> io::Result<()> {
         let mut batch = Batch::default();
         batch.put(layout::REVISION, newest.0.to_be_bytes().to_vec().into());

@@ -36,18 +36,18 @@ fn apply(machine: &mut Machine, index: u64, action: StateAction) -> CommandResul
 }
 
 fn put(machine: &mut Machine, index: u64, key: &str, value: &str) {
-    let answer =
+    let response =
         apply(machine, index, StateAction::Txn(Txn::of(vec![Op::put(key.to_owned(), value.to_owned())])));
-    assert!(matches!(answer, CommandResult::Txn(_)), "{answer:?}");
+    assert!(matches!(response, CommandResult::Txn(_)), "{response:?}");
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+fn copy_directory(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
         let target = to.join(entry.file_name());
         if entry.file_type().unwrap().is_dir() {
-            copy_folder(&entry.path(), &target);
+            copy_directory(&entry.path(), &target);
         } else {
             fs::copy(entry.path(), target).unwrap();
         }
@@ -264,7 +264,7 @@ proptest! {
             }
             single_outputs.push(outcome.output);
             if i == crash_at.index(txns.len()) {
-                copy_folder(&dir.path().join("a"), &dir.path().join("crashed"));
+                copy_directory(&dir.path().join("a"), &dir.path().join("crashed"));
             }
         }
         let expected: Vec<Vec<KeyValue>> =
@@ -330,7 +330,7 @@ fn a_compaction_sees_the_writes_before_it_in_its_round() {
 }
 
 #[test]
-fn entries_of_another_term_are_refused() {
+fn entries_of_another_term_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let (mut machine, view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();
     let data = StateCommand { term: 4, action: StateAction::Txn(Txn::of(vec![Op::put("k", "v")])) }.encode();

@@ -1,7 +1,7 @@
 //! The replicated state: a multi-version key-value machine with etcd's data model.
 //!
 //! Writes go through Raft as transactions and carry the proposer's term. A write of a former leader that is applied in
-//! a later term is refused. Reads return what this member has applied and published. A reader that needs up-to-date
+//! a later term is rejected. Reads return what this member has applied and published. A reader that needs up-to-date
 //! data must check leadership first. A watch is a position in the history, so a slow
 //! watcher costs no memory here.
 
@@ -87,7 +87,7 @@ pub enum KvError {
     /// The write could not be replicated.
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    /// The write was applied in a later term than its proposer's, and therefore refused.
+    /// The write was applied in a later term than its proposer's, and therefore rejected.
     #[error("refused: proposed in term {asked}, applied in term {term}")]
     Fenced { asked: u64, term: u64 },
     /// The history before `compacted` was removed, or a watch with previous values cannot return all of it.
@@ -179,7 +179,7 @@ impl Kv {
         let late = || KvError::Storage("the disk did not respond in time".into());
         let place = Arc::clone(&self.display_reads).try_acquire_owned().map_err(|_| late())?;
         let read = self.off_thread(move |kv| {
-            // Held until the disk has answered, even if the caller no longer waits.
+            // Held until the disk has responded, even if the caller no longer waits.
             let _place = place;
             read(kv)
         });

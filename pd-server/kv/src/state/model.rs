@@ -104,7 +104,7 @@ impl PageLimit {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangeResult {
-    /// The newest revision at the time of the read. It goes into the headers of answers.
+    /// The newest revision at the time of the read. It goes into the headers of responses.
     pub revision: Revision,
     /// The first keys of the range, in order and without gaps.
     pub kvs: Vec<KeyValue>,

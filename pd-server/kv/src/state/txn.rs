@@ -121,7 +121,7 @@ impl Txn {
         self
     }
 
-    /// Refuses an invalid transaction before it is proposed.
+    /// Rejects an invalid transaction before it is proposed.
     pub fn check(&self) -> Result<(), KvError> {
         let operations = self.compares.len().max(self.then.len()).max(self.otherwise.len());
         if operations > TXN_OPERATIONS_MAX {
@@ -225,7 +225,7 @@ impl Op {
     }
 }
 
-/// Refuses empty keys. As in etcd, a transaction may write a key only once, because otherwise the key's counters would
+/// Rejects empty keys. As in etcd, a transaction may write a key only once, because otherwise the key's counters would
 /// mean little. Deletions without an end do not count.
 fn check_branch(ops: &[Op]) -> Result<(), KvError> {
     let mut written = BTreeSet::new();
@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bad_transactions_are_refused_before_they_are_proposed() {
+    fn bad_transactions_are_rejected_before_they_are_proposed() {
         assert_eq!(Txn::of(vec![Op::put("", "v")]).check(), Err(KvError::EmptyKey));
         assert_eq!(Txn::of(vec![Op::delete("")]).check(), Err(KvError::EmptyKey));
         assert_eq!(Txn::default().when(Compare::absent("")).check(), Err(KvError::EmptyKey));

@@ -306,7 +306,7 @@ impl StateView {
             if revision >= tables.compacted() {
                 return Ok((found, newest));
             }
-            // Compacted during the read. The next round reads at the newest revision, and refuses an old one.
+            // Compacted during the read. The next round reads at the newest revision, and rejects an old one.
         }
     }
 }

@@ -184,7 +184,7 @@ fn a_batch_of_events_has_a_size_limit_and_whole_revisions() {
     assert_eq!(batches(true), [(1, vec![1]), (2, vec![2]), (3, vec![3, 3]), (4, vec![4])]);
 }
 
-/// One request can delete keys whose values together exceed the memory of any answer.
+/// One request can delete keys whose values together exceed the memory of any response.
 #[test]
 fn a_watch_reads_no_previous_values_beyond_the_limit() {
     let dir = tempfile::tempdir().unwrap();

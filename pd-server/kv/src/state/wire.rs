@@ -1,4 +1,4 @@
-//! Commands and answers as prost messages, and their conversion from and to the types of the machine.
+//! The protobuf messages for commands and their results, and the conversions to and from the machine's types.
 
 use bytes::Bytes;
 
@@ -91,13 +91,13 @@ pub(super) struct WireKeyValue {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WireAnswer {
-    #[prost(oneof = "WireAnswerKind", tags = "1, 2, 3, 4")]
-    pub kind: Option<WireAnswerKind>,
+pub(super) struct WireResult {
+    #[prost(oneof = "WireResultKind", tags = "1, 2, 3, 4")]
+    pub kind: Option<WireResultKind>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
-pub(super) enum WireAnswerKind {
+pub(super) enum WireResultKind {
     #[prost(message, tag = "1")]
     Fenced(WireFenced),
     #[prost(message, tag = "2")]

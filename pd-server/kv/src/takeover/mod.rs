@@ -1,5 +1,5 @@
 //! Takes over a cluster of tikv/pd. The first leader of a new group starts with its records, instead of creating an ID
-//! for a new cluster. They come from the data folder of a stopped member, or from a running group (module `adopt`). Paths
+//! for a new cluster. They come from the data directory of a stopped member, or from a running group (module `adopt`). Paths
 //! and encodings are the same, so records are copied unchanged.
 
 mod adapt;
@@ -27,7 +27,7 @@ use crate::state::{Op, Revision, TXN_BYTES_MAX, TXN_OPERATIONS_MAX};
 /// Each record fits into a transaction together with its condition.
 const _: () = assert!(RECORD_BYTES_MAX + keys::CLUSTER_ID.len() <= TXN_BYTES_MAX);
 
-/// Where a member of tikv/pd keeps its state, below its data folder.
+/// Where a member of tikv/pd keeps its state, below its data directory.
 const DATABASE: &str = "member/snap/db";
 /// The etcd bucket with all versions of all keys.
 const BUCKET: &[u8] = b"key";
@@ -63,7 +63,7 @@ pub(crate) fn is_of_tikv_pd(data_dir: &Path) -> bool {
 }
 
 impl Inheritance {
-    /// Reads the data folder of a stopped tikv/pd member. Fails if there is none, if tikv/pd still runs, or if the file
+    /// Reads the data directory of a stopped tikv/pd member. Fails if there is none, if tikv/pd still runs, or if the file
     /// is damaged.
     pub fn read(data_dir: &Path) -> io::Result<Self> {
         let file = File::open(data_dir.join(DATABASE))?;
@@ -92,7 +92,7 @@ impl Inheritance {
         Ok(inheritance)
     }
 
-    /// Selects the records that a take-over copies. Fails if there is no cluster ID.
+    /// Selects the records that a takeover copies. Fails if there is no cluster ID.
     pub fn of(records: impl Iterator<Item = KeyValue>) -> Result<Self, String> {
         let mut records: BTreeMap<Bytes, KeyValue> =
             records.map(|record| (record.key.clone(), record)).collect();

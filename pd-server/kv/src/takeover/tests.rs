@@ -102,7 +102,7 @@ fn only_the_newest_version_of_a_record_counts_towards_the_limit() {
 }
 
 #[test]
-fn a_damaged_file_is_refused() {
+fn a_damaged_file_is_rejected() {
     let whole = database();
     for (what, length) in [("empty", 0), ("a beginning", 100), ("half", whole.len() / 2)] {
         assert!(read(&whole[..length]).is_err(), "{what}");
@@ -120,7 +120,7 @@ fn a_damaged_file_is_refused() {
 }
 
 #[test]
-fn a_folder_in_use_is_refused() {
+fn a_directory_in_use_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir_all(dir.path().join("member/snap")).unwrap();
     std::fs::write(dir.path().join(DATABASE), database()).unwrap();

@@ -18,14 +18,14 @@ use tokio::time::timeout;
 
 use crate::region_sync::Regions;
 
-/// Longest wait for an answer. A member that does not lead forwards the request.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Longest wait for a response. A member that does not lead forwards the request.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The route that lists Regions from a key on.
 const REGIONS: &str = "/pd/api/v1/regions/key";
-/// Regions in one answer. tikv/pd allows 10,240.
+/// Regions in one response. tikv/pd allows 10,240.
 const PAGE: usize = 4_096;
-/// Most bytes of an answer. A Region takes about 700, and its keys may have several KiB each.
-const OLD_ANSWER_BYTES_MAX: usize = 256 << 20;
+/// Most bytes of a response. A Region takes about 700, and its keys may have several KiB each.
+const OLD_RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -127,25 +127,25 @@ fn peer(peer: &OldPeer) -> Peer {
 }
 
 async fn ask(tls: &Tls, url: impl Display, method: Method, path: &str) -> Result<Bytes, String> {
-    let connector = tls.connector(Protocol::Http1, ANSWER_TIMEOUT);
+    let connector = tls.connector(Protocol::Http1, RESPONSE_TIMEOUT);
     let client = Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector);
     let exchange = async {
         let request = Request::builder().method(&method).uri(format!("{url}{path}")).body(Empty::new());
-        let answer = client.request(request.map_err(|error| error.to_string())?).await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), OLD_ANSWER_BYTES_MAX).collect().await;
+        let response = client.request(request.map_err(|error| error.to_string())?).await;
+        let response = response.map_err(|error| error.to_string())?;
+        let status = response.status();
+        let body = Limited::new(response.into_body(), OLD_RESPONSE_BYTES_MAX).collect().await;
         let body = body.map_err(|error| error.to_string())?.to_bytes();
         match status.is_success() {
             true => Ok(body),
             false => Err(format!("{status} {}", String::from_utf8_lossy(&body).trim())),
         }
     };
-    let answer = timeout(ANSWER_TIMEOUT, exchange).await;
-    let answer = answer.unwrap_or_else(|_| Err(format!("no response within {ANSWER_TIMEOUT:?}")));
+    let response = timeout(RESPONSE_TIMEOUT, exchange).await;
+    let response = response.unwrap_or_else(|_| Err(format!("no response within {RESPONSE_TIMEOUT:?}")));
     // The query can have a key.
     let path = path.split('?').next().unwrap_or_default();
-    answer.map_err(|reason| format!("{method} {path}: {reason}"))
+    response.map_err(|reason| format!("{method} {path}: {reason}"))
 }
 
 #[cfg(test)]
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn a_recorded_region_is_read() {
-        // From the recorded answers of tikv/pd to `GET /pd/api/v1/regions/key`.
+        // From the recorded responses of tikv/pd to `GET /pd/api/v1/regions/key`.
         let recorded = r#"{"count":1,"regions":[{"id":100,"start_key":"","end_key":"7430303030310000FD","epoch":{"conf_ver":5,
             "version":60},"peers":[{"role_name":"Voter","id":1000,"store_id":1},{"role_name":"Learner","id":1001,"store_id":2}],
             "leader":{"role_name":"Voter","id":1000,"store_id":1},"cpu_usage":0,"approximate_size":3,"approximate_keys":7}]}"#;

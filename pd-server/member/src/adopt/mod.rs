@@ -17,13 +17,14 @@ use tls::{Settings, Tls};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
+use crate::member_records::to_record;
 use crate::region_sync::Regions;
-use crate::{MemberDirectory, StartError, Waiting, to_record};
+use crate::{MemberDirectory, StartError, Waiting};
 
 /// Pause between two checks whether the old group still gives out timestamps.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
-/// A member of the old group that neither refuses timestamps nor gives them out counts as stopped after this time.
+/// A member of the old group that neither rejects timestamps nor gives them out counts as stopped after this time.
 /// tikv/pd reserves timestamps for 5 s, and its leader has a lease of 5 s.
 const SILENT_MAX: Duration = Duration::from_secs(30);
 
@@ -35,7 +36,7 @@ const TRY_PAUSE: Duration = Duration::from_millis(500);
 /// Longest wait until the old leader has resigned. Its lease ends soon afterwards anyway.
 const RESIGN_MAX: Duration = Duration::from_secs(2);
 
-/// Checks that the cluster can be taken over by a member with a new data folder. Changes nothing.
+/// Checks that the cluster can be taken over by a member with a new data directory. Changes nothing.
 pub async fn check(url: &ServerUrl, tls: &Tls) -> Result<(), StartError> {
     let failed = |reason: String| StartError::Adopt { url: url.to_string(), reason };
     let old = OldGroup::connect_with_tls(&url.to_string(), tls.clone()).await;

@@ -1,31 +1,31 @@
-//! The answers of the leader. They are sent only after a check of the lease (rule 1, item 10).
+//! Responses of the leader, which may be sent only after a check of its lease (rule 1, item 10).
 
 use pd_kv::term::Term;
 use raft_core::{BootTime, Lease};
 
 use super::{Leadership, NotLeader};
 
-/// An answer that this member may send as the leader. Only the check of the lease makes one. So no handler can send what
+/// A response that this member may send as the leader. Only the check of the lease makes one. So no handler can send what
 /// a former leader has read.
 pub struct Confirmed<T>(T);
 
 impl<T> Confirmed<T> {
-    /// The answer, to be sent now.
+    /// The response, to be sent now.
     pub fn into_inner(self) -> T {
         self.0
     }
 }
 
 impl Leadership {
-    /// Confirms an answer if this member still leads in `term`. Call it after the state was read. Waits for the lease
+    /// Confirms a response if this member still leads in `term`. Call it after the state was read. Waits for the lease
     /// as [`Leadership::serve`] does.
-    pub async fn confirm<T>(&self, term: Term, answer: T) -> Result<Confirmed<T>, NotLeader> {
-        confirmed(self.serve().await, term, answer)
+    pub async fn confirm<T>(&self, term: Term, response: T) -> Result<Confirmed<T>, NotLeader> {
+        confirmed(self.serve().await, term, response)
     }
 
     /// Like [`Leadership::confirm`], but without waiting for the lease.
-    pub fn confirm_now<T>(&self, term: Term, answer: T) -> Result<Confirmed<T>, NotLeader> {
-        confirmed(self.check(), term, answer)
+    pub fn confirm_now<T>(&self, term: Term, response: T) -> Result<Confirmed<T>, NotLeader> {
+        confirmed(self.check(), term, response)
     }
 }
 
@@ -37,6 +37,6 @@ pub fn lease_holds(lease: &Lease, term: Term, now: BootTime) -> bool {
     lease.check(now) == Some(term.0)
 }
 
-fn confirmed<T>(leads: Result<Term, NotLeader>, term: Term, answer: T) -> Result<Confirmed<T>, NotLeader> {
-    if leads? == term { Ok(Confirmed(answer)) } else { Err(NotLeader) }
+fn confirmed<T>(leads: Result<Term, NotLeader>, term: Term, response: T) -> Result<Confirmed<T>, NotLeader> {
+    if leads? == term { Ok(Confirmed(response)) } else { Err(NotLeader) }
 }

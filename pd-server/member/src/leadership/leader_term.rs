@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
 use super::Leadership;
-use crate::{Members, Membership};
+use crate::{Members, Membership, member_records};
 
 /// Interval at which the timestamp bound is raised. The bound is three times as far ahead of the clock, so that one or
 /// two slow writes do no harm.
@@ -268,16 +268,16 @@ impl LeaderTerm {
         }
     }
 
-    /// Writes what members report about themselves. For this member it does so at once, for the others after their
+    /// Writes what members report about themselves. For this member it does so immediately, for the others after their
     /// handshake.
     async fn keep_records(&self, keys: &Keys) {
         let mut changed = self.members.directory().changed();
         let mut leader_written = false;
         loop {
             changed.borrow_and_update();
-            let mut txn = crate::put(keys, &self.members.directory().unrecorded());
+            let mut txn = member_records::put(keys, &self.members.directory().unrecorded());
             if !leader_written {
-                txn.then.push(crate::put_leader(keys, self.members.own()));
+                txn.then.push(member_records::put_leader(keys, self.members.own()));
             }
             if !txn.then.is_empty() {
                 match self.writer.txn(txn).await {

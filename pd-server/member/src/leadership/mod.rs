@@ -28,7 +28,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-pub use self::confirmed::{Confirmed, lease_holds};
+pub use self::confirmed::Confirmed;
+pub(crate) use self::confirmed::lease_holds;
 use self::leader_term::LeaderTerm;
 use crate::{Member, MemberId, Members, Membership};
 
@@ -68,7 +69,7 @@ pub struct LeadershipState {
     pub ready: bool,
 }
 
-/// Refuses a request that only the leader can serve. Clients look for this text, so it is part of the protocol.
+/// Rejects a request that only the leader can serve. Clients look for this text, so it is part of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not leader")]
 pub struct NotLeader;
@@ -135,13 +136,13 @@ impl Leadership {
         self.state.borrow().term
     }
 
-    /// Reports each change. A loss of leadership is reported at once, so that receivers drop what belongs to the term.
+    /// Reports each change. A loss of leadership is reported immediately, so that receivers drop what belongs to the term.
     pub fn subscribe(&self) -> watch::Receiver<LeadershipState> {
         self.state.subscribe()
     }
 
-    /// The term in which this member may answer now, because it is ready and holds its lease. This reads the clock. The
-    /// caller must take its requests first, then call this, and then answer. It must not admit requests after the check
+    /// The term in which this member may respond now, because it is ready and holds its lease. This reads the clock. The
+    /// caller must take its requests first, then call this, and then respond. It must not admit requests after the check
     /// (rule 1, item 10).
     pub fn check(&self) -> Result<Term, NotLeader> {
         let (term, ready) = {
@@ -175,7 +176,7 @@ impl Leadership {
         }
     }
 
-    /// Resolves when this member no longer leads in `term`. Client streams then end at once, with "not leader".
+    /// Resolves when this member no longer leads in `term`. Client streams then end immediately, with "not leader".
     pub fn lost(&self, term: Term) -> impl Future<Output = ()> + Send + 'static {
         let mut changes = self.subscribe();
         async move {

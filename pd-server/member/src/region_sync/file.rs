@@ -37,7 +37,7 @@ const APPENDED_SHARE: u64 = 8;
 
 #[derive(Debug)]
 pub struct RegionFile {
-    folder: PathBuf,
+    directory: PathBuf,
     /// None if nothing can be appended: before the file is read or written, and after that has failed.
     open: Option<OpenRegionFile>,
 }
@@ -51,14 +51,14 @@ struct OpenRegionFile {
 }
 
 impl RegionFile {
-    pub fn new(folder: &Path) -> RegionFile {
-        RegionFile { folder: folder.to_path_buf(), open: None }
+    pub fn new(directory: &Path) -> RegionFile {
+        RegionFile { directory: directory.to_path_buf(), open: None }
     }
 
     /// Reads the file. None if there is none. If it is not damaged, changes can be appended to it.
     pub fn read(&mut self) -> Option<FileContent> {
         self.open = None;
-        let path = self.folder.join(FILE);
+        let path = self.directory.join(FILE);
         let read = File::options().read(true).write(true).open(&path).and_then(|mut file| {
             let mut bytes = Vec::new();
             file.read_to_end(&mut bytes)?;
@@ -106,7 +106,7 @@ impl RegionFile {
     /// The disk cannot be written. The former file is still there.
     pub fn write_all(&mut self, reader: &RegionReader) -> io::Result<()> {
         self.open = None;
-        let draft = self.folder.join(DRAFT);
+        let draft = self.directory.join(DRAFT);
         let written = self.write_draft(&draft, reader);
         if written.is_err() {
             let _ = fs::remove_file(&draft);
@@ -134,7 +134,7 @@ impl RegionFile {
         let file = out.into_inner().map_err(io::IntoInnerError::into_error)?;
         // The draft must be on the disk before it replaces a good file.
         file.sync_all()?;
-        fs::rename(draft, self.folder.join(FILE))?;
+        fs::rename(draft, self.directory.join(FILE))?;
         Ok((file, bytes))
     }
 

@@ -1,4 +1,4 @@
-//! A follower asks the leader for the Regions that have changed. The leader answers once there are changes, or after
+//! A follower asks the leader for the Regions that have changed. The leader responds once there are changes, or after
 //! 200 ms.
 
 use std::sync::Arc;
@@ -60,7 +60,7 @@ impl Follower {
     }
 }
 
-/// Puts the Regions of a response into the index. The index refuses Regions that are older than its own, except after an
+/// Puts the Regions of a response into the index. The index rejects Regions that are older than its own, except after an
 /// unsafe recovery.
 pub(super) fn put(index: &mut RegionIndex, now: Time, response: &RegionsResponse) -> Result<(), Damaged> {
     index.note_removed_stores(response.removed_stores.iter().copied().map(StoreId));
@@ -70,7 +70,7 @@ pub(super) fn put(index: &mut RegionIndex, now: Time, response: &RegionsResponse
             refused.push(region.clone());
         }
     });
-    // A Region may have been refused because it overlaps one that a later Region of the response has replaced.
+    // A Region may have been rejected because it overlaps one that a later Region of the response has replaced.
     for region in refused {
         let _ = index.put(now, &region);
     }

@@ -1,5 +1,5 @@
-//! The Regions that this member knows, whether it leads or not. So a new leader can answer look-ups at once, and a
-//! follower can answer them if its client allows it.
+//! The Regions that this member knows, whether or not it leads. They let a new leader serve lookups immediately, and a
+//! follower serve them if its client allows that.
 //!
 //! There is one index, and it has one owner at a time. While another member leads, [`follow`] keeps the index up to
 //! date. While this member leads, its planner has the index and gives it back at the end. A thread writes changes to a
@@ -38,9 +38,9 @@ pub const BEGIN: Time = Time(365 * 24 * 3_600 * 1_000);
 /// Interval of writes to the file. Several changes of one Region within this time are written once.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// A full write is followed by a rest of this many times its duration. During the rest, only few changes are written,
-/// because a leader that receives many new Regions needs the processor time.
+/// because a leader that receives many new Regions needs the CPU time.
 const REST_PER_WRITE: u32 = 20;
-/// Longest rest, because unwritten changes are lost if all members are killed at once.
+/// Longest rest, because unwritten changes are lost if all members are killed at the same time.
 const REST_MAX: Duration = Duration::from_secs(5);
 /// Most changes per write during a rest. Splits and changes of peers are far fewer, so they are not delayed.
 const RESTING_REGIONS: usize = 1_000;
@@ -51,12 +51,12 @@ const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
 /// Longest wait for the planner of the former leader term, which normally ends within milliseconds. A planner that
 /// takes longer hangs, and its index is given up.
 const GIVEN_BACK_WITHIN: Duration = Duration::from_secs(5);
-/// A follower answers look-ups only if it had all of the leader's Regions at most this long ago.
+/// A follower serves lookups only if it had all of the leader's Regions at most this long ago.
 const BEHIND_MAX_MS: u64 = 1_000;
 
 pub struct Regions {
     began: Instant,
-    folder: PathBuf,
+    directory: PathBuf,
     place: Mutex<IndexState>,
     moved: Condvar,
     known: ArcSwap<KnownRegions>,
@@ -123,7 +123,7 @@ impl Drop for Loan {
     fn drop(&mut self) {
         let is_lent = matches!(*self.regions.place.lock(), IndexState::Lent(number) if number == self.number);
         if is_lent {
-            self.end(self.regions.load(&mut RegionFile::new(&self.regions.folder)));
+            self.end(self.regions.load(&mut RegionFile::new(&self.regions.directory)));
         }
     }
 }
@@ -145,11 +145,11 @@ impl Drop for RegionsThread {
 }
 
 impl Regions {
-    /// Starts the thread, which first reads the file in `folder`.
-    pub fn start(folder: &Path, space: &Arc<Space>) -> std::io::Result<(Arc<Regions>, RegionsThread)> {
+    /// Starts the thread, which first reads the file in `directory`.
+    pub fn start(directory: &Path, space: &Arc<Space>) -> std::io::Result<(Arc<Regions>, RegionsThread)> {
         let regions = Arc::new(Regions {
             began: Instant::now(),
-            folder: folder.to_path_buf(),
+            directory: directory.to_path_buf(),
             place: Mutex::new(IndexState::Loading),
             moved: Condvar::new(),
             known: ArcSwap::new(KnownRegions::of(&RegionIndex::default())),
@@ -160,7 +160,7 @@ impl Regions {
         let (stop, stopped) = mpsc::channel();
         let (own, space) = (Arc::clone(&regions), Arc::clone(space));
         let work = move || {
-            let mut file = RegionFile::new(&own.folder);
+            let mut file = RegionFile::new(&own.directory);
             let index = own.load(&mut file);
             let known = own.known();
             let writer = Writer { file, index_id: known.id, mark: known.reader.changes() };
@@ -219,7 +219,7 @@ impl Regions {
                 warn!(
                     "the planner of the previous leader term has not stopped; reading the Regions from the file"
                 );
-                self.load(&mut RegionFile::new(&self.folder))
+                self.load(&mut RegionFile::new(&self.directory))
             }
         };
         (index, Loan { regions: Arc::clone(self), number })
@@ -229,7 +229,7 @@ impl Regions {
     pub fn add(self: &Arc<Self>, reports: &[RegionReport]) {
         let (mut index, loan) = self.lend();
         for report in reports {
-            // A Region that the index refuses is older than the one that it has.
+            // A Region that the index rejects is older than the one that it has.
             let _ = index.put(self.now(), report);
         }
         loan.give_back(index);
@@ -256,7 +256,7 @@ impl Regions {
         }
     }
 
-    /// Whether this member may answer look-ups as a follower.
+    /// Whether this member may serve lookups as a follower.
     pub fn is_current(&self) -> bool {
         let complete_at_ms = self.complete_at_ms.load(Relaxed);
         complete_at_ms > 0 && self.elapsed_ms() - complete_at_ms.min(self.elapsed_ms()) <= BEHIND_MAX_MS

@@ -12,17 +12,16 @@ use tonic::{Request, Response, Status};
 use super::codec::Encoder;
 use super::{KnownRegions, Regions};
 use crate::leadership::{Leadership, NotLeader};
-use crate::rpcs;
 use crate::{MemberId, Members};
 
-/// Longest time until a request is answered. An answer without changes means that the follower is up to date.
+/// Longest time until a request is served. A response without changes means that the follower is up to date.
 const WAIT_MAX: Duration = Duration::from_millis(200);
 /// Interval at which a waiting request checks for changes.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 /// Number of Regions in one response. They take about 300 KB, and a few milliseconds of work.
 const REGIONS_MAX: usize = 8_192;
 
-/// The gRPC service. It answers "not leader" until this member runs in its group.
+/// The gRPC service. It responds "not leader" until this member runs in its group.
 #[derive(Clone, Default)]
 pub struct RegionsService(Arc<OnceLock<ServedRegions>>);
 
@@ -34,7 +33,7 @@ struct ServedRegions {
 }
 
 impl RegionsService {
-    /// Answers requests from now on.
+    /// Serves requests from now on.
     pub fn open(
         &self,
         regions: Arc<Regions>,
@@ -51,7 +50,8 @@ impl RegionsService {
     }
 }
 
-rpcs! { impl MembersApi for RegionsService;
+#[tonic::async_trait]
+impl MembersApi for RegionsService {
     async fn get_regions(
         &self,
         request: Request<RegionsRequest>,
@@ -80,7 +80,7 @@ rpcs! { impl MembersApi for RegionsService;
     }
 }
 
-/// The changes since the request's mark. If these are not known any more, all Regions, in several parts.
+/// The changes since the request's mark. If these are not known any longer, all Regions, in several parts.
 fn respond(known: &KnownRegions, request: RegionsRequest) -> RegionsResponse {
     let reader = &known.reader;
     let mut encoder = Encoder::default();

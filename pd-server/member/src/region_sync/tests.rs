@@ -57,9 +57,9 @@ fn many_changes_are_written_in_key_order() {
     assert_eq!(RegionFile::new(dir.path()).read().unwrap().load(Time(1)).reader().len(), 40_000);
 }
 
-/// Otherwise, a member that is killed then would start with older epochs than it has answered.
+/// Otherwise, a member that is killed then would start with older epochs than it has already returned.
 #[test]
-fn few_changes_are_written_at_once_even_if_the_whole_file_is_due() {
+fn few_changes_are_written_immediately_even_if_the_whole_file_is_due() {
     let dir = tempfile::tempdir().unwrap();
     let mut index = RegionIndex::default();
     let known = KnownRegions::of(&index);

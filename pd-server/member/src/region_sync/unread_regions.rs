@@ -1,5 +1,5 @@
-//! Look-ups in the file while this member reads it into its index, which takes seconds with a million Regions. If all
-//! members start at the same time, clients need not wait for that.
+//! Serves lookups from the file while this member is still loading it, which takes seconds for a million Regions.
+//! Otherwise clients would have to wait after all members have restarted together.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use scheduler::{RegionIndex, RegionReader, RegionReport, RegionView, Time};
 use super::codec::{decode, first_start_key};
 use super::file::FileContent;
 
-/// The Regions of a file that are not in the index yet. A look-up decodes the block that contains the key, and keeps
+/// The Regions of a file that are not in the index yet. A lookup decodes the block that contains the key, and keeps
 /// nothing.
 #[derive(Debug)]
 pub struct UnreadRegions {
@@ -77,7 +77,7 @@ mod tests {
     use crate::region_sync::file::tests::report;
 
     #[test]
-    fn the_unread_file_answers_like_the_index() {
+    fn the_unread_file_responds_like_the_index() {
         let dir = tempfile::tempdir().unwrap();
         let mut index = RegionIndex::default();
         for n in 0..20_000 {

@@ -319,7 +319,7 @@ impl Config {
         own.metric.job.get_or_insert_with(|| name.clone());
         // This may become the first configuration of the group, so it must be valid. Later, the group has its own. A rule
         // that an older version did not have must not keep a member from starting then.
-        if data_dir::DataFolder::is_new(&data_dir) {
+        if data_dir::DataDir::is_new(&data_dir) {
             let first = Settings::first(&stated);
             first
                 .validate(&ClusterConfig::default())

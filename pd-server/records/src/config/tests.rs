@@ -424,7 +424,7 @@ fn without_a_name_a_member_keeps_that_of_its_folder() {
     let data = folder.path().join("data");
     let line = format!("--data-dir {}", data.display());
     assert_eq!(load(&line, "").unwrap().name, "pd-here", "a new folder");
-    drop(pd_kv::data_dir::DataFolder::open(&data, "pd-old-host").unwrap());
+    drop(pd_kv::data_dir::DataDir::open(&data, "pd-old-host").unwrap());
     let config = load(&line, "").unwrap();
     assert_eq!(
         (config.name.as_str(), config.initial_cluster[0].name.as_str()),

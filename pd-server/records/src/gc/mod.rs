@@ -1,4 +1,4 @@
-//! Garbage collection: up to which timestamp stores may drop old versions, and what prevents that.
+//! GC safe points: the timestamp up to which stores may drop old versions, and the barriers that hold it back.
 //!
 //! | record | meaning |
 //! |---|---|
@@ -354,7 +354,7 @@ impl SafePoints {
         Ok(ServiceSafePoint::of(&GcBarrier { id, ts: advance.new, expires_at_s }, scope))
     }
 
-    /// Refuses a barrier of all keyspaces if one of them has already moved its transaction safe point beyond it.
+    /// Rejects a barrier of all keyspaces if one of them has already moved its transaction safe point beyond it.
     async fn check_keyspaces(&self, leader: GcLeader<'_>, ts: u64) -> Result<(), GcError> {
         self.read(leader.keys, move |kv, keys| {
             let all = keyspaces::list(kv, keys, 0, usize::MAX)?;
@@ -379,16 +379,16 @@ impl SafePoints {
     ) -> Result<T, GcError> {
         for _ in 0..TRIES_MAX {
             let state = self.read(leader.keys, move |kv, keys| scope.read(kv, keys)).await?;
-            let (ops, answer) = decide(&state)?;
+            let (ops, response) = decide(&state)?;
             if ops.is_empty() {
-                return Ok(answer);
+                return Ok(response);
             }
             let unchanged = Compare::unchanged(scope.txn_key(), state.txn_record);
             let (etcd, txn) = (leader.etcd.clone(), Txn::of(ops).when(unchanged));
             let write = run_to_completion(async move { (etcd.plain_txn(txn).await, alone) });
             let (done, still_alone) = write.await?;
             if done?.succeeded {
-                return Ok(answer);
+                return Ok(response);
             }
             alone = still_alone;
         }
@@ -547,7 +547,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_barriers_are_refused_with_texts_that_tools_know() {
+    fn invalid_barriers_are_rejected_with_texts_that_tools_know() {
         let refusal = |id: &str, ttl_s| {
             BarrierRequest { id: id.into(), ts: 1, ttl_s }.check(NOW_S).unwrap_err().to_string()
         };

@@ -1,4 +1,4 @@
-//! Changes of keyspaces. Each is one transaction that fails if somebody else has changed the records in between.
+//! Changes keyspaces. Each change is one transaction that fails if the records were changed concurrently.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ use tracing::info;
 
 use super::{KEYSPACE_ID_MAX, Keyspace, KeyspaceError, KeyspaceState, broken, by_id, by_name, id_of, list};
 
-/// Limit for the number of keyspaces. Garbage collection and watches read all of them at once.
+/// Limit for the number of keyspaces. Garbage collection and watches read all of them at the same time.
 pub const KEYSPACES_MAX: usize = 10_000;
-/// Limit for all settings of a keyspace together. An answer with all keyspaces contains them.
+/// Limit for all settings of a keyspace together. A response with all keyspaces contains them.
 const CONFIG_BYTES_MAX: usize = 2 << 10;
 const NAME_BYTES_MAX: usize = 20;
 /// Number of attempts to write while others change the same records.
@@ -137,7 +137,7 @@ impl Keyspaces {
         .await
     }
 
-    /// The stored value of the last ID that PD gave to a keyspace, and the ID of a new one. Refuses a name or a chosen ID
+    /// The stored value of the last ID that PD gave to a keyspace, and the ID of a new one. Rejects a name or a chosen ID
     /// that is taken.
     async fn free_id(
         &self,

@@ -10,7 +10,7 @@ use crate::config::{ClusterConfig, ConfigChangeError, SettingError};
 /// Returns what the transaction that changes the configuration must also check and write. Blocks on the disk.
 ///
 /// # Errors
-/// As tikv/pd, it refuses the change if it would have no effect, because the default rule is missing, covers only some
+/// As tikv/pd, it rejects the change if it would have no effect, because the default rule is missing, covers only some
 /// keys, or already differs from the configuration.
 pub fn follow_config(
     kv: &Kv,

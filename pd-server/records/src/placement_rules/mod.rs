@@ -1,5 +1,5 @@
 //! Placement rules as users set them, and their records in the replicated state. The planner compiles and follows them
-//! (`scheduler`), and `cluster/placement_rules.rs` changes them.
+//! (`scheduler`), and `pd-cluster` changes them.
 //!
 //! As long as nobody has set a rule, none is stored, and the default rule follows from the configuration. The first change
 //! stores the default rule, too. From then on, a change of `max-replicas`, `location-labels` or `isolation-level` edits its

@@ -87,7 +87,7 @@ pub struct Bundle {
     pub rules: Option<Vec<RuleRecord>>,
 }
 
-/// Why a rule is refused. The text is that of tikv/pd.
+/// Why a rule is rejected. The text is that of tikv/pd.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
 pub struct BadRule {
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_rule_is_refused_with_the_text_of_tikv_pd() {
+    fn a_bad_rule_is_rejected_with_the_text_of_tikv_pd() {
         let good = json!({"group_id": "t", "id": "r", "role": "voter", "count": 3});
         for (field, value, text) in [
             ("role", json!("bogus"), "invalid role bogus"),

@@ -136,7 +136,7 @@ impl LabelSet {
         for rule in self.rules() {
             let Some(group) = affinity_group::group_of(rule) else { continue };
             for range in &rule.data {
-                // A key that is not valid hex is refused later, when its rule is checked.
+                // A key that is not valid hex is rejected later, when its rule is checked.
                 if let (Ok(start), Ok(end)) = (hex::decode(&range.start_key), hex::decode(&range.end_key)) {
                     all.push((start, end, group));
                 }
@@ -178,7 +178,7 @@ mod tests {
         set
     }
 
-    /// The error text of a change that must be refused.
+    /// The error text of a change that must be rejected.
     fn refused(change: impl Fn(&mut LabelSet) -> Result<(), AffinityError>) -> String {
         change(&mut set()).unwrap_err().to_string()
     }

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn stores_that_contradict_each_other_are_refused() {
+    fn stores_that_contradict_each_other_are_rejected() {
         let group = AffinityGroupRecord::new("t", 0).unwrap();
         for (leader, voters, text) in [
             (0, vec![1], "are required"),

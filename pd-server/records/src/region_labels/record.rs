@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_rule_is_refused_with_its_field() {
+    fn a_bad_rule_is_rejected_with_its_field() {
         for (field, value, text) in [
             ("id", json!(""), "empty rule id"),
             ("labels", json!([]), "no region labels"),

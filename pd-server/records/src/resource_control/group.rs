@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_that_no_client_understands_are_refused_and_named() {
+    fn settings_that_no_client_understands_are_rejected_and_named() {
         type Change = fn(&mut ResourceGroup);
         let table: [(Change, &str); 6] = [
             (|group| group.name.clear(), "name has 0 bytes"),

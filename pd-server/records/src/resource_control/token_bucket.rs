@@ -51,7 +51,7 @@ struct ClientShare {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Grant {
     pub tokens: f64,
-    /// Time over which the client spends the tokens. 0 means at once.
+    /// Time over which the client spends the tokens. 0 means immediately.
     pub trickle: Duration,
     /// Most tokens that the client may save.
     pub burst: i64,
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn saved_tokens_come_at_once_and_loans_get_slower() {
+    fn saved_tokens_come_immediately_and_loans_get_slower() {
         let mut bucket = bucket(2_000, 200_000);
         bucket.spare = 200_000.0;
         let mut ask = |needed| ask(&mut bucket, 1, needed, 0.0);
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_saves_nothing_lends_at_once() {
+    fn a_group_that_saves_nothing_lends_immediately() {
         let grant = bucket(2_000, 0).request(7, 100.0, Duration::from_secs(5), at(0.0));
         assert_eq!(grant, Grant { tokens: 100.0, trickle: Duration::from_secs(5), burst: 0 });
     }

@@ -1,4 +1,4 @@
-//! The external timestamp: a tool stores it, and clients of TiDB read snapshots of that time.
+//! The external timestamp: a tool stores it, and TiDB clients read snapshots of that time.
 
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{Compare, Kv, KvError, Op, Txn, Writer};

@@ -1,4 +1,4 @@
-//! Allocates timestamps under one lock. Under it, the lease is checked and the next numbers are taken.
+//! Checks the leader's lease and allocates timestamps under a single lock.
 //!
 //! The task that has the requests takes the lock itself. A separate thread would cost each task two context switches.
 
@@ -19,10 +19,10 @@ const RETRY: Duration = Duration::from_millis(2);
 /// Checks whether this member holds the lease of a term at a given time. The caller must have read the time just now.
 pub(super) type LeaseCheck = Box<dyn Fn(u64, BootTime) -> bool + Send + Sync>;
 
-/// Whether this member may answer requests for timestamps.
+/// Whether this member may serve requests for timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TsoState {
-    /// This member does not lead. Requests are refused at once.
+    /// This member does not lead. Requests are rejected immediately.
     #[default]
     Following,
     /// This member leads, but its first bound is not applied yet. Requests wait.
@@ -69,7 +69,7 @@ struct IssuerState {
 /// Counters of the requests for timestamps.
 #[derive(Debug, Default)]
 pub struct TimestampCounters {
-    /// Number of answered requests.
+    /// Number of served requests.
     pub requests: AtomicU64,
     /// Number of allocated timestamps.
     pub timestamps: AtomicU64,
@@ -84,9 +84,9 @@ pub struct TimestampCounters {
     pub latency: Durations,
     /// Histogram of the number of timestamps in requests that were taken together.
     pub batches: Sizes,
-    /// Number of calls that were refused because this member did not lead or its lease was over.
+    /// Number of calls that were rejected because this member did not lead or its lease was over.
     pub refused_not_leading: AtomicU64,
-    /// Number of calls that were refused because the bound could not be raised in time.
+    /// Number of calls that were rejected because the bound could not be raised in time.
     pub refused_bound: AtomicU64,
 }
 
@@ -112,7 +112,7 @@ impl Issuer {
     /// was taken.
     ///
     /// Rule 6: the caller has already taken all requests in `counts`. Now clock and lease are read, then numbers are
-    /// allocated, and then the caller answers. No request is admitted after the check (rule 1, item 10).
+    /// allocated, and then the caller responds. No request is admitted after the check (rule 1, item 10).
     pub(super) fn issue(
         &self,
         taken: BootTime,
@@ -204,7 +204,7 @@ impl Issuer {
         true
     }
 
-    /// Refuses all requests from now on.
+    /// Rejects all requests from now on.
     pub(super) fn stop(&self) {
         self.inner.lock().stopping = true;
         self.lapsed.notify_one();

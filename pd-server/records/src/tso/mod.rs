@@ -1,4 +1,5 @@
-//! Timestamps that always rise, over all leaders. They have physical milliseconds and a counter of 18 bits.
+//! Timestamps that always increase, even across leaders. Each consists of physical milliseconds and an 18-bit logical
+//! counter.
 //!
 //! A task that has requests takes one lock. Under it, the lease is checked, and numbers are allocated in memory. They
 //! are below a bound that is applied through Raft, so no request waits for the disk. Another task raises the bound in
@@ -43,7 +44,7 @@ pub struct Timestamp {
     pub logical: u32,
 }
 
-/// The answer to one request.
+/// The response to one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampReply {
     /// The highest timestamp.
@@ -66,20 +67,20 @@ pub enum TsoError {
     BoundReached,
 }
 
-/// Answers requests for timestamps. It is cheap to clone.
+/// Serves requests for timestamps. It is cheap to clone.
 #[derive(Clone)]
 pub struct TsoHandle {
     issuer: Arc<Issuer>,
 }
 
-/// The thread that watches a lapsed lease for waiting requests. Dropping this value refuses all requests and waits for
+/// The thread that watches a lapsed lease for waiting requests. Dropping this value rejects all requests and waits for
 /// the thread.
 pub struct TsoThread {
     issuer: Arc<Issuer>,
     thread: Option<JoinHandle<()>>,
 }
 
-/// Starts to answer requests. `lease_holds` says whether this member's lease of a term holds at a given time.
+/// Starts to serve requests. `lease_holds` says whether this member's lease of a term holds at a given time.
 pub fn start(clock: Arc<WallClock>, lease_holds: LeaseCheck) -> std::io::Result<(TsoHandle, TsoThread)> {
     let issuer = Arc::new(Issuer::new(clock, lease_holds));
     let watching = Arc::clone(&issuer);
@@ -88,14 +89,14 @@ pub fn start(clock: Arc<WallClock>, lease_holds: LeaseCheck) -> std::io::Result<
 }
 
 impl TsoHandle {
-    /// Answers a single request, for calls that are not streams.
+    /// Serves a single request, for calls that are not streams.
     pub async fn request(&self, count: u32) -> Result<TimestampReply, TsoError> {
         let mut replies = Vec::with_capacity(1);
-        self.answer(BootTime::now(), &[count], &mut replies).await?;
+        self.response(BootTime::now(), &[count], &mut replies).await?;
         replies.pop().ok_or(TsoError::Count(count))
     }
 
-    /// Answers requests that were taken together, the first of them at `taken`. Appends the replies in the order of the
+    /// Serves requests that were taken together, the first of them at `taken`. Appends the replies in the order of the
     /// requests, and returns their number. It is at least 1. It is lower than the number of requests if the bound is
     /// reached or a later count is wrong. The caller must then call again for the rest.
     ///
@@ -104,7 +105,7 @@ impl TsoHandle {
     ///
     /// # Errors
     /// [`TsoError::Count`] if the first count is wrong. Otherwise, the reason why this member allocates no timestamps.
-    pub async fn answer(
+    pub async fn response(
         &self,
         taken: BootTime,
         counts: &[u32],

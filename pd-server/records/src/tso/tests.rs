@@ -32,7 +32,7 @@ async fn all(tso: &TsoHandle, counts: &[u32]) -> Result<Vec<TimestampReply>, (us
     let mut replies = Vec::new();
     while replies.len() < counts.len() {
         let (before, waiting) = (replies.len(), &counts[replies.len()..]);
-        let given = tso.answer(BootTime::now(), waiting, &mut replies).await;
+        let given = tso.response(BootTime::now(), waiting, &mut replies).await;
         let given = given.map_err(|error| (before, error))?;
         assert!(given > 0);
         assert_eq!(replies.len(), before + given);
@@ -90,7 +90,7 @@ async fn no_two_streams_get_the_same() {
 }
 
 #[tokio::test]
-async fn a_member_that_does_not_lead_refuses_at_once_and_a_new_leader_holds() {
+async fn a_member_that_does_not_lead_rejects_immediately_and_a_new_leader_holds() {
     let bench = bench();
     assert_eq!(bench.tso.request(1).await, Err(TsoError::NotLeader));
     bench.tso.set_state(1, TsoState::Preparing);
@@ -100,10 +100,10 @@ async fn a_member_that_does_not_lead_refuses_at_once_and_a_new_leader_holds() {
         bench.tso.set_state(1, window(60_000));
         assert_eq!(held.await.unwrap().count, 5);
     }
-    // The member does not become ready in time, so the request is refused.
+    // The member does not become ready in time, so the request is rejected.
     bench.tso.set_state(1, TsoState::Preparing);
     assert_eq!(bench.tso.request(1).await, Err(TsoError::NotLeader));
-    // When the member loses leadership, waiting requests are refused at once.
+    // When the member loses leadership, waiting requests are rejected immediately.
     let mut held = std::pin::pin!(bench.tso.request(1));
     assert!(futures::poll!(&mut held).is_pending());
     bench.tso.set_state(1, TsoState::Following);
@@ -153,10 +153,10 @@ async fn a_reached_bound_waits_for_a_higher_one() {
     let counts = [LOGICAL_END - 1, 1, 1];
     let mut replies = Vec::new();
     // Requests that fit below the bound do not wait for the others.
-    assert_eq!(bench.tso.answer(BootTime::now(), &counts, &mut replies).await, Ok(1));
+    assert_eq!(bench.tso.response(BootTime::now(), &counts, &mut replies).await, Ok(1));
     bench.tso.bound_wanted().await;
     {
-        let mut held = std::pin::pin!(bench.tso.answer(BootTime::now(), &counts[1..], &mut replies));
+        let mut held = std::pin::pin!(bench.tso.response(BootTime::now(), &counts[1..], &mut replies));
         assert!(futures::poll!(&mut held).is_pending());
         bench.tso.set_state(1, TsoState::Serving(TimestampWindow { bound_ms: start_ms + 10_000, ..narrow }));
         assert_eq!(held.await, Ok(2));
@@ -169,7 +169,7 @@ async fn a_reached_bound_waits_for_a_higher_one() {
 }
 
 #[tokio::test]
-async fn counts_that_no_millisecond_holds_are_refused() {
+async fn counts_that_no_millisecond_holds_are_rejected() {
     let bench = bench();
     bench.tso.set_state(1, window(60_000));
     for count in [0, LOGICAL_END, u32::MAX] {
@@ -181,7 +181,7 @@ async fn counts_that_no_millisecond_holds_are_refused() {
 }
 
 #[tokio::test]
-async fn when_it_stops_everyone_is_refused() {
+async fn when_it_stops_everyone_is_rejected() {
     let Bench { tso, thread, .. } = bench();
     tso.set_state(1, TsoState::Preparing);
     let mut held = std::pin::pin!(tso.request(1));

@@ -38,7 +38,7 @@ fn a_version_set_by_hand_outlives_a_record_under_way() {
     let written = writes.written(Ok(true), &mut records, 0).unwrap();
     assert_eq!(*records.cluster_version(), Version::new(8, 6, 0));
     assert!(reported.try_recv().is_err(), "not before others can see it");
-    written.answer_requester();
+    written.reply_to_requester();
     assert!(matches!(reported.try_recv(), Ok(Ok(()))));
 }
 
@@ -89,7 +89,7 @@ fn weights_are_reported_whoever_still_waits_and_none_are_kept_for_a_store_that_i
     let written = writes.written(Ok(true), &mut records, 0).unwrap();
     let Durable::Weights(store, weights) = &written.durable else { panic!("weights") };
     assert_eq!((*store, *weights), (StoreId(1), wanted.into()));
-    written.answer_requester();
+    written.reply_to_requester();
     // The store is removed before the next change of its weights.
     let mut gone = records.get(1).unwrap().meta.clone();
     gone.set_node_state(metapb::NodeState::Removed);

@@ -2,7 +2,7 @@
 //! with one hash of all files. So modules can import each other by relative paths, and never get a module of another
 //! version. The content of such a URL never changes, so browsers can cache it for ever.
 //!
-//! Debug builds read the files from the folder instead, and check for changes whenever the page is loaded. So editing
+//! Debug builds read the files from the directory instead, and check for changes whenever the page is loaded. So editing
 //! and reloading is enough.
 
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use http::{HeaderValue, Response, StatusCode};
 use parking_lot::Mutex;
 use rust_embed::RustEmbed;
 
-use crate::answer;
+use crate::response;
 
 /// The template of the page. It is served only after it has been filled in.
 const SHELL: &str = "shell.html";
@@ -101,7 +101,7 @@ impl Assets {
             }
             let Some(kind) = kind_of(&path) else { continue };
             let plain = Bytes::from(file.data.into_owned());
-            let packed = Bytes::from(answer::compressed(&plain, Compression::best()));
+            let packed = Bytes::from(response::compressed(&plain, Compression::best()));
             by_path.insert(path.into_owned(), Asset { kind, plain, packed });
         }
         Self { hash: format!("{:016x}", hasher.finish()), shell, by_path }
@@ -111,14 +111,14 @@ impl Assets {
         let Some(asset) = self.by_path.get(path).filter(|_| hash == self.hash) else {
             let text = match hash == self.hash {
                 true => format!("there is no file {path:?}"),
-                false => "the page is of another version than the server: load it again".to_owned(),
+                false => "the page and the server have different versions; reload the page".to_owned(),
             };
-            return answer::error(StatusCode::NOT_FOUND, &ApiError::new("NOT_FOUND", text));
+            return response::error(StatusCode::NOT_FOUND, &ApiError::new("NOT_FOUND", text));
         };
         let body = if gzip { asset.packed.clone() } else { asset.plain.clone() };
-        let mut response = answer::with_type(StatusCode::OK, asset.kind, body);
+        let mut response = response::with_type(StatusCode::OK, asset.kind, body);
         if gzip {
-            answer::mark_gzip(response.headers_mut());
+            response::mark_gzip(response.headers_mut());
         }
         let forever = HeaderValue::from_static("public, max-age=31536000, immutable");
         response.headers_mut().insert(CACHE_CONTROL, forever);
@@ -126,7 +126,7 @@ impl Assets {
     }
 }
 
-/// Whether a file belongs to the page. Types for editors and tests are in the same folder.
+/// Whether a file belongs to the page. Types for editors and tests are in the same directory.
 fn is_served(path: &str) -> bool {
     kind_of(path).is_some() && !path.starts_with("test/") && !path.contains("node_modules/")
 }

@@ -4,7 +4,6 @@
 //! on one thread of its own, with limited numbers of requests, on immutable snapshots. So a page can never delay
 //! timestamps or heartbeats.
 
-pub mod answer;
 mod assets;
 #[doc(hidden)]
 #[cfg(any(test, feature = "fuzz"))]
@@ -14,6 +13,7 @@ mod lists;
 mod page;
 mod query;
 mod request_queue;
+pub mod response;
 mod routes;
 mod series;
 mod snapshot;
@@ -83,7 +83,7 @@ impl Dashboard {
         let handle = runtime.handle().clone();
         let poller = SnapshotPoller::new();
         let run = Arc::clone(&poller).run(Arc::clone(&source), stop);
-        // When the thread ends, running requests end with it, and later ones are refused.
+        // When the thread ends, running requests end with it, and later ones are rejected.
         std::thread::Builder::new().name("dashboard".to_owned()).spawn(move || runtime.block_on(run))?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         // The start time distinguishes the IDs of events and requests from those of earlier processes.
@@ -135,7 +135,7 @@ fn prefixes(options: &Options) -> Vec<String> {
 pub struct Counts {
     pub streams: usize,
     pub panics: u64,
-    /// Requests that were refused or aborted because of overload.
+    /// Requests that were rejected or aborted because of overload.
     pub shed: u64,
     /// Failed attempts to read the server's data.
     pub failed_reads: u64,

@@ -5,20 +5,20 @@ use axum::body::Body;
 use http::{HeaderMap, Response, StatusCode};
 use serde::Serialize;
 
-use crate::answer;
 use crate::query::{BadParameter, Query};
+use crate::response;
 use crate::snapshot::{Cluster, Snapshot};
 
 /// Default number of rows per page.
 const LIMIT_DEFAULT: usize = 100;
-/// Most rows per page.
+/// The maximum number of rows per page.
 pub const LIMIT_MAX: usize = 1_000;
 
 /// The sort key of a row: group, position, ID. A page continues after such a key.
 pub(crate) type RowPosition = (u64, u64, u64);
 
 pub fn stores(snapshot: &Snapshot, query: Option<&str>, headers: &HeaderMap) -> Response<Body> {
-    let answer = || {
+    let respond = || {
         let query = Query::read(query, &["limit", "cursor", "state", "liveness"])?;
         let state = query.word("state", StoreState::ALL, StoreState::word)?;
         let liveness = query.word("liveness", Liveness::ALL, Liveness::word)?;
@@ -32,11 +32,11 @@ pub fn stores(snapshot: &Snapshot, query: Option<&str>, headers: &HeaderMap) -> 
             StoreList { as_of_ms: cluster.as_of_ms, from: cluster.from.clone(), total, rows, next }
         }))
     };
-    answer().unwrap_or_else(|bad: BadParameter| bad.response())
+    respond().unwrap_or_else(|bad: BadParameter| bad.response())
 }
 
 pub fn operators(snapshot: &Snapshot, query: Option<&str>, headers: &HeaderMap) -> Response<Body> {
-    let answer = || {
+    let respond = || {
         let query = Query::read(query, &["limit", "cursor", "state", "kind", "store", "region"])?;
         let state = query.word("state", OperatorState::ALL, OperatorState::word)?;
         let kind = query.word("kind", &KINDS, |kind| kind)?;
@@ -56,7 +56,7 @@ pub fn operators(snapshot: &Snapshot, query: Option<&str>, headers: &HeaderMap) 
             OperatorList { as_of_ms: cluster.as_of_ms, from, total, rows, rates, next }
         }))
     };
-    answer().unwrap_or_else(|bad: BadParameter| bad.response())
+    respond().unwrap_or_else(|bad: BadParameter| bad.response())
 }
 
 /// The kinds of operators.
@@ -76,7 +76,7 @@ fn place(row: &OperatorRow) -> RowPosition {
     }
 }
 
-/// Creates the answer, or an error if this member has never received data from a leader.
+/// Creates the response, or an error if this member has never received data from a leader.
 fn with_cluster<T: Serialize>(
     snapshot: &Snapshot,
     headers: &HeaderMap,
@@ -85,9 +85,9 @@ fn with_cluster<T: Serialize>(
     let Some(cluster) = &snapshot.cluster else {
         let text = "this member has not received data from a leader yet";
         let error = ApiError::new("NO_VIEW", text).retry_after_ms(1_000);
-        return answer::error(StatusCode::SERVICE_UNAVAILABLE, &error);
+        return response::error(StatusCode::SERVICE_UNAVAILABLE, &error);
     };
-    answer::packed_json(&list(cluster), headers)
+    response::packed_json(&list(cluster), headers)
 }
 
 /// The requested part of a list.
@@ -104,7 +104,8 @@ impl Page {
             return Err(BadParameter::new("limit", text));
         }
         let after = query.text("cursor").map(|text| {
-            let wrong = || BadParameter::new("cursor", "cursor is not one that a list gave as next");
+            let wrong =
+                || BadParameter::new("cursor", "cursor must be the value of next from an earlier page");
             decode(text).ok_or_else(wrong)
         });
         Ok(Self { limit, after: after.transpose()? })

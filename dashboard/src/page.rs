@@ -6,9 +6,9 @@ use axum::body::Body;
 use http::header::CONTENT_SECURITY_POLICY;
 use http::{HeaderValue, Response, StatusCode, Uri};
 
-use crate::answer;
 use crate::assets::Assets;
 use crate::html;
+use crate::response;
 use crate::snapshot::Snapshot;
 use crate::time_text;
 
@@ -18,12 +18,11 @@ const LINES_MAX: usize = 50;
 /// addresses each.
 const ORIGINS_MAX: usize = 16;
 
-/// Renders the page with the current data.
 pub fn render(assets: &Assets, snapshot: &Snapshot, version: &str, gzip: bool) -> Response<Body> {
     if assets.shell.is_empty() {
         let text =
-            "this program was built without the files of the page; the API is there: /pd/api/v2/health";
-        return answer::error(StatusCode::NOT_FOUND, &ApiError::new("NO_PAGE", text));
+            "this program was built without the web page; use the API instead, such as /pd/api/v2/health";
+        return response::error(StatusCode::NOT_FOUND, &ApiError::new("NO_PAGE", text));
     }
     let now_ms = snapshot.as_of_ms;
     let health = snapshot.health.as_ref();
@@ -59,7 +58,7 @@ pub fn render(assets: &Assets, snapshot: &Snapshot, version: &str, gzip: bool) -
         ("as_of_ms", &now_ms.to_string()),
     ];
     let html = html::fill(&assets.shell, &values).into_bytes();
-    let mut response = answer::text("text/html; charset=utf-8", html, gzip);
+    let mut response = response::text("text/html; charset=utf-8", html, gzip);
     if let Some(policy) = snapshot.members.as_ref().and_then(policy) {
         response.headers_mut().insert(CONTENT_SECURITY_POLICY, policy);
     }
@@ -72,7 +71,7 @@ fn policy(members: &MemberList) -> Option<HeaderValue> {
     let urls = members.rows.iter().flat_map(|row| &row.client_urls);
     let origins: Vec<String> = urls.filter_map(|url| origin(url)).take(ORIGINS_MAX).collect();
     let asked = format!("connect-src 'self' {}", origins.join(" "));
-    HeaderValue::from_str(&answer::POLICY.replace("connect-src 'self'", asked.trim_end())).ok()
+    HeaderValue::from_str(&response::POLICY.replace("connect-src 'self'", asked.trim_end())).ok()
 }
 
 /// The origin of a URL for the policy. A policy cannot name IPv6 addresses. Anything else that is not a plain host is

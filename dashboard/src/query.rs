@@ -7,7 +7,7 @@ use api::ApiError;
 use axum::body::Body;
 use http::{Response, StatusCode};
 
-use crate::answer;
+use crate::response;
 
 /// Longest query that is parsed, in bytes. Real ones are short.
 const BYTES_MAX: usize = 4_096;
@@ -25,7 +25,7 @@ impl BadParameter {
     }
 
     pub fn response(&self) -> Response<Body> {
-        answer::error(StatusCode::BAD_REQUEST, &self.0)
+        response::error(StatusCode::BAD_REQUEST, &self.0)
     }
 }
 
@@ -56,7 +56,6 @@ impl Query {
         self.0.get(name).map(String::as_str)
     }
 
-    /// Parses a parameter as a number.
     pub fn number<N: FromStr>(&self, name: &str) -> Result<Option<N>, BadParameter> {
         let parse = |text: &str| {
             let wrong = |_| BadParameter::new(name, format!("{name} is {text:?}, it must be a whole number"));

@@ -13,15 +13,15 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 use tracing::error;
 
-use crate::answer;
+use crate::response;
 
-/// Identifies a request in its answer and, if it fails, in the log.
+/// Identifies a request in its response and, if it fails, in the log.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Timeout of a read, including its wait for a permit.
 const READ_MAX: Duration = Duration::from_secs(5);
 /// Timeout of a write. PD waits up to 30 s for the Regions of a new keyspace.
 const WRITE_MAX: Duration = Duration::from_secs(40);
-/// When a refused client may retry, in milliseconds.
+/// When a rejected client may retry, in milliseconds.
 const RETRY_MS: u64 = 1_000;
 
 pub struct RequestQueue {
@@ -71,7 +71,7 @@ impl RequestQueue {
                 }
             }
         };
-        answer::secure(response.headers_mut());
+        response::secure(response.headers_mut());
         // A response from another member keeps its ID, because that member's log says more.
         if let Ok(id) = HeaderValue::from_str(&id) {
             response.headers_mut().entry(REQUEST_ID).or_insert(id);
@@ -79,12 +79,11 @@ impl RequestQueue {
         response
     }
 
-    /// Number of requests that panicked.
     pub(crate) fn panics(&self) -> u64 {
         self.panics.load(Relaxed)
     }
 
-    /// Number of requests that were refused or aborted because of overload.
+    /// Number of requests that were rejected or aborted because of overload.
     pub(crate) fn shed(&self) -> u64 {
         self.shed.load(Relaxed)
     }
@@ -93,13 +92,13 @@ impl RequestQueue {
         self.panics.fetch_add(1, Relaxed);
         error!(route, request = id, "a request of the dashboard panicked");
         let text = "the request failed because of a bug; this member's log has the details";
-        answer::error(StatusCode::INTERNAL_SERVER_ERROR, &ApiError::new("INTERNAL", text))
+        response::error(StatusCode::INTERNAL_SERVER_ERROR, &ApiError::new("INTERNAL", text))
     }
 
     fn busy(&self, why: String) -> Response<Body> {
         self.shed.fetch_add(1, Relaxed);
         let error = ApiError::new("BUSY", why).retry_after_ms(RETRY_MS);
-        answer::error(StatusCode::SERVICE_UNAVAILABLE, &error)
+        response::error(StatusCode::SERVICE_UNAVAILABLE, &error)
     }
 
     fn is_to_panic(&self, query: Option<&str>) -> bool {
@@ -108,7 +107,7 @@ impl RequestQueue {
     }
 }
 
-/// Aborts the request when nobody waits for it any more, because a client that disconnected needs no answer.
+/// Aborts the request when nobody waits for it any more, because a client that disconnected needs no response.
 struct Task(JoinHandle<Response<Body>>);
 
 impl Drop for Task {

@@ -1,4 +1,4 @@
-//! The routes of the page and its files, and the API routes that are answered from snapshots.
+//! The routes of the page and its files, and the API routes that are served from snapshots.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,11 +12,11 @@ use http::header::LOCATION;
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use utoipa::OpenApi;
 
-use crate::answer;
 use crate::assets::Tree;
 use crate::lists;
 use crate::page;
 use crate::query::{BadParameter, Query};
+use crate::response;
 use crate::snapshot::Snapshot;
 use crate::snapshot_poller::SnapshotPoller;
 use crate::source::{Depth, Source};
@@ -61,7 +61,7 @@ pub fn page(prefix: &str) -> Router<Arc<Shared>> {
     let last = prefix.rsplit('/').next().unwrap_or_default();
     // The redirect is relative, so that it works behind a proxy that adds a path prefix.
     let with_slash = HeaderValue::from_str(&format!("{last}/")).ok();
-    let to_folder = move || {
+    let to_directory = move || {
         let with_slash = with_slash.clone();
         async move {
             let mut response = Response::new(Body::empty());
@@ -71,7 +71,7 @@ pub fn page(prefix: &str) -> Router<Arc<Shared>> {
         }
     };
     Router::new()
-        .route(prefix, get(to_folder))
+        .route(prefix, get(to_directory))
         .route(&format!("{prefix}/"), get(shell))
         .route(&format!("{prefix}/assets/{{hash}}/{{*path}}"), get(file))
         .route(&format!("{prefix}/{{*path}}"), get(nothing))
@@ -80,7 +80,7 @@ pub fn page(prefix: &str) -> Router<Arc<Shared>> {
 async fn shell(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> Response<Body> {
     let snapshot = shared.poller.fresh(PAGE_TIMEOUT).await;
     let assets = shared.tree.reload();
-    page::render(&assets, &snapshot, shared.version, answer::takes_gzip(&headers))
+    page::render(&assets, &snapshot, shared.version, response::takes_gzip(&headers))
 }
 
 async fn file(
@@ -88,14 +88,14 @@ async fn file(
     Path((hash, path)): Path<(String, String)>,
     headers: HeaderMap,
 ) -> Response<Body> {
-    shared.tree.current().get(&hash, &path, answer::takes_gzip(&headers))
+    shared.tree.current().get(&hash, &path, response::takes_gzip(&headers))
 }
 
 async fn nothing(Path(path): Path<String>) -> Response<Body> {
     let text = format!(
         "there is no page {path:?}. All parts of the web page have addresses with a #, such as #/stores"
     );
-    answer::error(StatusCode::NOT_FOUND, &ApiError::new("NOT_FOUND", text))
+    response::error(StatusCode::NOT_FOUND, &ApiError::new("NOT_FOUND", text))
 }
 
 /// Stores, sorted by ID.
@@ -112,7 +112,7 @@ async fn nothing(Path(path): Path<String>) -> Response<Body> {
     responses(
         (status = 200, description = "A page of stores as the leader saw them at `as_of_ms`", body = StoreList),
         (status = 400, description = "A parameter is unknown or invalid", body = ApiError),
-        (status = 503, description = "This member has no data of a leader yet, or too many requests", body = ApiError),
+        (status = 503, description = "This member has no data from a leader yet, or too many requests", body = ApiError),
     )
 )]
 async fn stores(
@@ -139,7 +139,7 @@ async fn stores(
     responses(
         (status = 200, description = "A page of operators as the leader saw them at `as_of_ms`", body = OperatorList),
         (status = 400, description = "A parameter is unknown or invalid", body = ApiError),
-        (status = 503, description = "This member has no data of a leader yet, or too many requests", body = ApiError),
+        (status = 503, description = "This member has no data from a leader yet, or too many requests", body = ApiError),
     )
 )]
 async fn operators(
@@ -171,7 +171,7 @@ async fn members(
     }
     let snapshot = shared.poller.fresh(LIST_TIMEOUT).await;
     match &snapshot.members {
-        Some(members) => answer::packed_json(members, &headers),
+        Some(members) => response::packed_json(members, &headers),
         None => no_view(),
     }
 }
@@ -185,7 +185,7 @@ async fn members(
     responses(
         (status = 200, description = "The figures as the leader saw them at `as_of_ms`", body = Stats),
         (status = 400, description = "A parameter is unknown or invalid", body = ApiError),
-        (status = 503, description = "This member has no data of a leader yet, or too many requests", body = ApiError),
+        (status = 503, description = "This member has no data from a leader yet, or too many requests", body = ApiError),
     )
 )]
 async fn stats(
@@ -199,7 +199,7 @@ async fn stats(
     };
     let snapshot = shared.poller.fresh(LIST_TIMEOUT).await;
     match chosen(&snapshot, query.text("series")) {
-        Ok(Some(stats)) => answer::packed_json(&stats, &headers),
+        Ok(Some(stats)) => response::packed_json(&stats, &headers),
         Ok(None) => no_view(),
         Err(bad) => bad.response(),
     }
@@ -232,7 +232,7 @@ async fn stream(
         Err(bad) => bad.response(),
     };
     if let Ok(hash) = HeaderValue::from_str(&shared.tree.current().hash) {
-        response.headers_mut().insert(answer::HASH_HEADER, hash);
+        response.headers_mut().insert(response::HASH_HEADER, hash);
     }
     response
 }
@@ -262,10 +262,10 @@ async fn view(
         Err(bad) => return bad.response(),
     };
     match shared.source.lead_view(depth).await {
-        Some(view) => answer::packed_json(&view, &headers),
+        Some(view) => response::packed_json(&view, &headers),
         None => {
-            let text = "this member does not lead, or its planner did not answer in time";
-            answer::error(StatusCode::SERVICE_UNAVAILABLE, &ApiError::new("NOT_LEADER", text))
+            let text = "this member does not lead, or its planner did not respond in time";
+            response::error(StatusCode::SERVICE_UNAVAILABLE, &ApiError::new("NOT_LEADER", text))
         }
     }
 }
@@ -283,7 +283,7 @@ async fn view(
 )]
 async fn member(State(shared): State<Arc<Shared>>, RawQuery(query): RawQuery) -> Response<Body> {
     match Query::read(query.as_deref(), &[]) {
-        Ok(_) => answer::json(&shared.source.own()),
+        Ok(_) => response::json(&shared.source.own()),
         Err(bad) => bad.response(),
     }
 }
@@ -307,5 +307,5 @@ fn chosen(snapshot: &Snapshot, names: Option<&str>) -> Result<Option<Stats>, Bad
 fn no_view() -> Response<Body> {
     let text = "this member does not have this data yet";
     let error = ApiError::new("NO_VIEW", text).retry_after_ms(1_000);
-    answer::error(StatusCode::SERVICE_UNAVAILABLE, &error)
+    response::error(StatusCode::SERVICE_UNAVAILABLE, &error)
 }

@@ -46,7 +46,7 @@ impl Series {
     }
 }
 
-/// One decimal is enough for a line of 360 points, and more digits would make the answer longer.
+/// One decimal is enough for a line of 360 points, and more digits would make the response longer.
 fn rounded(value: f64) -> f64 {
     (value * 10.0).round() / 10.0
 }

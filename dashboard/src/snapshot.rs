@@ -76,7 +76,6 @@ impl Topic {
 }
 
 impl Snapshot {
-    /// The state before the first read.
     pub fn empty() -> Self {
         Self {
             revision: 0,

@@ -19,7 +19,7 @@ pub const INTERVAL: Duration = Duration::from_secs(1);
 /// Shortest time between two reads after an urgent change, such as a new leader. So the page also shows states that
 /// last less than a second.
 const URGENT_INTERVAL: Duration = Duration::from_millis(500);
-/// Largest age of a snapshot that answers a request without another read.
+/// Largest age of a snapshot that serves a request without another read.
 const FRESH: Duration = Duration::from_millis(1_500);
 /// How long after a request the poller keeps reading every second, in case another request follows.
 const ACTIVE_AFTER_REQUEST: Duration = Duration::from_secs(5);
@@ -80,7 +80,6 @@ impl SnapshotPoller {
         (self.newest.subscribe(), WatchGuard(Arc::clone(self)))
     }
 
-    /// Number of failed reads.
     pub fn failed(&self) -> u64 {
         self.failed.load(Relaxed)
     }
@@ -120,7 +119,7 @@ impl SnapshotPoller {
                     tokio::time::sleep_until(now + URGENT_INTERVAL).await;
                 }
                 () = self.read_requested.notified() => {
-                    // A request triggers a read at once, but still at most once per second.
+                    // A request triggers a read immediately, but still at most once per second.
                     tokio::time::sleep_until(now + INTERVAL).await;
                 }
             }

@@ -16,16 +16,15 @@ pub enum Depth {
 /// The server's side of the interface. The futures run on the dashboard's own thread. Each must end within about a
 /// second, and nothing else in the server may wait for them.
 pub trait Source: Send + Sync + 'static {
-    /// This member's own row in the list of members.
     fn own(&self) -> MemberRow;
 
-    /// This member's data about the cluster while it leads. `None` if it does not lead, or cannot answer at the moment.
+    /// This member's data about the cluster while it leads. `None` if it does not lead, or cannot respond at the moment.
     fn lead_view(&self, depth: Depth) -> BoxFuture<'static, Option<View>>;
 
     /// Reads all data, from this member and from others.
     fn read(&self, depth: Depth) -> BoxFuture<'static, SourceView>;
 
-    /// Changes after an event that the page must show at once, such as a leader change.
+    /// Changes after an event that the page must show immediately, such as a leader change.
     fn urgent_changes(&self) -> watch::Receiver<u64>;
 }
 
@@ -39,7 +38,7 @@ pub struct SourceView {
     pub cluster_id: Option<String>,
     /// This member's own health status. It is shown if the leader's is not available.
     pub own_health: Health,
-    /// The leader's data, if there is a leader and it answered.
+    /// The leader's data, if there is a leader and it responded.
     pub view: Option<View>,
     pub members: MemberList,
 }

@@ -19,8 +19,8 @@ use tokio::time::{Instant, timeout};
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::answer;
 use crate::query::{BadParameter, Query};
+use crate::response;
 use crate::snapshot::{Snapshot, Topic};
 use crate::snapshot_poller::{SnapshotPoller, WatchGuard};
 
@@ -35,7 +35,6 @@ const TIMEOUTS: StreamTimeouts = StreamTimeouts {
 /// Interval, in milliseconds, at which a page without a stream should poll.
 const POLL_MS: u64 = 10_000;
 
-/// State that all streams share.
 pub struct Streams {
     places: Arc<Semaphore>,
     /// Distinguishes the revisions of this process from those of earlier ones.
@@ -88,7 +87,7 @@ impl Streams {
         let Ok(place) = Arc::clone(&self.places).try_acquire_owned() else {
             let text = format!("{STREAMS_MAX} streams are open; ask each {} s instead", POLL_MS / 1_000);
             let error = ApiError::new("TOO_MANY_STREAMS", text).retry_after_ms(POLL_MS);
-            return answer::error(StatusCode::SERVICE_UNAVAILABLE, &error);
+            return response::error(StatusCode::SERVICE_UNAVAILABLE, &error);
         };
         let (snapshots, awake) = poller.follow();
         // The channel holds one item, because the next one is created only when there is room for it.
@@ -109,7 +108,7 @@ impl Streams {
             Response::new(Body::from_stream(ReceiverStream::new(body).map(Ok::<_, Infallible>)));
         let kind = HeaderValue::from_static("text/event-stream; charset=utf-8");
         response.headers_mut().insert(CONTENT_TYPE, kind);
-        // Proxies that buffer answers would break the stream.
+        // Proxies that buffer responses would break the stream.
         response
             .headers_mut()
             .insert(HeaderName::from_static("x-accel-buffering"), HeaderValue::from_static("no"));
@@ -130,7 +129,7 @@ struct StreamTimeouts {
     heartbeat: Duration,
     /// A client that does not read for this long gets all data again.
     slow: Duration,
-    /// A client that does not read for this long is disconnected, to free its place.
+    /// A client that does not read for this long is disconnected, to free its permit.
     gone: Duration,
 }
 
@@ -150,7 +149,7 @@ impl Pump {
     /// Runs until the client disconnects.
     async fn run(mut self, place: OwnedSemaphorePermit, awake: WatchGuard) {
         let mut said_at = Instant::now();
-        // A comment that is sent at once. It shows the client an open stream before there is a snapshot.
+        // A comment that is sent immediately. It shows the client an open stream before there is a snapshot.
         let mut hello = Some(Bytes::from_static(b":\n\n"));
         loop {
             let since = Instant::now();

@@ -198,7 +198,7 @@ impl Bed {
         (status, String::from_utf8(body.to_vec()).unwrap())
     }
 
-    /// Waits until the first view has been read. Requests before that can be refused.
+    /// Waits until the first view has been read. Requests before that can be rejected.
     async fn has_view(&self) {
         while self.get("/pd/api/v2/stores").await.0 == StatusCode::SERVICE_UNAVAILABLE {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
@@ -215,7 +215,7 @@ fn options() -> Options {
     Options { version: "0.1.0", page: true, prefix: Some("/ops/pd".into()), panic_word: None }
 }
 
-/// All routes, each with a path that it answers.
+/// All routes, each with a path that it serves.
 const ROUTES: [&str; 11] = [
     "/dashboard",
     "/dashboard/",
@@ -231,17 +231,17 @@ const ROUTES: [&str; 11] = [
 ];
 
 #[tokio::test]
-async fn every_answer_has_the_headers_and_only_get_is_answered() {
+async fn every_response_has_the_headers_and_only_get_is_served() {
     let bed = Bed::with_stores(vec![]);
     let mut ids = std::collections::BTreeSet::new();
     for path in ROUTES {
         for (method, allowed) in [(Method::GET, true), (Method::HEAD, true), (Method::POST, false)] {
             let response = bed.ask(method.clone(), path).await;
-            let refused = response.status() == StatusCode::METHOD_NOT_ALLOWED;
-            assert_eq!(refused, !allowed, "{method} {path}: {}", response.status());
+            let rejected = response.status() == StatusCode::METHOD_NOT_ALLOWED;
+            assert_eq!(rejected, !allowed, "{method} {path}: {}", response.status());
             let header = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok());
             if path != "/dashboard/" {
-                assert_eq!(header("content-security-policy"), Some(crate::answer::POLICY), "{path}");
+                assert_eq!(header("content-security-policy"), Some(crate::response::POLICY), "{path}");
             }
             assert_eq!(header("x-content-type-options"), Some("nosniff"), "{path}");
             assert_eq!(header("referrer-policy"), Some("no-referrer"), "{path}");
@@ -273,7 +273,7 @@ async fn the_page_has_the_health_status_in_it_and_markup_is_text() {
     let mut view = a_view(vec![]);
     view.health = Health { checks: vec![check], ..health(Severity::Degraded) };
     *bed.shown.view.lock() = Some(view);
-    // The first page may be answered before the first read has ended.
+    // The first page may be served before the first read has ended.
     bed.json("/pd/api/v2/stores").await;
     let (status, page) = bed.get("/dashboard/").await;
     assert_eq!(status, StatusCode::OK);
@@ -294,7 +294,7 @@ async fn the_page_may_ask_the_members_and_nobody_else() {
     let page = bed.ask(Method::GET, "/dashboard/").await;
     let policy = page.headers()["content-security-policy"].to_str().unwrap();
     let expected =
-        crate::answer::POLICY.replace("connect-src 'self'", "connect-src 'self' http://127.0.0.1:2379");
+        crate::response::POLICY.replace("connect-src 'self'", "connect-src 'self' http://127.0.0.1:2379");
     assert_eq!(policy, expected);
 }
 
@@ -302,12 +302,12 @@ async fn the_page_may_ask_the_members_and_nobody_else() {
 async fn the_page_s_files_lie_below_their_hash() {
     let bed = Bed::with_stores(vec![]);
     bed.has_view().await;
-    for folder in ["/dashboard/", "/ops/pd/"] {
-        let (_, page) = bed.get(folder).await;
+    for directory in ["/dashboard/", "/ops/pd/"] {
+        let (_, page) = bed.get(directory).await;
         let begin = page.find("assets/").expect("the page names its files");
         let base: String = page[begin..].chars().take_while(|letter| *letter != '"').collect();
-        let folder_of_hash: Vec<&str> = base.split('/').take(2).collect();
-        let path = format!("{folder}{}/main.js", folder_of_hash.join("/"));
+        let directory_of_hash: Vec<&str> = base.split('/').take(2).collect();
+        let path = format!("{directory}{}/main.js", directory_of_hash.join("/"));
         let response = bed.ask(Method::GET, &path).await;
         assert_eq!(response.status(), StatusCode::OK, "{path}");
         assert_eq!(response.headers()["cache-control"], "public, max-age=31536000, immutable");
@@ -326,7 +326,7 @@ async fn the_page_s_files_lie_below_their_hash() {
 }
 
 #[test]
-fn a_prefix_that_belongs_to_others_is_refused() {
+fn a_prefix_that_belongs_to_others_is_rejected() {
     for good in ["/dashboard", "/ops", "/ops/pd", "/~a/b-c_d.e"] {
         assert!(check_prefix(good).is_ok(), "{good}");
     }
@@ -409,7 +409,7 @@ async fn a_read_that_panics_keeps_the_last_snapshot() {
 }
 
 #[tokio::test]
-async fn the_sixty_fifth_stream_is_refused_and_may_poll() {
+async fn the_sixty_fifth_stream_is_rejected_and_may_poll() {
     let bed = Bed::with_stores(vec![]);
     let mut open = Vec::new();
     for _ in 0..crate::stream::STREAMS_MAX {
@@ -418,10 +418,13 @@ async fn the_sixty_fifth_stream_is_refused_and_may_poll() {
         assert_eq!(response.headers()["content-type"], "text/event-stream; charset=utf-8");
         open.push(response);
     }
-    let refused = bed.ask(Method::GET, "/pd/api/v2/stream").await;
-    assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
-    let refused = bed.json("/pd/api/v2/stream").await;
-    assert_eq!((&refused["code"], &refused["retry_after_ms"]), (&"TOO_MANY_STREAMS".into(), &10_000.into()));
+    let rejected = bed.ask(Method::GET, "/pd/api/v2/stream").await;
+    assert_eq!(rejected.status(), StatusCode::SERVICE_UNAVAILABLE);
+    let rejected = bed.json("/pd/api/v2/stream").await;
+    assert_eq!(
+        (&rejected["code"], &rejected["retry_after_ms"]),
+        (&"TOO_MANY_STREAMS".into(), &10_000.into())
+    );
     open.pop();
     while bed.ask(Method::GET, "/pd/api/v2/stream?topics=stores").await.status() != StatusCode::OK {}
 }

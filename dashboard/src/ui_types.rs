@@ -1,4 +1,4 @@
-//! Generates `ui/types.d.ts`, the types of the answers that the page reads. They come from the schemas of the model, so
+//! Generates `ui/types.d.ts`, the types of the responses that the page reads. They come from the schemas of the model, so
 //! the page's type checker finds every field that was added, removed or changed. `make generate` writes the file again.
 
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Answers in the form that tools for tikv/pd expect: JSON with an indent of two spaces and a newline at the end.
+//! Responses in the form that tools for tikv/pd expect: JSON with an indent of two spaces and a newline at the end.
 //! Errors are JSON strings.
 
 use std::fmt;
@@ -17,20 +17,18 @@ const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=UTF-8");
 /// The content type of Region lists, as in tikv/pd.
 const STREAM: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
-/// Most answers fit into so many bytes.
-const USUAL_ANSWER_BYTES: usize = 1 << 10;
+/// Most responses fit into this many bytes.
+const USUAL_RESPONSE_BYTES: usize = 1 << 10;
 
-/// An answer with status 200.
 pub fn ok<T: Serialize>(value: &T) -> Response<Body> {
-    answer(StatusCode::OK, value)
+    with_status(StatusCode::OK, value)
 }
 
 /// An error: its text as a JSON string.
 pub fn error(status: StatusCode, text: &str) -> Response<Body> {
-    answer(status, &text)
+    with_status(status, &text)
 }
 
-/// An error of the caller: the request is invalid.
 pub fn bad_request(text: impl AsRef<str>) -> Response<Body> {
     error(StatusCode::BAD_REQUEST, text.as_ref())
 }
@@ -43,13 +41,13 @@ pub fn failed(why: impl fmt::Display) -> Response<Body> {
 /// An error of the caller as an object with a code. Some routes of tikv/pd use this form.
 pub fn bad_input(text: impl AsRef<str>) -> Response<Body> {
     let data = InputData { offset: None };
-    answer(StatusCode::BAD_REQUEST, &InputError { code: "input", msg: text.as_ref(), data })
+    with_status(StatusCode::BAD_REQUEST, &InputError { code: "input", msg: text.as_ref(), data })
 }
 
 /// The same form for a body that is not JSON.
 pub fn bad_body(malformed: Malformed) -> Response<Body> {
     let data = InputData { offset: malformed.offset };
-    answer(StatusCode::BAD_REQUEST, &InputError { code: "input", msg: &malformed.text, data })
+    with_status(StatusCode::BAD_REQUEST, &InputError { code: "input", msg: &malformed.text, data })
 }
 
 /// Plain text with status 200.
@@ -57,7 +55,6 @@ pub fn text(words: impl Into<Body>) -> Response<Body> {
     with_type(StatusCode::OK, TEXT, words.into())
 }
 
-/// An empty answer with status 200.
 pub fn empty() -> Response<Body> {
     Response::new(Body::empty())
 }
@@ -67,8 +64,8 @@ pub fn stream(body: Body) -> Response<Body> {
     with_type(StatusCode::OK, STREAM, body)
 }
 
-pub fn answer<T: Serialize>(status: StatusCode, value: &T) -> Response<Body> {
-    let mut text = Vec::with_capacity(USUAL_ANSWER_BYTES);
+pub fn with_status<T: Serialize>(status: StatusCode, value: &T) -> Response<Body> {
+    let mut text = Vec::with_capacity(USUAL_RESPONSE_BYTES);
     match serde_json::to_writer_pretty(&mut text, value) {
         Ok(()) => {
             text.push(b'\n');
@@ -89,7 +86,7 @@ pub fn v2_style<T: Serialize>(status: StatusCode, value: &T) -> Response<Body> {
 }
 
 fn not_encoded(error: &serde_json::Error) -> Response<Body> {
-    let text = format!("\"cannot encode the answer: {error}\"\n");
+    let text = format!("\"cannot encode the response: {error}\"\n");
     with_type(StatusCode::INTERNAL_SERVER_ERROR, JSON, Body::from(text))
 }
 

@@ -11,7 +11,7 @@ const VALUE_BYTES: usize = 32;
 /// Most memory for a large parsed body, as a multiple of its size. The requests of TiDB have a factor of 2 to 6.
 const GROWTH_MAX: usize = 10;
 
-/// Why a body is refused.
+/// Why a body is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Malformed {
     pub text: String,
@@ -73,8 +73,8 @@ mod tests {
     fn a_large_body_of_empty_objects_is_rejected_before_it_is_parsed() {
         let list = |entry: &str| format!("[{}]", vec![entry; super::BODY_BYTES_MAX / entry.len()].join(","));
         for entry in ["{}", r#""""#] {
-            let refused = parse::<Value>(list(entry).as_bytes()).unwrap_err();
-            assert!(refused.text.contains("too many objects or values"), "{refused:?}");
+            let rejected = parse::<Value>(list(entry).as_bytes()).unwrap_err();
+            assert!(rejected.text.contains("too many objects or values"), "{rejected:?}");
         }
         let deletion = r#"{"group_id":"TiDB_DDL_100","group_index":0,"group_override":false,"rules":null}"#;
         for entry in [deletion, r#""schema/d/t""#] {
@@ -117,8 +117,8 @@ mod tests {
 
     #[test]
     fn json_of_another_type_names_what_was_expected() {
-        let refused = parse::<String>(b"{\"a\": 1}").unwrap_err();
-        assert_eq!(refused.text, "json: line 1: expected a string, found an object");
-        assert_eq!(refused.offset, None);
+        let rejected = parse::<String>(b"{\"a\": 1}").unwrap_err();
+        assert_eq!(rejected.text, "json: line 1: expected a string, found an object");
+        assert_eq!(rejected.offset, None);
     }
 }

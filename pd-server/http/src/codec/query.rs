@@ -13,7 +13,6 @@ use serde_json::Value;
 pub struct Query(Vec<(Vec<u8>, Vec<u8>)>);
 
 impl Query {
-    /// Reads a query string.
     pub fn parse(text: &str) -> Self {
         let pairs = text.split('&').filter(|pair| !pair.is_empty()).filter_map(|pair| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -82,7 +81,6 @@ pub fn read_key(given: &[u8], query: &Query) -> Result<Vec<u8>, String> {
     if input::same(&query.text("format"), "hex") { hex_key(given) } else { Ok(given.to_vec()) }
 }
 
-/// Reads a key in hex.
 pub fn hex_key(given: &[u8]) -> Result<Vec<u8>, String> {
     placement_rules::hex_key(given).map(Vec::from)
 }

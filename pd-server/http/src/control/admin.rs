@@ -24,7 +24,7 @@ pub fn routes() -> Vec<Route> {
     ]
 }
 
-/// Changes the log level of this process at once. Each member has its own level.
+/// Changes the log level of this process immediately. Each member has its own level.
 async fn set_log_level(body: Bytes) -> HttpResult {
     let name: String = json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
     let Some(level) = LogLevel::parse(&name) else {
@@ -48,7 +48,7 @@ async fn reset_ts(session: Session, body: Bytes) -> HttpResult {
         Ok(()) => Ok(json::ok(&"Reset ts successfully.")),
         Err(ResetError::Kv(error)) => Err(not_written(&error, &error.to_string())),
         Err(ResetError::Tso(error)) => Err(json::error(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())),
-        Err(refused) => Err(json::error(StatusCode::FORBIDDEN, &refused.to_string())),
+        Err(rejected) => Err(json::error(StatusCode::FORBIDDEN, &rejected.to_string())),
     }
 }
 
@@ -70,8 +70,8 @@ async fn raise_ids(session: Session, body: Bytes) -> HttpResult {
     match session.raise_ids(id, Vec::new()).await {
         Ok(_) => Ok(json::text("")),
         Err(IdError::Reserve(error)) => Err(not_written(&error, &error.to_string())),
-        Err(refused @ (IdError::NotAbove { .. } | IdError::TooHigh(_))) => {
-            Err(json::bad_request(refused.to_string()))
+        Err(rejected @ (IdError::NotAbove { .. } | IdError::TooHigh(_))) => {
+            Err(json::bad_request(rejected.to_string()))
         }
         Err(error @ (IdError::Exhausted(_) | IdError::Broken(_) | IdError::Contended)) => {
             Err(json::failed(error))

@@ -65,7 +65,7 @@ struct ClusterView {
     max_peer_count: u64,
 }
 
-/// The cluster ID and the configured number of replicas. Also answers before the cluster is bootstrapped.
+/// The cluster ID and the configured number of replicas. It is also available before the cluster is bootstrapped.
 async fn cluster(session: Session) -> HttpResult {
     Ok(json::ok(&ClusterView {
         id: session.cluster_id,
@@ -163,7 +163,7 @@ struct ProcessView {
     kernel_type: &'static str,
 }
 
-/// Version and start time of this process. Each member answers for itself.
+/// Version and start time of this process. Each member responds for itself.
 async fn process(State(config): State<ReplicatedConfig>) -> Response<Body> {
     json::ok(&ProcessView {
         build_ts: "",
@@ -200,7 +200,6 @@ async fn min_resolved(session: Session, query: Query) -> HttpResult {
     Ok(json::ok(&min_resolved_view(&session, least, Some(stores))))
 }
 
-/// The smallest resolved timestamp of one store.
 async fn min_resolved_of(session: Session, Path(id): Path<String>) -> HttpResult {
     let id = query::id(&id).map_err(json::bad_request)?;
     let cluster = session.bootstrapped()?;

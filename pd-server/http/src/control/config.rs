@@ -32,34 +32,27 @@ use crate::tenant::resource_groups;
 const CALLER: &str = "x-caller-id";
 const UPDATED: &str = "The config is updated.";
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/pd/api/v1/config", Read, LeaderOrLocal, whole).label("GetConfig"),
         Route::post("/pd/api/v1/config", Operate, Leader, change).label("SetConfig"),
         Route::get("/pd/api/v1/config/default", Read, Leader, defaults).label("GetDefaultConfig"),
         Route::get("/pd/api/v1/config/schedule", Read, Leader, schedule).label("GetScheduleConfig"),
-        Route::post("/pd/api/v1/config/schedule", Operate, Leader, change_schedule)
-            .label("SetScheduleConfig"),
+        Route::post("/pd/api/v1/config/schedule", Operate, Leader, change_schedule).label("SetScheduleConfig"),
         Route::get("/pd/api/v1/config/replicate", Read, Leader, replication).label("GetReplicationConfig"),
-        Route::post("/pd/api/v1/config/replicate", Operate, Leader, change_replication)
-            .label("SetReplicationConfig"),
+        Route::post("/pd/api/v1/config/replicate", Operate, Leader, change_replication).label("SetReplicationConfig"),
         Route::get("/pd/api/v1/config/pd-server", Read, Leader, pd_server).label("GetPDServerConfig"),
-        Route::get("/pd/api/v1/config/cluster-version", Read, Leader, cluster_version)
-            .label("GetClusterVersion"),
-        Route::post("/pd/api/v1/config/cluster-version", Operate, Leader, change_cluster_version)
-            .label("SetClusterVersion"),
-        Route::get("/pd/api/v1/config/label-property", Read, Leader, label_properties)
-            .label("GetLabelPropertyConfig"),
-        Route::post("/pd/api/v1/config/label-property", Operate, Leader, change_label_property)
-            .label("SetLabelPropertyConfig"),
-        Route::get("/pd/api/v1/config/replication-mode", Read, Leader, replication_mode)
-            .label("GetReplicationModeConfig"),
-        Route::post("/pd/api/v1/config/replication-mode", Operate, Leader, change_replication_mode)
-            .label("SetReplicationModeConfig"),
+        Route::get("/pd/api/v1/config/cluster-version", Read, Leader, cluster_version).label("GetClusterVersion"),
+        Route::post("/pd/api/v1/config/cluster-version", Operate, Leader, change_cluster_version).label("SetClusterVersion"),
+        Route::get("/pd/api/v1/config/label-property", Read, Leader, label_properties).label("GetLabelPropertyConfig"),
+        Route::post("/pd/api/v1/config/label-property", Operate, Leader, change_label_property).label("SetLabelPropertyConfig"),
+        Route::get("/pd/api/v1/config/replication-mode", Read, Leader, replication_mode).label("GetReplicationModeConfig"),
+        Route::post("/pd/api/v1/config/replication-mode", Operate, Leader, change_replication_mode).label("SetReplicationModeConfig"),
     ]
 }
 
-/// This member's own configuration and the shared one. Each member answers for itself.
+/// This member's own configuration and the shared one. Each member responds for itself.
 async fn whole(
     State(config): State<Arc<Config>>,
     State(replicated_config): State<ReplicatedConfig>,
@@ -70,7 +63,6 @@ async fn whole(
     json::ok(&process_document(&config, log_level(&config), &replicated_config.now(), &stores))
 }
 
-/// The configuration with all defaults.
 async fn defaults() -> Response<Body> {
     json::ok(&default_document())
 }
@@ -100,7 +92,7 @@ async fn label_properties(session: Session) -> Response<Body> {
     json::ok(&session.replicated_config().now().label_property.clone().unwrap_or_default())
 }
 
-/// Changes items by name, either all or none. With `ttlSecond` the change is temporary, and 0 ends it.
+/// Changes settings by name, either all or none. With `ttlSecond` the change is temporary, and 0 ends it.
 async fn change(session: Session, query: Query, headers: HeaderMap, body: Bytes) -> HttpResult {
     let items = object(&body).map_err(json::bad_request)?;
     let seconds = match query.text("ttlSecond") {
@@ -116,7 +108,7 @@ async fn change(session: Session, query: Query, headers: HeaderMap, body: Bytes)
     }
     if let Some(seconds) = seconds {
         let edit = |draft: &mut Draft| change_for(draft, &items, session.ttl_start_ms(), seconds);
-        return Ok(answer(configure(&session, &headers, edit).await, UPDATED));
+        return Ok(respond(configure(&session, &headers, edit).await, UPDATED));
     }
     // The log level belongs to this process and is not replicated. It changes after everything else.
     let (levels, others): (Vec<_>, Vec<_>) = items.iter().partition(|(name, _)| is_log(name));
@@ -141,11 +133,11 @@ async fn change(session: Session, query: Query, headers: HeaderMap, body: Bytes)
         let edit = |draft: &mut Draft| replicated.iter().try_for_each(|(name, value)| draft.set(name, value));
         let changed = configure(&session, &headers, edit).await;
         if changed.is_err() {
-            return Ok(answer(changed, UPDATED));
+            return Ok(respond(changed, UPDATED));
         }
     }
     if !controller.is_empty() {
-        session.resource_groups.change_controller(&controller).await.map_err(resource_groups::refused)?;
+        session.resource_groups.change_controller(&controller).await.map_err(resource_groups::rejected)?;
     }
     if let Some(level) = level {
         logging::set_level(level);
@@ -167,7 +159,6 @@ async fn change_replication_mode(session: Session, headers: HeaderMap, body: Byt
     change_section(&session, &headers, &body, "replication-mode", updated).await
 }
 
-/// Changes items of one section.
 async fn change_section(
     session: &Session,
     headers: &HeaderMap,
@@ -179,14 +170,14 @@ async fn change_section(
     let changed = configure(session, headers, |draft| draft.set_section(section, &items)).await;
     Ok(match &changed {
         // For a value of a wrong type, tikv/pd has a separate form of error.
-        Err(ConfigChangeError::Refused(refused @ SettingError::Kind(_))) => {
-            json::bad_input(refused.to_string())
+        Err(ConfigChangeError::Refused(rejected @ SettingError::Kind(_))) => {
+            json::bad_input(rejected.to_string())
         }
-        // tikv/pd answers with this status.
-        Err(ConfigChangeError::Refused(refused @ SettingError::Isolation)) => {
-            json::error(StatusCode::INTERNAL_SERVER_ERROR, &refused.to_string())
+        // tikv/pd responds with this status.
+        Err(ConfigChangeError::Refused(rejected @ SettingError::Isolation)) => {
+            json::error(StatusCode::INTERNAL_SERVER_ERROR, &rejected.to_string())
         }
-        Ok(_) | Err(_) => answer(changed, updated),
+        Ok(_) | Err(_) => respond(changed, updated),
     })
 }
 
@@ -199,14 +190,14 @@ async fn change_cluster_version(session: Session, headers: HeaderMap, body: Byte
     };
     let version = match version::parse(text) {
         Ok(version) => version,
-        // tikv/pd answers with this status.
+        // tikv/pd responds with this status.
         Err(error) => {
             let failed = Internal { code: "internal", msg: error.to_string(), data: Map::new() };
-            return Err(json::answer(StatusCode::INTERNAL_SERVER_ERROR, &failed));
+            return Err(json::with_status(StatusCode::INTERNAL_SERVER_ERROR, &failed));
         }
     };
     let changed = configure(&session, &headers, |draft| draft.set_cluster_version(&version)).await;
-    Ok(answer(changed, "The cluster version is updated."))
+    Ok(respond(changed, "The cluster version is updated."))
 }
 
 /// Adds or removes a label property, which gives a label of stores a meaning.
@@ -227,7 +218,7 @@ async fn change_label_property(session: Session, headers: HeaderMap, body: Bytes
         "delete" => configure(&session, &headers, |draft| draft.forget_label_property(kind, &label)).await,
         _ => return Err(json::bad_request(format!("unknown action {action}: set and delete are known"))),
     };
-    Ok(answer(changed, UPDATED))
+    Ok(respond(changed, UPDATED))
 }
 
 /// An error in a form that only one route uses.
@@ -238,12 +229,10 @@ struct Internal {
     data: Map<String, Value>,
 }
 
-/// The current log level of this process.
 pub fn log_level(config: &Config) -> LogLevel {
     logging::level().unwrap_or(config.log.level)
 }
 
-/// Changes the shared configuration on its leader.
 pub async fn configure(
     session: &Session,
     headers: &HeaderMap,
@@ -253,7 +242,7 @@ pub async fn configure(
     session.configure(by, edit).await.map(drop)
 }
 
-pub fn answer(changed: Result<(), ConfigChangeError>, updated: &str) -> Response<Body> {
+pub fn respond(changed: Result<(), ConfigChangeError>, updated: &str) -> Response<Body> {
     match changed {
         Ok(()) => json::ok(&updated),
         Err(ConfigChangeError::Refused(refusal)) => json::bad_request(refusal.to_string()),
@@ -276,7 +265,7 @@ fn change_for(
     })
 }
 
-/// Reads a body with items. `null` means no items, as in tikv/pd.
+/// Reads a body with settings. `null` means none, as in tikv/pd.
 fn object(body: &[u8]) -> Result<Map<String, Value>, String> {
     match json_body::parse(body).map_err(|malformed| malformed.text)? {
         Value::Object(items) => Ok(items),

@@ -22,13 +22,13 @@ use crate::HttpResult;
 use crate::codec::{json, json_body, query};
 use crate::routing::{Route, RouteEndpoint, Session, not_written};
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/pd/api/v1/service-middleware/config", Read, Leader, show).exempt(),
         Route::post("/pd/api/v1/service-middleware/config", Admin, Leader, switch).exempt(),
         Route::post("/pd/api/v1/service-middleware/config/rate-limit", Operate, Leader, limit_route).exempt(),
-        Route::post("/pd/api/v1/service-middleware/config/grpc-rate-limit", Operate, Leader, limit_call)
-            .exempt(),
+        Route::post("/pd/api/v1/service-middleware/config/grpc-rate-limit", Operate, Leader, limit_call).exempt(),
     ]
 }
 
@@ -155,7 +155,7 @@ async fn limit(
     let edit = move |config: &mut MiddlewareConfig| {
         config.set_limit(&target, |limit: &mut CallLimit| {
             if let Some(qps) = qps {
-                // As in tikv/pd, the requests of one second may come at once.
+                // As in tikv/pd, the requests of one second may arrive in one burst.
                 let burst = if qps > 0.0 { (qps as u64).max(1) } else { 0 };
                 (limit.qps, limit.burst) = (qps, burst);
             }

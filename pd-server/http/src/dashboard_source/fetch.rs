@@ -1,5 +1,5 @@
 //! Asks other members, at their client addresses, for data that only they have. Requests have limits on time and size. A member
-//! that does not answer counts as unknown, and nobody waits for it.
+//! that does not respond counts as unknown, and nobody waits for it.
 
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ use tls::{Connector, Protocol, Tls};
 use tokio::time::timeout;
 use tracing::debug;
 
-/// Longest time for an answer. The page reads data once a second, so a later answer would be outdated.
+/// The longest time for a response. The page reads data once a second, so a later response would be outdated.
 const LIMIT: Duration = Duration::from_millis(800);
-/// Most bytes of an answer, the same as for answers of the dashboard.
-const BYTES_MAX: usize = dashboard::answer::BYTES_MAX;
+/// The maximum number of bytes of a response, the same as for responses of the dashboard.
+const BYTES_MAX: usize = dashboard::response::BYTES_MAX;
 
 /// Client for requests to other members. Cheap to clone.
 #[derive(Clone)]
@@ -33,7 +33,6 @@ impl Fetch {
         Self { client: Client::builder(TokioExecutor::new()).build(tls.connector(Protocol::Http1, LIMIT)) }
     }
 
-    /// Asks the leader for its view.
     pub async fn view(&self, leader: &Member, depth: Depth) -> Option<View> {
         match depth {
             Depth::Figures => self.json(leader, "/pd/api/v2/view?rows=0").await,
@@ -41,7 +40,6 @@ impl Fetch {
         }
     }
 
-    /// Asks a member for its own row.
     pub async fn member(&self, member: &Member) -> Option<MemberRow> {
         self.json(member, "/pd/api/v2/member").await
     }
@@ -50,17 +48,17 @@ impl Fetch {
         let url = member.client_urls.first()?;
         let address: Uri = format!("{}{path}", url.trim_end_matches('/')).parse().ok()?;
         let exchange = async {
-            let answer = self.client.get(address).await.map_err(|error| error.to_string())?;
-            if !answer.status().is_success() {
-                return Err(answer.status().to_string());
+            let response = self.client.get(address).await.map_err(|error| error.to_string())?;
+            if !response.status().is_success() {
+                return Err(response.status().to_string());
             }
-            let body = Limited::new(answer.into_body(), BYTES_MAX).collect().await;
+            let body = Limited::new(response.into_body(), BYTES_MAX).collect().await;
             let body = body.map_err(|error| error.to_string())?.to_bytes();
             serde_json::from_slice(&body).map_err(|error| error.to_string())
         };
-        let answer = timeout(LIMIT, exchange).await.unwrap_or_else(|_| Err("no answer in time".to_owned()));
-        answer
-            .inspect_err(|why| debug!(member = member.name, path, why, "another member did not answer"))
+        let response = timeout(LIMIT, exchange).await.unwrap_or_else(|_| Err("timed out".to_owned()));
+        response
+            .inspect_err(|why| debug!(member = member.name, path, why, "another member did not respond"))
             .ok()
     }
 }

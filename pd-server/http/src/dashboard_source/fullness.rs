@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 const APART_MS: u64 = 60_000;
 /// Most samples per store: one hour.
 const KEPT: usize = 61;
-/// Least time between the samples that an estimate uses.
+/// The shortest time between the samples that an estimate uses.
 const SPAN_MS_MIN: u64 = 5 * 60_000;
 /// Longest estimate: one year. A disk that lasts longer counts as not filling up.
 const FULL_S_MAX: u64 = 365 * 86_400;

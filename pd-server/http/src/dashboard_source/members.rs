@@ -1,4 +1,4 @@
-//! Members as rows of the page. Each member reports its own row. For a member that does not answer, the last row is
+//! Members as rows of the page. Each member reports its own row. For a member that does not respond, the last row is
 //! shown with its age.
 
 use std::collections::BTreeMap;
@@ -17,8 +17,8 @@ use pd_member::{Member, MemberId};
 use pd_records::tso::LOGICAL_BITS;
 use raft_core::Role;
 
+use super::directory::Directory;
 use super::fetch::Fetch;
-use super::folder::Folder;
 use super::leaders::Leaders;
 use super::meter::Meter;
 use super::now_ms;
@@ -26,8 +26,7 @@ use super::now_ms;
 /// Longest wait for the disk. The data is only for display.
 const DISK_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The row of this member.
-pub fn own(app: &AppState, meter: &Meter, folder: &Arc<Folder>) -> MemberRow {
+pub fn own(app: &AppState, meter: &Meter, directory: &Arc<Directory>) -> MemberRow {
     let own = app.pd.members.own();
     let status = app.pd.raft.status(PD_GROUP).map(|status| status.borrow().clone());
     let role = match status.as_ref().map(|status| (status.role, &status.conf_state)) {
@@ -47,7 +46,7 @@ pub fn own(app: &AppState, meter: &Meter, folder: &Arc<Folder>) -> MemberRow {
         fsync_p99_ms: rates.sync_p99_ms,
         clock_ms: Some(now_ms),
         version: own.program_version.clone(),
-        data_bytes: folder.bytes(),
+        data_bytes: directory.bytes(),
         last_heard_ms: Some(now_ms),
         ..unknown(own)
     }
@@ -57,8 +56,8 @@ pub fn own(app: &AppState, meter: &Meter, folder: &Arc<Folder>) -> MemberRow {
 #[derive(Clone, Copy)]
 pub struct RowSources<'a> {
     pub meter: &'a Meter,
-    /// Measures this member's data folder.
-    pub folder: &'a Arc<Folder>,
+    /// Measures this member's data directory.
+    pub directory: &'a Arc<Directory>,
     pub fetch: &'a Fetch,
 }
 
@@ -73,7 +72,7 @@ impl Others {
         let own_id = app.pd.members.own().id;
         let asked = members.iter().map(async |member| {
             if member.id == own_id {
-                return own(app, sources.meter, sources.folder);
+                return own(app, sources.meter, sources.directory);
             }
             match depth {
                 Depth::Figures => self.kept(member, None),
@@ -96,7 +95,7 @@ impl Others {
         // The other clock was read between these two times, so their middle is the best estimate.
         let middle_ms = before_ms.midpoint(after_ms);
         let offset = row.clock_ms.map(|theirs| signed(theirs).saturating_sub(signed(middle_ms)));
-        // The ID, name and URLs come from our own list of members, not from the program that answers at the address.
+        // The ID, name and URLs come from our own list of members, not from the program that responds at the address.
         let known = unknown(member);
         let row = MemberRow {
             id: known.id,
@@ -126,7 +125,6 @@ pub struct GroupHistory<'a> {
     pub safe_point: Option<u64>,
 }
 
-/// The list for the page.
 pub fn list(
     app: &AppState,
     rows: Vec<MemberRow>,
@@ -136,7 +134,7 @@ pub fn list(
     as_of_ms: u64,
 ) -> MemberList {
     let state = app.pd.leadership.state();
-    // The leader knows best when it started to lead. Without its answer, the time that this member saw is used.
+    // The leader knows best when it started to lead. Without its response, the time that this member saw is used.
     let reported = view.filter(|view| state.leader.as_ref().is_some_and(|leader| leader.name == view.from));
     let leads_since_ms = reported.and_then(|view| view.leads_since_ms).or_else(|| kept.leaders.since_ms());
     MemberList {
@@ -153,7 +151,7 @@ pub fn list(
     }
 }
 
-/// The GC safe point that this member has applied. `None` if there is none, or if the disk does not answer in time.
+/// The GC safe point that this member has applied. `None` if there is none, or if the disk does not respond in time.
 pub async fn gc_safe_point(app: &AppState) -> Option<u64> {
     let read = |kv: &Kv| kv.cluster_id().map(|id| kv.get(&Keys::new(id).gc_safe_point())).transpose();
     let found = app.pd.kv.read_for_display(DISK_TIMEOUT, read).await.ok().flatten().flatten();

@@ -10,7 +10,7 @@ use raft_core::Tally;
 
 /// Time over which a rate is computed: long enough to be stable, short enough to be current.
 const SPAN: Duration = Duration::from_secs(5);
-/// Least time between two readings. Several viewers share them.
+/// The shortest time between two readings. Several viewers share them.
 const APART: Duration = Duration::from_millis(500);
 /// Time over which the syncs of the log are measured. They are rare on an idle member.
 const SYNC_SPAN: Duration = Duration::from_secs(30);

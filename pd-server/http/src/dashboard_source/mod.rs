@@ -3,8 +3,8 @@
 //! Everything here runs on the dashboard's own thread. The planner's owner gets one question at a time ([`view`]).
 //! While that question waits, no other is sent, so the page never adds load to an owner that is behind.
 
+mod directory;
 mod fetch;
-mod folder;
 mod fullness;
 mod leaders;
 mod members;
@@ -21,8 +21,8 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::Request;
 use dashboard::{Dashboard, Depth, Options, Source, SourceView};
+use directory::Directory;
 use fetch::Fetch;
-use folder::Folder;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::Response;
@@ -62,9 +62,9 @@ async fn serve(Extension(endpoint): Extension<Arc<RouteEndpoint>>, request: Requ
 /// Starts the dashboard's thread, and registers its metrics.
 pub fn start(app: &AppState, stop: &CancellationToken) -> io::Result<Arc<Dashboard>> {
     let leaders = Leaders::follow(&app.pd, stop.clone());
-    let folder = Folder::new(app.pd.config.data_dir.clone());
+    let directory = Directory::new(app.pd.config.data_dir.clone());
     let source = Arc::new(PageSource {
-        folder,
+        directory,
         app: app.clone(),
         meter: Arc::new(Meter::default()),
         fetch: Fetch::new(&app.pd.config.tls),
@@ -82,7 +82,7 @@ pub fn start(app: &AppState, stop: &CancellationToken) -> io::Result<Arc<Dashboa
     let config = &app.pd.config.dashboard;
     let prefix = Some(config.public_path_prefix.clone());
     if let Some(Err(error)) = prefix.as_deref().map(dashboard::check_prefix) {
-        warn!(%error, "the page is below /dashboard only");
+        warn!(%error, "the web page is served only at /dashboard");
     }
     let options = Options { version: pd_records::OWN_VERSION, page: config.enabled, prefix, panic_word };
     let dashboard = Arc::new(Dashboard::start(source, options, stop.clone())?);
@@ -92,7 +92,7 @@ pub fn start(app: &AppState, stop: &CancellationToken) -> io::Result<Arc<Dashboa
         out.gauge("pd_dashboard_streams", "Open streams of the web page.", counts.streams as f64);
         let help = "Requests of the web page that panicked.";
         out.counter("pd_dashboard_panics_total", help, counts.panics as f64);
-        let help = "Requests of the web page that were refused because there were too many.";
+        let help = "Requests of the web page that were rejected because there were too many.";
         out.counter("pd_dashboard_shed_total", help, counts.shed as f64);
         let help = "Snapshots for the web page that failed.";
         out.counter("pd_dashboard_failed_looks_total", help, counts.failed_reads as f64);
@@ -100,10 +100,9 @@ pub fn start(app: &AppState, stop: &CancellationToken) -> io::Result<Arc<Dashboa
     Ok(dashboard)
 }
 
-/// The data source of the page on this member.
 struct PageSource {
     app: AppState,
-    folder: Arc<Folder>,
+    directory: Arc<Directory>,
     meter: Arc<Meter>,
     fetch: Fetch,
     others: Arc<Others>,
@@ -113,7 +112,7 @@ struct PageSource {
 
 impl Source for PageSource {
     fn own(&self) -> MemberRow {
-        members::own(&self.app, &self.meter, &self.folder)
+        members::own(&self.app, &self.meter, &self.directory)
     }
 
     fn lead_view(&self, depth: Depth) -> BoxFuture<'static, Option<View>> {
@@ -129,8 +128,8 @@ impl Source for PageSource {
     fn read(&self, depth: Depth) -> BoxFuture<'static, SourceView> {
         let own_view = self.lead_view(depth);
         let (app, meter, fetch) = (self.app.clone(), Arc::clone(&self.meter), self.fetch.clone());
-        let (others, leaders, folder) =
-            (Arc::clone(&self.others), Arc::clone(&self.leaders), Arc::clone(&self.folder));
+        let (others, leaders, directory) =
+            (Arc::clone(&self.others), Arc::clone(&self.leaders), Arc::clone(&self.directory));
         async move {
             let leader = app.pd.leadership.state().leader;
             let own = app.pd.members.own();
@@ -144,7 +143,7 @@ impl Source for PageSource {
                 },
                 others.rows(
                     &app,
-                    members::RowSources { meter: &meter, folder: &folder, fetch: &fetch },
+                    members::RowSources { meter: &meter, directory: &directory, fetch: &fetch },
                     depth
                 ),
                 app.health_monitor.health(),

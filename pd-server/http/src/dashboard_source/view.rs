@@ -33,9 +33,9 @@ pub struct Viewer {
     fullness: Mutex<Fullness>,
 }
 
-/// The planner's answer.
+/// The planner's response.
 pub struct PlannerView {
-    /// The planner's time of the answer.
+    /// The planner's time of the response.
     pub now: Time,
     pub stores: BTreeMap<u64, KnownStore>,
     /// Running operators, at most [`operators::RUNNING_MAX`].
@@ -57,7 +57,7 @@ struct ClusterSnapshot {
 }
 
 impl Viewer {
-    /// The view of this member. `None` if it does not lead, or if the planner's owner does not answer in time.
+    /// The view of this member. `None` if it does not lead, or if the planner's owner does not respond in time.
     pub async fn view(&self, app: &AppState, meter: &Meter, depth: Depth) -> Option<View> {
         let session = app.sessions.current()?;
         session.confirm_now(()).ok()?;
@@ -129,7 +129,6 @@ impl Viewer {
     }
 }
 
-/// The state of timestamps on the leader.
 async fn timestamps(app: &AppState, rates: Rates) -> TimestampState {
     let read = |kv: &Kv| kv.cluster_id().map(|id| kv.get(&Keys::new(id).timestamp())).transpose();
     let bound = app.pd.kv.read_for_display(TIMEOUT, read).await.ok().flatten().flatten();

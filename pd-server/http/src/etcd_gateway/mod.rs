@@ -77,18 +77,18 @@ impl Gateway {
     /// # Errors
     /// The response for a request from a web page, or for a path or method that is not served.
     pub fn route(&self, request: &mut Request<Body>) -> Result<Arc<dyn Endpoint>, Box<Response<Body>>> {
-        if let Some(refused) = other_sites::reject_writes(request) {
-            return Err(Box::new(refused));
+        if let Some(rejected) = other_sites::reject_writes(request) {
+            return Err(Box::new(rejected));
         }
         let Some((path, method)) = call_path(request.uri()).and_then(|path| Some((path, method_of(path)?)))
         else {
             return Err(Box::new(response::of_status(&not_served())));
         };
         if request.method() != Method::POST {
-            let mut refused =
+            let mut rejected =
                 rejection(request.uri().path(), StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
-            refused.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
-            return Err(Box::new(refused));
+            rejected.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
+            return Err(Box::new(rejected));
         }
         let mut metadata = HeaderMap::new();
         metadata.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));

@@ -21,9 +21,11 @@ use tonic::{Code, Status};
 
 use super::Translator;
 
-/// Most bytes of a message that are translated in one step, so that other tasks of the thread do not wait for long.
+/// The maximum number of bytes of a message that are translated in one step, so that other tasks of the thread do not
+/// wait for long.
 const STEP_BYTES: usize = 16 << 10;
-/// Most bytes of fields longer than a step, in all responses together. A field counts until its JSON has been sent.
+/// The maximum number of bytes of fields longer than a step, in all responses together. A field counts until its JSON
+/// has been sent.
 pub const LARGE_FIELDS_BYTES_MAX: usize = 32 << 20;
 /// gRPC sends a compression flag and the length before a message.
 const PREFIX_BYTES: usize = 5;
@@ -126,7 +128,6 @@ impl Translation {
     }
 }
 
-/// Waits until there is room for a large field.
 async fn reserve(translator: &Translator, bytes: usize) -> Result<OwnedSemaphorePermit, Status> {
     let bytes = u32::try_from(bytes.min(LARGE_FIELDS_BYTES_MAX)).unwrap_or(u32::MAX);
     let permit = timeout(READ_WITHIN, Arc::clone(&translator.large_fields).acquire_many_owned(bytes))

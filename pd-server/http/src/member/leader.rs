@@ -13,15 +13,12 @@ use crate::codec::json;
 use crate::codec::path::Path;
 use crate::routing::{Route, not_leader, nothing_done};
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/pd/api/v1/leader", Read, Leader, leader).label("GetLeader"),
-        Route::post("/pd/api/v1/leader/resign", Operate, Leader, resign)
-            .moves_leadership()
-            .label("ResignLeader"),
-        Route::post("/pd/api/v1/leader/transfer/{name}", Operate, Leader, transfer)
-            .moves_leadership()
-            .label("TransferLeader"),
+        Route::post("/pd/api/v1/leader/resign", Operate, Leader, resign).moves_leadership().label("ResignLeader"),
+        Route::post("/pd/api/v1/leader/transfer/{name}", Operate, Leader, transfer).moves_leadership().label("TransferLeader"),
     ]
 }
 
@@ -47,7 +44,7 @@ async fn leader(State(leadership): State<Leadership>) -> Response<Body> {
     }
 }
 
-/// Answers once leadership is transferred. A leader without other members keeps it, which is no error, as in tikv/pd.
+/// Responds once leadership is transferred. A leader without other members keeps it, which is no error, as in tikv/pd.
 async fn resign(State(membership): State<Membership>) -> Response<Body> {
     let done = match membership.transfer(None).await {
         Err(TransferError::NoTransferee) => Ok(membership.members().own().id),
@@ -57,11 +54,11 @@ async fn resign(State(membership): State<Membership>) -> Response<Body> {
         // Without `nothing_done`, because that mark lets the caller repeat the request at the next leader. That leader
         // would then resign, although the request meant the former one.
         Err(TransferError::NotLeader(_)) => not_leader(),
-        done => answer(done, "The resign command is submitted."),
+        done => respond(done, "The resign command is submitted."),
     }
 }
 
-/// Answers once leadership is transferred.
+/// Responds once leadership is transferred.
 async fn transfer(
     State(membership): State<Membership>,
     State(members): State<Members>,
@@ -73,10 +70,10 @@ async fn transfer(
         return json::error(StatusCode::INTERNAL_SERVER_ERROR, &text);
     };
     let done = membership.transfer(Some(to.id)).await;
-    answer(done, "The transfer command is submitted.")
+    respond(done, "The transfer command is submitted.")
 }
 
-fn answer(done: Result<MemberId, TransferError>, words: &str) -> Response<Body> {
+fn respond(done: Result<MemberId, TransferError>, words: &str) -> Response<Body> {
     match done {
         Ok(_) => json::ok(&words),
         Err(TransferError::NotLeader(_)) => nothing_done(),

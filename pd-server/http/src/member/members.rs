@@ -21,22 +21,18 @@ use crate::codec::path::Path;
 use crate::codec::{json, json_body, query};
 use crate::routing::{Route, not_written, nothing_done};
 
-/// Longest time for an answer to a ping. A member that takes longer counts as unhealthy.
+/// The longest time for a response to a ping. A member that takes longer counts as unhealthy.
 const PING_LIMIT: Duration = Duration::from_secs(1);
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/pd/api/v1/health", Read, Local, health).label("GetHealthStatus"),
         Route::get("/pd/health", Read, Local, health),
         Route::get("/pd/api/v1/members", Read, LeaderOrLocal, members).label("GetMembers"),
-        Route::delete("/pd/api/v1/members/name/{name}", Admin, Leader, delete_by_name)
-            .moves_leadership()
-            .label("DeleteMemberByName"),
-        Route::post("/pd/api/v1/members/name/{name}", Admin, Leader, set_property)
-            .label("SetMemberPropertyByName"),
-        Route::delete("/pd/api/v1/members/id/{id}", Admin, Leader, delete_by_id)
-            .moves_leadership()
-            .label("DeleteMemberByID"),
+        Route::delete("/pd/api/v1/members/name/{name}", Admin, Leader, delete_by_name).moves_leadership().label("DeleteMemberByName"),
+        Route::post("/pd/api/v1/members/name/{name}", Admin, Leader, set_property).label("SetMemberPropertyByName"),
+        Route::delete("/pd/api/v1/members/id/{id}", Admin, Leader, delete_by_id).moves_leadership().label("DeleteMemberByID"),
     ]
 }
 
@@ -144,7 +140,7 @@ async fn members(
     })
 }
 
-/// Removes the member with this name. A member that is already removed gives the same answer.
+/// Removes the member with this name. A member that is already removed gives the same response.
 async fn delete_by_name(
     State(members): State<Members>,
     State(membership): State<Membership>,
@@ -157,13 +153,13 @@ async fn delete_by_name(
     Ok(match membership.remove(id).await {
         Ok(_) => json::ok(&format!("removed, pd: {name}")),
         Err(MemberChangeError::NotFound) => unknown(&name),
-        Err(error) => refused(&error),
+        Err(error) => rejected(&error),
     })
 }
 
 async fn delete_by_id(State(membership): State<Membership>, Path(text): Path<String>) -> HttpResult {
     let id = query::id(&text).map_err(json::bad_request)?;
-    membership.remove(MemberId(id)).await.map_err(|error| refused(&error))?;
+    membership.remove(MemberId(id)).await.map_err(|error| rejected(&error))?;
     Ok(json::ok(&format!("removed, pd: {id}")))
 }
 
@@ -185,7 +181,7 @@ async fn set_property(
     Ok(match membership.set_priority(id, priority, context.audit()).await {
         Ok(()) => json::ok(&"success"),
         Err(MemberChangeError::NotFound) => unknown(&name),
-        Err(error) => refused(&error),
+        Err(error) => rejected(&error),
     })
 }
 
@@ -201,8 +197,8 @@ fn unknown(name: &str) -> Response<Body> {
     json::error(StatusCode::NOT_FOUND, &format!("not found, pd: {name}"))
 }
 
-/// The answer of tikv/pd when its etcd refuses, with our reason.
-fn refused(error: &MemberChangeError) -> Response<Body> {
+/// The response of tikv/pd when its etcd rejects the change, with our reason.
+fn rejected(error: &MemberChangeError) -> Response<Body> {
     let reason = match error {
         // This is checked first, so nothing was done.
         MemberChangeError::NotLeader(_) => return nothing_done(),

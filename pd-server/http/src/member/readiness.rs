@@ -1,4 +1,4 @@
-//! Probes for load balancers and orchestrators. Each member answers for itself.
+//! Probes for load balancers and orchestrators. Each member responds for itself.
 
 use std::sync::Arc;
 
@@ -44,13 +44,12 @@ impl Api for BeforeStart {
     }
 }
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/pd/api/v2/ready", Nothing, Local, ready).documented(annotation!(ready)).lane(Lane::V1),
         Route::get("/pd/api/v2/livez", Nothing, Local, alive).documented(annotation!(alive)).lane(Lane::V1),
-        Route::get("/pd/api/v2/readyz", Nothing, Local, has_leader)
-            .documented(annotation!(has_leader))
-            .lane(Lane::V1),
+        Route::get("/pd/api/v2/readyz", Nothing, Local, has_leader).documented(annotation!(has_leader)).lane(Lane::V1),
         Route::get("/livez", Nothing, Local, alive),
         Route::get("/readyz", Nothing, Local, has_leader),
         Route::get("/health", Nothing, Local, health),
@@ -68,17 +67,16 @@ struct Ready {
     is_bootstrapped: bool,
 }
 
-/// Whether the Regions are known well enough to plan. A member that does not lead has none to know and is ready,
-/// unless its part in the group is over.
+/// Whether the leader knows enough Regions to schedule them. A follower is always ready, unless it has left the group.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/ready",
     tag = "probes",
-    params(("verbose" = Option<String>, Query, description = "With it, the reasons in JSON: `region_loaded` and `is_bootstrapped`")),
+    params(("verbose" = Option<String>, Query, description = "Returns the details as JSON: `region_loaded` and `is_bootstrapped`")),
     responses(
-        (status = 200, description = "They are, or this member does not lead"),
-        (status = 500, description = "This leader still learns them"),
-        (status = 503, description = "This member's part in the group is over, or did not begin"),
+        (status = 200, description = "The Regions are known, or this member is a follower"),
+        (status = 500, description = "This leader is still collecting Region heartbeats"),
+        (status = 503, description = "This member has left its group, or has not joined it yet"),
     )
 )]
 async fn ready(
@@ -96,20 +94,20 @@ async fn ready(
     };
     let status = if region_loaded { StatusCode::OK } else { StatusCode::INTERNAL_SERVER_ERROR };
     if query.has("verbose") {
-        return json::answer(status, &Ready { region_loaded, is_bootstrapped: cluster.is_some() });
+        return json::with_status(status, &Ready { region_loaded, is_bootstrapped: cluster.is_some() });
     }
     let mut response = json::empty();
     *response.status_mut() = status;
     response
 }
 
-/// This process answers.
+/// Whether this process is alive.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/livez",
     tag = "probes",
     params(("verbose" = Option<String>, Query, description = "Lists the checks that passed")),
-    responses((status = 200, description = "It does", body = String, content_type = "text/plain"))
+    responses((status = 200, description = "The process is alive", body = String, content_type = "text/plain"))
 )]
 async fn alive(query: Query) -> Response<Body> {
     passed(&query, ALIVE)
@@ -125,8 +123,8 @@ async fn alive(query: Query) -> Response<Body> {
         ("exclude" = Option<String>, Query, description = "With `leader`, a member is also ready without a leader"),
     ),
     responses(
-        (status = 200, description = "It is", body = String, content_type = "text/plain"),
-        (status = 503, description = "None is, or this member is stalled or not in its group", body = String, content_type = "text/plain"),
+        (status = 200, description = "The member is ready", body = String, content_type = "text/plain"),
+        (status = 503, description = "There is no leader, or this member is stalled or not in its group", body = String, content_type = "text/plain"),
     )
 )]
 async fn has_leader(
@@ -160,7 +158,7 @@ async fn health(
 ) -> Response<Body> {
     let needs_leader = query.text("serializable") != "true";
     match unfit(&members, &leadership, needs_leader).await {
-        None => health_answer(StatusCode::OK, &ReadinessView { health: "true", reason: "" }),
+        None => health_response(StatusCode::OK, &ReadinessView { health: "true", reason: "" }),
         Some(Unfit::Member(text)) => unhealthy(&text),
         Some(Unfit::NoLeader) => unhealthy("RAFT NO LEADER"),
     }
@@ -200,10 +198,10 @@ fn not_ready(reason: &str) -> Response<Body> {
 }
 
 fn unhealthy(reason: &str) -> Response<Body> {
-    health_answer(StatusCode::SERVICE_UNAVAILABLE, &ReadinessView { health: "false", reason })
+    health_response(StatusCode::SERVICE_UNAVAILABLE, &ReadinessView { health: "false", reason })
 }
 
-fn health_answer(status: StatusCode, health: &ReadinessView<'_>) -> Response<Body> {
+fn health_response(status: StatusCode, health: &ReadinessView<'_>) -> Response<Body> {
     words(status, serde_json::to_string(health).unwrap_or_default())
 }
 

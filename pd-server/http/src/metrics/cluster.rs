@@ -67,7 +67,6 @@ fn write_dr_auto_sync(out: &mut Families, cluster: &Cluster) {
     out.gauge("pd_replication_dr_recover_progress", help, progress);
 }
 
-/// The storage engine that a store's labels name.
 fn engine(store: &metapb::Store) -> &str {
     store.labels.iter().find(|label| label.key == "engine").map_or("tikv", |label| label.value.as_str())
 }

@@ -40,7 +40,7 @@ pub async fn write(out: &mut Families, pd: &Pd, sessions: &LeaderSessions) {
 
 fn write_leading(out: &mut Families, pd: &Pd) {
     let leads = if pd.leadership.check().is_ok() { 1.0 } else { 0.0 };
-    out.gauge("etcd_server_is_leader", "1 on the leader while it may answer, otherwise 0.", leads);
+    out.gauge("etcd_server_is_leader", "1 on the leader while it may serve requests, otherwise 0.", leads);
     out.gauges("service_member_role", "1 on the leader, otherwise 0.").put(&[("service", "PD")], leads);
     let Some(lease) = pd.raft.lease(PD_GROUP) else { return };
     let (left, age) = lease.age(BootTime::now()).unwrap_or_default();
@@ -101,11 +101,11 @@ fn write_log(out: &mut Families, counters: &Counters) {
 }
 
 fn write_timestamps(out: &mut Families, counters: &tso::TimestampCounters) {
-    let help = "Upper bound of the time between a timestamp request and its answer in this member.";
+    let help = "Upper bound of the time between a timestamp request and its response in this member.";
     out.histogram("pd_server_handle_tso_duration_seconds", help, &counters.latency.tally(), 1e-9);
     let help = "Number of timestamps in requests of a stream that were handled together.";
     out.histogram("pd_server_handle_tso_batch_size", help, &counters.batches.tally(), 1.0);
-    let help = "Answered requests, allocated timestamps, allocation rounds and refused streams.";
+    let help = "Served requests, allocated timestamps, allocation rounds and rejected streams.";
     let mut events = out.counters("pd_tso_events", help);
     for (name, value) in [
         ("requests", &counters.requests),
@@ -131,11 +131,11 @@ fn write_txns(out: &mut Families, kv: &Kv) {
 }
 
 async fn write_state(out: &mut Families, pd: &Pd) {
-    let folder = pd.config.data_dir.join("state");
+    let directory = pd.config.data_dir.join("state");
     let on_disk = pd.kv.read_for_display(DISK_TIMEOUT, move |kv| {
         let stored = kv.cluster_id().map(|id| kv.get(&Keys::new(id).alloc_id())).transpose()?.flatten();
         let reserved = stored.and_then(|kv| keys::decode_be(&kv.value).ok()).unwrap_or(0);
-        Ok((folder_bytes(&folder), reserved))
+        Ok((directory_bytes(&directory), reserved))
     });
     let on_disk = on_disk.await.ok();
     if let Some((bytes, _)) = on_disk {
@@ -219,8 +219,8 @@ fn write_process(out: &mut Families, started: SystemTime) {
     }
 }
 
-/// The size of the files in a folder and in its subfolders. The state has no deeper ones.
-fn folder_bytes(folder: &Path) -> u64 {
+/// The size of the files in a directory and in its subdirectories. The state has no deeper ones.
+fn directory_bytes(directory: &Path) -> u64 {
     let bytes = |path: &Path| -> u64 {
         let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
         entries
@@ -229,7 +229,7 @@ fn folder_bytes(folder: &Path) -> u64 {
             .map(|m| m.len())
             .sum()
     };
-    let folders = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    let below: u64 = folders.filter(|e| e.path().is_dir()).map(|e| bytes(&e.path())).sum();
-    bytes(folder) + below
+    let directories = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let below: u64 = directories.filter(|e| e.path().is_dir()).map(|e| bytes(&e.path())).sum();
+    bytes(directory) + below
 }

@@ -11,7 +11,7 @@ use scheduler::{OperatorKind, Pause, Placement, Planner, RefusalKind, SchedulerN
 
 use super::hot_regions::HotRegionSums;
 
-/// Time limit for the planner's answer. Prometheus gives up after 10 s, and heartbeats come first.
+/// Time limit for the planner's response. Prometheus gives up after 10 s, and heartbeats come first.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct PlannerMetrics {
@@ -28,7 +28,7 @@ pub struct PlannerMetrics {
     prepared: bool,
 }
 
-/// Asks the planner. `None` if it did not answer in time.
+/// Asks the planner. `None` if it did not respond in time.
 pub async fn ask(asking: &PlannerQueries, cluster: &Cluster) -> Option<PlannerMetrics> {
     let ids: Vec<u64> = cluster.stores().table.keys().copied().collect();
     asking.ask(cluster, TIMEOUT, move |planner, now| PlannerMetrics::of(planner, now, ids)).await

@@ -32,7 +32,7 @@ struct CachedCounts {
 }
 
 impl RegionKinds {
-    /// Writes the counts, and counts again if they are old. Without a placement, the planner did not answer in time.
+    /// Writes the counts, and counts again if they are old. Without a placement, the planner did not respond in time.
     pub async fn write(
         &self,
         out: &mut Families,
@@ -41,7 +41,7 @@ impl RegionKinds {
         placement: Option<&Arc<Placement>>,
         passes: &Budget,
     ) {
-        // Held while Regions are counted, so that two scrapes at once share one count.
+        // Held while Regions are counted, so that concurrent scrapes share one count.
         let mut kept = self.kept.lock().await;
         let is_fresh =
             |k: &CachedCounts| k.term == session.term && k.made.elapsed() < (k.took * REST).clamp(FRESH, OLD);

@@ -57,7 +57,7 @@ pub fn write_counts(out: &mut Families, counts: &CountsByStore, table: &StoreTab
     };
     counters(
         "pd_scheduler_region_heartbeat",
-        "Region heartbeats that the planner accepted (ok) or refused (err), and opened streams (bind).",
+        "Region heartbeats that the planner accepted (ok) or rejected (err), and opened streams (bind).",
         "report",
         &[("ok", |c| &c.heartbeats_taken), ("err", |c| &c.heartbeats_refused), ("bind", |c| &c.binds)],
     );
@@ -91,7 +91,6 @@ pub fn write_counts(out: &mut Families, counts: &CountsByStore, table: &StoreTab
     );
 }
 
-/// Numbers that the planner counts.
 fn counted(stats: &StoreHeartbeat, summary: &StoreSummary) -> Vec<TypedNumber> {
     let mib = |bytes: u64| bytes.div_ceil(1 << 20) as f64;
     let scores = Scores::of(stats, Some(summary));

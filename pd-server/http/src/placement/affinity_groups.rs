@@ -217,7 +217,7 @@ async fn change(
     match cluster.change_region_labels(author, edit).await {
         Ok(()) => Ok(cluster),
         Err(RuleChangeError::Affinity(error)) => Err(wrong(&error)),
-        Err(error) => Err(rules::refused(&error, true)),
+        Err(error) => Err(rules::rejected(&error, true)),
     }
 }
 

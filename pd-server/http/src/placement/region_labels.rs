@@ -13,34 +13,22 @@ use pd_records::author::Author;
 use pd_records::region_labels::{LabelRuleRecord, LabelSet};
 use serde::{Deserialize, Serialize};
 
-use super::rules::refused;
+use super::rules::rejected;
 use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::{json, json_body};
 use crate::region::regions::find;
 use crate::routing::{Route, Session};
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
-        Route::get("/pd/api/v1/config/region-label/rules", Read, Leader, rules)
-            .bulk()
-            .large_body()
-            .label("GetAllRegionLabelRules"),
-        Route::patch("/pd/api/v1/config/region-label/rules", Operate, Leader, change_rules)
-            .large_body()
-            .label("PatchRegionLabelRules"),
-        Route::get("/pd/api/v1/config/region-label/rules/ids", Read, Leader, by_ids)
-            .large_body()
-            .label("GetRegionLabelRulesByIDs"),
-        Route::post("/pd/api/v1/config/region-label/rule", Operate, Leader, set_rule)
-            .large_body()
-            .label("SetRegionLabelRule"),
-        Route::get("/pd/api/v1/config/region-label/rule/{id}", Read, Leader, rule)
-            .large_body()
-            .label("GetRegionLabelRuleByID"),
-        Route::delete("/pd/api/v1/config/region-label/rule/{id}", Operate, Leader, delete_rule)
-            .large_body()
-            .label("DeleteRegionLabelRule"),
+        Route::get("/pd/api/v1/config/region-label/rules", Read, Leader, rules).bulk().large_body().label("GetAllRegionLabelRules"),
+        Route::patch("/pd/api/v1/config/region-label/rules", Operate, Leader, change_rules).large_body().label("PatchRegionLabelRules"),
+        Route::get("/pd/api/v1/config/region-label/rules/ids", Read, Leader, by_ids).large_body().label("GetRegionLabelRulesByIDs"),
+        Route::post("/pd/api/v1/config/region-label/rule", Operate, Leader, set_rule).large_body().label("SetRegionLabelRule"),
+        Route::get("/pd/api/v1/config/region-label/rule/{id}", Read, Leader, rule).large_body().label("GetRegionLabelRuleByID"),
+        Route::delete("/pd/api/v1/config/region-label/rule/{id}", Operate, Leader, delete_rule).large_body().label("DeleteRegionLabelRule"),
         Route::get("/pd/api/v1/region/id/{id}/labels", Read, Leader, labels).label("GetRegionLabels"),
         Route::get("/pd/api/v1/region/id/{id}/label/{key}", Read, Leader, label).label("GetRegionLabelByKey"),
     ]
@@ -80,11 +68,11 @@ async fn by_ids(session: Session, body: Bytes) -> HttpResult {
 async fn rule(session: Session, Path(id): Path<String>) -> HttpResult {
     match present(&session)?.set.rule(&id) {
         Some(rule) => Ok(json::ok(rule)),
-        None => Err(json::answer(StatusCode::NOT_FOUND, &())),
+        None => Err(json::with_status(StatusCode::NOT_FOUND, &())),
     }
 }
 
-/// Makes a change and answers with `done`. The error names the wrong rule if the request has several.
+/// Makes a change and responds with `done`. The error names the wrong rule if the request has several.
 async fn change(
     session: &Session,
     author: Author,
@@ -95,7 +83,7 @@ async fn change(
     let cluster = session.bootstrapped()?;
     match cluster.change_region_labels(author, edit).await {
         Ok(()) => Ok(done),
-        Err(error) => Err(refused(&error, has_several)),
+        Err(error) => Err(rejected(&error, has_several)),
     }
 }
 

@@ -23,63 +23,30 @@ use crate::region::region_view::role_of;
 use crate::region::regions::find;
 use crate::routing::{Route, Session, not_leader};
 
-pub use self::write::refused;
+pub use self::write::rejected;
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/pd/api/v1/config/rules", Read, Leader, rules).bulk().large_body().label("GetAllRules"),
-        Route::post("/pd/api/v1/config/rules", Operate, Leader, write::set_rules)
-            .dry_run()
-            .large_body()
-            .label("SetAllRules"),
-        Route::post("/pd/api/v1/config/rules/batch", Operate, Leader, write::batch)
-            .dry_run()
-            .large_body()
-            .label("BatchRules"),
-        Route::get("/pd/api/v1/config/rules/group/{group}", Read, Leader, of_group)
-            .large_body()
-            .label("GetRuleByGroup"),
-        Route::get("/pd/api/v1/config/rules/region/{region}", Read, Leader, of_region)
-            .large_body()
-            .label("GetRulesByRegion"),
-        Route::get("/pd/api/v1/config/rules/region/{region}/detail", Read, Leader, fit)
-            .large_body()
-            .label("CheckRegionPlacementRule"),
-        Route::get("/pd/api/v1/config/rules/key/{key}", Read, Leader, of_key)
-            .large_body()
-            .label("GetRulesByKey"),
+        Route::post("/pd/api/v1/config/rules", Operate, Leader, write::set_rules).dry_run().large_body().label("SetAllRules"),
+        Route::post("/pd/api/v1/config/rules/batch", Operate, Leader, write::batch).dry_run().large_body().label("BatchRules"),
+        Route::get("/pd/api/v1/config/rules/group/{group}", Read, Leader, of_group).large_body().label("GetRuleByGroup"),
+        Route::get("/pd/api/v1/config/rules/region/{region}", Read, Leader, of_region).large_body().label("GetRulesByRegion"),
+        Route::get("/pd/api/v1/config/rules/region/{region}/detail", Read, Leader, fit).large_body().label("CheckRegionPlacementRule"),
+        Route::get("/pd/api/v1/config/rules/key/{key}", Read, Leader, of_key).large_body().label("GetRulesByKey"),
         Route::post("/pd/api/v1/config/rule", Operate, Leader, write::set_rule).dry_run().label("SetRule"),
         Route::get("/pd/api/v1/config/rule/{group}/{id}", Read, Leader, rule).label("GetRuleByGroupAndID"),
-        Route::delete("/pd/api/v1/config/rule/{group}/{id}", Operate, Leader, write::delete_rule)
-            .dry_run()
-            .label("DeleteRuleByGroup"),
-        Route::post("/pd/api/v1/config/rule_group", Operate, Leader, write::set_group)
-            .dry_run()
-            .label("SetGroupConfig"),
+        Route::delete("/pd/api/v1/config/rule/{group}/{id}", Operate, Leader, write::delete_rule).dry_run().label("DeleteRuleByGroup"),
+        Route::post("/pd/api/v1/config/rule_group", Operate, Leader, write::set_group).dry_run().label("SetGroupConfig"),
         Route::get("/pd/api/v1/config/rule_group/{id}", Read, Leader, group).label("GetGroupConfig"),
-        Route::delete("/pd/api/v1/config/rule_group/{id}", Operate, Leader, write::reset_group)
-            .dry_run()
-            .label("DeleteGroupConfig"),
+        Route::delete("/pd/api/v1/config/rule_group/{id}", Operate, Leader, write::reset_group).dry_run().label("DeleteGroupConfig"),
         Route::get("/pd/api/v1/config/rule_groups", Read, Leader, groups).bulk().label("GetAllGroupConfigs"),
-        Route::get("/pd/api/v1/config/placement-rule", Read, Leader, bundles)
-            .bulk()
-            .large_body()
-            .label("GetPlacementRules"),
-        Route::post("/pd/api/v1/config/placement-rule", Operate, Leader, write::set_bundles)
-            .dry_run()
-            .large_body()
-            .label("SetPlacementRules"),
-        Route::get("/pd/api/v1/config/placement-rule/{group}", Read, Leader, bundle)
-            .large_body()
-            .label("GetPlacementRuleByGroup"),
-        Route::post("/pd/api/v1/config/placement-rule/{group}", Operate, Leader, write::set_bundle)
-            .dry_run()
-            .large_body()
-            .label("SetPlacementRuleByGroup"),
-        Route::delete("/pd/api/v1/config/placement-rule/{group}", Operate, Leader, write::delete_bundles)
-            .dry_run()
-            .large_body()
-            .label("DeletePlacementRuleByGroup"),
+        Route::get("/pd/api/v1/config/placement-rule", Read, Leader, bundles).bulk().large_body().label("GetPlacementRules"),
+        Route::post("/pd/api/v1/config/placement-rule", Operate, Leader, write::set_bundles).dry_run().large_body().label("SetPlacementRules"),
+        Route::get("/pd/api/v1/config/placement-rule/{group}", Read, Leader, bundle).large_body().label("GetPlacementRuleByGroup"),
+        Route::post("/pd/api/v1/config/placement-rule/{group}", Operate, Leader, write::set_bundle).dry_run().large_body().label("SetPlacementRuleByGroup"),
+        Route::delete("/pd/api/v1/config/placement-rule/{group}", Operate, Leader, write::delete_bundles).dry_run().large_body().label("DeletePlacementRuleByGroup"),
     ]
 }
 
@@ -163,7 +130,6 @@ async fn of_key(session: Session, Path(key): Path<String>) -> HttpResult {
     Ok(json::ok(&applied(&set, &planned, &key, &next)))
 }
 
-/// The rules that the planner follows.
 async fn planned(cluster: &Cluster) -> Result<Arc<PlacementRules>, Response<Body>> {
     let planned = cluster.plan(|planner, _| Arc::clone(planner.rules())).await;
     planned.map_err(|_| not_leader())
@@ -194,7 +160,7 @@ async fn rule(session: Session, Path((group_id, id)): Path<(String, String)>) ->
 async fn group(session: Session, Path(id): Path<String>) -> HttpResult {
     match present(&session)?.group(&id) {
         Some(group) => Ok(json::ok(&group)),
-        None => Err(json::answer(StatusCode::NOT_FOUND, &())),
+        None => Err(json::with_status(StatusCode::NOT_FOUND, &())),
     }
 }
 

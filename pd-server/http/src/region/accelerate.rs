@@ -16,13 +16,11 @@ use crate::codec::query::Query;
 use crate::codec::{json, json_body, query};
 use crate::routing::{Route, Session, not_leader};
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
-        Route::post("/pd/api/v1/regions/accelerate-schedule", Operate, Leader, check_one)
-            .label("AccelerateRegionsScheduleInRange"),
-        Route::post("/pd/api/v1/regions/accelerate-schedule/batch", Operate, Leader, check_several)
-            .large_body()
-            .label("AccelerateRegionsScheduleInRanges"),
+        Route::post("/pd/api/v1/regions/accelerate-schedule", Operate, Leader, check_one).label("AccelerateRegionsScheduleInRange"),
+        Route::post("/pd/api/v1/regions/accelerate-schedule/batch", Operate, Leader, check_several).large_body().label("AccelerateRegionsScheduleInRanges"),
     ]
 }
 
@@ -45,7 +43,7 @@ impl RangeInput {
         Ok(KeyRange { start_key: start.into(), end_key: end.into() })
     }
 
-    /// The range in the answer, which people read.
+    /// The range in the response, which people read.
     fn text(&self) -> String {
         format!("[{},{})", user_data(&self.start_key), user_data(&self.end_key))
     }
@@ -86,7 +84,7 @@ mod tests {
     use super::RangeInput;
 
     #[test]
-    fn the_keys_in_the_answer_can_be_hidden() {
+    fn the_keys_in_the_response_can_be_hidden() {
         let input = RangeInput { start_key: "61".into(), end_key: "62".into() };
         assert_eq!(input.text(), "[61,62)");
         assert_eq!(in_test::hidden(|| input.text()), "[?,?)");

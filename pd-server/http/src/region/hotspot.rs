@@ -21,17 +21,12 @@ use crate::codec::{json, json_body, query, units};
 use crate::routing::{Route, Session, not_leader};
 use crate::store::store_view::ShortNumber;
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
-        Route::get("/pd/api/v1/hotspot/regions/read", Read, Leader, read_regions)
-            .bulk()
-            .label("GetHotReadRegions"),
-        Route::get("/pd/api/v1/hotspot/regions/write", Read, Leader, write_regions)
-            .bulk()
-            .label("GetHotWriteRegions"),
-        Route::get("/pd/api/v1/hotspot/regions/history", Read, Local, history)
-            .bulk()
-            .label("GetHistoryHotRegions"),
+        Route::get("/pd/api/v1/hotspot/regions/read", Read, Leader, read_regions).bulk().label("GetHotReadRegions"),
+        Route::get("/pd/api/v1/hotspot/regions/write", Read, Leader, write_regions).bulk().label("GetHotWriteRegions"),
+        Route::get("/pd/api/v1/hotspot/regions/history", Read, Local, history).bulk().label("GetHistoryHotRegions"),
         Route::get("/pd/api/v1/hotspot/stores", Read, Leader, stores).label("GetHotStores"),
         Route::get("/pd/api/v1/hotspot/buckets", Read, Leader, buckets).bulk().label("GetHotBuckets"),
     ]

@@ -14,16 +14,14 @@ use crate::routing::{Route, Session, not_found, not_leader};
 /// The planner looks for a store for at most this many misplaced Regions per request, because heartbeats wait meanwhile.
 const MISPLACED_MAX: usize = 64;
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/pd/api/v1/regions/check/{kind}", Read, Leader, check).bulk(),
-        Route::get("/pd/api/v1/regions/replicated", Read, Leader, replicated)
-            .bulk()
-            .label("CheckRegionsReplicated"),
+        Route::get("/pd/api/v1/regions/replicated", Read, Leader, replicated).bulk().label("CheckRegionsReplicated"),
     ]
 }
 
-/// The Regions of one kind.
 async fn check(session: Session, Path(name): Path<String>) -> HttpResult {
     let Some(kind) = RegionKind::named(&name) else { return Err(not_found()) };
     let cluster = session.bootstrapped()?;

@@ -14,13 +14,13 @@ use scheduler::{RegionReader, RegionView};
 use super::region_view::{write_list, write_region};
 use crate::codec::json;
 
-/// Up to this many Regions are sent as one answer with an exact count.
-const AT_ONCE_MAX: usize = 512;
+/// A list of up to this many Regions is not streamed, and has an exact count.
+const UNSTREAMED_MAX: usize = 512;
 /// Bytes of a streamed part: large enough to be efficient, small enough for a socket buffer.
 const PART_BYTES: usize = 64 << 10;
 
 /// `{"count":N,"regions":[...]}` with at most `limit` selected Regions, in key order. The count of a long list is from
-/// the start of the answer and may be outdated.
+/// the start of the response and may be outdated.
 pub async fn select(routes: &Routes, passes: &Budget, limit: usize, select: RegionFilter) -> Response<Body> {
     let reader = routes.reported().clone();
     let (mut count, mut first) = (0, Vec::new());
@@ -28,14 +28,14 @@ pub async fn select(routes: &Routes, passes: &Budget, limit: usize, select: Regi
         .visit_remaining(&reader, passes, |region| {
             if select(region) {
                 count += 1;
-                if first.len() < AT_ONCE_MAX {
+                if first.len() < UNSTREAMED_MAX {
                     first.push(region.view());
                 }
             }
             count < limit
         })
         .await;
-    if count <= AT_ONCE_MAX {
+    if count <= UNSTREAMED_MAX {
         return whole(&first);
     }
     stream_list(reader, RegionScan::new(&[], &[]), count.min(limit), limit, select)
@@ -43,8 +43,8 @@ pub async fn select(routes: &Routes, passes: &Budget, limit: usize, select: Regi
 
 /// All Regions that have keys from `start` up to `end`, in the same form as [`select`].
 pub async fn range(routes: &Routes, passes: &Budget, start: &[u8], end: &[u8]) -> Response<Body> {
-    let first = routes.scan(start, end, AT_ONCE_MAX + 1);
-    if first.len() <= AT_ONCE_MAX {
+    let first = routes.scan(start, end, UNSTREAMED_MAX + 1);
+    if first.len() <= UNSTREAMED_MAX {
         return whole(&first);
     }
     let (reader, mut count) = (routes.reported().clone(), 0);
@@ -114,7 +114,6 @@ fn stream_list(
     })))
 }
 
-/// The state of a streamed list.
 struct Listing {
     reader: RegionReader,
     select: RegionFilter,

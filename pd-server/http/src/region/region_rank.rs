@@ -1,5 +1,5 @@
 //! The largest Regions by one measure, and histograms of Regions. Each uses one pass, and only as much memory as its
-//! answer.
+//! response.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -19,21 +19,20 @@ use crate::routing::{Route, Session, not_found};
 
 /// Default number of Regions in a list.
 const LIMIT_DEFAULT: i64 = 16;
-/// Most Regions in a list.
+/// The maximum number of Regions in a list.
 pub const LIMIT_MAX: usize = 10_240;
-/// Most bars in a histogram. Nobody could read more, so they are refused.
+/// The maximum number of bars in a histogram. Nobody could read more, so they are rejected.
 const BARS_MAX: usize = 65_536;
 /// Default width of a bar for sizes, in MiB.
 const SIZE_BOUND: u64 = 1;
 /// Default width of a bar for numbers of keys.
 const KEYS_BOUND: u64 = 1_000;
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/pd/api/v1/regions/{rank}", Read, Leader, largest).bulk(),
-        Route::get("/pd/api/v1/regions/check/hist-size", Read, Leader, sizes)
-            .bulk()
-            .label("GetSizeHistogram"),
+        Route::get("/pd/api/v1/regions/check/hist-size", Read, Leader, sizes).bulk().label("GetSizeHistogram"),
         Route::get("/pd/api/v1/regions/check/hist-keys", Read, Leader, keys).bulk().label("GetKeysHistogram"),
     ]
 }
@@ -83,7 +82,7 @@ impl RankedValue {
     }
 }
 
-/// Most Regions in the list, from the query.
+/// The maximum number of Regions in the list, from the query.
 pub fn limit(query: &Query) -> Result<usize, String> {
     let limit = query.integer("limit", LIMIT_DEFAULT)?;
     Ok(usize::try_from(limit).unwrap_or(0).min(LIMIT_MAX))

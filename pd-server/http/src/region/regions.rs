@@ -20,6 +20,7 @@ use crate::codec::query::Query;
 use crate::codec::{json, query};
 use crate::routing::{Route, Session};
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/pd/api/v1/region/id/{id}", Read, Leader, by_id).label("GetRegionByID"),
@@ -28,9 +29,7 @@ pub fn routes() -> Vec<Route> {
         Route::get("/pd/api/v1/regions/count", Read, Leader, count).label("GetRegionCount"),
         Route::get("/pd/api/v1/regions/key", Read, Leader, from_key).bulk().label("ScanRegions"),
         Route::get("/pd/api/v1/regions/store/{id}", Read, Leader, of_store).bulk().label("GetStoreRegions"),
-        Route::get("/pd/api/v1/regions/keyspace/id/{id}", Read, Leader, of_keyspace)
-            .bulk()
-            .label("GetKeyspaceRegions"),
+        Route::get("/pd/api/v1/regions/keyspace/id/{id}", Read, Leader, of_keyspace).bulk().label("GetKeyspaceRegions"),
         Route::get("/pd/api/v1/regions/sibling/{id}", Read, Leader, siblings).label("GetRegionSiblings"),
         Route::get("/pd/api/v1/regions/range-holes", Read, Leader, holes).bulk().label("GetRangeHoles"),
     ]
@@ -43,7 +42,7 @@ async fn by_id(session: Session, Path(id): Path<String>) -> HttpResult {
     Ok(region_list::one(&find(&session, &id)?))
 }
 
-/// The Region with the ID from a path, or else the answer that says why there is none.
+/// The Region with the ID from a path, or else the response that says why there is none.
 pub fn find(session: &Session, id: &str) -> Result<RegionView, Response<Body>> {
     let id = query::id(id).map_err(json::bad_request)?;
     let cluster = session.bootstrapped()?;
@@ -70,7 +69,6 @@ async fn by_key(session: Session, uri: Uri, query: Query) -> HttpResult {
     })
 }
 
-/// All Regions, streamed.
 async fn all(session: Session) -> HttpResult {
     let cluster = session.bootstrapped()?;
     Ok(region_list::all(cluster.regions()))
@@ -82,7 +80,6 @@ struct Count {
     regions: Option<()>,
 }
 
-/// How many Regions there are.
 async fn count(session: Session) -> HttpResult {
     let cluster = session.bootstrapped()?;
     Ok(json::ok(&Count { count: cluster.regions().len(), regions: None }))
@@ -94,7 +91,6 @@ fn scan_limit(query: &Query) -> Result<Option<usize>, String> {
     region_rank::limit(query).map(|limit| (limit > 0).then_some(limit))
 }
 
-/// Regions from one key up to another.
 async fn from_key(session: Session, query: Query) -> HttpResult {
     let limit = scan_limit(&query).map_err(json::bad_request)?;
     let (start, end) = match (query.key("key"), query.key("end_key")) {
@@ -143,7 +139,6 @@ async fn of_store(session: Session, Path(id): Path<String>, query: Query) -> Htt
     Ok(region_list::select(cluster.regions(), &session.limits().region_passes, limit, select).await)
 }
 
-/// Regions that contain keys of a keyspace.
 async fn of_keyspace(session: Session, Path(id): Path<String>, query: Query) -> HttpResult {
     let id = query::id(&id).map_err(json::bad_request)?;
     let limit = scan_limit(&query).map_err(json::bad_request)?;
@@ -181,7 +176,6 @@ async fn of_keyspace(session: Session, Path(id): Path<String>, query: Query) -> 
     Ok(region_list::whole(&views))
 }
 
-/// The Regions before and after a Region.
 async fn siblings(session: Session, Path(id): Path<String>) -> HttpResult {
     let view = find(&session, &id)?;
     let cluster = session.bootstrapped()?;

@@ -15,7 +15,7 @@ use crate::HttpResult;
 use crate::codec::{json, json_body, query};
 use crate::routing::{Route, Session, not_leader};
 
-/// How often refused Regions are tried again, unless the request has another number. It takes about 3 s.
+/// How often rejected Regions are tried again, unless the request has another number. It takes about 3 s.
 const RETRIES_DEFAULT: u64 = 5;
 
 pub fn routes() -> Vec<Route> {
@@ -45,7 +45,6 @@ struct ScatterView {
     error: Option<String>,
 }
 
-/// The Regions that a request names.
 enum Selection<'a> {
     Ids(Vec<u64>),
     /// The start and end keys in hex.

@@ -1,6 +1,6 @@
 //! Limits the size and the time of request bodies. A body is read completely before the request is handled, so an
-//! interrupted request changes nothing. A refused body is still read up to a limit, because a client that is sending
-//! does not see the answer.
+//! interrupted request changes nothing. A rejected body is still read up to a limit, because a client that is sending
+//! does not see the response.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use tokio::time::timeout;
 
 use super::rejection::rejection;
 
-/// Most bytes of a refused body that are read and dropped.
+/// The maximum number of bytes of a rejected body that are read and dropped.
 const DRAINED_BYTES_MAX: usize = 64 << 20;
-/// Longest time for reading a refused body.
+/// The longest time for reading a rejected body.
 const DRAINED_FOR: Duration = Duration::from_secs(2);
 
 /// The limits for the body of one request.
@@ -40,7 +40,6 @@ impl AsRef<[u8]> for CountedBody {
     }
 }
 
-/// Why a body was not read.
 enum BodyError {
     TooLarge,
     /// Other bodies use all of the memory.
@@ -95,13 +94,13 @@ async fn read_body_within(
             (StatusCode::BAD_REQUEST, format!("the body cannot be read: {error}; nothing was done"))
         }
     };
-    let mut refused = rejection(parts.uri.path(), status, &text);
+    let mut rejected = rejection(parts.uri.path(), status, &text);
     // HTTP/1 would read the rest of the body as the next request, so the connection is closed. HTTP/2 does not have
     // this problem, nor this header.
     if parts.version < Version::HTTP_2 {
-        refused.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        rejected.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
-    Err(refused)
+    Err(rejected)
 }
 
 async fn read(mut body: Body, limits: BodyLimits<'_>) -> Result<Bytes, BodyError> {
@@ -160,19 +159,19 @@ mod tests {
         Budget::of_bytes("test", BODY_BYTES_MAX)
     }
 
-    async fn refused(limit: Duration, body: Body) -> (StatusCode, String) {
-        refused_with(limit, &budget(), body).await
+    async fn rejected(limit: Duration, body: Body) -> (StatusCode, String) {
+        rejected_with(limit, &budget(), body).await
     }
 
-    async fn refused_with(limit: Duration, budget: &Budget, body: Body) -> (StatusCode, String) {
+    async fn rejected_with(limit: Duration, budget: &Budget, body: Body) -> (StatusCode, String) {
         let request = Request::builder().uri("/pd/api/v1/config").body(body).unwrap();
-        let answer =
+        let response =
             read_body_within(BodyLimits { bytes_max: BODY_BYTES_MAX, budget, within: limit }, request)
                 .await
                 .unwrap_err();
-        assert_eq!(answer.headers()[header::CONNECTION], "close");
-        let status = answer.status();
-        let text = answer.into_body().collect().await.unwrap().to_bytes();
+        assert_eq!(response.headers()[header::CONNECTION], "close");
+        let status = response.status();
+        let text = response.into_body().collect().await.unwrap().to_bytes();
         (status, String::from_utf8(text.to_vec()).unwrap())
     }
 
@@ -187,13 +186,13 @@ mod tests {
 
         let one_too_many = parts(vec![half(), half(), Ok(Bytes::from_static(b" "))]);
         for large in [one_too_many, Body::from(vec![b' '; BODY_BYTES_MAX + 1])] {
-            let (status, text) = refused(RECEIVED_WITHIN, large).await;
+            let (status, text) = rejected(RECEIVED_WITHIN, large).await;
             assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE);
             assert_eq!(text, "request body exceeds the limit of 1 MiB\n");
         }
 
         let broken = parts(vec![half(), Err(std::io::Error::other("gone"))]);
-        let (status, text) = refused(RECEIVED_WITHIN, broken).await;
+        let (status, text) = rejected(RECEIVED_WITHIN, broken).await;
         assert_eq!((status, text.contains("gone")), (StatusCode::BAD_REQUEST, true), "{text}");
     }
 
@@ -203,7 +202,7 @@ mod tests {
         let _taken = budget.try_take(1).unwrap();
         let half = || Ok(Bytes::from(vec![b' '; BODY_BYTES_MAX / 2]));
         for body in [parts(vec![half(), half()]), Body::from(vec![b' '; BODY_BYTES_MAX])] {
-            let (status, text) = refused_with(RECEIVED_WITHIN, budget, body).await;
+            let (status, text) = rejected_with(RECEIVED_WITHIN, budget, body).await;
             assert_eq!(
                 (status, text.starts_with("too many")),
                 (StatusCode::TOO_MANY_REQUESTS, true),
@@ -224,15 +223,15 @@ mod tests {
         assert_eq!(limits.rule_bodies.used(), BODY_BYTES_MAX + 1);
         drop(read);
         assert_eq!(limits.rule_bodies.used(), 0);
-        let refused = read_body(request(), limits.of_readers(), true).await.unwrap_err();
-        assert_eq!(refused.status(), StatusCode::PAYLOAD_TOO_LARGE);
+        let rejected = read_body(request(), limits.of_readers(), true).await.unwrap_err();
+        assert_eq!(rejected.status(), StatusCode::PAYLOAD_TOO_LARGE);
     }
 
     #[tokio::test]
     async fn a_body_that_never_ends_is_given_up() {
         let begins = stream::iter([Ok::<_, std::io::Error>(Bytes::from_static(b"{"))]);
         let never_ends = Body::from_stream(begins.chain(stream::pending()));
-        let (status, text) = refused(Duration::from_millis(20), never_ends).await;
+        let (status, text) = rejected(Duration::from_millis(20), never_ends).await;
         assert_eq!(status, StatusCode::REQUEST_TIMEOUT);
         assert_eq!(text, "the body did not arrive within 20ms; nothing was done\n");
     }

@@ -1,4 +1,4 @@
-//! Forwards a request to the leader: connects, sends the request, and returns the answer.
+//! Forwards a request to the leader: connects, sends the request, and returns the response.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -18,9 +18,9 @@ use tls::{Protocol, Stream, Tls};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-/// Longest time for one attempt to connect to the leader.
+/// The longest time for one attempt to connect to the leader.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
-/// Longest time until the leader starts to answer.
+/// The longest time until the leader starts to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Marks a forwarded request. The value is the name of the member that forwarded it.
 pub const REDIRECTOR: HeaderName = HeaderName::from_static("pd-redirector");
@@ -47,14 +47,13 @@ const HOP_BY_HOP: [HeaderName; 9] = [
     header::UPGRADE,
 ];
 
-/// A connection to the leader.
 pub struct LeaderConnection {
     leader: MemberId,
     stream: Stream,
     authority: String,
 }
 
-/// Why the leader gave no answer.
+/// Why the leader gave no response.
 pub enum Failure {
     /// The request had no effect.
     NothingDone(String),
@@ -70,14 +69,14 @@ impl LeaderConnection {
             match timeout(CONNECT_MAX, tls.connect(&authority, Protocol::Http1)).await {
                 Ok(Ok(stream)) => return Some(Self { leader: member.id, stream, authority }),
                 Ok(Err(error)) => debug!(url, %error, "the leader cannot be reached"),
-                Err(_) => debug!(url, "the leader did not answer in time"),
+                Err(_) => debug!(url, "the leader did not respond in time"),
             }
         }
         None
     }
 
-    /// Sends the request to the leader and streams the answer back. If another member becomes leader, the old leader still
-    /// has `late_response_within` to answer.
+    /// Sends the request to the leader and streams the response back. If another member becomes leader, the old leader still
+    /// has `late_response_within` to respond.
     pub async fn send(
         self,
         pd: &Pd,
@@ -87,14 +86,14 @@ impl LeaderConnection {
     ) -> Result<Response<Body>, Failure> {
         let Self { leader, stream, authority } = self;
         let Some(outgoing) = outgoing(request, context, &authority, &pd.members.own().name) else {
-            return Err(Failure::NothingDone(failed("the path cannot be passed on")));
+            return Err(Failure::NothingDone(failed("the path cannot be forwarded")));
         };
         let (mut sender, connection) = match hyper::client::conn::http1::handshake(TokioIo::new(stream)).await
         {
             Ok(made) => made,
             Err(error) => return Err(Failure::NothingDone(failed(error))),
         };
-        // Ends when the answer is read or dropped, or when the leader closes the connection.
+        // Ends when the response is read or dropped, or when the leader closes the connection.
         tokio::spawn(async move {
             if let Err(error) = connection.await {
                 debug!(%error, "connection to the leader ended");
@@ -104,20 +103,20 @@ impl LeaderConnection {
         let leads_no_more =
             |state: &LeadershipState| state.leader.as_ref().map(|known| known.id) != Some(leader);
         let given_up = async {
-            // A leader that hangs does not answer, but its successor can.
+            // A leader that hangs does not respond, but its successor can.
             let _ = leadership.wait_for(leads_no_more).await;
             sleep(late_response_within).await;
         };
-        let answered = tokio::select! {
-            answered = timeout(RESPONSE_TIMEOUT, sender.send_request(outgoing)) => answered,
-            () = given_up => return Err(Failure::Unknown(failed("the leader changed before it answered"))),
+        let received = tokio::select! {
+            received = timeout(RESPONSE_TIMEOUT, sender.send_request(outgoing)) => received,
+            () = given_up => return Err(Failure::Unknown(failed("the leader changed before it responded"))),
         };
-        match answered {
-            Ok(Ok(answer)) if answer.headers().contains_key(NOT_LEADER) => {
+        match received {
+            Ok(Ok(response)) if response.headers().contains_key(NOT_LEADER) => {
                 Err(Failure::NothingDone(failed("the leader changed before it was reached")))
             }
-            Ok(Ok(answer)) => {
-                let (parts, body) = answer.into_parts();
+            Ok(Ok(response)) => {
+                let (parts, body) = response.into_parts();
                 let mut response = Response::new(Body::new(body));
                 *response.status_mut() = parts.status;
                 *response.headers_mut() = passed_on(parts.headers);

@@ -26,10 +26,10 @@ pub fn admit(permits: &Budget, mut response: Response<Body>) -> Response<Body> {
         Err(over) => over,
     };
     let text = format!(
-        "{} long answers{} are on their way already, the most at a time: try again in {RETRY_AFTER_S} s, or ask for less \
-         (limit)",
-        over.max,
-        over.whose()
+        "too many long responses{} are in progress (the limit is {}); try again in {RETRY_AFTER_S} s, or request less \
+         with the parameter limit",
+        over.whose(),
+        over.max
     );
     let mut rejected = json::error(StatusCode::SERVICE_UNAVAILABLE, &text);
     rejected.headers_mut().insert(RETRY_AFTER, HeaderValue::from(RETRY_AFTER_S));
@@ -67,7 +67,7 @@ mod tests {
         assert_eq!(rejected.status(), StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(rejected.headers()[RETRY_AFTER], "5");
         let text = rejected.into_body().collect().await.unwrap().to_bytes();
-        assert!(text.starts_with(b"\"2 long answers are on their way"), "{text:?}");
+        assert!(text.starts_with(b"\"too many long responses are in progress"), "{text:?}");
         assert_eq!(admit(Response::new(Body::from("small"))).status(), StatusCode::OK);
         let mut events = Response::new(Body::from_stream(stream::pending::<Result<Bytes, axum::Error>>()));
         events

@@ -3,7 +3,7 @@
 //! so it needs no exception. An exception would not be safe either, because a website can point its own host name at
 //! this server.
 //!
-//! A browser shows an answer to a page of another origin only if the server allows that. The pages of all members may
+//! A browser shows a response to a page of another origin only if the server allows that. The pages of all members may
 //! read the page's API, so that a page continues with another member when its own one is gone.
 
 use axum::body::Body;
@@ -16,11 +16,11 @@ use super::rejection::rejection;
 /// Browsers add this header.
 const FETCHED_BY: &str = "sec-fetch-site";
 
-/// Returns the refusal for a request with which a page would change something.
+/// Returns the rejection for a request with which a page would change something.
 pub fn reject_writes<B>(request: &Request<B>) -> Option<Response<Body>> {
-    let text = "a page in a browser may change nothing here: use pd-ctl, or a tool that sends no Origin";
-    let is_refused = !request.method().is_safe() && is_of_a_page(request.headers());
-    is_refused.then(|| rejection(request.uri().path(), StatusCode::FORBIDDEN, text))
+    let text = "web pages may only read here; use pd-ctl, or another tool that sends no Origin header";
+    let is_rejected = !request.method().is_safe() && is_of_a_page(request.headers());
+    is_rejected.then(|| rejection(request.uri().path(), StatusCode::FORBIDDEN, text))
 }
 
 fn is_of_a_page(headers: &HeaderMap) -> bool {

@@ -71,7 +71,7 @@ pub async fn respond(
         Failure::NothingDone(text) => mark_nothing_done(unavailable(&text)),
         Failure::Unknown(text) if is_read => unavailable(&text),
         Failure::Unknown(text) => unavailable(&format!(
-            "{text}; whether the request was carried out is not known: look before you repeat it"
+            "{text}; whether the request was carried out is not known: check before you repeat it"
         )),
     }
 }

@@ -3,7 +3,7 @@
 
 use api::ApiError;
 use axum::body::Body;
-use dashboard::answer;
+use dashboard::response;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use pd_front::Rejection;
 use pd_records::access::AccessError;
@@ -45,8 +45,8 @@ pub fn unknown_path(path: &str) -> Response<Body> {
         return not_found();
     }
     let text = format!("there is no route {path}; /pd/api/v2/docs lists all routes");
-    let mut response = answer::error(StatusCode::NOT_FOUND, &ApiError::new("NOT_FOUND", text));
-    answer::secure(response.headers_mut());
+    let mut response = response::error(StatusCode::NOT_FOUND, &ApiError::new("NOT_FOUND", text));
+    response::secure(response.headers_mut());
     response
 }
 
@@ -70,7 +70,7 @@ pub fn rejection(path: &str, status: StatusCode, text: &str) -> Response<Body> {
         status if status.is_client_error() => ApiError::new("BAD_BODY", text),
         _ => ApiError { retry_after_ms: Some(RETRY_MS), ..ApiError::new("NO_LEADER", text) },
     };
-    answer::error(status, &error)
+    response::error(status, &error)
 }
 
 #[cfg(test)]
@@ -80,20 +80,20 @@ mod tests {
     #[test]
     fn a_browser_without_a_role_is_asked_for_a_password_if_there_are_users() {
         let denied = AccessError::Denied { needed: "a".into(), caller: "b".into(), found: "c".into() };
-        let answer = |headers: &[(&str, &str)], has_users| {
+        let respond = |headers: &[(&str, &str)], has_users| {
             let request = headers
                 .iter()
                 .fold(Request::get("/dashboard/"), |it, (name, value)| it.header(*name, *value));
-            let answer = not_admitted(
+            let response = not_admitted(
                 &request.body(()).unwrap(),
                 &Rejection::Access { error: denied.clone(), has_users },
             );
-            (answer.status().as_u16(), answer.headers().contains_key(header::WWW_AUTHENTICATE))
+            (response.status().as_u16(), response.headers().contains_key(header::WWW_AUTHENTICATE))
         };
         let page = ("accept", "text/html,*/*");
-        assert_eq!(answer(&[page], true), (401, true));
-        assert_eq!(answer(&[page], false), (403, false));
-        assert_eq!(answer(&[("accept", "*/*")], true), (403, false));
-        assert_eq!(answer(&[page, ("authorization", "Basic YTpi")], true), (403, false));
+        assert_eq!(respond(&[page], true), (401, true));
+        assert_eq!(respond(&[page], false), (403, false));
+        assert_eq!(respond(&[("accept", "*/*")], true), (403, false));
+        assert_eq!(respond(&[page, ("authorization", "Basic YTpi")], true), (403, false));
     }
 }

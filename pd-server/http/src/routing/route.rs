@@ -1,4 +1,5 @@
-//! A route: a method and a path, with their policy and their handler.
+//! A route: a method and a path, with their policy and their handler. Modules list their routes one per line, so some
+//! of these lists are exempt from rustfmt.
 
 use std::sync::Arc;
 
@@ -134,7 +135,6 @@ impl Route {
         Self { document: Some(document), ..self }
     }
 
-    /// The policy for a request to this route.
     pub(super) fn policy_of(&self, uri: &Uri) -> Policy {
         if self.has_dry_run && uri.query().and_then(|query| query.split('&').next()) == Some(DRY_RUN) {
             return Policy { need: Need::Read, audit: Audit::Never, ..self.policy };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::ApiError;
 use axum::response::IntoResponse;
-use dashboard::answer;
+use dashboard::response;
 use http::header::ALLOW;
 use http::{Method, StatusCode, Uri};
 use matchit::InsertError;
@@ -59,10 +59,8 @@ impl RouteTable {
             }
             for prefix in page_prefixes {
                 let reads = routes.iter().filter(|route| route.method == Method::GET).map(below_page);
-                table.insert(
-                    &format!("{prefix}{path}"),
-                    Resource::new(first, reads.collect(), prefix.len()),
-                )?;
+                let resource = Resource::new(first, reads.collect(), prefix.len());
+                table.insert(&format!("{prefix}{path}"), resource)?;
             }
             table.insert(&path, Resource::new(first, routes.clone(), 0))?;
         }
@@ -109,21 +107,18 @@ impl RouteTable {
 }
 
 impl Resource {
-    /// `first` is any route of the path, which `routes` may lack below the web page.
+    /// `first` is any route of the path. It is a separate argument because `routes` can be empty below the web page.
     fn new(first: &Route, routes: Vec<Route>, prefix_bytes: usize) -> Self {
         let methods: Vec<&str> = routes.iter().map(|route| route.method.as_str()).collect();
         let allow = methods.join(",").replace("GET", "GET,HEAD");
-        let text = format!("this route accepts only {}", methods.join(", "));
-        let text =
-            if methods.is_empty() { "routes below the web page are read-only".to_owned() } else { text };
-        let error =
-            (first.document.is_some() || prefix_bytes > 0).then(|| ApiError::new("METHOD_NOT_ALLOWED", text));
+        let text = match prefix_bytes {
+            0 => format!("this route accepts only {}", methods.join(", ")),
+            _ => "routes below the web page are read-only".to_owned(),
+        };
+        let is_json = first.document.is_some() || prefix_bytes > 0;
         let not_allowed = async move || {
-            let status = StatusCode::METHOD_NOT_ALLOWED;
-            (
-                [(ALLOW, allow)],
-                error.map_or_else(|| status.into_response(), |error| answer::error(status, &error)),
-            )
+            let (status, error) = (StatusCode::METHOD_NOT_ALLOWED, ApiError::new("METHOD_NOT_ALLOWED", text));
+            ([(ALLOW, allow)], if is_json { response::error(status, &error) } else { status.into_response() })
         };
         let other =
             Route::get(&first.path, Need::Read, Responder::Local, not_allowed).lane(first.lane).exempt();

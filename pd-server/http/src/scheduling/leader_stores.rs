@@ -16,9 +16,9 @@ use super::schedulers::NOT_FOUND;
 use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::{json, json_body, query};
-use crate::control::config::{answer, configure};
+use crate::control::config::{configure, respond};
 use crate::routing::{Route, Session, not_found};
-use crate::store::stores::refused;
+use crate::store::stores::rejected;
 
 /// Most transfers per batch, as in tikv/pd.
 const BATCH_MAX: u64 = 10;
@@ -104,7 +104,7 @@ pub async fn apply(
     let cluster = session.bootstrapped()?;
     let stores = cluster.stores();
     if let Some(id) = wanted.store.filter(|id| !stores.has(*id)) {
-        return Err(refused(&CallError::Store(StoreRefusal::NotFound(id))));
+        return Err(rejected(&CallError::Store(StoreRefusal::NotFound(id))));
     }
     let is_new = Mutex::new(false);
     let edit = |draft: &mut Draft| {
@@ -125,7 +125,7 @@ pub async fn apply(
     };
     let changed = configure(session, headers, edit).await;
     let done = if *is_new.lock() { CREATED } else { APPLIED };
-    Ok(answer(changed, done))
+    Ok(respond(changed, done))
 }
 
 /// Removes a store from the scheduler. The scheduler ends with its last store.
@@ -152,7 +152,7 @@ pub async fn remove(
     };
     let changed = configure(session, headers, edit).await;
     if changed.is_err() {
-        return Ok(answer(changed, LAST));
+        return Ok(respond(changed, LAST));
     }
     let before = *before.lock();
     Ok(match before {
@@ -207,8 +207,8 @@ mod tests {
             (r#"{"store_id": 1, "ranges": [{"start": "61"}]}"#, "start-key and end-key"),
             (r#"{"store_id": 1, "ranges": 7}"#, "start-key and end-key"),
         ] {
-            let refused = read(input).unwrap_err();
-            assert!(refused.contains(reported), "{input}: {refused}");
+            let rejected = read(input).unwrap_err();
+            assert!(rejected.contains(reported), "{input}: {rejected}");
         }
     }
 }

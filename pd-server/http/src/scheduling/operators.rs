@@ -19,11 +19,12 @@ use crate::codec::{json, json_body, query};
 use crate::region::scatter;
 use crate::routing::{Route, Session, not_leader};
 
-/// Most bytes in all keys of one split. An operator is sent to its store, stored and shown as a whole.
+/// The maximum number of bytes in all keys of one split. An operator is sent to its store, stored and shown as a whole.
 const SPLIT_BYTES_MAX: usize = 64 << 10;
 /// Tools search for this text.
 const NOT_FOUND: &str = "[PD:operator:ErrOperatorNotFound]operator not found";
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/pd/api/v1/operators", Read, Leader, list).bulk().label("GetOperators"),
@@ -31,8 +32,7 @@ pub fn routes() -> Vec<Route> {
         Route::delete("/pd/api/v1/operators", Operate, Leader, cancel_all).label("DeleteOperators"),
         Route::get("/pd/api/v1/operators/records", Read, Leader, records).bulk().label("GetOperatorRecords"),
         Route::get("/pd/api/v1/operators/{region_id}", Read, Leader, of_region).label("GetOperatorsByRegion"),
-        Route::delete("/pd/api/v1/operators/{region_id}", Operate, Leader, cancel)
-            .label("DeleteOperatorByRegion"),
+        Route::delete("/pd/api/v1/operators/{region_id}", Operate, Leader, cancel).label("DeleteOperatorByRegion"),
     ]
 }
 
@@ -186,7 +186,7 @@ fn missing(text: &str) -> Unreadable {
     Unreadable(StatusCode::BAD_REQUEST, text.to_owned())
 }
 
-fn refused(text: String) -> Unreadable {
+fn rejected(text: String) -> Unreadable {
     Unreadable(StatusCode::INTERNAL_SERVER_ERROR, text)
 }
 
@@ -259,7 +259,7 @@ fn read_targets(
         if !has_rules {
             return Ok(stores.into_iter().map(|store| (StoreId(store), TargetRole::Voter)).collect());
         }
-        return Err(refused(
+        return Err(rejected(
             "transfer region without peer role is not supported when placement rules enabled".to_owned(),
         ));
     };
@@ -281,7 +281,7 @@ fn read_split(policy: &str, input: &Map<String, Value>) -> Result<(SplitPolicy, 
         "scan" => SplitPolicy::Scan,
         "approximate" => SplitPolicy::Approximate,
         "usekey" => SplitPolicy::UseKey,
-        _ => return Err(refused(format!("check policy {policy} is not supported"))),
+        _ => return Err(rejected(format!("check policy {policy} is not supported"))),
     };
     let keys: Option<Vec<&str>> = match json_body::field(input, "keys") {
         None | Some(Value::Null) => Some(Vec::new()),
@@ -293,7 +293,7 @@ fn read_split(policy: &str, input: &Map<String, Value>) -> Result<(SplitPolicy, 
     }
     let key = |text: &str| {
         let bytes = hex::decode(text)
-            .map_err(|_| refused(format!("split key {} is not in hex format", user_data(text))))?;
+            .map_err(|_| rejected(format!("split key {} is not in hex format", user_data(text))))?;
         Ok(Bytes::from(bytes))
     };
     let keys = keys.into_iter().map(key).collect::<Result<Vec<Bytes>, Unreadable>>()?;
@@ -304,7 +304,7 @@ fn read_split(policy: &str, input: &Map<String, Value>) -> Result<(SplitPolicy, 
     Ok((policy, keys))
 }
 
-/// The text of a refusal. Where tools know one, it has their words.
+/// The text of a rejection. Where tools know one, it has their words.
 fn refusal_text(request: &OperatorRequest, refusal: &Refusal) -> String {
     match (refusal, request) {
         (Refusal::UnknownRegion(region), _) => {
@@ -423,7 +423,7 @@ mod tests {
     }
 
     proptest! {
-        /// Every request is accepted or refused with a matching status.
+        /// Every request is accepted or rejected with a matching status.
         #[test]
         fn any_request_is_read_or_named_wrong(
             name in prop::sample::select(vec![

@@ -20,7 +20,7 @@ use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body, query, units};
-use crate::control::config::{answer, configure};
+use crate::control::config::{configure, respond};
 use crate::routing::{Route, Session, not_found};
 
 /// Routes of these schedulers only. They also use the routes for all schedulers.
@@ -52,7 +52,7 @@ pub async fn add_range(session: &Session, headers: &HeaderMap, input: &Map<Strin
         }
         draft.set_schedulers(&entries)
     };
-    Ok(answer(configure(session, headers, edit).await, CREATED))
+    Ok(respond(configure(session, headers, edit).await, CREATED))
 }
 
 /// Changes the keys of a range. As in tikv/pd, they are not escaped here, and a missing key stays as it is.
@@ -86,7 +86,7 @@ pub async fn change_range(
     match configure(session, headers, edit).await {
         Ok(()) if *was_there.lock() => Ok(json::ok(&Value::Null)),
         Ok(()) => Err(not_found()),
-        changed => Ok(answer(changed, "")),
+        changed => Ok(respond(changed, "")),
     }
 }
 
@@ -103,7 +103,7 @@ pub async fn remove_range(session: &Session, headers: &HeaderMap, name: &str) ->
     if changed.is_ok() && !*was_there.lock() {
         return Err(json::error(StatusCode::NOT_FOUND, NOT_FOUND));
     }
-    Ok(answer(changed, REMOVED))
+    Ok(respond(changed, REMOVED))
 }
 
 /// Adds a job. The first one creates the scheduler.
@@ -117,7 +117,7 @@ pub async fn add_job(session: &Session, headers: &HeaderMap, input: &Map<String,
         jobs.put_into(&mut entries);
         draft.set_schedulers(&entries)
     };
-    Ok(answer(configure(session, headers, edit).await, CREATED))
+    Ok(respond(configure(session, headers, edit).await, CREATED))
 }
 
 async fn put_job(session: Session, headers: HeaderMap, Path(name): Path<String>, body: Bytes) -> HttpResult {
@@ -127,7 +127,7 @@ async fn put_job(session: Session, headers: HeaderMap, Path(name): Path<String>,
     let input: Map<String, Value> =
         json_body::parse(&body).map_err(|malformed| json::bad_request(&malformed.text))?;
     let added = add_job(&session, &headers, &input).await?;
-    // On success, tikv/pd answers this route with `null`.
+    // On success, tikv/pd responds with `null`.
     Ok(if added.status().is_success() { json::ok(&Value::Null) } else { added })
 }
 
@@ -155,7 +155,7 @@ async fn cancel_job(
     };
     Ok(match configure(&session, &headers, edit).await {
         Ok(()) => json::ok(&Value::Null),
-        changed => answer(changed, ""),
+        changed => respond(changed, ""),
     })
 }
 
@@ -239,8 +239,8 @@ mod tests {
         ] {
             let mut wrong = job.clone();
             wrong[field] = value;
-            let refused = read(wrong).unwrap_err();
-            assert!(refused.contains(reported), "{refused}");
+            let rejected = read(wrong).unwrap_err();
+            assert!(rejected.contains(reported), "{rejected}");
         }
         assert_eq!(read(json!({})), Err("start-key is missing".to_owned()));
     }

@@ -18,7 +18,7 @@ use super::schedulers::{listed, named};
 use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::{json, json_body, query};
-use crate::control::config::{answer, configure};
+use crate::control::config::{configure, respond};
 use crate::routing::{Route, Session, not_found, not_leader};
 
 const UPDATED: &str = "Config is updated.";
@@ -189,9 +189,9 @@ async fn apply(
     let same = "Config is the same with origin, so do nothing.";
     let text = if *has_changed.lock() { updated } else { same };
     let text = format!("{text}{}", schedulers::without_effect(scheduler, input));
-    // As in tikv/pd, this scheduler answers with plain text.
+    // As in tikv/pd, this scheduler responds with plain text.
     let is_plain = scheduler == SchedulerName::BalanceHotRegion && changed.is_ok();
-    Ok(if is_plain { json::text(text) } else { answer(changed, &text) })
+    Ok(if is_plain { json::text(text) } else { respond(changed, &text) })
 }
 
 /// The scheduler with this name, if it is enabled.

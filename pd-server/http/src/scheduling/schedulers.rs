@@ -23,7 +23,7 @@ use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body, units};
-use crate::control::config::{answer, configure};
+use crate::control::config::{configure, respond};
 use crate::routing::{Route, Session, not_leader};
 
 /// Tools search for this text.
@@ -32,14 +32,14 @@ pub const EXISTED: &str = "[PD:scheduler:ErrSchedulerExisted]scheduler existed";
 pub const CREATED: &str = "The scheduler is created.";
 pub const REMOVED: &str = "The scheduler is removed.";
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/pd/api/v1/schedulers", Read, Leader, list).label("GetSchedulers"),
         Route::post("/pd/api/v1/schedulers", Operate, Leader, add).label("CreateScheduler"),
         Route::delete("/pd/api/v1/schedulers/{name}", Operate, Leader, remove).label("DeleteScheduler"),
         Route::post("/pd/api/v1/schedulers/{name}", Operate, Leader, pause).label("PauseOrResumeScheduler"),
-        Route::get("/pd/api/v1/schedulers/diagnostic/{name}", Read, Leader, diagnose)
-            .label("getDiagnosticResult"),
+        Route::get("/pd/api/v1/schedulers/diagnostic/{name}", Read, Leader, diagnose).label("getDiagnosticResult"),
     ]
 }
 
@@ -106,7 +106,6 @@ async fn list(session: Session, query: Query) -> HttpResult {
     })
 }
 
-/// Adds a scheduler.
 async fn add(session: Session, headers: HeaderMap, body: Bytes) -> HttpResult {
     let input = scheduler_config::read_settings(&body).map_err(json::bad_request)?;
     let Some(name) = json_body::field(&input, "name").and_then(Value::as_str) else {
@@ -132,7 +131,7 @@ async fn add(session: Session, headers: HeaderMap, body: Bytes) -> HttpResult {
     }
     Ok(match switch(&session, &headers, scheduler, Some(&settings)).await {
         (Ok(()), false) => json::bad_request(EXISTED),
-        (changed, _) => answer(changed, CREATED),
+        (changed, _) => respond(changed, CREATED),
     })
 }
 
@@ -150,7 +149,7 @@ async fn remove(session: Session, headers: HeaderMap, Path(name): Path<String>) 
         if changed.is_ok() && !was_listed.load(Relaxed) {
             return Err(json::error(StatusCode::NOT_FOUND, NOT_FOUND));
         }
-        return Ok(answer(changed, REMOVED));
+        return Ok(respond(changed, REMOVED));
     };
     match (scheduler, part) {
         (_, "") => {}
@@ -161,7 +160,7 @@ async fn remove(session: Session, headers: HeaderMap, Path(name): Path<String>) 
     }
     Ok(match switch(&session, &headers, scheduler, None).await {
         (Ok(()), false) => json::error(StatusCode::NOT_FOUND, NOT_FOUND),
-        (changed, _) => answer(changed, REMOVED),
+        (changed, _) => respond(changed, REMOVED),
     })
 }
 
@@ -222,7 +221,7 @@ struct Diagnosis {
     timestamp: i64,
 }
 
-/// The state of a scheduler as one word. If it creates no operators, the answer names a store that accepts no replica,
+/// The state of a scheduler as one word. If it creates no operators, the response names a store that accepts no replica,
 /// and the reason.
 async fn diagnose(session: Session, Path(name): Path<String>) -> HttpResult {
     let cluster = session.bootstrapped()?;
@@ -259,7 +258,7 @@ fn status(
     }
 }
 
-/// The first store that refuses replicas, with the deciding number and its limit. Empty if no store refuses. Then
+/// The first store that rejects replicas, with the deciding number and its limit. Empty if there is none. Then
 /// everything is balanced, or the Regions have their own reasons (`pd-ctl why region`).
 fn blocking_reason(planner: &Planner, scheduler: SchedulerName, stores: &[u64], now: Time) -> String {
     if scheduler != SchedulerName::BalanceRegion {

@@ -13,7 +13,7 @@ use crate::codec::json;
 use crate::codec::query::Query;
 use crate::routing::{Route, Session};
 
-/// Most bytes of a compiled pattern. Labels are short words, and so are patterns for them.
+/// The maximum number of bytes of a compiled pattern. Labels are short words, and so are patterns for them.
 const PATTERN_BYTES_MAX: usize = 256 << 10;
 
 pub fn routes() -> Vec<Route> {

@@ -13,37 +13,35 @@ use scheduler::{PeerRole, Recovery, RecoveryStage, RegionMeta, StageRecord, Stor
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::stores::refused;
+use super::stores::rejected;
 use crate::HttpResult;
 use crate::codec::{json, json_body, query, units};
 use crate::routing::{Route, Session};
 
-/// Longest time that can be set, in seconds: one day.
+/// The longest time that can be set, in seconds: one day.
 const TIMEOUT_MAX_S: u64 = 24 * 60 * 60;
 const TIMEOUT_S: u64 = 600;
 const PLAN_TIMEOUT_S: u64 = 60;
 /// Most lines, and most IDs in one line, that are shown of a long list.
 const SHOWN_MAX: usize = 1_000;
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
-        Route::post("/pd/api/v1/admin/unsafe/remove-failed-stores", Admin, Leader, start)
-            .label("RemoveFailedStores"),
-        Route::post("/pd/api/v1/admin/unsafe/remove-failed-stores/abort", Admin, Leader, abort)
-            .label("AbortFailedStoresRemoval"),
-        Route::get("/pd/api/v1/admin/unsafe/remove-failed-stores/show", Read, Leader, show)
-            .label("GetFailedStoresRemovalStatus"),
+        Route::post("/pd/api/v1/admin/unsafe/remove-failed-stores", Admin, Leader, start).label("RemoveFailedStores"),
+        Route::post("/pd/api/v1/admin/unsafe/remove-failed-stores/abort", Admin, Leader, abort).label("AbortFailedStoresRemoval"),
+        Route::get("/pd/api/v1/admin/unsafe/remove-failed-stores/show", Read, Leader, show).label("GetFailedStoresRemovalStatus"),
     ]
 }
 
-/// Starts a recovery, which goes on after the answer.
+/// Starts a recovery, which goes on after the response.
 async fn start(session: Session, author: Author, body: Bytes) -> HttpResult {
     let input: Map<String, Value> = json_body::parse(&body).map_err(json::bad_body)?;
     let order = read(&input).map_err(json::bad_request)?;
     session.bootstrapped()?;
     match session.remove_failed_stores(order, author).await {
         Ok(()) => Ok(json::ok(&"Request has been accepted.")),
-        Err(RecoveryRefusal::Call(error)) => Err(refused(&error)),
+        Err(RecoveryRefusal::Call(error)) => Err(rejected(&error)),
         Err(refusal) => Err(json::failed(refusal)),
     }
 }
@@ -53,7 +51,7 @@ async fn abort(session: Session) -> HttpResult {
     match cluster.abort_recovery().await {
         Ok(true) => Ok(json::ok(&"Request has been accepted.")),
         Ok(false) => Err(json::bad_request("no unsafe recovery is running")),
-        Err(error) => Err(refused(&error)),
+        Err(error) => Err(rejected(&error)),
     }
 }
 
@@ -63,7 +61,7 @@ async fn show(session: Session) -> HttpResult {
         Some(timed) => views(timed),
         None => vec![StageView { info: "No on-going recovery.".to_owned(), ..StageView::default() }],
     });
-    views.await.map(|views| json::ok(&views)).map_err(|error| refused(&error))
+    views.await.map(|views| json::ok(&views)).map_err(|error| rejected(&error))
 }
 
 fn read(input: &Map<String, Value>) -> Result<RecoveryOrder, String> {

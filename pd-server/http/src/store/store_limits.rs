@@ -15,12 +15,12 @@ use proto::metapb::NodeState;
 use scheduler::LimitKind;
 use serde_json::{Map, Number, Value};
 
-use super::stores::{read_labels, refused};
+use super::stores::{read_labels, rejected};
 use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body, query};
-use crate::control::config::{answer, configure};
+use crate::control::config::{configure, respond};
 use crate::routing::{Route, Session};
 
 /// A rate from this value on limits nothing.
@@ -71,20 +71,20 @@ async fn limit_one(
     let id = query::id(&id).map_err(json::bad_request)?;
     let wanted = read_limit(&body).map_err(json::bad_request)?;
     let cluster = session.bootstrapped()?;
-    if let Some(answer) = refuse_unknown(&cluster, id).or_else(|| refuse_version(&session)) {
-        return Err(answer);
+    if let Some(response) = refuse_unknown(&cluster, id).or_else(|| refuse_version(&session)) {
+        return Err(response);
     }
     let until_ms = read_expiry_ms(&query, &session).map_err(json::bad_request)?;
     let edit = |draft: &mut Draft| limit(draft, &[id], &wanted, until_ms);
-    Ok(answer(configure(&session, &headers, edit).await, "The store's limit is updated."))
+    Ok(respond(configure(&session, &headers, edit).await, "The store's limit is updated."))
 }
 
 /// Sets the limit of all stores, or of the stores that have any of the given labels. With `ttlSecond` it is temporary.
 async fn limit_all(session: Session, headers: HeaderMap, query: Query, body: Bytes) -> HttpResult {
     let wanted = read_limit(&body).map_err(json::bad_request)?;
     let cluster = session.bootstrapped()?;
-    if let Some(answer) = refuse_version(&session) {
-        return Err(answer);
+    if let Some(response) = refuse_version(&session) {
+        return Err(response);
     }
     let until_ms = read_expiry_ms(&query, &session).map_err(json::bad_request)?;
     let stores = cluster.stores();
@@ -102,7 +102,7 @@ async fn limit_all(session: Session, headers: HeaderMap, query: Query, body: Byt
                 schedule.store_limit.values_mut().for_each(|limit| *limit = wanted.on(*limit));
             })
         };
-        return Ok(answer(configure(&session, &headers, edit).await, DONE));
+        return Ok(respond(configure(&session, &headers, edit).await, DONE));
     };
     let meant = stores.table.values().filter(|r| r.meta.node_state() != NodeState::Removed);
     let meant: Vec<u64> =
@@ -111,7 +111,7 @@ async fn limit_all(session: Session, headers: HeaderMap, query: Query, body: Byt
         return Err(json::bad_request(nobody(labels)));
     }
     let edit = |draft: &mut Draft| limit(draft, &meant, &wanted, until_ms);
-    Ok(answer(configure(&session, &headers, edit).await, DONE))
+    Ok(respond(configure(&session, &headers, edit).await, DONE))
 }
 
 /// Sets both weights of a store.
@@ -122,7 +122,7 @@ async fn weigh(session: Session, Path(id): Path<String>, author: Author, body: B
         Err(text) => return Err(json::bad_request(&text)),
     };
     let cluster = session.bootstrapped()?;
-    cluster.weigh_store(id, wanted, author).await.map_err(|error| refused(&error))?;
+    cluster.weigh_store(id, wanted, author).await.map_err(|error| rejected(&error))?;
     Ok(json::ok(&"The store's weight is updated."))
 }
 

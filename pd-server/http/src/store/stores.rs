@@ -23,12 +23,12 @@ use crate::codec::query::Query;
 use crate::codec::{json, json_body, query};
 use crate::routing::{Route, Session, not_leader, not_written};
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/pd/api/v1/stores", Read, Leader, stores).bulk().label("GetAllStores"),
         Route::get("/pd/api/v1/stores/check", Read, Leader, check).bulk().label("GetStoresByState"),
-        Route::delete("/pd/api/v1/stores/remove-tombstone", Admin, Leader, remove_tombstone)
-            .label("RemoveTombStone"),
+        Route::delete("/pd/api/v1/stores/remove-tombstone", Admin, Leader, remove_tombstone).label("RemoveTombStone"),
         Route::get("/pd/api/v1/store/{id}", Read, Leader, store).label("GetStore"),
         Route::delete("/pd/api/v1/store/{id}", Admin, Leader, remove).label("DeleteStore"),
         Route::post("/pd/api/v1/store/{id}/state", Admin, Leader, set_state).label("SetStoreState"),
@@ -125,13 +125,13 @@ async fn store(session: Session, Path(id): Path<String>) -> HttpResult {
     let cluster = session.bootstrapped()?;
     let stores = cluster.stores();
     let Some(record) = stores.table.get(&id) else {
-        return Err(refused(&CallError::Store(StoreRefusal::NotFound(id))));
+        return Err(rejected(&CallError::Store(StoreRefusal::NotFound(id))));
     };
     let Ok(summary) = cluster.summary(id).await else { return Err(not_leader()) };
     Ok(json::ok(&view(record, summary.as_ref())))
 }
 
-/// Starts the removal of a store. With `force`, its data counts as lost for good. `if-silent` then refuses a store that may
+/// Starts the removal of a store. With `force`, its data counts as lost for good. `if-silent` then rejects a store that may
 /// be alive.
 async fn remove(session: Session, Path(id): Path<String>, query: Query, author: Author) -> HttpResult {
     let id = query::id(&id).map_err(json::bad_input)?;
@@ -156,7 +156,7 @@ async fn remove(session: Session, Path(id): Path<String>, query: Query, author: 
             return Err(json::bad_request(text));
         }
     }
-    cluster.remove_store(id, destroyed, author).await.map_err(|error| refused(&error))?;
+    cluster.remove_store(id, destroyed, author).await.map_err(|error| rejected(&error))?;
     Ok(json::ok(&"The store is set as Offline."))
 }
 
@@ -176,7 +176,7 @@ async fn set_state(session: Session, Path(id): Path<String>, query: Query, autho
     } else {
         cluster.remove_store(id, false, author).await
     };
-    done.map_err(|error| refused(&error))?;
+    done.map_err(|error| rejected(&error))?;
     Ok(json::ok(&"The store's state is updated."))
 }
 
@@ -209,7 +209,7 @@ async fn delete_label(session: Session, Path(id): Path<String>, author: Author, 
 
 async fn relabel(session: &Session, id: u64, change: LabelChange, author: Author, done: &str) -> HttpResult {
     let cluster = session.bootstrapped()?;
-    cluster.relabel_store(id, change, author).await.map_err(|error| refused(&error))?;
+    cluster.relabel_store(id, change, author).await.map_err(|error| rejected(&error))?;
     Ok(json::ok(&done))
 }
 
@@ -257,8 +257,8 @@ pub fn read_labels(given: Map<String, Value>) -> Result<Vec<metapb::StoreLabel>,
     given.into_iter().map(read).collect()
 }
 
-/// The answer to a refused or failed change of a store.
-pub fn refused(error: &CallError) -> Response<Body> {
+/// The response to a rejected or failed change of a store.
+pub fn rejected(error: &CallError) -> Response<Body> {
     let status = match error {
         CallError::Store(refusal) => match refusal {
             StoreRefusal::NotFound(_) => StatusCode::NOT_FOUND,
@@ -280,7 +280,7 @@ pub fn refused(error: &CallError) -> Response<Body> {
             | StoreRefusal::Version { .. }
             | StoreRefusal::Incompatible { .. }
             | StoreRefusal::Duplicate { .. } => StatusCode::BAD_REQUEST,
-            // tikv/pd answers with this status when a label is set on an unknown store.
+            // tikv/pd responds with this status when a label is set on an unknown store.
             StoreRefusal::InvalidId(_) => StatusCode::INTERNAL_SERVER_ERROR,
         },
         CallError::Planner(_) | CallError::Ids(_) => StatusCode::INTERNAL_SERVER_ERROR,

@@ -12,11 +12,11 @@ use crate::codec::path::Path;
 use crate::codec::{json, query};
 use crate::routing::{Route, Session, not_written};
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/pd/api/v1/gc/safepoint", Read, Leader, safe_points).label("GetGCSafePoint"),
-        Route::delete("/pd/api/v1/gc/safepoint/{service_id}", Operate, Leader, remove)
-            .label("DeleteGCSafePoint"),
+        Route::delete("/pd/api/v1/gc/safepoint/{service_id}", Operate, Leader, remove).label("DeleteGCSafePoint"),
         Route::get("/pd/api/v2/gc/safepoint/{keyspace_id}", Read, Leader, of_keyspace),
     ]
 }
@@ -67,7 +67,6 @@ struct KeyspaceSafePointView {
     safe_point: u64,
 }
 
-/// The GC safe point of a keyspace.
 async fn of_keyspace(session: Session, Path(id): Path<String>) -> HttpResult {
     let Some(keyspace_id) = query::id(&id).ok().and_then(|id| u32::try_from(id).ok()) else {
         return Err(json::v2_style(StatusCode::BAD_REQUEST, &format!("invalid keyspace ID: {id}")));

@@ -81,7 +81,7 @@ async fn list(session: Session, query: Query) -> HttpResult {
         Ok(limit) => KEYSPACES_MAX.min(limit),
     };
     session.bootstrapped()?;
-    let mut found = session.keyspaces().list(start, limit + 1).await.map_err(|error| refused(&error))?;
+    let mut found = session.keyspaces().list(start, limit + 1).await.map_err(|error| rejected(&error))?;
     let next = if found.len() > limit { found.pop() } else { None };
     Ok(json::v2_style(
         StatusCode::OK,
@@ -146,7 +146,7 @@ async fn created(session: &Session, id: Option<u32>, body: CreateBody) -> HttpRe
     session.bootstrapped()?;
     match session.create_keyspace(id, name, config).await {
         Ok(keyspace) => Ok(shown(Ok(keyspace))),
-        Err(KeyspaceCreationError::Keyspace(error)) => Err(refused(&error)),
+        Err(KeyspaceCreationError::Keyspace(error)) => Err(rejected(&error)),
         Err(KeyspaceCreationError::Call(CallError::Over)) => Err(not_leader()),
         Err(error @ (KeyspaceCreationError::Halted | KeyspaceCreationError::Recovering)) => {
             Err(json::v2_style(StatusCode::CONFLICT, &error.to_string()))
@@ -197,11 +197,11 @@ fn wrong(text: String) -> Response<Body> {
 fn shown(keyspace: Result<Keyspace, KeyspaceError>) -> Response<Body> {
     match keyspace {
         Ok(keyspace) => json::v2_style(StatusCode::OK, &KeyspaceView::from(keyspace)),
-        Err(error) => refused(&error),
+        Err(error) => rejected(&error),
     }
 }
 
-fn refused(error: &KeyspaceError) -> Response<Body> {
+fn rejected(error: &KeyspaceError) -> Response<Body> {
     let status = match error {
         KeyspaceError::Kv(error) if error.is_leadership_lost() => {
             return nothing_done();

@@ -1,4 +1,4 @@
-//! Resource groups, and the configuration of the clients that keep to their limits. These routes answer errors as text.
+//! Resource groups, and the configuration of the clients that keep to their limits. These routes return errors as plain text.
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -34,7 +34,7 @@ pub fn routes() -> Vec<Route> {
 
 async fn groups(session: Session, query: Query) -> HttpResult {
     let keyspace_id = keyspace_id(&session, &query).await?;
-    let groups = session.resource_groups.list(keyspace_id).await.map_err(refused)?;
+    let groups = session.resource_groups.list(keyspace_id).await.map_err(rejected)?;
     let with_stats = wants_stats(&query);
     let shown: Vec<GroupJson> = groups.into_iter().map(|group| GroupJson::of(group, with_stats)).collect();
     Ok(json::v2_style(StatusCode::OK, &shown))
@@ -42,7 +42,7 @@ async fn groups(session: Session, query: Query) -> HttpResult {
 
 async fn group(session: Session, Path(name): Path<String>, query: Query) -> HttpResult {
     let id = GroupId { keyspace_id: keyspace_id(&session, &query).await?, name };
-    let group = session.resource_groups.get(&id).await.map_err(refused)?;
+    let group = session.resource_groups.get(&id).await.map_err(rejected)?;
     Ok(json::v2_style(StatusCode::OK, &GroupJson::of(group, wants_stats(&query))))
 }
 
@@ -53,31 +53,31 @@ fn wants_stats(query: &Query) -> bool {
 
 async fn add(session: Session, body: Bytes) -> HttpResult {
     let asked = json_body::parse::<GroupJson>(&body).map_err(|malformed| wrong(malformed.text))?;
-    session.resource_groups.add(asked.into()).await.map_err(refused)?;
+    session.resource_groups.add(asked.into()).await.map_err(rejected)?;
     Ok(text(StatusCode::OK, "Success!"))
 }
 
 async fn modify(session: Session, body: Bytes) -> HttpResult {
     let asked = json_body::parse::<GroupJson>(&body).map_err(|malformed| wrong(malformed.text))?;
-    session.resource_groups.modify(asked.into()).await.map_err(refused)?;
+    session.resource_groups.modify(asked.into()).await.map_err(rejected)?;
     Ok(text(StatusCode::OK, "Success!"))
 }
 
 async fn delete(session: Session, Path(name): Path<String>, query: Query) -> HttpResult {
     let id = GroupId { keyspace_id: keyspace_id(&session, &query).await?, name };
-    session.resource_groups.delete(&id).await.map_err(refused)?;
+    session.resource_groups.delete(&id).await.map_err(rejected)?;
     Ok(text(StatusCode::OK, "Success!"))
 }
 
 async fn controller(session: Session) -> HttpResult {
-    let controller = session.resource_groups.controller().await.map_err(refused)?;
+    let controller = session.resource_groups.controller().await.map_err(rejected)?;
     Ok(json::v2_style(StatusCode::OK, &controller))
 }
 
 async fn change_controller(session: Session, body: Bytes) -> HttpResult {
     let changes: Map<String, Value> = json_body::parse(&body).map_err(|malformed| wrong(malformed.text))?;
     let done = session.resource_groups.change_controller(&changes).await;
-    done.map_err(refused)?;
+    done.map_err(rejected)?;
     Ok(text(StatusCode::OK, "Success!"))
 }
 
@@ -85,7 +85,6 @@ pub fn wrong(words: impl Into<String>) -> Response<Body> {
     text(StatusCode::BAD_REQUEST, words)
 }
 
-/// The keyspace that `keyspace_name` names.
 async fn keyspace_id(session: &LeaderSession, query: &Query) -> Result<u32, Response<Body>> {
     keyspace_named(session, &query.text("keyspace_name")).await
 }
@@ -97,11 +96,11 @@ pub async fn keyspace_named(session: &LeaderSession, name: &str) -> Result<u32, 
     }
     let (keys, name) = (session.keys.clone(), name.to_owned());
     let found = session.kv().off_thread(move |kv| Ok(keyspaces::by_name(kv, &keys, &name))).await;
-    let keyspace = found.map_err(|error| refused(error.into()))?;
-    keyspace.map(|keyspace| keyspace.id).map_err(|error| refused(error.into()))
+    let keyspace = found.map_err(|error| rejected(error.into()))?;
+    keyspace.map(|keyspace| keyspace.id).map_err(|error| rejected(error.into()))
 }
 
-pub fn refused(error: GroupError) -> Response<Body> {
+pub fn rejected(error: GroupError) -> Response<Body> {
     let words = error.to_string();
     match error {
         GroupError::State(error) => not_written(&error, &words),

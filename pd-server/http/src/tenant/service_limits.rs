@@ -7,7 +7,7 @@ use pd_front::Responder::Leader;
 use serde::{Deserialize, Serialize};
 use serde_json::Number;
 
-use super::resource_groups::{keyspace_named, refused, text, wrong};
+use super::resource_groups::{keyspace_named, rejected, text, wrong};
 use crate::HttpResult;
 use crate::codec::path::Path;
 use crate::codec::{json, json_body};
@@ -16,22 +16,13 @@ use crate::routing::{Route, Session};
 /// The name that stands for clients without a keyspace.
 const NO_KEYSPACE: &str = "";
 
+#[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
         Route::get("/resource-manager/api/v1/config/keyspace/service-limit", Read, Leader, show),
         Route::post("/resource-manager/api/v1/config/keyspace/service-limit", Operate, Leader, set),
-        Route::get(
-            "/resource-manager/api/v1/config/keyspace/service-limit/{keyspace_name}",
-            Read,
-            Leader,
-            show_named,
-        ),
-        Route::post(
-            "/resource-manager/api/v1/config/keyspace/service-limit/{keyspace_name}",
-            Operate,
-            Leader,
-            set_named,
-        ),
+        Route::get("/resource-manager/api/v1/config/keyspace/service-limit/{keyspace_name}", Read, Leader, show_named),
+        Route::post("/resource-manager/api/v1/config/keyspace/service-limit/{keyspace_name}", Operate, Leader, set_named),
     ]
 }
 
@@ -67,6 +58,6 @@ async fn change(session: &Session, keyspace: &str, body: &[u8]) -> HttpResult {
     let asked: ServiceLimitJson = json_body::parse(body).map_err(|malformed| wrong(malformed.text))?;
     let keyspace_id = keyspace_named(session, keyspace).await?;
     let done = session.resource_groups.set_service_limit(keyspace_id, asked.service_limit).await;
-    done.map_err(refused)?;
+    done.map_err(rejected)?;
     Ok(text(StatusCode::OK, "Success!"))
 }

@@ -19,7 +19,11 @@ pub async fn admitted<T, F: Future<Output = Result<T, ErrorResponse>>>(
     work: impl FnOnce(Arc<Cluster>) -> F,
 ) -> Result<T, ErrorResponse> {
     let _permit = session.limits().questions.try_take(1).map_err(|over| {
-        ErrorResponse::busy(format!("{} questions{} are being answered already", over.max, over.whose()))
+        ErrorResponse::busy(format!(
+            "too many queries{} are running (the limit is {}); try again",
+            over.whose(),
+            over.max
+        ))
     })?;
     let cluster = session.cluster().map_err(|_| ErrorResponse::not_bootstrapped())?;
     let too_slow =

@@ -2,13 +2,13 @@
 
 use api::{ApiError, AuditList};
 use axum::extract::{RawQuery, State};
-use dashboard::answer;
+use dashboard::response;
 use pd_front::Need::Admin;
 use pd_front::Responder::Local;
 use pd_records::logging::AuditLog;
 
 use super::annotation;
-use super::error_response::{Answer, ErrorResponse};
+use super::error_response::{ErrorResponse, V2Result};
 use super::parameters::Parameters;
 use crate::routing::Route;
 
@@ -16,7 +16,7 @@ pub fn routes() -> Vec<Route> {
     vec![Route::get("/pd/api/v2/audit", Admin, Local, audit).documented(annotation!(audit))]
 }
 
-/// Who changed what at the member that is asked. Most changes are made by the leader of that time.
+/// The audit log of the member that receives the request. Most changes are logged by the member that led at the time.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/audit",
@@ -26,11 +26,11 @@ pub fn routes() -> Vec<Route> {
         ("until_ms" = Option<u64>, Query, description = "Only changes up to this time, in ms since 1970"),
     ),
     responses(
-        (status = 200, description = "The changes, the oldest first", body = AuditList),
-        (status = 400, description = "A parameter is wrong", body = ApiError),
+        (status = 200, description = "The changes, oldest first", body = AuditList),
+        (status = 400, description = "A parameter is unknown or invalid", body = ApiError),
     )
 )]
-async fn audit(State(log): State<AuditLog>, RawQuery(query): RawQuery) -> Answer {
+async fn audit(State(log): State<AuditLog>, RawQuery(query): RawQuery) -> V2Result {
     let parameters = Parameters::parse(query.as_deref(), &["since_ms", "until_ms"])?;
     let since_ms = parameters.integer("since_ms", 0, i64::MAX as usize)?.unwrap_or_default();
     let until_ms = parameters.integer("until_ms", 0, i64::MAX as usize)?.unwrap_or(usize::MAX);
@@ -38,5 +38,5 @@ async fn audit(State(log): State<AuditLog>, RawQuery(query): RawQuery) -> Answer
     let found = tokio::task::spawn_blocking(move || log.read(&period_ms)).await;
     let found =
         found.map_err(|error| ErrorResponse::internal(format!("the audit log cannot be read: {error}")))?;
-    Ok(answer::json(&found))
+    Ok(response::json(&found))
 }

@@ -6,7 +6,7 @@ use api::ApiError;
 use axum::body::Body;
 use axum::extract::RawQuery;
 use axum::response::{IntoResponse, Redirect};
-use dashboard::answer;
+use dashboard::response;
 use http::header::{CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use http::{Response, StatusCode, Uri};
 use pd_front::Need::Read;
@@ -15,7 +15,7 @@ use utoipa::openapi::{Info, OpenApi, Paths};
 use utoipa_swagger_ui::Config;
 
 use super::annotation;
-use super::error_response::Answer;
+use super::error_response::V2Result;
 use super::parameters::Parameters;
 use crate::routing::Route;
 
@@ -52,12 +52,12 @@ pub fn document() -> OpenApi {
     tag = "document",
     responses(
         (status = 200, description = "The OpenAPI document", body = serde_json::Value),
-        (status = 400, description = "A parameter that does not exist", body = ApiError),
+        (status = 400, description = "A parameter is unknown", body = ApiError),
     )
 )]
-async fn openapi(RawQuery(query): RawQuery) -> Answer {
+async fn openapi(RawQuery(query): RawQuery) -> V2Result {
     Parameters::parse(query.as_deref(), &[])?;
-    Ok(answer::json(&document()))
+    Ok(response::json(&document()))
 }
 
 /// Serves Swagger UI, which may only read. All its links are relative, so that it works behind a prefix or a tunnel.

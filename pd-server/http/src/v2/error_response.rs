@@ -3,7 +3,7 @@
 use api::{ApiError, Code};
 use axum::body::Body;
 use axum::response::IntoResponse;
-use dashboard::answer;
+use dashboard::response;
 use http::{Response, StatusCode};
 
 use crate::routing::nothing_done;
@@ -11,8 +11,8 @@ use crate::routing::nothing_done;
 /// When a client should try again after status 503, in ms.
 const RETRY_MS: u64 = 1_000;
 
-/// The answer of a v2 route.
-pub type Answer = Result<Response<Body>, ErrorResponse>;
+/// The response of a v2 route.
+pub type V2Result = Result<Response<Body>, ErrorResponse>;
 
 #[derive(Debug)]
 pub enum ErrorResponse {
@@ -42,29 +42,24 @@ impl ErrorResponse {
         Self::of(StatusCode::NOT_FOUND, error)
     }
 
-    /// Status 404: there is no such mute.
     pub fn not_muted(code: Code) -> Self {
         let error = ApiError::new("NOT_FOUND", format!("{code} is not muted in this way"));
         let next = Some("pd-ctl status".to_owned());
         Self::of(StatusCode::NOT_FOUND, ApiError { field: Some("code".to_owned()), next, ..error })
     }
 
-    /// Status 409: there are too many already.
     pub fn full(text: String) -> Self {
         Self::of(StatusCode::CONFLICT, ApiError::new("FULL", text))
     }
 
-    /// Status 500: a part of this member has failed.
     pub fn internal(text: String) -> Self {
         Self::of(StatusCode::INTERNAL_SERVER_ERROR, ApiError::new("INTERNAL", text))
     }
 
-    /// Status 503: too many requests at once.
     pub fn busy(text: String) -> Self {
         Self::unavailable("BUSY", text)
     }
 
-    /// Status 503: the cluster is not bootstrapped.
     pub fn not_bootstrapped() -> Self {
         let text = "no store has ever started here: start one with this member's client URL";
         Self::unavailable("NOT_BOOTSTRAPPED", text.to_owned())
@@ -84,7 +79,7 @@ impl IntoResponse for ErrorResponse {
     fn into_response(self) -> Response<Body> {
         match self {
             Self::NotLeader => nothing_done(),
-            Self::Other(status, error) => answer::error(status, &error),
+            Self::Other(status, error) => response::error(status, &error),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::{ApiError, Forecast};
 use axum::extract::RawQuery;
-use dashboard::answer;
+use dashboard::response;
 use pd_cluster::health::forecast::to_api;
 use pd_cluster::{Cluster, ForecastError, LeaderSession};
 use pd_front::Need::Read;
@@ -17,11 +17,11 @@ use serde_json::Value;
 
 use super::admission::admitted;
 use super::annotation;
-use super::error_response::{Answer, ErrorResponse};
+use super::error_response::{ErrorResponse, V2Result};
 use super::parameters::Parameters;
 use crate::routing::{Route, Session};
 
-/// Longest time for an answer. The planning ends earlier, but the copy of many Regions takes time, too.
+/// The longest time for a response. The planning ends earlier, but the copy of many Regions takes time, too.
 const FORECAST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Most stores that can join.
 const JOINED_MAX: usize = 1_000;
@@ -32,26 +32,27 @@ pub fn routes() -> Vec<Route> {
     vec![Route::get("/pd/api/v2/forecast", Read, Leader, forecast).documented(annotation!(forecast))]
 }
 
-/// What the planner does after a change: moves, time, and what finds no place. Without a parameter: what it does anyway.
+/// Forecasts the moves that a change would cause, their duration, and the replicas that no store could accept. Without
+/// parameters, it forecasts the cluster as it is.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/forecast",
     tag = "why",
     params(
-        ("drain" = Option<String>, Query, description = "IDs of stores that are removed, with commas between them"),
+        ("drain" = Option<String>, Query, description = "IDs of stores that are removed, separated by commas"),
         ("lose" = Option<String>, Query, description = "IDs of stores that are lost for good"),
         ("join" = Option<u64>, Query, minimum = 1, maximum = 1000, description = "Number of empty stores that join"),
         ("labels" = Option<String>, Query, description = "Labels of these stores: `zone=z1,host=h1`"),
         ("limit" = Option<u64>, Query, minimum = 1, maximum = 1000000, description = "Store limit, replicas per minute"),
-        ("set" = Option<String>, Query, description = "A configuration item: `max-replicas=5`"),
+        ("set" = Option<String>, Query, description = "A setting to change: `max-replicas=5`"),
     ),
     responses(
         (status = 200, description = "The moves, and each store before and after them", body = Forecast),
-        (status = 400, description = "A parameter is wrong", body = ApiError),
+        (status = 400, description = "A parameter is unknown or invalid", body = ApiError),
         (status = 503, description = "No leader, or another forecast is being made", body = ApiError),
     )
 )]
-async fn forecast(session: Session, RawQuery(query): RawQuery) -> Answer {
+async fn forecast(session: Session, RawQuery(query): RawQuery) -> V2Result {
     let parameters =
         Parameters::parse(query.as_deref(), &["drain", "lose", "join", "labels", "limit", "set"])?;
     let forecast = admitted(&session, FORECAST_TIMEOUT, async |cluster| {
@@ -65,7 +66,7 @@ async fn forecast(session: Session, RawQuery(query): RawQuery) -> Answer {
             });
         Ok(to_api(&planned?))
     });
-    Ok(answer::json(&forecast.await?))
+    Ok(response::json(&forecast.await?))
 }
 
 async fn change(

@@ -1,16 +1,16 @@
-//! The health status. Any member answers. The leader knows everything. Without a leader, a member reports its own view.
+//! The health status. The leader has the complete picture, but without one, each member reports its own view.
 
 use std::sync::Arc;
 
 use api::{ApiError, Health};
 use axum::extract::{RawQuery, State};
-use dashboard::answer;
+use dashboard::response;
 use pd_cluster::health::HealthMonitor;
 use pd_front::Need::Read;
 use pd_front::Responder::LeaderOrLocal;
 
 use super::annotation;
-use super::error_response::Answer;
+use super::error_response::V2Result;
 use super::parameters::Parameters;
 use crate::routing::Route;
 
@@ -25,10 +25,10 @@ pub fn routes() -> Vec<Route> {
     tag = "health",
     responses(
         (status = 200, description = "The health status. `by_leader` is true if it is the leader's view.", body = Health),
-        (status = 400, description = "A parameter that does not exist", body = ApiError),
+        (status = 400, description = "A parameter is unknown", body = ApiError),
     )
 )]
-async fn health(State(monitor): State<Arc<HealthMonitor>>, RawQuery(query): RawQuery) -> Answer {
+async fn health(State(monitor): State<Arc<HealthMonitor>>, RawQuery(query): RawQuery) -> V2Result {
     Parameters::parse(query.as_deref(), &[])?;
-    Ok(answer::json(&monitor.health().await))
+    Ok(response::json(&monitor.health().await))
 }

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use api::{ApiError, StoreLoss};
 use axum::extract::{RawQuery, State};
-use dashboard::answer;
+use dashboard::response;
 use pd_cluster::health::HealthMonitor;
 use pd_front::Need::Read;
 use pd_front::Responder::Leader;
 use scheduler::StoreId;
 
 use super::admission::{QUERY_TIMEOUT, admitted};
-use super::error_response::{Answer, ErrorResponse};
+use super::error_response::{ErrorResponse, V2Result};
 use super::parameters::Parameters;
 use super::{annotation, parameters};
 use crate::codec::path::Path;
@@ -21,17 +21,17 @@ pub fn routes() -> Vec<Route> {
     vec![Route::get("/pd/api/v2/loss/store/{id}", Read, Leader, store).documented(annotation!(store))]
 }
 
-/// What it would mean if a Store went now: Regions that would be lost, on one replica, or without a majority.
+/// Counts the Regions that would be lost, left with one replica, or left without a majority if a store failed now.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/loss/store/{id}",
     tag = "why",
-    params(("id" = u64, Path, minimum = 1, description = "The Store's id")),
+    params(("id" = u64, Path, minimum = 1, description = "The ID of the store")),
     responses(
-        (status = 200, description = "The numbers, and one sentence", body = StoreLoss),
-        (status = 400, description = "Not an id", body = ApiError),
-        (status = 404, description = "No such Store", body = ApiError),
-        (status = 503, description = "No leader, or too many questions at once", body = ApiError),
+        (status = 200, description = "The numbers of affected Regions, and a summary", body = StoreLoss),
+        (status = 400, description = "The ID is invalid", body = ApiError),
+        (status = 404, description = "No such store", body = ApiError),
+        (status = 503, description = "No leader, or too many concurrent queries", body = ApiError),
     )
 )]
 async fn store(
@@ -39,7 +39,7 @@ async fn store(
     State(monitor): State<Arc<HealthMonitor>>,
     Path(id): Path<String>,
     RawQuery(query): RawQuery,
-) -> Answer {
+) -> V2Result {
     Parameters::parse(query.as_deref(), &[])?;
     let id = parameters::id(&id)?;
     let loss = admitted(&session, QUERY_TIMEOUT, async |cluster| {
@@ -47,7 +47,9 @@ async fn store(
             return Err(ErrorResponse::not_found("store", id, "pd-ctl store"));
         }
         let loss = monitor.loss(&session, StoreId(id)).await;
-        loss.ok_or_else(|| ErrorResponse::busy("regions were not looked at yet in this term".to_owned()))
+        loss.ok_or_else(|| {
+            ErrorResponse::busy("the new leader has not checked the Regions yet; try again".to_owned())
+        })
     });
-    Ok(answer::json(&loss.await?))
+    Ok(response::json(&loss.await?))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::{ApiError, Heat, HeatLane, KeyMap, Trouble};
 use axum::extract::{RawQuery, State};
-use dashboard::answer;
+use dashboard::response;
 use http::HeaderMap;
 use pd_cluster::health::{HealthMonitor, KeyMapAnswer};
 use pd_front::Need::Read;
@@ -13,16 +13,16 @@ use scheduler::{By, CellTrouble, MapRequest};
 
 use super::admission::{QUERY_TIMEOUT, admitted};
 use super::annotation;
-use super::error_response::{Answer, ErrorResponse};
+use super::error_response::{ErrorResponse, V2Result};
 use super::parameters::Parameters;
 use crate::routing::{Route, Session};
 
 /// Default number of columns, for a wide screen.
 const CELLS: usize = 1_500;
-/// Most columns. With keys of usual length, an answer stays below 1 MB.
+/// The maximum number of columns. With keys of usual length, a response stays below 1 MB.
 const CELLS_MAX: usize = 4_096;
-/// Most bytes of keys in an answer. In hex they are twice as long. With very long keys there are fewer columns, so that
-/// the answer stays well below the limit for answers.
+/// The maximum number of bytes of keys in a response. In hex they are twice as long. With very long keys there are
+/// fewer columns, so that the response stays well below the limit for responses.
 const KEY_BYTES_MAX: usize = 1 << 20;
 
 pub fn routes() -> Vec<Route> {
@@ -35,15 +35,15 @@ pub fn routes() -> Vec<Route> {
     path = "/pd/api/v2/map",
     tag = "map",
     params(
-        ("start" = Option<String>, Query, description = "First key in hex; the start of the key space when missing"),
-        ("end" = Option<String>, Query, description = "First key behind, in hex; the end when missing"),
-        ("cells" = Option<usize>, Query, minimum = 1, maximum = 4096, description = "Columns at most, 1,500 if missing"),
-        ("by" = Option<String>, Query, description = "What columns have equally much of: `regions`, `bytes` or `keys`"),
+        ("start" = Option<String>, Query, description = "First key in hex; the start of the key space by default"),
+        ("end" = Option<String>, Query, description = "End key in hex, exclusive; the end of the key space by default"),
+        ("cells" = Option<usize>, Query, minimum = 1, maximum = 4096, description = "Maximum number of columns, 1,500 by default"),
+        ("by" = Option<String>, Query, description = "What is divided evenly among the columns: `regions`, `bytes` or `keys`"),
     ),
     responses(
         (status = 200, description = "The columns", body = KeyMap),
-        (status = 400, description = "A parameter is wrong", body = ApiError),
-        (status = 503, description = "No leader, or too many questions at once", body = ApiError),
+        (status = 400, description = "A parameter is unknown or invalid", body = ApiError),
+        (status = 503, description = "No leader, or too many concurrent queries", body = ApiError),
     )
 )]
 async fn map(
@@ -51,7 +51,7 @@ async fn map(
     State(monitor): State<Arc<HealthMonitor>>,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
-) -> Answer {
+) -> V2Result {
     let request = request(query.as_deref())?;
     let made = admitted(&session, QUERY_TIMEOUT, async |_| {
         let made = monitor.key_map(&session, request.clone()).await;
@@ -65,7 +65,7 @@ async fn map(
             }
         }
     });
-    Ok(answer::packed_json(&shape(&made.await?), &headers))
+    Ok(response::packed_json(&shape(&made.await?), &headers))
 }
 
 /// The new number of columns if the keys of `cells` columns are too long. It is half of what their mean length allows,
@@ -78,7 +78,7 @@ fn request(query: Option<&str>) -> Result<MapRequest, ErrorResponse> {
     let given = Parameters::parse(query, &["start", "end", "cells", "by"])?;
     let (start, end) = (given.key("start")?, given.key("end")?);
     if !end.is_empty() && start >= end {
-        return Err(ErrorResponse::parameter("end", "end must lie behind start".to_owned()));
+        return Err(ErrorResponse::parameter("end", "end must be greater than start".to_owned()));
     }
     const MEASURES: [(&str, By); 3] = [("regions", By::Regions), ("bytes", By::Bytes), ("keys", By::Keys)];
     let by = given.get("by").unwrap_or("regions");
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_parameters_are_refused() {
+    fn wrong_parameters_are_rejected() {
         for query in [
             "start=0g",
             "start=02&end=01",

@@ -3,7 +3,7 @@
 use api::{ApiError, Code, Mute, MuteList, MuteRequest, Subject};
 use axum::extract::RawQuery;
 use bytes::Bytes;
-use dashboard::answer;
+use dashboard::response;
 use pd_cluster::LeaderSession;
 use pd_cluster::health::mutes;
 use pd_cluster::health::mutes::{MUTES_MAX, Unmutable};
@@ -16,7 +16,7 @@ use scheduler::RegionId;
 use tracing::info;
 
 use super::annotation;
-use super::error_response::{Answer, ErrorResponse};
+use super::error_response::{ErrorResponse, V2Result};
 use super::parameters::Parameters;
 use crate::codec::json_body;
 use crate::codec::json_body::Malformed;
@@ -40,14 +40,14 @@ pub fn routes() -> Vec<Route> {
     tag = "health",
     responses(
         (status = 200, description = "The mutes in force", body = MuteList),
-        (status = 400, description = "A parameter that does not exist", body = ApiError),
+        (status = 400, description = "A parameter is unknown", body = ApiError),
         (status = 503, description = "No leader", body = ApiError),
     )
 )]
-async fn list(session: Session, RawQuery(query): RawQuery) -> Answer {
+async fn list(session: Session, RawQuery(query): RawQuery) -> V2Result {
     Parameters::parse(query.as_deref(), &[])?;
     let known = read(&session).await?.map(|value| mutes::decode(&value)).unwrap_or_default();
-    Ok(answer::json(&MuteList { mutes: mutes::in_force(&known, now_ms()) }))
+    Ok(response::json(&MuteList { mutes: mutes::in_force(&known, now_ms()) }))
 }
 
 /// Mutes checks for a while. They are still reported and counted, but do not affect the health status.
@@ -57,15 +57,15 @@ async fn list(session: Session, RawQuery(query): RawQuery) -> Answer {
     tag = "health",
     request_body = MuteRequest,
     responses(
-        (status = 200, description = "It is muted: all mutes in force", body = MuteList),
-        (status = 400, description = "A field is wrong; nothing changed", body = ApiError),
-        (status = 404, description = "No such Store, Region or member", body = ApiError),
+        (status = 200, description = "All mutes in force, including the new one", body = MuteList),
+        (status = 400, description = "A field is invalid, so nothing was changed", body = ApiError),
+        (status = 404, description = "No such store, Region or member", body = ApiError),
         (status = 409, description = "There are 64 mutes already", body = ApiError),
-        (status = 403, description = "A page in a browser asks, which may change nothing", body = ApiError),
-        (status = 503, description = "No leader, or others mute at the same moment", body = ApiError),
+        (status = 403, description = "The request comes from a web page, which may only read", body = ApiError),
+        (status = 503, description = "No leader, or a concurrent change of the mutes", body = ApiError),
     )
 )]
-async fn mute(session: Session, RawQuery(query): RawQuery, body: Bytes) -> Answer {
+async fn mute(session: Session, RawQuery(query): RawQuery, body: Bytes) -> V2Result {
     Parameters::parse(query.as_deref(), &[])?;
     let malformed = |malformed: Malformed| ErrorResponse::parameter("body", malformed.text);
     let mut named: serde_json::Value = json_body::parse(&body).map_err(malformed)?;
@@ -87,7 +87,7 @@ async fn mute(session: Session, RawQuery(query): RawQuery, body: Bytes) -> Answe
     let mutes = all.await?;
     let MuteRequest { code, subject, for_s, by } = &request;
     info!(%code, subject = logged(subject.as_ref()), for_s, by, "a check is muted");
-    Ok(answer::json(&MuteList { mutes }))
+    Ok(response::json(&MuteList { mutes }))
 }
 
 /// Takes a mute back before it ends.
@@ -101,14 +101,14 @@ async fn mute(session: Session, RawQuery(query): RawQuery, body: Bytes) -> Answe
           without it the mute of the whole code"),
     ),
     responses(
-        (status = 200, description = "It is taken back: the mutes left", body = MuteList),
-        (status = 400, description = "A parameter is wrong", body = ApiError),
-        (status = 403, description = "A page in a browser asks, which may change nothing", body = ApiError),
-        (status = 404, description = "That is not muted", body = ApiError),
-        (status = 503, description = "No leader, or others mute at the same moment", body = ApiError),
+        (status = 200, description = "The remaining mutes", body = MuteList),
+        (status = 400, description = "A parameter is unknown or invalid", body = ApiError),
+        (status = 403, description = "The request comes from a web page, which may only read", body = ApiError),
+        (status = 404, description = "There is no such mute", body = ApiError),
+        (status = 503, description = "No leader, or a concurrent change of the mutes", body = ApiError),
     )
 )]
-async fn unmute(session: Session, RawQuery(query): RawQuery) -> Answer {
+async fn unmute(session: Session, RawQuery(query): RawQuery) -> V2Result {
     let parameters = Parameters::parse(query.as_deref(), &["code", "subject"])?;
     let code = code(parameters.get("code").unwrap_or_default())?;
     let subject = parameters.get("subject").map(subject).transpose()?;
@@ -119,7 +119,7 @@ async fn unmute(session: Session, RawQuery(query): RawQuery) -> Answer {
     });
     let mutes = all.await?;
     info!(%code, subject = logged(subject.as_ref()), "a check is unmuted");
-    Ok(answer::json(&MuteList { mutes }))
+    Ok(response::json(&MuteList { mutes }))
 }
 
 /// The subject of a mute in the form for the log. Empty if it is the whole code.
@@ -163,7 +163,7 @@ fn known(session: &Session, subject: &Subject) -> Result<(), ErrorResponse> {
 fn subject(text: &str) -> Result<Subject, ErrorResponse> {
     let wrong = || {
         let text =
-            format!("subject is {text:?}, it must be such as \"store 4\", \"region 7\" or \"member pd-1\"");
+            format!("subject is {text:?}, it must be like \"store 4\", \"region 7\" or \"member pd-1\"");
         ErrorResponse::parameter("subject", text)
     };
     let (kind, which) = text.split_once(' ').ok_or_else(wrong)?;
@@ -196,18 +196,18 @@ async fn change(
         let written = session.writer.txn(txn).await;
         let written = written.map_err(|error| match error.is_leadership_lost() {
             true => ErrorResponse::NotLeader,
-            false => ErrorResponse::busy(format!("the mutes are not written: {error}")),
+            false => ErrorResponse::busy(format!("cannot write the mutes: {error}")),
         })?;
         if written.succeeded {
             return Ok(all);
         }
     }
-    Err(ErrorResponse::busy("others mute at the same moment".to_owned()))
+    Err(ErrorResponse::busy("the mutes are being changed concurrently; try again".to_owned()))
 }
 
 async fn read(session: &LeaderSession) -> Result<Option<Bytes>, ErrorResponse> {
     let key = session.keys.health_mutes();
     let found = session.kv().off_thread(move |kv| kv.get(&key)).await;
-    let found = found.map_err(|error| ErrorResponse::busy(format!("the mutes are not read: {error}")))?;
+    let found = found.map_err(|error| ErrorResponse::busy(format!("cannot read the mutes: {error}")))?;
     Ok(found.map(|found| found.value))
 }

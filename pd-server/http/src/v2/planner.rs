@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use api::ApiError;
 use axum::extract::RawQuery;
-use dashboard::answer;
+use dashboard::response;
 use pd_front::Need::Read;
 use pd_front::Responder::Leader;
 use scheduler::{Event, Input, Time};
 
 use super::admission::{QUERY_TIMEOUT, admitted};
 use super::annotation;
-use super::error_response::{Answer, ErrorResponse};
+use super::error_response::{ErrorResponse, V2Result};
 use super::parameters::Parameters;
 use crate::routing::{Route, Session};
 
@@ -26,11 +26,11 @@ pub fn routes() -> Vec<Route> {
     tag = "why",
     responses(
         (status = 200, description = "Inputs of the planner, in its own text form", body = Vec<String>),
-        (status = 400, description = "A parameter that does not exist", body = ApiError),
-        (status = 503, description = "No leader, or too many questions at once", body = ApiError),
+        (status = 400, description = "A parameter is unknown", body = ApiError),
+        (status = 503, description = "No leader, or too many concurrent queries", body = ApiError),
     )
 )]
-async fn planner(session: Session, RawQuery(query): RawQuery) -> Answer {
+async fn planner(session: Session, RawQuery(query): RawQuery) -> V2Result {
     Parameters::parse(query.as_deref(), &[])?;
     let lines = admitted(&session, QUERY_TIMEOUT, async |cluster| {
         // The rules can be many, so the planner's thread does not copy them.
@@ -42,5 +42,5 @@ async fn planner(session: Session, RawQuery(query): RawQuery) -> Answer {
         let inputs = [Input::Config(config), Input::Rules(rules), Input::Labels(labels)];
         Ok(inputs.map(|input| Event { at: Time(0), input }.to_string()))
     });
-    Ok(answer::json(&lines.await?))
+    Ok(response::json(&lines.await?))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::{ApiError, Why};
 use axum::extract::{RawQuery, State};
-use dashboard::answer;
+use dashboard::response;
 use pd_cluster::Cluster;
 use pd_cluster::health::failed_tombstones::FailedTombstone;
 use pd_cluster::health::why::{RegionFacts, StoreFacts};
@@ -15,7 +15,7 @@ use pd_kv::wall_clock::now_ms;
 use scheduler::{RegionId, StoreId};
 
 use super::admission::{QUERY_TIMEOUT, admitted};
-use super::error_response::{Answer, ErrorResponse};
+use super::error_response::{ErrorResponse, V2Result};
 use super::parameters::Parameters;
 use super::{annotation, parameters};
 use crate::codec::path::Path;
@@ -34,17 +34,17 @@ pub fn routes() -> Vec<Route> {
     path = "/pd/api/v2/why/region/{id}",
     tag = "why",
     params(
-        ("id" = u64, Path, minimum = 1, description = "The Region's id"),
-        ("store" = Option<u64>, Query, minimum = 1, description = "Why does this Store get no replica of it?"),
+        ("id" = u64, Path, minimum = 1, description = "The ID of the Region"),
+        ("store" = Option<u64>, Query, minimum = 1, description = "Also explain why this store gets no replica of the Region"),
     ),
     responses(
         (status = 200, description = "The planner's chain of reasons", body = Why),
-        (status = 400, description = "Not an id", body = ApiError),
+        (status = 400, description = "The ID is invalid", body = ApiError),
         (status = 404, description = "The Region or store is not known", body = ApiError),
-        (status = 503, description = "No leader, or too many questions at once", body = ApiError),
+        (status = 503, description = "No leader, or too many concurrent queries", body = ApiError),
     )
 )]
-async fn region(session: Session, Path(id): Path<String>, RawQuery(query): RawQuery) -> Answer {
+async fn region(session: Session, Path(id): Path<String>, RawQuery(query): RawQuery) -> V2Result {
     let parameters = Parameters::parse(query.as_deref(), &["store"])?;
     let id = parameters::id(&id)?;
     let store = parameters.integer("store", 1, usize::MAX)?.map(|store| StoreId(store as u64));
@@ -63,7 +63,7 @@ async fn region(session: Session, Path(id): Path<String>, RawQuery(query): RawQu
         let fit = fit.ok_or_else(|| ErrorResponse::not_found("store", store.0, "pd-ctl store"))?;
         Ok(adapt_to_recovery(why::not_store::explain(why, &view, &fit), &cluster))
     });
-    Ok(answer::json(&why.await?))
+    Ok(response::json(&why.await?))
 }
 
 /// Explains the state of a store, why it gets no replicas or leaders, and why its drain does not end.
@@ -71,12 +71,12 @@ async fn region(session: Session, Path(id): Path<String>, RawQuery(query): RawQu
     get,
     path = "/pd/api/v2/why/store/{id}",
     tag = "why",
-    params(("id" = u64, Path, minimum = 1, description = "The Store's id")),
+    params(("id" = u64, Path, minimum = 1, description = "The ID of the store")),
     responses(
         (status = 200, description = "The planner's chain of reasons", body = Why),
-        (status = 400, description = "Not an id", body = ApiError),
-        (status = 404, description = "No such Store", body = ApiError),
-        (status = 503, description = "No leader, or too many questions at once", body = ApiError),
+        (status = 400, description = "The ID is invalid", body = ApiError),
+        (status = 404, description = "No such store", body = ApiError),
+        (status = 503, description = "No leader, or too many concurrent queries", body = ApiError),
     )
 )]
 async fn store(
@@ -84,7 +84,7 @@ async fn store(
     State(monitor): State<Arc<HealthMonitor>>,
     Path(id): Path<String>,
     RawQuery(query): RawQuery,
-) -> Answer {
+) -> V2Result {
     Parameters::parse(query.as_deref(), &[])?;
     let id = parameters::id(&id)?;
     let why = admitted(&session, QUERY_TIMEOUT, async |cluster| {
@@ -97,7 +97,7 @@ async fn store(
         let caused = why::caused_by(monitor.health().await, id);
         Ok(adapt_to_recovery(why::store(facts, without_tombstone.as_ref(), &caused, now_ms()), &cluster))
     });
-    Ok(answer::json(&why.await?))
+    Ok(response::json(&why.await?))
 }
 
 /// Adapts the suggested commands while an unsafe recovery runs.

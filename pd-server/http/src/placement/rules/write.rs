@@ -1,4 +1,4 @@
-//! Changes of placement rules. A refused request changes nothing. With `?dry-run=1`, none changes anything, and the answer
+//! Changes of placement rules. A rejected request changes nothing. With `?dry-run=1`, none changes anything, and the response
 //! is a forecast of the moves.
 
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::codec::query::Query;
 use crate::codec::{json, json_body};
 use crate::routing::{Session, not_leader, not_written};
 
-/// Most rules that an answer names because too few stores match them.
+/// The maximum number of rules that a response names because too few stores match them.
 const SHORT_RULES_MAX: usize = 8;
 
 /// What one step of a batch does with its rule. The fields of the rule are in the same object.
@@ -72,8 +72,8 @@ impl FromRequestParts<AppState> for RuleChange {
 }
 
 impl RuleChange {
-    /// Makes the change and answers with `done`, and with the rules that too few stores match now. A change that is only
-    /// tried out is answered with its forecast.
+    /// Makes the change and responds with `done`, and with the rules that too few stores match now. A change that is only
+    /// tried out returns its forecast.
     async fn make(
         &self,
         done: &str,
@@ -84,7 +84,7 @@ impl RuleChange {
         }
         let short_before = self.short_rules().await;
         let changed = self.cluster.change_placement_rules(self.author.clone(), edit).await;
-        changed.map_err(|error| refused(&error, self.has_several))?;
+        changed.map_err(|error| rejected(&error, self.has_several))?;
         let short = self.short_rules().await;
         let newly_short = short.iter().filter(|rule| !short_before.contains(rule)).take(SHORT_RULES_MAX);
         let warnings: String = newly_short.map(|rule| format!(" Warning: {rule}.")).collect();
@@ -98,7 +98,7 @@ impl RuleChange {
 
     async fn forecast(&self, edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync) -> HttpResult {
         let rules = self.cluster.try_placement_rules(edit).await;
-        let rules = rules.map_err(|error| refused(&error, self.has_several))?;
+        let rules = rules.map_err(|error| rejected(&error, self.has_several))?;
         let change = ClusterChange { rules: rules.map(Arc::new), ..ClusterChange::default() };
         match self.cluster.forecast(change, &self.session.limits().forecasts).await {
             Ok(forecast) => Ok(json::ok(&to_api(&forecast))),
@@ -122,9 +122,9 @@ impl RuleChange {
     }
 }
 
-/// The answer to a change of placement rules or label rules that was refused. If the request had several rules, it names
+/// The response to a change of placement rules or label rules that was rejected. If the request had several rules, it names
 /// the wrong one.
-pub fn refused(error: &RuleChangeError, has_several: bool) -> Response<Body> {
+pub fn rejected(error: &RuleChangeError, has_several: bool) -> Response<Body> {
     let text = error.to_string();
     match error {
         RuleChangeError::Rule(bad) if has_several => {
@@ -134,7 +134,7 @@ pub fn refused(error: &RuleChangeError, has_several: bool) -> Response<Body> {
             json::bad_request(text)
         }
         RuleChangeError::NoLabelRule(_) => json::error(StatusCode::NOT_FOUND, &text),
-        // Only the routes of affinity groups cause these, and answer them in their own form.
+        // Only the routes of affinity groups cause these, and report them in their own form.
         RuleChangeError::Affinity(_) => json::bad_request(text),
         // Status 500, as in tikv/pd.
         RuleChangeError::Build(_) | RuleChangeError::NoRule => json::failed(text),
@@ -167,14 +167,14 @@ async fn set(change: RuleChange, rules: Vec<RuleRecord>, done: &'static str) -> 
     };
     // Runs to completion even if the client disconnects. Otherwise `max-replicas` might not follow the rule.
     let both = run_to_completion(async move {
-        let answer: HttpResult = change.make(done, edit).await;
-        if answer.is_ok() && !change.is_dry_run {
+        let response: HttpResult = change.make(done, edit).await;
+        if response.is_ok() && !change.is_dry_run {
             change.follow_default_rule(&rules).await;
         }
-        answer
+        response
     });
     match both.await {
-        Ok(answer) => answer,
+        Ok(response) => response,
         Err(error) => Err(json::failed(error)),
     }
 }
@@ -234,7 +234,6 @@ pub async fn set_bundles(change: RuleChange, query: Query, body: Bytes) -> HttpR
     change.make("Update rules and groups successfully.", edit).await
 }
 
-/// Replaces one group.
 pub async fn set_bundle(change: RuleChange, Path(group_id): Path<String>, body: Bytes) -> HttpResult {
     let mut bundle: Bundle = json_body::parse(&body).map_err(json::bad_body)?;
     if bundle.group_id.is_empty() {

@@ -1,4 +1,4 @@
-//! Creating answers: common headers, JSON, errors and compression.
+//! Builds responses: common headers, JSON, errors and compression.
 
 use std::io::Write;
 
@@ -19,16 +19,16 @@ use serde::Serialize;
 pub const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src \
                           'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                           require-trusted-types-for 'script'";
-/// Largest answer, in bytes. A list of 1,000 rows needs a tenth of it.
+/// Largest response, in bytes. A list of 1,000 rows needs a tenth of it.
 pub const BYTES_MAX: usize = 8 << 20;
-/// Smaller answers are not compressed, because they fit into one packet anyway. In bytes.
+/// Smaller responses are not compressed, because they fit into one packet anyway. In bytes.
 const COMPRESS_MIN: usize = 1_400;
 
 /// The page compares this with its own version, to find out whether the server has other files.
 pub const HASH_HEADER: HeaderName = HeaderName::from_static("pd-dashboard-hash");
 pub(crate) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
-/// Adds the headers that every answer of the dashboard has. Keeps an existing policy, because the page that browses the
+/// Adds the headers that every response of the dashboard has. Keeps an existing policy, because the page that browses the
 /// API has one of its own.
 pub fn secure(headers: &mut HeaderMap) {
     headers.entry(CONTENT_SECURITY_POLICY).or_insert(HeaderValue::from_static(POLICY));
@@ -48,13 +48,13 @@ pub fn json<T: Serialize>(value: &T) -> Response<Body> {
     match serde_json::to_vec(value) {
         Ok(body) => with_type(StatusCode::OK, "application/json; charset=utf-8", body),
         Err(cause) => {
-            let text = format!("the answer cannot be encoded: {cause}");
+            let text = format!("cannot encode the response: {cause}");
             error(StatusCode::INTERNAL_SERVER_ERROR, &ApiError::new("INTERNAL", text))
         }
     }
 }
 
-/// An answer in JSON, compressed if the client accepts that.
+/// A response in JSON, compressed if the client accepts that.
 pub fn packed_json<T: Serialize>(value: &T, headers: &HeaderMap) -> Response<Body> {
     match serde_json::to_vec(value) {
         Ok(body) => text("application/json; charset=utf-8", body, takes_gzip(headers)),
@@ -74,8 +74,10 @@ pub fn error(status: StatusCode, error: &ApiError) -> Response<Body> {
 pub fn with_type(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Response<Body> {
     let body = body.into();
     if body.len() > BYTES_MAX {
-        let text =
-            format!("the answer has {} bytes, at most {BYTES_MAX} are sent: ask for fewer rows", body.len());
+        let text = format!(
+            "the response has {} bytes, which exceeds the limit of {BYTES_MAX}; request fewer rows",
+            body.len()
+        );
         return error(StatusCode::INTERNAL_SERVER_ERROR, &ApiError::new("ANSWER_TOO_LARGE", text));
     }
     let mut response = Response::new(Body::from(body));
@@ -93,7 +95,7 @@ pub fn takes_gzip(headers: &HeaderMap) -> bool {
     })
 }
 
-/// An answer with text that was created for this request. It is compressed if the client accepts that and it is long
+/// A response with text that was created for this request. It is compressed if the client accepts that and it is long
 /// enough.
 pub fn text(kind: &'static str, body: Vec<u8>, gzip: bool) -> Response<Body> {
     if !gzip || body.len() < COMPRESS_MIN || body.len() > BYTES_MAX {
@@ -138,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn too_large_an_answer_is_refused() {
+    fn too_large_a_response_is_rejected() {
         let response = with_type(StatusCode::OK, "text/plain", vec![b'a'; BYTES_MAX + 1]);
         assert_eq!(response.status(), StatusCode::INTERNAL_SERVER_ERROR);
     }

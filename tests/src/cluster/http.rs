@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, Response, StatusCode};
@@ -10,7 +10,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::wait::TIMEOUT;
+use super::wait::{TIMEOUT, eventually};
 
 /// Timeout of a whole request, since a stopped process never answers. It is longer than a member itself waits for a
 /// leader, for the last message of a member that is gone or for a leadership transfer.
@@ -60,6 +60,19 @@ pub async fn by_leader(method: Method, url: &str, body: &str) -> Result<(StatusC
         }
         sleep(ASK_AGAIN_AFTER).await;
     }
+}
+
+/// Creates an operator through the member at `url`, and waits until PD accepts it. After a split, a move or an election,
+/// PD rejects operators until the Region has a leader, no pending peer and no other operator. Asking PD again is the only
+/// way to wait for this without a race, because a peer can fall behind at any time on a busy machine.
+pub async fn add_operator(url: &str, operator: &serde_json::Value) -> Result<()> {
+    eventually(&format!("PD to accept {operator}"), 2 * TIMEOUT, async || {
+        let (status, _, text) =
+            send(Method::POST, &format!("{url}/pd/api/v1/operators"), &operator.to_string()).await?;
+        ensure!(status.is_success(), "{status} {}", String::from_utf8_lossy(&text));
+        Ok(())
+    })
+    .await
 }
 
 /// Sends a request with a body and returns the complete response.

@@ -151,13 +151,7 @@ async fn followers_answer_lookups_and_never_go_back() -> Result<()> {
         let regions = cluster.client().await?.scan_regions(key.to_vec(), "", 1).await?;
         let id = regions.first().context("a Region")?.region.id;
         let split = json!({"name": "split-region", "region_id": id, "policy": "usekey", "keys": [hex::encode_upper(key)]});
-        eventually("the order to split", TIMEOUT, async || {
-            let (status, _, text) =
-                http::send(Method::POST, &format!("{url}/pd/api/v1/operators"), &split.to_string()).await?;
-            ensure!(status.is_success(), "{}", String::from_utf8_lossy(&text));
-            Ok(())
-        })
-        .await?;
+        http::add_operator(&url, &split).await?;
         for (member, newest) in newest.iter().enumerate() {
             let url = cluster.members()[member].client_url();
             eventually("the new Region on each member", TIMEOUT, async || {
@@ -219,7 +213,7 @@ async fn every_key_has_a_region_when_pd_dies_right_after_a_split() -> Result<()>
         })
         .await?;
         let split = json!({"name": "split-region", "region_id": id, "policy": "usekey", "keys": ["6D"]});
-        http::send(Method::POST, &format!("{url}/pd/api/v1/operators"), &split.to_string()).await?;
+        http::add_operator(&url, &split).await?;
         eventually("the split", TIMEOUT, async || {
             ensure!(regions().await?["count"] == 2, "not yet");
             Ok(())

@@ -34,7 +34,11 @@ async fn operators_by_hand_are_carried_out() -> Result<()> {
     let free = free_store(&url, &region, &[]).await?;
 
     // Transfers the leader of the Region.
-    ask(&url, json!({"name": "transfer-leader", "region_id": id, "to_store_id": followers[0]})).await?;
+    http::add_operator(
+        &url,
+        &json!({"name": "transfer-leader", "region_id": id, "to_store_id": followers[0]}),
+    )
+    .await?;
     let status = ended(&url, id).await?;
     let known = format!("admin-transfer-leader {{transfer leader: store {leader} to {}}}", followers[0]);
     ensure!(status.starts_with("status: SUCCESS") && status.contains(&known), "{status}");
@@ -43,8 +47,11 @@ async fn operators_by_hand_are_carried_out() -> Result<()> {
 
     // Moves the peer on the leader's store.
     let from = followers[0];
-    ask(&url, json!({"name": "transfer-peer", "region_id": id, "from_store_id": from, "to_store_id": free}))
-        .await?;
+    http::add_operator(
+        &url,
+        &json!({"name": "transfer-peer", "region_id": id, "from_store_id": from, "to_store_id": free}),
+    )
+    .await?;
     let status = ended(&url, id).await?;
     ensure!(status.contains(&format!("admin-move-peer {{mv peer: store [{from}] to [{free}]}}")), "{status}");
     ensure!(status.starts_with("status: SUCCESS"), "{status}");
@@ -55,9 +62,9 @@ async fn operators_by_hand_are_carried_out() -> Result<()> {
     // Moves all replicas but one at once. One of the new replicas becomes leader.
     let last = free_store(&url, &moved, &[from]).await?;
     let targets = [stores[0], from, last];
-    ask(
+    http::add_operator(
         &url,
-        json!({
+        &json!({
             "name": "transfer-region", "region_id": id, "to_store_ids": targets,
             "peer_roles": ["voter", "leader", "follower"],
         }),
@@ -77,7 +84,11 @@ async fn operators_by_hand_are_carried_out() -> Result<()> {
         http::delete(&format!("{url}/pd/api/v1/schedulers/{name}")).await?;
     }
     // A split key that no data has still creates two Regions.
-    ask(&url, json!({"name": "split-region", "region_id": id, "policy": "usekey", "keys": ["6D"]})).await?;
+    http::add_operator(
+        &url,
+        &json!({"name": "split-region", "region_id": id, "policy": "usekey", "keys": ["6D"]}),
+    )
+    .await?;
     eventually("two regions", LONG, async || {
         let regions = http::get_json(&format!("{url}/pd/api/v1/regions")).await?;
         ensure!(regions["count"] == 2, "{} regions", regions["count"]);
@@ -98,7 +109,11 @@ async fn operators_by_hand_are_carried_out() -> Result<()> {
 
     // More keys than a store splits at a time. The operator is finished only after all splits.
     let keys: Vec<String> = (0x70..0x70 + 25).map(|key| format!("{key:02X}")).collect();
-    ask(&url, json!({"name": "split-region", "region_id": id, "policy": "usekey", "keys": keys})).await?;
+    http::add_operator(
+        &url,
+        &json!({"name": "split-region", "region_id": id, "policy": "usekey", "keys": keys}),
+    )
+    .await?;
     let status = ended(&url, id).await?;
     ensure!(status.starts_with("status: SUCCESS"), "{status}");
     eventually("a region for each key", LONG, async || {
@@ -126,16 +141,20 @@ async fn regions_merge_by_hand_and_by_themselves_and_keep_every_key() -> Result<
     let writers = Writers::start(&cluster.endpoints(), plan).await?;
     writers.go_on(100).await?;
     let keys = ["writer-00", "writer-00/000010", "writer-01", "writer-01/000010"].map(hex::encode_upper);
-    ask(&url, json!({"name": "split-region", "region_id": id, "policy": "usekey", "keys": keys})).await?;
+    http::add_operator(
+        &url,
+        &json!({"name": "split-region", "region_id": id, "policy": "usekey", "keys": keys}),
+    )
+    .await?;
     let regions = regions_left(&url, 5).await?;
 
     // The first Region with keys merges into the next one, while both are written.
     let starts_at = |key: &Value| regions.iter().find(|region| region["start_key"] == *key);
     let source = starts_at(&json!(keys[0])).context("the source")?;
     let target = starts_at(&source["end_key"]).context("the target")?;
-    ask(
+    http::add_operator(
         &url,
-        json!({"name": "merge-region", "source_region_id": source["id"], "target_region_id": target["id"]}),
+        &json!({"name": "merge-region", "source_region_id": source["id"], "target_region_id": target["id"]}),
     )
     .await?;
     let status = ended(&url, target["id"].as_u64().context("an id")?).await?;
@@ -445,7 +464,11 @@ async fn leaders_gather_where_they_are_granted_and_leave_a_slow_store() -> Resul
     let (id, store) = (region["id"].as_u64().context("an id")?, followers_of(&region)[0]);
     let on = |path: &str| format!("{url}/pd/api/v1/{path}");
     let keys: Vec<String> = (0x61..0x69).map(|key| format!("{key:02X}")).collect();
-    ask(&url, json!({"name": "split-region", "region_id": id, "policy": "usekey", "keys": keys})).await?;
+    http::add_operator(
+        &url,
+        &json!({"name": "split-region", "region_id": id, "policy": "usekey", "keys": keys}),
+    )
+    .await?;
 
     post(&on("schedulers"), json!({"name": "grant-leader-scheduler", "store_id": store})).await?;
     eventually("it leads all nine regions", LONG, async || {
@@ -631,10 +654,6 @@ async fn shown(url: &str) -> Result<Vec<Value>> {
     Ok(all)
 }
 
-async fn ask(url: &str, operator: Value) -> Result<()> {
-    post(&format!("{url}/pd/api/v1/operators"), operator).await
-}
-
 async fn post(url: &str, body: Value) -> Result<()> {
     let (status, text) = http::by_leader(Method::POST, url, &body.to_string()).await?;
     ensure!(status == StatusCode::OK, "{url} {body}: {status} {text}");
@@ -665,12 +684,15 @@ async fn replicated_region(url: &str) -> Result<Value> {
     .await
 }
 
-/// Waits until there are `count` Regions, and returns them.
+/// Waits until there are `count` Regions, each with a leader and without pending peers, and returns them.
 async fn regions_left(url: &str, count: usize) -> Result<Vec<Value>> {
     eventually(&format!("{count} regions"), LONG, async || {
         let regions = http::get_json(&format!("{url}/pd/api/v1/regions")).await?;
         let regions = regions["regions"].as_array().context("regions")?;
         ensure!(regions.len() == count, "{} regions", regions.len());
+        for region in regions {
+            ensure!(region["pending_peers"].is_null() && leader_of(region) != 0, "{region}");
+        }
         Ok(regions.clone())
     })
     .await

@@ -174,7 +174,7 @@ async fn spread_regions(api: &str) -> Result<()> {
     .await?;
     let keys: Vec<String> = (0x61..0x61 + 15).map(|key| format!("{key:02X}")).collect();
     let cut = json!({"name": "split-region", "region_id": region["id"], "policy": "usekey", "keys": keys});
-    expect(Method::POST, &format!("{api}/operators"), &cut, StatusCode::OK).await?;
+    http::add_operator(api.trim_end_matches("/pd/api/v1"), &cut).await?;
     eventually("each store leads", LONG, async || {
         let stores = http::get_json(&format!("{api}/stores")).await?;
         let stores = stores["stores"].as_array().context("stores")?.clone();

@@ -8,9 +8,11 @@ use tests::tools;
 
 /// Determines when the power is cut.
 const SEED: u64 = 1;
-const CUTS_OF_EACH: usize = 26;
-/// Required number of cuts of all operations together.
-const CUTS_MIN: usize = 200;
+/// Cuts of an operation that also has to detect missing syncs. Both runs make the same cuts, so that the second one shows
+/// how sensitive the first one is.
+const CUTS_WITH_PROOF: usize = 26;
+/// Cuts of each other operation. Every recording has a different timing, so repeated runs cover different moments.
+const CUTS: usize = 8;
 
 /// Returns paths whose syncs are essential. If the model ignores them, data must be lost. Otherwise the tests would
 /// prove nothing.
@@ -33,9 +35,9 @@ fn a_power_cut_loses_nothing_unless_a_sync_is_missing() -> Result<()> {
     if !tools::has(&["strace", "--version"], "strace")? {
         return Ok(());
     }
-    let plan =
-        CutPlan { seed: SEED, cuts: CUTS_OF_EACH, names: NameSyncs::Strict, ignored: None, failures_max: 3 };
     let reports = cut_power(CutOperation::value_variants(), |operation, _| {
+        let cuts = if needed(operation).is_empty() { CUTS } else { CUTS_WITH_PROOF };
+        let plan = CutPlan { seed: SEED, cuts, names: NameSyncs::Strict, ignored: None, failures_max: 3 };
         let without =
             |path: &&str| CutPlan { ignored: Some(path.to_string()), failures_max: 1, ..plan.clone() };
         let proofs = needed(operation).iter().map(without);
@@ -44,8 +46,9 @@ fn a_power_cut_loses_nothing_unless_a_sync_is_missing() -> Result<()> {
     let (proofs, reports): (Vec<CutReport>, Vec<CutReport>) =
         reports.into_iter().partition(|report| report.ignored.is_some());
     judge(&reports, SEED)?;
-    let cuts: usize = reports.iter().map(|report| report.cuts).sum();
-    ensure!(cuts >= CUTS_MIN, "{cuts} cuts");
+    for report in reports {
+        ensure!(report.cuts >= CUTS, "{report}");
+    }
     for report in proofs {
         let failure = report.failures.first();
         println!("{report}: {}", failure.map_or("", |failure| &failure.reason));

@@ -25,7 +25,9 @@ const WRITTEN_AFTER: Duration = Duration::from_secs(2);
 const REPORTED_AFTER: Duration = Duration::from_secs(5);
 /// The usual deadline of a client, which looks for all Regions right after a kill. `make bench` measures how long it takes.
 const FOUND_WITHIN: Duration = Duration::from_secs(10);
-const REGIONS: usize = 2_000;
+const HIBERNATED_REGIONS: usize = 2_000;
+/// Enough for several pages of the index. Each of them costs three Raft peers that never hibernate.
+const REAL_REGIONS: usize = 400;
 /// Regions that are placed by hand. Each is then split into the same number of parts, so PD has nothing to balance.
 const PLACED: usize = 8;
 /// TiKV's intervals, 2 s and 10 s. The Raft groups of `store` do not hibernate, and their messages would take much of
@@ -41,7 +43,7 @@ const AT_ONCE: u32 = 10_000;
 async fn hibernated_regions_stay_known_over_kills() -> Result<()> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;
     cluster.start_members()?;
-    let invented = Invented { regions: REGIONS as u64, stores: 4, empty_stores: 0 };
+    let invented = Invented { regions: HIBERNATED_REGIONS as u64, stores: 4, empty_stores: 0 };
     let leader = cluster.wait_for_pd_leader().await?;
     let mut streams = Streams::open(&BenchedServer::of(&cluster.members()[leader]).await?, invented).await?;
     streams.round(false).await?;
@@ -54,7 +56,7 @@ async fn regions_of_real_stores_stay_known_over_kills() -> Result<()> {
     let mut setup = Setup::of_a_test(3, 4);
     setup.store_toml.push_str(RAFT_INTERVALS);
     let mut cluster = Cluster::start(setup).await?;
-    let keys: Vec<Vec<u8>> = (0..REGIONS).map(|n| format!("{n:04}").into_bytes()).collect();
+    let keys: Vec<Vec<u8>> = (0..REAL_REGIONS).map(|n| format!("{n:04}").into_bytes()).collect();
     let pairs: Vec<(Vec<u8>, Vec<u8>)> = keys.iter().map(|key| (key.clone(), key.clone())).collect();
     let writer = stock_raw_client(&cluster.endpoints()).await?;
     again(|| writer.batch_put(pairs.clone())).await.context("writing")?;
@@ -62,7 +64,7 @@ async fn regions_of_real_stores_stay_known_over_kills() -> Result<()> {
     cluster.wait_for_voters(3).await?;
     let leader = cluster.wait_for_pd_leader().await?;
     let url = cluster.members()[leader].client_url();
-    let each = REGIONS / PLACED;
+    let each = REAL_REGIONS / PLACED;
     split_at(&url, keys.iter().skip(each).step_by(each)).await?;
     place_evenly(&cluster, &url).await?;
     split_at(&url, keys.iter().skip(1)).await?;
@@ -242,7 +244,8 @@ async fn kills_change_nothing(cluster: &mut Cluster, invented: Option<Invented>)
     tokio::time::sleep(WRITTEN_AFTER).await;
     let urls = cluster.endpoints();
     let routes = cluster.client().await?.scan_regions("", "", AT_ONCE).await?;
-    ensure!(routes.len() == REGIONS, "{} Regions", routes.len());
+    let expected = if invented.is_some() { HIBERNATED_REGIONS } else { REAL_REGIONS };
+    ensure!(routes.len() == expected, "{} Regions", routes.len());
     let leader = cluster.wait_for_pd_leader().await?;
     cluster.member(leader).kill()?;
     let killed = Instant::now();

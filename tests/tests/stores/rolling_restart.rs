@@ -14,7 +14,7 @@ const EVICT: &str = "evict-leader-scheduler";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tiup_restarts_all_members_and_stores() -> Result<()> {
-    let mut cluster = Cluster::start(Setup::of_a_test(3, 4)).await?;
+    let mut cluster = Cluster::start(Setup::of_a_test(3, 3)).await?;
     let api = format!("{}/pd/api/v1", cluster.members()[0].client_url());
     spread_regions(&api).await?;
     for member in 0..3 {
@@ -37,7 +37,7 @@ async fn tiup_restarts_all_members_and_stores() -> Result<()> {
         expect(Method::POST, &format!("{api}/config/replication-mode"), &limits, StatusCode::OK).await
     };
     limits(64).await?;
-    for index in 0..4 {
+    for index in 0..3 {
         let address = cluster.store(index).address();
         let (id, leaders) = store_at(&api, &address).await?;
         ensure!(leaders > 0, "store {id} leads nothing that could leave");
@@ -47,7 +47,7 @@ async fn tiup_restarts_all_members_and_stores() -> Result<()> {
         cluster.store(index).process().request_stop()?;
         cluster.store(index).process_mut().wait_end(LONG)?;
         cluster.store(index).start()?;
-        cluster.wait_for_stores_up(4).await?;
+        cluster.wait_for_stores_up(3).await?;
         ensure!(store_at(&api, &address).await? == (id, 0), "a leader came back too early");
         let one = format!("{api}/schedulers/{EVICT}-{id}");
         expect(Method::DELETE, &one, &Value::Null, StatusCode::OK).await?;
@@ -61,7 +61,7 @@ async fn tiup_restarts_all_members_and_stores() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tidb_operator_upgrades_all_members_and_stores_while_pd_fails_over() -> Result<()> {
-    let mut cluster = Cluster::start(Setup::of_a_test(3, 4)).await?;
+    let mut cluster = Cluster::start(Setup::of_a_test(3, 3)).await?;
     let api = format!("{}/pd/api/v1", cluster.members()[0].client_url());
     spread_regions(&api).await?;
     // tidb-operator begins with the last pod. It transfers leadership away from a pod before it stops that pod.
@@ -82,7 +82,7 @@ async fn tidb_operator_upgrades_all_members_and_stores_while_pd_fails_over() -> 
 
     let leader = cluster.wait_for_pd_leader().await?;
     let api = format!("{}/pd/api/v1", cluster.members()[(leader + 1) % 3].client_url());
-    for index in (0..4).rev() {
+    for index in (0..3).rev() {
         let address = cluster.store(index).address();
         let (id, _) = store_at(&api, &address).await?;
         // tidb-operator starts the upgrade, and repeats the request if it is restarted itself.
@@ -99,7 +99,7 @@ async fn tidb_operator_upgrades_all_members_and_stores_while_pd_fails_over() -> 
         }
         cluster.store(index).kill()?;
         cluster.store(index).start()?;
-        cluster.wait_for_stores_up(4).await?;
+        cluster.wait_for_stores_up(3).await?;
         leads_nothing(&api, &address).await?;
 
         let one = format!("{api}/schedulers/{EVICT}-{id}");

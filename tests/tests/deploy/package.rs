@@ -21,13 +21,20 @@ async fn the_packages_install_and_run() -> Result<()> {
         }
     }
     let directory = tempfile::tempdir()?;
-    let package = Package::build(directory.path())?;
+    // Without their symbols the programs are a third smaller, and packing and installing them is as much faster.
+    let programs = directory.path();
+    for (name, built) in
+        PROGRAMS.iter().zip([binaries::pd_server()?, binaries::pd_ctl()?, binaries::store()?])
+    {
+        run(Command::new("strip").arg("-o").arg(programs.join(name)).arg(built))?;
+    }
+    let package = Package::build(programs, directory.path())?;
     let depends = run(Command::new("dpkg-deb").arg("--field").arg(&package.debian).arg("Depends"))?;
     ensure!(depends.contains("libssl3"), "the package does not depend on OpenSSL: {depends}");
     the_tarball_has_the_files_of_the_debian_package(&package).context("the tarball")?;
     installed_units_and_manual_pages_are_valid(&package).context("units and manual pages")?;
     an_upgrade_keeps_changed_configuration_and_a_purge_keeps_data(&package).context("upgrade and purge")?;
-    a_second_build_gives_the_same_bytes(&package).context("the second build")?;
+    a_second_build_gives_the_same_bytes(programs, &package).context("the second build")?;
     a_cluster_runs_from_an_installation(&package).await.context("the installed cluster")
 }
 
@@ -196,9 +203,9 @@ fn an_upgrade_keeps_changed_configuration_and_a_purge_keeps_data(package: &Packa
     Ok(())
 }
 
-fn a_second_build_gives_the_same_bytes(package: &Package) -> Result<()> {
+fn a_second_build_gives_the_same_bytes(programs: &Path, package: &Package) -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let again = Package::build(folder.path())?;
+    let again = Package::build(programs, folder.path())?;
     ensure!(read(&again.debian)? == read(&package.debian)?, "the Debian packages differ");
     ensure!(read(&again.tarball)? == read(&package.tarball)?, "the tarballs differ");
     Ok(())
@@ -232,10 +239,7 @@ struct Package {
 }
 
 impl Package {
-    /// Packs the programs beside this test.
-    fn build(folder: &Path) -> Result<Package> {
-        let programs = binaries::pd_server()?;
-        let programs = programs.parent().context("a folder of programs")?;
+    fn build(programs: &Path, folder: &Path) -> Result<Package> {
         let mut make = Command::new("make");
         make.args(["--silent", "--no-print-directory", "package"]).current_dir(checkout());
         make.env("BIN_DIR", programs).env("PACKAGE_DIR", folder);

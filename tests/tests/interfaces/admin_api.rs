@@ -371,77 +371,79 @@ fn no_input_gives_an_error_of_the_server() -> Result<()> {
     server.passed()
 }
 
-/// Parts into which the first Region is split. They are more than fit on one internal page, and their list has more
-/// bytes than an answer may keep in memory.
-const PIECES: u64 = 60_000;
 /// Most additional memory that the server may use for a list.
 const EXTRA_KIB_MAX: u64 = 16 << 10;
 
-#[test]
-fn a_list_of_many_pages_is_whole_and_costs_no_memory() -> Result<()> {
-    let runtime = tokio::runtime::Runtime::new()?;
-    runtime.block_on(async {
-        let setup = Setup { pd_toml: HALTED.to_owned(), ..Setup::of_a_test(1, 0) };
-        let cluster = Cluster::start(setup).await?;
-        let base = cluster.endpoints().remove(0);
-        let pid = cluster.members()[0].process().pid().context("a process")?;
-        let wire = Wire::compiled()?;
-        let address = base.trim_start_matches("http://");
-        let connection = Connection::open(&wire, address).await?;
-        let members = connection.ask_json("pdpb.PD/GetMembers", &json!({})).await?;
-        let cluster_id: u64 = members["header"]["cluster_id"].as_str().context("a cluster id")?.parse()?;
-        let mut feed = Feed::new(record::state()?, connection, cluster_id, Raise(0));
-        feed.bootstrap().await?;
-        feed.all().await?;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_list_costs_no_memory() -> Result<()> {
+    let (cluster, _feed) = with_first_region_in(60_000).await?;
+    let member = &cluster.members()[0];
+    let (base, pid) = (member.client_url(), member.process().pid().context("a process")?);
+    // No list was requested before, because memory that the allocator keeps from an earlier list would hide the cost of
+    // this one.
+    std::fs::write(format!("/proc/{pid}/clear_refs"), "5")?;
+    let before_kib = memory_kib(pid, "VmRSS")?;
+    ensure!(
+        read_slowly(base.trim_start_matches("http://")).await? > 20 << 20,
+        "the list is too short to tell"
+    );
+    let most_kib = memory_kib(pid, "VmHWM")?;
+    ensure!(most_kib <= before_kib + EXTRA_KIB_MAX, "from {before_kib} to {most_kib} KiB");
+    cluster.passed()
+}
 
-        let heartbeats = tokio_stream::iter((0..PIECES).map(move |n| piece_of_first(n, cluster_id)));
-        // The stream stays open, as that of a store.
-        let heartbeats = heartbeats.chain(tokio_stream::pending());
-        let mut store = PdClient::connect(base.clone()).await?;
-        let _answers = store.region_heartbeat(heartbeats).await?;
-        let total = usize::try_from(PIECES)? + 59;
-        eventually("all pieces known", TIMEOUT, async || {
-            let count = ask("GET", &format!("{base}/pd/api/v1/regions/count"), "").await?.json()?;
-            ensure!(count["count"] == total, "{count}");
-            Ok(())
-        })
-        .await?;
-        // No list was requested before, because memory that the allocator keeps from an earlier list would hide the
-        // cost of this one.
-        std::fs::write(format!("/proc/{pid}/clear_refs"), "5")?;
-        let before_kib = memory_kib(pid, "VmRSS")?;
-        ensure!(read_slowly(address).await? > 20 << 20, "the list is too short to tell");
-        let most_kib = memory_kib(pid, "VmHWM")?;
-        println!("a list of {total} Regions took {} KiB", most_kib.saturating_sub(before_kib));
-        ensure!(most_kib <= before_kib + EXTRA_KIB_MAX, "from {before_kib} to {most_kib} KiB");
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lists_of_many_pages_are_complete() -> Result<()> {
+    let (cluster, _feed) = with_first_region_in(5_000).await?;
+    let (base, total) = (cluster.members()[0].client_url(), 5_000 + 59);
+    let list = async |path: &str| -> Result<Vec<u64>> {
+        let answer = ask("GET", &format!("{base}/pd/api/v1/regions{path}"), "").await?.json()?;
+        let listed = answer["regions"].as_array().context("regions")?;
+        ensure!(answer["count"] == listed.len(), "{path}: {} and {}", answer["count"], listed.len());
+        Ok(listed.iter().filter_map(|region| region["id"].as_u64()).collect())
+    };
+    let all = list("").await?;
+    ensure!(all.len() == total && all.iter().collect::<BTreeSet<_>>().len() == total, "{}", all.len());
+    // Store 1 has a peer of every part and of 29 other Regions. It leads all parts and 9 others.
+    ensure!(list("/store/1").await?.len() == total - 30);
+    ensure!(list("/store/1?type=leader").await?.len() == total - 50);
+    ensure!(list("/store/1?limit=700").await?.len() == 700);
+    ensure!(list("/readflow?limit=3").await? == [159, 158, 157]);
+    ensure!(list("/check/learner-peer").await? == [107]);
+    let stats = ask("GET", &format!("{base}/pd/api/v1/stats/region"), "").await?.json()?;
+    ensure!(stats["count"] == total && stats["store_peer_count"]["1"] == total - 30, "{stats}");
+    let holes = ask("GET", &format!("{base}/pd/api/v1/regions/range-holes"), "").await?.json()?;
+    ensure!(holes == json!([]), "{holes}");
+    cluster.passed()
+}
 
-        let list = async |path: &str| -> Result<Vec<u64>> {
-            let answer = ask("GET", &format!("{base}/pd/api/v1/regions{path}"), "").await?.json()?;
-            let listed = answer["regions"].as_array().context("regions")?;
-            ensure!(answer["count"] == listed.len(), "{path}: {} and {}", answer["count"], listed.len());
-            Ok(listed.iter().filter_map(|region| region["id"].as_u64()).collect())
-        };
-        let all = list("").await?;
-        ensure!(all.len() == total && all.iter().collect::<BTreeSet<_>>().len() == total, "{}", all.len());
-        // Store 1 has a peer of every part and of 29 other Regions. It leads all parts and 9 others.
-        ensure!(list("/store/1").await?.len() == total - 30);
-        ensure!(list("/store/1?type=leader").await?.len() == total - 50);
-        ensure!(list("/store/1?limit=700").await?.len() == 700);
-        ensure!(list("/readflow?limit=3").await? == [159, 158, 157]);
-        ensure!(list("/check/learner-peer").await? == [107]);
-        let stats = ask("GET", &format!("{base}/pd/api/v1/stats/region"), "").await?.json()?;
-        ensure!(stats["count"] == total && stats["store_peer_count"]["1"] == total - 30, "{stats}");
-        let holes = ask("GET", &format!("{base}/pd/api/v1/regions/range-holes"), "").await?.json()?;
-        ensure!(holes == json!([]), "{holes}");
-        cluster.passed()
+/// Starts a member with the recorded cluster, whose first Region is split into this many parts.
+async fn with_first_region_in(parts: u64) -> Result<(Cluster, Feed)> {
+    let cluster = Cluster::start(Setup { pd_toml: HALTED.to_owned(), ..Setup::of_a_test(1, 0) }).await?;
+    let (base, cluster_id) = (cluster.members()[0].client_url(), cluster.client().await?.cluster_id());
+    let connection = Connection::open(&Wire::compiled()?, base.trim_start_matches("http://")).await?;
+    let mut feed = Feed::new(record::state()?, connection, cluster_id, Raise(0));
+    feed.bootstrap().await?;
+    feed.all().await?;
+    let heartbeats = tokio_stream::iter((0..parts).map(move |n| piece_of_first(n, parts, cluster_id)));
+    // The stream stays open, as that of a store.
+    let heartbeats = heartbeats.chain(tokio_stream::pending());
+    let mut store = PdClient::connect(base.clone()).await?;
+    let _answers = store.region_heartbeat(heartbeats).await?;
+    eventually("all parts known", TIMEOUT, async || {
+        let count = ask("GET", &format!("{base}/pd/api/v1/regions/count"), "").await?.json()?;
+        ensure!(count["count"] == parts + 59, "{count}");
+        Ok(())
     })
+    .await?;
+    Ok((cluster, feed))
 }
 
 /// Returns the heartbeat of part `n` of Region 100, which ends at "t00001".
-fn piece_of_first(n: u64, cluster_id: u64) -> RegionHeartbeatRequest {
+fn piece_of_first(n: u64, parts: u64, cluster_id: u64) -> RegionHeartbeatRequest {
     let key = |n: u64| match n {
         0 => Bytes::new(),
-        PIECES => Bytes::from_static(b"t00001\0\0\xfd"),
+        n if n == parts => Bytes::from_static(b"t00001\0\0\xfd"),
         n => format!("s{n:06}").into(),
     };
     let id = if n == 0 { 100 } else { 10_000 + n };

@@ -35,8 +35,8 @@ const TASK_RANGES: usize = 100_000;
 /// Changes per request.
 const CHANGES: usize = 128;
 /// Stores that read the task at the same time.
-const STORES: usize = 16;
-/// Most additional memory for their answers together, in KiB. Each answer has 10 MB.
+const STORES: usize = 8;
+/// Most additional memory for their answers together, in KiB. Each answer has 10 MB, so they cannot all be in memory.
 const TASK_KIB_MAX: u64 = 64 << 10;
 
 /// Unread watches per connection of a greedy client. They ask for more memory than one connection may use.

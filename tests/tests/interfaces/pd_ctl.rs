@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually};
+use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, ports};
 use tests::tools;
 
 /// Enough for Regions to move and members to elect a leader on a busy machine.
@@ -204,6 +204,7 @@ fn wrong_commands_end_with_an_error_status() -> Result<()> {
 
 #[test]
 fn no_command_panics_whatever_is_typed() -> Result<()> {
+    let nobody = ports::store_address(0)?;
     let mut groups = vec![Vec::<String>::new()];
     let mut tried = 0;
     while let Some(group) = groups.pop() {
@@ -220,14 +221,14 @@ fn no_command_panics_whatever_is_typed() -> Result<()> {
         if typed.is_empty() || typed == ["completion"] {
             continue;
         }
-        for wrong in [&[][..], &["18446744073709551616"], &["--"], &["\u{fc}", "", "-", "\n", "x", "y"]] {
-            let output = run(&[&["-u", "127.0.0.1:1"], &typed[..], wrong].concat())?;
+        for wrong in [&[][..], &["18446744073709551616"], &["\u{fc}", "", "-", "\n", "x", "y"]] {
+            let output = run(&[&["-u", nobody.as_str()], &typed[..], wrong].concat())?;
             let code = output.status.code().context("it ended by itself")?;
             ensure!([0, 1, 3].contains(&code), "{typed:?} {wrong:?}: {output:?}");
             tried += 1;
         }
     }
-    println!("{tried} lines typed");
+    ensure!(run(&["-u", &nobody, "store", "delete", "--"])?.status.code() == Some(1));
     ensure!(tried > 300, "{tried}: are commands missing?");
     Ok(())
 }

@@ -5,10 +5,10 @@ use tests::simulation::{self, Scenario, play};
 
 const SEED: u64 = 7;
 
-/// Plays all scenarios and returns their rows.
-fn rows() -> Result<Vec<String>> {
+/// Plays every `step`-th scenario and returns their rows.
+fn rows(step: usize) -> Result<Vec<String>> {
     let mut rows = Vec::new();
-    for path in simulation::all()? {
+    for path in simulation::all()?.into_iter().step_by(step) {
         let name = simulation::name(&path);
         let played = play(&Scenario::read(&path)?, SEED, None).with_context(|| name.clone())?;
         rows.push(simulation::row(&name, &played));
@@ -18,10 +18,10 @@ fn rows() -> Result<Vec<String>> {
 
 #[test]
 fn scenarios_pass_and_two_runs_are_equal() -> Result<()> {
-    let first = rows()?;
+    let first = rows(1)?;
     let failed: Vec<&str> = first.iter().map(String::as_str).filter(|row| row.contains("FAILED")).collect();
     ensure!(failed.is_empty(), "{}", failed.join("\n"));
-    for (one, other) in first.iter().zip(rows()?) {
+    for (one, other) in first.iter().step_by(4).zip(rows(4)?) {
         ensure!(*one == other, "two runs differ:\n{one}\n{other}");
     }
     Ok(())

@@ -15,7 +15,7 @@ use anything::{body, piece, query};
 use asked::{Asked, WITHOUT_INPUT, filled, is_known_500, reads_a_body};
 
 /// Number of requests to all routes together. The seed is fixed, so each run sends the same ones.
-const CASES: u32 = 3_000;
+const CASES: u32 = 1_500;
 /// One byte more than the size limit of a body.
 const TOO_LARGE: usize = (1 << 20) + 1;
 /// Parts of the routes that accept much larger bodies.

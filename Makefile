@@ -39,9 +39,15 @@ check: lint ## The everyday check: formatting, clippy, and all tests that are qu
 	@$(RUN_TESTS) --quick $(ARGS)
 
 .PHONY: test
-test: setup lint ## What CI runs: formatting, clippy, and all tests
+test: build-and-prepare lint ## What CI runs: formatting, clippy, and all tests
 	@$(RUN_TESTS) $(ARGS)
 	$(CARGO) test --workspace --doc --quiet
+
+# The build only waits for `scripts/setup` if it lacks something itself.
+.PHONY: build-and-prepare
+build-and-prepare: formatted
+	@scripts/setup --check 2>/dev/null || scripts/setup
+	@nice scripts/prepare-tests & built=0; $(BUILD_ALL) || built=$$?; wait $$!; exit $$built
 
 .PHONY: test-real
 test-real: ## Tests with the real TiKV and TiDB: REAL=DIR or REAL=v8.5.3 (from tiup), PD=tikv-pd, T=name
@@ -60,13 +66,16 @@ generate: ## Rewrite all generated files
 	@export UPDATE=1; $(RUN_TESTS) ::generated_
 
 .PHONY: lint
-lint: ## Formatting, clippy and the types of the web page, without tests
+lint: formatted ## Formatting, clippy and the types of the web page, without tests
 	@cargo clippy --version >/dev/null
-	cargo fmt --all --check
 	scripts/lint-ui
 	@$(BUILD_ALL)
 	@# Cargo repeats the warnings of crates that it need not compile again. `-D warnings` would need a build of its own.
 	@messages=$$($(BUILD_MESSAGES)); if grep -q '"level":"warning"' <<<"$$messages"; then echo "error: fix the warnings above" >&2; exit 1; fi
+
+.PHONY: formatted
+formatted:
+	cargo fmt --all --check
 
 .PHONY: fmt
 fmt: ## Format everything

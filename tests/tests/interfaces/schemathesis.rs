@@ -3,10 +3,10 @@
 //! Without Python's venv, the test is skipped with a message. With `CI=true`, it fails instead. `EXAMPLES=500`
 //! sends more random requests.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Output};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use tests::cluster::http;
 use tests::replay::dynamic::Wire;
 use tests::replay::feed::Feed;
@@ -29,8 +29,13 @@ const ENDLESS: &str = "/pd/api/v2/stream";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_v2_api_does_what_its_document_says() -> Result<()> {
-    let folder = target()?.join("schemathesis");
-    let Some(program) = installed(&folder)? else { return Ok(()) };
+    if !tools::has(&["python3", "-m", "ensurepip", "--version"], "python3-venv")? {
+        return Ok(());
+    }
+    let installed =
+        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/python-packages")).output()?;
+    ensure!(installed.status.success(), "installing schemathesis: {}", shown(&installed));
+    let environment = PathBuf::from(String::from_utf8(installed.stdout)?.trim_end());
     let server = Server::start(HALTED).await?;
     let connection = server.connect(&Wire::compiled()?).await?;
     let mut feed = Feed::new(record::state()?, connection, server.cluster_id().await?, Raise(0));
@@ -41,11 +46,11 @@ async fn the_v2_api_does_what_its_document_says() -> Result<()> {
     ensure!(http::get_json(&document).await?["paths"][ENDLESS].is_object(), "{ENDLESS} is not described");
     let examples = std::env::var("EXAMPLES").unwrap_or_else(|_| EXAMPLES.to_owned());
     let ask_all = move || {
-        let output = Command::new(&program)
+        let output = Command::new(environment.join("bin/schemathesis"))
             .args(["run", &document, "--seed", SEED, "--max-examples", &examples])
             .args(["--exclude-checks", NOT_ASKED, "--exclude-path", ENDLESS])
             .args(["--continue-on-failure", "--no-color", "--request-timeout", "60"])
-            .current_dir(&folder)
+            .current_dir(&environment)
             .env("PYTHONDONTWRITEBYTECODE", "1")
             .output()?;
         let text = shown(&output);
@@ -64,40 +69,6 @@ async fn the_v2_api_does_what_its_document_says() -> Result<()> {
     server.passed()
 }
 
-/// Returns the path of schemathesis. Installs it if the requirements have changed. `None` if Python's venv is missing.
-fn installed(folder: &Path) -> Result<Option<PathBuf>> {
-    let wanted = Path::new(env!("CARGO_MANIFEST_DIR")).join("schemathesis/requirements.txt");
-    let text = std::fs::read_to_string(&wanted)?;
-    let (program, mark) = (folder.join("bin/schemathesis"), folder.join("installed.txt"));
-    if program.is_file() && std::fs::read_to_string(&mark).is_ok_and(|there| there == text) {
-        return Ok(Some(program));
-    }
-    if !tools::has(&["python3", "-m", "ensurepip", "--version"], "python3-venv")? {
-        return Ok(None);
-    }
-    std::fs::create_dir_all(folder)?;
-    run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(folder))?;
-    let pip = folder.join("bin/pip");
-    let options = ["install", "--quiet", "--no-input", "--disable-pip-version-check", "--requirement"];
-    run(Command::new(pip).args(options).arg(&wanted))?;
-    std::fs::write(mark, text)?;
-    Ok(Some(program))
-}
-
-fn run(command: &mut Command) -> Result<()> {
-    let output = command.output().with_context(|| format!("{command:?}"))?;
-    if !output.status.success() {
-        bail!("{command:?}: {}\n{}", output.status, shown(&output));
-    }
-    Ok(())
-}
-
 fn shown(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
-}
-
-/// Returns the `target` folder. This test is at `target/<profile>/deps/<test>`.
-fn target() -> Result<PathBuf> {
-    let here = std::env::current_exe()?;
-    Ok(here.ancestors().nth(3).context("this test lies outside a target folder")?.to_path_buf())
 }

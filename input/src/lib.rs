@@ -1,13 +1,12 @@
 //! Reads what people type and save: text in the encodings that editors write, TOML with characters that chat programs
 //! insert, and words of fixed lists in any letter case.
 //!
-//! For programs on the command line, it also generates a manual page and completions for shells. It keeps their logs free of
-//! line breaks from outside.
-//!
-//! This crate works on values only. Callers open the files.
+//! For output, it formats numbers for people, generates man pages and shell completions, and keeps line breaks in untrusted
+//! text out of logs. It works only on values, so callers open the files themselves.
 
 mod generate;
 mod invisible;
+pub mod number_text;
 mod one_line;
 mod text;
 mod toml;

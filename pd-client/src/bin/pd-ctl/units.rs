@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-pub use api::number_text::{bytes, count, duration, grouped, percent};
+pub use input::number_text::{bytes, count, duration, grouped, percent};
 
 /// The current time in ms since 1970.
 pub fn now_ms() -> u64 {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::cluster::SchedulerName;
 use crate::heat::HOT_RATES_MIN;
@@ -10,7 +11,8 @@ use crate::model::{LoadKind, LoadMeasure, Peer, RegionMeta, StoreId, StoreLabel,
 use crate::operator::TargetRole;
 
 /// The planner's configuration, with the names of tikv/pd.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct Config {
     /// Number of voters per Region, 1 to 64.
     pub max_replicas: usize,
@@ -90,7 +92,8 @@ pub struct Config {
 }
 
 /// Settings of single schedulers. They only count while their scheduler is present.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct SchedulerSettings {
     /// The balance of leaders starts this many transfers at a time, or a few more if the last ones depend on each other. It
     /// starts the next ones when a transfer has ended, or after half a second.
@@ -165,7 +168,8 @@ impl Default for SchedulerSettings {
 }
 
 /// Which loads `balance-hot-region-scheduler` balances, and how evenly.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct HotBalance {
     /// A store with too much load is relieved until it is down to this ratio to the mean, in per mille. At least 1000.
     pub source_tolerance_per_mille: u64,
@@ -205,7 +209,7 @@ impl Default for HotBalance {
 }
 
 /// A request to spread the Regions of key ranges evenly over the stores.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RangeJob {
     pub id: u64,
     pub ranges: Vec<KeyRange>,
@@ -215,7 +219,7 @@ pub struct RangeJob {
 }
 
 /// What is spread evenly over the stores.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Spread {
     /// Replicas and leaders.
     All,
@@ -227,10 +231,12 @@ pub enum Spread {
     Learners { on_tiflash: bool },
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRange {
+    #[serde(with = "crate::dump::hex_key")]
     pub start_key: Bytes,
     /// The first key after the range. Empty: the range goes to the end of the key space.
+    #[serde(with = "crate::dump::hex_key")]
     pub end_key: Bytes,
 }
 

@@ -20,13 +20,11 @@ mod checker;
 mod cluster;
 mod config;
 mod dr_auto_sync;
+mod dump;
 mod effect;
 mod event;
 mod explain;
 mod forecast;
-#[doc(hidden)]
-#[cfg(any(test, feature = "fuzz"))]
-pub mod fuzz;
 mod heat;
 mod index;
 mod last_hour;
@@ -48,11 +46,12 @@ pub use cluster::{
 };
 pub use config::{Config, HotBalance, KeyRange, RangeJob, SchedulerSettings, Spread};
 pub use dr_auto_sync::{DataCentre, DrState, DrView};
+pub use dump::{BadDump, DumpedInput};
 pub use effect::{
     Action, Command, Effect, OperatorChange, OperatorEvent, PeerChange, PeerChangeKind, SplitPolicy,
     StoreEvent,
 };
-pub use event::{BadEvent, Event, Input};
+pub use event::Input;
 pub use explain::{Noted, RegionExplanation, StoreChoice, StoreExplanation, StoreFit, StoreSummary};
 pub use forecast::{
     ClusterChange, DurationBasis, Forecast, ForecastDuration, ForecastInput, StoreForecast, StoreLoad,

@@ -324,130 +324,37 @@ pub enum Refusal {
     BadRequest(Cow<'static, str>),
 }
 
-/// The kinds of refusals, for counters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[expect(missing_docs, reason = "each is the kind of the refusal of that name")]
-pub enum RefusalKind {
-    UnknownRegion,
-    UnknownStore,
-    BadReport,
-    StaleEpoch,
-    StaleTerm,
-    Halted,
-    SwitchedOff,
-    SchedulerRemoved,
-    SchedulerPaused,
-    CheckerPaused,
-    NotPrepared,
-    IdsLacking,
-    TooManySplits,
-    OperatorRuns,
-    NoOperator,
-    NothingToDo,
-    OperatorLimit,
-    Joint,
-    NoLeader,
-    HoldsReplica,
-    HoldsNoReplica,
-    StoreLeaves,
-    StoreSilent,
-    StoreUnreached,
-    StoreBusy,
-    StoreStopping,
-    StoreDamaged,
-    AlmostFull,
-    IgnoredTransfer,
-    SpecialUse,
-    LeadersEvicted,
-    StoreSlow,
-    NetworkSlow,
-    LeadersRejected,
-    LeadersGranted,
-    Exclusive,
-    RuleForbids,
-    TooFewStores,
-    BreaksRules,
-    LabelForbids,
-    SharesLocation,
-    LowSpace,
-    Snapshots,
-    PendingPeers,
-    MovesInFlight,
-    StoreLimit,
-    PeerUnhealthy,
-    NotVoter,
-    WitnessInterval,
-    RecentlyScattered,
-    NoTarget,
-    NoLeaderTarget,
-    TooFewHealthy,
-    TimesOut,
-    Full,
-    BadRequest,
+/// Defines [`RefusalKind`], with one variant for each variant of [`Refusal`].
+macro_rules! refusal_kinds {
+    ($($kind:ident)*) => {
+        /// A refusal without its details, for counters.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum RefusalKind {
+            $($kind,)*
+        }
+
+        impl Refusal {
+            #[must_use]
+            pub const fn kind(&self) -> RefusalKind {
+                match self {
+                    $(Refusal::$kind { .. } => RefusalKind::$kind,)*
+                }
+            }
+        }
+
+        #[cfg(test)]
+        const ALL_KINDS: &[RefusalKind] = &[$(RefusalKind::$kind),*];
+    };
 }
 
-impl Refusal {
-    #[must_use]
-    pub const fn kind(&self) -> RefusalKind {
-        match self {
-            Refusal::UnknownRegion(_) => RefusalKind::UnknownRegion,
-            Refusal::UnknownStore(_) => RefusalKind::UnknownStore,
-            Refusal::BadReport { .. } => RefusalKind::BadReport,
-            Refusal::StaleEpoch { .. } => RefusalKind::StaleEpoch,
-            Refusal::StaleTerm { .. } => RefusalKind::StaleTerm,
-            Refusal::Halted => RefusalKind::Halted,
-            Refusal::SwitchedOff(_) => RefusalKind::SwitchedOff,
-            Refusal::SchedulerRemoved(_) => RefusalKind::SchedulerRemoved,
-            Refusal::SchedulerPaused { .. } => RefusalKind::SchedulerPaused,
-            Refusal::CheckerPaused { .. } => RefusalKind::CheckerPaused,
-            Refusal::NotPrepared { .. } => RefusalKind::NotPrepared,
-            Refusal::IdsLacking { .. } => RefusalKind::IdsLacking,
-            Refusal::TooManySplits { .. } => RefusalKind::TooManySplits,
-            Refusal::OperatorRuns(_) => RefusalKind::OperatorRuns,
-            Refusal::NoOperator(_) => RefusalKind::NoOperator,
-            Refusal::NothingToDo(_) => RefusalKind::NothingToDo,
-            Refusal::OperatorLimit { .. } => RefusalKind::OperatorLimit,
-            Refusal::Joint(_) => RefusalKind::Joint,
-            Refusal::NoLeader(_) => RefusalKind::NoLeader,
-            Refusal::HoldsReplica(_) => RefusalKind::HoldsReplica,
-            Refusal::HoldsNoReplica(_) => RefusalKind::HoldsNoReplica,
-            Refusal::StoreLeaves(_) => RefusalKind::StoreLeaves,
-            Refusal::StoreSilent { .. } => RefusalKind::StoreSilent,
-            Refusal::StoreUnreached(_) => RefusalKind::StoreUnreached,
-            Refusal::StoreBusy(_) => RefusalKind::StoreBusy,
-            Refusal::StoreStopping(_) => RefusalKind::StoreStopping,
-            Refusal::StoreDamaged(_) => RefusalKind::StoreDamaged,
-            Refusal::AlmostFull(_) => RefusalKind::AlmostFull,
-            Refusal::IgnoredTransfer { .. } => RefusalKind::IgnoredTransfer,
-            Refusal::SpecialUse(_) => RefusalKind::SpecialUse,
-            Refusal::LeadersEvicted(_) => RefusalKind::LeadersEvicted,
-            Refusal::StoreSlow { .. } => RefusalKind::StoreSlow,
-            Refusal::NetworkSlow(_) => RefusalKind::NetworkSlow,
-            Refusal::LeadersRejected { .. } => RefusalKind::LeadersRejected,
-            Refusal::LeadersGranted(_) => RefusalKind::LeadersGranted,
-            Refusal::Exclusive { .. } => RefusalKind::Exclusive,
-            Refusal::RuleForbids { .. } => RefusalKind::RuleForbids,
-            Refusal::TooFewStores(_) => RefusalKind::TooFewStores,
-            Refusal::BreaksRules { .. } => RefusalKind::BreaksRules,
-            Refusal::LabelForbids { .. } => RefusalKind::LabelForbids,
-            Refusal::SharesLocation { .. } => RefusalKind::SharesLocation,
-            Refusal::LowSpace { .. } => RefusalKind::LowSpace,
-            Refusal::Snapshots { .. } => RefusalKind::Snapshots,
-            Refusal::PendingPeers { .. } => RefusalKind::PendingPeers,
-            Refusal::MovesInFlight { .. } => RefusalKind::MovesInFlight,
-            Refusal::StoreLimit { .. } => RefusalKind::StoreLimit,
-            Refusal::PeerUnhealthy(_) => RefusalKind::PeerUnhealthy,
-            Refusal::NotVoter(_) => RefusalKind::NotVoter,
-            Refusal::WitnessInterval { .. } => RefusalKind::WitnessInterval,
-            Refusal::RecentlyScattered { .. } => RefusalKind::RecentlyScattered,
-            Refusal::NoTarget { .. } => RefusalKind::NoTarget,
-            Refusal::NoLeaderTarget(_) => RefusalKind::NoLeaderTarget,
-            Refusal::TooFewHealthy { .. } => RefusalKind::TooFewHealthy,
-            Refusal::TimesOut { .. } => RefusalKind::TimesOut,
-            Refusal::Full { .. } => RefusalKind::Full,
-            Refusal::BadRequest(_) => RefusalKind::BadRequest,
-        }
-    }
+refusal_kinds! {
+    UnknownRegion UnknownStore BadReport StaleEpoch StaleTerm Halted SwitchedOff SchedulerRemoved SchedulerPaused
+    CheckerPaused NotPrepared IdsLacking TooManySplits OperatorRuns NoOperator NothingToDo OperatorLimit Joint NoLeader
+    HoldsReplica HoldsNoReplica StoreLeaves StoreSilent StoreUnreached StoreBusy StoreStopping StoreDamaged AlmostFull
+    IgnoredTransfer SpecialUse LeadersEvicted StoreSlow NetworkSlow LeadersRejected LeadersGranted Exclusive RuleForbids
+    TooFewStores BreaksRules LabelForbids SharesLocation LowSpace Snapshots PendingPeers MovesInFlight StoreLimit
+    PeerUnhealthy NotVoter WitnessInterval RecentlyScattered NoTarget NoLeaderTarget TooFewHealthy TimesOut Full
+    BadRequest
 }
 
 impl Refusal {

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 use crate::operator::OperatorKind;
 
 /// Defines [`SchedulerName`]. Each row has the name in routes and commands, the type in the replicated configuration, the
@@ -10,7 +12,7 @@ use crate::operator::OperatorKind;
 macro_rules! schedulers {
     ($($(#[$doc:meta])* $scheduler:ident: $name:literal, $kind:literal, $operators:ident, $is_default:literal;)*) => {
         /// The schedulers that this PD implements.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub enum SchedulerName {
             $($(#[$doc])* $scheduler,)*
         }

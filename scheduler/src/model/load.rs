@@ -1,15 +1,17 @@
 //! The load of stores and Regions, separately for reads and writes.
 
+use serde::{Deserialize, Serialize};
+
 use super::{RegionId, StoreId};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LoadKind {
     Read,
     Write,
 }
 
 /// What a load is measured in. The order is that of the fields of [`Load`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LoadMeasure {
     Bytes,
     Keys,
@@ -39,7 +41,7 @@ impl LoadMeasure {
 }
 
 /// Counters of one kind of load during an interval.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Traffic {
     pub bytes: u64,
     pub keys: u64,

@@ -2,12 +2,15 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 /// Rates from this value on are unlimited, as in tikv/pd.
 const UNLIMITED_PER_MINUTE: f64 = 1e8;
 const MILLI: f64 = 1000.0;
 
 /// Replicas per minute, in thousandths. 0 means no limit.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(from = "f64", into = "f64")]
 pub struct Rate(pub u64);
 
 impl Rate {
@@ -31,9 +34,22 @@ impl Rate {
     }
 }
 
+impl From<f64> for Rate {
+    fn from(per_minute: f64) -> Rate {
+        Rate::per_minute(per_minute)
+    }
+}
+
+/// Replicas per minute.
+impl From<Rate> for f64 {
+    fn from(rate: Rate) -> f64 {
+        rate.0 as f64 / MILLI
+    }
+}
+
 impl fmt::Display for Rate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.is_unlimited() { f.write_str("unlimited") } else { write!(f, "{}", self.0 as f64 / MILLI) }
+        if self.is_unlimited() { f.write_str("unlimited") } else { write!(f, "{}", f64::from(*self)) }
     }
 }
 
@@ -70,7 +86,7 @@ impl fmt::Display for LimitKind {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreLimit {
     /// Replicas per minute that may be added.
     pub add_peer: Rate,

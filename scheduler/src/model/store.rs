@@ -1,5 +1,7 @@
 //! A store: its recorded state, its heartbeats and its health.
 
+use serde::{Deserialize, Serialize};
+
 use super::StoreId;
 
 /// The state of a store as clients see it.
@@ -148,7 +150,7 @@ impl StoreTrouble {
 }
 
 /// A label of a store, such as `zone = z1`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StoreLabel {
     /// For example `zone`.
     pub key: String,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::build::{self, IncomingPeer};
 use super::outcome::outcome;
@@ -21,7 +22,7 @@ const SPLIT_KEYS_MAX: u64 = 1_024;
 const GROUP_BYTES_MAX: usize = 1_024;
 
 /// The role that a user requests for a replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum TargetRole {
     /// It votes and may become leader.
     Voter,

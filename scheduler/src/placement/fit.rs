@@ -3,7 +3,7 @@
 use smallvec::SmallVec;
 
 use super::peer::{PeerHealth, Reported, StoreStatus};
-use super::seating::Seating;
+use super::rule_matcher::RuleMatcher;
 use super::{RepairTimes, TroubleKinds};
 use crate::index::StoreSlot;
 use crate::model::{Peer, PeerId, PeerRole, StoreHealth, has_majority};
@@ -157,7 +157,7 @@ pub(crate) fn fit(
         }
         return fit;
     }
-    Seating::new(region, list, times, under_way, slots).seat_all(&mut fit);
+    RuleMatcher::new(region, list, times, under_way, slots).match_all(&mut fit);
     fit
 }
 

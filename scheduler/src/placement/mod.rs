@@ -9,7 +9,7 @@ mod fit;
 mod kinds;
 mod peer;
 mod places;
-mod seating;
+mod rule_matcher;
 mod shortage;
 #[cfg(test)]
 mod tests;

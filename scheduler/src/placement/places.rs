@@ -4,13 +4,13 @@
 use smallvec::SmallVec;
 
 use super::fit::{PeerFit, Place, Surplus};
-use super::seating::Seating;
+use super::rule_matcher::RuleMatcher;
 use crate::index::StoreSlot;
 use crate::model::PeerRole;
 use crate::operator::{Cause, Step};
 use crate::rules::ResolvedRule;
 
-impl Seating<'_> {
+impl RuleMatcher<'_> {
     pub(super) fn place_voters(&mut self, peers: &mut [PeerFit]) {
         let mut left: SmallVec<[usize; 4]> = SmallVec::new();
         for (at, peer) in peers.iter_mut().enumerate().filter(|(_, peer)| peer.peer.role == PeerRole::Voter) {
@@ -32,7 +32,10 @@ impl Seating<'_> {
     /// The place of a voter on a store where no rule asks for a voter.
     fn place_left_voter(&mut self, peers: &mut [PeerFit], at: usize) -> Place {
         let must_go = peers[at].must_go;
-        if !self.list.is_configured && must_go.is_none() && self.seat(peers, at, false, &mut self.untried()) {
+        if !self.list.is_configured
+            && must_go.is_none()
+            && self.augment(peers, at, false, &mut self.untried())
+        {
             return Place::Demoting;
         }
         // Until another voter replaces it, its vote and its data are needed.

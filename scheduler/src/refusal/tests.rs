@@ -5,66 +5,6 @@ use std::sync::Arc;
 use super::*;
 use crate::operator::EndReason;
 
-/// All kinds in the order of their declaration.
-const ALL: [RefusalKind; 56] = [
-    RefusalKind::UnknownRegion,
-    RefusalKind::UnknownStore,
-    RefusalKind::BadReport,
-    RefusalKind::StaleEpoch,
-    RefusalKind::StaleTerm,
-    RefusalKind::Halted,
-    RefusalKind::SwitchedOff,
-    RefusalKind::SchedulerRemoved,
-    RefusalKind::SchedulerPaused,
-    RefusalKind::CheckerPaused,
-    RefusalKind::NotPrepared,
-    RefusalKind::IdsLacking,
-    RefusalKind::TooManySplits,
-    RefusalKind::OperatorRuns,
-    RefusalKind::NoOperator,
-    RefusalKind::NothingToDo,
-    RefusalKind::OperatorLimit,
-    RefusalKind::Joint,
-    RefusalKind::NoLeader,
-    RefusalKind::HoldsReplica,
-    RefusalKind::HoldsNoReplica,
-    RefusalKind::StoreLeaves,
-    RefusalKind::StoreSilent,
-    RefusalKind::StoreUnreached,
-    RefusalKind::StoreBusy,
-    RefusalKind::StoreStopping,
-    RefusalKind::StoreDamaged,
-    RefusalKind::AlmostFull,
-    RefusalKind::IgnoredTransfer,
-    RefusalKind::SpecialUse,
-    RefusalKind::LeadersEvicted,
-    RefusalKind::StoreSlow,
-    RefusalKind::NetworkSlow,
-    RefusalKind::LeadersRejected,
-    RefusalKind::LeadersGranted,
-    RefusalKind::Exclusive,
-    RefusalKind::RuleForbids,
-    RefusalKind::TooFewStores,
-    RefusalKind::BreaksRules,
-    RefusalKind::LabelForbids,
-    RefusalKind::SharesLocation,
-    RefusalKind::LowSpace,
-    RefusalKind::Snapshots,
-    RefusalKind::PendingPeers,
-    RefusalKind::MovesInFlight,
-    RefusalKind::StoreLimit,
-    RefusalKind::PeerUnhealthy,
-    RefusalKind::NotVoter,
-    RefusalKind::WitnessInterval,
-    RefusalKind::RecentlyScattered,
-    RefusalKind::NoTarget,
-    RefusalKind::NoLeaderTarget,
-    RefusalKind::TooFewHealthy,
-    RefusalKind::TimesOut,
-    RefusalKind::Full,
-    RefusalKind::BadRequest,
-];
-
 /// More than four minutes. In milliseconds, the number has six digits.
 const SOME_MS: u64 = 290_123;
 
@@ -168,9 +108,7 @@ fn has_raw_clock(text: &str) -> bool {
 #[test]
 fn no_refusal_and_no_end_of_an_operator_shows_a_raw_clock() {
     assert!(has_raw_clock("until 31536893771ms") && has_raw_clock("for 600000 ms: 2 ms"));
-    let places = ALL.map(|kind| kind as usize);
-    assert!(places.into_iter().eq(0..=RefusalKind::BadRequest as usize), "each kind once: {places:?}");
-    for kind in ALL {
+    for &kind in ALL_KINDS {
         let refusal = example(kind);
         assert_eq!(refusal.kind(), kind);
         assert!(!has_raw_clock(&refusal.to_string()), "{refusal}");

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::cuts::cuts;
 use crate::config::KeyRange;
@@ -20,14 +21,14 @@ const MERGE_OPTION: &str = "merge_option";
 const DENY: &str = "deny";
 
 /// A key with its value.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegionLabel {
     pub key: String,
     pub value: String,
 }
 
 /// Regions whose voters belong on the same stores.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AffinityGroup {
     pub id: String,
     /// The stores of the voters, with the store of the leader first. Empty until the planner or a user chooses them.
@@ -46,7 +47,7 @@ impl AffinityGroup {
 }
 
 /// Gives labels to all Regions that lie in one of its key ranges.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LabelRule {
     pub id: String,
     /// If several rules have a label with the same key, the rule with the highest index applies. With equal indexes, it is

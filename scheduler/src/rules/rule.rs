@@ -1,6 +1,7 @@
 //! Rules and groups as users write them.
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::RuleName;
 use super::constraint::{LabelConstraint, matches_all};
@@ -10,7 +11,7 @@ use crate::operator::TargetRole;
 /// Asks for `count` replicas of all Regions in a key range, in one role, on the stores that the constraints allow.
 ///
 /// The rules of a key apply in the order of group index, group ID, rule index and rule ID.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlacementRule {
     pub group_id: String,
     /// Unique in the group.
@@ -19,8 +20,10 @@ pub struct PlacementRule {
     pub index: i64,
     /// True: the earlier rules of the group do not apply to the keys of this rule.
     pub is_override: bool,
+    #[serde(with = "crate::dump::hex_key")]
     pub start_key: Bytes,
     /// The first key after the range. Empty: the range goes to the end of the key space.
+    #[serde(with = "crate::dump::hex_key")]
     pub end_key: Bytes,
     pub role: TargetRole,
     /// The replicas are witnesses. Without `enable-witness`, full replicas fill these places.
@@ -76,7 +79,7 @@ impl PlacementRule {
 
 /// Places all rules of a group before or after those of other groups. A group without a record has index 0 and overrides
 /// nothing.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuleGroup {
     pub id: String,
     /// Place of the group. Lower values come first.

@@ -1,10 +1,15 @@
 //! Recorded conversations between real stores and tikv/pd. The same heartbeats must give the same commands with the
 //! same IDs, in the same order.
 
-use scheduler::{Action, Command, Config, Effect, Event, PeerChangeKind, PeerRole, Planner, Time};
+use std::collections::BTreeMap;
 
-/// Each line is an event. A line that starts with `<` is a command that the planner must send after the event before
-/// it. It must send no others.
+use scheduler::{
+    Action, Command, Config, DownPeer, Effect, IdRange, Input, NodeState, Peer, PeerChangeKind, PeerId,
+    PeerRole, Planner, RegionEpoch, RegionId, RegionMeta, RegionReport, StoreId, StoreMeta, StoreStats, Time,
+};
+
+/// Each line is an input, or starts with `<` and is a command that the planner must send in response. It must send no
+/// other commands.
 fn check(conversation: &str) {
     let mut planner = Planner::new(Config::default(), 0, Time(0));
     let mut said: Vec<String> = Vec::new();
@@ -15,15 +20,87 @@ fn check(conversation: &str) {
             continue;
         }
         assert_eq!(said, Vec::<String>::new(), "said but not expected before: {line}");
-        let event: Event = line.parse().unwrap();
-        let (answer, effects) = planner.play(event);
-        answer.unwrap();
-        said = effects.iter().filter_map(command).collect();
+        let (now, input) = parse(line);
+        planner.handle(now, input).unwrap();
+        said = std::iter::from_fn(|| planner.poll_effect()).filter_map(command).collect();
     }
     assert_eq!(said, Vec::<String>::new());
 }
 
-fn command(effect: &Effect) -> Option<String> {
+/// Parses the time in ms, the kind of input and its `field=value` pairs. Keys are in hex, and a missing field is 0 or empty.
+fn parse(line: &str) -> (Time, Input) {
+    let words: Vec<&str> = line.split(' ').collect();
+    let fields: BTreeMap<&str, &str> = words[2..].iter().map(|word| word.split_once('=').unwrap()).collect();
+    let text = |name| fields.get(name).copied().unwrap_or_default();
+    let field = |name| fields.get(name).map_or(0, |text| number(text));
+    let list = |name| text(name).split_terminator(',');
+    let key = |name| hex::decode(text(name)).unwrap().into();
+    let store = StoreId(field("store"));
+    let input = match words[1] {
+        "tick" => Input::Tick,
+        "ids" => Input::Ids(IdRange { first: field("first"), count: field("count") }),
+        "stream-closed" => Input::StreamClosed(store),
+        "store-heartbeat" => Input::StoreHeartbeat(StoreStats {
+            store,
+            region_count: field("regions"),
+            ..StoreStats::default()
+        }),
+        "store-meta" => {
+            let node_state = match text("state") {
+                "preparing" => NodeState::Preparing,
+                "serving" => NodeState::Serving,
+                "removing" => NodeState::Removing,
+                other => panic!("unknown state {other}"),
+            };
+            Input::StoreMeta(StoreMeta { id: store, node_state, labels: Vec::new() })
+        }
+        "region-heartbeat" => {
+            let (conf_ver, version) = pair(text("epoch"), '/');
+            let down = list("down").map(|down| pair(down, ':'));
+            Input::RegionHeartbeat(RegionReport {
+                meta: RegionMeta {
+                    id: RegionId(field("region")),
+                    start_key: key("start"),
+                    end_key: key("end"),
+                    epoch: RegionEpoch { conf_ver, version },
+                    peers: list("peers").map(peer).collect(),
+                },
+                leader: peer(text("leader")),
+                term: field("term"),
+                down: down.map(|(peer, seconds)| DownPeer { peer: PeerId(peer), seconds }).collect(),
+                pending: list("pending").map(number).map(PeerId).collect(),
+                size_bytes: field("size"),
+                ..RegionReport::default()
+            })
+        }
+        other => panic!("unknown input {other}"),
+    };
+    (Time(number(words[0])), input)
+}
+
+/// Parses `id@store`, followed by the first letter of the role.
+fn peer(text: &str) -> Peer {
+    let (ids, role) = text.split_at(text.len() - 1);
+    let role = match role {
+        "v" => PeerRole::Voter,
+        "l" => PeerRole::Learner,
+        "i" => PeerRole::IncomingVoter,
+        "d" => PeerRole::DemotingVoter,
+        other => panic!("unknown role {other}"),
+    };
+    let (id, store) = pair(ids, '@');
+    Peer { id: PeerId(id), store: StoreId(store), role, is_witness: false }
+}
+
+fn pair(text: &str, separator: char) -> (u64, u64) {
+    text.split_once(separator).map(|(first, second)| (number(first), number(second))).unwrap()
+}
+
+fn number(text: &str) -> u64 {
+    text.parse().unwrap()
+}
+
+fn command(effect: Effect) -> Option<String> {
     let Effect::Command(Command { store, region, epoch, target, action }) = effect else { return None };
     let action = match action {
         Action::ChangePeers(changes) if changes.is_empty() => "leave-joint".to_owned(),

@@ -1,24 +1,21 @@
-//! The planner gives the same output for the same event log in two processes, byte for byte.
+//! The planner gives the same effects for the same inputs in two processes, byte for byte.
 
 #![expect(clippy::disallowed_methods, reason = "the second process is the subject of this test")]
 
-use std::fmt::Write as _;
-use std::io::{Read as _, Write as _};
-use std::process::{Command, Stdio};
+use std::io::Write;
+use std::process::Command;
 
 use crate::simulated::SimCluster;
 use scheduler::{
-    CheckerName, Config, Event, Input, NodeState, OperatorRequest, Planner, RegionEpoch, RegionId,
-    SchedulerName, StoreId, StoreWeights, TargetRole, Time, Weight,
+    CheckerName, Config, Input, NodeState, OperatorRequest, RegionEpoch, RegionId, SchedulerName, StoreId,
+    StoreWeights, TargetRole, Weight,
 };
 
-const ASKED: &str = "SCHEDULER_TEST_REPLAY";
-const BEGIN: &str = "-- replay begins --";
-const END: &str = "-- replay ends --";
+const SECOND_PROCESS: &str = "SCHEDULER_TEST_SECOND_PROCESS";
 const SEED: u64 = 42;
 
 /// A few minutes of a small cluster: it grows, gets a new store, drains one and loses one. Users also send requests.
-fn log() -> String {
+fn effects() -> String {
     let mut cluster = SimCluster::new(Config::default(), SEED, 4);
     cluster.send(Input::Config(Config { max_store_down_time_ms: 40_000, ..Config::default() }));
     let placements: Vec<_> =
@@ -48,61 +45,20 @@ fn log() -> String {
     cluster.run(2_000);
     cluster.send(Input::CancelAllOperators);
     cluster.run(150_000);
-    cluster.log.iter().fold(String::new(), |mut lines, event| {
-        writeln!(lines, "{event}").unwrap();
-        lines
-    })
+    format!("{:?} {:?}", cluster.effects, cluster.planner.next_wakeup())
 }
 
-fn replay(log: &str) -> String {
-    let mut planner = Planner::new(Config::default(), SEED, Time(0));
-    let mut out = String::new();
-    for line in log.lines() {
-        let event: Event = line.parse().unwrap();
-        let (answer, effects) = planner.play(event);
-        writeln!(out, "{answer:?}").unwrap();
-        for effect in effects {
-            writeln!(out, "{effect:?}").unwrap();
-        }
-    }
-    writeln!(out, "{:?}", planner.next_wakeup()).unwrap();
-    out
-}
-
-/// Runs in the second process. Without the environment variable, it does nothing.
+/// The test starts itself again, and the second process only prints its effects.
 #[test]
-fn replays_when_asked() {
-    if std::env::var_os(ASKED).is_none() {
-        return;
+fn the_same_inputs_give_the_same_effects_in_two_processes() {
+    let effects = effects();
+    if std::env::var_os(SECOND_PROCESS).is_some() {
+        return writeln!(std::io::stdout(), "{effects}").unwrap();
     }
-    let mut log = String::new();
-    std::io::stdin().read_to_string(&mut log).unwrap();
-    let mut out = std::io::stdout().lock();
-    write!(out, "{BEGIN}\n{}{END}\n", replay(&log)).unwrap();
-}
-
-fn replay_elsewhere(log: &str) -> String {
-    let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "determinism::replays_when_asked", "--nocapture", "--test-threads=1"])
-        .env(ASKED, "1")
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    child.stdin.take().unwrap().write_all(log.as_bytes()).unwrap();
-    let output = child.wait_with_output().unwrap();
-    assert!(output.status.success());
-    let text = String::from_utf8(output.stdout).unwrap();
-    let begin = text.find(BEGIN).unwrap() + BEGIN.len() + 1;
-    text[begin..text.find(END).unwrap()].to_owned()
-}
-
-#[test]
-fn one_log_gives_the_same_bytes_in_two_processes() {
-    let log = log();
-    let (one, two) = (replay_elsewhere(&log), replay_elsewhere(&log));
-    assert!(one == two, "two processes differ");
-    assert!(one == replay(&log), "this process differs");
+    let name = "determinism::the_same_inputs_give_the_same_effects_in_two_processes";
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    let output = command.args(["--exact", name, "--nocapture"]).env(SECOND_PROCESS, "1").output().unwrap();
+    assert!(String::from_utf8(output.stdout).unwrap().contains(&effects), "the two processes differ");
     for expected in [
         "AdminMoveRegion",
         "EnterJoint",
@@ -112,6 +68,6 @@ fn one_log_gives_the_same_bytes_in_two_processes() {
         "BalanceSize",
         "ReplaceDownPeer",
     ] {
-        assert!(one.contains(expected), "the log shows too little: no {expected}");
+        assert!(effects.contains(expected), "the scenario produces no {expected}");
     }
 }

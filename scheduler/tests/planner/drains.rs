@@ -284,7 +284,6 @@ fn least_drain_ms(cluster: &SimCluster) -> u64 {
 fn drains_close_to_the_bound(stores: u64, layout: &Layout) {
     let default_store_limit = StoreLimit { add_peer: Rate::UNLIMITED, remove_peer: Rate::UNLIMITED };
     let mut cluster = SimCluster::new(Config { default_store_limit, ..Config::default() }, 1, stores);
-    cluster.keeps_log = false;
     cluster.add_regions(layout);
     cluster.run(60_000);
     cluster.bandwidth_mib = Some(BANDWIDTH_MIB);

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 use scheduler::{
-    Event, Input, NodeState, Peer, PeerId, PeerRole, RegionEpoch, RegionId, RegionMeta, RegionReport,
+    DumpedInput, Input, NodeState, Peer, PeerId, PeerRole, RegionEpoch, RegionId, RegionMeta, RegionReport,
     StoreId, StoreWeights, Weight,
 };
 use serde::Deserialize;
@@ -133,9 +133,15 @@ pub fn load(cluster: &mut SimCluster, folder: &Path) -> Result<()> {
     let settings = folder.join("planner.json");
     let lines: Vec<String> = if settings.exists() { read(&settings)? } else { Vec::new() };
     for line in lines {
-        cluster.send(line.parse::<Event>().with_context(|| settings.display().to_string())?.input);
+        cluster.send(input(&line).with_context(|| settings.display().to_string())?);
     }
     Ok(())
+}
+
+fn input(line: &str) -> Result<Input> {
+    let dumped: DumpedInput = serde_json::from_str(line)
+        .context("cannot parse an input. Use the simulator of the version that wrote the dump")?;
+    Ok(dumped.try_into()?)
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
@@ -186,7 +192,40 @@ fn bytes(size: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use scheduler::{
+        Config, KeyRange, LabelRule, PlacementRule, PlacementRules, Rate, RegionLabels, StoreLimit,
+        TargetRole,
+    };
+
     use super::*;
+
+    #[test]
+    fn dumped_inputs_are_read_back_and_validated() {
+        let range = KeyRange { start_key: b"a\xff"[..].into(), ..KeyRange::default() };
+        let limit = StoreLimit { add_peer: Rate(7), remove_peer: Rate::UNLIMITED };
+        let config = Config {
+            store_limits: [(StoreId(3), limit)].into(),
+            evict_leaders: [(StoreId(4), vec![range.clone()])].into(),
+            ..Config::default()
+        };
+        let rule = PlacementRule::new("pd", "default", TargetRole::Voter, 5);
+        let rules = PlacementRules::new(vec![rule], Vec::new()).unwrap();
+        let labels =
+            RegionLabels::new(vec![LabelRule { ranges: vec![range], ..LabelRule::default() }]).unwrap();
+        let lines =
+            DumpedInput::all(config.clone(), &rules, &labels).map(|one| serde_json::to_string(&one).unwrap());
+        let read = lines.each_ref().map(|line| input(line).unwrap());
+        assert_eq!(read, [Input::Config(config), Input::Rules(rules), Input::Labels(labels)]);
+        for (line, from, to) in [
+            (0, r#""max_replicas":3"#, r#""max_replicas":0"#),
+            (0, r#""isolation_levels":0"#, r#""isolation_levels":1"#),
+            (0, "halt_scheduling", "halt"),
+            (1, r#""count":5"#, r#""count":0"#),
+            (2, "61ff", "61f"),
+        ] {
+            assert!(input(&lines[line].replace(from, to)).is_err(), "{to}");
+        }
+    }
 
     #[test]
     fn sizes_are_read_as_they_are_printed() {

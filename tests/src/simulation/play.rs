@@ -69,7 +69,6 @@ pub fn play(scenario: &Scenario, seed: u64, dump: Option<&Path>) -> Result<Playe
     let mut config = Config { default_store_limit: both(Rate::UNLIMITED), ..Config::default() };
     scenario.config.apply(&mut config)?;
     let mut cluster = SimCluster::new(config, seed, 0);
-    cluster.keeps_log = false;
     cluster.bandwidth_mib = scenario.cluster.bandwidth_mib.map(u64::from);
     match dump {
         Some(folder) => {

@@ -6,7 +6,7 @@ use api::ApiError;
 use axum::extract::{RawQuery, State};
 use dashboard::answer;
 use pd_cluster::LeaderSessions;
-use scheduler::{Event, Input, Time};
+use scheduler::DumpedInput;
 
 use super::admission::admitted;
 use super::error_response::{Answer, ErrorResponse};
@@ -31,9 +31,9 @@ pub async fn planner(State(sessions): State<LeaderSessions>, RawQuery(query): Ra
             (planner.config().clone(), Arc::clone(planner.rules()), Arc::clone(planner.labels()))
         });
         let (config, rules, labels) = set.await.map_err(|_| ErrorResponse::no_leader(&sessions))?;
-        let (rules, labels) = (Arc::unwrap_or_clone(rules), Arc::unwrap_or_clone(labels));
-        let inputs = [Input::Config(config), Input::Rules(rules), Input::Labels(labels)];
-        Ok(inputs.map(|input| Event { at: Time(0), input }.to_string()))
+        let inputs = DumpedInput::all(config, &rules, &labels);
+        let lines: serde_json::Result<Vec<String>> = inputs.iter().map(serde_json::to_string).collect();
+        lines.map_err(|error| ErrorResponse::internal(error.to_string()))
     });
     Ok(answer::json(&lines.await?))
 }

@@ -1,7 +1,7 @@
 //! Regions that grow, and that their stores split when they are too large.
 
 use bytes::Bytes;
-use scheduler::{Input, RegionId, Time};
+use scheduler::{RegionId, Time};
 
 use super::SimCluster;
 
@@ -64,7 +64,6 @@ impl SimCluster {
         if !meta.can_split_at(&key) {
             return;
         }
-        self.note(Input::SplitRequest { region: id, epoch, count: 1 });
         let Ok(grant) = self.planner.handle_split_request(self.now, id, epoch, 1) else { return };
         self.regions.get_mut(&id).unwrap().report.size_bytes /= 2;
         self.split(id, &[key], &grant.pieces);

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use scheduler::{
-    Command, Config, DownPeer, Effect, Event, IdRange, Input, NodeState, Peer, PeerId, PeerRole, Planner,
+    Command, Config, DownPeer, Effect, IdRange, Input, NodeState, Peer, PeerId, PeerRole, Planner,
     RegionEpoch, RegionId, RegionMeta, RegionReport, SlowTrend, StoreEvent, StoreId, StoreLabel, StoreMeta,
     StoreStats, Time,
 };
@@ -101,10 +101,6 @@ pub struct SimCluster {
     pub growth: BTreeMap<RegionId, SimGrowth>,
     /// Reported loads vary by up to this many percent.
     pub noise_percent: u64,
-    /// All events that were sent to the planner.
-    pub log: Vec<Event>,
-    /// False: the log stays empty, because a large cluster has too many events.
-    pub keeps_log: bool,
     /// The cluster calls this after each command for a Region, with the state of the Region before the command.
     pub check_step: Option<fn(&SimCluster, &SimRegion)>,
 }
@@ -166,8 +162,6 @@ impl SimCluster {
             stale_sizes: BTreeMap::new(),
             growth: BTreeMap::new(),
             noise_percent: 0,
-            log: Vec::new(),
-            keeps_log: true,
             check_step: None,
         };
         for id in 1..=stores {
@@ -208,7 +202,6 @@ impl SimCluster {
     fn send_store_meta(&mut self, id: u64) {
         let store = &self.stores[&StoreId(id)];
         let meta = StoreMeta { id: StoreId(id), node_state: store.state, labels: store.labels.clone() };
-        self.note(Input::StoreMeta(meta.clone()));
         self.planner.handle_store_meta(self.now, meta).unwrap();
     }
 
@@ -222,7 +215,6 @@ impl SimCluster {
         let store = self.stores.get_mut(&StoreId(id)).unwrap();
         store.alive = false;
         store.died = self.now;
-        self.note(Input::StreamClosed(StoreId(id)));
         self.planner.handle_stream_closed(self.now, StoreId(id));
     }
 
@@ -249,16 +241,11 @@ impl SimCluster {
         &self.regions[&RegionId(id)].report
     }
 
-    fn note(&mut self, input: Input) {
-        if self.keeps_log {
-            self.log.push(Event { at: self.now, input });
-        }
-    }
-
-    /// Sends an event to the planner and handles the effects.
+    /// Sends an input to the planner and handles the effects.
     pub fn send(&mut self, input: Input) {
-        self.note(input.clone());
-        let (_, effects) = self.planner.play(Event { at: self.now, input });
+        // Some tests send inputs that the planner must refuse.
+        let _ = self.planner.handle(self.now, input);
+        let effects: Vec<Effect> = std::iter::from_fn(|| self.planner.poll_effect()).collect();
         for effect in effects {
             self.take_effect(effect);
         }
@@ -269,7 +256,6 @@ impl SimCluster {
     pub fn new_planner(&mut self, seed: u64) {
         let planner = Planner::new(self.planner.config().clone(), seed, self.now);
         let old = std::mem::replace(&mut self.planner, planner);
-        self.log.clear();
         let ids: Vec<u64> = self.stores.keys().map(|s| s.0).collect();
         for id in ids {
             self.send_store_meta(id);
@@ -324,7 +310,6 @@ impl SimCluster {
         self.elections();
         self.region_heartbeats();
         if self.planner.next_wakeup() <= self.now {
-            self.note(Input::Tick);
             self.planner.tick(self.now);
         }
         self.drain();
@@ -370,12 +355,10 @@ impl SimCluster {
                 slow_trend: store.slow_trend,
                 ..StoreStats::default()
             };
-            self.note(Input::StoreHeartbeat(stats));
             self.planner.handle_store_heartbeat(self.now, stats).unwrap();
             self.report_damage(id);
             if !self.loads.is_empty() {
                 let traffic = self.traffic(id);
-                self.note(Input::StoreTraffic(traffic.clone()));
                 self.planner.handle_store_traffic(self.now, &traffic).unwrap();
             }
         }
@@ -457,9 +440,6 @@ impl SimCluster {
             }
             reports.push(report);
         });
-        if self.keeps_log {
-            reports.iter().for_each(|report| self.note(Input::RegionHeartbeat(report.clone())));
-        }
         let refused = self.planner.handle_region_heartbeats(now, &reports);
         assert_eq!(refused, [], "the stores only tell the truth");
     }
@@ -477,7 +457,6 @@ impl SimCluster {
             Effect::NeedIds(count) => {
                 let ids = IdRange { first: self.next_id + 1, count: *count };
                 self.next_id += count;
-                self.note(Input::Ids(ids));
                 self.planner.handle_ids(self.now, ids);
             }
             Effect::Store(StoreEvent::TombstoneDue(store)) => {
@@ -489,7 +468,6 @@ impl SimCluster {
                 if *is_over {
                     let mut config = self.planner.config().clone();
                     config.scheduler_settings.range_jobs.retain(|known| known.id != *job);
-                    self.note(Input::Config(config.clone()));
                     self.planner.handle_config(self.now, config);
                 }
             }

@@ -1,4 +1,8 @@
-//! Assigns the peers of a Region to its rules. The module `places` then decides which peers stay.
+//! Assigns the peers of a Region to its placement rules. The module `places` then decides which peers stay.
+//!
+//! This is maximum bipartite matching with augmenting paths (Kuhn's algorithm), in which a rule has as many places as it
+//! asks for replicas. A peer that has a place keeps one, although it may move to another rule. So the peers are matched in
+//! order of importance, and those that are left over are the ones that the Region can best do without.
 
 use smallvec::{SmallVec, smallvec};
 
@@ -19,7 +23,7 @@ type PerRule<T> = SmallVec<[T; 2]>;
 type Waiting = SmallVec<[usize; 8]>;
 
 /// The places of a Region's rules while its peers are assigned to them.
-pub(super) struct Seating<'a> {
+pub(super) struct RuleMatcher<'a> {
     pub(super) region: &'a Reported<'a>,
     pub(super) list: &'a ResolvedList,
     pub(super) times: &'a RepairTimes,
@@ -34,27 +38,26 @@ pub(super) struct Seating<'a> {
     matches_witnesses: bool,
 }
 
-impl<'a> Seating<'a> {
+impl<'a> RuleMatcher<'a> {
     pub fn new(
         region: &'a Reported<'a>,
         list: &'a ResolvedList,
         times: &'a RepairTimes,
         under_way: &'a [Step],
         slots: SmallVec<[Option<StoreSlot>; 4]>,
-    ) -> Seating<'a> {
+    ) -> RuleMatcher<'a> {
         let free: PerRule<usize> = list.rules.iter().map(|rule| rule.count).collect();
         let leaving = smallvec![0; free.len()];
-        Seating { region, list, times, under_way, slots, free, leaving, matches_witnesses: false }
+        RuleMatcher { region, list, times, under_way, slots, free, leaving, matches_witnesses: false }
     }
 
-    /// Gives each peer its place.
-    pub fn seat_all(mut self, fit: &mut RegionFit) {
+    pub fn match_all(mut self, fit: &mut RegionFit) {
         let peers = &mut fit.peers[..];
-        self.seat_role(peers, PeerRole::Voter);
-        self.seat_role(peers, PeerRole::Learner);
+        self.match_role(peers, PeerRole::Voter);
+        self.match_role(peers, PeerRole::Learner);
         if self.list.limits_leaders {
-            self.seat_leader(peers);
-            self.seat_next_leader(peers);
+            self.match_leader(peers);
+            self.match_next_leader(peers);
             fit.leader_fits = self.leader_fits(peers);
         }
         if self.list.mixes_locations {
@@ -77,8 +80,8 @@ impl<'a> Seating<'a> {
         fit.judge_witnesses();
     }
 
-    /// Assigns the peers of one role to rules for this role. If places are short, the least needed peers get none.
-    fn seat_role(&mut self, peers: &mut [PeerFit], role: PeerRole) {
+    /// Assigns the peers of one role to rules for this role. If there are too few places, the least needed peers get none.
+    fn match_role(&mut self, peers: &mut [PeerFit], role: PeerRole) {
         let waiting: Waiting = (0..peers.len())
             .filter(|at| peers[*at].peer.role == role && !self.is_set_apart(&peers[*at]))
             .collect();
@@ -92,23 +95,23 @@ impl<'a> Seating<'a> {
         if self.list.copies.is_some() {
             // Peers that stay come first. Among them, those come first that need no switch to or from a witness.
             let (staying, leaving) = waiting.iter().copied().partition(|at| peers[*at].must_go.is_none());
-            self.seat_with_witnesses(peers, staying, votes);
-            self.seat_with_witnesses(peers, leaving, votes);
+            self.match_with_witnesses(peers, staying, votes);
+            self.match_with_witnesses(peers, leaving, votes);
         } else {
-            self.seat_in_order(peers, waiting, votes);
+            self.match_in_order(peers, waiting, votes);
         }
     }
 
-    fn seat_with_witnesses(&mut self, peers: &mut [PeerFit], mut waiting: Waiting, votes: bool) {
+    fn match_with_witnesses(&mut self, peers: &mut [PeerFit], mut waiting: Waiting, votes: bool) {
         self.matches_witnesses = true;
-        self.seat_in_order(peers, waiting.clone(), votes);
+        self.match_in_order(peers, waiting.clone(), votes);
         self.matches_witnesses = false;
         waiting.retain(|at| peers[*at].rule.is_none());
-        self.seat_in_order(peers, waiting, votes);
+        self.match_in_order(peers, waiting, votes);
     }
 
-    /// Seats the most needed peers first.
-    fn seat_in_order(&mut self, peers: &mut [PeerFit], mut waiting: Waiting, votes: bool) {
+    /// Matches the most needed peers first.
+    fn match_in_order(&mut self, peers: &mut [PeerFit], mut waiting: Waiting, votes: bool) {
         while !waiting.is_empty() {
             let order = |at: &usize| {
                 let peer = &peers[*at];
@@ -117,7 +120,7 @@ impl<'a> Seating<'a> {
             };
             let next = (0..waiting.len()).min_by_key(|nth| order(&waiting[*nth])).unwrap_or(0);
             let at = waiting.remove(next);
-            self.seat(peers, at, votes, &mut self.untried());
+            self.augment(peers, at, votes, &mut self.untried());
         }
     }
 
@@ -139,8 +142,9 @@ impl<'a> Seating<'a> {
         smallvec![false; self.free.len()]
     }
 
-    /// Finds a place for the peer. If necessary, peers that have a place move to other rules. Each rule is tried once.
-    pub(super) fn seat(
+    /// Searches depth first for an augmenting path: finds a place for the peer, and moves other peers to other rules if
+    /// necessary. Each rule is tried once.
+    pub(super) fn augment(
         &mut self,
         peers: &mut [PeerFit],
         at: usize,
@@ -190,18 +194,19 @@ impl<'a> Seating<'a> {
         votes: bool,
         tried: &mut PerRule<bool>,
     ) -> bool {
-        (0..peers.len()).any(|other| peers[other].rule == Some(rule) && self.seat(peers, other, votes, tried))
+        (0..peers.len())
+            .any(|other| peers[other].rule == Some(rule) && self.augment(peers, other, votes, tried))
     }
 
     /// Moves the leader to a place from which it may lead, if all others keep a place.
-    fn seat_leader(&mut self, peers: &mut [PeerFit]) {
+    fn match_leader(&mut self, peers: &mut [PeerFit]) {
         let Some(at) = peers.iter().position(|peer| peer.health.leads) else { return };
         let Some(old) = peers[at].rule else { return };
         let uses_witnesses = self.list.copies.is_some();
         if uses_witnesses && peers[at].peer.is_witness {
             return;
         }
-        // Only the place of a witness is worth that another peer has to switch.
+        // Another peer may have to switch to or from a witness only if that frees the leader from a witness's place.
         self.matches_witnesses = uses_witnesses && !self.list.rules[old].is_witness;
         'roles: for role in [TargetRole::Leader, TargetRole::Voter] {
             for (nth, rule) in self.list.rules.iter().enumerate() {
@@ -216,7 +221,7 @@ impl<'a> Seating<'a> {
 
     /// If a place for the leader is empty, moves a peer that could lead there from another rule. So when rules compete for a
     /// store, the rule that decides about the leader gets it, and a follower is missing instead.
-    fn seat_next_leader(&mut self, peers: &mut [PeerFit]) {
+    fn match_next_leader(&mut self, peers: &mut [PeerFit]) {
         let list = self.list;
         for role in [TargetRole::Leader, TargetRole::Voter] {
             let is_meant = |nth: usize| list.rules[nth].role == role && !list.rules[nth].is_witness;

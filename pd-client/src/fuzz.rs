@@ -1,5 +1,4 @@
-//! Fuzz targets for the parsers of `pd-ctl`. The programs that call them are in `fuzz/`. This is not part of the
-//! library's API, and the parsers are files of the tool.
+//! Fuzz targets for the parsers of `pd-ctl`, whose source files are included here. They are not part of the library's API.
 
 use std::fmt::Write;
 
@@ -9,7 +8,7 @@ mod key_text;
 mod words;
 
 /// Splits a line of the shell into words. When each word is quoted, the same words must come out again.
-pub fn typed_line(data: &[u8]) {
+fn typed_line(data: &[u8]) {
     let line = String::from_utf8_lossy(data);
     if let Ok(split) = words::split(&line) {
         let quoted = |word: &String| format!("\"{}\"", word.replace('\\', "\\\\").replace('"', "\\\""));
@@ -19,7 +18,7 @@ pub fn typed_line(data: &[u8]) {
 }
 
 /// Decodes a key. Valid hexadecimal text must give the bytes of its digits, and every byte can be escaped.
-pub fn typed_key(data: &[u8]) {
+fn typed_key(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     if let Ok(key) = key_text::from_hex(&text) {
         assert!(text.eq_ignore_ascii_case(&hex::encode(key)), "{text:?}");
@@ -33,23 +32,10 @@ pub fn typed_key(data: &[u8]) {
     assert_eq!(key_text::unescaped(&escaped).as_deref(), Some(data));
 }
 
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
+type Parser = (&'static str, fn(&[u8]), &'static [&'static str]);
 
-    proptest! {
-        #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, ..ProptestConfig::default() })]
-
-        #[test]
-        fn nothing_that_is_typed_makes_a_parser_panic(
-            typed in prop_oneof![
-                prop::collection::vec(any::<u8>(), 0..64),
-                // Only characters that the parsers treat specially.
-                prop::collection::vec(prop::sample::select(&b"\"'\\ \txX0123456789abcdefABCDEF\xc3\xa9"[..]), 0..24),
-            ],
-        ) {
-            super::typed_line(&typed);
-            super::typed_key(&typed);
-        }
-    }
-}
+/// Each parser with its name and some valid inputs.
+pub const PARSERS: &[Parser] = &[
+    ("typed_line", typed_line, &[r#"config set 'a b' "c\"d" e\ f"#]),
+    ("typed_key", typed_key, &["7480aBcD", r"t\x80\200\n"]),
+];

@@ -1,15 +1,12 @@
-//! Async client of the placement driver (PD).
+//! An async client for the placement driver (PD) of a TiKV cluster.
 //!
-//! A [`Client`] finds the leader of a PD group, and follows it after a change. It offers timestamps, IDs, bootstrap,
-//! stores, Region lookups, splits and Region heartbeats. Many callers share one stream for timestamps. The stream for
-//! heartbeats is reopened after every change of leader.
+//! Give [`Client::connect`] the address of any member, and the client finds the leader and follows it across failovers.
+//! Applications use it to get timestamps and IDs and to look up Regions, as `examples/quick_start.rs` shows. Stores also
+//! use it to register, send heartbeats and split Regions.
 //!
-//! Failed calls are repeated with backoff until the caller's deadline. Every attempt has its own timeout, so a leader
-//! that hangs delays a call only for a short time.
-//!
-//! IDs are plain `u64`, as in the protobuf messages that callers send and receive.
-//!
-//! This crate does not know the server's internals.
+//! A [`Client`] is cheap to clone, and concurrent requests for timestamps are batched on one stream. A failed call is
+//! retried with backoff until its deadline. Each attempt has its own timeout ([`Options`]), so a leader that hangs delays
+//! a call only briefly.
 
 #![warn(missing_docs)]
 
@@ -19,7 +16,7 @@ mod credentials;
 mod discovery;
 mod endpoint;
 mod error;
-#[cfg(any(all(test, feature = "ctl"), feature = "fuzz"))]
+#[cfg(feature = "fuzz")]
 pub mod fuzz;
 mod gc;
 mod header;

@@ -1,11 +1,14 @@
-//! An embedded Raft runtime on top of raft-rs, for one group or ten thousand in a process.
+//! An embeddable Raft runtime built on raft-rs, for one group or ten thousand in a process.
 //!
-//! A [`Runtime`] owns one Raft thread, one apply thread and the file threads. It runs groups, and each group has a
-//! [`StateMachine`] from its owner. Callers use a [`Handle`], which is cheap to clone. A [`Transport`] sends messages
-//! to other members. Received messages go to [`Handle::step`].
+//! raft-rs provides the algorithm. This crate adds what you need to run it: a durable log, snapshots, membership changes,
+//! linearizable reads, leader leases and a gRPC transport. You provide the replicated state, and the crate never looks
+//! inside your log entries.
 //!
-//! This crate does not know what an entry contains, nor what a Region or a placement driver is. Its only gRPC service
-//! is its own (`raftcore.Raft`, in `net`).
+//! 1. Implement [`StateMachine`] for your state.
+//! 2. Start a [`Runtime`], which owns the threads and the log, with a [`Transport`] such as the one in [`net`].
+//! 3. Create a group with [`Handle::create`], write with [`Handle::propose`], and read after [`Handle::read_index`].
+//!
+//! `examples/replicated_kv.rs` builds a key-value store this way. Comments such as "rule 3" refer to `docs/raft.md`.
 
 #![warn(missing_docs)]
 
@@ -21,7 +24,7 @@ mod error;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz {
     //! Entry points for `fuzz/`, which test parsers with any bytes.
-    pub use crate::log::fuzz::log_tail;
+    pub use crate::log::fuzz::PARSERS;
 }
 mod group;
 mod handle;

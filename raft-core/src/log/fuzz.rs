@@ -22,6 +22,11 @@ fn head() -> Vec<u8> {
     head
 }
 
+type Parser = (&'static str, fn(&[u8]), &'static [&'static str]);
+
+/// Each parser with its name and some valid inputs.
+pub const PARSERS: &[Parser] = &[("log_tail", log_tail, &[""])];
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -15,14 +15,14 @@ pub fn end_process(path: &Path, what: &str, error: &io::Error) -> ! {
     if is_full(error) {
         tracing::error!(
             path = %path.display(), what, %error,
-            "the process ends while the disk is full; all that it acknowledged is there. Start it again once there is room"
+            "the process exits because the disk is full. No acknowledged write was lost, so free some space and restart it"
         );
         std::process::exit(EXIT_CODE)
     }
     tracing::error!(
         path = %path.display(), what, %error,
-        "the disk failed: the process ends. Check the disk and the kernel log. If the files are intact, start the process \
-         again; otherwise replace this member or store"
+        "the disk failed, so the process exits. Check the disk and the kernel log. If the files are intact, \
+         restart the process; otherwise replace this member or store"
     );
     std::process::exit(EXIT_CODE)
 }

@@ -84,7 +84,7 @@ pub fn make_private(path: &Path) -> io::Result<()> {
         return Ok(());
     }
     if found.uid() != geteuid().as_raw() {
-        let text = format!("user {} owns it, and this process runs as another one", found.uid());
+        let text = format!("user {} owns it, but this process runs as a different user", found.uid());
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
     rights.set_mode(rights.mode() & !0o077);

@@ -28,7 +28,6 @@ const BATCH_BYTES: usize = 4 << 20;
 /// can be half empty.
 const BYTES_PER_OLD_BYTE: u64 = 3;
 
-/// Whether `folder` holds a sled database.
 pub(crate) fn is_in(folder: &Path) -> bool {
     folder.join("db").exists()
 }
@@ -45,8 +44,9 @@ pub(crate) fn check_room(folder: &Path) -> io::Result<()> {
     }
     let (folder, needed_mib, free_mib) = (folder.display(), needed.div_ceil(1 << 20), free >> 20);
     let reason = format!(
-        "the data in {folder} has an older format. Copying it into the current one needs {needed_mib} MiB of free disk space, \
-         but only {free_mib} MiB are free. Nothing was changed: make room and start again"
+        "the data in {folder} has an older format. Copying it into the current one needs {needed_mib} MiB of \
+         free disk space, but only {free_mib} MiB are free. Nothing was changed, so make room on the disk \
+         and restart"
     );
     Err(io::Error::new(io::ErrorKind::StorageFull, reason))
 }

@@ -1,11 +1,9 @@
-//! Safe use of disks for `raft-core`, `pd-server` and `store`, with each rule in one place.
+//! Durable storage for `raft-core`, `pd-server` and `store`, independent of what their files contain.
 //!
-//! - [`sync`] and [`sync_folder`] make files durable. A failed sync ends the process, because Linux drops the data that
+//! - [`sync`] and [`sync_folder`] make files durable. The process exits if a sync fails, because Linux drops the data that
 //!   it could not write and reports success next time. [`drop_page_cache`] keeps the next start from trusting such data.
-//! - [`Space`] keeps a process alive on a full disk: a write that finds no room waits for room.
-//! - [`Map`] is an ordered map of bytes that survives a power cut whole.
-//!
-//! This crate does not know what the files hold.
+//! - [`Space`] keeps a process alive on a full disk by making writes wait for free space.
+//! - [`Map`] is an ordered map of bytes that stays consistent after a power cut.
 
 mod failure;
 mod file;

@@ -261,7 +261,7 @@ impl Drop for Map {
     fn drop(&mut self) {
         // redb makes all its commits durable when it is closed.
         if let Err(error) = self.commit_recent(&mut self.recent_bytes.lock()) {
-            tracing::warn!(%error, path = %self.path.display(), "the last writes are not stored");
+            tracing::warn!(%error, path = %self.path.display(), "the latest writes could not be stored");
         }
     }
 }

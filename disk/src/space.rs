@@ -40,7 +40,6 @@ pub struct Space {
     /// None if nothing is watched. Such files have no reserve.
     watched: Option<Watched>,
     is_full: AtomicBool,
-    /// Free space at the last check.
     free: Mutex<Free>,
     /// Number of writes that have found no room and are repeated.
     waiting: AtomicUsize,
@@ -53,7 +52,6 @@ struct Watched {
     reserve: Mutex<File>,
 }
 
-/// Free space of a disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Free {
     pub bytes: u64,
@@ -61,10 +59,8 @@ pub struct Free {
     pub files: u64,
 }
 
-/// A report about a full disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Full {
-    /// The data folder on this disk.
     pub folder: PathBuf,
     /// Free space at the last check. With a quota, it can be above the threshold.
     pub free: Free,

@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-/// An invisible character, as messages name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Invisible(char);
 

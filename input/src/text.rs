@@ -10,7 +10,7 @@ pub const BYTES_MAX: u64 = 4 << 20;
 pub enum TextError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("it is longer than {} MiB, which no file of this kind is", BYTES_MAX >> 20)]
+    #[error("it is longer than {} MiB, the limit for this kind of file", BYTES_MAX >> 20)]
     TooLong,
     /// The encoding is neither UTF-8 nor UTF-16.
     #[error("line {line}, column {column}: {what}; save the file as UTF-8")]
@@ -24,7 +24,7 @@ pub enum TextError {
     },
     /// A character that has no meaning at this place in the format.
     #[error(
-        "line {line}, column {column}: {found:?} (U+{:04X}) may stand only between straight quotes",
+        "line {line}, column {column}: {found:?} (U+{:04X}) is only allowed between straight quotes",
         u32::from(*found)
     )]
     Misplaced {
@@ -36,7 +36,6 @@ pub enum TextError {
     },
 }
 
-/// Reads a text file of at most [`BYTES_MAX`] bytes.
 pub fn read(file: impl Read) -> Result<String, TextError> {
     let mut bytes = Vec::new();
     file.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
@@ -62,7 +61,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, TextError> {
         _ => utf8(bytes)?,
     };
     if let Some(at) = text.find('\0') {
-        return Err(wrong(&text[..at], "a NUL character, which no text has"));
+        return Err(wrong(&text[..at], "a NUL character is not allowed in text"));
     }
     Ok(if text.contains('\r') { text.replace("\r\n", "\n").replace('\r', "\n") } else { text })
 }
@@ -71,7 +70,7 @@ fn utf8(bytes: &[u8]) -> Result<String, TextError> {
     std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
         let (good, bad) = bytes.split_at(error.valid_up_to());
         let found = bad.first().copied().unwrap_or_default();
-        wrong(&String::from_utf8_lossy(good), &format!("the byte 0x{found:02x} is no UTF-8"))
+        wrong(&String::from_utf8_lossy(good), &format!("the byte 0x{found:02x} is not valid UTF-8"))
     })
 }
 
@@ -81,10 +80,10 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, TextError> {
     for decoded in char::decode_utf16(units.iter().copied().map(unit)) {
         match decoded {
             Ok(c) => text.push(c),
-            Err(_) => return Err(wrong(&text, "half a character of UTF-16")),
+            Err(_) => return Err(wrong(&text, "incomplete UTF-16 character")),
         }
     }
-    if rest.is_empty() { Ok(text) } else { Err(wrong(&text, "half a character of UTF-16")) }
+    if rest.is_empty() { Ok(text) } else { Err(wrong(&text, "incomplete UTF-16 character")) }
 }
 
 fn wrong(before: &str, what: &str) -> TextError {
@@ -132,11 +131,11 @@ mod tests {
         for (bytes, expected) in [
             (
                 &b"a = 1\nb = '\xe4'"[..],
-                "line 2, column 6: the byte 0xe4 is no UTF-8; save the file as UTF-8",
+                "line 2, column 6: the byte 0xe4 is not valid UTF-8; save the file as UTF-8",
             ),
             (b"\xff\xfe\0\0a\0\0\0", "UTF-32"),
-            (b"\xff\xfea\0b", "line 1, column 2: half a character"),
-            (b"\xff\xfea\0\0\xd8b\0", "line 1, column 2: half a character"),
+            (b"\xff\xfea\0b", "line 1, column 2: incomplete UTF-16"),
+            (b"\xff\xfea\0\0\xd8b\0", "line 1, column 2: incomplete UTF-16"),
             (b"ab\0", "line 1, column 3: a NUL"),
         ] {
             let error = decode(bytes).unwrap_err().to_string();

@@ -76,7 +76,6 @@ fn plain(text: &str) -> Result<String, TextError> {
     Ok(out)
 }
 
-/// The ASCII character that `c` stands for.
 fn ascii(c: char) -> Option<char> {
     Some(match c {
         '\0'..='\u{7f}' => c,
@@ -179,7 +178,7 @@ mod tests {
     #[test]
     fn ambiguous_characters_are_refused_with_line_and_column() {
         for (text, expected) in [
-            ("a = 1\nb = “pd\"", "line 2, column 5: '“' (U+201C) may stand only between straight quotes"),
+            ("a = 1\nb = “pd\"", "line 2, column 5: '“' (U+201C) is only allowed between straight quotes"),
             ("a = 1\nb = \"pd”", "line 2, column 8: '”' (U+201D)"),
             ("a = “x\n”", "line 1, column 5"),
             ("a = “C:\\x”", "line 1, column 5"),

@@ -12,7 +12,6 @@ use tonic::transport::Channel;
 use crate::endpoint::Address;
 use crate::{Credentials, Options};
 
-/// The gRPC client of one member.
 pub(crate) type Stub = PdClient<InterceptedService<Channel, Credentials>>;
 
 /// Interval between pings on a connection without traffic. PD's servers permit no shorter interval than 5 s.

@@ -46,7 +46,6 @@ pub(crate) struct KnownLeader {
     round: u64,
 }
 
-/// The result of the last successful round.
 #[derive(Debug, Clone, Default)]
 struct LastRound {
     lead: Option<KnownLeader>,

@@ -7,7 +7,6 @@ use tonic::transport::Uri;
 
 use crate::{Error, Result};
 
-/// A valid address, with the scheme that this client uses.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Address(String);
 

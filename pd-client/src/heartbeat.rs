@@ -76,7 +76,6 @@ pub(crate) fn start(discovery: Arc<Discovery>) -> (HeartbeatSender, HeartbeatEve
     (HeartbeatSender { open }, HeartbeatEvents { events })
 }
 
-/// Why a stream has ended.
 enum End {
     /// The caller has dropped the [`HeartbeatEvents`].
     Unwanted,
@@ -123,7 +122,6 @@ impl Keeper {
         }
     }
 
-    /// Runs one stream until it ends.
     async fn one_stream(&self, lead: &KnownLeader, answered: &mut bool) -> End {
         let (queue, unsent) = mpsc::channel(UNSENT_MAX);
         let cluster_id = self.discovery.cluster_id();

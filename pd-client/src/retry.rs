@@ -68,7 +68,6 @@ pub(crate) fn likely_cause(status: &Status, uses_tls: bool) -> &'static str {
     }
 }
 
-/// Whether a member's text says that it is not the leader.
 pub(crate) fn says_not_leader(text: &str) -> bool {
     ["not leader", "no leader", "is not served", "not primary"].iter().any(|mark| text.contains(mark))
 }

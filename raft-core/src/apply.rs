@@ -23,19 +23,42 @@ use crate::{
 /// Work for the apply thread. The Raft thread limits how many bytes of entries it queues for each group.
 pub(crate) enum Job {
     /// `conf_state` is the membership of the machine, after `bootstrap` if there is one.
-    Begin { group: u64, machine: Box<dyn StateMachine>, conf_state: ConfState, bootstrap: Option<Mark> },
+    Begin {
+        group: u64,
+        machine: Box<dyn StateMachine>,
+        conf_state: ConfState,
+        bootstrap: Option<Mark>,
+    },
     /// Committed entries, and the callers that wait for some of them.
-    Entries { group: u64, entries: Vec<Entry>, waiters: Vec<Waiter> },
+    Entries {
+        group: u64,
+        entries: Vec<Entry>,
+        waiters: Vec<Waiter>,
+    },
     /// A received snapshot replaces the whole state.
-    Install { group: u64, mark: Mark, file: PathBuf },
+    Install {
+        group: u64,
+        mark: Mark,
+        file: PathBuf,
+    },
     /// Removes a received file that the state machine installed before a restart.
-    RemoveInstalled { group: u64, file: PathBuf },
+    RemoveInstalled {
+        group: u64,
+        file: PathBuf,
+    },
     /// A member needs a snapshot. The answer repeats the number of the request.
-    Snapshot { group: u64, request: u64 },
+    Snapshot {
+        group: u64,
+        request: u64,
+    },
     /// Makes the state durable, so that the log can be cut.
-    Flush { group: u64, index: u64 },
-    /// The group was destroyed.
-    End { group: u64 },
+    Flush {
+        group: u64,
+        index: u64,
+    },
+    End {
+        group: u64,
+    },
 }
 
 /// A caller that waits for the entry with this index and term.
@@ -275,7 +298,6 @@ fn answer(
     }
 }
 
-/// Memory that a queued entry takes, in bytes.
 pub(crate) fn entry_bytes(entry: &Entry) -> usize {
     entry.data.len() + entry.context.len() + std::mem::size_of::<Entry>()
 }

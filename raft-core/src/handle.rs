@@ -42,7 +42,6 @@ pub struct Handle {
     shared: Arc<Shared>,
 }
 
-/// Shared by the handles and the threads.
 pub(crate) struct Shared {
     pub inbox: Arc<Inbox>,
     pub groups: RwLock<HashMap<u64, Arc<Published>>>,

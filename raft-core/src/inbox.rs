@@ -150,7 +150,6 @@ struct Queues {
     control: Vec<Control>,
     inputs: Vec<Input>,
     bytes: usize,
-    /// Number of proposals among the inputs.
     proposals: usize,
     /// Fewer proposals do not wake the Raft thread, because it would only hold them back.
     proposals_wanted: usize,

@@ -52,7 +52,6 @@ impl Drop for ReceivedFile {
     }
 }
 
-/// Work for the file threads.
 pub(crate) enum FileJob {
     /// Write a snapshot for other members.
     Make { group: u64, request: u64, writer: SnapshotWriter },
@@ -62,7 +61,6 @@ pub(crate) enum FileJob {
     Purge,
 }
 
-/// One of the file threads.
 #[derive(Clone)]
 pub(crate) struct Files {
     pub jobs: Arc<Mutex<Receiver<FileJob>>>,

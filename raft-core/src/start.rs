@@ -7,10 +7,8 @@ use proto::raftcore::{LogStart, Origin};
 use crate::log::Found;
 use crate::{BOOTSTRAP_INDEX, Error, Mark, Result, Start};
 
-/// The term that goes with [`BOOTSTRAP_INDEX`].
 const BOOTSTRAP_TERM: u64 = 1;
 
-/// The steps that start a group.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Plan {
     /// The log with which the group starts. Its commit is never below the applied index (rule 5).

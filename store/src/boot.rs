@@ -48,7 +48,7 @@ pub enum BootError {
 pub async fn ident(dir: &DataDir, pd: &Client) -> Result<Ident, BootError> {
     let cluster_id = pd.cluster_id();
     if let Some(ident) = dir.ident(cluster_id)? {
-        info!(store = ident.store_id, dir = %dir.path().display(), "store found in its folder");
+        info!(store = ident.store_id, dir = %dir.path().display(), "found an existing store in the data directory");
         return Ok(ident);
     }
     let ident = Ident { cluster_id, store_id: pd.alloc_id().await? };
@@ -94,7 +94,7 @@ pub async fn bootstrap(
     }
     if !states.all()?.is_empty() {
         // PD will refuse to register the store, and its error says why.
-        warn!(store = store.id, "PD knows of no cluster, but the folder holds regions");
+        warn!(store = store.id, "PD is not bootstrapped, but the data directory contains regions");
         return Ok(());
     }
     let state = match prepared {
@@ -152,7 +152,7 @@ async fn settle(engine: &Arc<dyn Engine>, pd: &Client, state: RegionState) -> Re
         info!(region = prepared.0, "this store had bootstrapped the cluster");
         return Ok(());
     }
-    info!(region = first.0, "another store was first to bootstrap the cluster");
+    info!(region = first.0, "another store bootstrapped the cluster first");
     let mut batch = Batch::default();
     batch.delete(PREPARED.to_vec());
     engine.write(batch)?;

@@ -1,5 +1,5 @@
-//! A placement driver for tests of cases that are rare with a real one. For example, it accepts a request but the store
-//! receives no answer, or it refuses requests. It knows only one member, IDs, one store and the first Region.
+//! A fake placement driver and transport for tests of cases that are rare with real ones, such as a request that is accepted
+//! but whose response is lost. The fake PD knows only one member, IDs, one store and the first Region.
 
 use std::sync::Arc;
 
@@ -17,6 +17,8 @@ use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::RegionId;
+
+use crate::{Node, NodeConfig, StoreConfig, Tuning};
 
 const CLUSTER: u64 = 7;
 
@@ -73,21 +75,27 @@ impl FakePd {
         Client::connect([&self.address]).await.unwrap()
     }
 
+    /// Starts a node with one store, which connects to this PD.
+    pub async fn start_node(&self, directory: &std::path::Path, tuning: Tuning) -> Node {
+        let (addr, data_dir) = ("127.0.0.1:0".to_owned(), directory.join("store"));
+        let stores =
+            vec![StoreConfig { advertise_addr: addr.clone(), addr, data_dir, ..StoreConfig::default() }];
+        let pd_endpoints = vec![self.address().into()];
+        Node::start(NodeConfig { pd_endpoints, stores, tuning, tls: tls::Tls::default() }).await.unwrap()
+    }
+
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// Waits for the next heartbeat of a Region.
     pub async fn region_heartbeat(&mut self) -> pdpb::RegionHeartbeatRequest {
         self.heartbeats.recv().await.unwrap()
     }
 
-    /// Waits for the next report of a Region's buckets.
     pub async fn bucket_report(&mut self) -> pdpb::ReportBucketsRequest {
         self.buckets.recv().await.unwrap()
     }
 
-    /// Ends the open stream of Region heartbeats.
     pub fn close_region_heartbeats(&self) {
         self.close.notify_waiters();
     }
@@ -258,4 +266,13 @@ impl Pd for Service {
         }
         Err(Status::unknown("EOF"))
     }
+}
+
+/// A transport that sends nothing.
+pub struct Mute;
+
+impl raft_core::Transport for Mute {
+    fn send(&self, _: proto::raftcore::Envelope) {}
+
+    fn send_snapshot(&self, _: proto::raftcore::Envelope, _: std::path::PathBuf) {}
 }

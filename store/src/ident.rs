@@ -61,24 +61,27 @@ pub struct DataDir {
 /// Why a folder cannot be used. The text names the folder.
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
-    #[error("data folder {dir}: {error}")]
+    #[error("data directory {dir}: {error}")]
     Io { dir: String, error: io::Error },
-    #[error("data folder {0} is in use by another process")]
+    #[error("data directory {0} is in use by another process")]
     InUse(String),
     #[error(
-        "data folder {dir} belongs to cluster {theirs}, but PD is of cluster {ours}. Keep the folder if its data counts, and \
-         give the store the addresses of its own PD. If that PD was replaced, the new one has to take cluster {theirs} over \
-         (pd-server --take-over). Only a store whose data may go starts with an empty folder"
+        "data directory {dir} belongs to cluster {theirs}, but PD serves cluster {ours}. If you need the \
+         data, keep the directory and point the store at its own PD. If that PD was replaced, the new one \
+         has to take over cluster {theirs} (pd-server --take-over). Start with an empty directory only if \
+         the data may be discarded"
     )]
     OtherCluster { dir: String, theirs: u64, ours: u64 },
-    #[error("data folder {0} holds data but no file `ident`; it is not a store's folder, or was damaged")]
+    #[error(
+        "data directory {0} contains data but no file `ident`, so it is damaged or does not belong to a store"
+    )]
     NoIdent(String),
     #[error(
-        "data folder {dir} is of store {store}, which was removed from the cluster for good: it is not used again; \
-         a new store needs an empty folder"
+        "data directory {dir} belongs to store {store}, which was permanently removed from the cluster. It \
+         cannot be reused, so start a new store with an empty directory"
     )]
     Removed { dir: String, store: StoreId },
-    #[error("data folder {dir}: file `ident` is damaged: {error}")]
+    #[error("data directory {dir}: file `ident` is damaged: {error}")]
     BrokenIdent { dir: String, error: String },
 }
 
@@ -91,7 +94,7 @@ fn is_older(path: &Path) -> bool {
 
 fn make_private(path: &Path) {
     if let Err(error) = disk::make_private(path) {
-        info!(path = %path.display(), %error, "other users may be able to read the data folder");
+        info!(path = %path.display(), %error, "other users may be able to read the data directory");
     }
 }
 
@@ -120,7 +123,6 @@ impl DataDir {
         }
     }
 
-    /// The free space on the folder's disk.
     pub fn space(&self) -> &Arc<Space> {
         &self.space
     }
@@ -152,7 +154,10 @@ impl DataDir {
         let broken = |error: String| FolderError::BrokenIdent { dir: dir.clone(), error };
         let file: IdentFile = toml::from_str(&text).map_err(|error| broken(error.message().to_owned()))?;
         if !(1..=FORMAT).contains(&file.format) {
-            return Err(broken(format!("its format is {}, this program knows 1 to {FORMAT}", file.format)));
+            return Err(broken(format!(
+                "its format is {}, but this program supports 1 to {FORMAT}",
+                file.format
+            )));
         }
         let ident = Ident { cluster_id: file.cluster_id, store_id: file.store_id };
         if ident.cluster_id != cluster_id {

@@ -40,7 +40,6 @@ pub struct EnvelopeContext {
     pub merges: bool,
 }
 
-/// Receives the messages for one store.
 #[derive(Clone)]
 pub struct InboundFilter {
     core: Arc<StoreCore>,
@@ -49,18 +48,15 @@ pub struct InboundFilter {
     creations: mpsc::Sender<Creation>,
 }
 
-/// How a received message is handled.
 #[derive(Debug, PartialEq, Eq)]
 enum MessageDecision {
     /// The message is for the peer on this store.
     Step,
-    /// The message is not for any peer on this store.
     Drop(&'static str),
     /// The sender was removed from the Region and should be informed.
     TellRemoved,
     /// The message is for a newer peer that has replaced the one on this store.
     Replaced,
-    /// The message is for a peer that should be created.
     Create,
 }
 
@@ -153,7 +149,7 @@ impl InboundFilter {
             Err(why) => {
                 warn!(store = %self.core.id, region = envelope.group_id, why, "snapshot refused");
                 if let Err(error) = std::fs::remove_file(&file) {
-                    warn!(file = %file.display(), %error, "the file of a refused snapshot could not be removed");
+                    warn!(file = %file.display(), %error, "cannot remove the file of a rejected snapshot");
                 }
             }
         }

@@ -11,7 +11,6 @@ use crate::{KeyRange, RegionId};
 const STATE: u8 = b'r';
 const DATA: u8 = b'z';
 
-/// Engine key of a user key.
 pub fn data_key(user: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(user.len() + 1);
     key.push(DATA);
@@ -30,7 +29,6 @@ pub fn user_key(key: &[u8]) -> &[u8] {
     key.get(1..).unwrap_or_default()
 }
 
-/// Engine key of a Region's record.
 pub fn state_key(region: RegionId) -> Vec<u8> {
     let mut key = Vec::with_capacity(9);
     key.push(STATE);

@@ -12,10 +12,8 @@ use crate::region::Peer;
 /// Most attempts of one leadership transfer. The target must have answered a moment ago and have the whole log. This is
 /// true in most of the short pauses between two writes.
 const TRANSFER_TRIES: u32 = 10;
-/// Pause between two attempts.
 const TRANSFER_PAUSE: Duration = Duration::from_millis(50);
 
-/// The voters of the Region on other stores.
 pub fn other_voters(peer: &Peer) -> Vec<metapb::Peer> {
     let region = peer.region();
     let others = region.peers.iter().filter(|other| other.id != peer.id().0);

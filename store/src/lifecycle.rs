@@ -54,7 +54,6 @@ enum Refusal {
     Tombstone(PeerId),
     /// Another Region holds a part of the range, or this Region already has a peer here.
     Held(RegionId),
-    /// The range contains no key.
     NoKey,
 }
 
@@ -70,7 +69,7 @@ async fn create_and_remove_peers(core: &Arc<StoreCore>, mut creations: mpsc::Rec
             creation = creations.recv() => {
                 let Some(creation) = creation else { return };
                 if let Err(error) = create(core, creation).await {
-                    error!(store = %core.id, %error, "a peer could not be created");
+                    error!(store = %core.id, %error, "cannot create a peer");
                 }
             }
             () = core.signals.to_remove.wait_for_added() => remove_marked(core).await,
@@ -172,13 +171,13 @@ async fn take_in(core: &Arc<StoreCore>, state: &RegionState) -> io::Result<Optio
     let (id, peer) = (peer.region_id(), peer.id());
     if stage == Stage::Empty {
         // The peer has no data to lose. The next message for it checks again whether its range is free.
-        warn!(store = %core.id, region = %id, %peer, %other, "a peer without data does not start");
+        warn!(store = %core.id, region = %id, %peer, %other, "cannot start a peer without data");
         return Ok(None);
     }
     // The other Region has written and removed keys of this one. So this peer's data is incomplete, even once the other
     // Region is gone.
-    error!(store = %core.id, region = %id, %peer, %other, "a peer does not start, because another region has its keys; \
-        PD replaces it once it counts as down");
+    error!(store = %core.id, region = %id, %peer, %other, "cannot start a peer, because another region overlaps it. PD will replace it once it is reported as \
+        down");
     let broken = RegionState { stage: StateStage::Applying.into(), ..state.clone() };
     let on_engine = core.clone();
     blocking(move || on_engine.states.put_synced(&broken)).await?;
@@ -198,8 +197,8 @@ async fn start(core: &Arc<StoreCore>, peer: Arc<Peer>, state: RegionState) -> io
     match create_group(core, peer, state, start).await {
         Ok(()) => Ok(()),
         Err(error @ (raft_core::Error::Inconsistent { .. } | raft_core::Error::GroupExists(_))) => {
-            error!(store = %core.id, %region, peer = %id, %error, "a peer does not start; the other regions do. \
-                PD replaces it once it counts as down");
+            error!(store = %core.id, %region, peer = %id, %error, "cannot start a peer. Other regions are not affected, and PD will replace it once it is \
+                reported as down");
             Ok(())
         }
         Err(error) => Err(io::Error::other(error)),
@@ -218,7 +217,7 @@ pub(crate) async fn start_again(core: &Arc<StoreCore>, peer: Arc<Peer>) -> io::R
     match create_group(core, peer.clone(), state.clone(), start).await {
         Ok(()) | Err(raft_core::Error::GroupExists(_)) => return Ok(()),
         Err(error @ raft_core::Error::Inconsistent { .. }) => {
-            warn!(store = %core.id, %region, %error, "the Raft log of the peer here is damaged; it goes on from the data that it has applied");
+            warn!(store = %core.id, %region, %error, "the peer's Raft log is damaged, so it continues from its applied data");
         }
         Err(error) => return Err(io::Error::other(error)),
     }
@@ -397,7 +396,7 @@ async fn remove_log(core: &StoreCore, region: RegionId) -> io::Result<()> {
 fn hold(core: &StoreCore, state: &RegionState) {
     let (region, range) = (region_id(state), KeyRange::of(&state.region.clone().unwrap_or_default()));
     if let Err(other) = core.regions.extend(region, &range) {
-        warn!(store = %core.id, %region, %other, "a removed peer's data is not cleared, because another region has its keys");
+        warn!(store = %core.id, %region, %other, "a removed peer's data is not cleared, because another region overlaps it");
     }
 }
 
@@ -454,7 +453,7 @@ async fn ask_pd(core: &StoreCore, pd: &pd_client::Client, regions: Vec<RegionId>
                 }
             }
             Err(error) => {
-                warn!(store = %core.id, %region, %error, "PD cannot be asked about a region");
+                warn!(store = %core.id, %region, %error, "cannot look up a region in PD");
                 core.signals.doubtful.add(region);
                 break;
             }

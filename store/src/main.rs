@@ -30,7 +30,7 @@ fn start(flags: &Flags) -> anyhow::Result<()> {
         return Ok(());
     }
     let filter = EnvFilter::try_new(&flags.log_level).map_err(|error| {
-        anyhow::anyhow!("--log-level: `{}`: {error}; expected for example info", flags.log_level)
+        anyhow::anyhow!("--log-level: `{}`: {error}; expected a level such as info", flags.log_level)
     })?;
     let config = flags.config()?;
     if flags.config_check {
@@ -60,7 +60,7 @@ async fn run(config: NodeConfig) -> anyhow::Result<()> {
     tokio::select! {
         _ = terminate.recv() => info!("SIGTERM: transferring all leaderships"),
         _ = interrupt.recv() => info!("SIGINT: transferring all leaderships"),
-        () = node.removed() => info!("no store is left here: all were removed"),
+        () = node.removed() => info!("all stores of this process were removed from the cluster"),
     }
     node.stop().await;
     Ok(())

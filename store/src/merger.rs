@@ -177,7 +177,6 @@ fn has_changed(then: &Region, now: &Region) -> bool {
     now.version > then.version || now.conf_ver > then.conf_ver
 }
 
-/// The target at the beginning of the merge.
 fn target_of(core: &StoreCore, source: &Peer) -> io::Result<Option<Region>> {
     Ok(core.states.get(source.region_id())?.and_then(|state| state.target))
 }

@@ -75,7 +75,7 @@ async fn find_pd(endpoints: &[String], tls: &Tls) -> Result<Client, pd_client::E
     loop {
         match Client::connect_with_tls(endpoints, Options::default(), tls.clone()).await {
             Err(error @ pd_client::Error::Deadline { .. }) => {
-                warn!(%error, "PD cannot be reached yet; trying again");
+                warn!(%error, "PD cannot be reached yet; retrying");
                 tokio::time::sleep(PD_PAUSE).await;
             }
             found => return found,

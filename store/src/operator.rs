@@ -33,7 +33,7 @@ enum Step {
 pub fn carry_out(core: &Arc<StoreCore>, pd: &pd_client::Client, answer: RegionHeartbeatResponse) {
     let region = RegionId(answer.region_id);
     if let Some(error) = answer.header.as_ref().and_then(|header| header.error.as_ref()) {
-        warn!(store = %core.id, %region, error = error.message, "PD refuses a region's heartbeat");
+        warn!(store = %core.id, %region, error = error.message, "PD rejected a region heartbeat");
         return;
     }
     let Some(step) = step_of(&answer) else { return };
@@ -56,11 +56,11 @@ pub fn carry_out(core: &Arc<StoreCore>, pd: &pd_client::Client, answer: RegionHe
             Step::Transfer(transfer) => transfer_leadership(&core, &peer, targets(&transfer)).await,
             Step::Split(at) => splitter::split(&core, &pd, &peer, at).await,
             Step::Merge(target) => merger::merge(&core, &peer, &target).await,
-            Step::Unknown(what) => Err(format!("{what} is not done here")),
+            Step::Unknown(what) => Err(format!("{what} is not supported by this store")),
         };
         match done {
-            Ok(()) => debug!(store = %core.id, %region, step = text, "command carried out"),
-            Err(why) => info!(store = %core.id, %region, step = text, why, "command not carried out"),
+            Ok(()) => debug!(store = %core.id, %region, step = text, "command executed"),
+            Err(why) => info!(store = %core.id, %region, step = text, why, "command not executed"),
         }
     });
 }
@@ -100,7 +100,7 @@ fn meant_for(peer: &Peer, answer: &RegionHeartbeatResponse) -> Result<(), &'stat
         return Err("it is for another peer");
     }
     if answer.region_epoch.unwrap_or_default() != epoch_of(&region) {
-        return Err("the region's epoch is another");
+        return Err("the region's epoch does not match");
     }
     Ok(())
 }

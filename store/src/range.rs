@@ -28,7 +28,6 @@ impl KeyRange {
         key > self.start.as_ref() && self.before_end(key)
     }
 
-    /// Whether both ranges have a key in common.
     pub fn overlaps(&self, other: &Self) -> bool {
         self.before_end(&other.start) && other.before_end(&self.start)
     }

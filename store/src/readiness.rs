@@ -29,7 +29,6 @@ const WIDTH: usize = 64;
 /// Longest wait for a leader's answer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The progress of a store since its start.
 #[derive(Debug)]
 pub struct Readiness {
     behind: AtomicUsize,
@@ -55,7 +54,6 @@ struct Behind {
     target: Option<u64>,
 }
 
-/// Connections to the stores of other leaders.
 struct Leaders {
     addresses: Arc<Addresses>,
     channels: Mutex<HashMap<String, Channel>>,

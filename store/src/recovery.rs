@@ -53,7 +53,7 @@ impl RecoveryTask {
 async fn run(core: Arc<StoreCore>, pd: pd_client::Client, mut plan: RecoveryPlan) {
     loop {
         let step = plan.step;
-        info!(store = %core.id, step, "PD recovers regions that have lost their majority");
+        info!(store = %core.id, step, "PD is recovering regions that have lost their majority");
         carry_out(&core, plan).await;
         let peer_reports = report(&core).await;
         match pd.report_peers(core.id.0, StoreReport { peer_reports, step }).await {
@@ -62,7 +62,7 @@ async fn run(core: Arc<StoreCore>, pd: pd_client::Client, mut plan: RecoveryPlan
                 None => return,
             },
             Err(error) => {
-                warn!(store = %core.id, %error, "PD does not accept this store's report of its peers; PD will ask again");
+                warn!(store = %core.id, %error, "cannot report this store's peers to PD, which will ask again");
                 return;
             }
         }
@@ -109,7 +109,6 @@ async fn force_leaders(core: &StoreCore, force: &ForceLeader) {
     }
 }
 
-/// Demotes the lost voters of a Region that is led here.
 async fn demote_lost(core: &StoreCore, plan: DemoteFailedVoters) {
     let region = RegionId(plan.region_id);
     let Some(peer) = core.regions.get(region) else { return };
@@ -148,7 +147,6 @@ fn next_change(region: &Region, own: PeerId, lost: &[metapb::Peer]) -> Option<Ve
     Some(vec![OneChange { kind: kind.into(), peer: Some(*peer) }])
 }
 
-/// Removes the peer of a Region with its data.
 async fn remove(core: &StoreCore, region: RegionId) {
     let Some(peer) = core.regions.get(region) else { return };
     core.mark_for_removal(&peer);
@@ -210,7 +208,7 @@ async fn start_damaged(core: &Arc<StoreCore>, handle: &Handle) {
             continue;
         }
         if let Err(error) = lifecycle::start_again(core, peer).await {
-            warn!(store = %core.id, %region, %error, "this store's peer does not start");
+            warn!(store = %core.id, %region, %error, "cannot start this store's peer");
         }
     }
 }
@@ -258,39 +256,16 @@ async fn report_of(handle: &Handle, peer: Arc<Peer>, is_late: bool) -> Option<Pe
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
-
-    use proto::metapb::RegionEpoch;
-    use proto::raftcore::Envelope;
-    use raft_core::{Runtime, RuntimeConfig, Transport};
+    use raft_core::{Runtime, RuntimeConfig};
 
     use super::*;
     use crate::engine::MapEngine;
+    use crate::fake_pd::Mute;
     use crate::region::{RegionState, apply_changes};
     use crate::{StoreId, Tuning};
 
-    /// A transport that sends nothing.
-    struct Mute;
-
-    impl Transport for Mute {
-        fn send(&self, _: Envelope) {}
-
-        fn send_snapshot(&self, _: Envelope, _: PathBuf) {}
-    }
-
     fn region(roles: &[PeerRole]) -> Region {
-        let peer = |(id, role): (u64, &PeerRole)| metapb::Peer {
-            id,
-            store_id: id,
-            role: (*role).into(),
-            ..metapb::Peer::default()
-        };
-        Region {
-            id: 9,
-            region_epoch: Some(RegionEpoch { conf_ver: 1, version: 1 }),
-            peers: (1..).zip(roles).map(peer).collect(),
-            ..Region::default()
-        }
+        crate::region::example(9, ["", ""], (1, 1), (1..).zip(roles).map(|(id, &role)| (id, id, role)))
     }
 
     /// The roles after all changes, if peer 1 leads and `lost` are lost.

@@ -44,7 +44,7 @@ pub fn region_not_found(region: RegionId) -> RegionError {
 
 /// The Region is about to merge into a neighbour, which takes a moment. The client asks PD and retries.
 pub fn merging(region: &Region) -> RegionError {
-    let message = format!("region {} merges into a neighbour", region.id);
+    let message = format!("region {} is merging into a neighbour", region.id);
     Box::new(Error { message, ..*not_leader(region, PeerId(0)) })
 }
 
@@ -82,7 +82,7 @@ pub fn key_not_in_region(key: &Bytes, region: &Region) -> RegionError {
 
 pub fn store_not_match(asked: StoreId, here: StoreId) -> RegionError {
     Box::new(Error {
-        message: format!("the request is for store {asked}, this is store {here}"),
+        message: format!("the request is for store {asked}, but this is store {here}"),
         store_not_match: Some(StoreNotMatch { request_store_id: asked.0, actual_store_id: here.0 }),
         ..Error::default()
     })
@@ -91,7 +91,7 @@ pub fn store_not_match(asked: StoreId, here: StoreId) -> RegionError {
 /// The request is for an earlier or later peer of the Region on this store.
 pub fn mismatch_peer_id(asked: PeerId, here: PeerId) -> RegionError {
     Box::new(Error {
-        message: format!("the request is for peer {asked}, here is peer {here}"),
+        message: format!("the request is for peer {asked}, but this store has peer {here}"),
         mismatch_peer_id: Some(MismatchPeerId { request_peer_id: asked.0, store_peer_id: here.0 }),
         ..Error::default()
     })
@@ -99,7 +99,7 @@ pub fn mismatch_peer_id(asked: PeerId, here: PeerId) -> RegionError {
 
 pub fn entry_too_large(region: RegionId, entry_size: usize, most: usize) -> RegionError {
     Box::new(Error {
-        message: format!("a write of {entry_size} bytes; at most {most} are possible"),
+        message: format!("a write of {entry_size} bytes; at most {most} are allowed"),
         raft_entry_too_large: Some(RaftEntryTooLarge { region_id: region.0, entry_size: entry_size as u64 }),
         ..Error::default()
     })

@@ -38,7 +38,6 @@ impl Regions {
         self.inner.read().peers.get(&region).cloned()
     }
 
-    /// All peers, in no particular order.
     pub fn all(&self) -> Vec<Arc<Peer>> {
         self.inner.read().peers.values().cloned().collect()
     }
@@ -51,7 +50,6 @@ impl Regions {
         self.len() == 0
     }
 
-    /// The peer that holds `key`.
     pub fn holding(&self, key: &[u8]) -> Option<Arc<Peer>> {
         let inner = self.inner.read();
         let (_, (range, region)) = inner
@@ -68,7 +66,6 @@ impl Regions {
         ids.iter().filter_map(|id| inner.peers.get(id)).map(|peer| peer.region()).collect()
     }
 
-    /// Adds a peer with its range.
     pub fn insert(&self, peer: Arc<Peer>) -> Result<(), RangeHeld> {
         let mut inner = self.inner.write();
         if inner.knows(peer.region_id()) {

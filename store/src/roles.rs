@@ -10,7 +10,6 @@ use http::StatusCode;
 use serde::Deserialize;
 use tonic::Status;
 
-/// The service that receives Raft messages.
 const RAFT: &str = "/raftcore.Raft/";
 
 /// Common names of certificates.

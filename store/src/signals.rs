@@ -21,13 +21,11 @@ impl Marked {
         self.added.notify_one();
     }
 
-    /// Adds several Regions with one notification.
     pub fn add_all(&self, regions: impl IntoIterator<Item = RegionId>) {
         self.regions.lock().extend(regions);
         self.added.notify_one();
     }
 
-    /// Removes all Regions from the set and returns them.
     pub fn take(&self) -> Vec<RegionId> {
         self.regions.lock().drain().collect()
     }

@@ -128,7 +128,7 @@ pub async fn split(
     let region = peer.region();
     let points = usable(&KeyRange::of(&region), wanted);
     if points.is_empty() {
-        return Err("no key to cut at lies inside".into());
+        return Err("no split key lies inside the region".into());
     }
     let count = u32::try_from(points.len()).unwrap_or(u32::MAX);
     let pd = pd.with_deadline(ASK_TIMEOUT);
@@ -150,7 +150,7 @@ pub async fn split(
     let made = made.iter().map(|region| region.as_ref().clone()).collect();
     if let Err(error) = pd.report_batch_split(made).await {
         // PD only logs the report. It learns of the Regions from their heartbeats.
-        warn!(store = %core.id, region = region.id, %error, "PD does not accept the report of a split");
+        warn!(store = %core.id, region = region.id, %error, "cannot report a split to PD");
     }
     Ok(())
 }

@@ -187,7 +187,6 @@ impl Store {
         self.core.id
     }
 
-    /// Address that other stores and clients connect to.
     pub fn address(&self) -> &str {
         &self.address
     }
@@ -210,9 +209,9 @@ impl Store {
     pub async fn retire(self) {
         let id = self.core.id;
         if let Err(error) = self.dir.mark_removed(id) {
-            warn!(store = %id, %error, "the removal could not be recorded in the data folder: do not use this folder again");
+            warn!(store = %id, %error, "the removal could not be recorded in the data directory, so do not use this directory again");
         }
-        info!(store = %id, "this store was removed from the cluster; its data folder cannot be used again");
+        info!(store = %id, "this store was removed from the cluster; its data directory cannot be used again");
         self.stop().await;
     }
 
@@ -277,7 +276,6 @@ fn grpc(
     app.layer(middleware::from_fn_with_state(Arc::clone(roles), check_store))
 }
 
-/// The store's description for PD.
 fn meta(id: StoreId, config: &StoreConfig, address: &str, status_address: &str) -> metapb::Store {
     let program = std::env::current_exe().ok();
     let deploy_path =
@@ -317,7 +315,6 @@ struct Identity {
 struct SameClusterCheck {
     cluster_id: u64,
     store: StoreId,
-    /// Protects the connections to the other stores.
     tls: Tls,
 }
 
@@ -330,10 +327,10 @@ impl Handshake for SameClusterCheck {
         let theirs = Identity::decode(theirs).map_err(|error| format!("not a store's handshake: {error}"))?;
         if theirs.cluster_id != self.cluster_id {
             let (ours, theirs) = (self.cluster_id, theirs.cluster_id);
-            return Err(format!("this is a store of cluster {ours}, you are of cluster {theirs}"));
+            return Err(format!("this store belongs to cluster {ours}, but the caller to cluster {theirs}"));
         }
         if theirs.store_id == 0 {
-            return Err("a store has no id 0".into());
+            return Err("0 is not a valid store ID".into());
         }
         Ok(())
     }

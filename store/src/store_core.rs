@@ -28,7 +28,6 @@ pub struct StoreCore {
     pub engine: Arc<dyn Engine>,
     /// The records of all Regions that are, or were, here.
     pub states: RegionStates,
-    /// The peers here.
     pub regions: Regions,
     /// Regions that need some work.
     pub signals: Signals,

@@ -56,7 +56,7 @@ impl Tls {
             Ok(Ok(stream)) => return Some(stream),
             Ok(Err(refusal)) => refusal,
             Err(_) => {
-                debug!(client = client(), "a client has not begun to speak in time");
+                debug!(client = client(), "a client sent nothing before the timeout");
                 return None;
             }
         };
@@ -65,11 +65,11 @@ impl Tls {
             Refusal::TlsToPlainText => ("a client uses TLS, but this port serves plain text", String::new()),
             Refusal::PlainTextToTls => ("a client uses plain text, but this port serves TLS", String::new()),
             Refusal::UnknownName(name) => (
-                "the certificate of a client is refused",
+                "rejected a client's certificate",
                 format!("its common name {name:?} is not in cert-allowed-cn"),
             ),
             Refusal::Handshake(error) => {
-                ("a client is refused by TLS, or refuses this server", reworded(error).to_string())
+                ("the TLS handshake with a client failed", reworded(error).to_string())
             }
         };
         // Each connection has another port.

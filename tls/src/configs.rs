@@ -116,7 +116,6 @@ impl Configs {
         self.verifier.verify(own, others, Usage::Client, at).is_ok()
     }
 
-    /// The common name of the program's own certificate.
     pub fn own_name(&self) -> Option<String> {
         common_name(self.own_chain().first()?)
     }
@@ -250,14 +249,13 @@ fn identity(
     Ok(Some(Arc::new(CertifiedKey::new(chain, key))))
 }
 
-/// The certificates in a file, at least one.
 fn certificates(settings: &Settings, file: TlsFile) -> Result<Vec<CertificateDer<'static>>, SettingsError> {
     let text = content(settings, file)?;
     let found: Result<Vec<_>, pem::Error> = CertificateDer::pem_slice_iter(&text).collect();
     // The error itself could have a part of a key in the same file.
     let found = found.map_err(|_| settings.unusable(file, "it is damaged"))?;
     if found.is_empty() {
-        return Err(settings.unusable(file, "it has no certificate in the form PEM"));
+        return Err(settings.unusable(file, "it has no certificate in PEM format"));
     }
     Ok(found)
 }
@@ -266,7 +264,9 @@ fn certificates(settings: &Settings, file: TlsFile) -> Result<Vec<CertificateDer
 fn private_key(settings: &Settings) -> Result<PrivateKeyDer<'static>, SettingsError> {
     PrivateKeyDer::from_pem_slice(&content(settings, TlsFile::Key)?).map_err(|error| {
         let reason = match error {
-            pem::Error::NoItemsFound => "it has no key in the form PEM; a key with a password cannot be used",
+            pem::Error::NoItemsFound => {
+                "it has no key in PEM format; password-protected keys are not supported"
+            }
             // The error itself could have a part of the key.
             _ => "it is damaged, or its key has a password",
         };
@@ -280,7 +280,7 @@ fn content(settings: &Settings, file: TlsFile) -> Result<Vec<u8>, SettingsError>
     let mut text = Vec::new();
     opened.take(FILE_BYTES_MAX + 1).read_to_end(&mut text).map_err(|error| wrong(&error))?;
     if text.len() as u64 > FILE_BYTES_MAX {
-        return Err(wrong(&"it is too large for a file with certificates"));
+        return Err(wrong(&"it is too large to be a certificate file"));
     }
     Ok(text)
 }

@@ -22,7 +22,7 @@ const CHANNEL_CONNECT_MAX: Duration = Duration::from_secs(30);
 
 /// Logged if a server does not speak TLS and plain text is allowed.
 const USES_PLAIN_TEXT: &str =
-    "TLS does not work with a server: this connection uses plain text, which is allowed";
+    "TLS failed with a server, so this connection falls back to plain text, which is allowed";
 
 /// Opens connections for an HTTP client or for gRPC.
 #[derive(Clone, Debug)]
@@ -78,7 +78,6 @@ impl Tls {
         endpoint.connect_with_connector(self.connector(Protocol::Grpc, CHANNEL_CONNECT_MAX)).await
     }
 
-    /// Connects to an endpoint when the channel is used.
     pub fn lazy_channel(&self, endpoint: &Endpoint) -> Channel {
         if !self.is_on() {
             return endpoint.connect_lazy();
@@ -103,7 +102,7 @@ impl Service<Uri> for Connector {
             let address = format!("{}:{port}", to.host().unwrap_or_default());
             let connected = timeout(limit, tls.connect(&address, protocol)).await;
             connected
-                .map_err(|_| io::Error::new(ErrorKind::TimedOut, "no connection in time"))?
+                .map_err(|_| io::Error::new(ErrorKind::TimedOut, "the connection attempt timed out"))?
                 .map(TokioIo::new)
         })
     }

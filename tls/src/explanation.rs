@@ -74,7 +74,7 @@ pub fn of_error(error: &Error) -> String {
             return format!("the other side is not compatible: {NOTHING_IN_COMMON}");
         }
         Error::NoApplicationProtocol => "the other side offers neither HTTP/1.1 nor HTTP/2",
-        Error::DecryptError => "a message cannot be decrypted, so it was probably changed on its way",
+        Error::DecryptError => "a message cannot be decrypted, so it was probably modified in transit",
         Error::FailedToGetCurrentTime => "this machine's clock cannot be read",
         Error::FailedToGetRandomBytes => "this machine provides no random numbers",
         _ => "the other side has sent a message that violates the TLS protocol",

@@ -15,7 +15,6 @@ use crate::State;
 use crate::configs::Configs;
 use crate::settings::{Settings, SettingsError, TlsFile};
 
-/// Pause between two looks at the files.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Tells versions of the files apart without reading them.
@@ -91,13 +90,13 @@ impl State {
         *former = match read {
             Ok(read) => {
                 configs.store(Arc::new(read));
-                info!("the changed files for TLS are in use");
+                info!("reloaded the TLS files");
                 None
             }
             Err(error) => {
-                let problem = format!("{error} (the former files stay in use)");
+                let problem = format!("{error} (the previous files stay in use)");
                 if former.as_ref() != Some(&problem) {
-                    warn!(problem, "the changed files for TLS cannot be used");
+                    warn!(problem, "cannot reload the TLS files");
                 }
                 Some(problem)
             }

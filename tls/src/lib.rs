@@ -96,7 +96,10 @@ impl Tls {
             ..State::default()
         });
         follow_files::start(&state, stamps).map_err(|error| {
-            state.settings.unusable(TlsFile::Ca, format!("no thread can follow its changes: {error}"))
+            state.settings.unusable(
+                TlsFile::Ca,
+                format!("cannot start the thread that watches it for changes: {error}"),
+            )
         })?;
         Ok(Self(state))
     }
@@ -106,12 +109,10 @@ impl Tls {
         &self.0.settings
     }
 
-    /// Whether connections use TLS.
     pub fn is_on(&self) -> bool {
         self.0.configs.is_some()
     }
 
-    /// Whether plain text is accepted beside TLS.
     pub fn allows_plain_text(&self) -> bool {
         self.is_on() && self.0.settings.allow_plain_text
     }
@@ -146,12 +147,10 @@ impl Tls {
         self.0.own_names.get_or_init(|| (setting, names.to_vec()));
     }
 
-    /// The common name of this program's certificate.
     pub fn own_name(&self) -> Option<String> {
         self.configs()?.own_name()
     }
 
-    /// The scheme of this process' URLs.
     pub fn scheme(&self) -> &'static str {
         if self.is_on() { "https" } else { "http" }
     }

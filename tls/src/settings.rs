@@ -9,7 +9,6 @@ pub struct Settings {
     pub ca: PathBuf,
     /// The program's own certificate, followed by those between it and the authority.
     pub cert: PathBuf,
-    /// The key of that certificate.
     pub key: PathBuf,
     /// Common names of the clients that may connect. Without any, each client with a certificate of the authority may.
     pub allowed_names: Vec<String>,
@@ -18,7 +17,6 @@ pub struct Settings {
     pub allow_plain_text: bool,
 }
 
-/// One of the files in [`Settings`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TlsFile {
     Ca,
@@ -36,7 +34,6 @@ pub enum SettingsError {
 }
 
 impl SettingsError {
-    /// The file that is missing or cannot be used.
     pub fn file(&self) -> TlsFile {
         match self {
             Self::Missing(file) | Self::Unusable { file, .. } => *file,

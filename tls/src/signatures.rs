@@ -19,7 +19,6 @@ use crate::explanation::{ACCEPTED_KEYS, fault};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum KeyKind {
     Rsa,
-    /// ECDSA on this curve.
     Ecdsa(Nid),
     Ed25519,
 }

@@ -14,7 +14,6 @@ use crate::Socket;
 use crate::common_name::common_name;
 use crate::explanation::reworded;
 
-/// An open connection.
 #[derive(Debug)]
 pub enum Stream {
     Plain(Socket),
@@ -22,7 +21,6 @@ pub enum Stream {
 }
 
 impl Stream {
-    /// The socket below the connection.
     pub fn socket(&mut self) -> &mut TcpStream {
         match self {
             Self::Plain(socket) => &mut socket.0,

@@ -42,15 +42,11 @@ pub const RECORDS_BYTES_MAX: usize = 1 << 30;
 /// Major and minor version of the newest tikv/pd whose records are known.
 pub const NEWEST_VERSION: (u64, u64) = (9, 0);
 
-/// The key with the cluster ID.
 const CLUSTER_ID: &[u8] = b"/pd/cluster_id";
-/// Records in one answer.
 const PAGE: i64 = 100;
 /// Most bytes of an answer. Even a page of oversized records fits.
 const ANSWER_BYTES_MAX: usize = 160 << 20;
-/// Longest wait for a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
-/// Longest wait for an answer.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// Longest wait for a timestamp. A leader answers within milliseconds, and its last attempts take half a second.
 const TIMESTAMP_MAX: Duration = Duration::from_secs(1);

@@ -5,7 +5,6 @@ use tokio::sync::{mpsc, oneshot};
 use super::{COUNT_MAX, TimestampRange};
 use crate::{Error, Result};
 
-/// The request of one caller.
 #[derive(Debug)]
 pub(super) struct TimestampRequest {
     count: u32,

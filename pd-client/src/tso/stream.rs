@@ -73,7 +73,6 @@ struct Server {
     discovery: Arc<Discovery>,
     waiting: mpsc::Receiver<TimestampRequest>,
     pending: Batch,
-    /// The highest timestamp received so far.
     highest: Option<Timestamp>,
     silence: Duration,
     max_wait: Duration,

@@ -23,7 +23,6 @@ pub const CLUSTER: u64 = 77;
 pub enum TsoFault {
     /// The answer is sent twice.
     Twice,
-    /// The count is one too high.
     WrongCount,
     /// The timestamp is much too old.
     Old,
@@ -52,7 +51,6 @@ struct World {
     commands: Mutex<BTreeMap<usize, mpsc::Sender<Result<pdpb::RegionHeartbeatResponse, Status>>>>,
 }
 
-/// A group of fake members.
 pub struct Fake {
     world: Arc<World>,
     hung: Vec<watch::Sender<bool>>,

@@ -5,7 +5,6 @@ use raft::{Raft, Storage};
 
 use crate::{ProposeError, convert, membership};
 
-/// The members of the group, as raft-rs on this member sees them.
 #[derive(Debug)]
 pub(super) struct ActiveMembership {
     me: u64,

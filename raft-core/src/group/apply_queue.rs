@@ -20,7 +20,6 @@ pub(super) struct ApplyQueue {
     group: u64,
     /// Index and term of the last entry that the state machine has applied.
     applied: (u64, u64),
-    /// Last index that raft-rs has reported as committed.
     committed: u64,
     /// Last index that the apply thread has received.
     queued: u64,

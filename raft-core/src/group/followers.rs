@@ -22,7 +22,6 @@ pub(super) struct Follower {
     answered: BootTime,
     matched: u64,
     progressed_at: BootTime,
-    /// The member has reported that its disk is full.
     pub disk_full: bool,
     /// The member has reported that its state machine is stalled.
     pub stalled: bool,

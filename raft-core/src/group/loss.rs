@@ -4,7 +4,6 @@
 use raft::eraftpb::{Message, MessageType};
 use raft::{INVALID_ID, INVALID_INDEX, Raft, Storage};
 
-/// Acknowledgements of one member in this leader's term.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Acknowledgements {
     /// Latest time of this leader's clock that came back with an acknowledgement.

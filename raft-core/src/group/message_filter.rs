@@ -14,9 +14,7 @@ pub(super) struct MessageFilter<'a, T: Storage> {
     pub has_granted_lease: bool,
     /// At most a few committed entries wait to be applied.
     pub is_campaign_cheap: bool,
-    /// The state machine of this member is stalled.
     pub is_stalled: bool,
-    /// The message came with a file.
     pub has_file: bool,
     pub sender_lost_entries: bool,
 }

@@ -20,10 +20,8 @@ const MAX_ENTRY_BYTES: usize = 16 << 20;
 /// proposals are refused as busy.
 const MAX_UNAPPLIED: u64 = 65_536;
 
-/// The proposals of one group that are not answered yet.
 #[derive(Default)]
 pub(super) struct PendingProposals {
-    /// Proposals that are not appended yet.
     incoming: Vec<Proposal>,
     /// Callers that wait for appended data, ordered by index. The apply thread answers them.
     entries: VecDeque<Waiter>,

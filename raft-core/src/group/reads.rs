@@ -6,19 +6,16 @@ use crate::{Busy, ProposeError};
 /// Limit for waiting reads per group. Further ones are refused.
 const MAX_WAITING: usize = 65_536;
 
-/// The reads of one group that are not answered yet.
 pub(super) struct PendingReads {
     /// Reads that are not requested from raft-rs yet.
     incoming: Vec<Done>,
     /// In the order of the requests to raft-rs.
     requested: Vec<Request>,
-    /// Number of reads in `requested`.
     requested_count: usize,
     /// Starts at a random number. So no request takes the response to a request of an earlier process.
     next_context: u64,
 }
 
-/// Reads that were requested from raft-rs together.
 struct Request {
     context: u64,
     /// Commit index that must be applied before the answer. Known once leadership is confirmed.

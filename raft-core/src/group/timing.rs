@@ -89,7 +89,6 @@ impl Group {
         self.announce_start(env);
     }
 
-    /// Whether this member still only listens.
     pub(super) fn listens(&self, env: &Env) -> bool {
         let other_voters = self.membership.other_voters();
         self.listening.as_ref().is_some_and(|listening| listening.goes_on(env.now, other_voters))

@@ -7,7 +7,6 @@ use raft::eraftpb::Entry;
 
 /// Limit for the cached entries of one group, in bytes. The newest entry stays even if it is larger.
 const MAX_BYTES: usize = 2 << 20;
-/// Limit for the number of cached entries of one group.
 const MAX_ENTRIES: usize = 4_096;
 /// Assumed memory for an entry in addition to its data.
 const ENTRY_OVERHEAD_BYTES: usize = 128;

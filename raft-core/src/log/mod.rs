@@ -207,7 +207,6 @@ impl Log {
     }
 }
 
-/// The writes of one round.
 #[derive(Default)]
 pub(crate) struct WriteBatch {
     engine: LogBatch,

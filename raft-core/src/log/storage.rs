@@ -16,7 +16,6 @@ use crate::BootTime;
 /// State of a group's snapshot for other members.
 #[derive(Default)]
 pub(crate) enum SnapshotSlot {
-    /// No snapshot was requested.
     #[default]
     None,
     /// raft-rs has requested one for member `by`. The Raft thread has not seen the request yet.
@@ -27,7 +26,6 @@ pub(crate) enum SnapshotSlot {
     Ready(MadeSnapshot),
 }
 
-/// A snapshot file that can be sent.
 #[derive(Clone, Debug)]
 pub(crate) struct MadeSnapshot {
     pub metadata: SnapshotMetadata,

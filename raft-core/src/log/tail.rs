@@ -36,7 +36,6 @@ const CRC_BYTES: usize = 4;
 const SECTOR_BYTES: usize = 512;
 /// Suffixes of files with entries as they were written, and of files with entries copied out of old files.
 const SUFFIXES: [&str; 2] = [".raftlog", ".rewrite"];
-/// Number of digits in a file's number, with which its name begins.
 const NUMBER_DIGITS: usize = 16;
 
 /// Checks the files in `dir`, and cuts what an unfinished write left at the end of the newest file of each kind. Makes
@@ -72,7 +71,6 @@ fn repair_files(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The files with this suffix, by number.
 fn files(dir: &Path, suffix: &str) -> Result<BTreeMap<u64, PathBuf>> {
     let mut files = BTreeMap::new();
     for entry in std::fs::read_dir(dir)? {

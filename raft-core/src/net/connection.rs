@@ -77,7 +77,6 @@ impl PeerConnection {
         }
     }
 
-    /// Runs one connection until it ends.
     async fn stream(
         self: &Arc<Self>,
         handshake: &dyn Handshake,

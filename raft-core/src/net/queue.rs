@@ -13,7 +13,6 @@ use tokio::sync::Notify;
 pub(super) const MAX_MESSAGES: usize = 8_192;
 /// Limit for the size of these messages, in bytes. A stopped peer costs at most this much memory.
 const MAX_BYTES: usize = 64 << 20;
-/// Approximate size of one batch to a peer, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Default)]

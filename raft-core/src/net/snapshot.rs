@@ -13,7 +13,6 @@ use tonic::{Request, Status};
 
 use super::{GreetError, Handshake, IDENTITY, Inbound, connect_admitted, failure};
 
-/// Size of the part of a file in one chunk, in bytes.
 const CHUNK_BYTES: usize = 1 << 20;
 /// If the next chunk does not arrive within this time, the transfer ends.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);

@@ -18,7 +18,6 @@ use tokio::sync::oneshot;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
-/// Addresses of all members of a test.
 #[derive(Default)]
 struct AddressBook(Mutex<HashMap<u64, SocketAddr>>);
 

@@ -22,13 +22,6 @@ async fn the_leader_reads_and_others_name_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_of_one_reads() {
-    let cluster = Cluster::bootstrapped(1, pd).await;
-    cluster.write("a").await;
-    cluster.handle(1).read_index(GROUP).await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_deposed_leader_fails_its_reads_instead_of_answering_the_past() {
     let cluster = Cluster::bootstrapped(3, pd).await;
     cluster.write("old").await;

@@ -50,7 +50,6 @@ async fn rule_5_a_machine_ahead_of_the_synced_commit_starts() {
     assert!(!cluster.member(1).book.applied_twice());
 }
 
-/// The newest file of a member's log.
 fn log_file(cluster: &Cluster, id: u64) -> std::path::PathBuf {
     let folder = std::fs::read_dir(cluster.member(id).dir.path().join("raft/log")).unwrap();
     let files = folder.map(|entry| entry.unwrap().path());
@@ -113,7 +112,6 @@ async fn rule_3_a_commit_beyond_the_log_silences_and_is_no_reason_to_panic() {
     cluster.holds(behind, &["0", "a"]).await;
 }
 
-/// Replaces folder `to` by a copy of folder `from`.
 fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
     let _ = std::fs::remove_dir_all(to);
     std::fs::create_dir_all(to).unwrap();

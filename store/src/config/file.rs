@@ -34,7 +34,6 @@ pub struct FileConfig {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Pd {
-    /// Client URLs of PD.
     pub endpoints: Vec<String>,
 }
 
@@ -44,7 +43,6 @@ pub struct Server {
     pub addr: Option<String>,
     /// Address that other stores and clients connect to.
     pub advertise_addr: Option<String>,
-    /// HTTP address for status and metrics.
     pub status_addr: Option<String>,
     /// Location labels, by which PD places replicas.
     pub labels: BTreeMap<String, String>,
@@ -62,7 +60,6 @@ pub struct StoreSection {
     pub addr: String,
     /// Address that other stores and clients connect to.
     pub advertise_addr: Option<String>,
-    /// HTTP address for status and metrics.
     pub status_addr: Option<String>,
     pub data_dir: PathBuf,
     /// Location labels, by which PD places replicas.
@@ -74,7 +71,6 @@ pub struct StoreSection {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Coprocessor {
-    /// Size of each part after a split.
     pub region_split_size: Option<ReadableSize>,
     /// A Region of this size is split. Default: 1.5 times `region-split-size`.
     pub region_max_size: Option<ReadableSize>,
@@ -97,21 +93,16 @@ pub struct Raftstore {
     pub pd_heartbeat_tick_interval: Option<ReadableDuration>,
     /// Whether idle Regions skip regular heartbeats.
     pub hibernate_regions: Option<bool>,
-    /// Interval between two heartbeats of a store.
     pub pd_store_heartbeat_tick_interval: Option<ReadableDuration>,
     /// Interval between two checks for Regions that are too large.
     pub split_region_check_tick_interval: Option<ReadableDuration>,
-    /// Interval between two reports of Region buckets.
     pub report_region_buckets_tick_interval: Option<ReadableDuration>,
     /// A peer that is silent for this long is reported as down.
     pub max_peer_down_duration: Option<ReadableDuration>,
     /// A peer that has no leader for this long asks PD whether it still belongs to its Region.
     pub peer_stale_state_check_interval: Option<ReadableDuration>,
-    /// Length of a Raft tick.
     pub raft_base_tick_interval: Option<ReadableDuration>,
-    /// Ticks between two heartbeats of a Raft leader.
     pub raft_heartbeat_ticks: Option<usize>,
-    /// Ticks without a leader before an election.
     pub raft_election_timeout_ticks: Option<usize>,
     /// Number of applied log entries kept for slow followers.
     pub raft_log_gc_count_limit: Option<u64>,
@@ -121,11 +112,8 @@ pub struct Raftstore {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Security {
-    /// File of the trusted certificate authorities.
     pub ca_path: PathBuf,
-    /// File of the node's certificate.
     pub cert_path: PathBuf,
-    /// File of the key of that certificate.
     pub key_path: PathBuf,
     /// Common names of clients and stores that may connect. Without any, all with a certificate may.
     pub cert_allowed_cn: Vec<String>,
@@ -159,7 +147,8 @@ impl Security {
     pub fn roles(&self, tls: &Tls) -> Result<Arc<Roles>, ConfigError> {
         let own = tls.own_name().unwrap_or_default();
         if self.roles.is_given() && !tls.is_on() {
-            let text = "security.roles: roles need TLS, because certificates have the names: set ca-path, cert-path and key-path";
+            let text = "security.roles: roles need TLS, because clients are identified by their certificates. Set \
+                ca-path, cert-path and key-path";
             return Err(ConfigError(text.into()));
         }
         if self.roles.is_given() && !self.roles.store.contains(&own) {
@@ -185,7 +174,8 @@ impl FileConfig {
         let capacity = self.raftstore.capacity.map_or(0, |size| size.0);
         if !self.store.is_empty() {
             if self.server.addr.is_some() || self.storage.data_dir.is_some() {
-                let text = "store: a file has either [[store]] sections or server.addr and storage.data-dir";
+                let text =
+                    "store: use either [[store]] sections or server.addr and storage.data-dir, not both";
                 return Err(ConfigError(text.into()));
             }
             return Ok(self.store.iter().map(|store| store.config(capacity)).collect());

@@ -165,7 +165,7 @@ fn label(text: &str) -> Result<StoreLabel, ConfigError> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok(StoreLabel { key: key.into(), value: value.into() }),
         Some(_) | None => {
-            Err(ConfigError(format!("--labels: `{text}` is no label; expected for example zone=z1")))
+            Err(ConfigError(format!("--labels: `{text}` is not a label; expected a value such as zone=z1")))
         }
     }
 }
@@ -259,23 +259,23 @@ mod tests {
 
     #[test]
     fn errors_name_the_thing() {
-        let unreachable = "addr: nobody can connect to `0.0.0.0:20160`; set advertise-addr";
+        let unreachable = "addr: other hosts cannot connect to `0.0.0.0:20160`; set advertise-addr";
         let cases: [(&[&str], &str, &str); 18] = [
             (&[], "[server]\nadr = 'a:1'", "adr"),
-            (&[], "[raftstore]\ncapacity = 'big'", "`big` is no size"),
+            (&[], "[raftstore]\ncapacity = 'big'", "`big` is not a size"),
             (&[], "[raftstore]\nhibernate-regions = 'no'", "hibernate-regions"),
             (&[], "pd = ", "line 1"),
             (&["--addr", "nowhere"], "", "addr: `nowhere`"),
             (&["--addr", "a:1", "--advertise-addr", "http://a:1"], "", "advertise-addr: `http://a:1` is no"),
-            (&["--addr", "a b:1"], "", "addr: `a b:1` is no address"),
-            (&["--addr", "[a]:1"], "", "addr: `[a]:1` is no address"),
+            (&["--addr", "a b:1"], "", "addr: `a b:1` is not an address"),
+            (&["--addr", "[a]:1"], "", "addr: `[a]:1` is not an address"),
             (&["--addr", "a:1,a:2", "--data-dir", "x"], "", "--data-dir: 1 given for 2"),
             (&["--addr", "a:1,a:1", "--data-dir", "x,y"], "", "a:1 is given to two"),
             (&["--addr", "a:1,a:2", "--data-dir", "x,x"], "", "x is given to two"),
             (&["--addr", "0.0.0.0:20160"], "", unreachable),
             (&[], "[server]\naddr = '0.0.0.0:20160'", unreachable),
             (&["--addr", "a:1", "--advertise-addr", "[::]:1"], "", "connect to `[::]:1`"),
-            (&["--labels", "zone"], "", "`zone` is no label"),
+            (&["--labels", "zone"], "", "`zone` is not a label"),
             (&["--region-split-size", "much"], "", "--region-split-size"),
             (&[], "[security]\nca-path = 'ca.pem'", "security.cert-path: it is missing"),
             (&[], "[security.roles]\nread = ['ops']", "security.roles: roles need TLS"),

@@ -22,12 +22,10 @@ pub use readable::{parse_duration, parse_size};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeConfig {
-    /// Client URLs of PD.
     pub pd_endpoints: Vec<String>,
     /// At least one.
     pub stores: Vec<StoreConfig>,
     pub tuning: Tuning,
-    /// Protects all connections.
     pub tls: Tls,
 }
 
@@ -50,7 +48,6 @@ pub struct StoreConfig {
 /// Settings that all stores of a node share.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Tuning {
-    /// When Regions are split.
     pub thresholds: Thresholds,
     /// Interval between two checks for Regions that are too large.
     pub split_check: Duration,
@@ -58,7 +55,6 @@ pub struct Tuning {
     pub bucket_bytes: Option<u64>,
     /// Interval between two of these reports.
     pub bucket_report: Duration,
-    /// Interval between two heartbeats of a store.
     pub store_heartbeat: Duration,
     /// Interval between two regular heartbeats of a Region.
     pub region_heartbeat: Duration,
@@ -68,11 +64,9 @@ pub struct Tuning {
     pub max_peer_down: Duration,
     /// A peer that has no leader for this long asks PD whether it still belongs to its Region.
     pub stale_peer: Duration,
-    /// Length of a Raft tick.
     pub tick: Duration,
     /// Ticks between two heartbeats of a Raft leader.
     pub heartbeat_ticks: usize,
-    /// Ticks without a leader before an election.
     pub election_ticks: usize,
     /// Number of applied log entries kept for slow followers.
     pub log_keep: u64,
@@ -120,10 +114,12 @@ impl NodeConfig {
     /// Checks the addresses, and values that depend on each other.
     pub fn validate(&self) -> Result<(), ConfigError> {
         if self.pd_endpoints.is_empty() {
-            return Err(ConfigError("pd: no address of PD; expected for example --pd 127.0.0.1:2379".into()));
+            return Err(ConfigError("pd: no address was given; pass one such as --pd 127.0.0.1:2379".into()));
         }
         if self.stores.is_empty() {
-            return Err(ConfigError("no store; give --addr and --data-dir, or [[store]] sections".into()));
+            return Err(ConfigError(
+                "no store is configured; pass --addr and --data-dir, or [[store]] sections".into(),
+            ));
         }
         for (n, store) in self.stores.iter().enumerate() {
             for (name, address) in [("addr", &store.addr), ("advertise-addr", &store.advertise_addr)] {
@@ -134,7 +130,7 @@ impl NodeConfig {
                 check_address("status-addr", &store.status_addr)?;
             }
             if store.data_dir.as_os_str().is_empty() {
-                return Err(ConfigError(format!("data-dir: store {} has no folder", store.addr)));
+                return Err(ConfigError(format!("data-dir: store {} has no data directory", store.addr)));
             }
             for other in &self.stores[..n] {
                 if other.data_dir == store.data_dir {
@@ -185,7 +181,7 @@ fn check_address(name: &str, address: &str) -> Result<(), ConfigError> {
     match port {
         Some(Ok(_)) => Ok(()),
         Some(Err(_)) | None => Err(ConfigError(format!(
-            "{name}: `{address}` is no address; expected for example 127.0.0.1:20160"
+            "{name}: `{address}` is not an address; expected one such as 127.0.0.1:20160"
         ))),
     }
 }
@@ -205,8 +201,8 @@ fn check_reachable(store: &StoreConfig) -> Result<(), ConfigError> {
     if tls::is_wildcard(address) {
         let setting = if *address == store.addr { "addr" } else { "advertise-addr" };
         return Err(ConfigError(format!(
-            "{setting}: nobody can connect to `{address}`; set advertise-addr to the address by which others reach this \
-             store, for example 10.0.0.1:20160"
+            "{setting}: other hosts cannot connect to `{address}`; set advertise-addr to the address at \
+             which others reach this store, for example 10.0.0.1:20160"
         )));
     }
     Ok(())

@@ -14,7 +14,7 @@ pub struct ReadableDuration(pub Duration);
 
 /// Units are powers of 1,024.
 pub fn parse_size(text: &str) -> Result<u64, String> {
-    let wrong = || format!("`{text}` is no size; expected for example 96MiB");
+    let wrong = || format!("`{text}` is not a size; expected a value such as 96MiB");
     let text = text.trim();
     let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let number: f64 = text[..digits].parse().map_err(|_| wrong())?;
@@ -31,7 +31,8 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
 }
 
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|_| format!("`{text}` is no duration; expected for example 10s"))
+    humantime::parse_duration(text)
+        .map_err(|_| format!("`{text}` is not a duration; expected a value such as 10s"))
 }
 
 impl<'de> Deserialize<'de> for ReadableSize {

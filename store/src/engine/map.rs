@@ -7,7 +7,6 @@ use disk::{Check, Map, Space};
 
 use super::{Batch, Engine, MAX_BATCH_KEYS, Order, Visit};
 
-/// Size of the page cache of each store, in bytes.
 const CACHE_BYTES: usize = 128 << 20;
 
 /// One map holds all data of a store.

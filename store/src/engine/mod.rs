@@ -37,7 +37,6 @@ pub trait Engine: Send + Sync + 'static {
     /// Makes all earlier writes durable, also against power loss.
     fn sync(&self) -> io::Result<()>;
 
-    /// Size of the engine's files, in bytes.
     fn bytes_on_disk(&self) -> io::Result<u64>;
 }
 

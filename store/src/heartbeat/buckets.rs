@@ -29,14 +29,13 @@ pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client) {
             peers.iter().filter_map(|peer| report(handle, peer, period_ms)).collect();
         for part in reports.chunks(REPORTS_MAX) {
             if let Err(error) = pd.report_buckets(part.to_vec()).await {
-                warn!(store = %core.id, %error, "PD does not accept the report of buckets");
+                warn!(store = %core.id, %error, "cannot report buckets to PD");
                 break;
             }
         }
     }
 }
 
-/// The report of a Region that this store leads.
 fn report(handle: &Handle, peer: &Peer, period_ms: u64) -> Option<ReportBucketsRequest> {
     let buckets = peer.buckets.load_full()?;
     let term = peer.with_status(handle, |status| (status.role == Role::Leader).then_some(status.term));
@@ -56,8 +55,8 @@ fn report(handle: &Handle, peer: &Peer, period_ms: u64) -> Option<ReportBucketsR
 mod tests {
     use std::time::Duration;
 
+    use crate::Tuning;
     use crate::fake_pd::FakePd;
-    use crate::{Node, NodeConfig, StoreConfig, Tuning};
 
     const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -65,24 +64,12 @@ mod tests {
     async fn the_buckets_of_a_region_are_reported_if_the_configuration_asks_for_them() {
         let mut pd = FakePd::start().await;
         let folder = tempfile::tempdir().unwrap();
-        let store = StoreConfig {
-            addr: "127.0.0.1:0".into(),
-            advertise_addr: "127.0.0.1:0".into(),
-            data_dir: folder.path().join("store"),
-            ..StoreConfig::default()
-        };
         let tuning = Tuning {
             bucket_bytes: Some(1 << 20),
             bucket_report: Duration::from_millis(100),
             ..Tuning::default()
         };
-        let config = NodeConfig {
-            pd_endpoints: vec![pd.address().into()],
-            stores: vec![store],
-            tuning,
-            tls: tls::Tls::default(),
-        };
-        let node = Node::start(config).await.unwrap();
+        let node = pd.start_node(folder.path(), tuning).await;
         let region = tokio::time::timeout(TIMEOUT, pd.region_heartbeat()).await.unwrap().region.unwrap();
         let report = tokio::time::timeout(TIMEOUT, pd.bucket_report()).await.unwrap();
         let buckets = report.buckets.unwrap();

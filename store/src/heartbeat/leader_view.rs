@@ -14,7 +14,6 @@ pub struct LeaderView {
     /// The Region from which the other fields were derived. It may have changed since.
     pub region: Arc<metapb::Region>,
     pub term: u64,
-    /// Index of the last entry that the leader has applied.
     pub applied: u64,
     /// Peers that have been silent for `max-peer-down-duration`.
     pub down: Vec<PeerStats>,

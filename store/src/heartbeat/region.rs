@@ -20,12 +20,10 @@ use crate::{RegionId, StoreCore};
 /// up, are noticed this late at most.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// A Region that this store leads.
 struct Led {
     schedule: Schedule,
     /// When this leader first knew of each other peer.
     known_since: Vec<(u64, Instant)>,
-    /// Applied index at the last check.
     applied: u64,
     /// When the last heartbeat was sent, in seconds since 1970. The next one reports the reads and writes since then.
     reported_at: u64,
@@ -74,7 +72,6 @@ impl Led {
     }
 }
 
-/// Sends the heartbeats that are due.
 async fn report(core: &StoreCore, sender: &HeartbeatSender, led: &mut LedRegions) {
     let Some(handle) = core.handle() else { return };
     let peers = core.regions.all();
@@ -156,8 +153,8 @@ fn heartbeat(peer: &Peer, view: LeaderView, since: u64, now: u64) -> RegionHeart
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Tuning;
     use crate::fake_pd::FakePd;
-    use crate::{Node, NodeConfig, StoreConfig, Tuning};
 
     const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -165,20 +162,8 @@ mod tests {
     async fn a_region_that_sleeps_is_reported_on_a_new_stream() {
         let mut pd = FakePd::start().await;
         let folder = tempfile::tempdir().unwrap();
-        let store = StoreConfig {
-            addr: "127.0.0.1:0".into(),
-            advertise_addr: "127.0.0.1:0".into(),
-            data_dir: folder.path().join("store"),
-            ..StoreConfig::default()
-        };
         let tuning = Tuning { region_heartbeat: Duration::from_millis(300), ..Tuning::default() };
-        let config = NodeConfig {
-            pd_endpoints: vec![pd.address().into()],
-            stores: vec![store],
-            tuning,
-            tls: tls::Tls::default(),
-        };
-        let node = Node::start(config).await.unwrap();
+        let node = pd.start_node(folder.path(), tuning).await;
         let elected = pd.region_heartbeat().await;
         let regular = pd.region_heartbeat().await;
         assert_eq!((elected.region, elected.term), (regular.region, regular.term));

@@ -102,7 +102,7 @@ pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client, disk: Disk, remove
         let usage = match tokio::task::spawn_blocking(move || of.usage()).await {
             Ok(Ok(usage)) => usage,
             Ok(Err(error)) => {
-                warn!(store = %core.id, %error, "the free space of the disk cannot be read");
+                warn!(store = %core.id, %error, "cannot read the free disk space");
                 continue;
             }
             Err(_) => return,
@@ -144,7 +144,7 @@ pub async fn run(core: Arc<StoreCore>, pd: pd_client::Client, disk: Disk, remove
                 removed.cancel();
                 return;
             }
-            Err(error) => warn!(store = %core.id, %error, "PD does not accept the store's heartbeat"),
+            Err(error) => warn!(store = %core.id, %error, "cannot send the store heartbeat to PD"),
         }
     }
 }

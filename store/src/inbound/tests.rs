@@ -3,13 +3,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use proto::eraftpb::{Message, Snapshot, SnapshotMetadata};
-use proto::metapb::{self, RegionEpoch};
+use proto::metapb::{PeerRole::Voter, RegionEpoch};
 use proto::raftcore::SnapshotDescriptor;
 use raft_core::{Mark, Runtime, RuntimeConfig, StateMachine};
 
 use super::*;
 use crate::Tuning;
 use crate::engine::{Batch, MapEngine};
+use crate::fake_pd::Mute;
 use crate::keys::data_key;
 use crate::lifecycle::{self, create};
 use crate::region::{RegionMachine, RegionState, StateStage};
@@ -22,17 +23,7 @@ fn core() -> (tempfile::TempDir, Arc<StoreCore>) {
 
 /// Region 2 with these (peer, store) pairs.
 fn region(conf_ver: u64, peers: &[(u64, u64)]) -> Region {
-    let peer = |(id, store_id): &(u64, u64)| metapb::Peer {
-        id: *id,
-        store_id: *store_id,
-        ..metapb::Peer::default()
-    };
-    Region {
-        id: 2,
-        region_epoch: Some(RegionEpoch { conf_ver, version: 1 }),
-        peers: peers.iter().map(peer).collect(),
-        ..Region::default()
-    }
+    crate::region::example(2, ["", ""], (conf_ver, 1), peers.iter().map(|&(id, store)| (id, store, Voter)))
 }
 
 fn with_range(version: u64, start: &'static str, end: &'static str) -> Region {
@@ -327,15 +318,6 @@ async fn two_snapshots_for_one_new_peer_leave_the_data_of_its_neighbour() {
             store.check(&format!("{snapshots:?}, restart before event {restart}"));
         }
     }
-}
-
-/// A transport that sends nothing.
-struct Mute;
-
-impl Transport for Mute {
-    fn send(&self, _: Envelope) {}
-
-    fn send_snapshot(&self, _: Envelope, _: PathBuf) {}
 }
 
 fn crc32(bytes: &[u8]) -> u32 {

@@ -16,14 +16,7 @@ fn core(dir: &tempfile::TempDir) -> Arc<StoreCore> {
 }
 
 fn region(id: u64, start: &'static str, end: &'static str, peer: u64) -> Region {
-    Region {
-        id,
-        start_key: start.into(),
-        end_key: end.into(),
-        region_epoch: Some(RegionEpoch { conf_ver: 3, version: 1 }),
-        peers: vec![metapb::Peer { id: peer, store_id: 1, ..metapb::Peer::default() }],
-        ..Region::default()
-    }
+    crate::region::example(id, [start, end], (3, 1), [(peer, 1, metapb::PeerRole::Voter)])
 }
 
 fn put(core: &StoreCore, keys: &[&str]) {

@@ -24,10 +24,8 @@ const MAX_ANSWERS: usize = 128;
 /// A message that has reached this size, in bytes, takes no further answer.
 const FULL_ANSWER_BYTES: usize = 1 << 20;
 
-/// The commands of one stream.
 struct Commands<S> {
     service: RawService,
-    /// Messages from the client.
     messages: stream::Fuse<S>,
     /// Commands of the last message that have not started.
     waiting: VecDeque<(u64, Request)>,

@@ -66,7 +66,7 @@ pub fn count(core: &StoreCore, peer: &Peer, keys: usize, bytes: usize) {
 
 /// The error for an answer above [`MAX_ANSWER_BYTES`].
 pub fn answer_too_large(instead: &str) -> RegionError {
-    region_error::other(format!("the answer would be above {MAX_ANSWER_BYTES} bytes; ask for {instead}"))
+    region_error::other(format!("the response would exceed {MAX_ANSWER_BYTES} bytes; ask for {instead}"))
 }
 
 /// The error for an engine that cannot be read. The client may retry on another store.

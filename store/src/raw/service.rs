@@ -65,17 +65,17 @@ impl RawService {
 fn check_write(cf: &str, ttl: bool, for_cas: bool) -> Result<(), String> {
     check_cf(cf)?;
     if ttl {
-        return Err("a time to live is not kept here; ttl must be 0".into());
+        return Err("TTL is not supported; ttl must be 0".into());
     }
     if for_cas {
-        return Err("writes that compare first are not served; for_cas must be false".into());
+        return Err("compare-and-swap is not supported; for_cas must be false".into());
     }
     Ok(())
 }
 
 fn check_count(count: usize) -> Result<(), String> {
     if count > MAX_BATCH {
-        Err(format!("{count} keys in one request; at most {MAX_BATCH} are possible"))
+        Err(format!("{count} keys in one request; at most {MAX_BATCH} are allowed"))
     } else {
         Ok(())
     }

@@ -27,7 +27,6 @@ pub struct Buckets {
     range: KeyRange,
     /// Rises with each scan.
     generation: u32,
-    /// Size of the Region at the scan.
     region_bytes: u64,
     /// The first key of each bucket but the first one.
     bounds: Vec<Bytes>,

@@ -13,18 +13,17 @@ use super::{epoch_of, is_joint};
 /// Why a change is not possible. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeRefused {
-    #[error("a change of peers without a peer or of an unknown kind")]
+    #[error("a peer change has no peer or an unknown type")]
     Malformed,
     #[error("region {0} is in a joint membership that must be left first")]
     Joint(u64),
-    #[error("region {0} is in no joint membership")]
+    #[error("region {0} is not in a joint membership")]
     NotJoint(u64),
-    #[error("store {store} holds peer {there} of the region, so peer {asked} is refused")]
+    #[error("store {store} holds peer {there} of the region, so peer {asked} is rejected")]
     StoreTaken { store: u64, there: u64, asked: u64 },
     #[error("the region has no peer {0}")]
     NoPeer(u64),
-    /// The peer already has this role.
-    #[error("peer {0} is that already")]
+    #[error("peer {0} already has that role")]
     NoChange(u64),
     /// A voter leaves in two steps. The joint change demotes it, and a later change removes it.
     #[error("voter {0} cannot be removed inside a joint change; demote it")]
@@ -63,7 +62,6 @@ pub fn apply_changes(region: &Region, changes: &[OneChange]) -> Result<Region, C
     Ok(next)
 }
 
-/// The Region after it has left its joint membership.
 pub fn leave_joint(region: &Region) -> Result<Region, ChangeRefused> {
     if !is_joint(region) {
         return Err(ChangeRefused::NotJoint(region.id));
@@ -188,20 +186,7 @@ mod tests {
     use super::*;
 
     fn region(peers: &[(u64, PeerRole)]) -> Region {
-        Region {
-            id: 2,
-            region_epoch: Some(RegionEpoch { conf_ver: 10, version: 7 }),
-            peers: peers
-                .iter()
-                .map(|(id, role)| Peer {
-                    id: *id,
-                    store_id: id % 10,
-                    role: (*role).into(),
-                    is_witness: false,
-                })
-                .collect(),
-            ..Region::default()
-        }
+        crate::region::example(2, ["", ""], (10, 7), peers.iter().map(|&(id, role)| (id, id % 10, role)))
     }
 
     fn change(kind: ConfChangeType, id: u64) -> OneChange {

@@ -55,7 +55,6 @@ pub struct Mutation {
 }
 
 impl Mutation {
-    /// Size of key and value in bytes.
     pub fn size(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
     }
@@ -136,7 +135,6 @@ pub struct PeerChange {
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct OneChange {
-    /// `eraftpb.ConfChangeType`.
     #[prost(enumeration = "proto::eraftpb::ConfChangeType", tag = "1")]
     pub kind: i32,
     #[prost(message, optional, tag = "2")]

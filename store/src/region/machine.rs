@@ -141,7 +141,7 @@ impl RegionMachine {
             Ok(prepared) => prepared,
             Err(refused) => return Ok(output(&region_error::other(refused))),
         };
-        info!(store = %self.core.id, region = region.id, into = target.id, "region prepares to merge");
+        info!(store = %self.core.id, region = region.id, into = target.id, "region is preparing to merge");
         self.state.set_stage(StateStage::Merging);
         self.state.target = Some(target);
         // Sets the stage before the Region changes. Otherwise a reader could see the new epoch and assume that the
@@ -177,7 +177,7 @@ impl RegionMachine {
         else {
             self.give_up(
                 stage,
-                &format!("region {source_id} was merged into it, but has no whole data here"),
+                &format!("region {source_id} was merged into it, but has incomplete data here"),
             );
             return Ok(output(&region_error::region_not_found(self.peer.region_id())));
         };
@@ -234,7 +234,7 @@ impl RegionMachine {
             return Ok(error);
         }
         if **stage != Stage::Merging {
-            return Ok(output(&region_error::other("the region does not merge")));
+            return Ok(output(&region_error::other("the region is not merging")));
         }
         info!(store = %self.core.id, region = region.id, "the merge is rolled back, and the region serves requests again");
         self.state.set_stage(StateStage::Normal);
@@ -267,7 +267,7 @@ impl RegionMachine {
         let ours = peer_change(pending.index, &change.context)?;
         let region = self.peer.region();
         if self.state.stage() == StateStage::Merging {
-            return self.refuse(pending, format!("region {} merges into a neighbour", region.id));
+            return self.refuse(pending, format!("region {} is merging into a neighbour", region.id));
         }
         let changed = match changed_region(&region, change, ours) {
             Ok(changed) if same_conf_state(&conf_state(&changed), next) => changed,
@@ -358,7 +358,7 @@ impl StateMachine for RegionMachine {
     fn bootstrap(&mut self, _: Mark) -> io::Result<()> {
         let mut stage = self.peer.stage();
         if *stage != Stage::Dying {
-            self.give_up(&mut stage, &"its Raft log goes on from data that a power failure took");
+            self.give_up(&mut stage, &"its Raft log depends on data that was lost in a power failure");
         }
         Ok(())
     }
@@ -414,7 +414,7 @@ impl StateMachine for RegionMachine {
     fn snapshot(&mut self) -> io::Result<SnapshotWriter> {
         let generation = self.peer.generation();
         if generation.is_none() {
-            return Err(io::Error::other(format!("region {} has no whole data", self.peer.region_id())));
+            return Err(io::Error::other(format!("region {} has incomplete data", self.peer.region_id())));
         }
         let region = self.peer.region();
         let merges = MergeInfo { target: self.state.target.clone(), absorbed: self.state.absorbed };
@@ -546,7 +546,7 @@ fn changed_region(
         return if leaves {
             leave_joint(region).map_err(|refused| refused.to_string())
         } else {
-            Err("a change of membership without the peers it is about".into())
+            Err("a membership change does not name its peers".into())
         };
     };
     if EpochCheck::of(region, &ours.epoch.unwrap_or_default(), Scope::Admin) == EpochCheck::Different {
@@ -567,7 +567,6 @@ fn output(error: &errorpb::Error) -> Bytes {
     error.encode_to_vec().into()
 }
 
-/// The first record of a new Region on this store.
 pub(crate) fn new_region_state(region: Region, peer: PeerId) -> RegionState {
     RegionState {
         region: Some(region),

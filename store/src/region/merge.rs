@@ -8,7 +8,7 @@ use super::{epoch_of, is_joint};
 /// Why a merge is not possible. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MergeRefused {
-    #[error("regions {0} and {1} are no neighbours")]
+    #[error("regions {0} and {1} are not adjacent")]
     Apart(u64, u64),
     #[error("region {0} is in a joint membership that must be left first")]
     Joint(u64),
@@ -71,20 +71,17 @@ fn precedes(left: &Region, right: &Region) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use proto::metapb::{Peer, PeerRole};
+    use proto::metapb::PeerRole;
 
     use super::*;
 
     fn region(id: u64, start: &'static str, end: &'static str, version: u64) -> Region {
-        let peer = |store_id| Peer { id: id + store_id, store_id, ..Peer::default() };
-        Region {
+        crate::region::example(
             id,
-            start_key: start.into(),
-            end_key: end.into(),
-            region_epoch: Some(RegionEpoch { conf_ver: 5, version }),
-            peers: vec![peer(1), peer(2)],
-            ..Region::default()
-        }
+            [start, end],
+            (5, version),
+            [1, 2].map(|store| (id + store, store, PeerRole::Voter)),
+        )
     }
 
     #[test]

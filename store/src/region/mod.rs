@@ -44,3 +44,19 @@ pub fn peer_of(region: &Region, id: PeerId) -> Option<&PeerMeta> {
 pub fn peer_on(region: &Region, store: StoreId) -> Option<&PeerMeta> {
     region.peers.iter().find(|peer| peer.store_id == store.0)
 }
+
+/// A Region for tests. Its epoch is `(conf_ver, version)`, and each peer is `(id, store_id, role)`.
+#[cfg(test)]
+pub fn example(
+    id: u64,
+    [start, end]: [&'static str; 2],
+    (conf_ver, version): (u64, u64),
+    peers: impl IntoIterator<Item = (u64, u64, proto::metapb::PeerRole)>,
+) -> proto::metapb::Region {
+    use proto::metapb::{Peer, PeerRole, Region, RegionEpoch};
+    let peer =
+        |(id, store_id, role): (_, _, PeerRole)| Peer { id, store_id, role: role.into(), is_witness: false };
+    let (region_epoch, peers) =
+        (Some(RegionEpoch { conf_ver, version }), peers.into_iter().map(peer).collect());
+    Region { id, start_key: start.into(), end_key: end.into(), region_epoch, peers, ..Region::default() }
+}

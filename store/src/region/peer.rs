@@ -254,7 +254,6 @@ pub struct RegionSize {
 }
 
 impl RegionSize {
-    /// Size of keys and values.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -308,16 +307,12 @@ pub struct Flow {
     keys_read: AtomicU64,
 }
 
-/// The values of a [`Flow`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FlowTotals {
-    /// Bytes of keys and values written.
     pub bytes_written: u64,
     /// Keys written or removed.
     pub keys_written: u64,
-    /// Bytes of keys and values read.
     pub bytes_read: u64,
-    /// Keys read.
     pub keys_read: u64,
 }
 

@@ -33,9 +33,7 @@ pub struct Recorded {
     pub writes: Vec<Mutation>,
     /// The Region at that point.
     pub region: Arc<Region>,
-    /// Index of the last entry.
     pub index: u64,
-    /// Term of that entry.
     pub term: u64,
     bytes: usize,
 }

@@ -89,9 +89,7 @@ pub struct MergeInfo {
 pub struct SnapshotSummary {
     /// The Region at the snapshot's point in the log.
     pub region: Region,
-    /// Index of the last entry in it.
     pub index: u64,
-    /// Term of that entry.
     pub term: u64,
 }
 

@@ -15,20 +15,17 @@ pub const MAX_PARTS: usize = 10;
 pub struct Thresholds {
     /// Bytes of keys and values in each part.
     pub split_bytes: u64,
-    /// A Region with this many bytes is split.
     pub max_bytes: u64,
-    /// Keys in each part.
     pub split_keys: u64,
-    /// A Region with this many keys is split.
     pub max_keys: u64,
 }
 
 /// Why a split is not possible. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SplitRefused {
-    #[error("{0} new regions asked for; 1 to {MAX_PARTS} are possible")]
+    #[error("{0} new regions were requested; 1 to {MAX_PARTS} are allowed")]
     Parts(usize),
-    #[error("split key {0} is not inside the region in rising order")]
+    #[error("split key {0} is outside the region or not in ascending order")]
     Key(String),
     #[error("{given} peer ids for {peers} peers")]
     PeerIds { given: usize, peers: usize },
@@ -123,17 +120,7 @@ mod tests {
     use super::*;
 
     fn region() -> Region {
-        Region {
-            id: 2,
-            start_key: Bytes::from_static(b"b"),
-            end_key: Bytes::from_static(b"y"),
-            region_epoch: Some(RegionEpoch { conf_ver: 5, version: 3 }),
-            peers: vec![
-                Peer { id: 3, store_id: 1, ..Peer::default() },
-                Peer { id: 4, store_id: 8, role: PeerRole::Learner.into(), is_witness: false },
-            ],
-            ..Region::default()
-        }
+        crate::region::example(2, ["b", "y"], (5, 3), [(3, 1, PeerRole::Voter), (4, 8, PeerRole::Learner)])
     }
 
     fn part(key: &'static str, region_id: u64) -> SplitPart {

@@ -23,10 +23,8 @@ pub struct RegionState {
     /// The Region's peer that is, or was, on this store.
     #[prost(uint64, tag = "3")]
     pub peer_id: u64,
-    /// Index of the last applied entry.
     #[prost(uint64, tag = "4")]
     pub index: u64,
-    /// Term of that entry.
     #[prost(uint64, tag = "5")]
     pub term: u64,
     /// Only while `Merging`: the Region into which this one merges, as it was at the beginning of the merge.
@@ -56,7 +54,6 @@ pub enum StateStage {
 }
 
 impl RegionState {
-    /// The record of a peer without data.
     pub fn empty(region: Region, peer: PeerId) -> Self {
         let stage = StateStage::Empty.into();
         Self { region: Some(region), stage, peer_id: peer.0, ..Self::default() }
@@ -133,7 +130,6 @@ fn decode(key: &[u8], value: &[u8]) -> io::Result<RegionState> {
     }
 }
 
-/// The membership in Raft's format.
 pub fn conf_state(region: &Region) -> ConfState {
     let mut state = ConfState::default();
     let joint = is_joint(region);

@@ -12,7 +12,6 @@ use super::Pages;
 use crate::engine::Order;
 use crate::{KeyRange, keys};
 
-/// Most keys in one list.
 const MAX_KEYS: usize = 10_000;
 
 /// The query. Keys are in hex.

@@ -17,7 +17,6 @@ pub async fn page(State(pages): State<Pages>) -> String {
     text(&pages.core)
 }
 
-/// All metrics in the text format of Prometheus.
 pub fn text(core: &StoreCore) -> String {
     let registry = Registry::new();
     let count = |name: &str, help: &str, value: u64| {

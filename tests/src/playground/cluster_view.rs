@@ -11,12 +11,10 @@ use tokio::task::JoinHandle;
 
 use crate::cluster::http;
 
-/// Pause between two reads.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout of a request. If no leader answers, the table keeps the last known state.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The cluster as PD reports it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct View {
     pub leader: String,
@@ -25,7 +23,6 @@ pub struct View {
     pub term: Option<u64>,
     /// Number of running operators. `None` if the request for them failed.
     pub operators: Option<usize>,
-    /// Number of Regions that PD knows.
     pub regions: usize,
     /// Regions with a leader and the wanted number of voters, none of them down or pending.
     pub complete: usize,
@@ -33,7 +30,6 @@ pub struct View {
     pub stale: Option<String>,
 }
 
-/// A store as PD reports it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct StoreView {
     pub address: String,
@@ -41,7 +37,6 @@ pub struct StoreView {
     pub has_sent_heartbeat: bool,
     /// Number of peers on the store.
     pub regions: usize,
-    /// Number of Regions that the store leads.
     pub leaders: usize,
     pub used_bytes: u64,
     pub capacity_bytes: u64,

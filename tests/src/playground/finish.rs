@@ -27,15 +27,12 @@ pub struct Ending {
     /// A person ended the run. Then it ends quickly, whatever the state of the cluster.
     pub by_hand: bool,
     pub sabotage: Option<Sabotage>,
-    /// Whether the run was started with `--chaos`.
     pub chaos: bool,
-    /// Faults that happened.
     pub faults: Faults,
     /// Planned faults that did not happen.
     pub undone: Vec<Fault>,
 }
 
-/// Timeouts of the steps at the end.
 struct EndTimeouts {
     load: Duration,
     replicas: Duration,

@@ -38,7 +38,7 @@ pub async fn run(arguments: Arguments) -> ExitCode {
             tokio::select! {
                 outcome = passes(&screen, &arguments, input) => outcome,
                 // Dropping the other future kills every process.
-                () = at_once => Err(anyhow::anyhow!("stopped at once; nothing was checked")),
+                () = at_once => Err(anyhow::anyhow!("stopped immediately; nothing was checked")),
             }
         }
         Err(error) => Err(error),
@@ -80,11 +80,11 @@ async fn whole(screen: &Screen, arguments: &Arguments, input: UserInput) -> Resu
         summary.lines().iter().for_each(|line| screen.print(line));
     }
     let logs = if broken {
-        format!("data and logs: {folder} (look at *.log there; run again with --log-level debug for more)")
+        format!("data and logs: {folder} (see the *.log files, or run again with --log-level debug)")
     } else if arguments.keep {
         format!("data and logs: {folder}")
     } else {
-        "data and logs are removed (--keep leaves them)".to_string()
+        "data and logs are removed (use --keep to keep them)".to_string()
     };
     screen.print(&logs);
     played

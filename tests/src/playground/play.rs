@@ -18,7 +18,6 @@ use super::summary::Summary;
 use super::table::{Numbers, status_line, table};
 use crate::cluster::{Cluster, Member, Process, Store, http};
 
-/// Interval at which the table is redrawn.
 const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of status lines if there is no terminal.
 const STATUS_INTERVAL: Duration = Duration::from_secs(10);
@@ -43,7 +42,6 @@ struct Play<'a> {
     /// Time and name of a killed leader, until timestamps are available again.
     gone: Option<(Instant, String)>,
     counted: Counted,
-    /// Values in the last table.
     numbers: Numbers,
     /// The last view whose changes were printed.
     seen: View,
@@ -155,10 +153,10 @@ impl Play<'_> {
 
     async fn kill_leader_by_hand(&mut self) -> Result<()> {
         if self.cluster.members().len() < 3 {
-            bail!("PD has one member only: killing it would leave none");
+            bail!("PD has only one member, so it is not killed");
         }
         if let Some(down) = self.cluster.members().iter().find(|member| !member.process().is_running()) {
-            bail!("{} is down still: killing another would leave no majority", down.name());
+            bail!("{} is still down, so killing another member would leave no majority", down.name());
         }
         self.kill_leader().await?;
         self.schedule.add(Instant::now() + BACK_AFTER, Fault::StartMembers);
@@ -166,7 +164,7 @@ impl Play<'_> {
     }
 
     async fn kill_leader(&mut self) -> Result<()> {
-        let leader = self.cluster.pd_leader().await.context("nobody leads PD that could be killed")?;
+        let leader = self.cluster.pd_leader().await.context("PD has no leader to kill")?;
         let name = self.cluster.members()[leader].name().to_string();
         let now = Instant::now();
         self.cluster.member(leader).kill()?;
@@ -187,11 +185,10 @@ impl Play<'_> {
         let gap = results.gaps.longest(window);
         let leader = self.up.client.leader().map(|leader| leader.name).filter(|leader| leader != name);
         let leads = leader.map_or_else(|| "another leads".to_string(), |leader| format!("{leader} leads"));
-        self.event(&format!("{leads}, timestamps gone {} ms", gap.as_millis()));
+        self.event(&format!("{leads}, no timestamps for {} ms", gap.as_millis()));
         self.gone = None;
     }
 
-    /// Prints which stores have joined or left.
     fn report_stores(&mut self) {
         let now = self.up.poller.view();
         // An old view has no changes.
@@ -234,7 +231,7 @@ impl Play<'_> {
         };
         let candidates =
             view.stores.iter().filter_map(|(id, seen)| Some((seen.leaders, *id, running(&seen.address)?)));
-        let (leaders, id, index) = candidates.max().context("no store runs that could be killed")?;
+        let (leaders, id, index) = candidates.max().context("there is no running store to kill")?;
         let now = Instant::now();
         self.cluster.store(index).kill()?;
         self.event(&format!("store {id} killed, which led {leaders} regions"));
@@ -265,9 +262,9 @@ impl Play<'_> {
             bail!("{} stores are Up, and {REPLICAS} replicas need as many: add a store first (a)", up.len());
         }
         let id = up.last().copied().context("no store is Up")?;
-        let leader = self.up.client.leader().context("nobody leads PD")?;
+        let leader = self.up.client.leader().context("PD has no leader")?;
         http::delete(&format!("{}/pd/api/v1/store/{id}", leader.address)).await?;
-        self.event(&format!("store {id} is drained: its replicas move to the others"));
+        self.event(&format!("store {id} is being drained, so its replicas move to other stores"));
         Ok(())
     }
 

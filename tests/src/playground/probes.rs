@@ -14,11 +14,8 @@ use crate::cluster::Cluster;
 
 /// Clients that request timestamps in batches. One more client requests them one at a time.
 const BULK_CLIENTS: usize = 3;
-/// Timestamps per batch.
 const BULK: u32 = 100;
-/// Clients that request IDs.
 const ID_CLIENTS: usize = 3;
-/// IDs per request.
 const IDS: u32 = 7;
 /// Pauses between requests, so that the probes leave enough CPU time to the cluster on a small machine.
 const PAUSE_OF_ONE: Duration = Duration::from_millis(1);
@@ -27,7 +24,6 @@ const PAUSE_OF_IDS: Duration = Duration::from_millis(50);
 /// Latencies from which the 99th percentile is calculated.
 const TIMES_KEPT: usize = 2_000;
 
-/// Everything that the probes received.
 #[derive(Debug, Default)]
 pub struct ProbeResults {
     pub timestamps: TimestampChecker,

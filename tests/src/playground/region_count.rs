@@ -45,7 +45,7 @@ pub async fn count_regions(
         held.insert(*id, regions);
     }
     if held.is_empty() {
-        bail!("no store runs");
+        bail!("no store is running");
     }
     Ok(count(&held, replicas))
 }
@@ -111,10 +111,10 @@ fn missing(region: &HeldRegion, held: &BTreeMap<u64, Vec<HeldRegion>>, replicas:
     }
     for peer in &region.peers {
         let Some(store) = held.get(&peer.store_id) else {
-            return Some(format!("store {} does not run", peer.store_id));
+            return Some(format!("store {} is not running", peer.store_id));
         };
         let Some(copy) = store.iter().find(|copy| copy.id == region.id) else {
-            return Some(format!("store {} has no peer of it", peer.store_id));
+            return Some(format!("store {} has no peer of this Region", peer.store_id));
         };
         if (copy.version, copy.conf_ver) != (region.version, region.conf_ver) {
             return Some(format!("the peer on store {} lags behind", peer.store_id));
@@ -172,7 +172,7 @@ mod tests {
                 "{text}: {region_count:?}"
             );
         };
-        check(&|held| drop(held.remove(&3)), "store 3 does not run");
+        check(&|held| drop(held.remove(&3)), "store 3 is not running");
         check(&|held| drop(held.get_mut(&3).unwrap().remove(0)), "store 3 has no peer");
         check(&|held| held.get_mut(&2).unwrap()[0].conf_ver = 0, "lags behind");
         check(&|held| held.get_mut(&1).unwrap()[0].peers[2].role = "Learner".to_string(), "is a Learner");

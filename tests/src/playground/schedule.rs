@@ -2,16 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-/// A fault or a repair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// Kill the PD leader with SIGKILL.
     KillLeader,
-    /// Start the members that are not running.
     StartMembers,
-    /// Kill the store with the most leaders with SIGKILL.
     KillStore,
-    /// Start the stores that are not running.
     StartStores,
 }
 

@@ -46,23 +46,22 @@ impl Summary {
             broken.push(format!("{} keys could not be read back.", self.unread));
         }
         if self.fallbacks > 0 {
-            broken.push(format!("{} timestamps went back or were given twice.", self.fallbacks));
+            broken.push(format!("{} timestamps went backwards or were issued twice.", self.fallbacks));
         }
         if self.duplicates > 0 {
-            broken.push(format!("{} ids were given twice.", self.duplicates));
+            broken.push(format!("{} IDs were allocated twice.", self.duplicates));
         }
         if self.replicas_promised && (self.complete < self.regions || !self.incomplete_because.is_empty()) {
             let missing = self.regions - self.complete;
             broken.push(format!("{missing} of {} Regions do not have all replicas.", self.regions));
         }
         if self.regions == 0 {
-            broken.push("No store could say what it holds.".to_string());
+            broken.push("No store reported its Regions.".to_string());
         }
         broken.extend(self.faults_missing.iter().map(|fault| format!("Not done: {fault}.")));
         broken
     }
 
-    /// Returns all lines of the summary.
     pub fn lines(&self) -> Vec<String> {
         let mut lines = self.broken();
         if lines.is_empty() {

@@ -6,15 +6,12 @@ use proto::metapb::StoreState;
 
 use super::cluster_view::View;
 
-/// Width of a bar in characters.
 const BAR: usize = 10;
 
-/// Values of the table that are not in the view.
 #[derive(Debug, Clone, Default)]
 pub struct Numbers {
     /// Name of each member, and whether it runs.
     pub members: Vec<(String, bool)>,
-    /// Wanted replicas per Region.
     pub replicas: usize,
     pub timestamps_per_s: u64,
     /// 99th percentile of the latency with one request in flight.

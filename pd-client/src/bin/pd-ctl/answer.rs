@@ -44,7 +44,6 @@ impl Form {
 }
 
 impl Answer {
-    /// Only a message, with its newline.
     pub fn words(text: impl Into<String>) -> Answer {
         Answer { text: text.into(), data: None, code: 0 }
     }

@@ -35,7 +35,7 @@ const CALLER: &str = "X-Caller-ID";
 const NOT_LEADER: &str = "PD-Not-Leader";
 
 /// Advice after a write whose result is unknown.
-pub const LOOK_FIRST: &str = "it may have been done or not: look before you repeat it";
+pub const LOOK_FIRST: &str = "the request may or may not have taken effect, so check before you repeat it";
 
 /// Content types in the answers of a placement driver, ours and tikv/pd's. Every answer has one of them, unless it is
 /// empty. This detects other servers: a gRPC server, such as a store, answers every request with 200, and a proxy has
@@ -68,7 +68,9 @@ pub fn endpoints(list: &str) -> Result<Vec<String>, Failure> {
     let parts = list.split(',').map(str::trim).filter(|part| !part.is_empty());
     let endpoints = parts.map(endpoint).collect::<Result<Vec<_>, _>>()?;
     if endpoints.is_empty() {
-        return Err(Failure::typed("no address of a member\n").advise("name one by -u URL or in PD_ADDR"));
+        return Err(
+            Failure::typed("no PD address was given\n").advise("pass one with -u URL, or set PD_ADDR")
+        );
     }
     Ok(endpoints)
 }
@@ -80,7 +82,7 @@ fn endpoint(part: &str) -> Result<String, Failure> {
         "https" => "https",
         scheme => {
             return Err(Failure::typed(format!("{part}: unknown scheme {scheme}\n")).advise(
-                "an address is HOST:PORT, with http://, https://, pd:// or tikv:// before it if you like",
+                "write an address as HOST:PORT, optionally prefixed with http://, https://, pd:// or tikv://",
             ));
         }
     };
@@ -92,7 +94,8 @@ fn endpoint(part: &str) -> Result<String, Failure> {
         Ok(url) if url.host_str().is_some_and(|host| !host.is_empty()) && url.query().is_none() => {
             Ok(format!("{scheme}://{authority}"))
         }
-        _ => Err(Failure::typed(format!("{part:?} is no address\n")).advise("an address is HOST:PORT")),
+        _ => Err(Failure::typed(format!("{part:?} is not a valid address\n"))
+            .advise("write an address as HOST:PORT")),
     }
 }
 
@@ -122,7 +125,7 @@ impl Http {
     pub fn over(self, tls: Tls) -> Result<Http, Failure> {
         if let Some(endpoint) = self.endpoints.iter().find(|it| it.starts_with("https://") && !tls.is_on()) {
             return Err(Failure::typed(format!("{endpoint}: https needs --cacert\n"))
-                .advise("name the certificates: --cacert FILE --cert FILE --key FILE"));
+                .advise("pass the certificates with --cacert FILE --cert FILE --key FILE"));
         }
         let endpoints = self.endpoints.iter();
         let endpoints =
@@ -225,7 +228,7 @@ impl Http {
         let is_empty = header(header::CONTENT_LENGTH.as_str()) == Some("0")
             && answer.headers().get(header::CONTENT_TYPE).is_none();
         if !is_empty && !KINDS.contains(&kind.as_str()) {
-            let why = format!("what answers there is no PD ({}, {kind})", status.as_u16());
+            let why = format!("the server there is not PD ({}, {kind})", status.as_u16());
             // This may be a proxy that gave up waiting for a PD behind it.
             return Err(Silent { why, may_be_done: status.is_server_error() });
         }
@@ -234,14 +237,14 @@ impl Http {
         let mut bytes = Vec::new();
         loop {
             let piece = timeout(SILENCE, incoming.frame()).await;
-            match piece.map_err(|_| Silent::after(format!("the answer stopped for {SILENCE:?}")))? {
+            match piece.map_err(|_| Silent::after(format!("the response stalled for {SILENCE:?}")))? {
                 None => break,
-                Some(Err(error)) => return Err(Silent::after(format!("the answer broke off: {error}"))),
+                Some(Err(error)) => return Err(Silent::after(format!("the response was cut off: {error}"))),
                 Some(Ok(frame)) => bytes.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data)),
             }
             if bytes.len() > ANSWER_BYTES_MAX {
                 return Err(Silent::after(format!(
-                    "the answer has more than {ANSWER_BYTES_MAX} bytes; `region scan` and `region keys` ask in pieces"
+                    "the response exceeds {ANSWER_BYTES_MAX} bytes; use `region scan` or `region keys` to fetch it in pages"
                 )));
             }
         }
@@ -283,11 +286,11 @@ impl Http {
                 let is_unprocessed = failed.take_message().is_some() || failed.error().is_parse();
                 let why = innermost(failed.error());
                 match is_unprocessed {
-                    true => Err(Silent::before(format!("{why}; is it a client URL of a member?"))),
+                    true => Err(Silent::before(format!("{why}; is it a member's client URL?"))),
                     false => Err(Silent::after(why)),
                 }
             }
-            Err(_) => Err(Silent::after(format!("no answer within {:?}", self.head_timeout))),
+            Err(_) => Err(Silent::after(format!("no response within {:?}", self.head_timeout))),
         }
     }
 }
@@ -403,7 +406,7 @@ mod tests {
         assert_eq!(asked(&http, Method::GET).await.unwrap(), "200 done");
         assert_eq!((first.load(Ordering::SeqCst), second.load(Ordering::SeqCst)), (1, 1));
         let failure = asked(&http, Method::POST).await.unwrap_err();
-        assert!(failure.advice.unwrap().contains("may have been done"), "{}", failure.words);
+        assert!(failure.advice.unwrap().contains("may or may not have taken effect"), "{}", failure.words);
         assert_eq!((first.load(Ordering::SeqCst), second.load(Ordering::SeqCst)), (2, 1));
     }
 
@@ -447,7 +450,7 @@ mod tests {
         }
         let (grpc, _) = member(Some(GRPC)).await;
         let failure = asked(&Http::new(vec![grpc]), Method::DELETE).await.unwrap_err();
-        assert!(failure.words.contains("no PD (200, application/grpc)"), "{}", failure.words);
+        assert!(failure.words.contains("not PD (200, application/grpc)"), "{}", failure.words);
         let (astray, _) = member(Some(NO_ROUTE)).await;
         let (without, _) = member(Some(NO_LEADER)).await;
         let neither = Http::new(vec![without, astray.clone()]);

@@ -67,18 +67,15 @@ impl Command {
         }
     }
 
-    /// A command that only has subcommands.
     pub fn group(name: &'static str, about: &'static str, children: Vec<Command>) -> Command {
         Command { children, ..Command::new(name, "", about, Work::Group) }
     }
 
-    /// Sets the subcommands.
     #[must_use]
     pub fn with(self, children: Vec<Command>) -> Command {
         Command { children, ..self }
     }
 
-    /// Adds a flag.
     #[must_use]
     pub fn flag(mut self, flag: Flag) -> Command {
         self.flags.push(flag);
@@ -92,7 +89,6 @@ impl Command {
         self.flag(flag)
     }
 
-    /// Marks the command as deprecated in favour of `other`.
     #[must_use]
     pub fn instead(self, other: &'static str) -> Command {
         Command { deprecated: Some(other), ..self }
@@ -102,7 +98,6 @@ impl Command {
         self.children.iter().find(|child| child.name == name)
     }
 
-    /// The command that a path of names leads to.
     pub fn at(&self, path: &[&str]) -> &Command {
         path.iter().fold(self, |command, name| command.child(name).unwrap_or(command))
     }
@@ -114,7 +109,6 @@ impl Command {
 }
 
 impl Flag {
-    /// A flag without a value.
     pub const fn switch(name: &'static str, short: Option<char>, about: &'static str) -> Flag {
         Flag { name, short, former_name: None, value: None, is_list: false, default: None, about }
     }
@@ -129,7 +123,6 @@ impl Flag {
     }
 }
 
-/// The arguments of a command.
 #[derive(Debug, Clone, Default)]
 pub struct Args {
     /// The arguments that are not flags.

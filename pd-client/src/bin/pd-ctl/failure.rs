@@ -32,9 +32,7 @@ pub enum Shows {
 pub enum FailureKind {
     /// The command was wrong, and no request was sent.
     Typed,
-    /// A member refused the request.
     Refused(StatusCode),
-    /// No member answered.
     NoEndpoint,
     /// The answer could not be read, or something failed on this machine.
     Local,
@@ -46,7 +44,6 @@ impl Failure {
         Failure { shows: Shows::Usage, ..Failure::typed("") }
     }
 
-    /// For a wrong argument.
     pub fn typed(words: impl Into<String>) -> Failure {
         Failure {
             words: words.into(),
@@ -88,52 +85,54 @@ impl Failure {
         match self.kind {
             // A command that asks several members can get this text, too. So it counts for every kind of failure.
             _ if self.says(&["permission denied: this needs"]) => {
-                "name a certificate, user or token that has this permission: --cert and --key, --user, or PD_TOKEN"
+                "use a certificate, user or token that has this permission: --cert and --key, --user, or PD_TOKEN"
                     .to_owned()
             }
             FailureKind::Typed if self.shows == Shows::Usage => {
-                "the usage above says what is expected".to_owned()
+                "see the usage above".to_owned()
             }
-            FailureKind::Typed => format!("`pd-ctl {command} --help` says what is expected"),
+            FailureKind::Typed => format!("see `pd-ctl {command} --help`"),
             FailureKind::Refused(_) if self.says(&["not bootstrapped", "no store has ever started"]) => {
-                "the cluster is empty until its first store has started: start one with this PD as its endpoint"
+                "the cluster is empty until its first store has started, so start one with this PD as its endpoint"
                     .to_owned()
             }
             FailureKind::Refused(_) | FailureKind::NoEndpoint
                 if self.says(&["serves TLS only", "requires a client certificate"]) =>
             {
-                "this member needs TLS: name the files by --cacert, --cert and --key".to_owned()
+                "this member requires TLS: pass --cacert, --cert and --key".to_owned()
             }
             FailureKind::Refused(_) if self.says(&["server not started"]) => {
-                "start what it waits for, or see whether the URLs that are named lead there".to_owned()
+                "start the members that it is waiting for, or check that their URLs are correct".to_owned()
             }
             FailureKind::Refused(_) if self.says(&["ErrStoresNotEnough"]) => {
-                "nothing was changed; start another store first: each region keeps its number of replicas. `--lost` is for a store whose data is lost for good".to_owned()
+                "nothing was changed; start another store first, so that every region can keep all its \
+                 replicas. If the store's data is permanently lost, add `--lost`".to_owned()
             }
             FailureKind::Refused(_) if self.says(&["404 page not found"]) => {
-                format!("nothing is there by that name; `pd-ctl {command} --help` says what is expected")
+                format!("nothing has that name; see `pd-ctl {command} --help`")
             }
             FailureKind::Refused(_) if self.says(&["unknown StoreState"]) => {
-                "a state is up, offline or tombstone".to_owned()
+                "valid states are up, offline and tombstone".to_owned()
             }
             FailureKind::Refused(StatusCode::SERVICE_UNAVAILABLE) if root == "health" => {
-                "a majority of the members must run; asking again may help, or others by -u URL,URL".to_owned()
+                "a majority of the members must be running. Try again, or try other members with -u URL,URL".to_owned()
             }
             FailureKind::Refused(StatusCode::SERVICE_UNAVAILABLE) => {
-                "`pd-ctl health` needs no leader and shows which members are healthy: a majority of them must run; asking again may help".to_owned()
+                "a majority of the members must be running. Try again, or run `pd-ctl health`, which works without a leader".to_owned()
             }
             FailureKind::Refused(status) if status.is_client_error() => {
                 format!("nothing was changed; {}", list(command))
             }
             FailureKind::Refused(_) => list(command).to_owned(),
             FailureKind::NoEndpoint if self.says(&["its common name is not allowed"]) => {
-                "a member runs there, but refuses the common name of your certificate: add it to `cert-allowed-cn` in the member's file, or name another certificate by --cert and --key"
+                "the member rejects the common name of your certificate. Add it to `cert-allowed-cn` in the \
+                 member's configuration, or pass another certificate with --cert and --key"
                     .to_owned()
             }
             FailureKind::NoEndpoint => {
-                "is a member running there? Name others by -u URL,URL or in PD_ADDR".to_owned()
+                "is a member running there? To try others, pass -u URL,URL or set PD_ADDR".to_owned()
             }
-            FailureKind::Local => "`pd-ctl -V` and the server's version may be too far apart".to_owned(),
+            FailureKind::Local => "check whether `pd-ctl -V` matches the server's version".to_owned(),
         }
     }
 
@@ -146,17 +145,19 @@ impl Failure {
 fn list(command: &str) -> &'static str {
     match command.split(' ').next().unwrap_or_default() {
         "store" | "stores" | "label" | "unsafe" => "`pd-ctl store` lists the stores and their states",
-        "region" => "`pd-ctl region` lists the regions, `pd-ctl region key KEY` finds one",
+        "region" => "`pd-ctl region` lists the regions, and `pd-ctl region key KEY` finds one",
         "member" => "`pd-ctl member` lists the members",
-        "operator" => "`pd-ctl operator show` lists what runs, `pd-ctl why region ID` tells why not",
+        "operator" => {
+            "`pd-ctl operator show` lists the running operators, and `pd-ctl why region ID` explains why a region has none"
+        }
         "scheduler" => "`pd-ctl scheduler show` lists the schedulers",
         "keyspace" => "`pd-ctl keyspace list` lists the keyspaces and their states",
         "config" if command.starts_with("config placement-rules") => {
             "`pd-ctl config placement-rules show` lists the rules"
         }
-        "config" => "`pd-ctl config show all` lists every item with its value",
+        "config" => "`pd-ctl config show all` lists every setting with its value",
         "status" => "`pd-ctl health` shows which members are healthy",
-        _ => "`pd-ctl status` tells how the cluster is",
+        _ => "`pd-ctl status` shows the health of the cluster",
     }
 }
 
@@ -164,7 +165,7 @@ fn list(command: &str) -> &'static str {
 pub fn next(command: &str) -> String {
     match command.strip_prefix("pd-ctl ") {
         Some(root @ ("store" | "region" | "member")) => list(root).to_owned(),
-        Some(_) | None => format!("`{command}` tells more"),
+        Some(_) | None => format!("`{command}` shows more"),
     }
 }
 
@@ -181,7 +182,7 @@ mod tests {
         );
         for root in ["health", "status", "ping", "member"] {
             let advice = waits.advice_for(root);
-            assert!(advice.contains("start what it waits for") && !advice.contains("pd-ctl"), "{advice}");
+            assert!(advice.contains("that it is waiting for") && !advice.contains("pd-ctl"), "{advice}");
         }
         let no_leader = refused(StatusCode::SERVICE_UNAVAILABLE, "[503] \"no leader\"");
         assert!(no_leader.advice_for("store").contains("`pd-ctl health`"));
@@ -196,7 +197,7 @@ mod tests {
         assert!(advice.contains("start another store first"), "{advice}");
         let words = "[400] \"unknown StoreState: Down\"";
         let advice = Failure::refused(StatusCode::BAD_REQUEST, words).advice_for("store");
-        assert_eq!(advice, "a state is up, offline or tombstone");
+        assert_eq!(advice, "valid states are up, offline and tombstone");
         let advice = Failure::refused(StatusCode::BAD_REQUEST, "").advice_for("config placement-rules save");
         assert!(advice.ends_with("`pd-ctl config placement-rules show` lists the rules"), "{advice}");
     }
@@ -217,6 +218,6 @@ mod tests {
     #[test]
     fn a_command_that_is_named_is_reported_with_what_it_does() {
         assert_eq!(next("pd-ctl store"), "`pd-ctl store` lists the stores and their states");
-        assert_eq!(next("pd-ctl why store 4"), "`pd-ctl why store 4` tells more");
+        assert_eq!(next("pd-ctl why store 4"), "`pd-ctl why store 4` shows more");
     }
 }

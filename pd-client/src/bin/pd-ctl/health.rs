@@ -87,7 +87,7 @@ async fn ask_any(session: &Session) -> Result<Reported, Failure> {
         Ok(health) => Ok(Reported { health, json: answer.text, endpoint: None }),
         Err(error) => Err(Failure {
             code: NO_HEALTH_STATUS,
-            ..Failure::local(format!("no health status: the answer cannot be read: {error}\n"))
+            ..Failure::local(format!("no health status: cannot parse the response: {error}\n"))
         }),
     }
 }

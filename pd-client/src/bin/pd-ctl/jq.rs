@@ -22,8 +22,8 @@ const WHOLE_MAX: f64 = 1e17;
 /// Filters JSON. The result has one compact value per line, as `jq -c` prints it.
 pub fn filter(code: &str, json: &str) -> Result<String, Failure> {
     let input = read::parse_single(json.as_bytes())
-        .map_err(|error| Failure::local(format!("the answer is no JSON: {error}\n")))?;
-    let wrong = || Failure::typed(format!("--jq: {code:?} is no filter of jq's language\n"));
+        .map_err(|error| Failure::local(format!("the response is not JSON: {error}\n")))?;
+    let wrong = || Failure::typed(format!("--jq: {code:?} is not a valid jq filter\n"));
     let mut body = load::parse(code, |parser| parser.term()).ok_or_else(wrong)?;
     rewrite::rewrite(&mut body);
     // The loader accepts a parsed filter only as a definition.

@@ -22,12 +22,12 @@ pub const GLOBAL_FLAGS: [Flag; 6] = [
     Flag::text("key", None, "path of file that contains X509 key in PEM format"),
     Flag {
         short: Some('o'),
-        ..Flag::text("output", None, "form of the answer: json or table (as tikv/pd's without it)")
+        ..Flag::text("output", None, "output format, json or table (default: the same as tikv/pd's)")
     },
     Flag::text(
         "user",
         None,
-        "name of a user, whose password is asked for (scripts set PD_USER=NAME:PASSWORD or PD_TOKEN)",
+        "log in as this user, prompting for the password (in scripts, set PD_USER=NAME:PASSWORD or PD_TOKEN)",
     ),
     Flag { short: Some('u'), ..Flag::text("pd", Some(DEFAULT_PD), "address of PD") },
 ];
@@ -40,10 +40,9 @@ pub const ROOT_FLAGS: [Flag; 2] = [
 /// Flags that every command accepts, unless it uses the letter itself. They are not listed with the global flags.
 const UNLISTED_FLAGS: [Flag; 2] = [
     Flag::switch("help", Some('h'), "show the help"),
-    Flag::switch("detach", Some('d'), "run without the shell, which is the default"),
+    Flag::switch("detach", Some('d'), "do not start the interactive shell (the default)"),
 ];
 
-/// A parsed command line.
 #[derive(Debug)]
 pub struct Typed {
     /// The names of the commands, from the top level down.
@@ -95,7 +94,6 @@ fn add_flags_beneath(command: &Command, flags: &mut Vec<Flag>) {
     }
 }
 
-/// Reads the flags and the arguments of the command at `path`.
 fn arguments(root: &Command, path: &[&'static str], words: &[&str]) -> Result<Args, Failure> {
     let command = root.at(path);
     let mut known = [command.flags.as_slice(), GLOBAL_FLAGS.as_slice(), UNLISTED_FLAGS.as_slice()].concat();

@@ -25,7 +25,6 @@ pub struct ApiRequest {
     pub failed: String,
     /// Longest wait for the answer, if the server needs longer than usual.
     pub timeout: Option<Duration>,
-    /// Whether errors go to standard error.
     pub on_stderr: bool,
     /// Whether white space around the body of an error is removed.
     pub trims: bool,
@@ -94,7 +93,6 @@ impl ApiRequest {
         ApiRequest { failed: failed.into(), trims: false, ..self }
     }
 
-    /// Prints errors on standard error.
     #[must_use]
     pub fn on_stderr(self) -> ApiRequest {
         ApiRequest { on_stderr: true, ..self }
@@ -177,7 +175,6 @@ fn without_state_numbers(body: &str) -> String {
     body.split_inclusive('\n').filter(|line| !is_number_of_state(line)).collect()
 }
 
-/// Escapes a text for a path or a query.
 pub fn escaped(text: &str) -> String {
     text.bytes().fold(String::with_capacity(text.len()), |mut escaped, byte| {
         match byte {

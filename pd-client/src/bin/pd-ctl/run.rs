@@ -96,10 +96,11 @@ pub async fn execute(typed: Typed) -> u8 {
     }
     let done = match form {
         Some(form) => answer(command, typed.args, &typed.path, form).await.map(|answer| (answer, form)),
-        None => {
-            Err(Failure::typed(format!("unknown form {:?}\n", typed.args.flag("output").unwrap_or_default()))
-                .advise("-o takes json or table"))
-        }
+        None => Err(Failure::typed(format!(
+            "unknown output format {:?}\n",
+            typed.args.flag("output").unwrap_or_default()
+        ))
+        .advise("-o accepts json or table")),
     };
     match done {
         Ok((answer, form)) => {
@@ -119,7 +120,6 @@ async fn answer(command: &Command, args: Args, path: &[&'static str], form: Form
     }
 }
 
-/// Creates the session from the flags.
 pub fn session(args: &Args, form: Form) -> Result<Session, Failure> {
     let from_environment = std::env::var("PD_ADDR").ok();
     let list = args.flag("pd").or(from_environment.as_deref()).unwrap_or(DEFAULT_PD);
@@ -136,11 +136,11 @@ pub fn credentials(args: &Args) -> Result<Credentials, Failure> {
     let (name, user) = match (flag, user, token) {
         (Some(user), ..) => ("--user", user),
         (None, Some(_), Some(_)) => {
-            return Err(Failure::typed("PD_USER and PD_TOKEN are both set\n").advise("keep one of them"));
+            return Err(Failure::typed("PD_USER and PD_TOKEN are both set\n").advise("unset one of them"));
         }
         (None, Some(user), None) => ("PD_USER", user),
         (None, None, Some(token)) => {
-            let wrong = || Failure::typed("PD_TOKEN has characters that no token has\n");
+            let wrong = || Failure::typed("PD_TOKEN contains characters that are not valid in a token\n");
             return Credentials::token(token.trim()).ok_or_else(wrong);
         }
         (None, None, None) => return Ok(Credentials::default()),
@@ -163,7 +163,7 @@ fn ask_password(user: &str) -> Result<String, Failure> {
         return Ok(password.clone());
     }
     let password = rpassword::prompt_password("Password: ")
-        .map_err(|error| Failure::typed(format!("the password cannot be read: {error}\n")))?;
+        .map_err(|error| Failure::typed(format!("cannot read the password: {error}\n")))?;
     typed.insert(user.to_owned(), password.clone());
     Ok(password)
 }
@@ -184,8 +184,10 @@ fn tls(args: &Args, endpoints: &[String]) -> Result<Tls, Failure> {
             TlsFile::Cert => "--cert",
             TlsFile::Key => "--key",
         };
-        Failure::typed(format!("{flag}: {error}\n"))
-            .advise("--cacert, --cert and --key take files in the form PEM; --cacert alone is enough if the server asks for no certificate")
+        Failure::typed(format!("{flag}: {error}\n")).advise(
+            "--cacert, --cert and --key expect PEM files. --cacert alone is enough unless the server \
+                requires a client certificate",
+        )
     })
 }
 
@@ -233,8 +235,8 @@ pub fn print(text: &str) -> Result<bool, Failure> {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
         Err(error) => Err(Failure {
             on_stderr: true,
-            ..Failure::local(format!("the answer could not be written whole: {error}\n"))
-                .advise("free space for the output; if this was a change, it was done")
+            ..Failure::local(format!("cannot write the whole output: {error}\n"))
+                .advise("free some space for the output. If the command was a change, it has taken effect")
         }),
     }
 }

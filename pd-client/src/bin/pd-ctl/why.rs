@@ -27,11 +27,10 @@ pub async fn read_answer<T: DeserializeOwned>(
     let answer = request.send(session).await?;
     match serde_json::from_str(&answer.text) {
         Ok(read) => Ok((answer.text, read)),
-        Err(error) => Err(Failure::local(format!("the answer cannot be read: {error}\n"))),
+        Err(error) => Err(Failure::local(format!("cannot parse the response: {error}\n"))),
     }
 }
 
-/// The answer as lines of text.
 pub fn lines(why: &Why, now_ms: u64) -> Vec<String> {
     // The summary usually names the subject already.
     let subject = why.subject.to_string();
@@ -88,7 +87,7 @@ fn of_region(region: &WhyRegion, now_ms: u64) -> Vec<String> {
         format!("  peer {} on store {}: {}, {}{down}{fit}", peer.id, peer.store, peer.role, peer.state)
     }));
     if region.open > 0 {
-        lines.push(format!("  nobody fills {} of its {} places", region.open, region.wanted));
+        lines.push(format!("  {} of its {} replicas are missing", region.open, region.wanted));
     }
     lines
 }
@@ -244,7 +243,7 @@ mod tests {
                 "  from the start to 74",
                 "  2 KiB, 0 keys, epoch 5/2, leader on store 1, last heartbeat 1 s ago",
                 "  peer 8 on store 1: Voter, down for 1 m 10 s; fills a place",
-                "  nobody fills 2 of its 3 places",
+                "  2 of its 3 replicas are missing",
                 "  operator: repair (replica)",
                 "    done a",
                 "    now  b",

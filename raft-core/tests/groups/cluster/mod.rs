@@ -19,7 +19,6 @@ use tempfile::TempDir;
 pub use ledger::{Book, Ledger};
 pub use wire::Wire;
 
-/// The group that most tests use.
 pub const GROUP: u64 = 7;
 /// Longest wait for an expected event. It is long, because the machine is shared.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -75,7 +74,6 @@ impl Cluster {
         self.up(id);
     }
 
-    /// Starts a member's runtime.
     pub fn up(&mut self, id: u64) {
         let wire = self.wire.clone();
         let member = self.member_mut(id);
@@ -194,7 +192,6 @@ impl Member {
     }
 }
 
-/// Waits until `check` returns a value.
 pub async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + TIMEOUT;
     loop {

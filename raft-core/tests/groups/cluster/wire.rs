@@ -37,7 +37,6 @@ impl Wire {
         self.plugs.lock().remove(&id);
     }
 
-    /// Cuts one direction.
     pub fn cut(&self, from: u64, to: u64) {
         self.cuts.lock().insert((from, to));
     }

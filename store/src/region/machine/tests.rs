@@ -2,7 +2,7 @@ use std::io::Cursor;
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use proto::metapb::{self, RegionEpoch};
+use proto::metapb::{self, PeerRole::Voter, RegionEpoch};
 use raft_core::BOOTSTRAP_INDEX;
 
 use super::*;
@@ -26,15 +26,7 @@ fn core() -> (tempfile::TempDir, Arc<StoreCore>) {
 }
 
 fn region(id: u64, start: &'static str, end: &'static str) -> Region {
-    let peer = |id, store_id| metapb::Peer { id, store_id, ..metapb::Peer::default() };
-    Region {
-        id,
-        start_key: start.into(),
-        end_key: end.into(),
-        region_epoch: Some(RegionEpoch { conf_ver: 2, version: 1 }),
-        peers: vec![peer(id + 1, 1), peer(id + 2, 8)],
-        ..Region::default()
-    }
+    crate::region::example(id, [start, end], (2, 1), [(id + 1, 1, Voter), (id + 2, 8, Voter)])
 }
 
 /// A peer of Region 2 on store 1 that holds `[b, y)`.

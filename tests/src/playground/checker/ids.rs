@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::{Mutex, PoisonError};
 
-/// Receives the IDs of all clients.
 #[derive(Debug, Default)]
 pub struct IdChecker {
     received: Mutex<ReceivedIds>,
@@ -41,7 +40,6 @@ impl IdChecker {
         repeated
     }
 
-    /// Number of IDs so far.
     pub fn taken(&self) -> u64 {
         self.received.lock().unwrap_or_else(PoisonError::into_inner).taken
     }

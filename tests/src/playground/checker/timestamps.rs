@@ -10,7 +10,6 @@ use std::sync::{Mutex, PoisonError};
 
 use pd_client::{Timestamp, TimestampRange};
 
-/// Receives all requests and answers.
 #[derive(Debug, Default)]
 pub struct TimestampChecker {
     received: Mutex<ReceivedTimestamps>,
@@ -71,7 +70,6 @@ impl TimestampChecker {
         received.close(question.floor);
     }
 
-    /// Number of timestamps so far.
     pub fn taken(&self) -> u64 {
         self.lock().taken
     }

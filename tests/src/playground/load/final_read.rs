@@ -8,12 +8,9 @@ use super::ledger::KeyLedger;
 use super::writer::{attempt, get_all};
 use super::{LoadState, WRITERS, shape};
 
-/// Keys per request.
 const CHUNK: usize = 128;
-/// Pause after a failed request.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Progress of the reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FinalRead {
     pub read: u64,

@@ -27,7 +27,6 @@ pub struct Window {
 }
 
 impl Gaps {
-    /// Records a wait that has ended.
     pub fn waited(&self, from: Instant, to: Instant) {
         if to - from < KEPT_FROM {
             return;
@@ -40,7 +39,6 @@ impl Gaps {
         ended.push(Wait { from, to });
     }
 
-    /// Returns the longest wait that overlaps `window`.
     pub fn longest(&self, window: Window) -> Duration {
         let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
         let touching = ended.iter().filter(|wait| wait.to >= window.from && wait.from <= window.to);

@@ -15,7 +15,6 @@ pub enum KeyContent {
     Value(u64),
 }
 
-/// The writes to one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct KeyHistory {
     acknowledged: KeyContent,
@@ -45,7 +44,6 @@ impl KeyLedger {
         self.entry(key).quiet_until = Some(now + QUIET);
     }
 
-    /// Records a successful write.
     pub fn acknowledge(&mut self, key: u64, content: KeyContent) {
         let entry = self.entry(key);
         entry.acknowledged = content;
@@ -87,7 +85,6 @@ impl KeyLedger {
         self.entries.range(range).filter(move |(_, e)| certain(e)).map(|(key, e)| (*key, e.acknowledged))
     }
 
-    /// Number of acknowledged writes.
     pub fn acknowledged(&self) -> u64 {
         self.acknowledged
     }

@@ -26,7 +26,6 @@ use writer::LoadWriter;
 /// Wrong values that are described in full. Further ones are only counted.
 const LOST_KEPT: usize = 20;
 
-/// State that all writers share.
 #[derive(Debug)]
 pub struct LoadState {
     stop: AtomicBool,
@@ -58,7 +57,6 @@ impl LoadState {
         }
     }
 
-    /// Whether the load should end.
     pub fn stopping(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
@@ -127,7 +125,6 @@ impl ClientLoad {
     }
 }
 
-/// Connects the stock TiKV client.
 pub async fn connect(endpoints: &[String]) -> Result<RawClient> {
     let plain = endpoints.iter().map(|url| url.trim_start_matches("http://").to_string()).collect();
     RawClient::new(plain).await.context("connecting the stock client")

@@ -28,7 +28,6 @@ pub fn key(number: u64) -> Vec<u8> {
     format!("user{number:08}").into_bytes()
 }
 
-/// Returns the number of a key that [`key`] made.
 pub fn key_number(key: &[u8]) -> Option<u64> {
     std::str::from_utf8(key).ok()?.strip_prefix("user")?.parse().ok()
 }
@@ -38,7 +37,6 @@ pub fn key_of(writer: u64, n: u64) -> u64 {
     n * WRITERS + writer
 }
 
-/// Returns the value that write `number` stores at `key`.
 pub fn value(key: u64, number: u64) -> Vec<u8> {
     let mut value = format!("write {number} of key {key} ").into_bytes();
     value.resize(VALUE_BYTES, b'.');
@@ -52,7 +50,7 @@ pub fn content(key: u64, found: Option<&[u8]>) -> Result<KeyContent, String> {
     let number = head.strip_prefix("write ").and_then(|rest| rest.split(' ').next()?.parse().ok());
     match number {
         Some(number) if value(key, number) == found => Ok(KeyContent::Value(number)),
-        Some(_) | None => Err(format!("{} bytes that nobody wrote there: {head}", found.len())),
+        Some(_) | None => Err(format!("{} bytes that were never written: {head}", found.len())),
     }
 }
 

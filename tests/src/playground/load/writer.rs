@@ -18,11 +18,8 @@ use super::{KEYS_EACH, LoadState, WRITERS, shape};
 /// Timeout of one attempt of an operation. The stock client has a timeout for requests, but not for its search for the
 /// PD leader.
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(10);
-/// Pause after a failed attempt.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Keys per batch operation.
 const BATCH: usize = 8;
-/// Keys per batch of the initial fill.
 const FILL_BATCH: usize = 32;
 /// Failures of one such batch before the fill is given up. With the retries of the stock client, this takes about half
 /// a minute.
@@ -228,7 +225,7 @@ async fn until_ok(write: impl AsyncFn() -> Result<()>) -> Result<()> {
 pub(super) async fn attempt<T>(operation: impl Future<Output = Result<T>>) -> Result<T> {
     match timeout(ATTEMPT_LIMIT, operation).await {
         Ok(outcome) => outcome,
-        Err(_) => bail!("no answer in {ATTEMPT_LIMIT:?}"),
+        Err(_) => bail!("no response within {ATTEMPT_LIMIT:?}"),
     }
 }
 

@@ -16,7 +16,6 @@ pub struct Screen {
 #[derive(Debug, Default)]
 struct Drawn {
     lines: Vec<String>,
-    /// Number of lines that are on the screen now.
     shown: usize,
 }
 

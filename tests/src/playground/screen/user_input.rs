@@ -7,11 +7,9 @@ use crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 
-/// An action that a key triggers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UserAction {
     KillLeader,
-    /// Move all replicas off a store.
     DrainStore,
     AddStore,
 }

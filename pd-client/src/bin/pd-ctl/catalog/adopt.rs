@@ -14,10 +14,10 @@ pub fn command() -> Command {
     Command::new(
         "adopt",
         "--check <url>",
-        "tell what goes along when pd-server --adopt takes over a running tikv/pd",
+        "show what pd-server --adopt would migrate from a running tikv/pd",
         Work::Flow(|session, args| Box::pin(check(session, args))),
     )
-    .flag(Flag::switch("check", None, "only read, at a client URL of the running tikv/pd"))
+    .flag(Flag::switch("check", None, "client URL of the running tikv/pd, which is only read"))
 }
 
 /// Records of one kind, or the Regions.
@@ -30,20 +30,21 @@ struct Row {
 async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
     let [url] = args.exactly()?;
     if !args.is_set("check") {
-        return Err(Failure::typed("pd-ctl only checks, it does not take over\n").advise(format!(
-            "`pd-ctl adopt --check {url}` tells what goes along; a new member takes over with `pd-server --adopt {url}`"
+        return Err(Failure::typed("pd-ctl can check a takeover, but not perform it\n").advise(format!(
+            "`pd-ctl adopt --check {url}` shows what would be migrated. To take over, start a new member \
+             with `pd-server --adopt {url}`"
         )));
     }
     let tls = session.http.tls();
     let http = Http::new(client::endpoints(url)?).over(tls.clone())?;
     let failed = |error: pd_client::Error| {
-        Failure::local(format!("{error}\n")).advise("name a client URL of a running member of tikv/pd")
+        Failure::local(format!("{error}\n")).advise("pass the client URL of a running member of tikv/pd")
     };
     let old = OldGroup::connect_with_tls(url, tls.clone()).await.map_err(failed)?;
     let records = old.records().await.map_err(failed)?;
     let obstacle = match old.holder().await.map_err(failed)? {
         Holder::NewGroup(member) => Some(format!(
-            "it belongs to the group of {} already, at {}",
+            "it already belongs to the group of {}, at {}",
             member.name,
             member.client_urls.join(",")
         )),
@@ -85,7 +86,7 @@ async fn regions(http: &Http) -> Result<u64, Failure> {
     count.ok_or_else(|| {
         Failure::refused(
             reply.status,
-            format!("no number of Regions: [{}] {}\n", reply.status.as_u16(), reply.body.trim()),
+            format!("cannot get the number of Regions: [{}] {}\n", reply.status.as_u16(), reply.body.trim()),
         )
         .advise("the old group needs a leader; `pd-ctl -u URL health` shows which of its members are healthy")
     })
@@ -100,7 +101,7 @@ fn text(cluster_id: u64, members: &str, obstacle: Option<&str>, warnings: &[Stri
         text.push_str(&format!("Warning: the new group will not accept {warning}.\n"));
     }
     let width = rows.iter().map(|row| row.name.len()).max().unwrap_or(0);
-    for (title, is_taken) in [("goes along", true), ("stays behind", false)] {
+    for (title, is_taken) in [("will be migrated", true), ("will not be migrated", false)] {
         let mut rows = rows.iter().filter(|row| row.left_out.is_none() == is_taken).peekable();
         if rows.peek().is_some() {
             text.push_str(&format!("\n{title}:\n"));
@@ -127,8 +128,8 @@ mod tests {
         let good = text(7, "a, b", None, &[], &rows);
         assert_eq!(
             good,
-            "Cluster 7 of a, b can be taken over.\n\ngoes along:\n  stores                      4\n\
-             \nstays behind:\n  members and leader          2  The new group has its own.\n"
+            "Cluster 7 of a, b can be taken over.\n\nwill be migrated:\n  stores                      4\n\
+             \nwill not be migrated:\n  members and leader          2  The new group has its own.\n"
         );
         assert!(text(7, "a", Some("no"), &[], &[]).ends_with("cannot be taken over: no.\n"));
         let warned = text(7, "a", None, &["ops.pem: reissue it".to_owned()], &[]);

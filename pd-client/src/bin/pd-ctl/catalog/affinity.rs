@@ -27,8 +27,12 @@ pub fn command() -> Command {
                 "choose the stores of the affinity group of a table",
                 update,
             ))
-            .flag(Flag::text("leader", None, "ID of the store for the leaders"))
-            .flag(Flag::text("voters", None, "IDs of all stores for voters: 1,2,3")),
+            .flag(Flag::text("leader", None, "ID of the store that gets the leaders"))
+            .flag(Flag::text(
+                "voters",
+                None,
+                "IDs of all stores that get voters, such as 1,2,3",
+            )),
         ],
     )
 }

@@ -16,7 +16,7 @@ pub fn command() -> Command {
     let about = "show who changed what, from the audit logs of all members";
     Command::new("audit", "", about, Work::Flow(|session, args| Box::pin(show(session, args))))
         .flag(Flag::text("since", Some("1h"), "how far to look back, such as 30m or 2d"))
-        .flag(Flag::text("until", None, "leave out the changes of this last time, such as 10m"))
+        .flag(Flag::text("until", None, "omit changes more recent than this, such as 10m"))
 }
 
 async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
@@ -27,16 +27,13 @@ async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
         let until_ms = ago_ms("until", until)?;
         if until_ms <= since_ms {
             return Err(Failure::typed("--until must be shorter than --since\n")
-                .advise("such as --since 2d --until 1d"));
+                .advise("for example, --since 2d --until 1d"));
         }
         let _ = write!(path, "&until_ms={until_ms}");
     }
     let (lists, missing) = ask_members::<AuditList>(&session, &path, None).await?;
     if lists.is_empty() {
-        return Err(Failure::local(format!(
-            "no member has returned its audit log: {}\n",
-            missing.join("; ")
-        )));
+        return Err(Failure::local(format!("no member returned its audit log: {}\n", missing.join("; "))));
     }
     let json = serde_json::to_string(&lists).unwrap_or_default();
     let answer = Answer::with_json(text(&lists, &missing), json);
@@ -47,7 +44,7 @@ async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
 fn ago_ms(flag: &str, value: &str) -> Result<u128, Failure> {
     let back = humantime::parse_duration(value).map_err(|error| {
         Failure::typed(format!("--{flag} is {value:?}: {error}\n"))
-            .advise(format!("such as --{flag} 30m, 1h or 2d"))
+            .advise(format!("for example, --{flag} 30m, 1h or 2d"))
     })?;
     Ok(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(back).as_millis())
 }
@@ -64,7 +61,7 @@ fn text(lists: &[AuditList], missing: &[String]) -> String {
         let member = plain(&list.member);
         let _ = writeln!(
             text,
-            "older changes of {member} are left out: --until 10m shows those before the last 10 min"
+            "older changes of {member} were omitted. Use --until 10m to see those from more than 10 min ago"
         );
     }
     for reason in missing {

@@ -105,13 +105,14 @@ async fn level(session: Session, args: Args) -> Result<Answer, Failure> {
         .iter()
         .position(|(_, failure)| failure.kind == FailureKind::Refused(StatusCode::BAD_REQUEST));
     if let Some(at) = wrong {
-        return Err(failures.swap_remove(at).1.advise("a level is fatal, error, warn, info or debug"));
+        return Err(failures.swap_remove(at).1.advise("valid levels are fatal, error, warn, info and debug"));
     }
     match failures.into_iter().next() {
         None => Ok(Answer::words("Success!\n")),
-        Some((member, failure)) if done.is_empty() => Err(failure.advise(format!("that was {member}"))),
+        Some((member, failure)) if done.is_empty() => Err(failure.advise(format!("this failed on {member}"))),
         Some((member, failure)) => {
-            Err(failure.advise(format!("that was {member}; the others have it now: {}", done.join(", "))))
+            Err(failure
+                .advise(format!("this failed on {member}, but the level was set on: {}", done.join(", "))))
         }
     }
 }
@@ -134,7 +135,7 @@ async fn members(session: &Session) -> Result<Vec<String>, Failure> {
         .send(session)
         .await?;
     let members: Value = serde_json::from_str(&answer.text)
-        .map_err(|error| Failure::local(format!("the members have an unexpected format: {error}\n")))?;
+        .map_err(|error| Failure::local(format!("the member list has an unexpected format: {error}\n")))?;
     let listed = members.as_array().into_iter().flatten();
     listed.filter_map(|member| member["client_urls"][0].as_str()).map(endpoint).collect()
 }
@@ -172,5 +173,5 @@ async fn ask_member<T: DeserializeOwned>(
 
 fn endpoint(url: &str) -> Result<String, Failure> {
     let mut found = client::endpoints(url)?;
-    found.pop().ok_or_else(|| Failure::local(format!("a member without an address: {url:?}\n")))
+    found.pop().ok_or_else(|| Failure::local(format!("a member has no valid address: {url:?}\n")))
 }

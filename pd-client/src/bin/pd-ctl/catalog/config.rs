@@ -187,11 +187,12 @@ fn takes(items: &[ConfigItem], name: &str) -> Option<String> {
     let origin = origin.as_ref()?;
     if !origin.replicated {
         let text = format!(
-            "{item} is set only in the file of each member, and read at its start; it is {value} now"
+            "{item} can only be set in each member's configuration file, which is read at startup. Its \
+             current value is {value}"
         );
         return Some(units::plain(&text));
     }
-    let text = format!("{item} ({}) takes: {}; it is {value} now", origin.r#type, origin.range);
+    let text = format!("{item} ({}) accepts: {}. Its current value is {value}", origin.r#type, origin.range);
     Some(units::plain(&text))
 }
 
@@ -235,7 +236,7 @@ fn service_middleware(args: &Args) -> Result<ApiRequest, Failure> {
                 return Err(Failure::usage());
             }
             let Ok(number) = serde_json::from_str::<Number>(value) else {
-                return Err(Failure::typed(format!("{key}: {value:?} is no number\n")));
+                return Err(Failure::typed(format!("{key}: {value:?} is not a number\n")));
             };
             let body = json!({ "type": "label", "label": label, &*key: number });
             ApiRequest::post(format!("{SERVICE_MIDDLEWARE}/{kind}"), body)
@@ -283,7 +284,7 @@ mod tests {
             item("b.level", "none"),
             item("level", "whole"),
         ];
-        let expected = "replication.max-replicas (int) takes: 1 to 9; it is 3 now";
+        let expected = "replication.max-replicas (int) accepts: 1 to 9. Its current value is 3";
         assert_eq!(takes(&config, "max-replicas").as_deref(), Some(expected));
         assert_eq!(takes(&config, "replication.max-replicas").as_deref(), Some(expected));
         assert!(takes(&config, "level").unwrap().contains("whole"));
@@ -292,7 +293,7 @@ mod tests {
         assert_eq!((takes(two, "level"), takes(two, "other")), (None, None));
         let origin = Some(ConfigOrigin::default());
         let own = [ConfigItem { item: "lease".into(), value: json!(5), origin }];
-        assert!(takes(&own, "lease").unwrap().contains("only in the file of each member"));
+        assert!(takes(&own, "lease").unwrap().contains("in each member's configuration file"));
     }
 
     #[test]

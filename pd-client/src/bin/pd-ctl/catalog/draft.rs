@@ -10,7 +10,8 @@ use crate::failure::Failure;
 /// Fails if the file exists, because no command may replace a file.
 pub fn refuse_existing(path: &Path) -> Result<(), Failure> {
     if path.exists() {
-        return Err(Failure::typed(format!("{} exists already\n", path.display())).advise("name a new file"));
+        return Err(Failure::typed(format!("{} exists already\n", path.display()))
+            .advise("choose a file that does not exist yet"));
     }
     Ok(())
 }
@@ -39,8 +40,9 @@ impl Draft {
 
     /// Where the file is until it is kept.
     pub fn path(target: &Path) -> Result<PathBuf, Failure> {
-        let name =
-            target.file_name().ok_or_else(|| Failure::typed(format!("{} is no file\n", target.display())))?;
+        let name = target
+            .file_name()
+            .ok_or_else(|| Failure::typed(format!("{} is not a file\n", target.display())))?;
         let mut name = name.to_owned();
         name.push(".part");
         Ok(target.with_file_name(name))

@@ -27,9 +27,13 @@ pub fn service_safe_points() -> Command {
 pub fn states() -> Command {
     let flags = |command: Command| {
         command
-            .flag(Flag::switch("include-expired", None, "show expired barriers, too"))
-            .flag(Flag::switch("exclude-global-barriers", None, "leave out barriers of all keyspaces"))
-            .flag(Flag::text("timeout", Some("30s"), "how long to wait for the answer"))
+            .flag(Flag::switch("include-expired", None, "include expired barriers"))
+            .flag(Flag::switch(
+                "exclude-global-barriers",
+                None,
+                "omit the global barriers, which apply to all keyspaces",
+            ))
+            .flag(Flag::text("timeout", Some("30s"), "how long to wait for the response"))
     };
     let one = Work::Flow(|session, args| Box::pin(of_keyspace(session, args)));
     let all = Work::Flow(|session, args| Box::pin(of_all(session, args)));

@@ -96,7 +96,7 @@ fn place() -> Command {
 }
 
 fn place_as_others() -> Command {
-    let about = "let the placement rules of all keys apply to a keyspace again";
+    let about = "return a keyspace to the cluster-wide placement rules";
     Command::new("revert-placement", "<keyspace-id>", about, Work::Ask(ask_place_as_others))
 }
 
@@ -166,7 +166,7 @@ async fn range_of_name(session: Session, args: Args) -> Result<Answer, Failure> 
     let keyspace: Value =
         serde_json::from_str(&found.text).map_err(|error| Failure::local(format!("{PATH}: {error}\n")))?;
     let id =
-        keyspace["id"].as_u64().ok_or_else(|| Failure::local(format!("{PATH}: the answer has no id\n")))?;
+        keyspace["id"].as_u64().ok_or_else(|| Failure::local(format!("{PATH}: the response has no ID\n")))?;
     Ok(shown(&args, checked(id)?))
 }
 
@@ -185,10 +185,10 @@ fn ask_place(args: &Args) -> Result<ApiRequest, Failure> {
     let id = checked(number(id)?)?;
     let mut values: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for label in labels {
-        let (key, value) = label
-            .split_once('=')
-            .filter(|(key, value)| !key.is_empty() && !value.is_empty())
-            .ok_or_else(|| Failure::typed(format!("{label:?} is no label, such as zone=z1\n")))?;
+        let (key, value) =
+            label.split_once('=').filter(|(key, value)| !key.is_empty() && !value.is_empty()).ok_or_else(
+                || Failure::typed(format!("{label:?} is not a label; expected key=value, such as zone=z1\n")),
+            )?;
         values.entry(key).or_default().push(value);
     }
     let constraint = |(key, values): (&str, Vec<&str>)| json!({ "key": key, "op": "in", "values": values });
@@ -232,7 +232,7 @@ fn pairs(flag: &str, text: Option<&str>) -> Result<Map<String, Value>, Failure> 
     let mut all = Map::new();
     for pair in text.into_iter().filter(|text| !text.is_empty()).flat_map(|text| text.split(',')) {
         let Some((name, value)) = pair.split_once('=') else {
-            return Err(Failure::typed(format!("--{flag}: {pair:?} is no pair, such as name=value\n")));
+            return Err(Failure::typed(format!("--{flag}: {pair:?} is not of the form name=value\n")));
         };
         if all.insert(name.to_owned(), value.into()).is_some() {
             return Err(twice(name));

@@ -12,11 +12,11 @@ use crate::{units, why};
 pub fn command() -> Command {
     Command::group(
         "loss",
-        "tell what the loss of a store would mean",
+        "show what would happen if a store were lost",
         vec![Command::new(
             "store",
             "<store_id>",
-            "tell what the loss of a store would mean for its regions",
+            "show what would happen to a store's regions if it were lost",
             Work::Flow(|session, args| Box::pin(of_store(session, args))),
         )],
     )

@@ -13,9 +13,9 @@ pub fn command() -> Command {
     let set = Command::new("set", "<type> <id>", "start a maintenance task", Work::Ask(set));
     Command::group(
         "maintenance",
-        "maintenance tasks, of which at most one runs",
+        "manage maintenance tasks; only one can run at a time",
         vec![
-            set.flag(Flag::text("desc", None, "what the task does")),
+            set.flag(Flag::text("desc", None, "description of the task")),
             Command::new("show", "[type]", "show the running maintenance task", Work::Ask(show)),
             Command::new("delete", "<type> <id>", "end a maintenance task", Work::Ask(delete)),
         ],

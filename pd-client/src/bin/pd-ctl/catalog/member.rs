@@ -129,7 +129,7 @@ async fn delete_by_name(session: Session, args: Args) -> Result<Answer, Failure>
     match id_of(name, &members.send(&session).await?.text) {
         Some(id) => {
             eprintln!(
-                "hint: {name} is member {id}; repeat this, if need be, by `pd-ctl member delete id {id}`"
+                "hint: {name} is member {id}; to repeat this safely, run `pd-ctl member delete id {id}`"
             );
             delete("id", &id.to_string(), name).send(&session).await
         }
@@ -143,7 +143,6 @@ fn delete(by: &str, which: &str, named: &str) -> ApiRequest {
     ApiRequest::delete(path).with_error_prefix(format!("Failed to delete member {named}: "))
 }
 
-/// Finds the ID of a member by its name in a list of members.
 fn id_of(name: &str, members: &str) -> Option<u64> {
     let members: Value = serde_json::from_str(members).ok()?;
     members["members"].as_array()?.iter().find(|member| member["name"] == name)?["member_id"].as_u64()

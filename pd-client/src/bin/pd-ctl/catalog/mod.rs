@@ -102,7 +102,7 @@ fn help_of() -> Command {
     Command::new("help", "[command]...", "Help about any command", Work::Local(show_help)).flag(Flag::switch(
         "man",
         None,
-        "print the manual page of all commands, for man",
+        "print the man page for all commands",
     ))
 }
 

@@ -12,23 +12,24 @@ const PATH: &str = "/pd/api/v2/health/mute";
 /// Possible subjects of a mute. Only one can be given. `status -o json` uses the same names for the subjects of a
 /// check.
 const SUBJECTS: [Flag; 5] = [
-    Flag::text("store", None, "only what is about this store"),
-    Flag::text("region", None, "only what is about this region"),
-    Flag::text("member", None, "only what is about this member"),
-    Flag::text("rule", None, "only what is about this placement rule, such as pd/default"),
-    Flag::text("range", None, "only what is about this key range, START..END in hex"),
+    Flag::text("store", None, "only problems of this store"),
+    Flag::text("region", None, "only problems of this region"),
+    Flag::text("member", None, "only problems of this member"),
+    Flag::text("rule", None, "only problems of this placement rule, such as pd/default"),
+    Flag::text("range", None, "only problems of this key range, START..END in hex"),
 ];
 
 pub fn mute() -> Command {
-    let about = "keep a known problem out of the health status for a while; it is still reported and counted";
+    let about =
+        "temporarily exclude a known problem from the health status; it is still reported and counted";
     let mute = Command::new("mute", "<code>", about, Work::Ask(ask_mute))
-        .flag(Flag::text("for", Some("1h"), "for how long, such as 30m or 2d; at most 7d"))
-        .flag(Flag::text("by", None, "who mutes it; the user's name by default"));
+        .flag(Flag::text("for", Some("1h"), "how long to mute it, such as 30m or 2d (at most 7d)"))
+        .flag(Flag::text("by", None, "who is muting it (default: the current user)"));
     SUBJECTS.into_iter().fold(mute, Command::flag)
 }
 
 pub fn unmute() -> Command {
-    let unmute = Command::new("unmute", "<code>", "take a mute back", Work::Ask(ask_unmute));
+    let unmute = Command::new("unmute", "<code>", "remove a mute", Work::Ask(ask_unmute));
     SUBJECTS.into_iter().fold(unmute, Command::flag)
 }
 
@@ -36,7 +37,7 @@ fn ask_mute(args: &Args) -> Result<ApiRequest, Failure> {
     let [code] = args.exactly()?;
     let duration = args.flag("for").unwrap_or_default();
     let time = humantime::parse_duration(duration).map_err(|error| {
-        Failure::typed(format!("--for is {duration:?}: {error}\n")).advise("such as --for 30m, 1h or 2d")
+        Failure::typed(format!("--for is {duration:?}: {error}\n")).advise("for example, --for 30m, 1h or 2d")
     })?;
     let user = std::env::var("USER").ok().filter(|name| !name.is_empty());
     let by = args.flag("by").map(str::to_owned).or(user).unwrap_or_else(|| "pd-ctl".to_owned());

@@ -166,12 +166,12 @@ fn transfer_region(args: &Args) -> Result<ApiRequest, Failure> {
             Some(role) if roles.len() < stores.len() => {
                 roles.push(role);
             }
-            Some(role) => return Err(Failure::typed(format!("{role} stands behind no store\n"))),
+            Some(role) => return Err(Failure::typed(format!("{role} must follow a store ID\n"))),
             None => stores.push(number(word)?),
         }
     }
     if !roles.is_empty() && roles.len() != stores.len() {
-        return Err(Failure::typed("either all stores have a role behind them, or none\n"));
+        return Err(Failure::typed("give a role after every store ID, or after none\n"));
     }
     let mut body = json!({ "name": "transfer-region", "region_id": number(region)?, "to_store_ids": stores });
     if !roles.is_empty() {
@@ -205,7 +205,7 @@ fn split(args: &Args) -> Result<ApiRequest, Failure> {
         }
         _ => {
             return Err(Failure::typed("Error: unknown policy\n")
-                .advise("policies are scan, approximate, and usekey with --keys=HEX,HEX"));
+                .advise("valid policies are scan, approximate, and usekey with --keys=HEX,HEX"));
         }
     };
     Ok(ApiRequest::post("/pd/api/v1/operators", body))

@@ -191,7 +191,6 @@ async fn get_bundle(session: Session, args: Args) -> Result<Answer, Failure> {
     write_out(get.send(&session).await?, &args, "rule group")
 }
 
-/// Sets the rules in a file.
 fn save_rules(args: &Args) -> Result<ApiRequest, Failure> {
     args.exactly::<0>()?;
     Ok(save("rules/batch", rule_file::batch(args.flag("in").unwrap_or_default())?))
@@ -216,7 +215,7 @@ fn set_bundle(args: &Args) -> Result<ApiRequest, Failure> {
     let id = match (args.word(0), bundle.group_id.as_str()) {
         (None, "") => {
             let failure = Failure::local(format!("{file} has no group_id\n"));
-            return Err(failure.advise("add the field, or name the group: `rule-bundle set ID`"));
+            return Err(failure.advise("add the field, or pass the group's ID: `rule-bundle set ID`"));
         }
         (Some(id), "") | (None, id) => id,
         (Some(id), in_file) if id == in_file => id,
@@ -257,7 +256,7 @@ fn given<'a>(args: &'a Args, flag: &str) -> Option<&'a str> {
 fn write_out(answer: Answer, args: &Args, what: &str) -> Result<Answer, Failure> {
     let Some(file) = given(args, "out") else { return Ok(answer) };
     std::fs::write(file, answer.text.trim_end()).map_err(|error| {
-        Failure::local(format!("{file}: {error}\n")).advise("choose another file by --out FILE")
+        Failure::local(format!("{file}: {error}\n")).advise("choose another file with --out FILE")
     })?;
     Ok(Answer::words(format!("{what} saved to file {file}\n")))
 }

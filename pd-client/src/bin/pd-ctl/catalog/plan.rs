@@ -14,24 +14,24 @@ use crate::{table, units, why};
 
 /// PD may plan for 10 s, after it has copied all Regions.
 const TIMEOUT: Duration = Duration::from_secs(40);
-const LIMIT: Flag = Flag::text("limit", None, "with this store limit, in replicas per minute");
+const LIMIT: Flag = Flag::text("limit", None, "assume this store limit, in replicas per minute");
 
 pub fn command() -> Command {
     Command::group(
         "plan",
-        "tell what would move after a change, and how long it would take",
+        "predict what a change would move, and how long it would take",
         vec![
             Command::new(
                 "drain",
                 "<store_id>...",
-                "tell what the removal of stores would move",
+                "predict what would move if stores were removed",
                 Work::Flow(|session, args| Box::pin(with_stores(session, args, "drain"))),
             )
             .flag(LIMIT),
             Command::new(
                 "join",
                 "[count]",
-                "tell what would move to new stores",
+                "predict what would move to new stores",
                 Work::Flow(|session, args| Box::pin(join(session, args))),
             )
             .flag(Flag::text("labels", None, "the labels of the new stores, such as zone=z1,host=h1"))
@@ -39,26 +39,26 @@ pub fn command() -> Command {
             Command::new(
                 "limit",
                 "<rate>",
-                "tell how long the present work takes with another store limit",
+                "predict how long the pending work would take with another store limit",
                 Work::Flow(|session, args| Box::pin(limit(session, args))),
             ),
             Command::new(
                 "lose",
                 "<store_id>...",
-                "tell what the loss of stores would move",
+                "predict what would move if stores were lost",
                 Work::Flow(|session, args| Box::pin(with_stores(session, args, "lose"))),
             )
             .flag(LIMIT),
             Command::new(
                 "rule",
                 "<file>",
-                "tell what the placement rules in a file would move",
+                "predict what the placement rules in a file would move",
                 Work::Flow(|session, args| Box::pin(rule(session, args))),
             ),
             Command::new(
                 "set",
                 "<option> <value>",
-                "tell what a change of the configuration would move",
+                "predict what a configuration change would move",
                 Work::Flow(|session, args| Box::pin(set(session, args))),
             )
             .flag(LIMIT),

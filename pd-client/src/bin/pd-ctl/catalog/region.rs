@@ -18,7 +18,6 @@ pub const JQ: Flag = Flag::text("jq", None, "jq query");
 const NO_FORWARD: Flag =
     Flag::switch("no-forward", None, "ask the member itself, even if it is not the leader");
 
-/// Number of Regions in each page of `scan`.
 const PAGE: usize = 1024;
 
 /// Number of Regions that the `top..` commands list if no limit is given.
@@ -169,7 +168,8 @@ fn of_store(args: &Args) -> Result<ApiRequest, Failure> {
     const KINDS: [&str; 4] = ["all", "leader", "learner", "pending"];
     let typed = args.flag("type").unwrap_or("all");
     let kind = input::find(typed, &KINDS, |kind| kind).ok_or_else(|| {
-        Failure::typed(format!("unknown type {typed}\n")).advise("types are all, leader, learner and pending")
+        Failure::typed(format!("unknown type {typed}\n"))
+            .advise("valid types are all, leader, learner and pending")
     })?;
     Ok(list(
         args,

@@ -13,14 +13,14 @@ pub fn key(args: &Args, text: &str) -> Result<Vec<u8>, Failure> {
         "raw" => Ok(text.as_bytes().to_vec()),
         "encode" => key_text::unescaped(text).ok_or_else(|| {
             Failure::typed(format!("Error:  invalid escape in {text:?}\n"))
-                .advise("escapes are \\n \\r \\t \\a \\b \\f \\v \\\\ \\' \\\" \\xHH and \\OOO")
+                .advise("valid escapes are \\n \\r \\t \\a \\b \\f \\v \\\\ \\' \\\" \\xHH and \\OOO")
         }),
         "hex" => key_text::from_hex(text).map_err(|wrong| {
             Failure::typed(format!("Error:  encoding/hex: {wrong}\n"))
-                .advise("give hexadecimal digits, or say --format=raw or --format=encode")
+                .advise("write the key in hexadecimal, or pass --format=raw or --format=encode")
         }),
         _ => Err(Failure::typed(format!("Error:  unknown format {format}\n"))
-            .advise("formats are raw, encode and hex")),
+            .advise("valid formats are raw, encode and hex")),
     }
 }
 

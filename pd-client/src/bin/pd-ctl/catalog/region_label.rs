@@ -9,7 +9,7 @@ const PATH: &str = "/pd/api/v1/config/region-label";
 pub fn command() -> Command {
     Command::group(
         "region-label",
-        "label rules of key ranges",
+        "manage the rules that label key ranges",
         vec![
             Command::new("show", "[id]", "show all label rules, or one", Work::Ask(show)),
             Command::new("delete", "<id>", "delete a label rule", Work::Ask(delete)),

@@ -14,7 +14,12 @@ pub fn command() -> Command {
         "resource manager controller config commands",
         vec![
             Command::new("show", "", "show the controller config", Work::Ask(show)),
-            Command::new("set", "<item> <value>", "change an item of the controller config", Work::Ask(set)),
+            Command::new(
+                "set",
+                "<item> <value>",
+                "change a setting in the controller config",
+                Work::Ask(set),
+            ),
         ],
     );
     let config = Command::group("config", "config commands of the resource manager", vec![controller]);

@@ -35,22 +35,26 @@ const DUMPED: [(&str, &str); 3] = [
 pub fn command() -> Command {
     Command::group(
         "snapshot",
-        "save the state of PD in a file, and start a new group from it",
+        "back up PD's state to a file, or restore it",
         vec![
             Command::new(
                 "save",
                 "<file>",
-                "save the state of PD in a file",
+                "save PD's state to a file",
                 Work::Flow(|session, args| Box::pin(save(session, args))),
             ),
-            Command::new("check", "<file>", "check a saved file", Work::Local(check)),
+            Command::new("check", "<file>", "verify a snapshot file", Work::Local(check)),
             Command::new(
                 "restore",
                 "<file> --data-dir <folder>",
-                "put a saved file into the new data folder of the first member of a new group",
+                "restore a snapshot into the data directory of a new group's first member",
                 Work::Local(restore),
             )
-            .flag(Flag::text("data-dir", None, "the data folder, which must be empty or absent")),
+            .flag(Flag::text(
+                "data-dir",
+                None,
+                "the data directory, which must be empty or not exist",
+            )),
             Command::new(
                 "dump",
                 "<folder>",
@@ -82,7 +86,7 @@ async fn save(session: Session, args: Args) -> Result<Answer, Failure> {
                 draft.keep(&path).map_err(|error| failed(&path, &error))?;
                 let note = match source.leads {
                     true => "",
-                    false => "\nnote: no leader was asked, so the newest changes can be missing",
+                    false => "\nnote: no leader was asked, so the most recent changes may be missing",
                 };
                 return Ok(Answer::words(format!("{}: {text}{note}\n", path.display())));
             }
@@ -127,7 +131,6 @@ struct Source {
 
 /// Why a snapshot did not arrive.
 enum Interrupted {
-    /// The file cannot be written.
     Here(io::Error),
     There(String),
 }
@@ -144,7 +147,6 @@ impl Source {
         Ok(Source { endpoint: endpoint.to_owned(), client, leads })
     }
 
-    /// Writes the snapshot into a file, as it arrives.
     async fn receive(&mut self, file: &mut File) -> Result<(), Interrupted> {
         let there = |status: Status| Interrupted::There(status.message().to_owned());
         let late = |elapsed| Interrupted::There(late(elapsed));
@@ -158,7 +160,7 @@ impl Source {
 }
 
 fn late(_: Elapsed) -> String {
-    format!("no answer for {} s", SILENCE.as_secs())
+    format!("no response for {} s", SILENCE.as_secs())
 }
 
 fn check(args: &Args) -> Result<Answer, Failure> {
@@ -181,10 +183,9 @@ fn restore(args: &Args) -> Result<Answer, Failure> {
         Ok(()) | Err(_) => {}
     }
     if let Some(found) = content(&folder).map_err(|error| failed(&folder, &error))? {
-        let words = format!("{} is not empty: it has {found}\n", folder.display());
-        return Err(
-            Failure::typed(words).advise("name a new folder; a member never gets back to an older state")
-        );
+        let words = format!("{} is not empty: it contains {found}\n", folder.display());
+        return Err(Failure::typed(words)
+            .advise("choose a new directory, because an existing member cannot be rolled back"));
     }
     let mut draft = Draft::new(&target)?;
     let copied = File::open(path).and_then(|mut saved| io::copy(&mut saved, &mut draft.file));
@@ -208,7 +209,6 @@ fn content(folder: &Path) -> io::Result<Option<String>> {
     Ok(None)
 }
 
-/// Checks a snapshot and describes its content.
 fn describe(path: &Path) -> io::Result<String> {
     let (head, records) = check_snapshot(BufReader::new(File::open(path)?))?;
     Ok(format!("cluster {}, revision {}, {records} records", head.cluster_id, head.revision))

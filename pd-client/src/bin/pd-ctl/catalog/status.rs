@@ -10,7 +10,7 @@ use crate::session::Session;
 use crate::{table, units};
 
 pub fn command() -> Command {
-    let about = "show the health of the cluster (exit code: 2 at risk or down, 1 degraded or blocked, 3 nobody answers)";
+    let about = "show the health of the cluster (exits with 1 if degraded or blocked, 2 if at risk or down, 3 if unreachable)";
     Command::new("status", "", about, Work::Flow(|session, args| Box::pin(status(session, args))))
 }
 
@@ -30,7 +30,7 @@ fn text(health: &Health, now_ms: u64) -> String {
         text.push_str(&format!("  {missing_reports}\n"));
     }
     if health.bootstrapped == Some(false) {
-        text.push_str("  the cluster is empty: it begins when its first store starts\n");
+        text.push_str("  the cluster is empty: it is bootstrapped when its first store starts\n");
     }
     for check in &health.checks {
         text.push_str(&line(check, now_ms));
@@ -112,7 +112,6 @@ mod tests {
     use super::{tabled, text};
     use crate::health::missing_reports;
 
-    /// The leader's health status, with one check.
     fn health(verdict: Severity, check: Check) -> Health {
         Health {
             verdict,

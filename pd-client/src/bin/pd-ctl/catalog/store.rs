@@ -16,7 +16,7 @@ const STATE: Flag = Flag::list("state", "state filter, such as Up,Offline,Tombst
 const LOST: Flag = Flag::switch(
     "lost",
     None,
-    "the data of the store is lost for good; its address is free for another store at once",
+    "the store's data is permanently lost, so another store may use its address immediately",
 );
 const NO_NUMBER: &str = "store_id should be a number";
 
@@ -84,7 +84,6 @@ pub fn command() -> Command {
         ])
 }
 
-/// The command `stores`, which older scripts use.
 pub fn deprecated() -> Command {
     let (show_limit, set_limit) = store_limit::deprecated();
     let beneath = vec![
@@ -128,7 +127,7 @@ const STATES: [(&str, &str); 3] = [("Up", "state=0"), ("Offline", "state=1"), ("
 fn state(name: &str) -> Result<&'static str, Failure> {
     input::choose(name, &STATES).ok_or_else(|| {
         Failure::typed(format!("unknown state: {name}\n"))
-            .advise("states are Up, Offline and Tombstone; several with a comma between")
+            .advise("valid states are Up, Offline and Tombstone; separate several with commas")
     })
 }
 
@@ -153,10 +152,13 @@ async fn remove_store(session: &Session, id: &str, args: &Args) -> Result<Answer
         parsed(&ApiRequest::get(path.clone()).with_error_prefix(failed.clone()).send(session).await?)?;
     // The leader checks this, too. Before version 0.2 it did not.
     if store["store"]["state_name"] == "Up" {
-        return Err(Failure::typed(format!("{failed}it is not lost: it sent a heartbeat within the last 20 s\n"))
-            .advise(format!(
-                "if its process has just ended, repeat this command in 20 s; if the store still has its data: `pd-ctl store delete {id}`"
-            )));
+        return Err(Failure::typed(format!(
+            "{failed}it is not lost: it sent a heartbeat within the last 20 s\n"
+        ))
+        .advise(format!(
+            "if its process has just exited, repeat this command in 20 s. If the store still has its \
+                 data, run `pd-ctl store delete {id}`"
+        )));
     }
     ApiRequest::delete(format!("{path}?force=true&if-silent=true"))
         .with_error_prefix(failed)
@@ -185,7 +187,7 @@ async fn bring_back(session: &Session, store: &Value) -> Result<Answer, Failure>
     let id = store["id"].as_u64().unwrap_or_default();
     if store["state_name"] != "Offline" {
         return Err(Failure::typed(format!("store {id} is not offline\n"))
-            .advise("only a store that is being deleted can be called back"));
+            .advise("you can only cancel a deletion that is still in progress"));
     }
     let path = format!("/pd/api/v1/store/{id}/state?state=Up");
     let ask = ApiRequest::post(path, Value::Null)
@@ -207,7 +209,7 @@ async fn at_address(session: &Session, address: &str) -> Result<Value, Failure> 
 
 fn parsed(answer: &Answer) -> Result<Value, Failure> {
     serde_json::from_str(&answer.text)
-        .map_err(|error| Failure::local(format!("the stores have an unexpected format: {error}\n")))
+        .map_err(|error| Failure::local(format!("the store list has an unexpected format: {error}\n")))
 }
 
 fn label(args: &Args) -> Result<ApiRequest, Failure> {
@@ -242,7 +244,7 @@ fn pairs(words: &[String]) -> Result<Map<String, Value>, Failure> {
             on_stderr: true,
             ..Failure::typed("Failed: invalid arguments, expect <key> <value> [key value]...\n")
         }
-        .advise("labels are written key=value, several with a space between")),
+        .advise("write labels as key=value, separated by spaces")),
     }
 }
 

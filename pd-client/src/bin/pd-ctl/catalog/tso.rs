@@ -7,7 +7,6 @@ use crate::answer::Answer;
 use crate::command::{Args, Command, Work};
 use crate::failure::Failure;
 
-/// Number of bits in the logical part of a timestamp.
 const LOGICAL_BITS: u32 = 18;
 
 pub fn command() -> Command {

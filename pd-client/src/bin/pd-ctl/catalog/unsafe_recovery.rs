@@ -13,7 +13,7 @@ pub fn command() -> Command {
     let remove = Command::new(
         "remove-failed-stores",
         "<store_id>[,<store_id>]...",
-        "give up stores that are lost for good, and recover their regions; newest data may be lost",
+        "remove permanently failed stores and recover their regions; recent writes may be lost",
         Work::Ask(remove),
     );
     Command::group(
@@ -30,25 +30,21 @@ pub fn command() -> Command {
                     ),
                     Command::new("abort", "", "abort the recovery", Work::Ask(abort)),
                 ])
-                .persistent_flag(Flag::text(
-                    "timeout",
-                    Some("300"),
-                    "longest time of the recovery, in seconds",
-                ))
+                .persistent_flag(Flag::text("timeout", Some("300"), "timeout of the recovery, in seconds"))
                 .persistent_flag(Flag::text(
                     "plan-execution-timeout",
                     Some("60"),
-                    "time after which a store gets its plan again, in seconds",
+                    "how long to wait before resending a plan to a store, in seconds",
                 ))
                 .persistent_flag(Flag::switch(
                     "disable-paranoid-check",
                     None,
-                    "remove old replicas that have keys of lost regions",
+                    "remove stale replicas that overlap lost regions",
                 ))
                 .persistent_flag(Flag::switch(
                     "auto-detect",
                     None,
-                    "give up all stores that send no heartbeats, and recover regions with damaged logs",
+                    "remove all stores that send no heartbeats, and recover regions with damaged logs",
                 )),
         ],
     )

@@ -11,19 +11,23 @@ use crate::why;
 pub fn command() -> Command {
     Command::group(
         "why",
-        "tell why something happens to a region or a store, or does not",
+        "explain what the scheduler is doing with a region or store, and why",
         vec![
             Command::new(
                 "region",
                 "<region_id> [--store=<store_id>]",
-                "tell why of a region",
+                "explain the placement and scheduling of a region",
                 Work::Flow(|session, args| Box::pin(explain(session, args, "region"))),
             )
-            .flag(Flag::text("store", None, "tell why this store gets no replica of the region")),
+            .flag(Flag::text(
+                "store",
+                None,
+                "explain why this store gets no replica of the region",
+            )),
             Command::new(
                 "store",
                 "<store_id>",
-                "tell why of a store",
+                "explain the state and scheduling of a store",
                 Work::Flow(|session, args| Box::pin(explain(session, args, "store"))),
             ),
         ],

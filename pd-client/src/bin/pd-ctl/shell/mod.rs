@@ -39,7 +39,7 @@ pub fn run(runtime: &Runtime, outer: &Args) -> u8 {
     let history = match history::file() {
         Ok(file) => Some(file),
         Err(error) => {
-            eprintln!("hint: this session's lines are not kept: {error}");
+            eprintln!("hint: this session's history will not be saved: {error}");
             None
         }
     };
@@ -56,7 +56,7 @@ pub fn run(runtime: &Runtime, outer: &Args) -> u8 {
             Err(ReadlineError::Interrupted) => continue,
             Err(ReadlineError::Eof) => break,
             Err(error) => {
-                eprintln!("cannot read on: {error}");
+                eprintln!("cannot read the next line: {error}");
                 code = FAILED;
                 break;
             }

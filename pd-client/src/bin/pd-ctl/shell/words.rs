@@ -24,7 +24,7 @@ pub fn split(line: &str) -> Result<Vec<String>, String> {
             }
             '\\' => match letters.next() {
                 Some(kept) => word.get_or_insert_default().push(kept),
-                None => return Err("nothing stands behind the backslash at the end".to_owned()),
+                None => return Err("the line ends with a backslash".to_owned()),
             },
             space if space.is_whitespace() => words.extend(word.take()),
             other => word.get_or_insert_default().push(other),

@@ -15,7 +15,6 @@ pub struct ClusterData {
     pub stores: BTreeMap<u64, StoreRow>,
     pub operators: BTreeMap<u64, OperatorRow>,
     pub members: BTreeMap<String, MemberRow>,
-    /// The key space.
     pub map: KeyMap,
     /// When a leader last reported the rows, in ms since 1970 by the members' clocks.
     pub rows_ms: Option<u64>,
@@ -88,11 +87,11 @@ impl ClusterData {
         if let (Some(old), Some(new)) = (&before, &health.leader)
             && old != new
         {
-            self.change = Some(format!("{old} led, now {new} leads (term {})", health.term));
+            self.change = Some(format!("the leader changed from {old} to {new} (term {})", health.term));
         } else if let (Some(old), None) = (&before, &health.leader) {
-            self.change = Some(format!("{old} led, now nobody does"));
+            self.change = Some(format!("{old} lost leadership, and there is no leader"));
         } else if let (None, Some(_), Some(new)) = (&before, &self.change, &health.leader) {
-            self.change = Some(format!("{new} leads since term {}", health.term));
+            self.change = Some(format!("{new} became the leader in term {}", health.term));
         }
         if health.leader.is_some() && self.rows_ms.is_some() {
             // Rows that have not changed are not sent again.
@@ -117,14 +116,12 @@ impl ClusterData {
         Some(by_members + now_ms.saturating_sub(self.received_ms))
     }
 
-    /// Stores that are not removed.
     pub fn live_stores(&self) -> impl Iterator<Item = &StoreRow> {
         let is_gone =
             |store: &StoreRow| store.state == StoreState::Tombstone || store.node_state == NodeState::Removed;
         self.stores.values().filter(move |store| !is_gone(store))
     }
 
-    /// Operators that are running or waiting.
     pub fn open_operators(&self) -> impl Iterator<Item = &OperatorRow> {
         self.operators.values().filter(|operator| operator.state.is_open())
     }
@@ -188,10 +185,10 @@ mod tests {
         let mut cluster_data = ClusterData::default();
         for (leader, term, change) in [
             (Some("pd-1"), 3, None),
-            (None, 3, Some("pd-1 led, now nobody does")),
-            (None, 3, Some("pd-1 led, now nobody does")),
-            (Some("pd-2"), 4, Some("pd-2 leads since term 4")),
-            (Some("pd-2"), 4, Some("pd-2 leads since term 4")),
+            (None, 3, Some("pd-1 lost leadership, and there is no leader")),
+            (None, 3, Some("pd-1 lost leadership, and there is no leader")),
+            (Some("pd-2"), 4, Some("pd-2 became the leader in term 4")),
+            (Some("pd-2"), 4, Some("pd-2 became the leader in term 4")),
         ] {
             let health = Health { leader: leader.map(str::to_owned), term, ..Health::default() };
             take(&mut cluster_data, "health", json!(health));

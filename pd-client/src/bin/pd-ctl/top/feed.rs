@@ -35,7 +35,6 @@ const TOPICS: &str = "health,stores,operators,members";
 
 #[derive(Debug)]
 pub enum FeedEvent {
-    /// New data for a topic.
     Event(Event),
     /// No data arrives at the moment, for this reason.
     Broken(String),

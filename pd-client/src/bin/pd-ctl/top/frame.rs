@@ -364,7 +364,6 @@ fn shortened(line: Line<'static>, width: usize, theme: Theme) -> Line<'static> {
     Line::from(spans)
 }
 
-/// Cuts a text off at the width of the screen.
 pub fn clipped(text: &str, width: usize) -> String {
     text.chars().take(width).collect()
 }

@@ -43,11 +43,13 @@ const USUAL_SIZE: (u16, u16) = (80, 24);
 
 pub fn command() -> Command {
     let work = Work::Flow(|session, args| Box::pin(top(session, args)));
-    Command::new("top", "", "watch the cluster (exit code of one frame: as status)", work).flag(Flag::switch(
-        "once",
-        None,
-        "one plain frame, also on a terminal",
-    ))
+    Command::new(
+        "top",
+        "",
+        "watch the cluster live (a single frame exits with the same code as `status`)",
+        work,
+    )
+    .flag(Flag::switch("once", None, "print one frame of plain text, even on a terminal"))
 }
 
 async fn top(session: Session, args: Args) -> Result<Answer, Failure> {
@@ -108,7 +110,6 @@ fn plain_frame(
     Ok(body.iter().filter(|line| !line.is_empty()).map(|line| format!("{line}\n")).collect())
 }
 
-/// The text on the screen, line by line.
 fn lines(terminal: &Terminal<TestBackend>) -> Vec<String> {
     let buffer = terminal.backend().buffer();
     let row = |y| (0..buffer.area.width).map(|x| buffer[(x, y)].symbol()).collect::<String>();
@@ -201,7 +202,6 @@ fn ask(session: &Session, kind: &'static str, id: u64, (question, answer): (u64,
     });
 }
 
-/// URL of the web page that shows the same.
 fn page_url(session: &Session, page: screen::Page) -> String {
     let endpoint = session.http.endpoints().first().map_or("", String::as_str);
     format!("{endpoint}/dashboard/{}", page.fragment())

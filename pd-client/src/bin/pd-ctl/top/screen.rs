@@ -4,14 +4,12 @@ use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use super::cluster_data::ClusterData;
 
-/// The content of the middle of the screen.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Page {
     #[default]
     Overview,
     Stores,
     Operators,
-    /// The key space.
     Keys,
     Members,
 }
@@ -32,13 +30,9 @@ impl Page {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Screen {
     pub page: Page,
-    /// The selected row.
     pub row: usize,
-    /// Whether the displayed data is frozen.
     pub paused: bool,
-    /// The text typed after `/`.
     pub search: Option<String>,
-    /// The lines of the open pane.
     pub pane: Option<Vec<String>>,
     /// Number of the pane's lines above the visible part.
     pub scroll: usize,
@@ -52,31 +46,28 @@ pub struct Screen {
     awaited: Option<u64>,
 }
 
-/// An action outside the screen that a key requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum UserAction {
     Quit,
     /// Show the reasons for a `region` or a `store`.
     Why(&'static str, u64),
-    /// Copy the URL of the web page.
     Copy(Page),
 }
 
 const HELP: [&str; 10] = [
     "g o  overview     g s  stores       g p  operators",
     "g k  key space    g m  members",
-    "j k  down and up through the rows, or through these lines (arrows do, too)",
-    "w    why: of the row that is pointed at (Enter does, too)",
-    "/    search: an id of a region, `store 4`, or a part of an address",
-    "Space  hold the picture still, or let it go on",
-    "y    copy the address of the web page that shows the same",
+    "j k  move down and up, or scroll this text (also arrow keys)",
+    "w    explain the selected row (also Enter)",
+    "/    search for a region ID, `store 4`, or part of an address",
+    "Space  pause or resume updates",
+    "y    copy the URL of this view in the web page",
     "Esc  close",
     "q    quit",
-    "Words and shapes say the same as colours. What is old says how old.",
+    "Words and shapes repeat what colours show. Stale data shows its age.",
 ];
 
 impl Screen {
-    /// The overview without a selected row.
     pub fn without_selection() -> Screen {
         Screen { row: usize::MAX, ..Screen::default() }
     }
@@ -148,7 +139,7 @@ impl Screen {
             KeyCode::Char('k') => Page::Keys,
             KeyCode::Char('m') => Page::Members,
             _ => {
-                self.notice = Some("behind g come o s p k m".to_owned());
+                self.notice = Some("after g, press o, s, p, k or m".to_owned());
                 return None;
             }
         };
@@ -186,7 +177,7 @@ impl Screen {
         let found = cluster_data.live_stores().position(|store| store.address.contains(text));
         match found {
             Some(row) => (self.page, self.row) = (Page::Stores, row),
-            None => self.notice = Some(format!("nothing is called {text:?}")),
+            None => self.notice = Some(format!("nothing matches {text:?}")),
         }
         None
     }
@@ -207,7 +198,7 @@ impl Screen {
             Page::Members => None,
         };
         if action.is_none() {
-            self.notice = Some("there is nothing to ask about in this row".to_owned());
+            self.notice = Some("this row has nothing to explain".to_owned());
         }
         action
     }

@@ -12,7 +12,6 @@ const WARM: u8 = 85;
 /// Ten colours from dark to bright. The steps look even, also for colour-blind people.
 const RAMP: [u8; 10] = [17, 18, 24, 60, 66, 102, 143, 179, 221, 229];
 
-/// One column of the row.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Cell {
     heat: Option<u8>,
@@ -29,7 +28,6 @@ pub fn line(map: &KeyMap, width: usize, theme: Theme) -> Line<'static> {
     Line::from(cells.into_iter().map(|cell| letter(cell, theme)).collect::<Vec<_>>())
 }
 
-/// The meaning of the characters.
 pub fn legend(theme: Theme) -> &'static str {
     match (theme.unicode, theme.colour) {
         (true, true) => "above: writes, dark to bright   below: trouble (orange), moving (yellow)",

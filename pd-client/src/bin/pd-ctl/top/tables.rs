@@ -10,7 +10,6 @@ use super::screen::Screen;
 use super::theme::{Theme, Tone};
 use crate::units;
 
-/// Shown for an unknown number.
 const UNKNOWN: &str = "?";
 
 /// Stores, in at most `lines` lines.

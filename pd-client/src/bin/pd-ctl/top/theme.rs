@@ -3,7 +3,6 @@
 use api::{Liveness, NodeState, Severity};
 use ratatui::style::{Color, Modifier, Style};
 
-/// The capabilities of the terminal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Theme {
     pub colour: bool,

@@ -61,7 +61,6 @@ pub struct Bundle {
     rules: Vec<Rule>,
 }
 
-/// What a file contains.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Content {
     Rule,

@@ -26,7 +26,6 @@ pub const LAST_ID_MAX: u64 = 1 << 40;
 /// The combined data of all stores that answered.
 #[derive(Debug, Default)]
 pub struct ClusterFacts {
-    /// The ID of the cluster.
     pub id: u64,
     /// The stores that answered, by their IDs.
     pub stores: BTreeMap<u64, AnsweringStore>,
@@ -37,7 +36,6 @@ pub struct ClusterFacts {
     regions: HashMap<u64, NewestRegion>,
 }
 
-/// A store that answered.
 #[derive(Debug)]
 pub struct AnsweringStore {
     pub address: String,
@@ -90,7 +88,6 @@ impl ClusterFacts {
         }
     }
 
-    /// Number of Regions.
     pub fn regions(&self) -> usize {
         self.regions.len()
     }

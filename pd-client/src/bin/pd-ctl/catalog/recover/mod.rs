@@ -37,15 +37,15 @@ pub fn command() -> Command {
     Command::new(
         "recover",
         "<file> --stores <addresses>",
-        "write a snapshot of PD from what the stores know, if nothing else is left of PD",
+        "rebuild a PD snapshot from the stores, after all of PD's data was lost",
         Work::Flow(|session, args| Box::pin(recover(session.http.tls().clone(), args))),
     )
-    .flag(Flag::text("stores", None, "all stores, HOST:PORT,HOST:PORT, at which they reach each other"))
-    .flag(Flag::text("without", None, "IDs of stores that cannot answer, such as 4,7"))
+    .flag(Flag::text("stores", None, "advertised addresses of all stores, as HOST:PORT,HOST:PORT"))
+    .flag(Flag::text("without", None, "IDs of unreachable stores, such as 4,7"))
     .flag(Flag::text(
         "cluster-id",
         None,
-        "instead of --stores, if all stores were restarted and wait for PD",
+        "use this instead of --stores if all stores were restarted and are waiting for PD",
     ))
 }
 
@@ -54,8 +54,8 @@ async fn recover(tls: Tls, args: Args) -> Result<Answer, Failure> {
     let path = Path::new(path);
     refuse_existing(path)?;
     match (args.flag("stores"), args.flag("cluster-id")) {
-        (Some(_), Some(_)) => Err(Failure::typed("--stores and --cluster-id exclude each other\n")
-            .advise("stores that run know more than the ID of their cluster, so prefer --stores")),
+        (Some(_), Some(_)) => Err(Failure::typed("--stores and --cluster-id cannot be used together\n")
+            .advise("prefer --stores, because running stores know more than the cluster ID")),
         (stores, None) => {
             let (addresses, without) = (addresses(stores.unwrap_or_default())?, args.flag("without"));
             from_stores(path, &tls, addresses, &ids(without.unwrap_or_default())?).await
@@ -95,21 +95,24 @@ async fn from_stores(
 /// For stores that were restarted: they answer nothing until they find a PD of their cluster.
 fn from_id(path: &Path, cluster_id: u64) -> Result<Answer, Failure> {
     if cluster_id == 0 {
-        return Err(Failure::typed("no cluster has the ID 0\n").advise("the log of each store names the ID"));
+        return Err(Failure::typed("0 is not a valid cluster ID\n")
+            .advise("you can find the cluster ID in the log of any store"));
     }
     write(path, cluster_id, records_without_stores(cluster_id))?;
     let words = format!(
-        "{} has the ID of cluster {cluster_id}. IDs continue above {LAST_ID_MAX}, and timestamps at the clock.\n",
+        "{} has the ID of cluster {cluster_id}. IDs continue above {LAST_ID_MAX}, and timestamps continue \
+         from the current time.\n",
         path.display()
     );
-    let note = "stores that wait for PD register again by themselves; restart those that do not".to_owned();
+    let note =
+        "stores that are waiting for PD register again automatically; restart any that do not".to_owned();
     let data = json!({ "cluster_id": cluster_id.to_string(), "last_id": LAST_ID_MAX });
     Ok(Answer::with_json(words + &ending(path, &[note]), data.to_string()))
 }
 
 /// Reads the addresses of the stores. They become the addresses in PD's records, so each needs its port.
 fn addresses(list: &str) -> Result<Vec<String>, Failure> {
-    let expected = "--stores takes HOST:PORT,HOST:PORT, the addresses at which the stores reach each other";
+    let expected = "--stores expects the advertised addresses of the stores, as HOST:PORT,HOST:PORT";
     if list.trim().is_empty() {
         return Err(Failure::typed("--stores is missing\n").advise(expected));
     }
@@ -143,7 +146,8 @@ async fn ask_all(tls: &Tls, addresses: Vec<String>) -> Result<ClusterFacts, Fail
     if problems.is_empty() {
         return Ok(cluster);
     }
-    let advice = "nothing was written; name all stores of one cluster. Leave out those that cannot answer (--without ID). If all of them were restarted and wait for PD, name their cluster instead (--cluster-id ID)";
+    let advice = "nothing was written; list all stores of one cluster, and exclude unreachable ones with --without ID. \
+        If all stores were restarted and are waiting for PD, use --cluster-id ID instead";
     Err(Failure::local(format!("{}\n", problems.join("\n"))).advise(advice))
 }
 
@@ -158,7 +162,7 @@ fn refuse_forgotten(missing: &BTreeMap<u64, u64>, without: &BTreeSet<u64>) -> Re
     let all: Vec<String> = missing.keys().map(u64::to_string).collect();
     let words = format!("not all stores were named: {}\n", forgotten.join(", "));
     Err(Failure::typed(words).advise(format!(
-        "nothing was written; add them to --stores, or add --without {} if they cannot answer",
+        "nothing was written; add them to --stores, or add --without {} if they are unreachable",
         all.join(",")
     )))
 }
@@ -188,7 +192,7 @@ fn text(path: &Path, cluster: &ClusterFacts, missing: &BTreeMap<u64, u64>, now_m
         text.push_str(&format!("  newest timestamp {}\n", units::moment(cluster.newest_ms())));
     }
     text.push_str(&format!("  max-replicas {}, as most Regions have\n", cluster.replicas()));
-    let restart = "restart each store before you switch scheduling on, so that it reports its labels";
+    let restart = "restart each store before you enable scheduling, so that it reports its labels";
     let mut notes = vec![restart.to_owned()];
     notes.extend(missing.iter().map(|(id, regions)| {
         format!(
@@ -198,7 +202,7 @@ fn text(path: &Path, cluster: &ClusterFacts, missing: &BTreeMap<u64, u64>, now_m
     notes.extend(cluster.ahead_ms(now_ms).map(|ahead_ms| {
         let ahead = units::duration(ahead_ms);
         format!(
-            "timestamps are {ahead} ahead of this clock; if it is right, start pd-server with --accept-clock"
+            "timestamps are {ahead} ahead of this clock; if the clock is correct, start pd-server with --accept-clock"
         )
     }));
     text + &ending(path, &notes)
@@ -208,7 +212,7 @@ fn text(path: &Path, cluster: &ClusterFacts, missing: &BTreeMap<u64, u64>, now_m
 fn ending(path: &Path, notes: &[String]) -> String {
     let lost: String = LOST.iter().map(|lost| format!("  {lost}\n")).collect();
     let notes: String = notes.iter().map(|note| format!("note: {note}\n")).collect();
-    let next = format!("next: pd-ctl snapshot restore {} --data-dir FOLDER\n", path.display());
+    let next = format!("next: pd-ctl snapshot restore {} --data-dir DIR\n", path.display());
     format!("\nlost:\n{lost}\n{notes}{next}")
 }
 

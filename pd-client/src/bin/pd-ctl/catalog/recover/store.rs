@@ -17,7 +17,6 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-/// Longest wait for a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// Longest wait for an answer. TiKV handles these calls one after another, each within milliseconds.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
@@ -33,7 +32,6 @@ const NEWEST_SEEN: &str = "tikv_concurrency_manager_max_ts ";
 /// Part of the error with which TiKV rejects `GetRegionProperties` for a Region without data.
 const EMPTY_REGION: &str = "all CFs are empty";
 
-/// The data that one store has reported.
 #[derive(Debug)]
 pub struct StoreFacts {
     pub address: String,
@@ -44,7 +42,6 @@ pub struct StoreFacts {
     pub regions: Vec<HeldRegion>,
 }
 
-/// A Region that has or had a peer on the store.
 #[derive(Debug)]
 pub struct HeldRegion {
     pub region: Region,
@@ -58,7 +55,7 @@ pub async fn ask(tls: &Tls, address: String) -> Result<StoreFacts, String> {
     let client = DebugClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
     match read(client, &address).await {
         Ok(facts) if facts.cluster_id == 0 || facts.id == 0 => {
-            Err(format!("{address}: it does not know its own ID"))
+            Err(format!("{address}: the store does not know its own ID"))
         }
         Ok(facts) => Ok(facts),
         Err(status) => Err(format!("{address}: {:?}: {}", status.code(), status.message())),
@@ -115,9 +112,8 @@ async fn region(
     Ok(Some((HeldRegion { region, is_removed }, newest)))
 }
 
-/// Waits for an answer for at most [`ANSWER_MAX`].
 async fn answer<T>(asked: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
-    let late = || Status::deadline_exceeded(format!("no answer for {} s", ANSWER_MAX.as_secs()));
+    let late = || Status::deadline_exceeded(format!("no response for {} s", ANSWER_MAX.as_secs()));
     timeout(ANSWER_MAX, asked).await.map_err(|_| late())?.map(Response::into_inner)
 }
 

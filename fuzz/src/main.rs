@@ -2,44 +2,36 @@
 
 #![cfg_attr(feature = "libfuzzer", no_main)]
 
-type Parser = fn(&[u8]);
+/// A name, the parser itself, and some valid inputs.
+type Parser = (&'static str, fn(&[u8]), &'static [&'static str]);
 
-const PARSERS: [(&str, Parser); 19] = [
-    ("config_change", pd_server::fuzz::config_change),
-    ("config_file", pd_server::fuzz::config_file),
-    ("config_value", pd_server::fuzz::config_value),
-    ("event_line", scheduler::fuzz::event_line),
-    ("handshake", pd_server::fuzz::handshake),
-    ("http_query", pd_server::fuzz::http_query),
-    ("json_body", pd_server::fuzz::json_body),
-    ("key_number", pd_server::fuzz::key_number),
-    ("log_tail", raft_core::fuzz::log_tail),
-    ("operator_body", pd_server::fuzz::operator_body),
-    ("page_prefix", dashboard::fuzz::page_prefix),
-    ("page_request", dashboard::fuzz::page_request),
-    ("path_part", pd_server::fuzz::path_part),
-    ("server_urls", pd_server::fuzz::server_urls),
-    ("state_command", pd_server::fuzz::state_command),
-    ("state_key", pd_server::fuzz::state_key),
-    ("store_body", pd_server::fuzz::store_body),
-    ("typed_key", pd_client::fuzz::typed_key),
-    ("typed_line", pd_client::fuzz::typed_line),
-];
+fn parsers() -> Vec<Parser> {
+    [
+        dashboard::fuzz::PARSERS,
+        pd_client::fuzz::PARSERS,
+        pd_http::fuzz::PARSERS,
+        pd_kv::state::fuzz::PARSERS,
+        pd_member::fuzz::PARSERS,
+        pd_records::config::fuzz::PARSERS,
+        raft_core::fuzz::PARSERS,
+    ]
+    .concat()
+}
 
-/// Returns the parser that `PARSER` names. Without one, it prints their names and ends the process.
-fn wanted() -> Parser {
+/// Returns the parser that `PARSER` names. If there is none, it lists all parsers and exits.
+fn wanted() -> fn(&[u8]) {
     let wanted = std::env::var("PARSER").unwrap_or_default();
-    if let Some((_, parser)) = PARSERS.iter().find(|(name, _)| *name == wanted) {
-        return *parser;
+    if let Some((_, parser, _)) = parsers().into_iter().find(|(name, ..)| *name == wanted) {
+        return parser;
     }
     eprintln!("Set PARSER to one of these:");
-    PARSERS.iter().for_each(|(name, _)| eprintln!("  {name}"));
+    parsers().iter().for_each(|(name, ..)| eprintln!("  {name}"));
     std::process::exit(2);
 }
 
 #[cfg(feature = "libfuzzer")]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
-    static PARSER: std::sync::LazyLock<Parser> = std::sync::LazyLock::new(wanted);
+    static PARSER: std::sync::LazyLock<fn(&[u8])> = std::sync::LazyLock::new(wanted);
     PARSER(data);
 });
 
@@ -51,4 +43,32 @@ fn main() -> std::io::Result<()> {
         parser(&std::fs::read(file)?);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::sample::{Index, select};
+    use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+
+    /// Gives each parser random bytes, and valid inputs in which one part is replaced.
+    #[test]
+    fn no_input_makes_a_parser_panic() {
+        for (name, parse, examples) in super::parsers() {
+            examples.iter().for_each(|example| parse(example.as_bytes()));
+            let config = Config { cases: 1_000, failure_persistence: None, ..Config::default() };
+            let mut runner =
+                TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
+            let case = (select(examples), any::<[Index; 2]>(), prop::collection::vec(any::<u8>(), 0..96));
+            let outcome = runner.run(&case, |(example, ends, bytes)| {
+                parse(&bytes);
+                let mut input = example.as_bytes().to_vec();
+                let [from, to] = ends.map(|end| end.index(input.len() + 1));
+                input.splice(from.min(to)..from.max(to), bytes.iter().copied().take(bytes.len() % 5));
+                parse(&input);
+                Ok(())
+            });
+            assert!(outcome.is_ok(), "{name}: {outcome:?}");
+        }
+    }
 }

@@ -3,7 +3,7 @@
 use super::tail::{FILE_HEADER_BYTES, MAGIC, Tail, examine};
 
 /// Checks the end of a log file. If it is cut as the reader says, the rest must be whole.
-pub fn log_tail(data: &[u8]) {
+fn log_tail(data: &[u8]) {
     // Most inputs should get past the header.
     for bytes in [data.to_vec(), [head(), data.to_vec()].concat()] {
         if let Tail::Unfinished { offset } = examine(&bytes, 1) {

@@ -67,7 +67,12 @@ impl Build {
 impl Program {
     fn of(artifact: &Value) -> Option<Program> {
         let package_directory = PathBuf::from(artifact["manifest_path"].as_str()?).parent()?.to_path_buf();
-        let package = package_directory.file_name()?.to_str()?;
+        // The ID ends with `#name@version`, or with `#version` if the package is named like its directory.
+        let (_, fragment) = artifact["package_id"].as_str()?.rsplit_once('#')?;
+        let package = match fragment.split_once('@') {
+            Some((name, _)) => name,
+            None => package_directory.file_name()?.to_str()?,
+        };
         let name = match artifact["target"]["kind"][0].as_str()? {
             "lib" => package.to_owned(),
             _ => format!("{package}/{}", artifact["target"]["name"].as_str()?),
@@ -114,20 +119,20 @@ mod tests {
 
     #[test]
     fn test_programs_are_named_after_package_and_target() {
-        let artifact = |kind: &str, name: &str, is_test: bool| {
-            json!({"reason": "compiler-artifact", "manifest_path": "/pd/raft-core/Cargo.toml", "executable": "/x",
-                   "target": {"kind": [kind], "name": name}, "profile": {"test": is_test}})
+        let artifact = |id: &str, kind: &str, name: &str, is_test: bool| {
+            json!({"reason": "compiler-artifact", "package_id": id, "manifest_path": "/pd/kv/Cargo.toml",
+                   "executable": "/x", "target": {"kind": [kind], "name": name}, "profile": {"test": is_test}})
         };
         let build = read(&[
-            artifact("lib", "raft_core", true),
-            artifact("bin", "tool", false),
-            artifact("test", "groups", true),
+            artifact("path+file:///pd/kv#pd-kv@0.1.0", "lib", "pd_kv", true),
+            artifact("path+file:///pd/kv#0.1.0", "bin", "tool", false),
+            artifact("path+file:///pd/kv#0.1.0", "test", "groups", true),
             json!({"reason": "compiler-message", "message": {"level": "warning"}}),
             json!({"reason": "build-finished", "success": true}),
         ])
         .unwrap();
         let names: Vec<&str> = build.programs.iter().map(|program| program.name.as_str()).collect();
-        assert_eq!(names, ["raft-core", "raft-core/groups"]);
+        assert_eq!(names, ["pd-kv", "kv/groups"]);
     }
 
     #[test]

@@ -22,9 +22,13 @@ struct BenchFlags {
     /// Measure only figures whose name contains one of these texts, separated by commas.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Compare timestamps and Regions with this other pd-server. Both run five times, in turn.
+    /// Compare the figures of a running server with this program, which may be an older pd-server or tikv/pd.
+    /// For tikv/pd, add `--only flood`.
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
+    /// How often --beside measures each of the two servers, in turn.
+    #[arg(long, default_value = "5", requires = "beside")]
+    runs: std::num::NonZeroUsize,
 }
 
 #[tokio::main]
@@ -33,7 +37,7 @@ async fn main() -> Result<()> {
     let length = Duration::from_secs(flags.seconds);
     let plan = BenchPlan { regions: flags.regions, length, only: flags.only, server: None };
     if let Some(other) = &flags.beside {
-        return bench::compare(&plan, other).await;
+        return bench::compare(&plan, other, flags.runs).await;
     }
     // <target>/<profile>/bench -> <target>/bench.json
     let program = std::env::current_exe()?;

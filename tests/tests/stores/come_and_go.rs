@@ -108,7 +108,10 @@ async fn a_store_that_was_removed_for_good_ends_and_is_not_taken_in_again() -> R
         let ended = cluster.store(3).process_mut().wait_end(TIMEOUT)?;
         let said = cluster.store(3).process().log_text()?;
         ensure!(ended.success(), "{ended}: {said}");
-        ensure!(said.contains(&format!("is of store {id}, which was removed from the cluster")), "{said}");
+        ensure!(
+            said.contains(&format!("belongs to store {id}, which was permanently removed from the cluster")),
+            "{said}"
+        );
     }
     ensure!(all().await?.iter().all(|store| store.id != id), "it was taken in again");
     cluster.passed()

@@ -9,6 +9,7 @@ pub mod etcd;
 pub mod format_1;
 pub mod membership;
 pub mod pages;
+pub mod pattern;
 pub mod playground;
 pub mod power_cut;
 pub mod real;

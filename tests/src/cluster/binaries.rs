@@ -1,6 +1,7 @@
 //! Finds the programs under test. They must lie in the same target folder and profile as the running program.
 
 use std::path::PathBuf;
+use std::process::{Command, Output};
 
 use anyhow::{Context, Result, bail};
 
@@ -14,6 +15,16 @@ pub fn store() -> Result<PathBuf> {
 
 pub fn pd_ctl() -> Result<PathBuf> {
     find("pd-ctl")
+}
+
+/// Runs `pd-ctl` with these arguments and without the caller's `PD_ADDR`.
+pub fn run_pd_ctl(arguments: &[&str]) -> Result<Output> {
+    Command::new(pd_ctl()?).args(arguments).env_remove("PD_ADDR").output().context("running pd-ctl")
+}
+
+/// Returns the standard output of a program, followed by its standard error.
+pub fn printed(output: &Output) -> String {
+    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
 fn find(name: &str) -> Result<PathBuf> {

@@ -49,6 +49,17 @@ pub async fn send(method: Method, url: &str, body: &str) -> Result<(StatusCode, 
     Ok((answer.status(), kind, answer.into_body()))
 }
 
+/// Sends a request, and fails unless the response has this status and contains this text.
+pub async fn expect(method: &str, url: &str, body: &str, status: u16, text: &str) -> Result<()> {
+    let (found, _, response) = send(method.parse()?, url, body).await?;
+    let response = String::from_utf8_lossy(&response);
+    ensure!(
+        found == status && response.contains(text),
+        "{method} {url}: expected {status} {text}, got {found} {response}"
+    );
+    Ok(())
+}
+
 /// Sends a request that may be executed twice. Repeats it for at most [`TIMEOUT`] while the answer is 503: there is no
 /// leader, or the result is unknown. On a busy machine the leader can change at any time.
 pub async fn by_leader(method: Method, url: &str, body: &str) -> Result<(StatusCode, String)> {
@@ -75,13 +86,17 @@ pub async fn add_operator(url: &str, operator: &serde_json::Value) -> Result<()>
     .await
 }
 
-/// Sends a request with a body and returns the complete response.
+/// Sends a request with a JSON body and returns the complete response.
 pub async fn whole(method: Method, url: &str, body: &str) -> Result<Response<Bytes>> {
-    let request = Request::builder()
-        .method(method.clone())
-        .uri(url)
-        .header(hyper::header::CONTENT_TYPE, "application/json")
-        .body(Full::new(Bytes::copy_from_slice(body.as_bytes())))?;
+    let request =
+        Request::builder().method(method).uri(url).header(hyper::header::CONTENT_TYPE, "application/json");
+    exchange(request.body(body.as_bytes().to_vec())?).await
+}
+
+/// Sends any request on a new connection and returns the complete response.
+pub async fn exchange(request: Request<Vec<u8>>) -> Result<Response<Bytes>> {
+    let (method, url) = (request.method().clone(), request.uri().clone());
+    let request = request.map(|body| Full::new(Bytes::from(body)));
     let exchange = async {
         let client = Client::builder(TokioExecutor::new()).build_http::<Full<Bytes>>();
         let (head, body) = client.request(request).await?.into_parts();

@@ -179,6 +179,18 @@ impl Process {
         lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
     }
 
+    /// Resets the kernel's record of the peak of resident memory, and returns the current amount in KiB.
+    pub fn reset_peak_memory(&self) -> Result<u64> {
+        std::fs::write(format!("/proc/{}/clear_refs", self.pid().context("not running")?), "5")?;
+        self.peak_memory_kib()
+    }
+
+    pub fn peak_memory_kib(&self) -> Result<u64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid().context("not running")?))?;
+        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("no VmHWM")?;
+        Ok(peak.trim_end_matches("kB").trim().parse()?)
+    }
+
     /// Fails if the log has a panic. A process that was never started has no log.
     pub fn ensure_no_panic(&self) -> Result<()> {
         if self.starts == 0 {

@@ -20,6 +20,7 @@ use super::moments::{choose, sync_points};
 use super::operation::CutOperation;
 use super::record::Recording;
 use super::trace::TimedEvent;
+use crate::pattern::matches;
 
 /// The number of cuts and how they are made.
 #[derive(Debug, Clone)]
@@ -223,15 +224,6 @@ impl<'a> Replay<'a> {
     }
 }
 
-/// Whether `name` matches `pattern`, in which `*` matches any text.
-fn matches(pattern: &str, name: &str) -> bool {
-    let Some((start, rest)) = pattern.split_once('*') else { return pattern == name };
-    let behind = name.strip_prefix(start);
-    behind.is_some_and(|name| {
-        name.char_indices().any(|(at, _)| matches(rest, &name[at..])) || matches(rest, "")
-    })
-}
-
 /// The outcome of unsynced changes in one cut.
 #[derive(Debug, Clone, Copy)]
 enum FateKind {
@@ -255,17 +247,5 @@ impl FateKind {
             FateKind::Kept => Fate::Kept,
             FateKind::Random => Fate::random(seed),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::matches;
-
-    #[test]
-    fn a_star_stands_for_any_text() {
-        assert!(matches("*/raft/*", "pd-1/raft/log/1.raftlog") && matches("*/raft/*", "pd-1/raft/"));
-        assert!(matches("*/", "pd-1/") && !matches("*/", "pd-1/member.json"));
-        assert!(matches("./", "./") && !matches("pd-1/", "pd-1/raft/"));
     }
 }

@@ -1,8 +1,6 @@
 //! Selects the recorded rows that are replayed: those whose calls this project supports. The other rows are listed with
 //! a reason. They are sent as well, and must get the answer of an unknown route.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Result, ensure};
 use serde::Deserialize;
 use serde_json::Value;
@@ -189,29 +187,4 @@ pub fn pdctl_rows() -> Result<Vec<PdCtlRow>> {
 /// Returns the rows of `pdctl.jsonl` whose command is supported.
 pub fn pdctl() -> Result<Vec<PdCtlRow>> {
     Ok(pdctl_rows()?.into_iter().filter(|row| !row.is_left_out()).collect())
-}
-
-/// Returns the rows of `http.jsonl` that succeed and are answered as recorded.
-pub fn http_done() -> Result<Vec<HttpRow>> {
-    let listed: BTreeSet<u32> = record::http_differences()?.iter().map(|difference| difference.n).collect();
-    Ok(http()?.into_iter().filter(|row| row.answer.status < 400 && !listed.contains(&row.n)).collect())
-}
-
-/// Returns the rows of `grpc.jsonl` that succeed and are answered as recorded.
-pub fn grpc_done() -> Result<Vec<Row>> {
-    let listed: BTreeSet<u32> = record::grpc_differences()?.iter().map(|difference| difference.n).collect();
-    let is_done = |row: &Row| {
-        let answers = &row.outcome.answers;
-        // A recorded stream may have stayed open until its deadline. Any other status means that the call was refused.
-        let ended = row.outcome.code == "OK" || row.outcome.code == "DEADLINE_EXCEEDED";
-        ended && !answers.is_empty() && answers.iter().all(|answer| answer.pointer("/header/error").is_none())
-    };
-    Ok(grpc()?.into_iter().filter(|row| is_done(row) && !listed.contains(&row.n)).collect())
-}
-
-/// Returns the rows of `pdctl.jsonl` that succeed and are answered as recorded.
-pub fn pdctl_done() -> Result<Vec<PdCtlRow>> {
-    let listed: BTreeSet<u32> = record::pdctl_differences()?.iter().map(|difference| difference.n).collect();
-    let is_done = |row: &PdCtlRow| !row.fails() && !row.shows_help() && !listed.contains(&row.n);
-    Ok(pdctl()?.into_iter().filter(is_done).collect())
 }

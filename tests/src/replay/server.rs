@@ -9,8 +9,13 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::dynamic::{Connection, Wire};
+use super::feed::Feed;
+use super::ids::Raise;
+use super::record;
 use crate::cluster::{Process, Start, TIMEOUT, binaries, eventually, http, ports};
 
+/// A configuration that halts scheduling, so that the recorded cluster does not change.
+pub const HALTED: &str = "[schedule]\nhalt-scheduling = true\n";
 /// Longest time that a member may take to stop after SIGTERM.
 const STOP_WITHIN: Duration = TIMEOUT;
 
@@ -57,6 +62,22 @@ impl Server {
             Server { process: Process::new("pd1", start), client_port, peer_port, passed: false, folder };
         server.run(toml).await?;
         Ok(server)
+    }
+
+    /// Starts `pd1` with the recorded cluster, which has six stores and sixty Regions, and halts scheduling.
+    pub async fn recorded() -> Result<(Server, Feed)> {
+        let server = Server::start(HALTED).await?;
+        let feed = server.feed().await?;
+        Ok((server, feed))
+    }
+
+    /// Bootstraps `pd1` and loads the recorded cluster.
+    pub async fn feed(&self) -> Result<Feed> {
+        let connection = self.connect(&Wire::compiled()?).await?;
+        let mut feed = Feed::new(record::state()?, connection, self.cluster_id().await?, Raise(0));
+        feed.bootstrap().await?;
+        feed.all().await.with_context(|| self.log_tail())?;
+        Ok(feed)
     }
 
     /// Stops `pd1` in an orderly way and starts it again with another configuration, on the same data and ports.

@@ -2,12 +2,13 @@
 //! most of their replicas go on with the ones that are left.
 
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Setup, Store, TIMEOUT, binaries, eventually, http, ports};
+use tests::cluster::binaries::{printed, run_pd_ctl};
+use tests::cluster::{Cluster, Setup, Store, TIMEOUT, eventually, http, ports};
 use tests::writes::{Book, WritePlan, Writers, again, without_scheme};
 use tikv_client::TransactionClient;
 
@@ -16,27 +17,19 @@ const HOUR_MS: i64 = 3_600_000;
 /// Enough data for several Regions.
 const LOAD: WritePlan = WritePlan { writers: 2, keys_each: 300, value_size: 512 };
 
-fn pd_ctl(words: &[&str]) -> Result<Output> {
-    Ok(Command::new(binaries::pd_ctl()?).args(words).env_remove("PD_ADDR").output()?)
-}
-
-fn text(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
-}
-
 /// Runs `pd-ctl recover`. `more` are further flags.
 fn recover(file: &Path, stores: &[String], more: &[&str]) -> Result<Output> {
     let (file, stores) = (file.to_str().context("a path")?, stores.join(","));
     let mut words = vec!["recover", file, "--stores", stores.as_str()];
     words.extend(more);
-    pd_ctl(&words)
+    run_pd_ctl(&words)
 }
 
 /// Puts the file into the new data folder of the member.
 fn restore(file: &Path, cluster: &Cluster) -> Result<()> {
     let (file, data) = (file.to_str().context("a path")?, cluster.members()[0].data());
-    let done = pd_ctl(&["snapshot", "restore", file, "--data-dir", data.to_str().context("a path")?])?;
-    ensure!(done.status.success(), "{}", text(&done));
+    let done = run_pd_ctl(&["snapshot", "restore", file, "--data-dir", data.to_str().context("a path")?])?;
+    ensure!(done.status.success(), "{}", printed(&done));
     Ok(())
 }
 
@@ -93,13 +86,17 @@ async fn a_lost_group_goes_on_from_its_stores() -> Result<()> {
     let file = cluster.folder().join("recovered");
     let stores: Vec<String> = cluster.stores().iter().map(Store::address).collect();
     let done = recover(&file, &stores, &["-o", "json"])?;
-    ensure!(done.status.success(), "{}", text(&done));
-    let found: Value = serde_json::from_slice(&done.stdout).with_context(|| text(&done))?;
+    ensure!(done.status.success(), "{}", printed(&done));
+    let found: Value = serde_json::from_slice(&done.stdout).with_context(|| printed(&done))?;
     let id = cluster_id.to_string();
     ensure!(found["cluster_id"] == id.as_str() && found["max_replicas"] == STORES, "{found}");
     ensure!(found["regions"].as_u64() > Some(1) && found["missing_stores"] == json!([]), "{found}");
     let repeated = recover(&file, &stores, &[])?;
-    ensure!(!repeated.status.success() && text(&repeated).contains("exists already"), "{}", text(&repeated));
+    ensure!(
+        !repeated.status.success() && printed(&repeated).contains("exists already"),
+        "{}",
+        printed(&repeated)
+    );
 
     restore(&file, &cluster)?;
     // The clock is an hour behind the timestamps that the stores have seen.
@@ -119,8 +116,8 @@ async fn a_lost_group_goes_on_from_its_stores() -> Result<()> {
     book.check_through_client(&cluster.endpoints()).await?;
 
     let url = cluster.members()[0].client_url();
-    let done = pd_ctl(&["-u", &url, "config", "set", "halt-scheduling", "false"])?;
-    ensure!(done.status.success(), "{}", text(&done));
+    let done = run_pd_ctl(&["-u", &url, "config", "set", "halt-scheduling", "false"])?;
+    ensure!(done.status.success(), "{}", printed(&done));
     cluster.stores_mut().iter_mut().try_for_each(Store::kill)?;
     cluster.start_stores()?;
     eventually("stores that register again", TIMEOUT, async || {
@@ -150,8 +147,8 @@ async fn stores_that_wait_for_pd_need_only_the_id_of_their_cluster() -> Result<(
 
     let file = cluster.folder().join("recovered");
     let path = file.to_str().context("a path")?;
-    let done = pd_ctl(&["recover", path, "--cluster-id", &cluster_id.to_string()])?;
-    ensure!(done.status.success(), "{}", text(&done));
+    let done = run_pd_ctl(&["recover", path, "--cluster-id", &cluster_id.to_string()])?;
+    ensure!(done.status.success(), "{}", printed(&done));
     restore(&file, &cluster)?;
     cluster.start_members()?;
     cluster.wait_for_pd_leader().await?;
@@ -185,13 +182,13 @@ async fn stores_that_do_not_make_up_a_cluster_are_refused() -> Result<()> {
     ];
     for (stores, why) in cases {
         let refused = recover(&file, &stores, &[])?;
-        let said = text(&refused);
+        let said = printed(&refused);
         ensure!(!refused.status.success() && said.contains(&why), "{stores:?}: {said}");
         ensure!(said.contains("nothing was written"), "{said}");
         ensure!(!file.exists(), "{stores:?}: a refused file was written");
     }
     let done = recover(&file, &all[..2], &["--without", &forgotten.to_string()])?;
-    let said = text(&done);
+    let said = printed(&done);
     ensure!(done.status.success() && file.exists(), "{said}");
     ensure!(said.contains(&format!("replicas on store {forgotten}")), "{said}");
     ensure!(said.contains("next: pd-ctl snapshot restore"), "{said}");
@@ -205,12 +202,12 @@ async fn regions_go_on_after_most_of_their_replicas_are_lost() -> Result<()> {
     setup.store_toml.push_str("pd-heartbeat-tick-interval = \"1s\"\n");
     let mut cluster = Cluster::start(setup).await?;
     let url = cluster.members()[0].client_url();
-    let ctl = |words: &[&str]| pd_ctl(&[&["-u", url.as_str()][..], words].concat());
+    let ctl = |words: &[&str]| run_pd_ctl(&[&["-u", url.as_str()][..], words].concat());
     let book = write_some(&cluster).await?;
     cluster.wait_for_voters(STORES).await?;
     // The replicas must not move before the stores are killed.
     let halted = ctl(&["config", "set", "halt-scheduling", "true"])?;
-    ensure!(halted.status.success(), "{}", text(&halted));
+    ensure!(halted.status.success(), "{}", printed(&halted));
     cluster.wait_for_voters(STORES).await?;
     book.check_on_stores(cluster.stores(), TIMEOUT).await?;
 
@@ -221,9 +218,9 @@ async fn regions_go_on_after_most_of_their_replicas_are_lost() -> Result<()> {
     let ids = lost.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
     let refused = ctl(&["unsafe", "remove-failed-stores", &ids])?;
     ensure!(
-        !refused.status.success() && text(&refused).contains("is up and connected"),
+        !refused.status.success() && printed(&refused).contains("is up and connected"),
         "{}",
-        text(&refused)
+        printed(&refused)
     );
     let known = client.get_all_stores(false).await?;
     for store in cluster.stores_mut() {
@@ -235,13 +232,13 @@ async fn regions_go_on_after_most_of_their_replicas_are_lost() -> Result<()> {
 
     eventually("the stores count as silent and are given up", TIMEOUT, async || {
         let accepted = ctl(&["unsafe", "remove-failed-stores", &ids])?;
-        ensure!(accepted.status.success(), "{}", text(&accepted));
+        ensure!(accepted.status.success(), "{}", printed(&accepted));
         Ok(())
     })
     .await?;
     eventually("the recovery ends and names what may be lost", TIMEOUT, async || {
         let shown = ctl(&["unsafe", "remove-failed-stores", "show"])?;
-        let stages: Value = serde_json::from_slice(&shown.stdout).with_context(|| text(&shown))?;
+        let stages: Value = serde_json::from_slice(&shown.stdout).with_context(|| printed(&shown))?;
         let last = stages.as_array().and_then(|stages| stages.last()).context("no stage")?;
         ensure!(last["info"] == "Unsafe recovery finished", "{stages}");
         let named = format!("the newest writes may be lost in region {} ", region.id);
@@ -251,7 +248,7 @@ async fn regions_go_on_after_most_of_their_replicas_are_lost() -> Result<()> {
     .await?;
     book.check_through_client(&cluster.endpoints()).await?;
     let resumed = ctl(&["config", "set", "halt-scheduling", "false"])?;
-    ensure!(resumed.status.success(), "{}", text(&resumed));
+    ensure!(resumed.status.success(), "{}", printed(&resumed));
     write_some(&cluster).await?.check_through_client(&cluster.endpoints()).await?;
     cluster.wait_for_voters(STORES).await?;
     cluster.passed()

@@ -2,14 +2,15 @@
 //! from a dump.
 
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hyper::Method;
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
+use tests::cluster::binaries::{printed, run_pd_ctl};
+use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::replay::tidb::members::Members;
 use tests::replay::tikv::command::number;
 use tests::simulation::{self, Scenario, play};
@@ -18,11 +19,7 @@ const HOUR_MS: i64 = 3_600_000;
 const IDS_AFTER: usize = 1_500;
 
 fn pd_ctl(url: &str, words: &[&str]) -> Result<Output> {
-    Ok(Command::new(binaries::pd_ctl()?).args(["-u", url]).args(words).env_remove("PD_ADDR").output()?)
-}
-
-fn text(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+    run_pd_ctl(&[&["-u", url], words].concat())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -54,9 +51,9 @@ async fn a_lost_group_goes_on_from_a_snapshot() -> Result<()> {
     let saved = cluster.folder().join("saved");
     let path = saved.to_str().context("a path")?;
     let done = pd_ctl(&url, &["snapshot", "save", path])?;
-    ensure!(done.status.success(), "{}", text(&done));
+    ensure!(done.status.success(), "{}", printed(&done));
     let again = pd_ctl(&url, &["snapshot", "save", path])?;
-    ensure!(!again.status.success() && text(&again).contains("exists already"), "{}", text(&again));
+    ensure!(!again.status.success() && printed(&again).contains("exists already"), "{}", printed(&again));
     let client = cluster.client().await?;
     let cluster_id = client.cluster_id();
     // More than one leader reserves at a time, so that some IDs are above everything in the snapshot.
@@ -82,7 +79,7 @@ async fn a_lost_group_goes_on_from_a_snapshot() -> Result<()> {
     std::fs::remove_dir_all(&data)?;
     damaged_files_are_refused(&mut cluster, &saved, &data)?;
     let done = pd_ctl(&url, &["snapshot", "restore", path, "--data-dir", data.to_str().context("a path")?])?;
-    ensure!(done.status.success(), "{}", text(&done));
+    ensure!(done.status.success(), "{}", printed(&done));
     // The clock is an hour behind the timestamps of the snapshot.
     cluster.member(0).start()?;
     let ended = cluster.member(0).process_mut().wait_end(TIMEOUT)?;
@@ -113,11 +110,11 @@ async fn a_lost_group_goes_on_from_a_snapshot() -> Result<()> {
             // While scheduling is halted, PD cannot split Regions for a new keyspace.
             let refused = keyspace().await.map_or_else(|error| error.to_string(), |id| id.to_string());
             ensure!(refused.starts_with("409") && refused.contains(resume), "{refused}");
-            let refused = text(&pd_ctl(&url, &["keyspace", "create", "early"])?);
+            let refused = printed(&pd_ctl(&url, &["keyspace", "create", "early"])?);
             ensure!(refused.contains(resume), "{refused}");
         }
         let done = pd_ctl(&url, &["config", "set", "halt-scheduling", "false"])?;
-        ensure!(done.status.success(), "{}", text(&done));
+        ensure!(done.status.success(), "{}", printed(&done));
         ensure!(keyspace().await? > last_keyspace, "IDs of keyspaces repeat");
         let put = members.ask("etcdserverpb.KV/Put", &json!({"key": key("after")})).await?;
         ensure!(number(&put["header"]["revision"])? > newest, "revisions repeat");
@@ -133,13 +130,13 @@ async fn a_second_restore_of_one_snapshot_repeats_no_id_and_no_revision() -> Res
     let saved = cluster.folder().join("saved");
     let (file, directory) = (saved.to_str().context("a path")?, data.to_str().context("a path")?);
     let done = pd_ctl(&url, &["snapshot", "save", file])?;
-    ensure!(done.status.success(), "{}", text(&done));
+    ensure!(done.status.success(), "{}", printed(&done));
     let (mut last_id, mut last_revision) = (0, 0);
     for _ in 0..2 {
         cluster.member(0).kill()?;
         std::fs::remove_dir_all(&data)?;
         let done = pd_ctl(&url, &["snapshot", "restore", file, "--data-dir", directory])?;
-        ensure!(done.status.success(), "{}", text(&done));
+        ensure!(done.status.success(), "{}", printed(&done));
         cluster.start_members()?;
         cluster.wait_for_pd_leader().await?;
         let (client, members) = (cluster.client().await?, Members::new(&cluster.endpoints())?);
@@ -175,9 +172,9 @@ fn damaged_files_are_refused(cluster: &mut Cluster, saved: &Path, data: &Path) -
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
             let refused = pd_ctl("127.0.0.1:1", &words)?;
             ensure!(
-                !refused.status.success() && text(&refused).contains(why),
+                !refused.status.success() && printed(&refused).contains(why),
                 "{words:?}: {}",
-                text(&refused)
+                printed(&refused)
             );
         }
         ensure!(!data.exists(), "a refused file has created {}", data.display());
@@ -204,7 +201,7 @@ async fn the_simulator_starts_from_a_dump_with_its_rules_and_settings() -> Resul
     let url = cluster.members()[0].client_url();
     let done = |words: &[&str]| {
         let output = pd_ctl(&url, words)?;
-        ensure!(output.status.success(), "{words:?}: {}", text(&output));
+        ensure!(output.status.success(), "{words:?}: {}", printed(&output));
         Ok(())
     };
     // The live cluster keeps its three voters.
@@ -226,7 +223,7 @@ async fn the_simulator_starts_from_a_dump_with_its_rules_and_settings() -> Resul
     let folder = cluster.folder().join("dump");
     let words = ["snapshot", "dump", folder.to_str().context("a path")?];
     done(&words)?;
-    ensure!(text(&pd_ctl(&url, &words)?).contains("exists already"));
+    ensure!(printed(&pd_ctl(&url, &words)?).contains("exists already"));
 
     let mut scenario = Scenario::read(&simulation::folder().join("live.toml"))?;
     scenario.pass.within_s = 60;

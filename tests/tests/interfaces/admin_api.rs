@@ -1,185 +1,35 @@
-//! Tests of the admin API: any member answers, writes are visible at once, and no input causes a server error.
+//! The admin API on the recorded cluster: the life cycle of a store, random requests, and long lists of Regions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::{Method, Request};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
+use hyper::Request;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
 use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::pdpb::{RegionHeartbeatRequest, RequestHeader, pd_client::PdClient};
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, ports};
-use tests::membership::under_one_leader;
+use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http, ports};
 use tests::replay::dynamic::{Connection, Wire};
 use tests::replay::feed::Feed;
 use tests::replay::ids::Raise;
 use tests::replay::record;
-use tests::replay::server::Server;
+use tests::replay::server::{HALTED, Server};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_stream::StreamExt;
 
-/// Scheduling is halted, so that the recorded cluster does not change.
-const HALTED: &str = "[schedule]\nhalt-scheduling = true\n";
-
-#[derive(Debug)]
-struct ReceivedAnswer {
-    status: u16,
-    kind: String,
-    body: String,
-}
-
-impl ReceivedAnswer {
-    fn json(&self) -> Result<Value> {
-        serde_json::from_str(&self.body).with_context(|| format!("no JSON: {self:?}"))
-    }
-}
-
-async fn ask_with(
-    header: Option<(&str, &str)>,
-    method: &str,
-    url: &str,
-    body: Vec<u8>,
-) -> Result<ReceivedAnswer> {
-    let mut request = Request::builder().method(method.parse::<Method>()?).uri(url);
-    if let Some((name, value)) = header {
-        request = request.header(name, value);
-    }
-    let client = Client::builder(TokioExecutor::new()).build_http::<Full<Bytes>>();
-    let exchange = async {
-        let answer = client.request(request.body(Full::new(Bytes::from(body)))?).await?;
-        let (parts, body) = answer.into_parts();
-        let kind =
-            parts.headers.get("content-type").map(|kind| kind.to_str().map(str::to_owned)).transpose()?;
-        let body = body.collect().await?.to_bytes();
-        let body = String::from_utf8_lossy(&body).into_owned();
-        Ok::<_, anyhow::Error>(ReceivedAnswer {
-            status: parts.status.as_u16(),
-            kind: kind.unwrap_or_default(),
-            body,
-        })
-    };
-    tokio::time::timeout(TIMEOUT, exchange).await?.with_context(|| format!("{method} {url}"))
-}
-
-async fn ask(method: &str, url: &str, body: &str) -> Result<ReceivedAnswer> {
-    ask_with(None, method, url, body.as_bytes().to_vec()).await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn any_member_answers_by_the_leader_and_alone_what_it_knows_itself() -> Result<()> {
-    let mut cluster = Cluster::start(Setup::of_a_test(3, 1)).await?;
-    let urls = cluster.endpoints();
-    let leader = under_one_leader(&cluster, async |leader| {
-        by_the_leader(&urls, (leader + 1) % 3, (leader + 2) % 3).await?;
-        Ok(leader)
-    })
-    .await?;
-    let followers = [(leader + 1) % 3, (leader + 2) % 3];
-    let one = &urls[followers[0]];
-
-    // Each member has its own log level.
-    let level = ask("POST", &format!("{one}/pd/api/v1/admin/log"), "\"debug\"").await?;
-    ensure!((level.status, level.body.as_str()) == (200, "\"The log level is updated.\"\n"), "{level:?}");
-    let debugs = async |at: usize| -> Result<bool> {
-        Ok(cluster.members()[at].process().log_text()?.contains(" DEBUG "))
-    };
-    eventually("a debug line of the one", TIMEOUT, async || {
-        ensure!(debugs(followers[0]).await?, "none yet");
-        Ok(())
-    })
-    .await?;
-    ensure!(!debugs(followers[1]).await?, "the other was not asked");
-
-    // A single member has no leader. It still answers requests for its own data, and refuses all others in the format
-    // of their route.
-    cluster.member(leader).kill()?;
-    cluster.member(followers[1]).kill()?;
-    let one = urls[followers[0]].clone();
-    for path in ["ping", "status", "version", "health"] {
-        let alone = ask("GET", &format!("{one}/pd/api/v1/{path}"), "").await?;
-        ensure!(alone.status == 200, "{path}: {alone:?}");
-    }
-    eventually("the member knows no leader", TIMEOUT, async || {
-        let refused = ask("GET", &format!("{one}/pd/api/v1/stores"), "").await?;
-        ensure!(refused.status == 503 && refused.body.contains("redirect finds no leader"), "{refused:?}");
-        let refused = ask("GET", &format!("{one}/pd/api/v2/why/store/1"), "").await?;
-        ensure!(refused.status == 503 && refused.json()?["code"] == "NO_LEADER", "{refused:?}");
-        Ok(())
-    })
-    .await?;
-    cluster.passed()
-}
-
-/// Checks the answers of two followers that forward requests to the leader.
-async fn by_the_leader(urls: &[String], one: usize, other: usize) -> Result<()> {
-    let (one, other) = (&urls[one], &urls[other]);
-    // All members give the same answer, even for a path with doubled slashes.
-    let mut seen = BTreeSet::new();
-    for url in urls {
-        let stores = ask("GET", &format!("{url}//pd/api/v1/stores"), "").await?;
-        ensure!(stores.status == 200 && stores.kind == "application/json; charset=UTF-8", "{stores:?}");
-        seen.insert(stores.json()?["stores"][0]["store"]["id"].as_u64().context("a store id")?);
-        let regions = ask("GET", &format!("{url}/pd/api/v1/regions"), "").await?;
-        ensure!(regions.status == 200 && regions.kind == "application/octet-stream", "{regions:?}");
-        let unknown = ask("GET", &format!("{url}/pd/api/v1/regions/check/bogus"), "").await?;
-        ensure!((unknown.status, unknown.body.as_str()) == (404, "404 page not found\n"), "{unknown:?}");
-    }
-    ensure!(seen.len() == 1, "members disagree about the one store: {seen:?}");
-    let store = seen.first().context("a store")?;
-
-    // A write through one follower is visible through the other.
-    let labels = format!("pd/api/v1/store/{store}/label");
-    let written = ask("POST", &format!("{one}/{labels}"), "{\"zone\": \"z9\"}").await?;
-    ensure!(
-        (written.status, written.body.as_str()) == (200, "\"The store's label is updated.\"\n"),
-        "{written:?}"
-    );
-    let read = ask("GET", &format!("{other}/pd/api/v1/store/{store}"), "").await?.json()?;
-    ensure!(read["store"]["labels"] == json!([{"key": "zone", "value": "z9"}]), "{read}");
-
-    // A request is forwarded only once.
-    let hop = Some(("PD-Redirector", "pd-x"));
-    let stores = format!("{one}/pd/api/v1/stores");
-    let refused = ask_with(hop, "GET", &stores, Vec::new()).await?;
-    ensure!(refused.status == 500 && refused.body.contains("redirect to not leader"), "{refused:?}");
-    // A body that is too large is refused, and the client can read the reason.
-    let huge = ask_with(None, "POST", &format!("{one}/{labels}"), vec![b' '; (16 << 20) + 1]).await?;
-    ensure!(huge.status == 413, "{huge:?}");
-    let large = ask_with(None, "POST", &format!("{one}/{labels}"), vec![b' '; (1 << 20) + 1]).await?;
-    ensure!(large.status == 413, "{large:?}");
-    Ok(())
-}
-
-/// Starts a member with the recorded cluster, which has six stores and sixty Regions.
-async fn recorded() -> Result<(Server, Feed, Wire)> {
-    let wire = Wire::compiled()?;
-    let server = Server::start(HALTED).await?;
-    let cluster_id = server.cluster_id().await?;
-    let mut feed = Feed::new(record::state()?, server.connect(&wire).await?, cluster_id, Raise(0));
-    feed.bootstrap().await?;
-    feed.all().await.with_context(|| server.log_tail())?;
-    Ok((server, feed, wire))
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_is_taken_out_taken_back_labelled_and_forgotten() -> Result<()> {
-    let (mut server, feed, wire) = recorded().await?;
+    let (mut server, feed) = Server::recorded().await?;
     // The stores needed a while to become Serving, so they send new heartbeats.
     feed.stores().await?;
     let base = server.client_url();
     let store = |rest: &str| format!("{base}/pd/api/v1/store/{rest}");
-    let expect = async |method: &str, url: String, body: &str, status: u16, text: &str| -> Result<()> {
-        let answer = ask(method, &url, body).await?;
-        let good = answer.status == status && answer.body.contains(text);
-        ensure!(good, "{method} {url} {body}: wanted {status} {text}, got {answer:?}");
-        Ok(())
+    let expect = async |method: &str, url: String, body: &str, status: u16, text: &str| {
+        http::expect(method, &url, body, status, text).await
     };
     expect("POST", store("6/state?state=Offline"), "", 200, "state is updated").await?;
     expect("GET", store("6"), "", 200, "\"state_name\": \"Offline\"").await?;
@@ -199,11 +49,11 @@ async fn a_store_is_taken_out_taken_back_labelled_and_forgotten() -> Result<()> 
     expect("POST", store("99/state?state=Up"), "", 404, "store 99 not found").await?;
 
     expect("POST", store("1/label"), "{\"zone\": \"\", \"disk\": \"ssd\"}", 200, "label is updated").await?;
-    let labels = ask("GET", &store("1"), "").await?.json()?["store"]["labels"].clone();
+    let labels = http::get_json(&store("1")).await?["store"]["labels"].clone();
     let wanted = json!([{"key": "host", "value": "h1"}, {"key": "disk", "value": "ssd"}]);
     ensure!(labels == wanted, "{labels}");
     expect("POST", store("1/label?force"), "{\"zone\": \"z1\"}", 200, "label is updated").await?;
-    let labels = ask("GET", &store("1"), "").await?.json()?["store"]["labels"].clone();
+    let labels = http::get_json(&store("1")).await?["store"]["labels"].clone();
     ensure!(labels == json!([{"key": "zone", "value": "z1"}]), "{labels}");
     expect("DELETE", store("1/label"), "\"nope\"", 400, "label key nope does not exist").await?;
     expect("POST", store("1/label"), "{\"a b\": \"x\"}", 400, "a b does not match format").await?;
@@ -223,17 +73,13 @@ async fn a_store_is_taken_out_taken_back_labelled_and_forgotten() -> Result<()> 
     expect("POST", limits, nobody, 400, "no store has the labels zone=nope: no limit is set").await?;
 
     // A store without Regions is removed quickly. Its record can be deleted, too, and does not return.
-    let connection = server.connect(&wire).await?;
+    let connection = server.connect(&Wire::compiled()?).await?;
     let header = json!({"cluster_id": server.cluster_id().await?});
     let seventh = json!({"id": 7, "address": ports::store_address(7)?, "version": "8.5.0"});
     connection.ask_json("pdpb.PD/PutStore", &json!({"header": header, "store": seventh})).await?;
     expect("DELETE", store("7"), "", 200, "set as Offline").await?;
-    eventually("store 7 is a tombstone", TIMEOUT, async || {
-        let seen = ask("GET", &store("7"), "").await?;
-        ensure!(seen.body.contains("\"state_name\": \"Tombstone\""), "{seen:?}");
-        Ok(())
-    })
-    .await?;
+    let is_tombstone = async || expect("GET", store("7"), "", 200, "\"state_name\": \"Tombstone\"").await;
+    eventually("store 7 is a tombstone", TIMEOUT, is_tombstone).await?;
     expect("POST", store("7/state?state=Up"), "", 410, "store 7 has been removed").await?;
     let forget = format!("{base}/pd/api/v1/stores/remove-tombstone");
     expect("DELETE", forget.clone(), "", 200, "Remove tombstone successfully.").await?;
@@ -333,7 +179,7 @@ const RECORDED_500: [&str; 4] =
 #[test]
 fn no_input_gives_an_error_of_the_server() -> Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
-    let (server, feed, _) = runtime.block_on(recorded())?;
+    let (server, feed) = runtime.block_on(Server::recorded())?;
     let base = server.client_url();
     let method = prop::sample::select(vec!["GET", "GET", "POST", "DELETE", "PUT", "PATCH", "HEAD"]);
     let case = (method, prop::sample::select(PATHS), prop::collection::vec(piece(), 3), body());
@@ -350,23 +196,25 @@ fn no_input_gives_an_error_of_the_server() -> Result<()> {
         if url.parse::<hyper::Uri>().is_err() {
             return Ok(());
         }
-        let ask = |method| {
-            let answer = runtime.block_on(ask_with(None, method, &url, body.clone()));
-            answer.map_err(|error| TestCaseError::fail(format!("{error:#}")))
+        let ask = |method: &str| -> Result<(u16, String), TestCaseError> {
+            let request = Request::builder().method(method).uri(&url).body(body.clone())?;
+            let response = runtime.block_on(http::exchange(request));
+            let response = response.map_err(|error| TestCaseError::fail(format!("{error:#}")))?;
+            Ok((response.status().as_u16(), String::from_utf8_lossy(response.body()).into_owned()))
         };
-        let mut answer = ask(method)?;
-        if method == "HEAD" && answer.status == 500 {
+        let (status, text) = match ask(method)? {
             // Only GET shows the text of the error.
-            answer = ask("GET")?;
-        }
-        let is_recorded = answer.status == 500 && RECORDED_500.iter().any(|text| answer.body.contains(text));
-        prop_assert!(answer.status < 500 || is_recorded, "{method} {url}: {answer:?}");
+            (500, _) if method == "HEAD" => ask("GET")?,
+            response => response,
+        };
+        let is_recorded = status == 500 && RECORDED_500.iter().any(|recorded| text.contains(recorded));
+        prop_assert!(status < 500 || is_recorded, "{method} {url}: {status} {text}");
         Ok(())
     });
     outcome.map_err(|error| anyhow::anyhow!("{error}"))?;
     // The sixty Regions and six stores still exist.
-    let regions = runtime.block_on(ask("GET", &format!("{base}/pd/api/v1/regions/count"), ""))?;
-    ensure!(regions.json()?["count"] == 60, "{regions:?}");
+    let regions = runtime.block_on(http::get_json(&format!("{base}/pd/api/v1/regions/count")))?;
+    ensure!(regions["count"] == 60, "{regions}");
     drop(feed);
     server.passed()
 }
@@ -378,16 +226,15 @@ const EXTRA_KIB_MAX: u64 = 16 << 10;
 async fn a_long_list_costs_no_memory() -> Result<()> {
     let (cluster, _feed) = with_first_region_in(60_000).await?;
     let member = &cluster.members()[0];
-    let (base, pid) = (member.client_url(), member.process().pid().context("a process")?);
+    let (base, process) = (member.client_url(), member.process());
     // No list was requested before, because memory that the allocator keeps from an earlier list would hide the cost of
     // this one.
-    std::fs::write(format!("/proc/{pid}/clear_refs"), "5")?;
-    let before_kib = memory_kib(pid, "VmRSS")?;
+    let before_kib = process.reset_peak_memory()?;
     ensure!(
         read_slowly(base.trim_start_matches("http://")).await? > 20 << 20,
         "the list is too short to tell"
     );
-    let most_kib = memory_kib(pid, "VmHWM")?;
+    let most_kib = process.peak_memory_kib()?;
     ensure!(most_kib <= before_kib + EXTRA_KIB_MAX, "from {before_kib} to {most_kib} KiB");
     cluster.passed()
 }
@@ -397,7 +244,7 @@ async fn lists_of_many_pages_are_complete() -> Result<()> {
     let (cluster, _feed) = with_first_region_in(5_000).await?;
     let (base, total) = (cluster.members()[0].client_url(), 5_000 + 59);
     let list = async |path: &str| -> Result<Vec<u64>> {
-        let answer = ask("GET", &format!("{base}/pd/api/v1/regions{path}"), "").await?.json()?;
+        let answer = http::get_json(&format!("{base}/pd/api/v1/regions{path}")).await?;
         let listed = answer["regions"].as_array().context("regions")?;
         ensure!(answer["count"] == listed.len(), "{path}: {} and {}", answer["count"], listed.len());
         Ok(listed.iter().filter_map(|region| region["id"].as_u64()).collect())
@@ -410,9 +257,9 @@ async fn lists_of_many_pages_are_complete() -> Result<()> {
     ensure!(list("/store/1?limit=700").await?.len() == 700);
     ensure!(list("/readflow?limit=3").await? == [159, 158, 157]);
     ensure!(list("/check/learner-peer").await? == [107]);
-    let stats = ask("GET", &format!("{base}/pd/api/v1/stats/region"), "").await?.json()?;
+    let stats = http::get_json(&format!("{base}/pd/api/v1/stats/region")).await?;
     ensure!(stats["count"] == total && stats["store_peer_count"]["1"] == total - 30, "{stats}");
-    let holes = ask("GET", &format!("{base}/pd/api/v1/regions/range-holes"), "").await?.json()?;
+    let holes = http::get_json(&format!("{base}/pd/api/v1/regions/range-holes")).await?;
     ensure!(holes == json!([]), "{holes}");
     cluster.passed()
 }
@@ -431,7 +278,7 @@ async fn with_first_region_in(parts: u64) -> Result<(Cluster, Feed)> {
     let mut store = PdClient::connect(base.clone()).await?;
     let _answers = store.region_heartbeat(heartbeats).await?;
     eventually("all parts known", TIMEOUT, async || {
-        let count = ask("GET", &format!("{base}/pd/api/v1/regions/count"), "").await?.json()?;
+        let count = http::get_json(&format!("{base}/pd/api/v1/regions/count")).await?;
         ensure!(count["count"] == parts + 59, "{count}");
         Ok(())
     })
@@ -480,12 +327,4 @@ async fn read_slowly(address: &str) -> Result<usize> {
         }
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-}
-
-/// Returns a value from `/proc/{pid}/status` in KiB.
-fn memory_kib(pid: u32, name: &str) -> Result<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find(|line| line.starts_with(name)).with_context(|| format!("no {name}"))?;
-    let number: String = line.chars().filter(char::is_ascii_digit).collect();
-    Ok(number.parse()?)
 }

@@ -2,7 +2,7 @@
 //! members refuse invalid requests with the same text.
 
 use anyhow::{Context, Result, bail, ensure};
-use hyper::Method;
+use hyper::{Method, Request};
 use serde_json::{Value, json};
 use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::membership::under_one_leader;
@@ -21,42 +21,85 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 const CONFIG: &str = "/pd/api/v1/config";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_configuration_is_the_leaders_while_there_is_one() -> Result<()> {
-    let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;
-    cluster.start_members()?;
-    cluster.wait_for_pd_leader().await?;
-    let config_of = |member: usize| format!("{}{CONFIG}", cluster.members()[member].client_url());
+async fn followers_forward_to_the_leader_and_serve_their_own_data_without_one() -> Result<()> {
+    let mut cluster = Cluster::start(Setup::of_a_test(3, 1)).await?;
+    let urls = cluster.endpoints();
     let leader = under_one_leader(&cluster, async |leader| {
-        let (name, url) = (cluster.members()[leader].name(), config_of((leader + 1) % 3));
-        ensure!(http::get_json(&url).await?["name"] == name, "a follower showed its own view");
-        for limit in 1..=WRITES {
-            let items = json!({"leader-schedule-limit": limit}).to_string();
-            let (status, _, text) = http::send(Method::POST, &url, &items).await?;
-            ensure!(status.is_success(), "{status} {text:?}");
-            let shown = http::get_json(&url).await?["schedule"]["leader-schedule-limit"].clone();
-            ensure!(shown == limit, "{limit} was written, {shown} is shown");
-        }
+        all_members_respond_alike(&urls).await?;
+        invalid_requests_get_the_error_of_their_route(&urls).await?;
+        let name = cluster.members()[leader].name();
+        writes_are_visible_immediately(&urls[(leader + 1) % 3], &urls[(leader + 2) % 3], name).await?;
         Ok(leader)
     })
     .await?;
-    let follower = (leader + 1) % 3;
-    let url = config_of(follower);
+    let (one, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let api = format!("{}/pd/api", urls[one]);
 
-    // A single member shows its own state: the last written value, and its own name.
+    // Each member has its own log level.
+    http::expect("POST", &format!("{api}/v1/admin/log"), "\"debug\"", 200, "The log level is updated.")
+        .await?;
+    let logs_debug = |at: usize| anyhow::Ok(cluster.members()[at].process().log_text()?.contains(" DEBUG "));
+    eventually("a debug line", TIMEOUT, async || logs_debug(one)?.then_some(()).context("none yet")).await?;
+    ensure!(!logs_debug(other)?, "the other follower changed its level, too");
+
+    // Without a leader, a member serves its own data, and rejects other requests in the format of their route.
     cluster.member(leader).kill()?;
-    cluster.member((leader + 2) % 3).kill()?;
-    let own = cluster.members()[follower].name().to_owned();
+    cluster.member(other).kill()?;
+    for path in ["ping", "status", "version", "health"] {
+        http::get(&format!("{api}/v1/{path}")).await?;
+    }
     eventually("the follower's own view", TIMEOUT, async || {
-        let shown = http::get_json(&url).await?;
+        let shown = http::get_json(&format!("{api}/v1/config")).await?;
         let limit = &shown["schedule"]["leader-schedule-limit"];
-        ensure!(shown["name"] == own.as_str() && *limit == WRITES, "{shown}");
-        Ok(())
+        ensure!(shown["name"] == cluster.members()[one].name() && *limit == WRITES, "{shown}");
+        http::expect("GET", &format!("{api}/v1/stores"), "", 503, "redirect finds no leader").await?;
+        http::expect("GET", &format!("{api}/v2/why/store/1"), "", 503, "\"NO_LEADER\"").await
     })
     .await?;
-    let (status, _, text) = http::send(Method::POST, &url, "{\"leader-schedule-limit\": 1}").await?;
-    let text = String::from_utf8_lossy(&text);
-    ensure!(status == 503 && text.contains("redirect finds no leader"), "{status} {text}");
+    let change = "{\"leader-schedule-limit\": 1}";
+    http::expect("POST", &format!("{api}/v1/config"), change, 503, "redirect finds no leader").await?;
     cluster.passed()
+}
+
+async fn all_members_respond_alike(urls: &[String]) -> Result<()> {
+    for url in urls {
+        for (path, expected) in [
+            ("//pd/api/v1/stores", "application/json; charset=UTF-8"),
+            ("/pd/api/v1/regions", "application/octet-stream"),
+        ] {
+            let (status, content_type, _) = http::send(Method::GET, &format!("{url}{path}"), "").await?;
+            ensure!(status == 200 && content_type == expected, "{path}: {status} {content_type}");
+        }
+        http::expect("GET", &format!("{url}/pd/api/v1/regions/check/bogus"), "", 404, "404 page not found\n")
+            .await?;
+    }
+    Ok(())
+}
+
+async fn writes_are_visible_immediately(follower: &str, other: &str, leader_name: &str) -> Result<()> {
+    let config = format!("{follower}{CONFIG}");
+    for limit in 1..=WRITES {
+        http::expect("POST", &config, &json!({"leader-schedule-limit": limit}).to_string(), 200, "").await?;
+        let shown = http::get_json(&config).await?;
+        ensure!(
+            shown["name"] == leader_name && shown["schedule"]["leader-schedule-limit"] == limit,
+            "{limit}: {shown}"
+        );
+    }
+    let stores = format!("{follower}/pd/api/v1/stores");
+    let store = format!("pd/api/v1/store/{}", http::get_json(&stores).await?["stores"][0]["store"]["id"]);
+    let label = format!("{follower}/{store}/label");
+    http::expect("POST", &label, "{\"zone\": \"z9\"}", 200, "The store's label is updated.").await?;
+    let read = http::get_json(&format!("{other}/{store}")).await?;
+    ensure!(read["store"]["labels"] == json!([{"key": "zone", "value": "z9"}]), "{read}");
+
+    // A request is forwarded only once.
+    let response =
+        http::exchange(Request::get(stores).header("PD-Redirector", "pd-x").body(Vec::new())?).await?;
+    let text = String::from_utf8_lossy(response.body());
+    ensure!(response.status() == 500 && text.contains("redirect to not leader"), "{response:?}");
+    // The client can read why its body is rejected, even if it is far too large.
+    http::expect("POST", &label, &" ".repeat(16 * BODY_BYTES_MAX + 1), 413, "").await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -112,17 +155,7 @@ async fn a_read_waits_for_the_next_leader_and_a_write_says_what_is_known() -> Re
     cluster.passed()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn followers_refuse_bad_input_with_the_text_of_the_route() -> Result<()> {
-    let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;
-    cluster.start_members()?;
-    cluster.wait_for_pd_leader().await?;
-    under_one_leader(&cluster, async |_| refused_in_the_words_of_the_route(&cluster.endpoints()).await)
-        .await?;
-    cluster.passed()
-}
-
-async fn refused_in_the_words_of_the_route(urls: &[String]) -> Result<()> {
+async fn invalid_requests_get_the_error_of_their_route(urls: &[String]) -> Result<()> {
     for url in urls {
         let (status, kind, text) = http::send(Method::GET, &format!("{url}/pd/api/v1/store/%ff"), "").await?;
         let error: Value = serde_json::from_slice(&text).with_context(|| format!("{text:?}"))?;

@@ -1,9 +1,8 @@
-//! Invalid requests to RPCs. Each is refused in the format of its service, and nothing changes. Every RPC refuses bytes
-//! that are not a valid message.
+//! Invalid gRPC requests. Each is rejected in the format that clients of its service expect, and changes nothing.
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::Request;
@@ -12,48 +11,70 @@ use hyper_util::rt::TokioExecutor;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
 use serde_json::{Value, json};
-use tests::cluster::{TIMEOUT, http, ports};
-use tests::coverage::{ask as coverage, list};
+use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http, ports};
+use tests::coverage;
 use tests::replay::dynamic::{Connection, StreamEvent, Wire, code_name, from_json, to_json};
-use tests::replay::feed::Feed;
-use tests::replay::ids::Raise;
 use tests::replay::record;
-use tests::replay::server::Server;
+use tests::replay::server::{HALTED, Server};
+use tonic::Code;
 
-/// Scheduling is halted, so that the recorded cluster does not change.
-const HALTED: &str = "[schedule]\nhalt-scheduling = true\n";
 /// Number of random messages for all RPCs together. The seed is fixed.
 const CASES: u32 = 600;
 /// Longest wait for the end of an answer. A watch never ends, and its beginning is enough.
 const REST: Duration = Duration::from_millis(50);
 
-async fn recorded() -> Result<(Server, Feed, Connection, u64)> {
-    let server = Server::start(HALTED).await?;
-    let connection = server.connect(&Wire::compiled()?).await?;
-    let id = server.cluster_id().await?;
-    let mut feed = Feed::new(record::state()?, connection.clone(), id, Raise(0));
-    feed.bootstrap().await?;
-    feed.all().await.with_context(|| server.log_tail())?;
-    Ok((server, feed, connection, id))
-}
+/// Region 105 has the keys from `A` to `B`, and Region 106 those from `B` to `C`. Both have the version 60.
+const A: &str = "dDAwMDA1AAD9";
+const B: &str = "dDAwMDA2AAD9";
+const C: &str = "dDAwMDA3AAD9";
 
-/// Returns the status of a call, with the text of the error or the answer.
-async fn ask(connection: &Connection, name: &str, mut request: Value, id: u64) -> Result<(String, String)> {
-    let rpc = connection.wire().rpc(name)?;
-    let header = request.as_object().is_some_and(|fields| fields.contains_key("header"));
-    if !header {
-        request["header"] = json!({"cluster_id": id.to_string()});
+/// A method, a request, and the parts that the text of [`outcome`] must contain.
+type Case = (&'static str, Value, &'static [&'static str]);
+
+/// Makes a call and describes its result: `status CODE: text`, `header TYPE: text`, or `ok` with the response.
+async fn outcome(
+    connection: &Connection,
+    method: &str,
+    mut request: Value,
+    cluster_id: u64,
+) -> Result<String> {
+    let name = if method.contains('/') { method.to_owned() } else { format!("pdpb.PD/{method}") };
+    let rpc = connection.wire().rpc(&name)?;
+    if rpc.request.get_field_by_name("header").is_some() {
+        request["header"] = json!({"cluster_id": cluster_id.to_string()});
     }
     let mut stream = connection.stream(&rpc);
-    // Sending fails if the call was already refused. Its status is read below.
+    // Sending fails if the call was already rejected. Its status is read below.
     let _ = stream.send(from_json(&rpc.request, &request)?).await;
-    stream.close();
+    if !rpc.client_streams {
+        stream.close();
+    }
     let event =
         tokio::time::timeout(TIMEOUT, stream.next()).await.with_context(|| format!("{name} is silent"))?;
-    Ok(match event.context("no end")? {
-        StreamEvent::Answer(answer) => ("OK".to_owned(), to_json(&answer)?.to_string()),
-        StreamEvent::End(status) => (code_name(status.code()).to_owned(), status.message().to_owned()),
+    let mut response = match event.context("no status")? {
+        StreamEvent::Answer(response) => to_json(&response)?,
+        StreamEvent::End(status) => {
+            return Ok(format!("status {}: {}", code_name(status.code()), status.message()));
+        }
+    };
+    let header = response.as_object_mut().and_then(|fields| fields.remove("header")).unwrap_or_default();
+    let text = |field: &str| header["error"][field].as_str().unwrap_or_default();
+    Ok(if header["error"].is_null() {
+        format!("ok {response}")
+    } else {
+        format!("header {}: {}", text("type"), text("message"))
     })
+}
+
+async fn check(connection: &Connection, cluster_id: u64, cases: &[Case]) -> Result<()> {
+    for (method, request, parts) in cases {
+        let text = outcome(connection, method, request.clone(), cluster_id).await?;
+        ensure!(
+            parts.iter().all(|part| text.contains(part)),
+            "{method} {request}: expected {parts:?}, got {text}"
+        );
+    }
+    Ok(())
 }
 
 /// Reads everything that these RPCs could change.
@@ -95,58 +116,195 @@ async fn everything(connection: &Connection, id: u64) -> Result<Vec<Value>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn refusals_have_the_form_of_their_service_and_change_nothing() -> Result<()> {
-    let (server, _feed, connection, id) = recorded().await?;
-    let put = "meta_storagepb.MetaStorage/Put";
-    let delete = "meta_storagepb.MetaStorage/Delete";
-    let own = base64(format!("/pd/{id}/alloc_id").as_bytes());
-    let other = json!({"cluster_id": (id + 1).to_string()});
-    let reversed = json!([{"start_key": "dDAwMDA3", "end_key": "dDAwMDA1"}]);
-    let cases: Vec<(&str, Value, &str, &str)> = vec![
-        (put, json!({"key": "", "value": "YQ=="}), "INVALID_ARGUMENT", "key"),
-        (put, json!({"key": own, "value": "YQ=="}), "PERMISSION_DENIED", "/pd/"),
-        (put, json!({"key": "YQ==", "value": "YQ==", "lease": "77"}), "NOT_FOUND", "lease"),
-        (delete, json!({"key": ""}), "INVALID_ARGUMENT", "key"),
-        (delete, json!({"key": own}), "PERMISSION_DENIED", "/pd/"),
-        // The end of the range is ignored. So only one key is deleted, not the whole state.
-        (delete, json!({"key": "AA==", "range_end": "AA=="}), "OK", ""),
-        (delete, json!({"key": "eg==", "range_end": "YQ=="}), "OK", ""),
-        ("pdpb.PD/QueryRegion", json!({"header": other, "keys": ["YQ=="]}), "FAILED_PRECONDITION", "need"),
-        ("pdpb.PD/QueryRegion", json!({"ids": ["18446744073709551615"]}), "OK", ""),
-        ("pdpb.PD/BatchScanRegions", json!({"header": other}), "FAILED_PRECONDITION", "need"),
-        ("pdpb.PD/BatchScanRegions", json!({"ranges": reversed}), "OK", "error"),
-        ("keyspacepb.Keyspace/LoadKeyspace", json!({"name": "nope"}), "OK", "ENTRY_NOT_FOUND"),
-        ("keyspacepb.Keyspace/LoadKeyspace", json!({"name": ""}), "OK", "ENTRY_NOT_FOUND"),
-        (
-            "pdpb.PD/UpdateGCSafePoint",
-            json!({"header": other, "safe_point": "9"}),
-            "FAILED_PRECONDITION",
-            "need",
-        ),
-        ("pdpb.PD/UpdateGCSafePoint", json!({"safe_point": "0"}), "OK", ""),
-    ];
+async fn invalid_requests_are_rejected_with_a_reason_and_change_nothing() -> Result<()> {
+    let server = Server::start(HALTED).await?;
+    let (connection, id) = (server.connect(&Wire::compiled()?).await?, server.cluster_id().await?);
+    check(&connection, id, &before_bootstrap()?).await?;
+    let _feed = server.feed().await?;
     let before = everything(&connection, id).await?;
-    let mut wrong = Vec::new();
-    for (name, request, code, words) in cases {
-        let (found, text) = ask(&connection, name, request.clone(), id).await?;
-        if found != code || !text.contains(words) {
-            wrong.push(format!("{name} {request}: {found} {text}"));
+    let cases = after_bootstrap()?;
+    check(&connection, id, &cases).await?;
+    for (method, request, _) in cases {
+        let text = outcome(&connection, method, request, id + 1).await?;
+        let is_rejected =
+            text.contains("FAILED_PRECONDITION") && text.contains(&format!("need {id} but got {}", id + 1));
+        ensure!(is_rejected, "{method} for another cluster: {text}");
+    }
+    check(&connection, id, &of_other_services(id)).await?;
+    streams_check_the_cluster_id_of_every_message(&connection, id).await?;
+    ensure!(everything(&connection, id).await? == before, "rejected calls changed something");
+    server.passed()
+}
+
+fn before_bootstrap() -> Result<Vec<Case>> {
+    let store = json!({"id": 1, "address": record::first_store_address()?});
+    let region = json!({"id": 2, "start_key": "YQ==", "region_epoch": {"conf_ver": 1, "version": 1},
+        "peers": [{"id": 3, "store_id": 1}]});
+    let too_early: &[&str] = &["header NOT_BOOTSTRAPPED", "not bootstrapped"];
+    Ok(vec![
+        ("GetStore", json!({"store_id": 1}), too_early),
+        ("PutStore", json!({"store": store}), too_early),
+        ("GetAllStores", json!({}), too_early),
+        ("StoreHeartbeat", json!({"stats": {"store_id": 1}}), too_early),
+        ("GetRegion", json!({"region_key": "YQ=="}), too_early),
+        ("ScanRegions", json!({"limit": 1}), too_early),
+        ("AskBatchSplit", json!({"region": {"id": 2}, "split_count": 1}), too_early),
+        ("GetGCSafePoint", json!({}), too_early),
+        ("Bootstrap", json!({"store": store, "region": region}), &["header UNKNOWN", "key range"]),
+    ])
+}
+
+fn after_bootstrap() -> Result<Vec<Case>> {
+    let (taken, free) = (record::first_store_address()?, ports::store_address(51)?);
+    let store = |id: u64, address: &str, version: &str| json!({"store": {"id": id, "address": address, "version": version}});
+    let peer = json!({"id": 5000, "store_id": 6});
+    let region = |id: u64, start: &str, end: &str, version: u64| {
+        json!({"id": id, "start_key": start, "end_key": end, "peers": [peer],
+            "region_epoch": {"conf_ver": 5, "version": version}})
+    };
+    let report = |id, start, end, version| json!({"region": region(id, start, end, version), "leader": peer, "term": 6});
+    let bootstrap = json!({"store": {"id": 9, "address": free}, "region": {"id": 900,
+        "region_epoch": {"conf_ver": 1, "version": 1}, "peers": [{"id": 901, "store_id": 9}]}});
+    let duplicate = &["header UNKNOWN", "duplicated store address", "50", "pd-ctl store delete 1 --lost"];
+    Ok(vec![
+        ("Bootstrap", bootstrap, &["header ALREADY_BOOTSTRAPPED", "already bootstrapped"]),
+        ("GetStore", json!({"store_id": 77}), &["header UNKNOWN", "77", "not found"]),
+        ("StoreHeartbeat", json!({"stats": {"store_id": 77}}), &["header UNKNOWN", "77", "not found"]),
+        ("ReportMinResolvedTS", json!({"store_id": 77}), &["status UNKNOWN", "77", "not found"]),
+        ("PutStore", store(50, &taken, "8.5.0"), duplicate),
+        ("PutStore", store(51, &free, "eight"), &["header UNKNOWN", "eight"]),
+        ("GetRegionByID", json!({"region_id": 7777}), &["ok {}"]),
+        ("QueryRegion", json!({"ids": ["18446744073709551615"]}), &["ok "]),
+        ("ScanRegions", json!({"start_key": C, "end_key": A}), &["ok {}"]),
+        ("ScanRegions", json!({"start_key": A, "end_key": A, "limit": 5}), &["ok {}"]),
+        ("BatchScanRegions", json!({"ranges": [{"start_key": C, "end_key": A}]}), &["header "]),
+        ("UpdateGCSafePoint", json!({"safe_point": "0"}), &["ok "]),
+        // These versions are newer than any other, but the range is reversed or empty.
+        ("RegionHeartbeat", report(500, B, A, 99), &["header UNKNOWN", "500"]),
+        ("RegionHeartbeat", report(500, A, A, 99), &["header UNKNOWN", "500"]),
+        ("RegionHeartbeat", report(105, C, A, 99), &["header UNKNOWN", "105"]),
+        // These versions are older than those of the Regions that they overlap.
+        ("RegionHeartbeat", report(105, A, B, 59), &["header UNKNOWN", "stale", "59", "60"]),
+        ("RegionHeartbeat", report(500, A, C, 59), &["header UNKNOWN", "stale", "59", "60"]),
+        ("RegionHeartbeat", report(500, "", "", 1), &["header UNKNOWN", "stale", "500"]),
+        (
+            "RegionHeartbeat",
+            report(500, "dDAwMDA1AAE=", "dDAwMDA1AAI=", 59),
+            &["header UNKNOWN", "stale", "500"],
+        ),
+        // PD only logs the report of a split, and creates no Regions from it.
+        ("ReportBatchSplit", json!({"regions": [region(700, B, A, 99), region(700, A, C, 99)]}), &[]),
+    ])
+}
+
+fn of_other_services(cluster_id: u64) -> Vec<Case> {
+    let (put, delete) = ("meta_storagepb.MetaStorage/Put", "meta_storagepb.MetaStorage/Delete");
+    let own = base64(format!("/pd/{cluster_id}/alloc_id").as_bytes());
+    vec![
+        (put, json!({"key": "", "value": "YQ=="}), &["status INVALID_ARGUMENT", "key"]),
+        (put, json!({"key": own, "value": "YQ=="}), &["status PERMISSION_DENIED", "/pd/"]),
+        (put, json!({"key": "YQ==", "value": "YQ==", "lease": "77"}), &["status NOT_FOUND", "lease"]),
+        (delete, json!({"key": ""}), &["status INVALID_ARGUMENT", "key"]),
+        (delete, json!({"key": own}), &["status PERMISSION_DENIED", "/pd/"]),
+        // The end of the range is ignored, so this deletes one key and not the whole state.
+        (delete, json!({"key": "AA==", "range_end": "AA=="}), &["ok "]),
+        (delete, json!({"key": "eg==", "range_end": "YQ=="}), &["ok "]),
+        ("keyspacepb.Keyspace/LoadKeyspace", json!({"name": "nope"}), &["header ENTRY_NOT_FOUND"]),
+        ("keyspacepb.Keyspace/LoadKeyspace", json!({"name": ""}), &["header ENTRY_NOT_FOUND"]),
+        ("keyspacepb.Namespace/LoadNamespace", json!({}), &["status UNIMPLEMENTED", "keyspacepb.Namespace"]),
+        ("SyncMaxTS", json!({}), &["status UNIMPLEMENTED"]),
+    ]
+}
+
+/// Sends a wrong cluster ID, or none, in the first message of a stream and in a later one.
+async fn streams_check_the_cluster_id_of_every_message(connection: &Connection, id: u64) -> Result<()> {
+    // The numbers say how many correct messages come first. They change nothing.
+    let streams = [
+        ("pdpb.PD/Tso", json!({"count": 1}), &[0, 1][..]),
+        ("pdpb.PD/ReportBuckets", json!({"buckets": {"region_id": 7777, "version": 1}}), &[0, 1]),
+        ("pdpb.PD/RegionHeartbeat", json!({"region": {"id": 7777}}), &[0]),
+    ];
+    for (name, request, rights) in streams {
+        let rpc = connection.wire().rpc(name)?;
+        let message = |cluster_id: u64| {
+            let mut request = request.clone();
+            request["header"] = json!({"cluster_id": cluster_id.to_string()});
+            from_json(&rpc.request, &request)
+        };
+        for (wrong, rights) in [id + 1, 0].into_iter().flat_map(|id| rights.iter().map(move |n| (id, *n))) {
+            let mut stream = connection.stream(&rpc);
+            for _ in 0..rights {
+                stream.send(message(id)?).await?;
+            }
+            stream.send(message(wrong)?).await?;
+            let mut answers = 0;
+            let status = loop {
+                match tokio::time::timeout(TIMEOUT, stream.next()).await.context(name)? {
+                    Some(StreamEvent::Answer(_)) => answers += 1,
+                    Some(StreamEvent::End(status)) => break status,
+                    None => bail!("{name} ended without a status"),
+                }
+            };
+            ensure!(answers <= rights, "{name} answers cluster {wrong}");
+            let text = format!("need {id} but got {wrong}");
+            let refused = status.code() == Code::FailedPrecondition && status.message().contains(&text);
+            ensure!(refused, "{name} for cluster {wrong} after {rights} right messages: {status:?}");
         }
     }
-    ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
-    ensure!(everything(&connection, id).await? == before, "refused calls changed something");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_split_of_a_stale_region_is_rejected_with_both_epochs() -> Result<()> {
+    // PD allocates IDs for splits here, but creates no operators for the Regions.
+    let limits = "leader-schedule-limit = 0\nregion-schedule-limit = 0\nreplica-schedule-limit = 0\n";
+    let server = Server::start(&format!("[schedule]\n{limits}")).await?;
+    let _feed = server.feed().await?;
+    let split = |id: u64, conf_ver: u32, version: u32| json!({"region": {"id": id, "region_epoch": {"conf_ver": conf_ver, "version": version}}, "split_count": 1});
+    let cases: [Case; 5] = [
+        ("AskBatchSplit", split(105, 5, 59), &["header UNKNOWN", "5", "59", "60"]),
+        ("AskBatchSplit", split(105, 4, 60), &["header UNKNOWN", "4", "5", "60"]),
+        ("AskBatchSplit", split(7777, 5, 60), &["header UNKNOWN", "7777"]),
+        ("AskBatchSplit", json!({"split_count": 1}), &["header REGION_NOT_FOUND"]),
+        ("AskBatchSplit", split(105, 5, 60), &["ok ", "new_region_id"]),
+    ];
+    check(&server.connect(&Wire::compiled()?).await?, server.cluster_id().await?, &cases).await?;
     server.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_rejects_calls_with_the_words_that_clients_look_for() -> Result<()> {
+    let mut cluster = Cluster::start(Setup::of_a_test(3, 0)).await?;
+    let leader = cluster.wait_for_pd_leader().await?;
+    let url = cluster.members()[(leader + 1) % 3].client_url();
+    let follower = Connection::open(&Wire::compiled()?, url.trim_start_matches("http://")).await?;
+    let not_leader: &[&str] = &["status UNAVAILABLE", "not leader"];
+    let cases = [
+        ("AllocID", json!({}), not_leader),
+        ("Tso", json!({"count": 1}), not_leader),
+        ("IsBootstrapped", json!({}), not_leader),
+        ("GetAllStores", json!({}), not_leader),
+        ("meta_storagepb.MetaStorage/Get", json!({"key": "YQ=="}), not_leader),
+    ];
+    check(&follower, cluster.client().await?.cluster_id(), &cases).await?;
+    // Every member serves `GetMembers`, but a new follower may need a heartbeat to know its leader.
+    eventually("the follower to name the leader", TIMEOUT, async || {
+        let members = follower.ask_json("pdpb.PD/GetMembers", &json!({})).await?;
+        ensure!(members["leader"]["name"] == cluster.members()[leader].name(), "{members}");
+        Ok(())
+    })
+    .await?;
+    cluster.passed()
 }
 
 #[test]
 fn bytes_that_are_no_message_are_refused_by_every_call() -> Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
-    let (server, _feed, connection, id) = runtime.block_on(recorded())?;
-    let base = server.client_url();
-    let all = list::grpc()?;
-    let present = runtime.block_on(coverage::grpc(&base, &all))?;
-    let there = all.entries.iter().zip(present).filter(|(_, present)| *present);
-    let names: Vec<String> = there.map(|(entry, _)| entry.name.clone()).collect();
+    let (server, _feed) = runtime.block_on(Server::recorded())?;
+    let connection = runtime.block_on(server.connect(&Wire::compiled()?))?;
+    let (base, id) = (server.client_url(), runtime.block_on(server.cluster_id())?);
+    let rpcs = runtime.block_on(coverage::rpcs(&base))?;
+    let names: Vec<String> = rpcs.into_iter().filter_map(|(name, exists)| exists.then_some(name)).collect();
     ensure!(names.len() > 30, "{names:?}");
     let before = runtime.block_on(everything(&connection, id))?;
     let client = {

@@ -4,7 +4,6 @@ mod admin_api;
 mod any_member;
 mod bad_input_grpc;
 mod bad_input_http;
-mod bad_requests;
 mod browser;
 mod config;
 mod dashboard;

@@ -1,7 +1,6 @@
 //! Large answers of MetaStorage and etcd's KV service. A range arrives complete. Concurrent reads and unread watches
 //! may cost the server only a few parts of answers, and must not delay timestamps or other readers.
 
-use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -64,7 +63,7 @@ async fn a_range_of_large_values_comes_whole_and_costs_little() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 0)).await?;
     let leader = cluster.wait_for_pd_leader().await?;
     let member = &cluster.members()[leader];
-    let (url, pid) = (member.client_url(), member.process().pid().context("it runs")?);
+    let (url, process) = (member.client_url(), member.process());
     let mut meta = connect(&url).await?;
     let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
     let mut first = 0;
@@ -78,7 +77,7 @@ async fn a_range_of_large_values_comes_whole_and_costs_little() -> Result<()> {
 
     let mut clients = TimestampClients::start(&cluster, 2).await?;
     clients.further(50).await?;
-    let before = forget_peak(pid)?;
+    let before = process.reset_peak_memory()?;
     let mut unread = Vec::new();
     for _ in 0..WATCHES {
         let watch =
@@ -97,7 +96,7 @@ async fn a_range_of_large_values_comes_whole_and_costs_little() -> Result<()> {
         read??;
     }
     clients.further(100).await?;
-    let extra = status(pid, "VmHWM:")?.saturating_sub(before);
+    let extra = process.peak_memory_kib()?.saturating_sub(before);
     println!("{WATCHES} unread watches and {READERS} readers: {extra} KiB above {before} KiB");
     ensure!(extra < EXTRA_KIB_MAX, "{extra} KiB");
 
@@ -123,7 +122,7 @@ async fn a_task_of_100000_ranges_comes_whole_to_many_stores_at_once() -> Result<
     let mut cluster = Cluster::start(Setup::of_a_test(1, 0)).await?;
     let leader = cluster.wait_for_pd_leader().await?;
     let member = &cluster.members()[leader];
-    let (url, pid) = (member.client_url(), member.process().pid().context("it runs")?);
+    let (url, process) = (member.client_url(), member.process());
     let mut writers = JoinSet::new();
     for writer in 0..8 {
         let mut pd = PdClient::connect(url.clone()).await?;
@@ -142,7 +141,7 @@ async fn a_task_of_100000_ranges_comes_whole_to_many_stores_at_once() -> Result<
 
     let mut clients = TimestampClients::start(&cluster, 2).await?;
     clients.further(50).await?;
-    let before = forget_peak(pid)?;
+    let before = process.reset_peak_memory()?;
     let (start, end) = (Bytes::from("/global/config/"), Bytes::from("/global/config0"));
     let mut stores = JoinSet::new();
     for _ in 0..STORES {
@@ -160,7 +159,7 @@ async fn a_task_of_100000_ranges_comes_whole_to_many_stores_at_once() -> Result<
     while let Some(read) = stores.join_next().await {
         read??;
     }
-    let extra = status(pid, "VmHWM:")?.saturating_sub(before);
+    let extra = process.peak_memory_kib()?.saturating_sub(before);
     println!("{STORES} answers of {TASK_RANGES} keys: {extra} KiB above {before} KiB");
     ensure!(extra < TASK_KIB_MAX, "{extra} KiB");
 
@@ -273,12 +272,12 @@ async fn unread_answers_use_limited_memory_and_delay_no_other_client() -> Result
     let mut cluster = Cluster::start(Setup::of_a_test(1, 0)).await?;
     let leader = cluster.wait_for_pd_leader().await?;
     let member = &cluster.members()[leader];
-    let (url, pid) = (member.client_url(), member.process().pid().context("it runs")?);
+    let (url, process) = (member.client_url(), member.process());
     let mut meta = connect(&url).await?;
     // Small enough that an HTTP/2 stream accepts it without waiting for the client.
     let value = Bytes::from(vec![b'v'; 300 << 10]);
     meta.put(PutRequest { key: key(0), value, ..Default::default() }).await?;
-    let before = forget_peak(pid)?;
+    let before = process.reset_peak_memory()?;
     for (number, watches) in [false, false, true].into_iter().enumerate() {
         let (channel, reads) = stalled_client::connect(&url).await?;
         let deaf = MetaStorageClient::new(channel).max_decoding_message_size(usize::MAX);
@@ -311,7 +310,7 @@ async fn unread_answers_use_limited_memory_and_delay_no_other_client() -> Result
             let read = meta.get(GetRequest { key: key(0), ..Default::default() }).await;
             read.context("a read of another client")?;
         }
-        let extra = status(pid, "VmHWM:")?.saturating_sub(before);
+        let extra = process.peak_memory_kib()?.saturating_sub(before);
         println!(
             "{DEAF_CALLS} more calls that nobody reads, watches: {watches}: {extra} KiB above {before} KiB"
         );
@@ -375,17 +374,4 @@ async fn read_all(meta: Meta) -> Result<()> {
         ensure!(kv.key == key(number) && kv.value.len() == VALUE_BYTES, "{:?}", kv.key);
     }
     Ok(())
-}
-
-/// Resets the kernel's peak of resident memory. Returns the current value in KiB.
-fn forget_peak(pid: u32) -> Result<u64> {
-    fs::write(format!("/proc/{pid}/clear_refs"), "5")?;
-    status(pid, "VmRSS:")
-}
-
-/// Returns a value in KiB from `/proc/{pid}/status`.
-fn status(pid: u32, name: &str) -> Result<u64> {
-    let text = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = text.lines().find_map(|line| line.strip_prefix(name)).context("no such line")?;
-    Ok(line.trim().trim_end_matches(" kB").trim().parse()?)
 }

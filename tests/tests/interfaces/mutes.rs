@@ -1,9 +1,6 @@
 //! Muted checks on a real group. They are still reported and counted, but do not affect the health status. Any member
 //! accepts mutes, mutes survive a change of leader, and invalid requests change nothing.
 
-use std::path::PathBuf;
-use std::process::Command;
-
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
 use serde_json::{Value, json};
@@ -140,12 +137,7 @@ async fn pd_ctl_says(words: &[&str], expected: &str) -> Result<String> {
     .await
 }
 
-/// Returns the standard output of `pd-ctl`, which is in the parent folder of this test.
+/// Returns the standard output of `pd-ctl`.
 fn pd_ctl(words: &[&str]) -> Result<String> {
-    let here = std::env::current_exe()?;
-    let beside = here.ancestors().skip(1).take(2).map(|folder| folder.join("pd-ctl"));
-    let tool: Option<PathBuf> = beside.into_iter().find(|path| path.is_file());
-    let tool = tool.context("pd-ctl is not built: run `cargo build -p pd-client` first")?;
-    let output = Command::new(tool).args(words).env_remove("PD_ADDR").output()?;
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(String::from_utf8(tests::cluster::binaries::run_pd_ctl(words)?.stdout)?)
 }

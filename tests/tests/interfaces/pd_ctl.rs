@@ -3,13 +3,14 @@
 
 use std::io::{Read, Write};
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
+use tests::cluster::binaries::{pd_ctl, run_pd_ctl};
 use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, ports};
 use tests::tools;
 
@@ -28,17 +29,17 @@ async fn status_ends_with_0_1_2_and_3() -> Result<()> {
     // The members are asked one after another, and the leader may change meanwhile.
     eventually("the same from every member", SETTLED, async || every_member_answers(&cluster)).await?;
     frame_ends_with(0, &all, "ok  live  leader").await?;
-    let ids = run(&["-u", &all, "store", "--jq=.stores[0].store.id"])?;
-    let why = run(&["-u", &all, "why", "store", text(&ids.stdout).trim()])?;
+    let ids = run_pd_ctl(&["-u", &all, "store", "--jq=.stores[0].store.id"])?;
+    let why = run_pd_ctl(&["-u", &all, "why", "store", text(&ids.stdout).trim()])?;
     ensure!(why.status.success() && text(&why.stdout).contains("add-peer: "), "{why:?}");
-    let ids = run(&["-u", &all, "region", "--jq=.regions[0].id"])?;
-    let why = run(&["-u", &all, "why", "region", text(&ids.stdout).trim()])?;
+    let ids = run_pd_ctl(&["-u", &all, "region", "--jq=.regions[0].id"])?;
+    let why = run_pd_ctl(&["-u", &all, "why", "region", text(&ids.stdout).trim()])?;
     ensure!(why.status.success() && text(&why.stdout).contains("on store "), "{why:?}");
-    let store = run(&["-u", &all, "store", "--jq=.stores[0].store.id"])?;
+    let store = run_pd_ctl(&["-u", &all, "store", "--jq=.stores[0].store.id"])?;
     let (region, store) = (text(&ids.stdout), text(&store.stdout));
-    let not = run(&["-u", &all, "why", "region", region.trim(), "--store", store.trim()])?;
+    let not = run_pd_ctl(&["-u", &all, "why", "region", region.trim(), "--store", store.trim()])?;
     ensure!(not.status.success() && text(&not.stdout).contains("holds a replica"), "{not:?}");
-    let why = run(&["-u", &all, "why", "store", "999"])?;
+    let why = run_pd_ctl(&["-u", &all, "why", "store", "999"])?;
     ensure!(why.status.code() == Some(1) && text(&why.stdout).contains("999"), "{why:?}");
 
     cluster.store(0).kill()?;
@@ -53,13 +54,13 @@ async fn status_ends_with_0_1_2_and_3() -> Result<()> {
     cluster.member(leader).kill()?;
     cluster.member((leader + 2) % 3).kill()?;
     ends_with(2, &all, "down").await?;
-    let data = run(&["-u", &all, "-o", "json", "status"])?;
+    let data = run_pd_ctl(&["-u", &all, "-o", "json", "status"])?;
     let health: serde_json::Value = serde_json::from_slice(&data.stdout)?;
     ensure!(data.status.code() == Some(2) && health["leader"].is_null(), "{health}");
 
     cluster.member(survivor).kill()?;
     ends_with(3, &all, "no member answered").await?;
-    let frame = run(&["-u", &all, "top", "--once"])?;
+    let frame = run_pd_ctl(&["-u", &all, "top", "--once"])?;
     ensure!(frame.status.code() == Some(3) && text(&frame.stderr).contains("hint: "), "{frame:?}");
 
     cluster.start_members()?;
@@ -156,13 +157,13 @@ printf '%s\n' "${COMPREPLY[@]}"
 #[test]
 fn completions_are_scripts() -> Result<()> {
     for shell in ["bash", "zsh", "fish"] {
-        let output = run(&["completion", shell])?;
+        let output = run_pd_ctl(&["completion", shell])?;
         let script = text(&output.stdout);
         ensure!(output.status.success() && script.contains("transfer-leader"), "{shell}: {output:?}");
     }
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("pd-ctl.bash");
-    std::fs::write(&file, run(&["completion", "bash"])?.stdout)?;
+    std::fs::write(&file, run_pd_ctl(&["completion", "bash"])?.stdout)?;
     for (typed, offered) in
         [("pd-ctl st", "store"), ("pd-ctl store de", "delete"), ("pd-ctl region check --j", "--jq")]
     {
@@ -190,7 +191,7 @@ fn wrong_commands_end_with_an_error_status() -> Result<()> {
         (&["tso", "abc"], "should be a number"),
         (&["microservice", "primary"], "not supported here: pd-server runs all services"),
     ] {
-        let output = run(words)?;
+        let output = run_pd_ctl(words)?;
         let all = format!("{}{}", text(&output.stdout), text(&output.stderr));
         ensure!(
             output.status.code() == Some(1) && all.contains(said),
@@ -209,7 +210,7 @@ fn no_command_panics_whatever_is_typed() -> Result<()> {
     let mut tried = 0;
     while let Some(group) = groups.pop() {
         let typed: Vec<&str> = group.iter().map(String::as_str).collect();
-        let help = run(&[&typed[..], &["--help"]].concat())?;
+        let help = run_pd_ctl(&[&typed[..], &["--help"]].concat())?;
         let help = text(&help.stdout);
         ensure!(help.contains("Usage:"), "{typed:?}: {help}");
         let listed = help.lines().skip_while(|line| *line != "Available Commands:").skip(1);
@@ -222,13 +223,13 @@ fn no_command_panics_whatever_is_typed() -> Result<()> {
             continue;
         }
         for wrong in [&[][..], &["18446744073709551616"], &["\u{fc}", "", "-", "\n", "x", "y"]] {
-            let output = run(&[&["-u", nobody.as_str()], &typed[..], wrong].concat())?;
+            let output = run_pd_ctl(&[&["-u", nobody.as_str()], &typed[..], wrong].concat())?;
             let code = output.status.code().context("it ended by itself")?;
             ensure!([0, 1, 3].contains(&code), "{typed:?} {wrong:?}: {output:?}");
             tried += 1;
         }
     }
-    ensure!(run(&["-u", &nobody, "store", "delete", "--"])?.status.code() == Some(1));
+    ensure!(run_pd_ctl(&["-u", &nobody, "store", "delete", "--"])?.status.code() == Some(1));
     ensure!(tried > 300, "{tried}: are commands missing?");
     Ok(())
 }
@@ -237,19 +238,19 @@ fn no_command_panics_whatever_is_typed() -> Result<()> {
 fn every_member_answers(cluster: &Cluster) -> Result<()> {
     let mut leaders = Vec::new();
     for url in cluster.members().iter().map(tests::cluster::Member::client_url) {
-        let leader = run(&["-u", &url, "member", "leader", "show"])?;
+        let leader = run_pd_ctl(&["-u", &url, "member", "leader", "show"])?;
         ensure!(leader.status.success(), "{url}: {leader:?}");
         leaders.push(text(&leader.stdout));
-        let ids = run(&["-u", &url, "store", "--jq=.stores|length"])?;
+        let ids = run_pd_ctl(&["-u", &url, "store", "--jq=.stores|length"])?;
         ensure!(text(&ids.stdout) == "3\n\n", "{url}: {ids:?}");
-        let table = run(&["-u", &url, "-o", "table", "store"])?;
+        let table = run_pd_ctl(&["-u", &url, "-o", "table", "store"])?;
         ensure!(text(&table.stdout).lines().count() == 4, "{url}: {table:?}");
-        let pages = run(&["-u", &url, "region", "scan", "--jq=.count"])?;
+        let pages = run_pd_ctl(&["-u", &url, "region", "scan", "--jq=.count"])?;
         ensure!(pages.status.success() && text(&pages.stdout).trim() != "0", "{url}: {pages:?}");
     }
     ensure!(leaders.windows(2).all(|two| two[0] == two[1]), "{leaders:?}");
     for level in ["debug", "info"] {
-        let reported = run(&["-u", &cluster.members()[0].client_url(), "log", level])?;
+        let reported = run_pd_ctl(&["-u", &cluster.members()[0].client_url(), "log", level])?;
         ensure!(text(&reported.stdout) == "Success!\n", "{reported:?}");
     }
     Ok(())
@@ -258,7 +259,7 @@ fn every_member_answers(cluster: &Cluster) -> Result<()> {
 /// Waits until `status` has this exit code and text.
 async fn ends_with(code: i32, endpoints: &str, said: &str) -> Result<()> {
     eventually(&format!("status {code}"), SETTLED, async || {
-        let output = run(&["-u", endpoints, "status"])?;
+        let output = run_pd_ctl(&["-u", endpoints, "status"])?;
         let shown = text(&output.stdout);
         ensure!(output.status.code() == Some(code) && shown.contains(said), "{:?}: {shown}", output.status);
         Ok(())
@@ -269,29 +270,15 @@ async fn ends_with(code: i32, endpoints: &str, said: &str) -> Result<()> {
 /// Waits until one frame of `top` has this exit code and text.
 async fn frame_ends_with(code: i32, endpoints: &str, said: &str) -> Result<()> {
     eventually(&format!("a frame that ends with {code}"), SETTLED, async || {
-        let frame = run(&["-u", endpoints, "top", "--once"])?;
+        let frame = run_pd_ctl(&["-u", endpoints, "top", "--once"])?;
         ensure!(frame.status.code() == Some(code) && text(&frame.stdout).contains(said), "{frame:?}");
         Ok(())
     })
     .await
 }
 
-fn run(words: &[&str]) -> Result<Output> {
-    Command::new(pd_ctl()?).args(words).env_remove("PD_ADDR").output().context("pd-ctl")
-}
-
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
-}
-
-/// `pd-ctl` is in the parent folder of this test.
-fn pd_ctl() -> Result<PathBuf> {
-    let here = std::env::current_exe()?;
-    let beside = here.ancestors().skip(1).take(2).map(|folder| folder.join("pd-ctl"));
-    beside
-        .into_iter()
-        .find(|path| path.is_file())
-        .context("pd-ctl is not built: run `cargo build -p pd-client` first")
 }
 
 /// Whether `script` is installed, which provides a pseudo-terminal.

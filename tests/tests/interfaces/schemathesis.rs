@@ -4,19 +4,14 @@
 //! sends more random requests.
 
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use tests::cluster::binaries::printed;
 use tests::cluster::http;
-use tests::replay::dynamic::Wire;
-use tests::replay::feed::Feed;
-use tests::replay::ids::Raise;
-use tests::replay::record;
 use tests::replay::server::Server;
 use tests::tools;
 
-/// Scheduling is halted, so that the recorded cluster does not change.
-const HALTED: &str = "[schedule]\nhalt-scheduling = true\n";
 /// With a fixed seed, each run sends the same requests.
 const SEED: &str = "20261124";
 /// Random requests per route, in addition to those that test each rule of the document.
@@ -34,13 +29,9 @@ async fn the_v2_api_does_what_its_document_says() -> Result<()> {
     }
     let installed =
         Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/python-packages")).output()?;
-    ensure!(installed.status.success(), "installing schemathesis: {}", shown(&installed));
+    ensure!(installed.status.success(), "installing schemathesis: {}", printed(&installed));
     let environment = PathBuf::from(String::from_utf8(installed.stdout)?.trim_end());
-    let server = Server::start(HALTED).await?;
-    let connection = server.connect(&Wire::compiled()?).await?;
-    let mut feed = Feed::new(record::state()?, connection, server.cluster_id().await?, Raise(0));
-    feed.bootstrap().await?;
-    feed.all().await.with_context(|| server.log_tail())?;
+    let (server, _feed) = Server::recorded().await?;
 
     let document = format!("{}/pd/api/v2/openapi.json", server.client_url());
     ensure!(http::get_json(&document).await?["paths"][ENDLESS].is_object(), "{ENDLESS} is not described");
@@ -53,7 +44,7 @@ async fn the_v2_api_does_what_its_document_says() -> Result<()> {
             .current_dir(&environment)
             .env("PYTHONDONTWRITEBYTECODE", "1")
             .output()?;
-        let text = shown(&output);
+        let text = printed(&output);
         Ok::<_, anyhow::Error>((output, text))
     };
     let (output, text) = tokio::task::spawn_blocking(move || match ask_all()? {
@@ -67,8 +58,4 @@ async fn the_v2_api_does_what_its_document_says() -> Result<()> {
     let summary = text.lines().filter(|line| line.contains("Tested:") || line.contains("generated"));
     println!("{}", summary.map(str::trim).collect::<Vec<_>>().join(", "));
     server.passed()
-}
-
-fn shown(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }

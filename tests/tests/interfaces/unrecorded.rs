@@ -15,19 +15,6 @@ use tests::replay::record::{self, StateRegion};
 use tests::replay::server::Server;
 use tokio::time::timeout;
 
-/// Scheduling is halted, so that the recorded cluster does not change.
-const HALTED: &str = "[schedule]\nhalt-scheduling = true\n";
-
-async fn recorded() -> Result<(Server, Feed, Connection)> {
-    let server = Server::start(HALTED).await?;
-    let connection = server.connect(&Wire::compiled()?).await?;
-    let cluster_id = server.cluster_id().await?;
-    let mut feed = Feed::new(record::state()?, connection.clone(), cluster_id, Raise(0));
-    feed.bootstrap().await?;
-    feed.all().await.with_context(|| server.log_tail())?;
-    Ok((server, feed, connection))
-}
-
 /// Runs `pd-ctl`. Returns its exit code and standard output.
 fn typed(base: &str, words: &[&str], input: &str) -> Result<(Option<i32>, String)> {
     let mut tool = Command::new(binaries::pd_ctl()?);
@@ -41,7 +28,7 @@ fn typed(base: &str, words: &[&str], input: &str) -> Result<(Option<i32>, String
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_show_what_their_routes_answer() -> Result<()> {
-    let (server, _feed, _) = recorded().await?;
+    let (server, _feed) = Server::recorded().await?;
     let base = server.client_url();
     let pairs: [(&[&str], &str); 15] = [
         (&["hot", "write"], "/pd/api/v1/hotspot/regions/write"),
@@ -131,7 +118,7 @@ async fn a_store_with_hot_reads_gives_leaders_away() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
-    let (server, _feed, _) = recorded().await?;
+    let (server, _feed) = Server::recorded().await?;
     let base = server.client_url();
     let folder = tempfile::tempdir()?;
     let (rules, bundles) = (folder.path().join("rules.json"), folder.path().join("bundles.json"));
@@ -160,9 +147,7 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
     let (granted, shuffled) = ("grant-hot-region-scheduler", "shuffle-hot-region-scheduler");
     let keys = json!({"start_key": "dDAAAAAAAAD5", "end_key": "dDEAAAAAAAD5"});
     let group = json!({"affinity_groups": {"_tidb_t_7": {"ranges": [keys]}}}).to_string();
-    let (status, _, text) =
-        http::send(Method::POST, &format!("{base}/pd/api/v2/affinity-groups"), &group).await?;
-    ensure!(status == 200, "{status} {}", String::from_utf8_lossy(&text));
+    http::expect("POST", &format!("{base}/pd/api/v2/affinity-groups"), &group, 200, "").await?;
     let placed = ["affinity", "update", "--table-id=7", "--leader=2", "--voters=1,2,3"];
     let misplaced = ["affinity", "update", "--table-id=7", "--leader=2", "--voters=2,77"];
     let cases: [(&[&str], i32, &str); 104] = [
@@ -301,7 +286,8 @@ async fn commands_do_what_they_say_and_refuse_in_words() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn probes_and_the_page_answer() -> Result<()> {
-    let (server, _feed, connection) = recorded().await?;
+    let (server, _feed) = Server::recorded().await?;
+    let connection = server.connect(&Wire::compiled()?).await?;
     let base = server.client_url();
     for (path, text) in [
         ("/health", "{\"health\":\"true\",\"reason\":\"\"}"),
@@ -328,25 +314,21 @@ type ExpectedValue = (&'static str, Value);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn routes_show_the_cluster_that_they_are_asked_of() -> Result<()> {
-    let (server, _feed, _) = recorded().await?;
+    let (server, _feed) = Server::recorded().await?;
     let base = server.client_url();
     let v1 = |path: &str| format!("{base}/pd/api/v1/{path}");
     let label =
         "{\"action\":\"set\",\"type\":\"reject-leader\",\"label-key\":\"zone\",\"label-value\":\"z1\"}";
-    for (path, body, text) in [
-        ("config/label-property", label, "The config is updated."),
-        (
-            "config/replication-mode",
-            "{\"replication-mode\":\"majority\"}",
-            "The replication mode config is updated.",
-        ),
-    ] {
-        let (status, _, answer) = http::send(Method::POST, &v1(path), body).await?;
-        ensure!(
-            status == 200 && String::from_utf8_lossy(&answer).contains(text),
-            "{path}: {status} {answer:?}"
-        );
-    }
+    http::expect("POST", &v1("config/label-property"), label, 200, "The config is updated.").await?;
+    let mode = "{\"replication-mode\":\"majority\"}";
+    http::expect(
+        "POST",
+        &v1("config/replication-mode"),
+        mode,
+        200,
+        "The replication mode config is updated.",
+    )
+    .await?;
     let plain = |expected: Vec<ExpectedValue>| -> Vec<(String, Value)> {
         expected.into_iter().map(|(at, value)| (at.to_owned(), value)).collect()
     };
@@ -410,7 +392,8 @@ async fn routes_show_the_cluster_that_they_are_asked_of() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn streamed_reports_of_stores_are_accepted_and_shown() -> Result<()> {
-    let (server, _feed, connection) = recorded().await?;
+    let (server, _feed) = Server::recorded().await?;
+    let connection = server.connect(&Wire::compiled()?).await?;
     let header = json!({"cluster_id": server.cluster_id().await?.to_string()});
     let one = json!(["1"]);
     let stats = json!({"read_bytes": one, "write_bytes": one, "read_qps": one, "write_qps": one, "read_keys": one, "write_keys": one});

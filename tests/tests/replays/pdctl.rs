@@ -6,7 +6,6 @@
 //! reason. A listed row that no longer differs fails, too.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use anyhow::{Context, Result, ensure};
@@ -290,22 +289,12 @@ fn help_of(base: &str, command: &str) -> Result<String> {
 }
 
 fn typed(base: &str, line: &[String]) -> Result<Output> {
-    Command::new(pd_ctl()?)
+    Command::new(tests::cluster::binaries::pd_ctl()?)
         .args(["-u", base])
         .args(line)
         .env_remove("PD_ADDR")
         .output()
         .with_context(|| format!("{line:?}"))
-}
-
-/// `pd-ctl` is in the parent folder of this test.
-fn pd_ctl() -> Result<PathBuf> {
-    let here = std::env::current_exe()?;
-    let beside = here.ancestors().skip(1).take(2).map(|folder| folder.join("pd-ctl"));
-    beside
-        .into_iter()
-        .find(|path| path.is_file())
-        .context("pd-ctl is not built: run `cargo build -p pd-client` first")
 }
 
 #[test]

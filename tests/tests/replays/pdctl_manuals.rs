@@ -5,10 +5,6 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use tests::cluster::binaries;
-use tests::replay::dynamic::Wire;
-use tests::replay::feed::Feed;
-use tests::replay::ids::Raise;
-use tests::replay::record;
 use tests::replay::server::Server;
 
 const EXAMPLES: &str = include_str!("../../data/pdctl-manuals.txt");
@@ -41,12 +37,9 @@ const SCRIPTS: [(&str, i32, &str); 10] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pipes_and_the_examples_of_the_manuals_work_as_written() -> Result<()> {
-    let (wire, server) = (Wire::compiled()?, Server::start("").await?);
+    let server = Server::start("").await?;
     server.configure("{\"halt-scheduling\": \"true\"}").await?;
-    let cluster_id = server.cluster_id().await?;
-    let mut feed = Feed::new(record::state()?, server.connect(&wire).await?, cluster_id, Raise(0));
-    feed.bootstrap().await?;
-    feed.all().await?;
+    let feed = server.feed().await?;
     let directory = tempfile::tempdir()?;
     std::fs::write(directory.path().join("rules.json"), RULES)?;
 

@@ -1,28 +1,30 @@
-//! Creates `docs/coverage.md` from the lists, the recordings, a running member and `pd-ctl`. `make generate` writes the
-//! page. Without it, the test fails if the page is not up to date.
+//! Generates `docs/coverage.md` from a running member, `pd-ctl`, and the reasons in `tests/data/coverage.tsv`.
 
-use std::path::Path;
+use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use hyper::Method;
 use serde_json::json;
 use tests::cluster::http;
-use tests::coverage::{ask, compose, judgement, list, page};
-use tests::replay::dynamic::Wire;
-use tests::replay::feed::Feed;
-use tests::replay::ids::Raise;
-use tests::replay::record;
+use tests::coverage;
 use tests::replay::server::Server;
+
+const HEAD: &str = "\
+# API coverage
+
+To find out whether a script or tool that was written for tikv/pd works here, look up the calls that it makes. This page lists
+every HTTP route, gRPC method and `pd-ctl` command of tikv/pd, and gives the reason for each one that is not supported.
+[compatibility.md](compatibility.md) summarizes this by feature, and describes where responses differ.
+
+`make generate` writes this page by trying each entry on a running member or on `pd-ctl`. The reasons come from
+`tests/data/coverage.tsv`.
+
+| interface | supported | not supported |
+|---|---:|---:|
+";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn generated_page_of_coverage_is_current() -> Result<()> {
-    let server = Server::start("[schedule]\nhalt-scheduling = true\n").await?;
-    let connection = server.connect(&Wire::compiled()?).await?;
-    let mut feed = Feed::new(record::state()?, connection, server.cluster_id().await?, Raise(0));
-    feed.bootstrap().await?;
-    feed.all().await.with_context(|| server.log_tail())?;
-
-    let (http, grpc, pdctl) = (list::http()?, list::grpc()?, list::pdctl()?);
+    let (server, _feed) = Server::recorded().await?;
     let base = server.client_url();
     // These schedulers exist only once they were added.
     for scheduler in [
@@ -39,42 +41,35 @@ async fn generated_page_of_coverage_is_current() -> Result<()> {
             "start-key": "", "end-key": "",
         }),
     ] {
-        let (status, _, text) =
-            http::send(Method::POST, &format!("{base}/pd/api/v1/schedulers"), &scheduler.to_string()).await?;
-        ensure!(status.is_success(), "{scheduler}: {}", String::from_utf8_lossy(&text));
+        http::expect("POST", &format!("{base}/pd/api/v1/schedulers"), &scheduler.to_string(), 200, "")
+            .await?;
     }
-    let routes = ask::http(&base, &http).await?;
-    let rpcs = ask::grpc(&base, &grpc).await?;
-    let commands = ask::pdctl(&pdctl)?;
-    // Each list must have both supported and missing entries. Otherwise the detection is broken.
-    for present in [&routes, &rpcs, &commands] {
-        ensure!(present.contains(&true) && present.contains(&false), "all alike: {present:?}");
-    }
-
-    let judgements = judgement::read()?;
-    let composed = [
-        compose(&http, &routes, &judgements),
-        compose(&grpc, &rpcs, &judgements),
-        compose(&pdctl, &commands, &judgements),
+    let interfaces = [
+        ("HTTP", coverage::routes(&base).await?),
+        ("gRPC", coverage::rpcs(&base).await?),
+        ("pd-ctl", coverage::commands()?),
     ];
-    let wrong: Vec<String> =
-        composed.iter().filter_map(|rows| rows.as_ref().err().map(ToString::to_string)).collect();
-    ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
-    let [http, grpc, pdctl] = composed;
-    let made = page::page(&[
-        ("HTTP", "http.jsonl", http?),
-        ("gRPC", "grpc.jsonl", grpc?),
-        ("pd-ctl", "pdctl.jsonl", pdctl?),
-    ]);
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/coverage.md");
-    if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(&path, &made)?;
+
+    let reasons = coverage::reasons()?;
+    let mut unused: BTreeSet<_> = reasons.iter().collect();
+    let (mut summary, mut tables) = (HEAD.to_owned(), String::new());
+    for (interface, entries) in interfaces {
+        let supported = entries.iter().filter(|(_, is_supported)| *is_supported).count();
+        summary += &format!("| {interface} | {supported} | {} |\n", entries.len() - supported);
+        tables += &format!("\n## {interface}\n\n| name | supported |\n|---|---|\n");
+        for (name, is_supported) in entries {
+            let mut verdict = "yes".to_owned();
+            if !is_supported {
+                let reason = reasons.iter().find(|reason| reason.applies_to(interface, &name));
+                let reason =
+                    reason.with_context(|| format!("coverage.tsv does not say why {name} is missing"))?;
+                unused.remove(reason);
+                verdict = format!("no: {}", reason.text);
+            }
+            tables += &format!("| `{}` | {verdict} |\n", name.replace('|', "\\|"));
+        }
     }
-    let written = std::fs::read_to_string(&path).unwrap_or_default();
-    let differs = made.lines().zip(written.lines()).find(|(made, written)| made != written);
-    ensure!(
-        made == written,
-        "docs/coverage.md is not what is there; `make generate` writes it. The first other line: {differs:?}"
-    );
+    ensure!(unused.is_empty(), "these rows of coverage.tsv match nothing that is missing: {unused:?}");
+    crate::ensure_page_is_current("docs/coverage.md", &(summary + &tables))?;
     server.passed()
 }

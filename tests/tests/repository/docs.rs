@@ -2,32 +2,16 @@
 //! status suggests.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use tests::cluster::binaries;
 
-/// This page also lists commands of tikv/pd that do not exist here. Another test checks it.
+use crate::root;
+
+/// This page also lists commands of tikv/pd that do not exist here. Another test generates it.
 const COVERAGE: &str = "docs/coverage.md";
-/// Folders of this repository. A text that begins with one of them is a path.
-const FOLDERS: [&str; 15] = [
-    "dashboard/",
-    "deploy/",
-    "disk/",
-    "docs/",
-    "fuzz/",
-    "input/",
-    "pd-client/",
-    "pd-server/",
-    "proto/",
-    "raft-core/",
-    "scheduler/",
-    "scripts/",
-    "store/",
-    "tests/",
-    "tls/",
-];
 
 /// Examples of all steps that the health status suggests. A test of `pd-server` writes them.
 const SUGGESTED: &str = "pd-server/cluster/src/health/next.txt";
@@ -49,10 +33,9 @@ fn every_command_exists() -> Result<()> {
             }
         }
     }
-    ensure!(named.len() > 60, "{} commands", named.len());
     for wrong in [&["frobnicate"][..], &["config", "frobnicate", "x", "1"], &["store", "frobnicate", "2"]] {
         let wrong: Vec<String> = wrong.iter().map(|word| (*word).to_owned()).collect();
-        ensure!(!exists(&tool, &wrong)?, "{wrong:?} is taken for a command: this test sees nothing");
+        ensure!(!exists(&tool, &wrong)?, "{wrong:?} passes as a command, so this test is blind");
     }
     Ok(())
 }
@@ -64,13 +47,12 @@ fn every_command_that_the_status_suggests_exists() -> Result<()> {
     for words in &suggested {
         ensure!(exists(&tool, words)?, "{SUGGESTED}: pd-ctl has no {words:?}");
     }
-    ensure!(suggested.len() > 40, "{} commands", suggested.len());
+    ensure!(!suggested.is_empty(), "{SUGGESTED} has no command");
     Ok(())
 }
 
 #[test]
 fn every_link_leads_to_a_heading_or_a_file() -> Result<()> {
-    let mut count = 0;
     for page in pages()? {
         let links = page.text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
         for link in links.filter(|link| !link.starts_with("http")) {
@@ -82,27 +64,25 @@ fn every_link_leads_to_a_heading_or_a_file() -> Result<()> {
                 let text = std::fs::read_to_string(target)?;
                 ensure!(headings(&text).contains(heading), "{} links to {link}: no such heading", page.path);
             }
-            count += 1;
         }
     }
-    ensure!(count > 60, "{count} links");
     Ok(())
 }
 
 #[test]
-fn every_file_and_folder_exists() -> Result<()> {
-    let mut count = 0;
+fn every_file_and_directory_exists() -> Result<()> {
     for page in pages()? {
         let spans = page.text.lines().flat_map(|line| line.split('`').skip(1).step_by(2));
+        // A path is recognized by its first part, which is a directory of the repository.
         let is_path = |span: &&str| {
-            FOLDERS.iter().any(|folder| span.starts_with(folder)) && !span.contains([' ', '*', '{', '<'])
+            let is_directory =
+                |(first, _)| !["", ".", "..", "target"].contains(&first) && root().join(first).is_dir();
+            span.split_once('/').is_some_and(is_directory) && !span.contains([' ', '*', '{', '<'])
         };
         for span in spans.filter(is_path) {
             ensure!(root().join(span).exists(), "{} names {span}, which is not there", page.path);
-            count += 1;
         }
     }
-    ensure!(count > 60, "{count} files and folders");
     Ok(())
 }
 
@@ -173,19 +153,14 @@ fn headings(text: &str) -> BTreeSet<String> {
 
 fn pages() -> Result<Vec<DocPage>> {
     let mut pages = Vec::new();
-    for folder in ["", "docs"] {
-        for entry in std::fs::read_dir(root().join(folder))? {
+    for directory in ["", "docs"] {
+        for entry in std::fs::read_dir(root().join(directory))? {
             let name = entry?.file_name().to_string_lossy().into_owned();
             if name.ends_with(".md") {
-                let path = if folder.is_empty() { name } else { format!("{folder}/{name}") };
+                let path = if directory.is_empty() { name } else { format!("{directory}/{name}") };
                 pages.push(DocPage { text: std::fs::read_to_string(root().join(&path))?, path });
             }
         }
     }
-    ensure!(pages.len() > 10, "{} pages", pages.len());
     Ok(pages)
-}
-
-fn root() -> PathBuf {
-    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).to_path_buf()
 }

@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use tests::pattern::matches;
 use tests::tools;
+
+use crate::{ensure_page_is_current, root};
 
 /// Counters that a healthy group may not have incremented yet, with their help texts. A scrape leaves out a metric
 /// without samples.
@@ -45,17 +47,11 @@ async fn generated_page_alerts_and_board_name_what_a_live_member_shows() -> Resu
 
     table.covers_the_reference()?;
     table.differs_with_a_reason_only(&shown)?;
-    let docs = table.docs(&shown)?;
-    let path = repository().join("docs/metrics.md");
-    if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(&path, &docs)?;
-    }
-    let written = std::fs::read_to_string(&path)?;
-    ensure!(written == docs, "docs/metrics.md is not what the table says: run `make generate`");
+    ensure_page_is_current("docs/metrics.md", &table.docs(&shown)?)?;
 
     nothing_is_wrong_anywhere(&cluster).await?;
     for file in ["deploy/prometheus/alerts.yml", "deploy/grafana/board.json"] {
-        let text = std::fs::read_to_string(repository().join(file))?;
+        let text = std::fs::read_to_string(root().join(file))?;
         let named = named(&text);
         ensure!(!named.is_empty(), "{file} names no metric");
         for name in &named {
@@ -205,7 +201,7 @@ impl Reference {
 
 impl Table {
     fn read() -> Result<Table> {
-        let data = repository().join("tests/data");
+        let data = root().join("tests/data");
         let reference = std::fs::read_to_string(data.join("metrics.tsv"))?;
         let mut table = Table {
             here: BTreeMap::new(),
@@ -304,22 +300,23 @@ impl Table {
         let (known, own): (Vec<&String>, Vec<&String>) =
             self.here.keys().partition(|name| self.reference.contains_key(*name));
         let mut text = String::from(HEAD);
-        text += "\n## Metrics of tikv/pd\n\n| name | kind | labels | meaning |\n|---|---|---|---|\n";
+        text +=
+            "\n## Metrics shared with tikv/pd\n\n| name | type | labels | description |\n|---|---|---|---|\n";
         for name in known {
             text += &row(name)?;
         }
-        text += "\n## Different labels\n\n| name | tikv/pd's kind and labels | why |\n|---|---|---|\n";
+        text += "\n## Metrics with a different type or labels\n\n| name | type and labels in tikv/pd | reason |\n|---|---|---|\n";
         for (name, why) in &self.differing {
             let theirs = self.reference.get(name).with_context(|| format!("{name} differs from nothing"))?;
             let labels =
                 theirs.labels.iter().map(|label| format!("`{label}`")).collect::<Vec<_>>().join(", ");
             text += &format!("| `{name}` | {} {labels} | {why} |\n", theirs.kind);
         }
-        text += "\n## Additional metrics\n\n| name | kind | labels | meaning |\n|---|---|---|---|\n";
+        text += "\n## Additional metrics\n\n| name | type | labels | description |\n|---|---|---|---|\n";
         for name in own {
             text += &row(name)?;
         }
-        text += "\n## Missing metrics of tikv/pd\n\n| name | why |\n|---|---|\n";
+        text += "\n## Metrics that only tikv/pd has\n\n| name | reason |\n|---|---|\n";
         for (pattern, why) in &self.absent {
             text += &format!("| `{pattern}` | {why} |\n");
         }
@@ -330,25 +327,21 @@ impl Table {
 const HEAD: &str = "\
 # Metrics
 
-`GET /metrics` returns the metrics of a member in the text format of Prometheus. Each member exports its own data. Only the leader
-exports data about stores, Regions and the planner, so that sums over all members are right. Names and labels are those of tikv/pd
-where possible, so that its dashboards and alerts work. The tables show the differences. Counters of the planner and of store limits
-start at 0 with each leader term.
+To monitor a cluster, let Prometheus scrape `GET /metrics` on the client port of every member. Each member exports metrics about
+itself, but only the leader exports those about stores, Regions and scheduling, so a sum over all members counts nothing twice. The
+counters of the planner and of store limits restart at 0 whenever the leader changes.
 
-The label values that the dashboards of tikv/pd select exist, too, with these exceptions:
+Metrics have the same names and labels as in tikv/pd wherever possible, so its Grafana dashboards and alert rules keep working. The
+tables below list all differences. Those dashboards also select a few label values that PD never reports:
 
 | metric | missing label values | reason |
 |---|---|---|
-| `pd_scheduler_store_status` | `store_regions_write_rate_bytes`, `store_regions_write_rate_keys` | only the rates of whole stores are measured |
-| `pd_schedule_operators_count` | event `check` | there is no such event |
-| `pd_scheduler_region_heartbeat` | type `push` | there is no such event |
+| `pd_scheduler_store_status` | `store_regions_write_rate_bytes`, `store_regions_write_rate_keys` | PD measures only the rates of whole stores |
+| `pd_schedule_operators_count` | event `check` | PD has no such event |
+| `pd_scheduler_region_heartbeat` | type `push` | PD has no such event |
 
-`tests/tests/repository/metrics.rs` writes this page from a running group and `tests/data/metrics-judged.tsv`.
+`make generate` writes this page from a running cluster and `tests/data/metrics-judged.tsv`.
 ";
-
-fn matches(pattern: &str, name: &str) -> bool {
-    pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
-}
 
 /// Returns the label names in `{a="x",b="y"}`. No label value of this project contains `="`.
 fn label_names(labels: &str) -> impl Iterator<Item = String> + '_ {
@@ -383,8 +376,4 @@ fn check_with_promtool(text: &str) -> Result<()> {
     // Exit code 3 means that the page was parsed, with remarks about names.
     ensure!(matches!(done.status.code(), Some(0 | 3)), "promtool: {}", String::from_utf8_lossy(&done.stderr));
     Ok(())
-}
-
-fn repository() -> PathBuf {
-    PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
 }

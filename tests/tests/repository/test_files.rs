@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 
+use crate::root;
+
 #[test]
 fn every_file_of_a_test_program_is_a_module_of_it() -> Result<()> {
     let mut checked = 0;
-    for package in entries(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))? {
+    for package in [entries(root())?, entries(&root().join("pd-server"))?].concat() {
         if package.join("Cargo.toml").exists() && package.join("tests").exists() {
             for program in entries(&package.join("tests"))?.iter().filter(|path| path.is_dir()) {
                 checked += check_modules(&program.join("main.rs"))?;

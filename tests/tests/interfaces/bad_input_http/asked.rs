@@ -10,16 +10,10 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use tests::cluster::TIMEOUT;
-use tests::replay::dynamic::Wire;
-use tests::replay::feed::Feed;
-use tests::replay::ids::Raise;
-use tests::replay::record;
+use tests::coverage;
 use tests::replay::server::Server;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-
-/// Scheduling is halted, so that the recorded cluster does not change.
-const HALTED: &str = "[schedule]\nhalt-scheduling = true\n";
 
 /// Errors that tikv/pd answers with status 500. They are in the recording, or are similar errors on the same routes.
 const KNOWN_500: [(&str, &str); 20] = [
@@ -46,7 +40,7 @@ const KNOWN_500: [(&str, &str); 20] = [
 ];
 
 /// Routes without any input, so that no request to them is invalid.
-pub const WITHOUT_INPUT: [&str; 1] = ["POST /pd/api/v1/leader/resign"];
+const WITHOUT_INPUT: [&str; 1] = ["POST /pd/api/v1/leader/resign"];
 
 /// Parts of routes that ignore the body. They refuse only one that is too large.
 const WITHOUT_BODY: [&str; 6] = ["GET ", "/state", "/remove-tombstone", "/leader/", "/markers/", "DELETE "];
@@ -71,7 +65,7 @@ const OF_HEARTBEATS: [&str; 2] = ["\"last_heartbeat", "\"uptime\""];
 
 type Plain = Client<HttpConnector, Full<Bytes>>;
 
-/// A member with the recorded cluster, and a client for it.
+/// A member with the recorded cluster, and a client that reuses its connection for the many requests.
 pub struct Asked {
     pub server: Server,
     pub base: String,
@@ -85,11 +79,7 @@ const BEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Asked {
     pub async fn start() -> Result<Asked> {
-        let server = Server::start(HALTED).await?;
-        let connection = server.connect(&Wire::compiled()?).await?;
-        let mut feed = Feed::new(record::state()?, connection, server.cluster_id().await?, Raise(0));
-        feed.bootstrap().await?;
-        feed.all().await.with_context(|| server.log_tail())?;
+        let (server, feed) = Server::recorded().await?;
         let mut heartbeats = JoinSet::new();
         heartbeats.spawn(async move {
             loop {
@@ -115,6 +105,16 @@ impl Asked {
         };
         let answered = tokio::time::timeout(TIMEOUT, exchange).await.context("no answer")?;
         answered.with_context(|| format!("{method} {path}"))
+    }
+
+    /// Returns the supported routes of `/pd/api/v1` that have any input.
+    pub async fn routes(&self) -> Result<Vec<String>> {
+        let mut routes = coverage::routes(&self.base).await?;
+        routes.retain(|(name, exists)| {
+            *exists && name.contains(" /pd/api/v1/") && !WITHOUT_INPUT.contains(&name.as_str())
+        });
+        ensure!(routes.len() > 90, "only {} routes were found", routes.len());
+        Ok(routes.into_iter().map(|(name, _)| name).collect())
     }
 
     /// Reads everything that a request could change.

@@ -9,10 +9,9 @@ use anyhow::{Context, Result, bail, ensure};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
 use tests::cluster::TIMEOUT;
-use tests::coverage::{ask, list};
 
 use anything::{body, piece, query};
-use asked::{Asked, WITHOUT_INPUT, filled, is_known_500, reads_a_body};
+use asked::{Asked, filled, is_known_500, reads_a_body};
 
 /// Number of requests to all routes together. The seed is fixed, so each run sends the same ones.
 const CASES: u32 = 1_500;
@@ -28,17 +27,7 @@ const LEVELS: usize = 10_000;
 fn no_wrong_request_changes_anything() -> Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
     let asked = runtime.block_on(Asked::start())?;
-    let all = list::http()?;
-    let present = runtime.block_on(ask::http(&asked.base, &all))?;
-    let routes: Vec<String> = all
-        .entries
-        .iter()
-        .zip(present)
-        .filter(|(entry, present)| *present && entry.name.contains(" /pd/api/v1/"))
-        .map(|(entry, _)| entry.name.clone())
-        .filter(|name| !WITHOUT_INPUT.contains(&name.as_str()))
-        .collect();
-    ensure!(routes.len() > 90, "only {} routes are there", routes.len());
+    let routes = runtime.block_on(asked.routes())?;
     let mut before = runtime.block_on(asked.dump())?;
     let (mut refused, mut taken) = (0, 0);
     let case = (prop::sample::select(routes), prop::collection::vec(piece(), 2), query(), body());
@@ -87,8 +76,7 @@ fn no_wrong_request_changes_anything() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_deep_and_broken_bodies_are_refused_by_every_route() -> Result<()> {
     let asked = Asked::start().await?;
-    let all = list::http()?;
-    let present = ask::http(&asked.base, &all).await?;
+    let routes = asked.routes().await?;
     let before = asked.dump().await?;
     let mut deep = b"{\"name\":".to_vec();
     deep.extend(std::iter::repeat_n(b'[', LEVELS));
@@ -102,25 +90,21 @@ async fn large_deep_and_broken_bodies_are_refused_by_every_route() -> Result<()>
         ("cut", b"{\"name\": \"x".to_vec()),
     ];
     let (mut sent, mut wrong) = (0, Vec::new());
-    let there = all.entries.iter().zip(present).filter(|(_, present)| *present);
-    for (entry, _) in there.filter(|(entry, _)| entry.name.contains(" /pd/api/v1/")) {
-        let (method, template) = entry.name.split_once(' ').context("a route")?;
-        if method == "GET" || WITHOUT_INPUT.contains(&entry.name.as_str()) {
-            continue;
-        }
+    for route in routes.iter().filter(|route| !route.starts_with("GET ")) {
+        let (method, template) = route.split_once(' ').context("a route")?;
         // The store exists, so that only the body is wrong. The name does not exist.
         let piece = if template.contains("{id}") && template.contains("/store/") { "1" } else { "900001" };
         let path = filled(template, &[piece.to_owned(), "x".to_owned()]);
         for (kind, body) in &bodies {
             let is_too_large =
                 *kind == "huge" && !WITH_LARGE_BODIES.iter().any(|part| template.contains(part));
-            if !reads_a_body(&entry.name) && !is_too_large {
+            if !reads_a_body(route) && !is_too_large {
                 continue;
             }
             sent += 1;
             let (status, text) = asked.send(method, &path, body.clone()).await?;
             let wanted = if is_too_large { 413..=413 } else { 400..=499 };
-            let is_known = status == 500 && is_known_500(&entry.name, &text);
+            let is_known = status == 500 && is_known_500(route, &text);
             if !wanted.contains(&status) && !is_known {
                 wrong.push(format!("{kind} to {method} {path}: {status} {text}"));
             }

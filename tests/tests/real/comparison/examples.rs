@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use tests::coverage::{judgement, list};
+use tests::coverage;
 use tests::replay::record;
 
 use super::facts::Fields;
@@ -88,10 +88,9 @@ fn example(line: &str) -> Result<Example> {
 
 /// Checks that the file names exactly those routes of `http.tsv` that `coverage.tsv` does not list as missing.
 pub fn check_routes() -> Result<()> {
-    let mut missing = judgement::read()?;
-    missing.retain(|line| line.list == "http" && !matches!(line.says, judgement::Says::Tested(_)));
-    let routes = list::http()?.entries.into_iter().map(|entry| entry.name);
-    let served: BTreeSet<_> = routes.filter(|route| !missing.iter().any(|line| line.fits(route))).collect();
+    let reasons = coverage::reasons()?;
+    let mut served = BTreeSet::from_iter(coverage::route_names()?);
+    served.retain(|route| !reasons.iter().any(|reason| reason.applies_to("HTTP", route)));
     let mut named = BTreeSet::new();
     for topic in read(u32::MAX)? {
         named.extend(topic.examples.iter().map(|example| example.request.route()));

@@ -1,14 +1,13 @@
-//! Compares this build with another `pd-server`. The two run in turn, so that both meet the same state of the machine.
+//! Compares this build with another `pd-server` or with tikv/pd. The two run in turn, so that both see the same machine.
 
+use std::num::NonZeroUsize;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 
 use super::report::{Figure, FigureTarget, short};
-use super::{BenchPlan, regions, timestamps};
+use super::{BenchPlan, of_servers};
 
-/// Runs of each build.
-const RUNS: usize = 5;
 /// A median that is worse by more than this is marked, in percent.
 const WORSE_PERCENT_MAX: f64 = 5.0;
 /// The figures that are compared unless the plan names others. Every released version can be measured in them.
@@ -24,27 +23,26 @@ const COMPARED: [&str; 9] = [
     "http_store_per_s",
 ];
 
-/// Measures timestamps and Regions with both builds, and prints the medians.
-pub async fn compare(plan: &BenchPlan, other: &Path) -> Result<()> {
+/// Measures both servers `runs` times, and prints the medians.
+pub async fn compare(plan: &BenchPlan, other: &Path, runs: NonZeroUsize) -> Result<()> {
     let other = other.canonicalize().with_context(|| format!("--beside {}", other.display()))?;
     let mut plan = plan.clone();
     if plan.only.is_empty() {
         plan.only = COMPARED.map(String::from).to_vec();
     }
     let (mut before, mut after) = (Vec::new(), Vec::new());
-    for run in 1..=RUNS {
+    for run in 1..=runs.get() {
         for (server, figures) in [(Some(other.clone()), &mut before), (None, &mut after)] {
             println!(
-                "run {run} of {RUNS}: {}",
-                if server.is_some() { "the other build" } else { "this build" }
+                "run {run} of {runs}: {}",
+                if server.is_some() { "the other server" } else { "this build" }
             );
             plan.server = server;
-            figures.extend(timestamps(&plan).await?);
-            figures.extend(regions(&plan).await?);
+            figures.extend(Box::pin(of_servers(&plan)).await?);
         }
     }
-    println!("{:<26} {:>32} {:>32} {:>8}", "name", "other build", "this build", "better");
-    for figure in after[..after.len() / RUNS].iter().filter(|figure| plan.wants(figure.name)) {
+    println!("{:<26} {:>32} {:>32} {:>8}", "name", "other server", "this build", "better");
+    for figure in after[..after.len() / runs].iter().filter(|figure| plan.wants(figure.name)) {
         let (before, after) = (Spread::of(&before, figure.name), Spread::of(&after, figure.name));
         let better = better_percent(figure.target, before.median, after.median);
         let mark = if better < -WORSE_PERCENT_MAX { "  worse" } else { "" };
@@ -78,7 +76,7 @@ impl Spread {
 fn better_percent(target: FigureTarget, before: f64, after: f64) -> f64 {
     let gain = match target {
         FigureTarget::AtLeast(_) => after - before,
-        FigureTarget::AtMost(_) => before - after,
+        FigureTarget::AtMost(_) | FigureTarget::Lowest => before - after,
     };
     if gain == 0.0 { 0.0 } else { 100.0 * gain / before }
 }

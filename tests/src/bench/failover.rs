@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use tokio::sync::oneshot;
 
+use super::BenchPlan;
 use crate::cluster::{Cluster, Setup};
 
 /// Number of kills. The reported figure is their median.
@@ -16,8 +17,8 @@ const GAP_MAX: Duration = Duration::from_secs(30);
 
 /// Kills the leader with `kill -9` five times and returns the median time between the last answer before and the first
 /// answer after a kill, in milliseconds. One request is in flight at a time.
-pub async fn median_gap_ms() -> Result<f64> {
-    let mut cluster = Cluster::prepare(Setup::new(3, 0))?;
+pub async fn median_gap_ms(plan: &BenchPlan) -> Result<f64> {
+    let mut cluster = plan.prepare(Setup::new(3, 0))?;
     cluster.start_members()?;
     let mut gaps = Vec::new();
     for _ in 0..KILLS {

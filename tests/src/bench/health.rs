@@ -21,7 +21,6 @@ const QUESTIONS: u64 = 200;
 const HEALTH_REQUESTS: u32 = 15;
 const HEALTH_PAUSE: Duration = Duration::from_millis(1_100);
 
-/// Measures a server that knows `cluster`.
 pub async fn figures(server: &BenchedServer, cluster: ClusterSize) -> Result<Vec<Figure>> {
     let url = |path: &str| format!("http://{}/pd/api/v2/{path}", server.address);
     let health = http::get_json(&url("health")).await?;

@@ -22,7 +22,6 @@ use super::target::{BenchedServer, check};
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(300);
 /// Heartbeats that may wait in the queue of one stream.
 const STREAM_QUEUE: usize = 256;
-/// Interval of store heartbeats.
 const STORE_HEARTBEAT: Duration = Duration::from_secs(10);
 /// Regions out of 100 that change in a round with changes.
 const CHANGED_OF_100: u64 = 10;

@@ -11,6 +11,7 @@ use tls::Tls;
 use tokio::task::JoinSet;
 use tonic::metadata::MetadataValue;
 
+use super::BenchPlan;
 use super::heartbeats::Streams;
 use super::regions::ClusterSize as Invented;
 use super::report::{Figure, FigureTarget as Goal};
@@ -26,12 +27,12 @@ const WRITTEN_AFTER: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(5);
 
 /// Measures a group in which all members know all Regions.
-pub async fn figures(regions: u64) -> Result<Vec<Figure>> {
-    let mut cluster = Cluster::prepare(Setup::new(MEMBERS, 0))?;
+pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
+    let mut cluster = plan.prepare(Setup::new(MEMBERS, 0))?;
     cluster.start_members()?;
     let leader = cluster.wait_for_pd_leader().await?;
     let server = BenchedServer::of(&cluster.members()[leader]).await?;
-    let invented = Invented { regions, stores: 10, empty_stores: 1 };
+    let invented = Invented { regions: plan.regions, stores: 10, empty_stores: 1 };
     let mut streams = Streams::open(&server, invented).await?;
     streams.round(false).await?;
     all_followed(&cluster, leader, server.cluster_id, invented).await?;
@@ -67,7 +68,7 @@ pub async fn figures(regions: u64) -> Result<Vec<Figure>> {
     ])
 }
 
-/// Waits until the followers have all Regions. A follower that lacks some refuses to answer look-ups.
+/// Waits until the followers have all Regions. A follower that lacks some refuses to answer lookups.
 async fn all_followed(cluster: &Cluster, leader: usize, cluster_id: u64, invented: Invented) -> Result<()> {
     let followers = cluster.members().iter().enumerate().filter(|(index, _)| *index != leader);
     for (_, member) in followers {

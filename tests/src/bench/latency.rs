@@ -1,4 +1,4 @@
-//! Latencies: their p99, and the slowdown of timestamps by another load.
+//! The latency of timestamps while the server is under another load.
 
 use std::future::poll_fn;
 use std::ops::Range;
@@ -8,26 +8,26 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use proto::pdpb::{TsoRequest, pd_client::PdClient};
+use proto::pdpb::{TsoRequest, TsoResponse, pd_client::PdClient};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
 
 use super::target::BenchedServer;
 
 /// Rounds without and with the load alternate. If they are this short, other work on the machine affects both equally.
 pub const SHORT_ROUND: Duration = Duration::from_millis(500);
-/// Time before each round that is not measured. A real load does not begin anew so often. The server notices a flood within it.
-const WARM_UP: Duration = Duration::from_millis(150);
+/// Unmeasured time before each round, because a real load does not restart this often.
+pub const WARM_UP: Duration = Duration::from_millis(150);
 /// Pause between two timestamp requests, so that the client itself causes hardly any load.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// Returns the p99 latency of a timestamp under a load, divided by the p99 latency without it. `start` returns when the
-/// load has begun, and `end` when it is over. `name` names the load for people. Both latencies
-/// are measured for `length`.
-pub async fn tso_ratio<L>(
+/// Returns the p99 latency of another client's timestamps under a load, in ms, and prints it next to that without the load.
+/// `start` returns when the load has begun, and `end` when it is over. Both latencies are measured for `length`.
+pub async fn tso_p99_ms<L>(
     server: &BenchedServer,
     length: Duration,
     round_length: Duration,
@@ -42,11 +42,11 @@ pub async fn tso_ratio<L>(
         Ok(period)
     };
     let rounds = u32::try_from(length.as_millis() / round_length.as_millis())?.max(1);
-    tso_ratio_during(server, length, rounds, name, load).await
+    tso_p99_ms_during(server, length, rounds, name, load).await
 }
 
-/// Like [`tso_ratio`], for a load that returns the period in which it ran. `length` is that of all rounds without load.
-pub async fn tso_ratio_during(
+/// Like [`tso_p99_ms`], for a load that returns the period in which it ran. `length` is that of all rounds without load.
+pub async fn tso_p99_ms_during(
     server: &BenchedServer,
     length: Duration,
     rounds: u32,
@@ -67,21 +67,21 @@ pub async fn tso_ratio_during(
         }
     }
     let requests = probe.await??;
-    let [quiet, busy] = [("without", quiet), ("with", busy)].map(|(word, periods)| {
-        let overlaps = |request: &&Range<Instant>| {
-            periods.iter().any(|period| request.start < period.end && period.start < request.end)
-        };
-        let us = |request: &Range<Instant>| (request.end - request.start).as_secs_f64() * 1e6;
-        let mut times: Vec<f64> = requests.iter().filter(overlaps).map(us).collect();
-        let (p50, p90, p99) =
-            (percentile(&mut times, 50)?, percentile(&mut times, 90)?, percentile(&mut times, 99)?);
-        println!(
-            "  {} timestamps {word} {name}: p50 {p50:.0} us, p90 {p90:.0} us, p99 {p99:.0} us",
-            times.len()
-        );
-        anyhow::Ok(p99)
-    });
-    Ok(busy? / quiet?)
+    p99_ms_within(&requests, &quiet, &format!("without {name}"))?;
+    p99_ms_within(&requests, &busy, &format!("with {name}"))
+}
+
+/// Prints the percentiles of the requests that overlap one of the periods, and returns their p99 in ms.
+pub fn p99_ms_within(requests: &[Range<Instant>], periods: &[Range<Instant>], which: &str) -> Result<f64> {
+    let overlaps = |request: &&Range<Instant>| {
+        periods.iter().any(|period| request.start < period.end && period.start < request.end)
+    };
+    let ms = |request: &Range<Instant>| (request.end - request.start).as_secs_f64() * 1e3;
+    let mut times: Vec<f64> = requests.iter().filter(overlaps).map(ms).collect();
+    let [p50, p90, p99] = [50, 90, 99].map(|percent| percentile(&mut times, percent));
+    let (p50, p90, p99) = (p50?, p90?, p99?);
+    println!("  {} timestamps {which}: p50 {p50:.2} ms, p90 {p90:.2} ms, p99 {p99:.2} ms", times.len());
+    Ok(p99)
 }
 
 /// Runs a task of the load, and offers the CPU to other threads before each of its steps. Linux sometimes runs an idle thread
@@ -137,24 +137,43 @@ async fn ask(
     server: &BenchedServer,
     opened: oneshot::Sender<oneshot::Receiver<()>>,
 ) -> Result<Vec<Range<Instant>>> {
-    let mut client = PdClient::new(server.channel().await?);
-    let request = TsoRequest { header: server.header(), count: 1, ..Default::default() };
-    let (ask, asked) = mpsc::channel(1);
-    ask.send(request.clone()).await?;
-    let mut answers = client.tso(ReceiverStream::new(asked)).await?.into_inner();
-    answers.message().await?.context("the stream of timestamps ended")?;
+    let mut probe = Probe::open(server).await?;
     let (stop, guard) = oneshot::channel();
     let _ = opened.send(guard);
     let mut requests = Vec::new();
     while !stop.is_closed() {
-        let began = Instant::now();
-        ask.send(request.clone()).await?;
-        answers.message().await?.context("the stream of timestamps ended")?;
-        requests.push(began..Instant::now());
+        requests.push(probe.request().await?);
         // This thread has no other work, and tokio would round the pause up to 2 ms.
         thread::sleep(PAUSE);
     }
     Ok(requests)
+}
+
+/// A stream of timestamps on its own connection, with one request in flight.
+pub struct Probe {
+    request: TsoRequest,
+    requests: mpsc::Sender<TsoRequest>,
+    responses: Streaming<TsoResponse>,
+}
+
+impl Probe {
+    /// Returns once the first timestamp has arrived.
+    pub async fn open(server: &BenchedServer) -> Result<Probe> {
+        let (request, (requests, queue)) = (server.tso_request(), mpsc::channel(1));
+        requests.send(request.clone()).await?;
+        let mut client = PdClient::new(server.channel().await?);
+        let mut responses = client.tso(ReceiverStream::new(queue)).await?.into_inner();
+        responses.message().await?.context("the stream of timestamps ended")?;
+        Ok(Probe { request, requests, responses })
+    }
+
+    /// Returns the period from a request to its response.
+    pub async fn request(&mut self) -> Result<Range<Instant>> {
+        let began = Instant::now();
+        self.requests.send(self.request.clone()).await?;
+        self.responses.message().await?.context("the stream of timestamps ended")?;
+        Ok(began..Instant::now())
+    }
 }
 
 pub fn p99(mut times: Vec<f64>) -> Result<f64> {

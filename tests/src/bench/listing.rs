@@ -5,20 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use http_body_util::{BodyExt, Empty};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
-use proto::pdpb::{TsoRequest, pd_client::PdClient};
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
 use super::flood::{self, Flood};
+use super::latency::Probe;
 use super::process::{peak_resident_bytes, reset_peak, resident_bytes};
 use super::regions::ClusterSize;
 use super::report::{Figure, FigureTarget as Goal};
 use super::target::BenchedServer;
 
+pub const FLOOD: &[&str] = &["flood_lists_ms"];
 /// Lists that a client reads at the same time.
 const READERS: usize = 4;
 /// Longest allowed latency of a timestamp while the list is read.
@@ -28,8 +27,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// an allocator would keep the memory of an earlier list.
 pub async fn figures(server: &BenchedServer, cluster: ClusterSize) -> Result<Vec<Figure>> {
     let stop = Arc::new(AtomicBool::new(false));
-    let longest_us = Arc::new(AtomicU64::new(0));
-    let clock = tokio::spawn(timestamps(server.clone(), stop.clone(), longest_us.clone()));
+    let clock = tokio::spawn(timestamps(server.clone(), stop.clone()));
     let before = resident_bytes(server.pid);
     reset_peak(server.pid)?;
     let began = Instant::now();
@@ -38,8 +36,8 @@ pub async fn figures(server: &BenchedServer, cluster: ClusterSize) -> Result<Vec
     let seconds = began.elapsed().as_secs_f64();
     let extra = peak_resident_bytes(server.pid).saturating_sub(before);
     stop.store(true, Ordering::Relaxed);
-    let taken = clock.await??;
-    let longest = Duration::from_micros(longest_us.load(Ordering::Relaxed));
+    let latencies = clock.await??;
+    let (taken, longest) = (latencies.len(), latencies.into_iter().max().unwrap_or_default());
     let bytes = bytes.into_inner();
     println!("list: {bytes} bytes, {taken} timestamps meanwhile, the slowest took {longest:?}");
     ensure!(taken > 0 && longest < PAUSE_MAX, "timestamps stood still while the list was read");
@@ -59,8 +57,8 @@ pub async fn figures(server: &BenchedServer, cluster: ClusterSize) -> Result<Vec
     ])
 }
 
-/// Returns the p99 latency of a timestamp while a client reads lists as fast as it can, divided by the p99 latency without it.
-pub async fn tso_ratio(server: &BenchedServer, cluster: ClusterSize, length: Duration) -> Result<f64> {
+/// Measures timestamps while a client reads lists as fast as it can.
+pub async fn flood(server: &BenchedServer, cluster: ClusterSize, length: Duration) -> Result<Vec<Figure>> {
     let start = async || {
         let mut flood = Flood::default();
         for _ in 0..READERS {
@@ -68,7 +66,7 @@ pub async fn tso_ratio(server: &BenchedServer, cluster: ClusterSize, length: Dur
         }
         Ok(flood)
     };
-    flood::tso_ratio(server, length, "bytes of lists", start).await
+    flood::figures(server, length, FLOOD, "bytes of lists", start).await
 }
 
 /// Reads one list after the other. Returns only if one cannot be read.
@@ -100,24 +98,13 @@ async fn read(server: &BenchedServer, cluster: ClusterSize, bytes: &AtomicU64) -
     Ok(())
 }
 
-/// Requests one timestamp after the other until `stop` is set. Returns their number, and stores the longest latency in
-/// `longest_us`.
-async fn timestamps(server: BenchedServer, stop: Arc<AtomicBool>, longest_us: Arc<AtomicU64>) -> Result<u64> {
-    let mut client = PdClient::new(server.channel().await?);
-    let request = TsoRequest { header: server.header(), count: 1, ..Default::default() };
-    let (ask, asked) = mpsc::channel(1);
-    ask.send(request.clone()).await?;
-    let mut answers = client.tso(ReceiverStream::new(asked)).await?.into_inner();
-    answers.message().await?.context("the stream of timestamps ended")?;
-    let mut taken = 0;
+/// Requests one timestamp after the other until `stop` is set, and returns their latencies.
+async fn timestamps(server: BenchedServer, stop: Arc<AtomicBool>) -> Result<Vec<Duration>> {
+    let (mut probe, mut latencies) = (Probe::open(&server).await?, Vec::new());
     while !stop.load(Ordering::Relaxed) {
-        let since = Instant::now();
-        ask.send(request.clone()).await?;
-        answers.message().await?.context("the stream of timestamps ended")?;
-        let us = u64::try_from(since.elapsed().as_micros())?;
-        longest_us.fetch_max(us, Ordering::Relaxed);
-        taken += 1;
+        let request = probe.request().await?;
+        latencies.push(request.end - request.start);
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    Ok(taken)
+    Ok(latencies)
 }

@@ -4,29 +4,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
-use proto::pdpb::{GetRegionRequest, TsoRequest, pd_client::PdClient};
+use anyhow::{Result, ensure};
+use proto::pdpb::{GetRegionRequest, pd_client::PdClient};
 use tokio::task::JoinSet;
-use tokio_stream::StreamExt;
 
-use super::flood::{self, Flood};
+use super::flood::{self, Connections, Flood};
 use super::process::cpu_s;
 use super::regions::ClusterSize;
+use super::report::Figure;
 use super::target::BenchedServer;
 
 const CONNECTIONS: u64 = 2;
 const IN_FLIGHT: u64 = 64;
-const TIMESTAMP_INTERVAL: Duration = Duration::from_millis(10);
 
-/// What the connections of the look-ups carry.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Connections {
-    OnlyLookups,
-    /// Also a stream of timestamps, as those of TiDB do.
-    WithTimestamps,
-}
+/// The floods of lookups, with the names of their figures.
+pub const FLOODS: [(Connections, &[&str]); 2] = [
+    (Connections::FloodOnly, &["flood_lookups_ms"]),
+    (Connections::Mixed, &["flood_mixed_lookups_ms", "flood_mixed_lookups_own_ms"]),
+];
 
-/// Returns lookups per second of the server's CPU time. Fails if an answer has a different Region than the key belongs
+/// Returns lookups per second of the server's CPU time. Fails if a response has a different Region than the key belongs
 /// to.
 pub async fn per_cpu_s(server: &BenchedServer, cluster: ClusterSize, length: Duration) -> Result<f64> {
     let (answered, mut callers) = (Arc::<AtomicU64>::default(), JoinSet::new());
@@ -43,49 +40,33 @@ pub async fn per_cpu_s(server: &BenchedServer, cluster: ClusterSize, length: Dur
     Ok(answered.load(Ordering::Relaxed) as f64 / (cpu_s(server.pid) - cpu_before))
 }
 
-/// Returns the p99 latency of a timestamp while another client looks up Regions as fast as it can, divided by the p99 latency
-/// without it.
-pub async fn tso_ratio(
+/// Measures timestamps while a client looks up Regions as fast as it can.
+pub async fn flood(
     server: &BenchedServer,
     cluster: ClusterSize,
-    connections: Connections,
+    (connections, names): (Connections, &[&'static str]),
     length: Duration,
-) -> Result<f64> {
+) -> Result<Vec<Figure>> {
     let start = async || {
         let (mut flood, end) = (Flood::default(), Instant::now() + 2 * length);
         for connection in 0..CONNECTIONS {
-            let client = PdClient::new(server.channel().await?);
-            if connections == Connections::WithTimestamps {
-                flood.spawn(timestamps(client.clone(), server.clone()));
+            let channel = server.channel().await?;
+            if connections == Connections::Mixed {
+                flood.request_timestamps(server, channel.clone());
             }
             for seed in seeds(connection) {
-                flood.spawn(look_up(
-                    client.clone(),
-                    server.clone(),
-                    cluster,
-                    seed,
-                    end,
-                    flood.delivered.clone(),
-                ));
+                let (client, delivered) = (PdClient::new(channel.clone()), flood.delivered.clone());
+                flood.spawn(look_up(client, server.clone(), cluster, seed, end, delivered));
             }
         }
         Ok(flood)
     };
-    flood::tso_ratio(server, length, "look-ups", start).await
+    flood::figures(server, length, names, "lookups", start).await
 }
 
 /// One seed for each caller of a connection.
 fn seeds(connection: u64) -> impl Iterator<Item = u64> {
     (0..IN_FLIGHT).map(move |caller| connection * 7_919 + caller * 104_729 + 1)
-}
-
-/// Requests timestamps until it is dropped.
-async fn timestamps(mut client: PdClient<tonic::transport::Channel>, server: BenchedServer) -> Result<()> {
-    let request = TsoRequest { header: server.header(), count: 1, ..Default::default() };
-    let requests = tokio_stream::iter(std::iter::repeat(request)).throttle(TIMESTAMP_INTERVAL);
-    let mut answers = client.tso(requests).await?.into_inner();
-    while answers.message().await?.is_some() {}
-    bail!("the stream of timestamps ended")
 }
 
 async fn look_up(

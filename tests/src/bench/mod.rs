@@ -32,7 +32,6 @@ use anyhow::{Context, Result};
 use crate::cluster::{Cluster, Setup};
 pub use comparison::compare;
 pub use heartbeats::Streams;
-use lookups::Connections;
 pub use regions::ClusterSize as Invented;
 use report::{Figure, FigureTarget as Goal};
 pub use target::BenchedServer;
@@ -48,27 +47,18 @@ const OF_HEARTBEATS: &[&str] = &[
     "bytes_per_region_1m",
     "region_disk_bytes",
 ];
-const OF_READS: &[&str] = &[
-    "list_1m_seconds",
-    "list_1m_extra_mb",
-    "list_tso_ratio",
-    "get_region",
-    "get_region_tso_ratio",
-    "mixed_connection_tso_ratio",
-    "query_region",
-    "http_store_per_s",
-];
+const OF_READS: &[&str] =
+    &["list_1m_seconds", "list_1m_extra_mb", "get_region", "query_region", "http_store_per_s"];
 const OF_HEALTH: &[&str] = &["verdict_cpu_ms", "map_cpu_ms", "loss_cpu_ms", "why_ms"];
 
 #[derive(Clone, Debug)]
 pub struct BenchPlan {
-    /// Number of Regions in the simulated cluster.
     pub regions: u64,
     /// Duration of each measurement that runs for a fixed time.
     pub length: Duration,
     /// Measure only figures whose name contains one of these texts. Empty means all.
     pub only: Vec<String>,
-    /// The `pd-server` that serves timestamps and Regions. None means the one beside this program.
+    /// The server to measure, which may be tikv/pd. By default, it is the `pd-server` next to this program.
     pub server: Option<PathBuf>,
 }
 
@@ -80,47 +70,51 @@ impl BenchPlan {
     fn wants_any(&self, figures: &[&str]) -> bool {
         figures.iter().any(|figure| self.wants(figure))
     }
+
+    /// Defines a group that runs the server under test, without starting it.
+    fn prepare(&self, setup: Setup) -> Result<Cluster> {
+        let mut cluster = Cluster::prepare(setup)?;
+        if let Some(program) = &self.server {
+            for member in 0..cluster.members().len() {
+                cluster.member(member).process_mut().start_mut().program.clone_from(program);
+            }
+        }
+        Ok(cluster)
+    }
 }
 
 /// Measures, prints the table and writes the figures to `json`.
 pub async fn run(plan: &BenchPlan, json: &Path) -> Result<()> {
-    let mut figures = Vec::new();
-    let wanted = |name: &str| plan.wants(name);
-    // First, because it measures the memory of this process.
-    figures.extend(planner::figures(plan)?);
+    // The planner comes first, because it measures the memory of this process.
+    let mut figures = planner::figures(plan)?;
     figures.extend(region_file::figures(plan)?);
-    figures.extend(timestamps(plan).await?);
+    figures.extend(Box::pin(of_servers(plan)).await?);
+    figures.retain(|figure| plan.wants(figure.name));
+    report::print(&figures);
+    report::write(&figures, json).with_context(|| format!("write {}", json.display()))
+}
+
+/// The figures that need a running server.
+async fn of_servers(plan: &BenchPlan) -> Result<Vec<Figure>> {
+    let mut figures = timestamps(plan).await?;
     figures.extend(regions(plan).await?);
     if plan.wants_any(&["failover_lookup_ms", "failover_schedule_ms", "cold_start_1m_ms"]) {
         println!("known Regions: three members, the leader is killed, then all are");
-        figures.extend(known_regions::figures(plan.regions).await?);
+        figures.extend(known_regions::figures(plan).await?);
     }
-    if wanted("failover_tso_ms") {
+    if plan.wants("failover_tso_ms") {
         println!("failover: three members, the leader is killed five times");
-        let value = failover::median_gap_ms().await?;
-        figures.push(Figure {
-            name: "failover_tso_ms",
-            value,
-            unit: "ms, median of 5",
-            target: Goal::AtMost(1_000.0),
-        });
+        let (value, unit) = (failover::median_gap_ms(plan).await?, "ms, median of 5");
+        figures.push(Figure { name: "failover_tso_ms", value, unit, target: Goal::AtMost(1_000.0) });
     }
-    if wanted("dashboard_tso_ratio") {
-        println!("pages: timestamps with 50 pages open and 200 calls/s, and without");
+    if plan.wants("dashboard_tso_ms") {
+        println!("pages: timestamps with 50 pages open and 200 calls/s");
         let (_cluster, server) = group(plan, 1).await?;
-        let value = dashboard::tso_ratio(&server, plan.length).await?;
-        figures.push(Figure {
-            name: "dashboard_tso_ratio",
-            value,
-            unit: "p99 with pages / without",
-            target: Goal::AtMost(1.1),
-        });
+        figures.push(Figure::tso_p99("dashboard_tso_ms", dashboard::tso_p99_ms(&server, plan.length).await?));
     }
     figures.extend(tls::figures(plan).await?);
     figures.extend(etcd::figures(plan).await?);
-    figures.retain(|figure| wanted(figure.name));
-    report::print(&figures);
-    report::write(&figures, json).with_context(|| format!("write {}", json.display()))
+    Ok(figures)
 }
 
 async fn timestamps(plan: &BenchPlan) -> Result<Vec<Figure>> {
@@ -148,7 +142,9 @@ async fn timestamps(plan: &BenchPlan) -> Result<Vec<Figure>> {
 
 /// The figures of a server that knows many Regions.
 async fn regions(plan: &BenchPlan) -> Result<Vec<Figure>> {
-    if !plan.wants_any(&[OF_HEARTBEATS, OF_READS, OF_HEALTH].concat()) {
+    if !plan.wants_any(&[OF_HEARTBEATS, OF_READS, OF_HEALTH, listing::FLOOD].concat())
+        && !lookups::FLOODS.iter().any(|(_, names)| plan.wants_any(names))
+    {
         return Ok(Vec::new());
     }
     // The group has a follower, which receives every change.
@@ -192,33 +188,26 @@ async fn regions(plan: &BenchPlan) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// Lists and look-ups at a server that knows `cluster`.
+/// Lists and lookups at a server that knows `cluster`.
 async fn reads(plan: &BenchPlan, server: &BenchedServer, cluster: Invented) -> Result<Vec<Figure>> {
     let mut figures = Vec::new();
     if plan.wants_any(&["list_1m_seconds", "list_1m_extra_mb"]) {
         println!("list: all Regions, while timestamps go on");
         figures.extend(listing::figures(server, cluster).await?);
     }
-    let mut add = |name, value, unit, target| figures.push(Figure { name, value, unit, target });
-    if plan.wants("list_tso_ratio") {
-        println!("list: timestamps with and without a client that reads the list again and again");
-        let value = listing::tso_ratio(server, cluster, plan.length).await?;
-        add("list_tso_ratio", value, "p99 with lists / without", Goal::AtMost(1.1));
+    if plan.wants_any(listing::FLOOD) {
+        println!("list: timestamps while a client reads the list again and again");
+        figures.extend(listing::flood(server, cluster, plan.length).await?);
     }
+    for flood in lookups::FLOODS.into_iter().filter(|(_, names)| plan.wants_any(names)) {
+        println!("{}: timestamps while a client sends GetRegion as fast as it can", flood.1[0]);
+        figures.extend(lookups::flood(server, cluster, flood, plan.length).await?);
+    }
+    let mut add = |name, value, unit, target| figures.push(Figure { name, value, unit, target });
     if plan.wants("get_region") {
         println!("lookups: GetRegion by random keys");
         let value = lookups::per_cpu_s(server, cluster, plan.length).await?;
         add("get_region", value, "lookups/s of server CPU", Goal::AtLeast(80e3));
-    }
-    if plan.wants("get_region_tso_ratio") {
-        println!("lookups: timestamps with and without a client that sends GetRegion as fast as it can");
-        let value = lookups::tso_ratio(server, cluster, Connections::OnlyLookups, plan.length).await?;
-        add("get_region_tso_ratio", value, "p99 with look-ups / without", Goal::AtMost(1.1));
-    }
-    if plan.wants("mixed_connection_tso_ratio") {
-        println!("lookups: the same with a client that also gets timestamps on its connections");
-        let value = lookups::tso_ratio(server, cluster, Connections::WithTimestamps, plan.length).await?;
-        add("mixed_connection_tso_ratio", value, "p99 with look-ups / without", Goal::AtMost(1.1));
     }
     if plan.wants("query_region") {
         println!("lookups: QueryRegion, 512 random keys a message");
@@ -228,7 +217,7 @@ async fn reads(plan: &BenchPlan, server: &BenchedServer, cluster: Invented) -> R
     if plan.wants("http_store_per_s") {
         println!("http: GET /store/1 on 16 connections");
         let value = http::per_cpu_s(server, plan.length).await?;
-        add("http_store_per_s", value, "answers/s of server CPU", Goal::AtLeast(10e3));
+        add("http_store_per_s", value, "responses/s of server CPU", Goal::AtLeast(10e3));
     }
     Ok(figures)
 }
@@ -238,12 +227,7 @@ async fn reads(plan: &BenchPlan, server: &BenchedServer, cluster: Invented) -> R
 async fn group(plan: &BenchPlan, members: usize) -> Result<(Cluster, BenchedServer)> {
     let mut setup = Setup::new(members, 0);
     setup.pd_toml = "[schedule]\nhalt-scheduling = true\n".into();
-    let mut cluster = Cluster::prepare(setup)?;
-    if let Some(program) = &plan.server {
-        for member in 0..members {
-            cluster.member(member).process_mut().start_mut().program.clone_from(program);
-        }
-    }
+    let mut cluster = plan.prepare(setup)?;
     cluster.start_members()?;
     let leader = cluster.wait_for_pd_leader().await?;
     let server = BenchedServer::of(&cluster.members()[leader]).await?;

@@ -56,7 +56,6 @@ const OF_CLUSTER: [&str; 11] = [
     "planner_decision_us",
 ];
 
-/// The Regions of the simulated cluster.
 #[derive(Clone, Copy)]
 struct SimulatedRegions {
     count: u64,
@@ -150,7 +149,6 @@ impl SimulatedRegions {
     /// A cluster whose planner knows all stores and Regions.
     fn cluster(self) -> Result<SimCluster> {
         let mut cluster = SimCluster::new(Config::default(), 0, STORES);
-        cluster.keeps_log = false;
         // Only Regions that change send heartbeats.
         cluster.region_interval_ms = u64::MAX;
         for id in 1..=STORES {

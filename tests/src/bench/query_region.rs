@@ -16,12 +16,11 @@ use super::target::BenchedServer;
 
 /// Number of streams. Each has its own connection.
 const STREAMS: u64 = 4;
-/// Messages in flight per stream.
 const IN_FLIGHT: usize = 4;
 /// Keys per message, about as many as a client batches under load.
 const KEYS: u64 = 512;
 
-/// Returns lookups per second of the server's CPU time. Fails if an answer has a different Region than the key belongs
+/// Returns lookups per second of the server's CPU time. Fails if a response has a different Region than the key belongs
 /// to.
 pub async fn per_cpu_s(server: &BenchedServer, cluster: ClusterSize, length: Duration) -> Result<f64> {
     let answered = Arc::new(AtomicU64::new(0));
@@ -46,7 +45,7 @@ async fn look_up(
     end: Instant,
     answered: Arc<AtomicU64>,
 ) -> Result<()> {
-    // Expected Region IDs of the requests in flight, in the order of the answers.
+    // Expected Region IDs of the requests in flight, in the order of the responses.
     let mut waiting = std::collections::VecDeque::new();
     let (ask, asked) = mpsc::channel(IN_FLIGHT);
     for _ in 0..IN_FLIGHT {
@@ -75,7 +74,7 @@ struct RandomKeys {
 }
 
 impl RandomKeys {
-    /// Returns a request and the IDs of the Regions that the answer must have.
+    /// Returns a request and the IDs of the Regions that the response must have.
     fn message(&mut self, server: &BenchedServer) -> (Vec<u64>, QueryRegionRequest) {
         let (mut ids, mut keys) = (Vec::new(), Vec::new());
         for _ in 0..KEYS {

@@ -45,7 +45,7 @@ const MESSAGES: &str = "messages";
 
 struct Format {
     name: &'static str,
-    /// Writes these Regions to a folder. The first call has all of them, and the next one those that have changed.
+    /// Writes these Regions to a directory. The first call has all of them, and the next one those that have changed.
     write: fn(&Path, &RegionReader, &[RegionId]) -> Result<()>,
     /// Reads all Regions. The argument is their number.
     load: fn(&Path, usize) -> Result<RegionIndex>,

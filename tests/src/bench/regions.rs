@@ -16,7 +16,6 @@ const REPLICAS: u64 = 3;
 const VERSION: u64 = 10;
 const SIZE_BYTES: u64 = 96 << 20;
 
-/// Size of the simulated cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct ClusterSize {
     /// Number of Regions. Together they cover the whole key space.
@@ -121,7 +120,6 @@ pub fn report(heartbeat: RegionHeartbeatRequest) -> RegionReport {
     }
 }
 
-/// Returns the Unix time in seconds.
 pub fn now_s() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs())
 }

@@ -20,26 +20,27 @@ pub struct Figure {
 pub enum FigureTarget {
     AtLeast(f64),
     AtMost(f64),
+    /// Lower is better, but the figure is only meaningful in comparison with another server.
+    Lowest,
 }
 
 impl Figure {
-    pub fn reached(&self) -> bool {
-        match self.target {
-            FigureTarget::AtLeast(want) => self.value >= want,
-            FigureTarget::AtMost(want) => self.value <= want,
-        }
+    /// The p99 latency of timestamps under some other load.
+    pub fn tso_p99(name: &'static str, ms: f64) -> Figure {
+        Figure { name, value: ms, unit: "ms, p99 of timestamps", target: FigureTarget::Lowest }
     }
 }
 
 pub fn print(figures: &[Figure]) {
     println!("{:<26} {:>14} {:>14}  {:<24}", "name", "value", "target", "unit");
-    for figure in figures {
-        let target = match figure.target {
-            FigureTarget::AtLeast(want) => format!(">= {}", short(want)),
-            FigureTarget::AtMost(want) => format!("<= {}", short(want)),
+    for &Figure { name, value, unit, target } in figures {
+        let (target, is_reached) = match target {
+            FigureTarget::AtLeast(want) => (format!(">= {}", short(want)), value >= want),
+            FigureTarget::AtMost(want) => (format!("<= {}", short(want)), value <= want),
+            FigureTarget::Lowest => (String::new(), true),
         };
-        let verdict = if figure.reached() { "" } else { "  below target" };
-        println!("{:<26} {:>14} {:>14}  {}{verdict}", figure.name, short(figure.value), target, figure.unit);
+        let verdict = if is_reached { "" } else { "  target missed" };
+        println!("{name:<26} {:>14} {target:>14}  {unit}{verdict}", short(value));
     }
 }
 

@@ -1,7 +1,7 @@
 //! The server under load: its address, process and cluster ID.
 
 use anyhow::{Context, Result, ensure};
-use proto::pdpb::{GetMembersRequest, RequestHeader, ResponseHeader, pd_client::PdClient};
+use proto::pdpb::{GetMembersRequest, RequestHeader, ResponseHeader, TsoRequest, pd_client::PdClient};
 use tls::Tls;
 use tonic::transport::Channel;
 
@@ -13,7 +13,6 @@ pub struct BenchedServer {
     pub address: String,
     pub pid: u32,
     pub cluster_id: u64,
-    /// Protects the connections.
     pub tls: Tls,
 }
 
@@ -28,7 +27,6 @@ impl BenchedServer {
         Ok(target)
     }
 
-    /// Waits until the member answers.
     pub async fn of(member: &Member) -> Result<Self> {
         Self::of_tls(member, Tls::default()).await
     }
@@ -43,10 +41,13 @@ impl BenchedServer {
         .await
     }
 
-    /// Opens a new connection.
     pub async fn channel(&self) -> Result<Channel> {
         let endpoint = self.tls.endpoint(&self.address)?.tcp_nodelay(true);
         self.tls.channel(&endpoint).await.with_context(|| format!("connect to {}", self.address))
+    }
+
+    pub fn tso_request(&self) -> TsoRequest {
+        TsoRequest { header: self.header(), count: 1, ..Default::default() }
     }
 
     pub fn header(&self) -> Option<RequestHeader> {

@@ -19,20 +19,14 @@ use super::{BenchPlan, latency};
 use crate::certificates::{Authority, VALID, sections};
 use crate::cluster::{Cluster, Setup, TIMEOUT};
 
-const NAMES: [&str; 5] = [
-    "tls_tso_pipelined_ratio",
-    "tls_tso_closed_loop_ratio",
-    "tls_connection_cpu_ms",
-    "tls_reconnect_s",
-    "tls_reconnect_tso_ratio",
-];
+const OF_CPU: &[&str] = &["tls_tso_pipelined_ratio", "tls_tso_closed_loop_ratio", "tls_connection_cpu_ms"];
+const OF_RECONNECTS: &[&str] = &["tls_reconnect_s", "flood_tls_reconnect_ms"];
 /// Rounds with and without TLS alternate. They are short, so that other work on the machine affects both equally.
 const ROUND: Duration = Duration::from_millis(500);
 /// How often all clients connect.
 const RECONNECTS: u32 = 3;
 /// Connections whose CPU time is measured, one after the other.
 const CONNECTIONS: u32 = 1_000;
-/// Clients that connect at the same time.
 const CLIENTS: u64 = 10_000;
 /// Descriptors that the server needs per client. It uses half of them for clients, and three quarters of these for one address.
 const DESCRIPTORS_PER_CLIENT: u64 = 3;
@@ -41,47 +35,50 @@ const RETRY: Duration = Duration::from_millis(100);
 /// Time in which the server frees closed connections.
 const CLOSED_WITHIN: Duration = Duration::from_secs(1);
 
-/// A request that each member answers itself, and the beginning of its answer.
+/// A request that each member answers itself, and the beginning of its response.
 const REQUEST: &[u8] = b"GET /pd/api/v1/ping HTTP/1.1\r\nhost: pd\r\n\r\n";
 const ANSWER: &[u8; 12] = b"HTTP/1.1 200";
 
 pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
-    if !NAMES.into_iter().any(|name| plan.wants(name)) {
-        return Ok(Vec::new());
+    let mut figures = Vec::new();
+    if !plan.wants_any(&[OF_CPU, OF_RECONNECTS].concat()) {
+        return Ok(figures);
     }
-    let folder = tempfile::tempdir()?;
+    let directory = tempfile::tempdir()?;
+    let (_group, secured) = start(plan, &Authority::new(directory.path(), "authority")?).await?;
+    if plan.wants_any(OF_CPU) {
+        figures.extend(cpu_figures(plan, &secured).await?);
+    }
+    if plan.wants_any(OF_RECONNECTS) {
+        figures.extend(reconnect(&secured, plan.length).await?);
+    }
+    Ok(figures)
+}
+
+async fn cpu_figures(plan: &BenchPlan, secured: &BenchedServer) -> Result<Vec<Figure>> {
     let (_plain_group, plain) = super::group(plan, 1).await?;
-    let (_secured_group, secured) = start(&Authority::new(folder.path(), "authority")?).await?;
     let mut figures = Vec::new();
     let (unit, target) = ("CPU per request with TLS / without", Goal::AtMost(1.15));
     println!("TLS: timestamps with and without it, 4 streams with 64 requests in flight each");
     let shape = Shape { streams: 4, in_flight: 64, count: 1 };
-    let value = tso_cpu_ratio(&plain, &secured, shape, plan.length).await?;
+    let value = tso_cpu_ratio(&plain, secured, shape, plan.length).await?;
     figures.push(Figure { name: "tls_tso_pipelined_ratio", value, unit, target });
     println!("TLS: the same, 64 streams with one request in flight each");
     let shape = Shape { streams: 64, in_flight: 1, count: 1 };
-    let value = tso_cpu_ratio(&plain, &secured, shape, plan.length).await?;
+    let value = tso_cpu_ratio(&plain, secured, shape, plan.length).await?;
     figures.push(Figure { name: "tls_tso_closed_loop_ratio", value, unit, target });
     println!("TLS: {CONNECTIONS} new connections with one request each, with and without it");
-    let value = connection_cpu_ms(&secured).await? - connection_cpu_ms(&plain).await?;
+    let value = connection_cpu_ms(secured).await? - connection_cpu_ms(&plain).await?;
     let unit = "ms of server CPU more than without";
     figures.push(Figure { name: "tls_connection_cpu_ms", value, unit, target: Goal::AtMost(1.0) });
-    let clients = CLIENTS.min(take_descriptors()? / DESCRIPTORS_PER_CLIENT);
-    println!("TLS: timestamps while {clients} clients connect at the same time, and without");
-    if clients < CLIENTS {
-        println!(
-            "the limit of open files (ulimit -Hn) allows no more: the time is scaled to {CLIENTS} clients"
-        );
-    }
-    figures.extend(reconnect(&secured, clients, plan.length).await?);
     Ok(figures)
 }
 
 /// Starts a member that serves only TLS.
-async fn start(authority: &Authority) -> Result<(Cluster, BenchedServer)> {
+async fn start(plan: &BenchPlan, authority: &Authority) -> Result<(Cluster, BenchedServer)> {
     let files = authority.issue("all", "all", VALID)?;
     let [pd_toml, _] = sections(&files, "");
-    let mut cluster = Cluster::prepare(Setup { pd_toml, ..Setup::new(1, 0) })?;
+    let mut cluster = plan.prepare(Setup { pd_toml, ..Setup::new(1, 0) })?;
     cluster.member(0).process_mut().set_scheme("https");
     cluster.start_members()?;
     let tls = Tls::client(files)?;
@@ -140,9 +137,15 @@ async fn connect_again(server: BenchedServer) -> Result<Stream> {
     timeout(TIMEOUT, connecting).await.with_context(|| format!("a client is not served in {TIMEOUT:?}"))
 }
 
-/// Measures the time until all clients are served, and the p99 latency of a timestamp meanwhile, divided by that without
-/// them.
-async fn reconnect(server: &BenchedServer, count: u64, length: Duration) -> Result<[Figure; 2]> {
+/// Measures the time until all clients are served, and the latency of timestamps meanwhile.
+async fn reconnect(server: &BenchedServer, length: Duration) -> Result<[Figure; 2]> {
+    let count = CLIENTS.min(take_descriptors()? / DESCRIPTORS_PER_CLIENT);
+    println!("TLS: timestamps while {count} clients connect at the same time");
+    if count < CLIENTS {
+        println!(
+            "the open file limit (ulimit -Hn) allows no more, so the time is scaled to {CLIENTS} clients"
+        );
+    }
     let longest = Mutex::new(Duration::ZERO);
     // A task starts the clients, because it has their low priority.
     let connect_all = |server: BenchedServer| async move {
@@ -162,16 +165,11 @@ async fn reconnect(server: &BenchedServer, count: u64, length: Duration) -> Resu
         sleep(CLOSED_WITHIN).await;
         Ok(period)
     };
-    let ratio = latency::tso_ratio_during(server, length, RECONNECTS, "new connections", load).await?;
+    let p99_ms = latency::tso_p99_ms_during(server, length, RECONNECTS, "new connections", load).await?;
     let seconds = longest.lock().as_secs_f64() * CLIENTS as f64 / count as f64;
     Ok([
         Figure { name: "tls_reconnect_s", value: seconds, unit: "s", target: Goal::AtMost(10.0) },
-        Figure {
-            name: "tls_reconnect_tso_ratio",
-            value: ratio,
-            unit: "p99 with new connections / without",
-            target: Goal::AtMost(2.0),
-        },
+        Figure::tso_p99("flood_tls_reconnect_ms", p99_ms),
     ])
 }
 

@@ -17,7 +17,6 @@ use super::target::BenchedServer;
 pub struct Shape {
     /// Number of streams. Each has its own connection.
     pub streams: usize,
-    /// Requests in flight per stream.
     pub in_flight: usize,
     /// Timestamps per request.
     pub count: u32,

@@ -1,4 +1,4 @@
-//! A load by clients that wait for each answer before they send the next request.
+//! A load by clients that wait for each response before they send the next request.
 
 use std::time::{Duration, Instant};
 

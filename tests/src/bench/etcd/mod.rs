@@ -28,8 +28,6 @@ const RATE_RATIO: f64 = 1.5;
 /// Rounds of PD and etcd alternate, so that other work on the machine affects both equally.
 const ROUNDS: u32 = 2;
 
-const TSO_RATIO: &str = "etcd_watches_tso_ratio";
-const FLOOD_TSO_RATIO: &str = "etcd_watch_flood_tso_ratio";
 const LEASES: &str = "etcd_leases_cpu_percent";
 const COMPARISONS: &[Comparison] = &[
     Comparison {
@@ -58,39 +56,26 @@ const COMPARISONS: &[Comparison] = &[
     },
 ];
 
-/// Measures the figures that the plan wants. Without etcd, it says so and returns none.
+/// Measures the figures that the plan wants. Without etcd, it says so and skips those that need it.
 pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
     let is_wanted = |comparison: &&Comparison| plan.wants(comparison.rate) || plan.wants(comparison.p99);
     let comparisons: Vec<&Comparison> = COMPARISONS.iter().filter(is_wanted).collect();
-    let mut figures = Vec::new();
+    let mut figures = Box::pin(watches::figures(plan)).await?;
     if join::is_wanted(plan) {
         figures.extend(Box::pin(join::figures(plan)).await?);
     }
-    if comparisons.is_empty() && !plan.wants_any(&[TSO_RATIO, FLOOD_TSO_RATIO, LEASES]) {
+    if comparisons.is_empty() && !plan.wants(LEASES) {
         return Ok(figures);
     }
     println!("etcd's API: three members of PD, and three of etcd");
     if !tools::has(&["etcd", "--version"], "etcd-server")? {
         return Ok(figures);
     }
-    let (cluster, leader) = super::group(plan, MEMBERS).await?;
-    // The etcd members keep their data in the cluster's folder. They are declared after the cluster, so they are
+    let (cluster, _) = super::group(plan, MEMBERS).await?;
+    // The etcd members keep their data in the cluster's directory. They are declared after the cluster, so they are
     // dropped first.
     let etcd_members = RealEtcd::start_group(cluster.folder(), MEMBERS).await?;
     let (pd, etcd) = (ServerGroup::of_pd(&cluster)?, ServerGroup::of_etcd(&etcd_members)?);
-    // This comes first, because the other loads can change the leader.
-    if plan.wants(TSO_RATIO) {
-        println!("{TSO_RATIO}: timestamps with 10,000 watches, and without");
-        let value = watches::tso_ratio(&leader, plan.length).await?;
-        let unit = "p99 with watches / without";
-        figures.push(Figure { name: TSO_RATIO, value, unit, target: Goal::AtMost(1.1) });
-    }
-    if plan.wants(FLOOD_TSO_RATIO) {
-        println!("{FLOOD_TSO_RATIO}: timestamps with a client that opens and closes watches, and without");
-        let value = watches::flood_tso_ratio(&leader, plan.length).await?;
-        let unit = "p99 with watches / without";
-        figures.push(Figure { name: FLOOD_TSO_RATIO, value, unit, target: Goal::AtMost(1.1) });
-    }
     for comparison in comparisons {
         figures.extend(comparison.figures(&pd, &etcd, plan.length).await?);
     }

@@ -9,7 +9,6 @@ use crate::cluster::Cluster;
 use crate::etcd::{EtcdClient, RealEtcd};
 
 pub struct ServerGroup {
-    /// The name for messages.
     pub name: &'static str,
     urls: Vec<String>,
     pids: Vec<u32>,
@@ -40,7 +39,6 @@ impl ServerGroup {
         EtcdClient::connect(url).await.with_context(|| format!("connect to {} at {url}", self.name))
     }
 
-    /// Opens a connection to a follower.
     pub async fn connect_to_follower(&self) -> Result<EtcdClient> {
         for number in 0..self.urls.len() {
             let client = self.connect(number).await?;

@@ -10,8 +10,9 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::watch_stream::BenchedWatches;
-use crate::bench::flood::{self, Flood};
-use crate::bench::{BenchedServer, latency};
+use crate::bench::flood::{self, Connections, Flood};
+use crate::bench::report::Figure;
+use crate::bench::{BenchPlan, BenchedServer, group, latency};
 use crate::etcd::EtcdClient;
 
 /// Streams of watches. Each has a connection of its own.
@@ -26,8 +27,42 @@ const CLOSED_WITHIN: Duration = Duration::from_millis(500);
 /// Streams that a flooding client opens at the same time, on one connection.
 const FLOOD_STREAMS: usize = 8;
 
-/// Returns the p99 latency of a timestamp with watches, divided by the p99 latency without them.
-pub async fn tso_ratio(leader: &BenchedServer, length: Duration) -> Result<f64> {
+const OPEN_WATCHES: &str = "flood_open_watches_ms";
+const FLOODS: [(Connections, &[&str]); 2] = [
+    (Connections::FloodOnly, &["flood_watches_ms"]),
+    (Connections::Mixed, &["flood_mixed_watches_ms", "flood_mixed_watches_own_ms"]),
+];
+
+pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
+    let mut figures = Vec::new();
+    let floods: Vec<_> = FLOODS.into_iter().filter(|(_, names)| plan.wants_any(names)).collect();
+    if floods.is_empty() && !plan.wants(OPEN_WATCHES) {
+        return Ok(figures);
+    }
+    let (_cluster, leader) = group(plan, super::MEMBERS).await?;
+    if plan.wants(OPEN_WATCHES) {
+        println!("{OPEN_WATCHES}: timestamps while the leader has 10,000 watches");
+        figures.push(Figure::tso_p99(OPEN_WATCHES, tso_p99_ms(&leader, plan.length).await?));
+    }
+    for (connections, names) in floods {
+        println!("{}: timestamps while a client opens and closes watches as fast as it can", names[0]);
+        let start = async || {
+            let (channel, mut flood) = (leader.channel().await?, Flood::default());
+            if connections == Connections::Mixed {
+                flood.request_timestamps(&leader, channel.clone());
+            }
+            for _ in 0..FLOOD_STREAMS {
+                flood.spawn(open_again(EtcdClient { channel: channel.clone() }, flood.delivered.clone()));
+            }
+            Ok(flood)
+        };
+        figures.extend(flood::figures(&leader, plan.length, names, "new watches", start).await?);
+    }
+    Ok(figures)
+}
+
+/// Returns the p99 latency of a timestamp while the watches are open, in ms.
+async fn tso_p99_ms(leader: &BenchedServer, length: Duration) -> Result<f64> {
     let url = format!("http://{}", leader.address);
     let mut writer = JoinSet::new();
     writer.spawn(write(EtcdClient::connect(&url).await?));
@@ -38,26 +73,12 @@ pub async fn tso_ratio(leader: &BenchedServer, length: Duration) -> Result<f64> 
         sleep(CLOSED_WITHIN).await;
         Ok(())
     };
-    let ratio = latency::tso_ratio(leader, length, latency::SHORT_ROUND, "watches", open, close).await?;
-    ensure!(events.into_inner() > 0, "10,000 watches have got no event");
+    let p99_ms = latency::tso_p99_ms(leader, length, latency::SHORT_ROUND, "watches", open, close).await?;
+    ensure!(events.into_inner() > 0, "10,000 watches received no event");
     if let Some(failed) = writer.try_join_next() {
         failed??;
     }
-    Ok(ratio)
-}
-
-/// Returns the p99 latency of a timestamp while a client opens and closes watches as fast as it can, divided by the p99
-/// latency without it.
-pub async fn flood_tso_ratio(leader: &BenchedServer, length: Duration) -> Result<f64> {
-    let url = format!("http://{}", leader.address);
-    let start = async || {
-        let (client, mut flood) = (EtcdClient::connect(&url).await?, Flood::default());
-        for _ in 0..FLOOD_STREAMS {
-            flood.spawn(open_again(client.clone(), flood.delivered.clone()));
-        }
-        Ok(flood)
-    };
-    flood::tso_ratio(leader, length, "new watches", start).await
+    Ok(p99_ms)
 }
 
 /// Opens and closes one stream of watches after the other. Returns only if one cannot be opened.
@@ -71,10 +92,10 @@ async fn open_again(client: EtcdClient, created: Arc<AtomicU64>) -> Result<()> {
 
 /// Puts the keys in turn until it is dropped.
 async fn write(client: EtcdClient) -> Result<()> {
-    let mut pace = interval(PUT_INTERVAL);
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = interval(PUT_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for number in (0..KEYS).cycle() {
-        pace.tick().await;
+        ticks.tick().await;
         client.put(&key(number), "1").await?;
     }
     Ok(())

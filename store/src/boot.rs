@@ -44,7 +44,7 @@ pub enum BootError {
     Engine(#[from] io::Error),
 }
 
-/// Returns the ident of the folder. For a new folder, PD allocates the store ID.
+/// Returns the ident of the directory. For a new directory, PD allocates the store ID.
 pub async fn ident(dir: &DataDir, pd: &Client) -> Result<Ident, BootError> {
     let cluster_id = pd.cluster_id();
     if let Some(ident) = dir.ident(cluster_id)? {
@@ -57,7 +57,7 @@ pub async fn ident(dir: &DataDir, pd: &Client) -> Result<Ident, BootError> {
     Ok(ident)
 }
 
-/// Registers this store with PD. If PD answers that the store is a tombstone, the folder is marked as removed.
+/// Registers this store with PD. If PD answers that the store is a tombstone, the directory is marked as removed.
 pub async fn announce(dir: &DataDir, pd: &Client, store: metapb::Store) -> Result<(), BootError> {
     let id = StoreId(store.id);
     match pd.put_store(store).await {
@@ -76,7 +76,7 @@ pub fn is_removal(error: &pd_client::Error) -> bool {
 
 /// Creates the cluster's first Region here if the cluster has none.
 ///
-/// The store saves the Region before it asks PD. If PD's answer is lost, the store offers the same Region again. If PD
+/// The store saves the Region before it asks PD. If PD's response is lost, the store offers the same Region again. If PD
 /// already has this Region, it belongs to this store.
 pub async fn bootstrap(
     engine: &Arc<dyn Engine>,
@@ -86,7 +86,7 @@ pub async fn bootstrap(
     let states = RegionStates::new(engine.clone());
     let prepared = engine.get(PREPARED)?.map(RegionState::decode).transpose().map_err(io::Error::other)?;
     if pd.is_bootstrapped().await? {
-        // An earlier run may have lost PD's answer, or ended before it created the Region.
+        // An earlier run may have lost PD's response, or ended before it created the Region.
         if let Some(state) = prepared {
             settle(engine, pd, state).await?;
         }
@@ -202,7 +202,7 @@ mod tests {
         let client = pd.client().await;
         let (_folder, engine) = engine();
         let store = store(&client).await;
-        // PD accepts the Region, but the store does not receive the answer.
+        // PD accepts the Region, but the store does not receive the response.
         let prepared = prepare(&engine, &client, StoreId(store.id)).await.unwrap();
         client.bootstrap(store.clone(), prepared.region.clone().unwrap()).await.unwrap();
         assert_eq!(regions(&engine), []);

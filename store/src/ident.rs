@@ -1,10 +1,10 @@
-//! The data folder of a store: its lock, and the file `ident` with the IDs of cluster and store.
+//! The data directory of a store: its lock, and the file `ident` with the IDs of cluster and store.
 //!
-//! | in the folder | what it is |
+//! | in the directory | what it is |
 //! |---|---|
-//! | `LOCK` | locked by the process that uses the folder |
+//! | `LOCK` | locked by the process that uses the directory |
 //! | `ident` | TOML: `cluster_id`, `store_id`, `format` |
-//! | `removed` | exists once PD has removed the store for good; no store can use the folder again |
+//! | `removed` | exists once PD has removed the store permanently; no store can use the directory again |
 //! | `reserve` | space that is freed when the disk is full |
 //! | `data/` | the engine, with keys as in `keys.rs` |
 //! | `raft/` | the Raft logs of all Regions, and snapshots in transit |
@@ -27,7 +27,7 @@ pub struct Ident {
     pub store_id: u64,
 }
 
-/// Format of the data folder. In format 1, the data was a sled database, and `ident` did not name the format.
+/// Format of the data directory. In format 1, the data was a sled database, and `ident` did not name the format.
 const FORMAT: u32 = 2;
 const DATA: &str = "data";
 
@@ -50,7 +50,7 @@ impl Ident {
     }
 }
 
-/// A data folder that is locked for this process as long as this value lives.
+/// A data directory that is locked for this process as long as this value lives.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
@@ -58,7 +58,7 @@ pub struct DataDir {
     _lock: File,
 }
 
-/// Why a folder cannot be used. The text names the folder.
+/// Why a directory cannot be used. The text names the directory.
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
     #[error("data directory {dir}: {error}")]
@@ -99,11 +99,11 @@ fn make_private(path: &Path) {
 }
 
 impl DataDir {
-    /// Creates the folder if it is missing, and locks it.
+    /// Creates the directory if it is missing, and locks it.
     pub fn open(path: &Path) -> Result<Self, FolderError> {
         let io = |error| FolderError::Io { dir: path.display().to_string(), error };
         disk::create_folder(path).and_then(|()| disk::sync_existing_folder(path)).map_err(io)?;
-        // Without an ident, an existing folder may belong to somebody else.
+        // Without an ident, an existing directory may belong to somebody else.
         if path.join("ident").exists() {
             make_private(path);
         }
@@ -139,8 +139,8 @@ impl DataDir {
         &self.path
     }
 
-    /// Returns the ident of a folder that a store has used, or `None` for a new folder. Fails if the folder belongs to
-    /// another cluster, or if PD has removed its store for good.
+    /// Returns the ident of a directory that a store has used, or `None` for a new directory. Fails if the directory belongs to
+    /// another cluster, or if PD has removed its store permanently.
     pub fn ident(&self, cluster_id: u64) -> Result<Option<Ident>, FolderError> {
         let dir = self.path.display().to_string();
         let text = match fs::read_to_string(self.path.join("ident")) {
@@ -174,7 +174,7 @@ impl DataDir {
         Ok(Some(ident))
     }
 
-    /// Replaces the file atomically and durably. From now on, the folder belongs to this store.
+    /// Replaces the file atomically and durably. From now on, the directory belongs to this store.
     pub fn write_ident(&self, ident: Ident) -> Result<(), FolderError> {
         make_private(&self.path);
         let Ident { cluster_id, store_id } = ident;
@@ -184,7 +184,7 @@ impl DataDir {
         written.map_err(|error| FolderError::Io { dir: self.path.display().to_string(), error })
     }
 
-    /// Records durably that PD has removed this store for good. PD itself forgets this once the store's tombstone is
+    /// Records durably that PD has removed this store permanently. PD itself forgets this once the store's tombstone is
     /// deleted. If the store could then register again with its old ID, it would bring back replicas that were replaced
     /// in the meantime.
     pub fn mark_removed(&self, store: StoreId) -> Result<(), FolderError> {

@@ -33,7 +33,7 @@ const LEADER_SILENCE: Duration = Duration::from_secs(3);
 
 /// Most peers that one round asks PD about, so that the round stays short. The others wait for the next one.
 const MAX_ASKED: usize = 64;
-/// Longest wait for PD's answer about one peer.
+/// Longest wait for PD's response about one peer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A peer that does not exist here, but has received a message.
@@ -424,7 +424,7 @@ fn find_leaderless(core: &StoreCore, since: &mut HashMap<RegionId, Instant>) -> 
 }
 
 /// Asks PD whether peers here still belong to their Regions. Those that do not are marked for removal. For the others,
-/// PD's answer says on which stores the Region's other peers are. If PD was not asked about a peer in this round, or
+/// PD's response says on which stores the Region's other peers are. If PD was not asked about a peer in this round, or
 /// did not answer, the next round asks again.
 async fn ask_pd(core: &StoreCore, pd: &pd_client::Client, regions: Vec<RegionId>) {
     let pd = pd.with_deadline(ASK_TIMEOUT);

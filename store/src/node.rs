@@ -27,8 +27,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Locks the folders, binds the addresses, connects to PD and starts all stores. If one fails, those that already
-    /// run are stopped again. A store that PD has removed for good is left out.
+    /// Locks the directories, binds the addresses, connects to PD and starts all stores. If one fails, those that already
+    /// run are stopped again. A store that PD has removed permanently is left out.
     pub async fn start(config: NodeConfig) -> Result<Self, NodeError> {
         config.validate()?;
         let mut prepared = Vec::with_capacity(config.stores.len());
@@ -56,7 +56,7 @@ impl Node {
         &self.stores
     }
 
-    /// Waits until PD has removed all stores of this node for good. Each store stops as soon as it is removed.
+    /// Waits until PD has removed all stores of this node permanently. Each store stops as soon as it is removed.
     pub async fn removed(&mut self) {
         while !self.stores.is_empty() {
             let waiting = self.stores.iter().map(|store| Box::pin(store.removed()));

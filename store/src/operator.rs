@@ -17,7 +17,7 @@ use crate::region::{OneChange, Peer, PeerChange, epoch_of, leader_may_propose, t
 use crate::splitter::{self, At};
 use crate::{RegionId, StoreCore, merger};
 
-/// The one action of an answer that is executed.
+/// The one action of a response that is executed.
 #[derive(Debug, PartialEq)]
 enum Step {
     Change(Vec<OneChange>),
@@ -29,7 +29,7 @@ enum Step {
     Unknown(&'static str),
 }
 
-/// Starts to execute an answer, if the Region still has the epoch and the leader that PD knew.
+/// Starts to execute a response, if the Region still has the epoch and the leader that PD knew.
 pub fn carry_out(core: &Arc<StoreCore>, pd: &pd_client::Client, answer: RegionHeartbeatResponse) {
     let region = RegionId(answer.region_id);
     if let Some(error) = answer.header.as_ref().and_then(|header| header.error.as_ref()) {
@@ -65,7 +65,7 @@ pub fn carry_out(core: &Arc<StoreCore>, pd: &pd_client::Client, answer: RegionHe
     });
 }
 
-/// The first action in the answer, in TiKV's order.
+/// The first action in the response, in TiKV's order.
 fn step_of(answer: &RegionHeartbeatResponse) -> Option<Step> {
     if let Some(one) = &answer.change_peer {
         return Some(Step::Change(vec![change_of(one)]));

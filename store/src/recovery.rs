@@ -1,5 +1,5 @@
 //! Unsafe recovery: reports the state of this store's peers to PD, and carries out PD's plans for Regions that have
-//! lost the majority of their voters for good.
+//! lost the majority of their voters permanently.
 //!
 //! A plan can be repeated. Whatever could not be done appears in the next report, and PD plans again.
 

@@ -38,7 +38,7 @@ use crate::{
 /// Most bytes in a request. The Go client puts up to 128 commands into one message, each with a value of up to 8 MiB. A
 /// somewhat larger value still arrives, so that the client receives `RaftEntryTooLarge` and not a broken stream.
 const MAX_REQUEST_BYTES: usize = 136 * (8 << 20);
-/// Most bytes in an answer. This is enough for the largest answer of one command (`raw/read.rs`) and the others in the
+/// Most bytes in a response. This is enough for the largest response of one command (`raw/read.rs`) and the others in the
 /// same message.
 const MAX_ANSWER_BYTES: usize = 128 << 20;
 /// Longest time for which a store that stops tries to transfer its leaders. A transfer takes milliseconds if it is
@@ -61,7 +61,7 @@ pub enum StoreError {
     Task(#[from] tokio::task::JoinError),
 }
 
-/// A store that has its folder and its addresses, but is not connected to PD yet. So errors in these settings are
+/// A store that has its directory and its addresses, but is not connected to PD yet. So errors in these settings are
 /// reported before any waiting.
 pub struct Prepared {
     config: StoreConfig,
@@ -80,19 +80,19 @@ pub struct Store {
     removed: CancellationToken,
     address: String,
     status_address: String,
-    // Dropped last, so that the folder is unlocked only when everything else has ended.
+    // Dropped last, so that the directory is unlocked only when everything else has ended.
     dir: DataDir,
 }
 
 impl StoreError {
-    /// Whether PD has removed the store for good. It then does not start, but this is not a fault.
+    /// Whether PD has removed the store permanently. It then does not start, but this is not a fault.
     pub fn is_removal(&self) -> bool {
         matches!(self, Self::Boot(BootError::Folder(FolderError::Removed { .. })))
     }
 }
 
 impl Prepared {
-    /// Locks the folder and binds the addresses.
+    /// Locks the directory and binds the addresses.
     pub async fn new(config: StoreConfig) -> Result<Self, StoreError> {
         let folder = config.data_dir.clone();
         let dir =
@@ -200,12 +200,12 @@ impl Store {
         &self.core
     }
 
-    /// Waits until PD has removed this store for good.
+    /// Waits until PD has removed this store permanently.
     pub async fn removed(&self) {
         self.removed.cancelled().await;
     }
 
-    /// Stops the store after its removal, and marks its folder so that no store uses it again.
+    /// Stops the store after its removal, and marks its directory so that no store uses it again.
     pub async fn retire(self) {
         let id = self.core.id;
         if let Err(error) = self.dir.mark_removed(id) {

@@ -7,57 +7,57 @@ use proto::metapb::StoreLabel;
 
 use super::{ConfigError, FileConfig, NodeConfig, StoreConfig, Tuning, parse_duration, parse_size};
 
-/// A TiKV-style store: keeps Regions, each a Raft group, serves the raw key-value API, and follows a placement driver.
+/// A TiKV-style store that replicates Regions with Raft, serves the raw key-value API, and is scheduled by PD.
 ///
-/// Several Stores in one process: give --addr, --data-dir and the like as lists with commas, or [[store]] sections in
-/// the file. Flags go over the file.
+/// To run several stores in one process, pass comma-separated lists to --addr, --data-dir and similar flags, or add
+/// [[store]] sections to the configuration file. Flags override the file.
 #[derive(Clone, Debug, Default, Parser)]
 #[command(name = "store", version)]
 pub struct Flags {
     /// Print the manual page or the completions for a shell, and exit
     #[arg(long, value_name = "KIND", ignore_case = true)]
     pub generate: Option<Generate>,
-    /// TOML file; its sections are pd, server, storage, coprocessor, raftstore, security, [[store]]
+    /// TOML file with the sections pd, server, storage, coprocessor, raftstore, security and [[store]]
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Check flags and file, say what was found, and exit
+    /// Validate the flags and the configuration file, and exit
     #[arg(long)]
     pub config_check: bool,
-    /// Client addresses of PD, with commas between [default: 127.0.0.1:2379]
+    /// Client addresses of PD, separated by commas [default: 127.0.0.1:2379]
     #[arg(long, value_name = "ADDR,..", value_delimiter = ',', visible_alias = "pd-endpoints")]
     pub pd: Vec<String>,
-    /// Where to listen for clients and other stores [default: 127.0.0.1:20160]
+    /// Address to listen on for clients and other stores [default: 127.0.0.1:20160]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     pub addr: Vec<String>,
-    /// How others reach this store [default: --addr, unless that is 0.0.0.0]
+    /// Address at which others reach this store [default: --addr, unless that is 0.0.0.0]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     pub advertise_addr: Vec<String>,
-    /// Where to answer HTTP: /ready, /status, /metrics, /regions, /config [default: nowhere]
+    /// HTTP address for /ready, /status, /metrics, /regions and /config [default: none]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     pub status_addr: Vec<String>,
     /// For debugging: show all stored keys and values at the status address, below /kv. If the file gives roles, only
     /// clients with the role read see them
     #[arg(long)]
     pub status_data: bool,
-    /// Folder of the store's data, made when missing [default: ./store-data]
+    /// Data directory, which is created if it is missing [default: ./store-data]
     #[arg(long, value_name = "DIR,..", value_delimiter = ',')]
     pub data_dir: Vec<PathBuf>,
     /// Labels by which PD places replicas, e.g. zone=z1,host=h1; the same for all stores of the process
     #[arg(long, value_name = "KEY=VALUE,..", value_delimiter = ',')]
     pub labels: Vec<String>,
-    /// Most bytes a store may take, e.g. 100GiB [default: its disk]
+    /// Capacity of a store, e.g. 100GiB [default: the size of its disk]
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub capacity: Option<u64>,
-    /// Size of a Region after a split [default: 256MiB]; it is cut at one and a half of it
+    /// Size of a Region after a split [default: 256MiB]. A Region splits at 1.5 times this size
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub region_split_size: Option<u64>,
-    /// Keys of a Region after a split [default: 2560000]; it is cut at one and a half of it
+    /// Keys in a Region after a split [default: 2560000]. A Region splits at 1.5 times this number
     #[arg(long, value_name = "N")]
     pub region_split_keys: Option<u64>,
-    /// Between two heartbeats of a store [default: 10s]
+    /// Interval of store heartbeats [default: 10s]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub store_heartbeat_interval: Option<Duration>,
-    /// Between two regular heartbeats of a Region [default: 60s]; changes of its peers, range or leader are reported at once
+    /// Interval of Region heartbeats [default: 60s]. A change of peers, range or leader is reported immediately
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub region_heartbeat_interval: Option<Duration>,
     /// A peer that is silent for this long is reported to PD as down [default: 10m]

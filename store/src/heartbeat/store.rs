@@ -23,7 +23,7 @@ pub struct Disk {
     pub capacity_bytes: u64,
 }
 
-/// Disk space in bytes. `used` counts only the store's folder.
+/// Disk space in bytes. `used` counts only the store's directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Usage {
     capacity: u64,
@@ -45,7 +45,7 @@ fn usage(limit: u64, total: u64, free: u64, used: u64) -> Usage {
     Usage { capacity, available: capacity.saturating_sub(used).min(free), used }
 }
 
-/// Size of the files in a folder and below it, in bytes. Files that disappear during the count are left out.
+/// Size of the files in a directory and below it, in bytes. Files that disappear during the count are left out.
 fn folder_bytes(folder: &Path) -> io::Result<u64> {
     let mut bytes = 0;
     for entry in std::fs::read_dir(folder)? {

@@ -79,7 +79,7 @@ fn runtime(dir: &tempfile::TempDir, core: &StoreCore) -> (Runtime, std::sync::mp
     (runtime, sent)
 }
 
-/// Creates peer 3 of Region 2 by an append from the leader, peer 4. Returns its answer.
+/// Creates peer 3 of Region 2 by an append from the leader, peer 4. Returns its response.
 async fn create_by_message(
     core: &Arc<StoreCore>,
     sent: std::sync::mpsc::Receiver<Envelope>,

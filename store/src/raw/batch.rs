@@ -30,7 +30,7 @@ struct Commands<S> {
     /// Commands of the last message that have not started.
     waiting: VecDeque<(u64, Request)>,
     running: JoinSet<Done>,
-    /// Size of the requests that wait or run, and of the answers that are not sent, in bytes.
+    /// Size of the requests that wait or run, and of the responses that are not sent, in bytes.
     bytes: Arc<AtomicUsize>,
 }
 
@@ -40,7 +40,7 @@ struct Done {
     answer_bytes: usize,
 }
 
-/// Executes the commands of `messages`. They are cancelled when the stream of answers is dropped.
+/// Executes the commands of `messages`. They are cancelled when the stream of responses is dropped.
 ///
 /// The next message is read only while the client takes answers. So a client that takes none cannot send more commands.
 pub fn answers<S>(

@@ -1,4 +1,4 @@
-//! Executes one command of a `BatchCommands` stream. The answer is the same as for a separate call. For a command that
+//! Executes one command of a `BatchCommands` stream. The response is the same as for a separate call. For a command that
 //! is not supported, it has an error where clients look for one.
 
 use std::time::Duration;
@@ -118,7 +118,7 @@ pub async fn carry_out(service: &RawService, request: Request) -> Response {
         }
         // The client does not wait for an effect, and this store has no transactions that need the information.
         Some(Command::BroadcastTxnStatus(_)) => Answer::BroadcastTxnStatus(kv::BroadcastTxnStatusResponse {}),
-        // For an unknown command, the type of the answer is unknown too.
+        // For an unknown command, the type of the response is unknown too.
         None => return Response::default(),
     };
     Response { cmd: Some(answer) }

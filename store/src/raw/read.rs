@@ -23,7 +23,7 @@ pub async fn applied_index(core: &StoreCore, peer: &Peer) -> Result<u64, RegionE
     applied.ok_or_else(|| region_error::region_not_found(peer.region_id()))
 }
 
-/// Most bytes of keys and values in one answer. A larger answer is an error, because a shortened one would mean that
+/// Most bytes of keys and values in one response. A larger response is an error, because a shortened one would mean that
 /// keys are missing.
 pub const MAX_ANSWER_BYTES: usize = 64 << 20;
 
@@ -64,7 +64,7 @@ pub fn count(core: &StoreCore, peer: &Peer, keys: usize, bytes: usize) {
     }
 }
 
-/// The error for an answer above [`MAX_ANSWER_BYTES`].
+/// The error for a response above [`MAX_ANSWER_BYTES`].
 pub fn answer_too_large(instead: &str) -> RegionError {
     region_error::other(format!("the response would exceed {MAX_ANSWER_BYTES} bytes; ask for {instead}"))
 }

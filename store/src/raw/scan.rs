@@ -12,7 +12,7 @@ use crate::engine::Order;
 use crate::region_error::{self, RegionError};
 use crate::{KeyRange, StoreCore, keys};
 
-/// Most pairs in one answer. The standard client has the same limit.
+/// Most pairs in one response. The standard client has the same limit.
 pub const MAX_LIMIT: u32 = 10_240;
 
 pub async fn scan(

@@ -121,7 +121,7 @@ impl Tikv for RawService {
         request: Request<RawBatchGetRequest>,
     ) -> Result<Response<RawBatchGetResponse>, Status> {
         let ask = request.into_inner();
-        // The answer has no field `error`.
+        // The response has no field `error`.
         check_cf(&ask.cf).and_then(|()| check_count(ask.keys.len())).map_err(Status::invalid_argument)?;
         let mut answer = RawBatchGetResponse::default();
         match self.get(ask.context.as_ref(), &ask.keys).await {

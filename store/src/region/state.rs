@@ -45,9 +45,9 @@ pub enum StateStage {
     Empty = 1,
     /// A snapshot is replacing its data, which is incomplete.
     Applying = 2,
-    /// Was removed for good. Its range may still hold data.
+    /// Was removed permanently. Its range may still hold data.
     Dying = 3,
-    /// Was removed for good, with its data.
+    /// Was removed permanently, with its data.
     Tombstone = 4,
     /// Has complete data, and is about to merge into a neighbour. It serves no reads and no writes.
     Merging = 5,

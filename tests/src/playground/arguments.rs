@@ -2,14 +2,14 @@ use std::path::PathBuf;
 
 use clap::{Parser, ValueEnum};
 
-/// Starts placement drivers and stores as real processes on loopback, puts a load on them, and lets you break things.
+/// Starts placement drivers and stores as real processes on loopback, runs a workload on them, and lets you break things.
 ///
-/// Without --seconds it runs until you press q. With --seconds it ends by itself, reads all data back, asks the stores
+/// Without --seconds it runs until you press q. With --seconds it stops by itself, reads all data back, asks the stores
 /// for their replicas, and prints a summary. The exit code is 0 only if every check of the summary passed.
 #[derive(Debug, Clone, PartialEq, Eq, Parser)]
 #[command(name = "playground")]
 pub struct Arguments {
-    /// End after this many seconds of load
+    /// Stop after this many seconds of load
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(10..=86_400))]
     pub seconds: Option<u64>,
     /// Kill the PD leader once and a store once with kill -9, and start both again; needs --seconds
@@ -24,7 +24,7 @@ pub struct Arguments {
     /// Keep data and logs
     #[arg(long)]
     pub keep: bool,
-    /// Folder for data and logs [default: a new folder for temporary files]
+    /// Directory for data and logs [default: a new temporary directory]
     #[arg(long, value_name = "DIR")]
     pub folder: Option<PathBuf>,
     /// Number of PD members
@@ -33,7 +33,7 @@ pub struct Arguments {
     /// Number of stores
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = stores)]
     pub stores: usize,
-    /// Level of the programs' logs: debug, info, warn, error
+    /// Log level of the programs: debug, info, warn or error
     #[arg(long, value_name = "LEVEL", default_value = "info")]
     pub log_level: String,
 }

@@ -104,7 +104,7 @@ impl Probes {
         &self.results
     }
 
-    /// Stops all probes. Requests in flight get no answer.
+    /// Stops all probes. Requests in flight get no response.
     pub async fn stop(mut self) -> Arc<ProbeResults> {
         self.tasks.shutdown().await;
         self.results
@@ -128,7 +128,7 @@ async fn in_bulk(client: Client, results: Arc<ProbeResults>) {
     }
 }
 
-/// Requests `count` timestamps. Returns whether there was an answer.
+/// Requests `count` timestamps. Returns whether there was a response.
 async fn take(client: &Client, count: u32, results: &ProbeResults) -> bool {
     let question = results.timestamps.ask();
     match client.get_timestamps(count).await {

@@ -40,7 +40,7 @@ pub fn setup(arguments: &Arguments) -> Setup {
     }
 }
 
-/// Creates the cluster's folder and chooses ports.
+/// Creates the cluster's directory and chooses ports.
 pub fn prepare(screen: &Screen, arguments: &Arguments) -> Result<Cluster> {
     let cluster = Cluster::prepare(setup(arguments))?;
     announce(screen, &cluster);

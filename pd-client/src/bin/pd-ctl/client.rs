@@ -18,11 +18,11 @@ use crate::failure::{Failure, FailureKind};
 /// Longest wait for a connection. A member on the same continent needs a tenth of this.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
-/// Longest wait for the head of an answer, and for each further piece of its body. A follower itself waits up to 3 s
+/// Longest wait for the head of a response, and for each further piece of its body. A follower itself waits up to 3 s
 /// for a leader. A list of a million Regions takes longer in total, but never pauses this long.
 const SILENCE: Duration = Duration::from_secs(10);
 
-/// Most bytes of an answer. A million Regions with all fields need about half of this. For a larger answer, the command
+/// Most bytes of a response. A million Regions with all fields need about half of this. For a larger response, the command
 /// fails and names the commands that read in pieces.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
 
@@ -37,7 +37,7 @@ const NOT_LEADER: &str = "PD-Not-Leader";
 /// Advice after a write whose result is unknown.
 pub const LOOK_FIRST: &str = "the request may or may not have taken effect, so check before you repeat it";
 
-/// Content types in the answers of a placement driver, ours and tikv/pd's. Every answer has one of them, unless it is
+/// Content types in the responses of a placement driver, ours and tikv/pd's. Every response has one of them, unless it is
 /// empty. This detects other servers: a gRPC server, such as a store, answers every request with 200, and a proxy has
 /// its own error pages.
 const KINDS: [&str; 3] = ["application/json", "application/octet-stream", "text/plain"];
@@ -46,7 +46,7 @@ const KINDS: [&str; 3] = ["application/json", "application/octet-stream", "text/
 #[derive(Debug)]
 pub struct Http {
     endpoints: Vec<String>,
-    /// Longest wait for the head of an answer.
+    /// Longest wait for the head of a response.
     head_timeout: Duration,
     tls: Tls,
     credentials: Credentials,
@@ -56,7 +56,7 @@ pub struct Http {
 pub struct Reply {
     pub status: StatusCode,
     pub body: String,
-    /// Whether the answer says that nothing was changed.
+    /// Whether the response says that nothing was changed.
     is_undone: bool,
     /// Whether the server does not know the path. If only the requested object does not exist, the API answers in JSON.
     is_unknown_path: bool,
@@ -281,7 +281,7 @@ impl Http {
         match timeout(self.head_timeout, sender.try_send_request(request)).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(mut failed)) => {
-                // If hyper returns the request, it was not sent. If the answer is not HTTP/1, the server did not
+                // If hyper returns the request, it was not sent. If the response is not HTTP/1, the server did not
                 // understand the request.
                 let is_unprocessed = failed.take_message().is_some() || failed.error().is_parse();
                 let why = innermost(failed.error());
@@ -295,7 +295,7 @@ impl Http {
     }
 }
 
-/// Opens a connection for one request. It ends with the answer.
+/// Opens a connection for one request. It ends with the response.
 async fn connect(
     tls: &Tls,
     to: &Uri,
@@ -305,7 +305,7 @@ async fn connect(
     let connecting = timeout(CONNECT_WITHIN, tls.connect(&address, Protocol::Http1)).await;
     let stream = connecting.map_err(|_| format!("no connection within {CONNECT_WITHIN:?}"))??;
     let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // An error of the connection reaches the task that waits for the answer.
+    // An error of the connection reaches the task that waits for the response.
     tokio::spawn(connection);
     Ok(sender)
 }

@@ -34,7 +34,7 @@ pub enum FailureKind {
     Typed,
     Refused(StatusCode),
     NoEndpoint,
-    /// The answer could not be read, or something failed on this machine.
+    /// The response could not be read, or something failed on this machine.
     Local,
 }
 
@@ -59,7 +59,7 @@ impl Failure {
         Failure { kind: FailureKind::Refused(status), ..Failure::typed(words) }
     }
 
-    /// For example, an answer that cannot be read or a file that cannot be written.
+    /// For example, a response that cannot be read or a file that cannot be written.
     pub fn local(words: impl Into<String>) -> Failure {
         Failure { kind: FailureKind::Local, ..Failure::typed(words) }
     }

@@ -25,7 +25,7 @@ const OTHERS_WITHIN: Duration = Duration::from_secs(2);
 /// A health status, and where it comes from.
 pub struct Reported {
     pub health: Health,
-    /// The answer as the member sent it.
+    /// The response as the member sent it.
     pub json: String,
     /// The endpoint that answered, if it was asked alone.
     pub endpoint: Option<String>,

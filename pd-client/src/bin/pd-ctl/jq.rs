@@ -1,4 +1,4 @@
-//! `--jq`: filters an answer in the language of jq. The machine does not need a `jq` program.
+//! `--jq`: filters a response in the language of jq. The machine does not need a `jq` program.
 //!
 //! The library jaq evaluates the filter. Where it differs from jq, `jq/definitions.jq` and [`rewrite`] make up for that.
 

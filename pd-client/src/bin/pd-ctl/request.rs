@@ -1,4 +1,4 @@
-//! One request of a command, and how its answer is shown.
+//! One request of a command, and how its response is shown.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub struct ApiRequest {
     pub own: bool,
     /// The text that tikv/pd's `pd-ctl` prints before `[status] body` after an error.
     pub failed: String,
-    /// Longest wait for the answer, if the server needs longer than usual.
+    /// Longest wait for the response, if the server needs longer than usual.
     pub timeout: Option<Duration>,
     pub on_stderr: bool,
     /// Whether white space around the body of an error is removed.
@@ -32,7 +32,7 @@ pub struct ApiRequest {
     pub show: Show,
     /// The columns for `-o table`.
     pub columns: Option<&'static Columns>,
-    /// A jq filter for the answer.
+    /// A jq filter for the response.
     pub jq: Option<String>,
 }
 
@@ -42,7 +42,7 @@ pub enum Show {
     Body,
     /// The body with one newline at its end.
     Trimmed,
-    /// Like `Trimmed`, but without the numeric state of each store. The answer also has the name of the state.
+    /// Like `Trimmed`, but without the numeric state of each store. The response also has the name of the state.
     Stores,
     /// `Success!`.
     Done,

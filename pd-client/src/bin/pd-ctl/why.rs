@@ -1,4 +1,4 @@
-//! The answer of `GET /pd/api/v2/why/..`, and its text for a terminal.
+//! The response of `GET /pd/api/v2/why/..`, and its text for a terminal.
 
 use api::{Reason, Why, WhyLimit, WhyOperator, WhyRegion, WhyStore};
 use serde::de::DeserializeOwned;
@@ -14,7 +14,7 @@ pub async fn ask(session: &Session, kind: &str, id: u64, not: Option<u64>) -> Re
     read(session, format!("/pd/api/v2/why/{kind}/{id}{store}")).await
 }
 
-/// Reads an answer of the API v2. Returns it both as JSON and parsed.
+/// Reads a response of the API v2. Returns it both as JSON and parsed.
 pub async fn read<T: DeserializeOwned>(session: &Session, path: String) -> Result<(String, T), Failure> {
     read_answer(session, &ApiRequest::get(path)).await
 }

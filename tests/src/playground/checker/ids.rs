@@ -21,7 +21,7 @@ struct ReceivedIds {
 }
 
 impl IdChecker {
-    /// Records the IDs of one answer. Returns how many of them were already given before.
+    /// Records the IDs of one response. Returns how many of them were already given before.
     pub fn given(&self, ids: RangeInclusive<u64>) -> u64 {
         let mut received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
         let (mut first, mut last) = ids.into_inner();

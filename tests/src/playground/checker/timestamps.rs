@@ -21,7 +21,7 @@ struct ReceivedTimestamps {
     highest: u64,
     /// Number of open requests per floor.
     open: BTreeMap<u64, u32>,
-    /// First and last timestamp of the answers above the lowest floor, inclusive.
+    /// First and last timestamp of the responses above the lowest floor, inclusive.
     ranges: BTreeMap<u64, u64>,
     taken: u64,
     fallbacks: u64,
@@ -48,7 +48,7 @@ impl TimestampChecker {
         self.lock().close(question.floor);
     }
 
-    /// Records an answer. Returns how many of its timestamps are wrong.
+    /// Records a response. Returns how many of its timestamps are wrong.
     pub fn answer(&self, question: &Question, range: TimestampRange) -> u64 {
         let (first, last) = (range.first().version(), range.last.version());
         let mut received = self.lock();
@@ -63,7 +63,7 @@ impl TimestampChecker {
         wrong
     }
 
-    /// Records that the client rejected an answer because its timestamp went back.
+    /// Records that the client rejected a response because its timestamp went back.
     pub fn refused(&self, question: &Question, _got: Timestamp) {
         let mut received = self.lock();
         received.fallbacks += 1;

@@ -88,7 +88,7 @@ async fn update(session: Session, args: Args) -> Result<Answer, Failure> {
     shown(&put.show(Show::Body).with_error_prefix("Failed to update affinity group peers: "), &session).await
 }
 
-/// The answer with an indent of two spaces. A list of groups is shown without the name of the list.
+/// The response with an indent of two spaces. A list of groups is shown without the name of the list.
 async fn shown(request: &ApiRequest, session: &Session) -> Result<Answer, Failure> {
     let found = request.send(session).await?;
     let mut answer: Value =

@@ -15,7 +15,7 @@ use crate::session::Session;
 
 const PATH: &str = "/pd/api/v2/keyspaces";
 const RULES: &str = "/pd/api/v1/config/placement-rule";
-/// Before the answer, stores split their Regions. PD waits up to 30 s for that by default.
+/// Before the response, stores split their Regions. PD waits up to 30 s for that by default.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub fn command() -> Command {

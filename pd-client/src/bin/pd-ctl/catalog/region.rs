@@ -228,7 +228,7 @@ async fn scan(session: Session, args: Args) -> Result<Answer, Failure> {
     args.exactly::<0>()?;
     let mut start = String::new();
     let filter = args.flag("jq").filter(|filter| !filter.is_empty());
-    // As in tikv/pd's tool, the pages are printed one after another. With `-o`, the answer is one list.
+    // As in tikv/pd's tool, the pages are printed one after another. With `-o`, the response is one list.
     let is_listed = session.form != Form::Usual && filter.is_none();
     let (mut listed, mut shown) = (Vec::new(), String::new());
     loop {

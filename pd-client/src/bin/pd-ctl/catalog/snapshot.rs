@@ -101,12 +101,12 @@ async fn dump(session: Session, args: Args) -> Result<Answer, Failure> {
     let [folder] = args.exactly()?;
     let folder = PathBuf::from(folder);
     refuse_existing(&folder)?;
-    // The folder is created only when all answers have arrived.
+    // The directory is created only when all responses have arrived.
     let mut files = Vec::new();
     for (name, route) in DUMPED {
         files.push((folder.join(name), ApiRequest::get(route).send(&session).await?.text));
     }
-    // Only a new folder is used, so no file is replaced.
+    // Only a new directory is used, so no file is replaced.
     let created = folder.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::create_dir(&folder));
     created.map_err(|error| failed(&folder, &error))?;
     let written = files.into_iter().try_for_each(|(path, text)| {
@@ -198,7 +198,7 @@ fn restore(args: &Args) -> Result<Answer, Failure> {
     )))
 }
 
-/// The name of a file in the folder. `lost+found` exists in the root folder of some file systems.
+/// The name of a file in the directory. `lost+found` exists in the root directory of some file systems.
 fn content(folder: &Path) -> io::Result<Option<String>> {
     for found in fs::read_dir(folder)? {
         let name = found?.file_name();

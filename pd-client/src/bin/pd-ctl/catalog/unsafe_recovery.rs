@@ -1,4 +1,4 @@
-//! `unsafe`: gives up stores that are lost for good, and recovers Regions that have lost their majority with them.
+//! `unsafe`: removes permanently failed stores, and recovers Regions that have lost their majority with them.
 
 use serde_json::json;
 

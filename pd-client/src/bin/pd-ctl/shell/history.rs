@@ -1,4 +1,4 @@
-//! The file with the shell's history. It is in the user's state folder, and only the user can read it.
+//! The file with the shell's history. It is in the user's state directory, and only the user can read it.
 
 use std::fs::{DirBuilder, OpenOptions};
 use std::io;
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 /// Most lines that are kept. 2,000 lines are weeks of work and need very little disk space.
 pub const LINES_MAX: usize = 2_000;
 
-/// Returns the history file. It is created with mode 0600 in a folder with mode 0700. If others can read an existing
+/// Returns the history file. It is created with mode 0600 in a directory with mode 0700. If others can read an existing
 /// file, its mode is changed to 0600.
 ///
 /// Fails if neither `XDG_STATE_HOME` nor `HOME` is set, or if the file cannot be created.

@@ -39,7 +39,7 @@ struct Rows {
     gone: Vec<Value>,
 }
 
-/// Only the stream sends partial lists. The answer to a request is complete and has no field `full`.
+/// Only the stream sends partial lists. The response to a request is complete and has no field `full`.
 fn yes() -> bool {
     true
 }
@@ -89,7 +89,7 @@ impl ClusterData {
         {
             self.change = Some(format!("the leader changed from {old} to {new} (term {})", health.term));
         } else if let (Some(old), None) = (&before, &health.leader) {
-            self.change = Some(format!("{old} lost leadership, and there is no leader"));
+            self.change = Some(format!("{old} is no longer the leader"));
         } else if let (None, Some(_), Some(new)) = (&before, &self.change, &health.leader) {
             self.change = Some(format!("{new} became the leader in term {}", health.term));
         }
@@ -127,7 +127,7 @@ impl ClusterData {
     }
 }
 
-/// The data of one frame for `-o json`: the answer to each request.
+/// The data of one frame for `-o json`: the response to each request.
 pub fn data(answers: &[(&str, String)]) -> String {
     let parts = answers
         .iter()
@@ -185,8 +185,8 @@ mod tests {
         let mut cluster_data = ClusterData::default();
         for (leader, term, change) in [
             (Some("pd-1"), 3, None),
-            (None, 3, Some("pd-1 lost leadership, and there is no leader")),
-            (None, 3, Some("pd-1 lost leadership, and there is no leader")),
+            (None, 3, Some("pd-1 is no longer the leader")),
+            (None, 3, Some("pd-1 is no longer the leader")),
             (Some("pd-2"), 4, Some("pd-2 became the leader in term 4")),
             (Some("pd-2"), 4, Some("pd-2 became the leader in term 4")),
         ] {

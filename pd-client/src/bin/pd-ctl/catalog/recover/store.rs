@@ -18,9 +18,9 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 const CONNECT_MAX: Duration = Duration::from_secs(5);
-/// Longest wait for an answer. TiKV handles these calls one after another, each within milliseconds.
+/// Longest wait for a response. TiKV handles these calls one after another, each within milliseconds.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
-/// Most bytes of an answer. The metrics of a TiKV have some MiB.
+/// Most bytes of a response. The metrics of a TiKV have some MiB.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// Most Regions that one store is asked about at the same time.
 const REGIONS_AT_ONCE: usize = 32;

@@ -57,7 +57,7 @@ pub use forecast::{
     ClusterChange, DurationBasis, Forecast, ForecastDuration, ForecastInput, StoreForecast, StoreLoad,
     UnplacedRegion,
 };
-pub use heat::{HOT_RATES_MIN, HotPeer};
+pub use heat::HotPeer;
 pub use index::{RegionReader, RegionRef};
 pub use last_hour::LastHour;
 pub use model::{

@@ -32,7 +32,7 @@ const REPORTS_MIN: u64 = 2;
 /// every few minutes. A longer interval comes from a new leader, and begins before it led.
 const WRITES_S: RangeInclusive<u64> = 5..=900;
 /// Default of the lowest load per second of hot Regions, as in tikv/pd.
-pub const HOT_RATES_MIN: Traffic = Traffic { bytes: 100, keys: 10, queries: 10, cpu_percent: 10 };
+pub(crate) const HOT_RATES_MIN: Traffic = Traffic { bytes: 100, keys: 10, queries: 10, cpu_percent: 10 };
 /// The lowest loads of hot Regions are computed anew after one in this many stores has reported. With fewer stores, each
 /// report changes them.
 const STORES_PART: usize = 32;

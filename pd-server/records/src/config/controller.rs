@@ -2,20 +2,20 @@
 
 use serde_json::{Map, Value};
 
-use super::item::Item;
-use super::{document, items};
+use super::setting::Setting;
+use super::{catalog, document};
 
-/// The section that defines the items.
+/// The section that defines the settings.
 const SECTION: &str = "controller.";
 
 /// Finds the setting of the controller that a request for the whole configuration names, and returns its name within the
 /// section. As in tikv/pd, the section may be omitted, and nested settings are not found.
 pub fn controller_setting(name: &str) -> Option<&'static str> {
-    let item = items::named(name).or_else(|| items::named(&format!("{SECTION}{name}")))?;
-    item.name.strip_prefix(SECTION).filter(|setting| !setting.contains('.'))
+    let setting = catalog::named(name).or_else(|| catalog::named(&format!("{SECTION}{name}")))?;
+    setting.name.strip_prefix(SECTION).filter(|setting| !setting.contains('.'))
 }
 
-/// Changes items in the record, all or none. An item may have its full name, nested or with dots, or only its last part.
+/// Changes settings in the record, all or none. A setting may have its full name, nested or with dots, or only its last part.
 pub fn change_controller(
     record: &mut Map<String, Value>,
     changes: &Map<String, Value>,
@@ -27,18 +27,19 @@ pub fn change_controller(
             change_controller(&mut changed, &inner)?;
             continue;
         }
-        let is_asked = |item: &&Item| {
-            item.name.strip_prefix(SECTION).is_some_and(|full| {
-                full.eq_ignore_ascii_case(name) || item.short().eq_ignore_ascii_case(name)
+        let is_asked = |setting: &&Setting| {
+            setting.name.strip_prefix(SECTION).is_some_and(|full| {
+                full.eq_ignore_ascii_case(name) || setting.short().eq_ignore_ascii_case(name)
             })
         };
-        let item = items::shown().find(is_asked).ok_or_else(|| format!("config item {name} not found"))?;
+        let setting =
+            catalog::shown().find(is_asked).ok_or_else(|| format!("config item {name} not found"))?;
         if value.is_null() {
             // As in tikv/pd, null changes nothing.
             continue;
         }
-        let value = item.accept(value).map_err(|error| error.to_string())?;
-        document::put(&mut changed, item.name.trim_start_matches(SECTION), value);
+        let value = setting.accept(value).map_err(|error| error.to_string())?;
+        document::put(&mut changed, setting.name.trim_start_matches(SECTION), value);
     }
     *record = changed;
     Ok(())
@@ -58,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn items_are_found_by_any_of_their_names_and_checked() {
+    fn settings_are_found_by_any_of_their_names_and_checked() {
         for name in ["read-base-cost", "request-unit.read-base-cost"] {
             assert_eq!(change(json!({name: 2})).unwrap()["request-unit"]["read-base-cost"], 2.0);
         }

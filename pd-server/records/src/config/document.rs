@@ -10,7 +10,7 @@ pub(super) fn put(document: &mut Map<String, Value>, name: &str, value: Value) {
         }
         Some((section, rest)) => {
             let inner = document.entry(section).or_insert_with(|| Value::Object(Map::new()));
-            // A value that is not an object cannot contain the item, so it is replaced.
+            // A value that is not an object cannot contain the setting, so it is replaced.
             if !inner.is_object() {
                 *inner = Value::Object(Map::new());
             }
@@ -36,7 +36,7 @@ pub(super) fn take(document: &mut Map<String, Value>, name: &str) -> Option<Valu
     }
 }
 
-/// Copies values from `other` that `document` lacks. So items that only another version of PD knows are kept.
+/// Copies values from `other` that `document` lacks. So settings that only another version of PD knows are kept.
 pub(super) fn complete(document: &mut Map<String, Value>, other: &Map<String, Value>) {
     for (name, value) in other {
         match (document.get_mut(name), value) {

@@ -1,4 +1,4 @@
-//! A change of the replicated configuration before it is written. Either all of it is written, or nothing.
+//! A pending change of the replicated configuration, which is written atomically.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -9,14 +9,14 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::cluster_config::{ClusterConfig, StoreLimit};
-use super::item::Item;
+use super::error::SettingError;
 use super::kind::to_kept;
 use super::own::{LabelProperty, RATE_MIN, SchedulerEntry, label_meaning};
-use super::record::{ItemChange, Temporary, caller};
-use super::setting::SettingError;
+use super::record::{SettingChange, Temporary, caller};
+use super::setting::Setting;
 use super::settings::Settings;
 use super::value::ClusterVersion;
-use super::{document, items, temporary_limits, version};
+use super::{catalog, document, temporary_limits, version};
 use crate::COMPATIBLE_VERSION;
 
 /// The new configuration. Dereferences to [`Settings`].
@@ -42,44 +42,45 @@ impl Draft {
         Self { before: settings.clone(), settings, touched: BTreeSet::new(), by: caller(by), now_ms }
     }
 
-    /// Sets an item, by its full name in JSON or by the last part of the name.
+    /// Sets a setting, by its full name in JSON or by the last part of the name.
     pub fn set(&mut self, name: &str, value: &Value) -> Result<(), SettingError> {
-        let item = find(name)?;
-        if !item.is_replicated {
-            return Err(unknown_prefix(item.section()));
+        let setting = find(name)?;
+        if !setting.is_replicated {
+            return Err(unknown_prefix(setting.section()));
         }
-        if let Some(instead) = item.changed_by {
-            return Err(format!("{} is not changed here: {instead}", item.name).into());
+        if let Some(instead) = setting.changed_by {
+            return Err(format!("{} is not changed here: {instead}", setting.name).into());
         }
         if value.is_null() {
             // As in tikv/pd, null changes nothing.
             return Ok(());
         }
-        let value = item.accept(value)?;
-        if !self.is(item, &value) && self.record.temporary.contains_key(&item.name) {
-            return Err(format!("need to clean up TTL first for {}", item.name).into());
+        let value = setting.accept(value)?;
+        if !self.is(setting, &value) && self.record.temporary.contains_key(&setting.name) {
+            return Err(format!("need to clean up TTL first for {}", setting.name).into());
         }
-        self.put(item, value);
+        self.put(setting, value);
         Ok(())
     }
 
-    /// Sets items of a section from an object. Its keys are the last parts of the item names. Nested objects are read,
+    /// Sets settings of a section from an object. Its keys are the last parts of the setting names. Nested objects are read,
     /// too.
     pub fn set_section(&mut self, section: &str, values: &Map<String, Value>) -> Result<(), SettingError> {
         for (name, value) in values {
             let name = format!("{section}.{name}");
-            match (items::named(&name), value) {
-                (Some(item), limits) if item.name == "schedule.store-limit" => {
-                    self.set_limits(item, limits)?;
+            match (catalog::named(&name), value) {
+                (Some(setting), limits) if setting.name == "schedule.store-limit" => {
+                    self.set_limits(setting, limits)?;
                 }
                 // The client sends back what it read. Such values are unchanged, no matter whether they were stored or
                 // computed.
-                (Some(item), _) if item.changed_by.is_some() && self.kept(&item.name) == Some(value) => {}
-                (Some(item), keys)
-                    if item.name == "schedule.max-merge-region-keys"
-                        && self.before.kept(&item.name) == Some(&Value::from(0))
+                (Some(setting), _)
+                    if setting.changed_by.is_some() && self.kept(&setting.name) == Some(value) => {}
+                (Some(setting), keys)
+                    if setting.name == "schedule.max-merge-region-keys"
+                        && self.before.kept(&setting.name) == Some(&Value::from(0))
                         && keys.as_u64() == Some(self.before.max_merge_region_keys()) => {}
-                (Some(item), _) => self.set(&item.name, value)?,
+                (Some(setting), _) => self.set(&setting.name, value)?,
                 (None, Value::Object(inner)) => self.set_section(&name, inner)?,
                 (None, _) => {}
             }
@@ -87,12 +88,12 @@ impl Draft {
         Ok(())
     }
 
-    /// Sets an item until a time, in ms since 1970. After that, its stored value applies again.
+    /// Sets a setting until a time, in ms since 1970. After that, its stored value applies again.
     pub fn set_until(&mut self, name: &str, value: &Value, until_ms: u64) -> Result<(), SettingError> {
-        let item = find_temporary(name)?;
-        let temporary = Temporary { value: item.accept(value)?, until_ms, by: self.by.clone() };
-        self.settings.record.temporary.insert(item.name.clone(), temporary);
-        self.touch(item);
+        let setting = find_temporary(name)?;
+        let temporary = Temporary { value: setting.accept(value)?, until_ms, by: self.by.clone() };
+        self.settings.record.temporary.insert(setting.name.clone(), temporary);
+        self.touch(setting);
         Ok(())
     }
 
@@ -121,23 +122,23 @@ impl Draft {
 
     /// Ends a temporary value now. It is no error if there is none.
     pub fn end_temporary(&mut self, name: &str) -> Result<(), SettingError> {
-        let item = find_temporary(name)?;
-        if self.settings.record.temporary.remove(&item.name).is_some() {
-            self.touch(item);
+        let setting = find_temporary(name)?;
+        if self.settings.record.temporary.remove(&setting.name).is_some() {
+            self.touch(setting);
         }
         Ok(())
     }
 
-    /// Changes items through their Rust types. This also works for items that [`Draft::set`] refuses.
+    /// Changes settings through their Rust types. This also works for settings that [`Draft::set`] rejects.
     pub fn edit(&mut self, change: impl FnOnce(&mut ClusterConfig)) -> Result<(), SettingError> {
         let mut config = self.lasting();
         let before = to_kept(&config);
         change(&mut config);
         let (Value::Object(before), Value::Object(after)) = (before, to_kept(&config)) else { return Ok(()) };
-        for item in items::replicated() {
-            match document::get(&after, &item.name) {
-                Some(value) if document::get(&before, &item.name) != Some(value) => {
-                    self.put(item, item.accept(value)?);
+        for setting in catalog::replicated() {
+            match document::get(&after, &setting.name) {
+                Some(value) if document::get(&before, &setting.name) != Some(value) => {
+                    self.put(setting, setting.accept(value)?);
                 }
                 Some(_) | None => {}
             }
@@ -187,7 +188,7 @@ impl Draft {
         })
     }
 
-    /// Checks rules between items.
+    /// Checks rules between settings.
     pub(super) fn check(&self) -> Result<(), SettingError> {
         self.settings.validate(&self.before)
     }
@@ -222,7 +223,7 @@ impl Draft {
             .into())
     }
 
-    /// The names of the changed items. Empty if nothing changed.
+    /// The names of the changed settings. Empty if nothing changed.
     pub(super) fn touched(&self) -> impl Iterator<Item = &str> {
         self.touched.iter().map(String::as_str)
     }
@@ -233,57 +234,57 @@ impl Draft {
 
     /// Sets store limits in the form in which they are shown. Every store is shown with a limit, so unchanged ones are
     /// skipped.
-    fn set_limits(&mut self, item: &Item, limits: &Value) -> Result<(), SettingError> {
+    fn set_limits(&mut self, setting: &Setting, limits: &Value) -> Result<(), SettingError> {
         let mut limits: BTreeMap<u64, StoreLimit> =
-            BTreeMap::deserialize(item.accept(limits)?).unwrap_or_default();
+            BTreeMap::deserialize(setting.accept(limits)?).unwrap_or_default();
         let before = self.before.lasting();
         limits.retain(|store, limit| *limit != before.store_limit(*store));
         self.edit(|config| config.schedule.store_limit.extend(limits))
     }
 
-    fn is(&self, item: &Item, value: &Value) -> bool {
-        document::get(&self.document, &item.name) == Some(value)
+    fn is(&self, setting: &Setting, value: &Value) -> bool {
+        document::get(&self.document, &setting.name) == Some(value)
     }
 
-    fn put(&mut self, item: &'static Item, value: Value) {
-        if self.is(item, &value) {
+    fn put(&mut self, setting: &'static Setting, value: Value) {
+        if self.is(setting, &value) {
             return;
         }
-        document::put(&mut self.settings.document, &item.name, value.clone());
-        document::put(&mut self.settings.kept, &item.name, value);
-        let change = ItemChange { at_ms: self.now_ms, by: self.by.clone(), from_file: false };
-        self.settings.record.changed.insert(item.name.clone(), change);
-        self.touch(item);
+        document::put(&mut self.settings.document, &setting.name, value.clone());
+        document::put(&mut self.settings.kept, &setting.name, value);
+        let change = SettingChange { at_ms: self.now_ms, by: self.by.clone(), from_file: false };
+        self.settings.record.changed.insert(setting.name.clone(), change);
+        self.touch(setting);
     }
 
-    fn touch(&mut self, item: &'static Item) {
-        self.touched.insert(item.name.clone());
+    fn touch(&mut self, setting: &'static Setting) {
+        self.touched.insert(setting.name.clone());
         self.settings.update();
     }
 }
 
-/// Finds an item by its full name or by the last part of the name.
-fn find(name: &str) -> Result<&'static Item, SettingError> {
+/// Finds a setting by its full name or by the last part of the name.
+fn find(name: &str) -> Result<&'static Setting, SettingError> {
     let unknown = |name: &str| {
-        let nearest = items::nearest_replicated(name).map(|nearest| format!("; did you mean {nearest}?"));
+        let nearest = catalog::nearest_replicated(name).map(|nearest| format!("; did you mean {nearest}?"));
         SettingError::Refused(format!("config item {name} not found{}", nearest.unwrap_or_default()))
     };
     let Some((section, rest)) = name.split_once('.') else {
-        let mut all = items::replicated().chain(items::shown());
-        return all.find(|item| item.short().eq_ignore_ascii_case(name)).ok_or_else(|| unknown(name));
+        let mut all = catalog::replicated().chain(catalog::shown());
+        return all.find(|setting| setting.short().eq_ignore_ascii_case(name)).ok_or_else(|| unknown(name));
     };
-    if let Some(found) = items::named(name) {
+    if let Some(found) = catalog::named(name) {
         return Ok(found);
     }
-    // In a replicated section the item is unknown. In other sections the whole section counts as unknown.
-    if !items::replicated().any(|item| item.section().eq_ignore_ascii_case(section)) {
+    // In a replicated section the setting is unknown. In other sections the whole section counts as unknown.
+    if !catalog::replicated().any(|setting| setting.section().eq_ignore_ascii_case(section)) {
         return Err(unknown_prefix(section));
     }
     Err(unknown(rest.rsplit('.').next().unwrap_or(rest)))
 }
 
-fn find_temporary(name: &str) -> Result<&'static Item, SettingError> {
-    let found = find(name).ok().filter(|item| item.temporary);
+fn find_temporary(name: &str) -> Result<&'static Setting, SettingError> {
+    let found = find(name).ok().filter(|setting| setting.temporary);
     found.ok_or_else(|| format!("unsupported ttl config {name}").into())
 }
 

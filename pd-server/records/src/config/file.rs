@@ -6,13 +6,13 @@ use std::path::Path;
 use serde_json::Value;
 use toml::Table;
 
-use super::item::ItemEffect;
 use super::kind::to_kept;
 use super::own::default_schedulers;
+use super::setting::SettingEffect;
 use super::unapplied::unapplied;
-use super::{ConfigError, Stated, items, logged, old_names, wrong};
+use super::{ConfigError, Stated, catalog, logged, old_names, wrong};
 
-/// Most unknown keys in one error text. A file of another program can have hundreds.
+/// Maximum number of unknown keys in one error message. A file of another program can have hundreds.
 const UNKNOWN_NAMED_MAX: usize = 20;
 
 /// The values of the file by path. Each has the right type, and the form in which it is shown.
@@ -21,7 +21,7 @@ pub(super) struct File {
     values: BTreeMap<&'static str, Value>,
 }
 
-/// Errors in the file. They are collected, so that one error text can name several.
+/// Errors in the file. They are collected, so that one error message can name several.
 #[derive(Default)]
 struct Mistakes {
     /// Unknown keys, each with the most similar known one.
@@ -62,9 +62,12 @@ impl File {
     /// Known keys without effect, as `key = value`.
     pub(super) fn without_effect(&self) -> Vec<String> {
         let reported = |(path, value): (&&'static str, &Value)| {
-            let item = items::in_file(path)?;
-            let acts = matches!(item.effect, ItemEffect::AtOnce | ItemEffect::AtStart | ItemEffect::Renamed);
-            let idle = if acts { unapplied(item, value)? } else { value.clone() };
+            let setting = catalog::in_file(path)?;
+            let acts = matches!(
+                setting.effect,
+                SettingEffect::AtOnce | SettingEffect::AtStart | SettingEffect::Renamed
+            );
+            let idle = if acts { unapplied(setting, value)? } else { value.clone() };
             Some(format!("{path} = {}", logged(&idle)))
         };
         self.values.iter().filter_map(reported).collect()
@@ -73,31 +76,31 @@ impl File {
     /// The values of the file, by their names in JSON. An empty text counts as missing.
     pub(super) fn stated(&self) -> Stated {
         let given = self.values.iter().filter(|(_, value)| value.as_str() != Some(""));
-        let shown = |path: &str| items::shown().find(|item| item.path == path);
+        let shown = |path: &str| catalog::shown().find(|setting| setting.path == path);
         given.filter_map(|(path, value)| Some((shown(path)?.name.as_str(), value.clone()))).collect()
     }
 
     fn take_table(&mut self, prefix: &str, table: Table, mistakes: &mut Mistakes) {
         for (name, value) in table {
             let path = if prefix.is_empty() { name } else { format!("{prefix}.{name}") };
-            match (items::in_file(&path), value) {
-                (Some(item), value) => {
+            match (catalog::in_file(&path), value) {
+                (Some(setting), value) => {
                     // TOML keys are case-sensitive, so TOML accepts both.
-                    let twice = || format!("{} stands twice, in different letter case", item.path);
-                    let taken = item.accept_toml(&value).and_then(|value| {
-                        let before = self.values.insert(&item.path, value);
+                    let twice = || format!("{} appears twice, in different letter case", setting.path);
+                    let taken = setting.accept_toml(&value).and_then(|value| {
+                        let before = self.values.insert(&setting.path, value);
                         before.map_or(Ok(()), |_| Err(twice()))
                     });
                     if let Err(reason) = taken {
                         mistakes.value.get_or_insert(wrong(&path, reason));
                     }
                 }
-                (None, toml::Value::Table(inner)) if items::is_table(&path) => {
+                (None, toml::Value::Table(inner)) if catalog::is_table(&path) => {
                     self.take_table(&path, inner, mistakes);
                 }
                 (None, value) => {
-                    let table = items::nearest_table(&path).filter(|_| value.is_table());
-                    let nearest = table.or_else(|| items::nearest(&path));
+                    let table = catalog::nearest_table(&path).filter(|_| value.is_table());
+                    let nearest = table.or_else(|| catalog::nearest(&path));
                     mistakes.unknown.push((path, nearest));
                 }
             }

@@ -8,13 +8,13 @@ use input::Generate;
 
 use super::Stated;
 
-/// A placement driver: gives out timestamps and IDs, knows where every Region is, and plans its replicas.
+/// A placement driver for TiKV: allocates timestamps and IDs, tracks where every Region is, and schedules replicas.
 ///
-/// Without flags, it starts a group of one member on 127.0.0.1:2379, with its data in the folder default.<name> of the
-/// working folder. Flags take precedence over the configuration file.
+/// Without flags, it starts a single-member group on 127.0.0.1:2379 and keeps its data in ./default.<name>. Flags
+/// override the configuration file.
 ///
-/// Exit codes: 0 after a signal to stop, or after its removal from the group; 78 if it can never start with this data
-/// folder; 2 if a flag is wrong; 1 after any other failure.
+/// Exit codes: 0 after a stop signal or after the member is removed from the group; 78 if it can never start with this
+/// data directory; 2 for an invalid flag; 1 for any other failure.
 #[derive(Clone, Debug, Default, Parser)]
 #[command(name = "pd-server", disable_version_flag = true)]
 pub struct Flags {
@@ -22,15 +22,15 @@ pub struct Flags {
     #[arg(long, short = 'V')]
     pub version: bool,
 
-    /// Print the manual page or the completions for a shell, and exit
+    /// Print the man page or shell completions, and exit
     #[arg(long, value_name = "KIND", ignore_case = true)]
     pub generate: Option<Generate>,
 
-    /// Configuration file (TOML, the keys of tikv/pd)
+    /// Configuration file in TOML, with the same keys as tikv/pd
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 
-    /// Check flags and configuration file, say what was found, and exit
+    /// Validate the flags and the configuration file, and exit
     #[arg(
         long,
         value_name = "true|false",
@@ -44,56 +44,56 @@ pub struct Flags {
     )]
     pub config_check: bool,
 
-    /// Name of this member, unique in the group [default: pd-<hostname>]
+    /// Name of this member, which must be unique in the group [default: pd-<hostname>]
     #[arg(long)]
     pub name: Option<String>,
 
-    /// Folder of all that is kept [default: default.<name>]
-    #[arg(long, value_name = "FOLDER")]
+    /// Directory for the member's data [default: default.<name>]
+    #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 
-    /// URLs to listen on for clients, with commas between them [default: http://127.0.0.1:2379]
+    /// Comma-separated URLs to listen on for clients [default: http://127.0.0.1:2379]
     #[arg(long, value_name = "URLS")]
     pub client_urls: Option<String>,
 
-    /// URLs to listen on for other members [default: http://127.0.0.1:2380]
+    /// Comma-separated URLs to listen on for other members [default: http://127.0.0.1:2380]
     #[arg(long, value_name = "URLS")]
     pub peer_urls: Option<String>,
 
-    /// URLs under which clients reach this member [default: those of --client-urls, with
-    /// this machine's address in place of 0.0.0.0]
+    /// URLs that clients use to reach this member [default: --client-urls, with 0.0.0.0 replaced by
+    /// this machine's address]
     #[arg(long, value_name = "URLS")]
     pub advertise_client_urls: Option<String>,
 
-    /// URLs under which other members reach this one [default: those of --peer-urls, with
-    /// this machine's address in place of 0.0.0.0]
+    /// URLs that other members use to reach this one [default: --peer-urls, with 0.0.0.0 replaced by
+    /// this machine's address]
     #[arg(long, value_name = "URLS")]
     pub advertise_peer_urls: Option<String>,
 
-    /// The first members as name=peer-URL, with commas between them. The names count only at the first start. Later, the
-    /// member also tries these URLs while it knows no leader [default: this member alone]
+    /// The initial members, as comma-separated name=peer-URL pairs. After the first start, the URLs are only used to look
+    /// for the leader [default: only this member]
     #[arg(long, value_name = "MEMBERS")]
     pub initial_cluster: Option<String>,
 
-    /// Join a running group: client or peer URLs of its members, with commas between them; only used at the first start.
-    /// Beside --initial-cluster: join if a group runs, begin one with the others if none does
+    /// Join a running group at the first start, given comma-separated client or peer URLs of its members. Together with
+    /// --initial-cluster, join the group if it is running, and otherwise create it
     #[arg(long, value_name = "URLS")]
     pub join: Option<String>,
 
-    /// Take over the cluster of tikv/pd whose data folder this is; only used at the first start. Stop tikv/pd first
-    #[arg(long, value_name = "FOLDER")]
+    /// At the first start, take over a tikv/pd cluster from this data directory. Stop tikv/pd first
+    #[arg(long, value_name = "DIR")]
     pub take_over: Option<PathBuf>,
 
-    /// Take over the cluster of a running tikv/pd, and stop it; only used at the first start. Name a client URL of one of
-    /// its members. `pd-ctl adopt --check` says beforehand what goes along
+    /// At the first start, take over the cluster of the tikv/pd running at this client URL, and stop that tikv/pd. Run
+    /// `pd-ctl adopt --check` first to see what is migrated
     #[arg(long, value_name = "URL")]
     pub adopt: Option<String>,
 
-    /// Known from tikv/pd, and refused
+    /// A flag of tikv/pd that is always rejected
     #[arg(long, hide = true)]
     pub force_new_cluster: bool,
 
-    /// Least severe level that is logged: debug, info, warn or error [default: info]
+    /// Minimum log level: debug, info, warn or error [default: info]
     #[arg(long, short = 'L', value_name = "LEVEL")]
     pub log_level: Option<String>,
 
@@ -101,19 +101,19 @@ pub struct Flags {
     #[arg(long, value_name = "FILE")]
     pub log_file: Option<PathBuf>,
 
-    /// Address of a Prometheus push gateway; known, without effect: Prometheus fetches /metrics
+    /// Address of a Prometheus Pushgateway. Accepted but ignored, because Prometheus scrapes /metrics
     #[arg(long, value_name = "ADDRESS")]
     pub metrics_addr: Option<String>,
 
-    /// Trusted certificate authorities, in a file (PEM). TLS needs this, --cert and --key
+    /// PEM file with the trusted CA certificates. TLS also requires --cert and --key
     #[arg(long, value_name = "FILE")]
     pub cacert: Option<PathBuf>,
 
-    /// Certificate of this member, in a file (PEM)
+    /// PEM file with this member's certificate
     #[arg(long, value_name = "FILE")]
     pub cert: Option<PathBuf>,
 
-    /// Key of that certificate, in a file (PEM)
+    /// PEM file with this member's private key
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
 
@@ -121,8 +121,8 @@ pub struct Flags {
     #[arg(long, value_name = "ON|OFF")]
     pub dashboard: Option<String>,
 
-    /// Start although the wall clock is doubtful: a file of the data folder is from the future, or the system says that its
-    /// clock is not synchronised
+    /// Start even if the wall clock looks wrong, because a file in the data directory is dated in the future or the system
+    /// reports that its clock is not synchronised
     #[arg(long)]
     pub accept_clock: bool,
 }

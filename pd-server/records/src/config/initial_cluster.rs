@@ -31,7 +31,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<InitialMember>, String> {
         }
     }
     if members.len() > MEMBERS_MAX {
-        return Err(format!("{} members, at most {MEMBERS_MAX} make sense", members.len()));
+        return Err(format!("{} members exceed the limit of {MEMBERS_MAX}", members.len()));
     }
     Ok(members)
 }
@@ -49,7 +49,7 @@ pub(super) fn check_own_place(
         let hidden = names.iter().find_map(|name| Some((name, input::invisible(name)?)));
         match hidden {
             Some((other, found)) => format!("the name {other:?} has {found}; type it again"),
-            None => format!("this member, {name}, is not in it, only {}", names.join(", ")),
+            None => format!("this member, {name}, is not in the list, which has only {}", names.join(", ")),
         }
     })?;
     let listed = &own.peer_urls;

@@ -9,8 +9,8 @@ use serde_json::{Number, Value};
 use toml::Value as Toml;
 
 use super::StoreLimit;
-use super::item::Item;
 use super::own::{LabelProperties, SchedulerEntry};
+use super::setting::Setting;
 use super::value::{
     ClusterVersion, Flag, ReadableDuration, ReadableSize, StringList, format_duration, format_size,
     parse_duration, parse_size,
@@ -19,7 +19,7 @@ use super::value::{
 /// The type of a value. In JSON, a `Flag`, a `Duration` such as `1h30m0s`, a `Size` such as `8GiB` and a
 /// comma-separated `List` are all text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ItemKind {
+pub enum SettingKind {
     Text,
     Flag,
     Bool,
@@ -31,23 +31,23 @@ pub enum ItemKind {
     Size,
     List,
     Array,
-    /// The item has its own check, or none.
+    /// The setting has its own check, or none.
     Any,
 }
 
-/// The Rust type of a field that defines an item or a section.
-pub trait ItemType: Serialize + DeserializeOwned {
-    const KIND: ItemKind = ItemKind::Any;
+/// The Rust type of a field that defines a setting or a section.
+pub trait SettingType: Serialize + DeserializeOwned {
+    const KIND: SettingKind = SettingKind::Any;
 
-    /// The items of a section. Their names are relative to it.
-    fn parts() -> Vec<Item> {
+    /// The settings of a section. Their names are relative to it.
+    fn parts() -> Vec<Setting> {
         Vec::new()
     }
 }
 
 macro_rules! kinds {
     ($($kind:ident: $($type:ty),*;)*) => {
-        $($(impl ItemType for $type { const KIND: ItemKind = ItemKind::$kind; })*)*
+        $($(impl SettingType for $type { const KIND: SettingKind = SettingKind::$kind; })*)*
     };
 }
 
@@ -65,7 +65,7 @@ kinds! {
     Any: Value, BTreeMap<u64, StoreLimit>, Vec<SchedulerEntry>, Option<LabelProperties>;
 }
 
-impl ItemKind {
+impl SettingKind {
     /// The name for people, the type name in tikv/pd, and the description for errors in a file.
     fn names(self) -> [&'static str; 3] {
         match self {
@@ -86,7 +86,7 @@ impl ItemKind {
         self.names()[0]
     }
 
-    /// The type name in tikv/pd, which appears in error texts.
+    /// The type name in tikv/pd, which appears in error messages.
     pub(super) fn go_type(self) -> &'static str {
         self.names()[1]
     }
@@ -105,7 +105,7 @@ impl ItemKind {
             (Self::Int, Value::Number(number)) => {
                 integral(number).and_then(|whole| i64::try_from(whole).ok()).map(Value::from).ok_or(None)
             }
-            // The typed item is a float, and a float cannot hold every large whole number.
+            // The typed setting is a float, and a float cannot hold every large whole number.
             (Self::Number, Value::Number(number)) => {
                 let float = number.as_f64().and_then(Number::from_f64);
                 Ok(shortest(float.as_ref().unwrap_or(number)))
@@ -209,11 +209,11 @@ fn to_json(value: &Toml) -> Value {
 mod tests {
     use serde_json::json;
 
-    use super::super::items;
+    use super::super::catalog;
     use super::*;
 
     fn accept(name: &str, value: Value) -> Result<Value, String> {
-        items::named(name).unwrap().accept(&value).map_err(|error| error.to_string())
+        catalog::named(name).unwrap().accept(&value).map_err(|error| error.to_string())
     }
 
     #[test]

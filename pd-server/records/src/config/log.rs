@@ -30,7 +30,7 @@ pub struct Rotation {
     pub bytes_max: u64,
     /// Age at which an old file is deleted. `None` means never.
     pub age_max: Option<Duration>,
-    /// Most old files. `None` means no limit.
+    /// Maximum number of old files. `None` means no limit.
     pub files_max: Option<usize>,
 }
 
@@ -110,13 +110,13 @@ impl LogConfig {
         Ok(Self { level, format, file: Some(path).filter(|path| *path != Path::new("")), rotation })
     }
 
-    /// Checks the path of the log file. A new data folder must be empty, so the log cannot be created in it first.
+    /// Checks the path of the log file. A new data directory must be empty, so the log cannot be created in it first.
     pub(super) fn check_place(&self, data_dir: &Path) -> Result<(), String> {
         let Some(log) = self.file.as_deref() else { return Ok(()) };
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf());
         if absolute(log).starts_with(absolute(data_dir)) && data_dir::name_in(data_dir).is_none() {
             return Err(format!(
-                "{} lies in the data folder {}, which only the member itself writes to; choose a file outside of it",
+                "{} is inside the data directory {}, which must be empty at the first start; choose a file outside it",
                 log.display(),
                 data_dir.display()
             ));

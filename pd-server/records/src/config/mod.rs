@@ -1,24 +1,24 @@
-//! The configuration of this process and of the group. For this process, flags have priority over the TOML file, and
-//! the file over the defaults. The group shares the replicated configuration ([`ReplicatedConfig`]), which can be changed at
-//! runtime. For the replicated items, the file counts only at the first start.
+//! The configuration of this member and of the group. For the member's own settings, flags override the TOML file, which
+//! overrides the defaults. The group's settings are replicated ([`ReplicatedConfig`]) and can be changed at runtime, so
+//! the file only supplies their initial values.
 //!
-//! Keys and flags have the same names as in tikv/pd. A key that any release of tikv/pd knew is accepted. If it has no
-//! effect here, the log names it once at the start, with its value. Unknown keys are refused by name. Every item is
-//! defined once, as a field of [`MemberConfig`] or [`ClusterConfig`].
+//! Keys and flags have the same names as in tikv/pd, and a key from any release of tikv/pd is accepted. If it has no
+//! effect here, the log says so once at startup. Unknown keys are rejected. Every setting is a field of [`MemberConfig`]
+//! or [`ClusterConfig`].
 
 mod advertised;
+pub mod catalog;
 mod cluster_config;
 mod controller;
 mod document;
 mod draft;
+mod error;
 mod file;
 mod flags;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod host;
 mod initial_cluster;
-mod item;
-pub mod items;
 mod kind;
 pub mod label;
 mod log;
@@ -48,6 +48,7 @@ use std::sync::Arc;
 pub use cluster_config::{ClusterConfig, StoreLimit};
 pub use controller::{change_controller, controller_setting};
 pub use draft::Draft;
+pub use error::SettingError;
 pub use flags::Flags;
 pub use initial_cluster::InitialMember;
 pub use origin::config_items;
@@ -57,7 +58,6 @@ use pd_kv::redaction::{Redaction, user_data};
 pub use record::caller;
 pub use replicated_config::{ConfigChangeError, ReplicatedConfig};
 use serde_json::Value;
-pub use setting::SettingError;
 pub use settings::{Settings, Stated};
 pub use shown::{default_document, process_document, schedule_section};
 use tls::Tls;
@@ -66,17 +66,17 @@ pub use value::{Flag, ReadableDuration, ServerUrl, format_duration, parse_durati
 
 use self::file::File;
 use self::host::Host;
-use self::item::ItemEffect;
 pub use self::log::{LogConfig, LogFormat, LogLevel, Rotation};
 use self::member_config::{Dashboard, MemberConfig};
+use self::setting::SettingEffect;
 use self::unapplied::SCHEDULERS;
 use crate::access::Rules;
 use crate::address;
 
-/// Most members of a group. More members make every write slower and do not make the group safer.
+/// Maximum number of members of a group. More members make every write slower and do not make the group safer.
 pub const MEMBERS_MAX: usize = 9;
 
-/// Most bytes of a value in the log. `GET /pd/api/v1/config` shows the complete value.
+/// Maximum number of bytes of a value in the log. `GET /pd/api/v1/config` shows the complete value.
 const LOGGED_BYTES_MAX: usize = 200;
 
 /// Without a scheme, which depends on TLS.
@@ -86,7 +86,7 @@ const DEFAULT_PEER_URLS: &str = "127.0.0.1:2380";
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     pub name: String,
-    /// Folder for all data of the member.
+    /// Directory for all data of the member.
     pub data_dir: PathBuf,
     /// URLs to listen on for clients.
     pub client_urls: Vec<ServerUrl>,
@@ -101,7 +101,7 @@ pub struct Config {
     /// Client or peer URLs of a group. At its first start, the member joins this group if it runs. Empty if the member
     /// can only start a new group.
     pub join: Vec<ServerUrl>,
-    /// Data folder of the tikv/pd cluster that is taken over at the first start.
+    /// Data directory of the tikv/pd cluster that is taken over at the first start.
     pub take_over: Option<PathBuf>,
     /// Client URL of a running tikv/pd whose cluster is taken over at the first start.
     pub adopt: Option<ServerUrl>,
@@ -115,11 +115,11 @@ pub struct Config {
     pub rules: Option<Arc<Rules>>,
     /// How logs show user data.
     pub redaction: Redaction,
-    /// The member's own items as they are shown, including those without effect.
+    /// The member's own settings as they are shown, including those without effect.
     own: MemberConfig,
-    /// The values of the file. The replicated items among them count at the first start of the group.
+    /// The values of the file. The replicated settings among them count at the first start of the group.
     pub stated: Stated,
-    /// Items that a flag sets, by their names in the file.
+    /// Settings that a flag sets, by their names in the file.
     pub flagged: BTreeSet<&'static str>,
     /// Start although the wall clock may be wrong.
     pub accept_clock: bool,
@@ -135,7 +135,7 @@ pub struct DashboardConfig {
     pub public_path_prefix: String,
 }
 
-/// Why flags or a configuration file are refused. The text names the flag, key or file, and what would be valid.
+/// Why flags or a configuration file are rejected. The text names the flag, key or file, and what would be valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ConfigError(String);
@@ -173,7 +173,7 @@ impl Config {
         let folder = flags.data_dir.clone().or_else(|| own.data_dir.as_ref().map(PathBuf::from));
         let folder = folder.filter(|folder| *folder != Path::new(""));
         let given_name = own.name.clone();
-        // The host name can change, but the member in the folder keeps its name.
+        // The host name can change, but the member in the directory keeps its name.
         let kept_name = folder.as_deref().filter(|_| given_name.is_none()).and_then(data_dir::name_in);
         let is_kept_name = kept_name.is_some();
         let name = given_name.or(kept_name).unwrap_or_else(|| format!("pd-{}", host.name));
@@ -224,14 +224,19 @@ impl Config {
         for member in listed.iter_mut().flatten() {
             member.peer_urls = advertised::all_dialled(&member.peer_urls);
         }
-        // Refuses a URL that is in another list, too.
+        // Rejects a URL that is in another list, too.
         let apart = |key: &str, urls: &[ServerUrl], others: &[ServerUrl], reason: &str| {
             let both = urls.iter().find(|url| url.is_in(others));
             both.map_or(Ok(()), |url| Err(wrong(key, format!("{url} is {reason}"))))
         };
         let is_for_clients = "a client URL of this member; members find each other at peer URLs";
-        let is_for_members = "a peer URL of this member; name the URL for clients";
-        apart("peer-urls", &client_urls, &peer_urls, "also a client URL; they need ports of their own")?;
+        let is_for_members = "a peer URL of this member; use a client URL";
+        apart(
+            "peer-urls",
+            &client_urls,
+            &peer_urls,
+            "also a client URL; clients and members need separate ports",
+        )?;
         apart(client_key, &advertise_client_urls, &peer_urls, is_for_members)?;
         apart(peer_key, &advertise_peer_urls, &client_urls, is_for_clients)?;
         let alone = || vec![InitialMember { name: name.clone(), peer_urls: advertise_peer_urls.clone() }];
@@ -241,7 +246,7 @@ impl Config {
                 if is_listed && listed.len() == 1 && !join.is_empty() {
                     // While the existing group cannot be reached, no other member would prevent this one from starting
                     // a second group.
-                    let reason = "beside it initial-cluster needs other members than this one; begin a group of one without join";
+                    let reason = "initial-cluster lists only this member; list the other members, or remove join to start a single-member group";
                     return Err(wrong("join", reason));
                 }
                 // A member that is not in the list can only join a group, or already belongs to one.
@@ -262,24 +267,24 @@ impl Config {
         if let (Some(url), true) = (mine.first(), join.is_empty()) {
             return Err(wrong(
                 "join",
-                format!("{url} is this member's own; name a member that runs already"),
+                format!("{url} is this member's own URL; use the URL of a running member"),
             ));
         }
 
         let adopt = flags.adopt.as_deref().map(ServerUrl::parse).transpose();
         let adopt = adopt.map_err(|reason| wrong("--adopt", reason))?;
-        let is_own = "this member's own; name a client URL of the running tikv/pd";
+        let is_own = "this member's own URL; use a client URL of the running tikv/pd";
         apart("--adopt", adopt.as_slice(), &known, is_own)?;
         if adopt.is_some() && flags.take_over.is_some() {
-            return Err(wrong("--adopt", "--take-over names another source; leave one of them out"));
+            return Err(wrong("--adopt", "--take-over names another source; use only one of the two flags"));
         }
         let source = flags.take_over.as_ref().map(|_| "--take-over").or(adopt.as_ref().map(|_| "--adopt"));
         if let Some(flag) = source.filter(|_| initial_cluster.len() > 1 || !join.is_empty()) {
-            let reason = "one member takes the cluster over, without join and with itself alone in initial-cluster; let others join it";
+            let reason = "one member takes the cluster over; start it without join and without other members in initial-cluster, and let the others join afterwards";
             return Err(wrong(flag, reason));
         }
         if flags.force_new_cluster {
-            let reason = "a group cannot go on without a majority of its members; start the others again, or a new group with pd-ctl snapshot restore";
+            let reason = "a group cannot continue without a majority of its members; restart the other members, or create a new group with pd-ctl snapshot restore";
             return Err(wrong("--force-new-cluster", reason));
         }
         let owned = [
@@ -351,15 +356,17 @@ impl Config {
     }
 }
 
-/// Refuses to start without a requested protection that does not exist yet. A log line about it would be overlooked.
+/// Rejects to start without a requested protection that does not exist yet. A log line about it would be overlooked.
 fn check_protections(stated: &Stated) -> Result<(), ConfigError> {
     let is_asked = |(name, value): &(&&str, &Value)| {
-        items::named(name).is_some_and(|item| item.effect == ItemEffect::Refused && item.default != **value)
+        catalog::named(name)
+            .is_some_and(|setting| setting.effect == SettingEffect::Refused && setting.default != **value)
     };
     match stated.iter().find(is_asked) {
-        Some((key, _)) => {
-            Err(wrong(key, "encryption on disk is not there yet; leave it out, and encrypt the disk itself"))
-        }
+        Some((key, _)) => Err(wrong(
+            key,
+            "encryption at rest is not supported; remove this setting and encrypt the disk instead",
+        )),
         None => Ok(()),
     }
 }
@@ -376,14 +383,16 @@ fn dashboard_config(flags: &Flags, given: &Dashboard) -> Result<DashboardConfig,
         || prefix.contains("//")
         || !prefix.chars().all(plain)
     {
-        let reason = format!("{prefix:?} is no path such as /dashboard, with letters, digits and - _ . only");
+        let reason = format!(
+            "{prefix:?} is not a valid prefix; use a path such as /dashboard, with only letters, digits and - _ ."
+        );
         return Err(wrong("dashboard.public-path-prefix", reason));
     }
     Ok(DashboardConfig { enabled, public_path_prefix: prefix.to_owned() })
 }
 
-/// Refuses a new path with an invisible character. Such characters come from pasted text, and would create another
-/// folder than intended.
+/// Rejects a new path with an invisible character. Such characters come from pasted text, and would create another
+/// directory than intended.
 fn check_new_path(path: &Path) -> Result<(), String> {
     match input::invisible(&path.to_string_lossy()) {
         Some(found) if !path.exists() => Err(format!("{} has {found}; type it again", path.display())),
@@ -410,8 +419,8 @@ fn absolute(folder: &Path) -> String {
     std::path::absolute(folder).as_deref().unwrap_or(folder).display().to_string()
 }
 
-/// The value of a replicated item for logs. Settings of schedulers have key ranges of users.
-fn logged_item(name: &str, value: &Value) -> String {
+/// The value of a replicated setting for logs. Settings of schedulers have key ranges of users.
+fn logged_setting(name: &str, value: &Value) -> String {
     let text = logged(value);
     if name == SCHEDULERS { user_data(&text).into_owned() } else { text }
 }

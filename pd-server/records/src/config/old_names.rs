@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::item::{Item, ItemEffect};
-use super::kind::ItemKind;
-use super::{ConfigError, items, wrong};
+use super::kind::SettingKind;
+use super::setting::{Setting, SettingEffect};
+use super::{ConfigError, catalog, wrong};
 
 /// Old names with their new names.
 const RENAMED: [(&str, &str); 2] = [("log-file", "log.file.filename"), ("log-level", "log.level")];
@@ -14,28 +14,28 @@ const RENAMED: [(&str, &str); 2] = [("log-file", "log.file.filename"), ("log-lev
 const OPPOSITES: &str = "schedule.disable-remove-down-replica schedule.disable-replace-offline-replica \
                          schedule.disable-make-up-replica schedule.disable-remove-extra-replica \
                          schedule.disable-location-replacement";
-/// The old limit of all stores, and the two items that replaced it.
+/// The old limit of all stores, and the two settings that replaced it.
 const RATE: (&str, [&str; 2]) = (
     "schedule.store-balance-rate",
     ["schedule.default-store-limit.add-peer", "schedule.default-store-limit.remove-peer"],
 );
 /// Keys without effect, separated by spaces.
-const GONE: [(ItemKind, &str); 7] = [
-    (ItemKind::Text, "log.file.compression namespace-classifier schedule.store-limit-mode"),
-    (ItemKind::Int, "log.timeout"),
-    (ItemKind::Whole, "schedule.max-merge-region-rows"),
-    (ItemKind::Number, "schedule.flexible-score"),
+const GONE: [(SettingKind, &str); 7] = [
+    (SettingKind::Text, "log.file.compression namespace-classifier schedule.store-limit-mode"),
+    (SettingKind::Int, "log.timeout"),
+    (SettingKind::Whole, "schedule.max-merge-region-rows"),
+    (SettingKind::Number, "schedule.flexible-score"),
     (
-        ItemKind::Duration,
+        SettingKind::Duration,
         "replication-mode.dr-auto-sync.wait-sync-timeout replication-mode.dr-auto-sync.wait-async-timeout",
     ),
     (
-        ItemKind::Bool,
+        SettingKind::Bool,
         "pd-server.trace-region-flow schedule.disable-raft-learner schedule.disable-namespace-relocation \
          schedule.enable-switch-witness log.file.log-rotate dashboard.disable-telemetry",
     ),
     (
-        ItemKind::Any,
+        SettingKind::Any,
         "namespace keyspaces controller.ru-version-policy schedule.schedulers-payload pd-server.max-reset-ts-gap \
          metering.type metering.region metering.bucket metering.prefix metering.endpoint metering.aws.assume-role-arn \
          metering.aws.s3-force-path-style metering.oss.assume-role-arn metering.localfs.base-path \
@@ -43,18 +43,21 @@ const GONE: [(ItemKind, &str); 7] = [
     ),
 ];
 
-/// All of these keys as items of the file.
-pub(super) fn items() -> impl Iterator<Item = Item> {
-    let followed =
-        [(ItemKind::Text, "log-file log-level"), (ItemKind::Bool, OPPOSITES), (ItemKind::Number, RATE.0)];
-    let followed = followed.into_iter().map(|(kind, names)| (kind, names, ItemEffect::Renamed));
-    let all = followed.chain(GONE.into_iter().map(|(kind, names)| (kind, names, ItemEffect::Gone)));
+/// All of these keys as settings of the file.
+pub(super) fn settings() -> impl Iterator<Item = Setting> {
+    let followed = [
+        (SettingKind::Text, "log-file log-level"),
+        (SettingKind::Bool, OPPOSITES),
+        (SettingKind::Number, RATE.0),
+    ];
+    let followed = followed.into_iter().map(|(kind, names)| (kind, names, SettingEffect::Renamed));
+    let all = followed.chain(GONE.into_iter().map(|(kind, names)| (kind, names, SettingEffect::Gone)));
     all.flat_map(|(kind, names, effect)| {
-        names.split(' ').map(move |name| Item { kind, ..Item::new(name, &Value::Null, effect, "") })
+        names.split(' ').map(move |name| Setting { kind, ..Setting::new(name, &Value::Null, effect, "") })
     })
 }
 
-/// Old names that still have an effect, with the items that they set.
+/// Old names that still have an effect, with the settings that they set.
 #[cfg(test)]
 pub(super) fn followed() -> impl Iterator<Item = (&'static str, String)> {
     let renamed = RENAMED.into_iter().map(|(old, new)| (old, format!("`{new}`")));
@@ -76,10 +79,10 @@ pub(super) fn follow(values: &mut BTreeMap<&'static str, Value>) -> Result<(), C
     }
     for old in OPPOSITES.split(' ') {
         let Some(disabled) = values.get(old).and_then(Value::as_bool) else { continue };
-        let Some(new) = items::in_file(&opposite(old)) else { continue };
+        let Some(new) = catalog::in_file(&opposite(old)) else { continue };
         let enabled = Value::String((!disabled).to_string());
         if *values.entry(&new.path).or_insert_with(|| enabled.clone()) != enabled {
-            return Err(wrong(&new.path, format!("{old} says the opposite; take that out")));
+            return Err(wrong(&new.path, format!("{old} says the opposite; remove it")));
         }
     }
     let rate = values.get(RATE.0).filter(|rate| rate.as_f64().is_some_and(|rate| rate > 0.0)).cloned();

@@ -1,43 +1,43 @@
-//! Shows where each value comes from. This helps when a setting is not what a person thinks it is.
+//! Shows where each value comes from, which helps when a setting does not have the value that someone expects.
 
 use api::{ConfigItem, ConfigOrigin};
 use serde_json::Value;
 
-use super::item::{Item, ItemEffect};
 use super::kind::to_kept;
-use super::{Config, LogLevel, Settings, absolute, document, items};
+use super::setting::{Setting, SettingEffect};
+use super::{Config, LogLevel, Settings, absolute, catalog, document};
 
-/// All items of this member, in the order in which they are shown.
+/// All settings of this member, in the order in which they are shown.
 pub fn config_items(config: &Config, level: LogLevel, settings: &Settings) -> Vec<ConfigItem> {
     let own = to_kept(&config.own);
-    let started = |item: &Item| document::get(own.as_object()?, &item.name).cloned();
-    let shown = |item: &'static Item| match item.is_replicated {
-        true => replicated(item, config, settings),
-        false => own_item(item, config, level, started(item).unwrap_or_default()),
+    let started = |setting: &Setting| document::get(own.as_object()?, &setting.name).cloned();
+    let shown = |setting: &'static Setting| match setting.is_replicated {
+        true => replicated(setting, config, settings),
+        false => own_setting(setting, config, level, started(setting).unwrap_or_default()),
     };
-    items::shown().filter(|item| item.effect != ItemEffect::OnlyShown).map(shown).collect()
+    catalog::shown().filter(|setting| setting.effect != SettingEffect::OnlyShown).map(shown).collect()
 }
 
-fn view(item: &'static Item, value: Value, origin: &str, file: Option<Value>) -> ConfigItem {
+fn view(setting: &'static Setting, value: Value, origin: &str, file: Option<Value>) -> ConfigItem {
     let origin = ConfigOrigin {
         origin: origin.to_owned(),
         changed_at_ms: None,
         changed_by: None,
         until_ms: None,
-        default: item.default.clone(),
-        r#type: item.kind.name().to_owned(),
-        range: item.possible(),
-        replicated: item.is_changed_online(),
-        effect: item.effect.name().to_owned(),
+        default: setting.default.clone(),
+        r#type: setting.kind.name().to_owned(),
+        range: setting.possible(),
+        replicated: setting.is_changed_online(),
+        effect: setting.effect.name().to_owned(),
         differs_from_file: file.as_ref().is_some_and(|given| *given != value),
         file,
-        meaning: item.meaning.to_owned(),
+        meaning: setting.meaning.to_owned(),
     };
-    ConfigItem { item: item.name.clone(), value, origin: Some(origin) }
+    ConfigItem { item: setting.name.clone(), value, origin: Some(origin) }
 }
 
-fn replicated(item: &'static Item, config: &Config, settings: &Settings) -> ConfigItem {
-    let name = item.name.as_str();
+fn replicated(setting: &'static Setting, config: &Config, settings: &Settings) -> ConfigItem {
+    let name = setting.name.as_str();
     let value = settings.get(name).cloned().unwrap_or_default();
     let change = settings.record.changed.get(name);
     let temporary = settings.record.temporary.get(name);
@@ -45,12 +45,12 @@ fn replicated(item: &'static Item, config: &Config, settings: &Settings) -> Conf
         (Some(_), _) => "temporary",
         (None, Some(change)) if change.from_file => "file",
         (None, Some(_)) => "online",
-        (None, None) if value == item.default => "default",
+        (None, None) if value == setting.default => "default",
         (None, None) if settings.revision.0 == 0 => "file",
         // The cluster computed the value itself.
         (None, None) => "cluster",
     };
-    let mut view = view(item, value, origin, config.stated.get(name).cloned());
+    let mut view = view(setting, value, origin, config.stated.get(name).cloned());
     if let Some(origin) = &mut view.origin {
         let by = temporary.map(|temporary| &temporary.by).or(change.map(|change| &change.by));
         origin.changed_at_ms = change.map(|change| change.at_ms);
@@ -60,9 +60,9 @@ fn replicated(item: &'static Item, config: &Config, settings: &Settings) -> Conf
     view
 }
 
-/// An item of the member. `started` is its value at the start.
-fn own_item(item: &'static Item, config: &Config, level: LogLevel, started: Value) -> ConfigItem {
-    let name = item.name.as_str();
+/// A setting of the member. `started` is its value at the start.
+fn own_setting(setting: &'static Setting, config: &Config, level: LogLevel, started: Value) -> ConfigItem {
+    let name = setting.name.as_str();
     let is_flagged = config.flagged.contains(name);
     // The value in the form in which it is shown.
     let in_file = config.stated.get(name).map(|stated| match (is_flagged, stated.as_str()) {
@@ -70,14 +70,14 @@ fn own_item(item: &'static Item, config: &Config, level: LogLevel, started: Valu
         (true, Some(folder)) if name == "data-dir" => absolute(folder.as_ref()).into(),
         (true, _) => stated.clone(),
     });
-    let value = if item.is_changed_online() { Value::from(level.name()) } else { started.clone() };
+    let value = if setting.is_changed_online() { Value::from(level.name()) } else { started.clone() };
     let origin = match &in_file {
         _ if value != started => "online",
         _ if is_flagged => "flag",
         Some(_) => "file",
         None => "default",
     };
-    view(item, value, origin, in_file)
+    view(setting, value, origin, in_file)
 }
 
 #[cfg(test)]
@@ -88,7 +88,7 @@ mod tests {
     use crate::config::host::Host;
 
     #[test]
-    fn only_items_that_differ_from_the_file_are_marked() {
+    fn only_settings_that_differ_from_the_file_are_marked() {
         let file = "data-dir = 'pd'\nclient-urls = 'http://127.0.0.1:1/'\nname = 'a'\n[log]\nlevel = 'fatal'";
         let differing = |flags: &Flags| {
             let config = Config::resolve(flags, &File::parse(file, "file").unwrap(), &Host::here()).unwrap();
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn each_item_shows_what_is_possible() {
+    fn each_setting_shows_what_is_possible() {
         let config = Config::resolve(&Flags::default(), &File::default(), &Host::here()).unwrap();
         let views = config_items(&config, LogLevel::Info, &Settings::first(&Stated::new()));
         let range = |name: &str| {

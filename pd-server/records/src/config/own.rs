@@ -1,5 +1,5 @@
-//! Types of items that are lists, objects or versions, and checks for their values. Each value is parsed and written
-//! again, so that its stored form is unique and limited.
+//! The types and validation of settings that are lists, objects or versions. Each value is parsed and serialized again,
+//! so that its stored form is canonical and bounded in size.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,12 @@ use serde_json::Value;
 use super::kind::to_kept;
 use super::{StoreLimit, label, schedulers, version};
 
-/// Most store limits in the configuration. This is more than the number of stores in a cluster, including removed ones.
+/// Maximum number of store limits in the configuration. This is more than the number of stores in a cluster, including
+/// removed ones.
 const STORE_LIMITS_MAX: usize = 10_000;
-/// Most schedulers in the list, far more than there are kinds.
+/// Maximum number of schedulers in the list, far more than there are kinds.
 const SCHEDULERS_MAX: usize = 256;
-/// Most labels with the same meaning.
+/// Maximum number of labels with the same meaning.
 const LABELS_PER_MEANING_MAX: usize = 64;
 /// Lowest store limit, in peers per minute, and the precision of store limits. 0 would mean "no limit", but a person
 /// who writes 0 wants to stop all moves.
@@ -119,7 +120,7 @@ pub(super) fn label_keys(value: &Value) -> Result<Value, String> {
     for key in value.as_str().unwrap_or_default().split(',').filter(|key| !key.is_empty()) {
         label::check_key(key)?;
         if seen.contains(&key) {
-            return Err(format!("{key} stands twice"));
+            return Err(format!("{key} appears twice"));
         }
         seen.push(key);
     }

@@ -1,4 +1,4 @@
-//! Allowed values of an item.
+//! Allowed values of a setting.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::value::{ServerUrl, parse_duration};
 
-/// Allowed values in the notation of the item definitions: `0..1`, `1ms..`, or words such as `auto|none|URL`. A final
+/// Allowed values in the notation of the setting definitions: `0..1`, `1ms..`, or words such as `auto|none|URL`. A final
 /// `URL` allows every `http` URL. An empty text allows all values of the type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Range(pub &'static str);
@@ -70,17 +70,17 @@ impl fmt::Display for Range {
 mod tests {
     use serde_json::json;
 
-    use super::super::items;
+    use super::super::catalog;
     use super::Range;
 
     #[test]
     fn each_word_is_taken_in_any_letter_case_and_kept_in_its_own() {
         let mut words = 0;
-        for item in items::shown() {
-            for word in Range(item.range).words() {
+        for setting in catalog::shown() {
+            for word in Range(setting.range).words() {
                 for typed in [word.to_uppercase(), word.replace('-', "_"), format!(" {word}")] {
-                    let kept = item.accept(&json!(typed));
-                    assert_eq!(kept, Ok(json!(word)), "{} = {typed:?}", item.path);
+                    let kept = setting.accept(&json!(typed));
+                    assert_eq!(kept, Ok(json!(word)), "{} = {typed:?}", setting.path);
                 }
                 words += 1;
             }
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_out_of_range_is_refused_with_item_and_range() {
+    fn a_value_out_of_range_is_refused_with_setting_and_range() {
         for (name, value, refusal) in [
             ("schedule.low-space-ratio", json!(0.9), None),
             ("schedule.low-space-ratio", json!(1), None),
@@ -112,7 +112,7 @@ mod tests {
             ),
             ("schedule.max-store-down-time", json!("0s"), Some("max-store-down-time should be at least 1ms")),
         ] {
-            let refused = items::named(name).unwrap().accept(&value).err().map(|error| error.to_string());
+            let refused = catalog::named(name).unwrap().accept(&value).err().map(|error| error.to_string());
             assert_eq!(refused.as_deref(), refusal, "{name} {value}");
         }
     }

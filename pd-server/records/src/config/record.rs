@@ -1,4 +1,4 @@
-//! Records for the replicated configuration: the author and time of each item's last change, and temporary values.
+//! Records for the replicated configuration: the author and time of each setting's last change, and temporary values.
 
 use std::collections::BTreeMap;
 
@@ -8,21 +8,21 @@ use serde_json::Value;
 /// Longest stored name of a caller, in bytes. This is enough for a program and its address.
 const CALLER_BYTES_MAX: usize = 128;
 
-/// The record, which is JSON under its own key. Each map has at most one entry per item and two per store, which limits
+/// The record, which is JSON under its own key. Each map has at most one entry per setting and two per store, which limits
 /// its size.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub struct ConfigRecord {
-    /// The last change of each item that was ever changed or set by a file.
-    pub changed: BTreeMap<String, ItemChange>,
-    /// Temporary values of items, and temporary store limits.
+    /// The last change of each setting that was ever changed or set by a file.
+    pub changed: BTreeMap<String, SettingChange>,
+    /// Temporary values of settings, and temporary store limits.
     pub temporary: BTreeMap<String, Temporary>,
 }
 
-/// The last change of an item.
+/// The last change of a setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub struct ItemChange {
+pub struct SettingChange {
     /// Time of the change, in ms since 1970.
     pub at_ms: u64,
     /// The name that the caller gave, or the member whose file set the value.

@@ -20,11 +20,11 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::draft::Draft;
-use super::record::{ConfigRecord, ItemChange};
+use super::error::SettingError;
+use super::record::{ConfigRecord, SettingChange};
 use super::schedulers::records;
-use super::setting::SettingError;
 use super::settings::{Settings, Stated};
-use super::{ClusterConfig, logged_item};
+use super::{ClusterConfig, logged_setting};
 use crate::tso::WallClock;
 
 /// Attempts to write when another change comes first. This is rare, because only the leader writes, and changes of one
@@ -86,7 +86,7 @@ struct StoredConfig {
 struct Checked {
     before: Settings,
     settings: Settings,
-    /// The names of the changed items.
+    /// The names of the changed settings.
     touched: Vec<String>,
 }
 
@@ -129,8 +129,9 @@ impl ReplicatedConfig {
         self.shared.current.load_full()
     }
 
-    /// Returns once [`ReplicatedConfig::now`] includes everything that this member had applied at the time of the call. After
-    /// [`ReplicatedConfig::change`] and [`ReplicatedConfig::seed`] this is not necessary. Returns false if the state cannot be read.
+    /// Returns once [`ReplicatedConfig::now`] includes everything that this member had applied at the time of the call.
+    /// After [`ReplicatedConfig::change`] and [`ReplicatedConfig::seed`] this is not necessary. Returns false if the state
+    /// cannot be read.
     pub async fn refreshed(&self) -> bool {
         let read = self.reload().await;
         if let Err(error) = &read {
@@ -174,7 +175,7 @@ impl ReplicatedConfig {
     /// the change is applied on this member. If `edit` changes nothing, nothing is written.
     ///
     /// # Errors
-    /// `edit` refuses, the items contradict each other, or the write fails.
+    /// `edit` rejects, the settings contradict each other, or the write fails.
     pub async fn change(
         &self,
         term: Term,
@@ -201,10 +202,13 @@ impl ReplicatedConfig {
             if self.write(term, &keys, &found, &settings, txn).await? {
                 let shown = touched.iter().map(|name| match settings.record.temporary.get(name) {
                     Some(temporary) => {
-                        format!("{name} = {} for some time", logged_item(name, &temporary.value))
+                        format!("{name} = {} for some time", logged_setting(name, &temporary.value))
                     }
                     None => {
-                        format!("{name} = {}", logged_item(name, settings.kept(name).unwrap_or(&Value::Null)))
+                        format!(
+                            "{name} = {}",
+                            logged_setting(name, settings.kept(name).unwrap_or(&Value::Null))
+                        )
                     }
                 });
                 let items = shown.collect::<Vec<_>>().join(", ");
@@ -223,13 +227,13 @@ impl ReplicatedConfig {
     ) -> Result<Settings, ConfigChangeError> {
         let (keys, found) = self.found().await?;
         let Checked { before, settings, .. } = self.check(&found, "", &edit)?;
-        // This refuses values that the default placement rule cannot follow.
+        // This rejects values that the default placement rule cannot follow.
         self.default_rule(&keys, before, settings.clone()).await?;
         Ok(settings)
     }
 
-    /// Writes the items that the group's configuration lacks, from this member's file and the defaults. These are all
-    /// items at the first start, and later the items of a new version.
+    /// Writes the settings that the group's configuration lacks, from this member's file and the defaults. These are all
+    /// settings at the first start, and later the settings of a new version.
     pub async fn seed(&self, term: Term) -> Result<(), ConfigChangeError> {
         let shared = &*self.shared;
         let _one = shared.changing.lock().await;
@@ -243,11 +247,14 @@ impl ReplicatedConfig {
             let now_ms = self.now_ms();
             let mut settings = found.settings(&shared.stated, now_ms)?;
             for name in lacking.iter().filter(|name| shared.stated.contains_key(*name)) {
-                let change = ItemChange { at_ms: now_ms, by: shared.member.clone(), from_file: true };
+                let change = SettingChange { at_ms: now_ms, by: shared.member.clone(), from_file: true };
                 settings.record.changed.insert((*name).to_owned(), change);
             }
             if self.write(term, &keys, &found, &settings, Txn::default()).await? {
-                info!(items = lacking.len(), "the group's configuration is written from file and defaults");
+                info!(
+                    items = lacking.len(),
+                    "initialized the cluster configuration from the file and the defaults"
+                );
                 return Ok(self.reload().await?);
             }
         }
@@ -276,7 +283,7 @@ impl ReplicatedConfig {
         }
     }
 
-    /// Items whose value in this member's file differs from the group's value: name, file's value, group's value.
+    /// Settings whose value in this member's file differs from the group's value: name, file's value, group's value.
     pub fn differences(&self) -> Vec<(&'static str, Value, Value)> {
         let now = self.now();
         let differs = |(name, value): (&&'static str, &Value)| {
@@ -383,14 +390,14 @@ impl ReplicatedConfig {
         Ok(())
     }
 
-    /// Logs each item whose value in this member's file differs from the group's. The file counts only for items that
+    /// Logs each setting whose value in this member's file differs from the group's. The file counts only for settings that
     /// the group lacks, which people may not expect. Call it once, after this member has caught up, because its values
     /// may be old before that.
     pub fn log_differences(&self) {
-        for (item, file, cluster) in self.differences() {
-            let [file, cluster] = [file, cluster].map(|value| logged_item(item, &value));
+        for (setting, file, cluster) in self.differences() {
+            let [file, cluster] = [file, cluster].map(|value| logged_setting(setting, &value));
             warn!(
-                item,
+                item = setting,
                 %file,
                 %cluster,
                 "the configuration file differs from the cluster's configuration; the cluster's value wins"

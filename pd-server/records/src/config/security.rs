@@ -43,7 +43,7 @@ pub(super) fn rules(given: &Roles, tls: &Tls) -> Result<Option<Arc<Rules>>, Conf
         return Ok(None);
     }
     if !tls.is_on() {
-        let reason = "roles need TLS, because stores and members show who they are by certificates: set --cacert, --cert and --key";
+        let reason = "roles need TLS, because stores and members identify themselves with certificates: set --cacert, --cert and --key";
         return Err(wrong("security.roles", reason));
     }
     let mut rules = Rules::default();
@@ -76,7 +76,7 @@ pub(super) fn redaction(given: &Value) -> Result<Redaction, ConfigError> {
     })
 }
 
-/// Refuses `https` without certificates. The member would run without the protection that the URL suggests.
+/// Rejects `https` without certificates. The member would run without the protection that the URL suggests.
 pub(super) fn check_https<'a>(
     tls: &Tls,
     key: &str,
@@ -88,7 +88,7 @@ pub(super) fn check_https<'a>(
     }
 }
 
-/// Refuses `http` for a port that serves TLS only.
+/// Rejects `http` for a port that serves TLS only.
 pub(super) fn check_own<'a>(
     tls: &Tls,
     key: &str,

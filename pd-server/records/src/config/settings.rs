@@ -8,9 +8,9 @@ use serde_json::{Map, Value};
 use tracing::{error, warn};
 
 use super::cluster_config::ClusterConfig;
-use super::item::Item;
 use super::record::ConfigRecord;
-use super::{document, items, temporary_limits};
+use super::setting::Setting;
+use super::{catalog, document, temporary_limits};
 
 /// The values of a member's file in their stored form, by their names in JSON.
 pub type Stated = BTreeMap<&'static str, Value>;
@@ -20,13 +20,13 @@ pub type Stated = BTreeMap<&'static str, Value>;
 pub struct Settings {
     /// The revision that wrote it. 0 before the group has a configuration, while the file and the defaults apply.
     pub revision: Revision,
-    /// All items, nested, in tikv/pd's form and order, without temporary values. Also contains items that other
+    /// All settings, nested, in tikv/pd's form and order, without temporary values. Also contains settings that other
     /// versions wrote.
     pub(super) kept: Map<String, Value>,
     /// The document to write. It is the same as `kept`, except for values that this version cannot use. `kept` has
-    /// replacements for them, but here they stay until the item is set.
+    /// replacements for them, but here they stay until the setting is set.
     pub(super) document: Map<String, Value>,
-    /// The changes of items, and the current temporary values.
+    /// The changes of settings, and the current temporary values.
     pub(super) record: ConfigRecord,
     in_force: ClusterConfig,
 }
@@ -45,7 +45,7 @@ impl Settings {
         Self::read(&Map::new(), ConfigRecord::default(), Revision(0), stated, 0)
     }
 
-    /// Adds missing items to the stored configuration. Replaces values that this version cannot use, and logs a warning
+    /// Adds missing settings to the stored configuration. Replaces values that this version cannot use, and logs a warning
     /// for each.
     pub(super) fn read(
         found: &Map<String, Value>,
@@ -55,22 +55,22 @@ impl Settings {
         now_ms: u64,
     ) -> Self {
         let (mut kept, mut document, mut rest) = (Map::new(), Map::new(), found.clone());
-        for item in items::replicated() {
-            let name = item.name.as_str();
+        for setting in catalog::replicated() {
+            let name = setting.name.as_str();
             let found = document::take(&mut rest, name);
-            let whole = found.as_ref().and_then(|value| usable(item, value));
+            let whole = found.as_ref().and_then(|value| usable(setting, value));
             let is_unusable = found.is_some() && whole.is_none();
             if is_unusable {
                 warn!(
                     item = name,
-                    "the replicated configuration holds a value that this version cannot use; what it can use of it, \
-                     this member's file, or the default stands in until the item is set"
+                    "the replicated configuration has a value that this version cannot use; until the setting is changed, \
+                     the usable part of the value, this member's file or the default applies"
                 );
             }
             let value = whole
-                .or_else(|| usable_entries(item, found.as_ref()?))
+                .or_else(|| usable_entries(setting, found.as_ref()?))
                 .or_else(|| stated.get(name).cloned())
-                .unwrap_or_else(|| item.default.clone());
+                .unwrap_or_else(|| setting.default.clone());
             document::put(
                 &mut document,
                 name,
@@ -79,7 +79,7 @@ impl Settings {
             document::put(&mut kept, name, value);
         }
         document::complete(&mut kept, &rest);
-        // Here, known items also get back the fields that only another version knows.
+        // Here, known settings also get back the fields that only another version knows.
         document::complete(&mut document, found);
         Self { revision, kept, document, record, in_force: ClusterConfig::default() }.as_of(now_ms)
     }
@@ -97,7 +97,7 @@ impl Settings {
         let mut document = self.kept.clone();
         for (name, temporary) in &self.record.temporary {
             // Another version may have written this value, so it can be invalid here.
-            if let Some(Ok(value)) = items::named(name).map(|item| item.accept(&temporary.value)) {
+            if let Some(Ok(value)) = catalog::named(name).map(|setting| setting.accept(&temporary.value)) {
                 document::put(&mut document, name, value);
             }
         }
@@ -110,9 +110,9 @@ impl Settings {
         typed(self.kept.clone())
     }
 
-    /// The items that are missing in `found`.
+    /// The settings that are missing in `found`.
     pub(super) fn lacking(found: &Map<String, Value>) -> Vec<&'static str> {
-        let names = items::replicated().map(|item| item.name.as_str());
+        let names = catalog::replicated().map(|setting| setting.name.as_str());
         names.filter(|name| document::get(found, name).is_none()).collect()
     }
 
@@ -121,7 +121,7 @@ impl Settings {
         self.record.temporary.values().map(|temporary| temporary.until_ms).min()
     }
 
-    /// The current value of an item, by its name in JSON, such as `schedule.leader-schedule-limit`.
+    /// The current value of a setting, by its name in JSON, such as `schedule.leader-schedule-limit`.
     pub(super) fn get(&self, name: &str) -> Option<&Value> {
         self.record.temporary.get(name).map(|temporary| &temporary.value).or_else(|| self.kept(name))
     }
@@ -138,32 +138,34 @@ impl Settings {
 }
 
 /// The stored form of a value, if this version can use it.
-fn usable(item: &Item, value: &Value) -> Option<Value> {
-    item.accept(value).ok().or_else(|| (*value == item.default).then(|| value.clone()))
+fn usable(setting: &Setting, value: &Value) -> Option<Value> {
+    setting.accept(value).ok().or_else(|| (*value == setting.default).then(|| value.clone()))
 }
 
 /// The entries of an object or a list that this version can use, such as the limits of some stores, or some schedulers. `None`
 /// if there are none.
-fn usable_entries(item: &Item, value: &Value) -> Option<Value> {
+fn usable_entries(setting: &Setting, value: &Value) -> Option<Value> {
     if let Value::Array(entries) = value {
-        let is_usable = |entry: &&Value| item.accept(&Value::Array(vec![(*entry).clone()])).is_ok();
+        let is_usable = |entry: &&Value| setting.accept(&Value::Array(vec![(*entry).clone()])).is_ok();
         let entries: Vec<Value> = entries.iter().filter(is_usable).cloned().collect();
-        let usable = item.accept(&Value::Array(entries)).ok();
+        let usable = setting.accept(&Value::Array(entries)).ok();
         return usable.filter(|value| value.as_array().is_some_and(|all| !all.is_empty()));
     }
     let entry = |(name, value): (&String, &Value)| {
-        item.accept(&Value::Object(Map::from_iter([(name.clone(), value.clone())])))
+        setting
+            .accept(&Value::Object(Map::from_iter([(name.clone(), value.clone())])))
             .ok()?
             .as_object()
             .cloned()
     };
     let entries: Map<_, _> = value.as_object()?.iter().filter_map(entry).flatten().collect();
-    item.accept(&Value::Object(entries))
+    setting
+        .accept(&Value::Object(entries))
         .ok()
         .filter(|value| value.as_object().is_some_and(|all| !all.is_empty()))
 }
 
-/// Cannot fail normally, because each value was accepted by its item.
+/// Cannot fail normally, because each value was accepted by its setting.
 fn typed(document: Map<String, Value>) -> ClusterConfig {
     serde_json::from_value(Value::Object(document)).unwrap_or_else(|error| {
         error!(%error, "the replicated configuration cannot be read; the defaults are in force");

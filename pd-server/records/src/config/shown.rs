@@ -9,9 +9,9 @@ use super::host::Host;
 use super::kind::to_kept;
 use super::member_config::MemberConfig;
 use super::settings::Settings;
-use super::{ClusterConfig, Config, Flags, LogLevel, document, items};
+use super::{ClusterConfig, Config, Flags, LogLevel, catalog, document};
 
-/// Items that are omitted unless they are set. tikv/pd does the same with the first, and does not have the others.
+/// Settings that are omitted unless they are set. tikv/pd does the same with the first, and does not have the others.
 const LEFT_OUT: [&str; 9] = [
     HALT_SCHEDULING,
     "reported-version",
@@ -25,7 +25,7 @@ const LEFT_OUT: [&str; 9] = [
 ];
 const HALT_SCHEDULING: &str = "schedule.halt-scheduling";
 
-/// All items with their defaults, for `/config/default`.
+/// All settings with their defaults, for `/config/default`.
 pub fn default_document() -> Map<String, Value> {
     // Defaults are always valid. If they were not, the values that depend on the process would be missing.
     let config = Config::resolve(&Flags::default(), &File::default(), &Host::here());
@@ -33,7 +33,7 @@ pub fn default_document() -> Map<String, Value> {
     build(&to_kept(&own), &to_kept(&ClusterConfig::default()))
 }
 
-/// All items of a member, its own and the shared ones. Each of `stores` is shown with its limit.
+/// All settings of a member, its own and the shared ones. Each of `stores` is shown with its limit.
 pub fn process_document(
     config: &Config,
     level: LogLevel,
@@ -66,11 +66,11 @@ pub fn schedule_section(settings: &Settings, stores: &[u64]) -> Map<String, Valu
 
 fn build(own: &Value, replicated: &Value) -> Map<String, Value> {
     let mut shown = Map::new();
-    for item in items::shown() {
-        let source = if item.is_replicated { replicated } else { own };
-        let value = source.as_object().and_then(|source| document::get(source, &item.name));
-        if !LEFT_OUT.contains(&item.name.as_str()) || value != Some(&item.default) {
-            document::put(&mut shown, &item.name, value.cloned().unwrap_or_default());
+    for setting in catalog::shown() {
+        let source = if setting.is_replicated { replicated } else { own };
+        let value = source.as_object().and_then(|source| document::get(source, &setting.name));
+        if !LEFT_OUT.contains(&setting.name.as_str()) || value != Some(&setting.default) {
+            document::put(&mut shown, &setting.name, value.cloned().unwrap_or_default());
         }
     }
     shown
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_items_appear_only_if_set_and_computed_ones_always() {
+    fn old_settings_appear_only_if_set_and_computed_ones_always() {
         let mut settings = Settings::first(&Stated::new());
         let section = schedule_section(&settings, &[10, 2]);
         assert!(!section.contains_key("halt-scheduling"));

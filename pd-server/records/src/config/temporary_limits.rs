@@ -1,4 +1,4 @@
-//! Temporary store limits. They are stored among the temporary values of items, with one entry per store and kind, because
+//! Temporary store limits. They are stored among the temporary values of settings, with one entry per store and kind, because
 //! each has its own end. A version that does not know these entries ignores them, and keeps them until they expire.
 
 use std::collections::BTreeMap;

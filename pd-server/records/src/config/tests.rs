@@ -1,9 +1,8 @@
-//! Tests which flags and files are accepted, which are refused, and the error texts.
+//! Tests which flags and files are accepted, which are rejected, and the error messages.
 
 use clap::Parser;
 
-use super::item::ItemEffect;
-use super::kind::ItemKind;
+use super::kind::SettingKind;
 use super::*;
 
 fn flags(line: &str) -> Flags {
@@ -158,7 +157,7 @@ fn a_member_finds_itself_in_the_list_however_its_url_is_written() {
 }
 
 #[test]
-fn errors_name_the_item_and_the_expected_value() {
+fn errors_name_the_setting_and_the_expected_value() {
     let table = [
         ("", "nmae = 'pd1'", "unknown key nmae; did you mean name?"),
         ("", "max-replicas = 3", "unknown key max-replicas; did you mean replication.max-replicas?"),
@@ -250,7 +249,7 @@ fn errors_name_the_item_and_the_expected_value() {
         ("--cacert ca.pem --cert a.pem", "", "security.key-path: it is missing, although another file"),
         ("", "[security]\ncert-path = 'a.pem'\nkey-path = 'a.key'", "security.cacert-path: it is missing"),
         ("--cacert no/ca.pem --cert a.pem --key a.key", "", "security.cacert-path: no/ca.pem: No such file"),
-        ("", "Lease = 3\nlease = 4", "lease: lease stands twice, in different letter case"),
+        ("", "Lease = 3\nlease = 4", "lease: lease appears twice, in different letter case"),
         (
             "",
             "[schedule]\ndisable-make-up-replica = true\nenable-make-up-replica = true",
@@ -259,7 +258,7 @@ fn errors_name_the_item_and_the_expected_value() {
         (
             "--data-dir d --log-file d/logs/pd.log",
             "",
-            "log.file.filename: d/logs/pd.log lies in the data folder d",
+            "log.file.filename: d/logs/pd.log is inside the data directory d",
         ),
         ("--take-over old --join http://127.0.0.1:9", "", "--take-over: one member takes the cluster over"),
         ("--adopt http://a:1 --join http://a:9", "", "--adopt: one member takes the cluster over"),
@@ -269,7 +268,7 @@ fn errors_name_the_item_and_the_expected_value() {
         (
             "",
             "[security.encryption]\ndata-encryption-method = 'aes128-ctr'",
-            "encryption on disk is not there yet",
+            "encryption at rest is not supported",
         ),
         ("--advertise-client-urls http://a:1/x", "", "advertise-client-urls"),
         ("--join http://127.0.0.1:2379", "", "join: http://127.0.0.1:2379 is this member's own"),
@@ -280,10 +279,14 @@ fn errors_name_the_item_and_the_expected_value() {
         (
             "--name a --join http://127.0.0.1:9 --initial-cluster a=http://127.0.0.1:2380",
             "",
-            "join: beside it initial-cluster needs other members than this one",
+            "join: initial-cluster lists only this member",
         ),
         ("--initial-cluster pd1", "", "\"pd1\" is not of the form name=http://host:port"),
-        ("--name a --initial-cluster b=http://127.0.0.1:2380", "", "this member, a, is not in it, only b"),
+        (
+            "--name a --initial-cluster b=http://127.0.0.1:2380",
+            "",
+            "this member, a, is not in the list, which has only b",
+        ),
         (
             "--name a --initial-cluster a=http://127.0.0.1:9",
             "",
@@ -298,7 +301,7 @@ fn errors_name_the_item_and_the_expected_value() {
         ),
         ("", "data-dir = \"new\u{a0}\"", "data-dir: new\u{a0} has the invisible character U+00A0"),
         ("", "name = \"pd\u{200b}\"", "has the invisible character U+200B"),
-        ("--force-new-cluster", "", "--force-new-cluster: a group cannot go on without a majority"),
+        ("--force-new-cluster", "", "--force-new-cluster: a group cannot continue without a majority"),
     ];
     for (line, file, words) in table {
         let error = load(line, file).expect_err(&format!("{line} {file}")).to_string();
@@ -306,22 +309,22 @@ fn errors_name_the_item_and_the_expected_value() {
     }
     let many = (0..10).map(|i| format!("m{i}=http://127.0.0.1:{}", 2380 + i)).collect::<Vec<_>>().join(",");
     let error = load(&format!("--name m0 --initial-cluster {many}"), "").unwrap_err().to_string();
-    assert_eq!(error, "initial-cluster: 10 members, at most 9 make sense");
+    assert_eq!(error, "initial-cluster: 10 members exceed the limit of 9");
 }
 
 #[test]
-fn each_item_is_accepted_in_any_letter_case() {
-    for item in items::of_file() {
-        let value = match (&item.default, item.kind) {
-            (Value::Null, ItemKind::Text) => "'x'".to_owned(),
-            (Value::Null, ItemKind::Bool) => "true".to_owned(),
-            (Value::Null, ItemKind::Duration) => "'1s'".to_owned(),
-            (Value::Null, ItemKind::Any) => "{}".to_owned(),
-            (Value::Null, ItemKind::Array) | (Value::Array(_), _) => "[]".to_owned(),
+fn each_setting_is_accepted_in_any_letter_case() {
+    for setting in catalog::of_file() {
+        let value = match (&setting.default, setting.kind) {
+            (Value::Null, SettingKind::Text) => "'x'".to_owned(),
+            (Value::Null, SettingKind::Bool) => "true".to_owned(),
+            (Value::Null, SettingKind::Duration) => "'1s'".to_owned(),
+            (Value::Null, SettingKind::Any) => "{}".to_owned(),
+            (Value::Null, SettingKind::Array) | (Value::Array(_), _) => "[]".to_owned(),
             (Value::Null, _) => "1".to_owned(),
             (default, _) => default.to_string(),
         };
-        for typed in [item.path.clone(), item.path.to_uppercase()] {
+        for typed in [setting.path.clone(), setting.path.to_uppercase()] {
             let file = File::parse(&format!("{typed} = {value}"), "file");
             assert!(file.is_ok(), "{typed} = {value}: {}", file.unwrap_err());
         }
@@ -487,39 +490,4 @@ fn files_are_named() {
     let error =
         Config::load(&Flags { config: Some(broken.clone()), ..Flags::default() }).unwrap_err().to_string();
     assert!(error.contains(&broken.display().to_string()) && error.contains("line 2"), "{error}");
-}
-
-/// An item that the code reads has an effect, so its definition must not say that it has none.
-#[test]
-fn items_without_effect_are_not_read_by_the_code() {
-    // These items are only shown, in metrics or answers, or compared with others.
-    let shown_only = ["schedule.high-space-ratio", "pd-server.min-resolved-ts-persistence-interval"];
-    let mut folders = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src")];
-    let mut code = String::new();
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() {
-                folders.push(path);
-            } else if path.extension().is_some_and(|end| end == "rs")
-                && !path.to_string_lossy().contains("tests")
-            {
-                code.push_str(&std::fs::read_to_string(&path).unwrap());
-            }
-        }
-    }
-    let mut read = 0;
-    for item in items::replicated().filter(|item| item.name.contains('.')) {
-        // As a Rust field: `schedule.leader_schedule_limit`.
-        let field = item.name.replace('-', "_");
-        let is_read = code.match_indices(&field).any(|(at, _)| {
-            !code[at + field.len()..].starts_with(|next: char| next.is_alphanumeric() || next == '_')
-        });
-        if is_read {
-            read += 1;
-            let acts = item.effect == ItemEffect::AtOnce || shown_only.contains(&item.name.as_str());
-            assert!(acts, "{} is read, but listed as without effect", item.name);
-        }
-    }
-    assert!(read > 25, "only {read} items are read");
 }

@@ -4,13 +4,13 @@ use scheduler::SchedulerName;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::item::{Item, ItemEffect};
 use super::own::{LabelProperty, SchedulerEntry, default_schedulers};
 use super::schedulers::REJECT_LEADER;
+use super::setting::{Setting, SettingEffect};
 use super::settings::Settings;
-use super::{items, label, logged};
+use super::{catalog, label, logged};
 
-/// The item with the list of schedulers and their settings.
+/// The setting with the list of schedulers and their settings.
 pub(super) const SCHEDULERS: &str = "schedule.schedulers-v2";
 
 /// A setting of the group that has no effect in this version.
@@ -24,12 +24,12 @@ pub struct Unapplied {
 }
 
 /// The part of a chosen value that has no effect. `None` if the value is the default or has its full effect.
-pub(super) fn unapplied(item: &Item, value: &Value) -> Option<Value> {
+pub(super) fn unapplied(setting: &Setting, value: &Value) -> Option<Value> {
     let is_empty = value.as_str() == Some("") || value.as_object().is_some_and(serde_json::Map::is_empty);
-    if *value == item.default || is_empty || is_chosen_by_tikv_pd(item, value) {
+    if *value == setting.default || is_empty || is_chosen_by_tikv_pd(setting, value) {
         return None;
     }
-    if item.name == SCHEDULERS {
+    if setting.name == SCHEDULERS {
         let entries: Vec<SchedulerEntry> = Vec::deserialize(value).unwrap_or_default();
         let shown = missing_schedulers(&entries).map(|entry| {
             let args = entry.args.iter().flatten().map(String::as_str);
@@ -37,17 +37,17 @@ pub(super) fn unapplied(item: &Item, value: &Value) -> Option<Value> {
         });
         return Some(shown.collect::<Vec<_>>()).filter(|shown| !shown.is_empty()).map(Value::from);
     }
-    if item.name == "label-property" {
+    if setting.name == "label-property" {
         let mut others = value.as_object()?.clone();
         others.retain(|meaning, _| meaning != REJECT_LEADER);
         return Some(others).filter(|others| !others.is_empty()).map(Value::Object);
     }
-    (item.effect == ItemEffect::NotYet).then(|| value.clone())
+    (setting.effect == SettingEffect::NotYet).then(|| value.clone())
 }
 
 /// Whether an adopted cluster can have this value although no user has set it. Neither value asks for something that is missing.
-fn is_chosen_by_tikv_pd(item: &Item, value: &Value) -> bool {
-    match item.name.as_str() {
+fn is_chosen_by_tikv_pd(setting: &Setting, value: &Value) -> bool {
+    match setting.name.as_str() {
         // This is the default of v8.5, and it switches the feature off.
         "schedule.split-scatter-schedule-limit" => *value == 0,
         // tikv/pd replaces `auto` with the URL of a member.
@@ -66,13 +66,13 @@ pub(super) fn missing_schedulers(listed: &[SchedulerEntry]) -> impl Iterator<Ite
 }
 
 impl Settings {
-    /// All settings without effect. The last items come first, because they may refer to others.
+    /// All settings without effect. The last settings come first, because they may refer to others.
     pub fn unapplied(&self) -> Vec<Unapplied> {
-        let reported = |item: &'static Item| {
-            let value = unapplied(item, self.get(&item.name)?)?;
-            Some(Unapplied { name: &item.name, value: logged(&value), undo: self.undo(item) })
+        let reported = |setting: &'static Setting| {
+            let value = unapplied(setting, self.get(&setting.name)?)?;
+            Some(Unapplied { name: &setting.name, value: logged(&value), undo: self.undo(setting) })
         };
-        let mut all: Vec<Unapplied> = items::replicated().filter_map(reported).collect();
+        let mut all: Vec<Unapplied> = catalog::replicated().filter_map(reported).collect();
         all.extend(self.replication_mode.missing_setting().map(|missing| Unapplied {
             name: "replication-mode.replication-mode",
             value: format!("dr-auto-sync (until replication-mode.dr-auto-sync.{missing} is set)"),
@@ -82,8 +82,8 @@ impl Settings {
         all
     }
 
-    fn undo(&self, item: &Item) -> Vec<String> {
-        match (item.name.as_str(), &item.default) {
+    fn undo(&self, setting: &Setting) -> Vec<String> {
+        match (setting.name.as_str(), &setting.default) {
             (SCHEDULERS, _) => missing_schedulers(&self.schedule.schedulers_v2)
                 // Only a valid name is safe in a command line.
                 .filter(|entry| label::check_key(&entry.kind).is_ok())

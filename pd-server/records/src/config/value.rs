@@ -78,7 +78,7 @@ impl ServerUrl {
             || url.fragment().is_some()
             || !url.username().is_empty()
         {
-            return Err(wrong("only host and port may stand in it"));
+            return Err(wrong("only a host and a port are allowed"));
         }
         // The parser drops the default port of the scheme. The port must still be in the text.
         let names_default = text.trim_end_matches('/').ends_with(&format!(":{default_port}"));
@@ -297,7 +297,7 @@ mod tests {
             ("http://127.0.0.1:99999", "port"),
             ("https://127.0.0.1", "port is missing"),
             ("unix://localhost:1", "scheme \"unix\""),
-            ("http://127.0.0.1:2379/pd", "only host and port"),
+            ("http://127.0.0.1:2379/pd", "only a host and a port"),
             ("http://me@127.0.0.1:2379", "only host and port"),
         ] {
             let error = ServerUrl::parse(text).unwrap_err();

@@ -4,8 +4,8 @@ use pd_kv::state::Revision;
 use proptest::prelude::*;
 use serde_json::json;
 
-use super::super::item::ItemEffect;
 use super::super::record::ConfigRecord;
+use super::super::setting::SettingEffect;
 use super::super::settings::Stated;
 use super::*;
 
@@ -43,7 +43,7 @@ fn dr_auto_sync_is_reported_as_unapplied_until_the_data_centres_are_described() 
 }
 
 #[test]
-fn items_are_set_by_their_whole_name_or_its_last_part() {
+fn settings_are_set_by_their_whole_name_or_its_last_part() {
     let mut draft = draft();
     for (name, value) in [
         ("leader-schedule-limit", json!(8)),
@@ -110,7 +110,7 @@ fn refusals_name_what_is_wrong() {
         ("cluster-version", json!("bogus"), "bogus is not in dotted-tri format"),
         ("max-replicas", json!(65), "max-replicas should between 1 and 64"),
         ("schedule.default-store-limit.add-peer", json!(0), "add-peer should be at least 0.001"),
-        ("location-labels", json!(["a", "a", "b"]), "location-labels: a stands twice"),
+        ("location-labels", json!(["a", "a", "b"]), "location-labels: a appears twice"),
         ("location-labels", json!("zone,,host; drop"), "host; drop does not match format"),
         ("metric-storage", json!("x".repeat(2_000)), "metric-storage: at most 1024 bytes are kept, not 2002"),
     ] {
@@ -128,7 +128,7 @@ fn refusals_name_what_is_wrong() {
 }
 
 #[test]
-fn a_temporary_value_is_in_force_until_its_time_and_guards_the_item() {
+fn a_temporary_value_is_in_force_until_its_time_and_guards_the_setting() {
     let mut first = draft();
     first.set_until("schedule.leader-schedule-limit", &json!(1), 5_000).unwrap();
     let refused = first.set_until("schedule.halt-scheduling", &json!("true"), 5_000).unwrap_err().to_string();
@@ -157,7 +157,7 @@ fn a_section_that_was_read_can_be_sent_back() {
     draft.set_section("schedule", &shown).unwrap();
     assert_eq!(draft.touched().count(), 0);
 
-    // If one item is changed before it is sent back, only that item changes, although others are computed from it.
+    // If one setting is changed before it is sent back, only that setting changes, although others are computed from it.
     let mut edited = shown.clone();
     edited["max-merge-region-size"] = json!(20);
     edited["default-store-limit"] = json!({"add-peer": 30, "remove-peer": 30});
@@ -202,10 +202,10 @@ fn any_json() -> impl Strategy<Value = Value> {
 }
 
 proptest! {
-    /// Any value is either refused, or stored in one form that is read back unchanged.
+    /// Any value is either rejected, or stored in one form that is read back unchanged.
     #[test]
     fn an_accepted_value_is_kept_and_a_refused_one_changes_nothing(place in any::<prop::sample::Index>(), value in any_json()) {
-        let names: Vec<_> = items::replicated().map(|item| item.name.as_str()).collect();
+        let names: Vec<_> = catalog::replicated().map(|setting| setting.name.as_str()).collect();
         let name = *place.get(&names);
         let mut draft = draft();
         let before = draft.kept.clone();
@@ -214,9 +214,9 @@ proptest! {
             return Ok(());
         }
         let kept = draft.kept(name).cloned();
-        let item = items::named(name).unwrap();
+        let setting = catalog::named(name).unwrap();
         if draft.touched().count() == 1 {
-            prop_assert_eq!(item.accept(kept.as_ref().unwrap()).ok(), kept.clone());
+            prop_assert_eq!(setting.accept(kept.as_ref().unwrap()).ok(), kept.clone());
         }
         let read = read_back(&draft.into_settings(), 1_000);
         prop_assert_eq!(read.kept(name).cloned(), kept.clone());
@@ -271,7 +271,7 @@ fn lists_keep_their_form() {
 }
 
 #[test]
-fn unknown_items_are_kept_and_impossible_values_replaced() {
+fn unknown_settings_are_kept_and_impossible_values_replaced() {
     let found = json!({
         "schedule": {"leader-schedule-limit": 9, "low-space-ratio": 7, "from-the-future": [1]},
         "store": {"engine": "x"},
@@ -287,11 +287,11 @@ fn unknown_items_are_kept_and_impossible_values_replaced() {
 }
 
 #[test]
-fn exactly_the_items_that_act_at_once_reach_the_planner() {
+fn exactly_the_settings_that_act_at_once_reach_the_planner() {
     let plain = draft().planner_config();
     assert_eq!(plain, scheduler::Config::default(), "the table and the planner have the same defaults");
-    // These items act outside the planner: in `StoreRecords`, in HTTP answers, on timestamps and on new keyspaces. So
-    // do the items of DR Auto-Sync.
+    // These settings act outside the planner: in `StoreRecords`, in HTTP answers, on timestamps and on new keyspaces. So
+    // do the settings of DR Auto-Sync.
     let elsewhere = [
         "cluster-version",
         "reported-version",
@@ -301,7 +301,7 @@ fn exactly_the_items_that_act_at_once_reach_the_planner() {
         "schedule.hot-regions-reserved-days",
         "schedule.store-limit-version",
         "replication.location-labels",
-        // This item has an effect only together with location labels.
+        // This setting has an effect only together with location labels.
         "replication.isolation-level",
         "replication.strictly-match-label",
         "replication.enable-placement-rules",
@@ -313,8 +313,8 @@ fn exactly_the_items_that_act_at_once_reach_the_planner() {
         "keyspace.check-region-split-interval",
     ];
     let is_elsewhere = |name: &str| elsewhere.contains(&name) || name.starts_with("replication-mode.");
-    for item in items::replicated().filter(|item| !is_elsewhere(item.name.as_str())) {
-        let name = item.name.as_str();
+    for setting in catalog::replicated().filter(|setting| !is_elsewhere(setting.name.as_str())) {
+        let name = setting.name.as_str();
         let mut draft = draft();
         for other in
             [json!(5), json!(0.9), json!(0.75), json!("true"), json!("false"), json!("61m"), json!("size")]
@@ -325,7 +325,7 @@ fn exactly_the_items_that_act_at_once_reach_the_planner() {
             }
         }
         let reaches = draft.planner_config() != plain;
-        let acts = item.effect == ItemEffect::AtOnce && item.changed_by.is_none();
+        let acts = setting.effect == SettingEffect::AtOnce && setting.changed_by.is_none();
         assert_eq!(reaches, acts, "{name} = {:?}", draft.kept(name));
     }
     let mut own = draft();
@@ -337,7 +337,7 @@ fn exactly_the_items_that_act_at_once_reach_the_planner() {
 }
 
 #[test]
-fn a_value_that_this_version_cannot_use_stays_until_the_item_is_set() {
+fn a_value_that_this_version_cannot_use_stays_until_the_setting_is_set() {
     let found = json!({"schedule": {"region-score-formula-version": "v9", "low-space-ratio": 7}});
     let Value::Object(found) = found else { unreachable!() };
     let read = Settings::read(&found, ConfigRecord::default(), Revision(3), &Stated::new(), 0);
@@ -377,7 +377,7 @@ fn an_unusable_store_limit_leaves_everything_else_in_force() {
     let limits = json!({
         "4": {"add-peer": "fast"},
         "5": {"add-peer": 2, "remove-peer": 3},
-        // Rust can read these, but the item refuses them: 0 would mean that there is no limit.
+        // Rust can read these, but the setting rejects them: 0 would mean that there is no limit.
         "6": {"add-peer": 0, "remove-peer": 3},
         "7": {"add-peer": 2},
     });

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use scheduler::{KeyRange, SchedulerName, StoreId};
+use scheduler::{KeyRange, SchedulerName, SchedulerSettings, StoreId};
 use serde::{Deserialize, Serialize};
 
-use super::{EVICTION_BATCH, HexRange};
+use super::HexRange;
 use crate::config::SchedulerEntry;
 
 /// The stores whose leaders must move away, or which get leaders.
@@ -21,7 +21,8 @@ pub struct LeaderStores {
 
 impl LeaderStores {
     fn none(scheduler: SchedulerName) -> Self {
-        let batch = (scheduler == SchedulerName::EvictLeader).then_some(EVICTION_BATCH);
+        let batch = (scheduler == SchedulerName::EvictLeader)
+            .then(|| SchedulerSettings::default().evict_leader_batch as u64);
         Self { store_id_ranges: BTreeMap::new(), batch }
     }
 

@@ -1,304 +1,35 @@
-//! Settings of schedulers. They are in the list of schedulers in the replicated configuration, as JSON in tikv/pd's form.
-//! One table has the settings that are single values or short lists. Stores with key ranges, key ranges and jobs have types of
-//! their own.
+//! Settings of schedulers. The replicated configuration stores them in its list of schedulers, as JSON in tikv/pd's format.
+//! [`table`] defines the settings that are single values or short lists. Stores, key ranges and jobs have their own types.
 
+mod accept;
 mod hex_range;
-mod hot_balance;
 mod leader_stores;
 mod range_jobs;
 pub(super) mod records;
 mod scatter_ranges;
-mod without_effect;
+mod table;
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use scheduler::{
-    HOT_RATES_MIN, LoadMeasure, NetworkSlowStore, SchedulerName, StoreId, StoreLabel, TargetRole, Traffic,
-};
+use scheduler::{NetworkSlowStore, SchedulerName, SchedulerSettings, StoreLabel};
 use serde_json::{Map, Value};
 
 pub use self::hex_range::HexRange;
 pub use self::leader_stores::LeaderStores;
 pub use self::range_jobs::{RangeJob, RangeJobs};
 pub use self::scatter_ranges::ScatterRange;
-pub use self::without_effect::without_effect;
+pub(super) use self::table::table;
+use self::table::{NETWORK_EVICTED, NETWORK_PAUSED, Row, check_new};
+use super::SchedulerEntry;
 use super::own::LabelProperties;
-use super::{ReadableDuration, SchedulerEntry};
 
-/// The meaning of labels whose stores get no leaders.
+/// The label property that keeps leaders off a store.
 pub const REJECT_LEADER: &str = "reject-leader";
-/// Longest time in which a slow store recovers: one week, in seconds.
-const RECOVERY_S_MAX: u64 = 7 * 24 * 3_600;
-const RECOVERY_S: u64 = 1_800;
 
-/// The lists with the store whose network is slow: it gets no new leaders, and it loses its leaders.
-const NETWORK_PAUSED: &str = "paused-network-slow-stores";
-const NETWORK_EVICTED: &str = "evicted-network-slow-stores";
-
-/// Most stores in a list, which is the number of replicas that a Region can have.
-const STORES_MAX: usize = 64;
-
-/// The value of a setting.
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Form {
-    /// A whole number with its default, and the lowest and highest possible value.
-    Whole { default: u64, min: u64, max: u64 },
-    /// A number of at least 0, with its default.
-    Number(f64),
-    /// A number between 0.01 and 1, with its default.
-    Part(f64),
-    /// True or false as text, by default true.
-    Flag,
-    /// True or false, by default false.
-    Switch,
-    /// One of these words. The first one is the default.
-    Word(&'static [&'static str]),
-    /// A duration as text, with its default.
-    Duration(&'static str),
-    /// Measures of load by priority, with their default.
-    Measures([&'static str; 2]),
-    /// The kind of load that is left out: `read`, `write` or `none`. It is shown once it was set, as in tikv/pd.
-    LeftOut,
-    /// The ID of a store, by default 0 for none.
-    Store,
-    /// The IDs of stores, by default none.
-    Stores,
-    /// The roles of replicas, by default all.
-    Roles,
-    /// The whole key space. It is only shown.
-    AllKeys,
-    /// False. Nothing else is possible, for this reason.
-    Off(&'static str),
-    /// The stores that the scheduler has found. They are only shown.
-    Found,
-    /// An empty list, until [`show_slow_network`] puts a store into it. It is only shown.
-    SlowNetwork,
-}
-
-/// Leaders that an eviction moves at a time, unless `leader-schedule-limit` allows more.
-const EVICTION_BATCH: u64 = 3;
-/// Transfers that the balance of leaders starts at a time.
-const LEADER_BATCH: u64 = 4;
-/// Highest number of hot Regions that are shuffled at a time.
-const SHUFFLED_MAX: u64 = 1_000;
-/// Highest number of reports for which a Region must be hot before a bucket is split off, as in tikv/pd.
-const DEGREE_MAX: u64 = 20;
-/// Highest number of Regions that are split at their buckets at a time.
-const SPLITS_MAX: u64 = 1_000;
-/// Seconds in which a slow store recovers.
-const RECOVERY: Form = Form::Whole { default: RECOVERY_S, min: 0, max: RECOVERY_S_MAX };
-
-/// The settings of `balance-hot-region-scheduler`. `without_effect.rs` lists those that are only stored and shown.
-const HOT_REGION: &[(&str, Form)] = &[
-    ("min-hot-byte-rate", Form::Number(HOT_RATES_MIN.bytes as f64)),
-    ("min-hot-key-rate", Form::Number(HOT_RATES_MIN.keys as f64)),
-    ("min-hot-query-rate", Form::Number(HOT_RATES_MIN.queries as f64)),
-    ("min-hot-cpu-rate", Form::Number(HOT_RATES_MIN.cpu_percent as f64)),
-    ("max-zombie-rounds", Form::Number(3.0)),
-    ("pending-weight", Form::Number(1.0)),
-    ("max-peer-number", Form::Number(1_000.0)),
-    ("byte-rate-rank-step-ratio", Form::Number(0.05)),
-    ("key-rate-rank-step-ratio", Form::Number(0.05)),
-    ("query-rate-rank-step-ratio", Form::Number(0.05)),
-    ("cpu-rate-rank-step-ratio", Form::Number(0.05)),
-    ("count-rank-step-ratio", Form::Number(0.01)),
-    ("great-dec-ratio", Form::Number(0.95)),
-    ("minor-dec-ratio", Form::Number(0.99)),
-    ("src-tolerance-ratio", Form::Number(1.05)),
-    ("dst-tolerance-ratio", Form::Number(1.05)),
-    ("write-leader-priorities", Form::Measures(["key", "byte"])),
-    ("write-peer-priorities", Form::Measures(["byte", "key"])),
-    ("read-priorities", Form::Measures(["byte", "key"])),
-    ("strict-picking-store", Form::Flag),
-    ("enable-for-tiflash", Form::Flag),
-    ("rank-formula-version", Form::Word(&["v2", "v1"])),
-    ("forbid-rw-type", Form::LeftOut),
-    ("split-thresholds", Form::Part(0.2)),
-    ("history-sample-duration", Form::Duration("5m0s")),
-    ("history-sample-interval", Form::Duration("30s")),
-];
-
-/// The settings of each scheduler, in the order in which they are shown.
-const fn table(scheduler: SchedulerName) -> &'static [(&'static str, Form)] {
-    match scheduler {
-        SchedulerName::BalanceHotRegion => HOT_REGION,
-        SchedulerName::BalanceLeader => {
-            &[("ranges", Form::AllKeys), ("batch", Form::Whole { default: LEADER_BATCH, min: 1, max: 100 })]
-        }
-        SchedulerName::BalanceWitness => {
-            &[("ranges", Form::AllKeys), ("batch", Form::Whole { default: 4, min: 1, max: 10 })]
-        }
-        SchedulerName::BalanceRegion
-        | SchedulerName::Label
-        | SchedulerName::RandomMerge
-        | SchedulerName::ShuffleLeader => &[("ranges", Form::AllKeys)],
-        SchedulerName::EvictSlowStore => &[
-            ("disabled", Form::Off("DELETE /pd/api/v1/schedulers/evict-slow-store-scheduler disables it")),
-            ("recovery-duration", RECOVERY),
-            ("evict-stores", Form::Found),
-            ("enable-network-slow-store", Form::Switch),
-            (NETWORK_PAUSED, Form::SlowNetwork),
-            (NETWORK_EVICTED, Form::SlowNetwork),
-            ("batch", Form::Whole { default: EVICTION_BATCH, min: 1, max: 10 }),
-        ],
-        SchedulerName::EvictSlowTrend => {
-            &[("recovery-duration", RECOVERY), ("evict-by-trend-stores", Form::Found)]
-        }
-        // The first release accepted up to 100.
-        SchedulerName::EvictStoppingStore => &[
-            ("evicted-stores", Form::Found),
-            ("batch", Form::Whole { default: EVICTION_BATCH, min: 1, max: 100 }),
-        ],
-        SchedulerName::GrantHotRegion => &[("store-id", Form::Stores), ("store-leader-id", Form::Store)],
-        SchedulerName::ShuffleHotRegion => {
-            &[("limit", Form::Whole { default: 1, min: 0, max: SHUFFLED_MAX })]
-        }
-        SchedulerName::ShuffleRegion => &[("ranges", Form::AllKeys), ("roles", Form::Roles)],
-        SchedulerName::SplitBucket => &[
-            ("degree", Form::Whole { default: 3, min: 0, max: DEGREE_MAX }),
-            ("split-limit", Form::Whole { default: 10, min: 0, max: SPLITS_MAX }),
-        ],
-        SchedulerName::TransferWitnessLeader => &[],
-        // The settings of these schedulers have their own types.
-        SchedulerName::BalanceRange
-        | SchedulerName::EvictLeader
-        | SchedulerName::GrantLeader
-        | SchedulerName::ScatterRange => &[],
-    }
-}
-
-impl Form {
-    /// `Null` if the setting is not shown before it is set.
-    fn default_value(self) -> Value {
-        match self {
-            Form::LeftOut => Value::Null,
-            Form::Whole { default, .. } => default.into(),
-            // Whole numbers are shown without a point.
-            Form::Number(default) if default.fract() == 0.0 => (default as u64).into(),
-            Form::Number(default) | Form::Part(default) => default.into(),
-            Form::Flag => "true".into(),
-            Form::Word(words) => words.first().copied().unwrap_or_default().into(),
-            Form::Duration(default) => default.into(),
-            Form::Measures(default) => default.to_vec().into(),
-            Form::Store => 0_u64.into(),
-            Form::Roles => vec!["leader", "follower", "learner"].into(),
-            Form::AllKeys => Value::Array(vec![serde_json::json!({"end-key": "", "start-key": ""})]),
-            Form::Switch | Form::Off(_) => false.into(),
-            Form::Stores | Form::Found | Form::SlowNetwork => Value::Array(Vec::new()),
-        }
-    }
-
-    /// Returns a new value in its stored form. The error names the setting.
-    fn accept(self, name: &str, value: &Value) -> Result<Value, String> {
-        let text = value.as_str().unwrap_or_default();
-        let (accepted, expected): (Option<Value>, &str) = match self {
-            Form::Whole { min, max, .. } => {
-                let is_possible = value.as_u64().is_some_and(|value| (min..=max).contains(&value));
-                let text = || format!("{name} should be an integer between {min} and {max}, not {value}");
-                return if is_possible { Ok(value.clone()) } else { Err(text()) };
-            }
-            Form::Number(_) => {
-                let is_possible = value.as_f64().is_some_and(|number| number >= 0.0);
-                (is_possible.then(|| value.clone()), "a number of at least 0")
-            }
-            Form::Part(_) => {
-                let is_possible = value.as_f64().is_some_and(|part| (0.01..=1.0).contains(&part));
-                (is_possible.then(|| value.clone()), "a number between 0.01 and 1")
-            }
-            Form::Flag => {
-                let flag = value.as_bool().or_else(|| input::boolean(text));
-                (flag.map(|flag| flag.to_string().into()), "true or false")
-            }
-            Form::Switch => {
-                (value.as_bool().or_else(|| input::boolean(text)).map(Value::from), "true or false")
-            }
-            Form::Word(words) => {
-                let word = words.iter().find(|word| input::same(word, text));
-                (word.map(|word| Value::from(*word)), "v1 or v2")
-            }
-            Form::Duration(_) => {
-                let duration = ReadableDuration::try_from(text.to_owned()).ok();
-                (duration.map(|duration| String::from(duration).into()), "a duration such as 5m or 30s")
-            }
-            Form::Measures(_) => {
-                let names = |measures: Vec<LoadMeasure>| -> Value {
-                    measures.into_iter().map(LoadMeasure::name).collect::<Vec<_>>().into()
-                };
-                let expected = "a list of byte, key, query and cpu, each at most once,";
-                (measures_in(value).map(names), expected)
-            }
-            Form::LeftOut => {
-                let word = ["read", "write", "none"].into_iter().find(|word| input::same(word, text));
-                (word.map(Value::from), "read, write or none")
-            }
-            Form::Store => {
-                let store = stores_in(value).filter(|stores| stores.len() == 1);
-                (store.and_then(|stores| Some((*stores.first()?).into())), "the ID of a store")
-            }
-            Form::Stores => (stores_in(value).map(Value::from), "a list of at most 64 IDs of stores"),
-            Form::Roles => return roles_in(value).map(|_| value.clone()),
-            Form::Off(_) if *value == Value::Bool(false) => return Ok(value.clone()),
-            Form::Off(why) => return Err(format!("{name} can only be false: {why}")),
-            Form::AllKeys | Form::Found | Form::SlowNetwork => return Err(format!("{name} cannot be set")),
-        };
-        accepted.ok_or_else(|| format!("{name}: {expected} is expected, not {value}"))
-    }
-}
-
-/// Reads measures from a list, or from a text with commas as `pd-ctl` sends it. None if one is unknown or there twice, or if
-/// there are none.
-fn measures_in(value: &Value) -> Option<Vec<LoadMeasure>> {
-    let names: Vec<&str> = match value {
-        Value::String(text) => text.split(',').collect(),
-        value => value.as_array()?.iter().map(Value::as_str).collect::<Option<_>>()?,
-    };
-    let measures: Vec<LoadMeasure> = names.into_iter().map(LoadMeasure::of_name).collect::<Option<_>>()?;
-    let is_new = |(at, measure): (usize, &LoadMeasure)| !measures[..at].contains(measure);
-    let is_possible = !measures.is_empty() && measures.iter().enumerate().all(is_new);
-    is_possible.then_some(measures)
-}
-
-/// Reads the IDs of stores from a number, a list, or a text with commas as `pd-ctl` sends it.
-fn stores_in(value: &Value) -> Option<Vec<u64>> {
-    let stores: Vec<u64> = match value {
-        Value::String(text) => text.split(',').map(|id| id.trim().parse().ok()).collect::<Option<_>>()?,
-        Value::Array(stores) => stores.iter().map(Value::as_u64).collect::<Option<_>>()?,
-        value => vec![value.as_u64()?],
-    };
-    Some(stores).filter(|stores| stores.len() <= STORES_MAX)
-}
-
-/// Reads the roles whose replicas are shuffled.
-fn roles_in(value: &Value) -> Result<BTreeSet<TargetRole>, String> {
-    let roles = value.as_array().ok_or_else(|| format!("roles should be a list, not {value}"))?;
-    let role = |value: &Value| {
-        let role = value.as_str().and_then(TargetRole::of_name).filter(|role| *role != TargetRole::Voter);
-        role.ok_or_else(|| format!("invalid role:{value}; leader, follower and learner are possible"))
-    };
-    roles.iter().map(role).collect()
-}
-
-/// The settings that a user has changed.
-fn kept(entries: &[SchedulerEntry], scheduler: SchedulerName) -> Map<String, Value> {
-    let entry = entries.iter().find(|entry| entry.kind == scheduler.kind());
-    entry.and_then(|entry| serde_json::from_str(&entry.args_payload).ok()).unwrap_or_default()
-}
-
-/// All settings as tools know them. A kept value that is not possible is replaced by the default. `found` are the stores that
-/// the scheduler has found.
+/// All settings of a scheduler as the API shows them. `found` lists the stores that the scheduler has found.
 pub fn shown(entries: &[SchedulerEntry], scheduler: SchedulerName, found: &[u64]) -> Map<String, Value> {
-    let kept = kept(entries, scheduler);
-    let setting = |(name, form): &(&str, Form)| {
-        let shown = match form {
-            Form::Found => found.to_vec().into(),
-            form => {
-                let kept = kept.get(*name).and_then(|value| form.accept(name, value).ok());
-                kept.unwrap_or_else(|| form.default_value())
-            }
-        };
-        ((*name).to_owned(), shown)
-    };
-    table(scheduler).iter().map(setting).filter(|(_, shown)| !shown.is_null()).collect()
+    let stored = stored(entries, scheduler);
+    let setting =
+        |row: Row| (row.name.to_owned(), if row.lists_found { found.into() } else { row.value_in(&stored) });
+    table(scheduler).into_iter().map(setting).filter(|(_, value)| !value.is_null()).collect()
 }
 
 /// Adds the store with a slow network to the shown settings of `evict-slow-store-scheduler`.
@@ -309,24 +40,20 @@ pub fn show_slow_network(shown: &mut Map<String, Value>, slow: NetworkSlowStore)
     }
 }
 
-/// Changes settings. Returns false if they had these values before. The error names the first wrong setting.
+/// Changes settings, and returns false if they already had these values. The error names the first invalid setting.
 pub fn change(
     entries: &mut [SchedulerEntry],
     scheduler: SchedulerName,
     input: &Map<String, Value>,
 ) -> Result<bool, String> {
     let before = shown(entries, scheduler, &[]);
-    let mut after = kept(entries, scheduler);
+    let (table, mut after) = (table(scheduler), stored(entries, scheduler));
     for (name, value) in input {
-        let (name, form) = table(scheduler)
-            .iter()
-            .find(|(known, _)| input::same(known, name))
-            .ok_or_else(|| format!("Config item is not found: {name}"))?;
-        let value = form.accept(name, value)?;
-        if scheduler == SchedulerName::BalanceHotRegion {
-            hot_balance::check_new(name, &value)?;
-        }
-        after.insert((*name).to_owned(), value);
+        let row = table.iter().find(|row| input::same(row.name, name));
+        let row = row.ok_or_else(|| format!("Config item is not found: {name}"))?;
+        let value = (row.accept)(row.name, value)?;
+        check_new(row.name, &value)?;
+        after.insert(row.name.to_owned(), value);
     }
     for entry in entries.iter_mut().filter(|entry| entry.kind == scheduler.kind()) {
         entry.args_payload = Value::Object(after.clone()).to_string();
@@ -336,12 +63,19 @@ pub fn change(
 
 /// The fields of a request that are settings of the scheduler.
 pub fn settings_in(scheduler: SchedulerName, request: &Map<String, Value>) -> Map<String, Value> {
-    let is_setting = |name: &String| table(scheduler).iter().any(|(known, _)| input::same(known, name));
-    let settings = request.iter().filter(|(name, _)| is_setting(name));
+    let table = table(scheduler);
+    let settings = request.iter().filter(|(name, _)| table.iter().any(|row| input::same(row.name, name)));
     settings.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-/// Checks the settings in a list of schedulers.
+/// One sentence for each setting in a request that has no effect, with the reason.
+pub fn without_effect(scheduler: SchedulerName, request: &Map<String, Value>) -> String {
+    let is_set = |row: &Row| request.keys().any(|name| input::same(name, row.name));
+    let sentence = |row: Row| Some(format!(" {} has no effect here: {}.", row.name, row.no_effect?));
+    table(scheduler).into_iter().filter(is_set).filter_map(sentence).collect()
+}
+
+/// Checks the stores, key ranges and jobs in a list of schedulers.
 pub(super) fn check(entries: &[SchedulerEntry]) -> Result<(), String> {
     for scheduler in [SchedulerName::EvictLeader, SchedulerName::GrantLeader] {
         LeaderStores::read(entries, scheduler)?;
@@ -355,70 +89,45 @@ pub(super) fn planned(
     entries: &[SchedulerEntry],
     labels: Option<&LabelProperties>,
     slow_store_ratio: f64,
-) -> scheduler::SchedulerSettings {
+) -> SchedulerSettings {
     let rejecting = labels.and_then(|all| all.get(REJECT_LEADER)).into_iter().flatten();
-    let recovery_ms = |scheduler| {
-        let settings = shown(entries, scheduler, &[]);
-        let seconds = settings.get("recovery-duration").and_then(Value::as_u64);
-        seconds.unwrap_or(RECOVERY_S).saturating_mul(1_000)
-    };
-    let shuffle = shown(entries, SchedulerName::ShuffleRegion, &[]);
-    let roles = shuffle.get("roles").map(roles_in);
-    let hot = shown(entries, SchedulerName::BalanceHotRegion, &[]);
-    let rate = |name: &str| hot.get(name).and_then(Value::as_f64).map_or(0, |rate| rate.ceil() as u64);
-    let part = hot.get("split-thresholds").and_then(Value::as_f64).unwrap_or(1.0);
-    let whole = |scheduler, name: &str| {
-        shown(entries, scheduler, &[]).get(name).and_then(Value::as_u64).unwrap_or_default()
-    };
-    let count = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
-    let slow = shown(entries, SchedulerName::EvictSlowStore, &[]);
-    let evict_leader = LeaderStores::of(entries, SchedulerName::EvictLeader);
     let scatter_ranges = ScatterRange::read(entries).unwrap_or_default().into_iter();
-    scheduler::SchedulerSettings {
-        leader_batch: count(whole(SchedulerName::BalanceLeader, "batch")),
-        evict_leader_batch: count(evict_leader.batch.unwrap_or(EVICTION_BATCH)),
-        evict_slow_store_batch: count(whole(SchedulerName::EvictSlowStore, "batch")),
-        evict_stopping_store_batch: count(whole(SchedulerName::EvictStoppingStore, "batch")),
+    let mut planned = SchedulerSettings {
         grant_leaders: LeaderStores::of(entries, SchedulerName::GrantLeader).planned(),
         reject_leaders: rejecting
             .map(|label| StoreLabel { key: label.key.clone(), value: label.value.clone() })
             .collect(),
-        // The ratio is between 0 and 1, so the cast is safe.
         slow_stores_per_mille: (slow_store_ratio * 1_000.0).round() as u64,
-        slow_store_recovery_ms: recovery_ms(SchedulerName::EvictSlowStore),
-        enable_network_slow_store: slow.get("enable-network-slow-store") == Some(&Value::Bool(true)),
-        slow_trend_recovery_ms: recovery_ms(SchedulerName::EvictSlowTrend),
-        shuffled_roles: roles.and_then(Result::ok).unwrap_or_default(),
         scatter_ranges: scatter_ranges
             .filter_map(|range| Some((range.range_name.clone(), range.planned().ok()?)))
-            .collect::<BTreeMap<_, _>>(),
+            .collect(),
         range_jobs: RangeJobs::read(entries).unwrap_or_default().planned(),
-        hot_rates_min: Traffic {
-            bytes: rate("min-hot-byte-rate"),
-            keys: rate("min-hot-key-rate"),
-            queries: rate("min-hot-query-rate"),
-            cpu_percent: rate("min-hot-cpu-rate"),
-        },
-        split_hot_per_mille: (part * 1_000.0).round() as u64,
-        hot_balance: hot_balance::planned(&hot),
-        hot_region_stores: hot_region_stores(entries),
-        shuffled_hot_regions: count(whole(SchedulerName::ShuffleHotRegion, "limit")),
-        split_bucket_degree: whole(SchedulerName::SplitBucket, "degree"),
-        split_bucket_limit: count(whole(SchedulerName::SplitBucket, "split-limit")),
+        ..SchedulerSettings::default()
+    };
+    if let Some(batch) = LeaderStores::of(entries, SchedulerName::EvictLeader).batch {
+        planned.evict_leader_batch = usize::try_from(batch).unwrap_or(usize::MAX);
     }
+    for scheduler in SchedulerName::ALL {
+        let stored = stored(entries, scheduler);
+        for row in table(scheduler) {
+            let value = row.value_in(&stored);
+            if value != row.default {
+                (row.apply)(&mut planned, &value);
+            }
+        }
+    }
+    planned
 }
 
-/// The stores of `grant-hot-region-scheduler`. The one for the leaders comes first.
-fn hot_region_stores(entries: &[SchedulerEntry]) -> Vec<StoreId> {
-    let granted = shown(entries, SchedulerName::GrantHotRegion, &[]);
-    let stores = |name: &str| granted.get(name).and_then(stores_in).unwrap_or_default();
-    let leader: Vec<u64> = stores("store-leader-id").into_iter().filter(|id| *id != 0).collect();
-    let others = stores("store-id").into_iter().filter(|id| !leader.contains(id));
-    leader.iter().copied().chain(others).map(StoreId).collect()
+/// The settings that a user has changed.
+fn stored(entries: &[SchedulerEntry], scheduler: SchedulerName) -> Map<String, Value> {
+    let entry = entries.iter().find(|entry| entry.kind == scheduler.kind());
+    entry.and_then(|entry| serde_json::from_str(&entry.args_payload).ok()).unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
+    use scheduler::{HotBalance, LoadKind, LoadMeasure, StoreId, TargetRole, Traffic};
     use serde_json::json;
 
     use super::*;
@@ -451,7 +160,7 @@ mod tests {
     fn settings_change_within_their_range_and_reach_the_planner() {
         let slow = SchedulerName::EvictSlowStore;
         let mut entries = listed(slow);
-        assert_eq!(planned(&entries, None, 0.3), scheduler::SchedulerSettings::default());
+        assert_eq!(planned(&entries, None, 0.3), SchedulerSettings::default());
         assert_eq!(set(&mut entries, slow, json!({"recovery-duration": 100})), Ok(true));
         assert_eq!(set(&mut entries, slow, json!({"recovery_duration": 100})), Ok(false), "as before");
         assert_eq!(planned(&entries, None, 0.3).slow_store_recovery_ms, 100_000);
@@ -485,16 +194,33 @@ mod tests {
         let hot = SchedulerName::BalanceHotRegion;
         let mut entries = listed(hot);
         let input = json!({
-            "min-hot-byte-rate": 2_000, "read-priorities": "query,byte", "write-peer-priorities": ["key"],
+            "min-hot-byte-rate": 2_000, "read-priorities": "query,byte", "write-peer-priorities": ["byte", "key"],
+            "src-tolerance-ratio": 1.2, "dst-tolerance-ratio": 2, "max-zombie-rounds": 5, "max-peer-number": 10,
+            "enable-for-tiflash": false, "write-leader-priorities": ["byte", "key"],
             "strict-picking-store": false, "rank-formula-version": "v1", "history-sample-interval": "1m",
             "split-thresholds": 0.5, "forbid-rw-type": "Read",
         });
         assert_eq!(shown(&entries, hot, &[]).get("forbid-rw-type"), None, "tikv/pd shows it once it was set");
         assert_eq!(set(&mut entries, hot, input), Ok(true));
         let planned = planned(&entries, None, 0.3);
-        assert_eq!(planned.hot_rates_min, Traffic { bytes: 2_000, ..HOT_RATES_MIN });
+        assert_eq!(
+            planned.hot_rates_min,
+            Traffic { bytes: 2_000, ..SchedulerSettings::default().hot_rates_min }
+        );
         assert_eq!(planned.split_hot_per_mille, 500);
-        assert_eq!(planned.hot_balance.read_priorities, [LoadMeasure::Queries, LoadMeasure::Bytes]);
+        let balance = HotBalance {
+            source_tolerance_per_mille: 1_200,
+            target_tolerance_per_mille: 2_000,
+            reports_after_change: 5,
+            regions_max: 10,
+            includes_tiflash: false,
+            left_out: Some(LoadKind::Read),
+            read_priorities: vec![LoadMeasure::Queries, LoadMeasure::Bytes],
+            // The default list stands for all measures.
+            write_peer_priorities: Vec::new(),
+            write_leader_priorities: vec![LoadMeasure::Bytes, LoadMeasure::Keys],
+        };
+        assert_eq!(planned.hot_balance, balance);
         let settings = shown(&entries, hot, &[]);
         assert_eq!(settings["read-priorities"], json!(["query", "byte"]));
         assert_eq!(settings["forbid-rw-type"], "read");
@@ -516,6 +242,15 @@ mod tests {
             assert!(refused.contains(expected), "{refused}");
         }
         assert_eq!(shown(&entries, hot, &[]), settings);
+    }
+
+    #[test]
+    fn settings_without_effect_are_named_with_the_reason() {
+        let request = json!({"great_dec_ratio": 0.9, "max-peer-number": 5});
+        assert_eq!(
+            without_effect(SchedulerName::BalanceHotRegion, request.as_object().unwrap()),
+            " great-dec-ratio has no effect here: only the formula v1 of tikv/pd uses it."
+        );
     }
 
     #[test]

@@ -11,11 +11,11 @@ use crate::config::value::parse_duration;
 
 /// A job that is over is listed for this long, as in tikv/pd: one week, in ms.
 const KEPT_MS: u64 = 7 * 24 * 3_600_000;
-/// Most jobs in the list. Older jobs that are over make way for new ones.
+/// Maximum number of jobs in the list. Older jobs that are over make way for new ones.
 const JOBS_MAX: usize = 32;
-/// Most key ranges of a job. TiDB sends up to one for each partition of a table.
+/// Maximum number of key ranges of a job. TiDB sends up to one for each partition of a table.
 const RANGES_MAX: usize = 8_192;
-/// Most bytes in the name of a job. TiDB joins the names of the schema, the table and the chosen partitions.
+/// Maximum number of bytes in the name of a job. TiDB joins the names of the schema, the table and the chosen partitions.
 const ALIAS_BYTES_MAX: usize = 64 << 10;
 /// Jobs that are over also make way if the list has more bytes. It is part of the configuration, whose size is limited.
 const KEPT_BYTES_MAX: usize = 512 << 10;

@@ -1,4 +1,4 @@
-//! The configuration that can change while the cluster runs. Each change passes the whole new value to the planner.
+//! The planner's settings and their defaults. They can change at runtime, and each change passes a complete new value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,8 +18,8 @@ pub struct Config {
     pub max_replicas: usize,
     /// A store without a heartbeat for this long is down, and its replicas are replaced on other stores. In ms.
     pub max_store_down_time_ms: u64,
-    /// True: the planner creates no operators by itself and grants no splits. Running operators continue, and users may
-    /// still request operators.
+    /// Stops the planner from creating operators and granting splits. Running operators continue, and users can still
+    /// request new ones.
     pub halt_scheduling: bool,
     /// At most this many operators that only move leaders run at a time. The batch of an eviction can be higher.
     pub leader_schedule_limit: usize,
@@ -42,8 +42,8 @@ pub struct Config {
     pub affinity_schedule_limit: usize,
     /// At most this many operators that move witnesses run at a time.
     pub witness_schedule_limit: usize,
-    /// True: the planner follows `is_witness` of placement rules. False: it turns witnesses into full replicas. Until then, they
-    /// count like full replicas, but get no leadership.
+    /// Whether the planner follows `is_witness` in placement rules. If not, it turns witnesses into full replicas. Until that
+    /// is done, they count as full replicas but never become leader.
     pub enable_witness: bool,
     /// After a witness became a full replica, no replica of its Region becomes a witness for this time, in ms.
     pub switch_witness_interval_ms: u64,
@@ -56,7 +56,7 @@ pub struct Config {
     pub max_snapshot_count: u64,
     /// A store with more pending peers than this gets no new replicas. 0: no limit.
     pub max_pending_peer_count: u64,
-    /// A store gets no new replicas when more than this part of its disk is used, in per mille.
+    /// A store gets no new replicas when more than this fraction of its disk is used, in per mille.
     pub low_space_per_mille: u64,
     /// The limits of stores that have no limits of their own.
     pub default_store_limit: StoreLimit,
@@ -71,23 +71,22 @@ pub struct Config {
     pub isolation_levels: usize,
     /// Stores that get no leaders, with the key ranges whose leaders are moved off them.
     pub evict_leaders: BTreeMap<StoreId, Vec<KeyRange>>,
-    /// Settings of the other schedulers.
     pub scheduler_settings: Box<SchedulerSettings>,
-    /// False: stores may not split Regions.
+    /// Whether stores may split Regions.
     pub enable_tikv_split_region: bool,
-    /// False: replicas that are down are not replaced.
+    /// Whether replicas that are down are replaced.
     pub enable_remove_down_replica: bool,
-    /// False: replicas on stores that are being removed are not replaced.
+    /// Whether replicas on stores that are being removed are replaced.
     pub enable_replace_offline_replica: bool,
-    /// False: missing replicas are not added.
+    /// Whether missing replicas are added.
     pub enable_make_up_replica: bool,
-    /// False: surplus replicas are not removed.
+    /// Whether surplus replicas are removed.
     pub enable_remove_extra_replica: bool,
-    /// False: replicas that share a location stay there, even if a less crowded location is free.
+    /// Whether a replica that shares its location moves to a less crowded one.
     pub enable_location_replacement: bool,
-    /// False: Regions with keys of different tables of TiDB do not merge.
+    /// Whether Regions of different TiDB tables may merge.
     pub enable_cross_table_merge: bool,
-    /// False: a Region merges only into the next one, never into the one before it.
+    /// Whether a Region may also merge into the previous one, and not only into the next.
     pub enable_two_way_merge: bool,
 }
 
@@ -108,11 +107,11 @@ pub struct SchedulerSettings {
     pub grant_leaders: BTreeMap<StoreId, Vec<KeyRange>>,
     /// A store with one of these labels gets no leaders, also without a scheduler.
     pub reject_leaders: Vec<StoreLabel>,
-    /// At most this part of the stores loses its leaders because they are slow, in per mille. One store always may.
+    /// At most this fraction of the stores loses its leaders because they are slow, in per mille. One store always may.
     pub slow_stores_per_mille: u64,
     /// A store must have a low slow score for this long before it gets leaders again, in ms.
     pub slow_store_recovery_ms: u64,
-    /// True: `evict-slow-store-scheduler` also keeps leaders off a store whose network is slow.
+    /// Whether `evict-slow-store-scheduler` also keeps leaders off a store whose network is slow.
     pub enable_network_slow_store: bool,
     /// A store that is slow by its trend gets no leaders for at least this long, in ms.
     pub slow_trend_recovery_ms: u64,
@@ -125,7 +124,7 @@ pub struct SchedulerSettings {
     /// A Region is hot when it reaches at least one of these loads per second, and has clearly more load than the others.
     /// This also counts without a scheduler.
     pub hot_rates_min: Traffic,
-    /// A hot Region on a store with too much load is split when it has more than this part of a store's mean load, in per
+    /// A hot Region on a store with too much load is split when it has more than this fraction of a store's mean load, in per
     /// mille.
     pub split_hot_per_mille: u64,
     /// Which loads `balance-hot-region-scheduler` balances, and how evenly.
@@ -180,7 +179,7 @@ pub struct HotBalance {
     pub reports_after_change: u64,
     /// At most this many hot Regions of a store are considered for each measure.
     pub regions_max: usize,
-    /// False: the load of the stores of TiFlash is not balanced.
+    /// Whether the load of TiFlash stores is balanced.
     pub includes_tiflash: bool,
     /// This kind of load is not balanced.
     pub left_out: Option<LoadKind>,
@@ -225,9 +224,9 @@ pub enum Spread {
     All,
     /// Leaders. Replicas move only where a store has too few to lead its share.
     Leaders,
-    /// Replicas of all roles, on the stores of TiFlash or on all others.
+    /// Replicas of all roles, on TiFlash stores or on all others.
     Replicas { on_tiflash: bool },
-    /// Learners, on the stores of TiFlash or on all others.
+    /// Learners, on TiFlash stores or on all others.
     Learners { on_tiflash: bool },
 }
 

@@ -15,7 +15,6 @@ mod tests;
 /// The reason for doing nothing, with the current value and the limit where there is one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The Region is not in the index.
     #[error("region {0} is not known")]
     UnknownRegion(RegionId),
     #[error("store {0} is not known")]
@@ -35,7 +34,6 @@ pub enum Refusal {
         given: RegionEpoch,
         /// The Region with the newer epoch: this one, or one that overlaps it.
         known_region: RegionId,
-        /// Epoch of `known_region`.
         known: RegionEpoch,
     },
     /// The heartbeat comes from a leader of an earlier term.
@@ -43,26 +41,15 @@ pub enum Refusal {
     StaleTerm { region: RegionId, given: u64, known: u64 },
     #[error("scheduling is halted")]
     Halted,
-    /// This configuration item is off.
+    /// This setting is off.
     #[error("{0} is off")]
     SwitchedOff(&'static str),
-    /// A user removed the scheduler.
     #[error("{0} is removed")]
     SchedulerRemoved(SchedulerName),
-    /// A user paused the scheduler.
     #[error("{scheduler} is paused for {} more", Lasting(*left_ms))]
-    SchedulerPaused {
-        scheduler: SchedulerName,
-        /// Time until the pause ends.
-        left_ms: u64,
-    },
-    /// A user paused the checker.
+    SchedulerPaused { scheduler: SchedulerName, left_ms: u64 },
     #[error("the {checker} checker is paused for {} more", Lasting(*left_ms))]
-    CheckerPaused {
-        checker: CheckerName,
-        /// Time until the pause ends.
-        left_ms: u64,
-    },
+    CheckerPaused { checker: CheckerName, left_ms: u64 },
     /// The balance waits until all routes are known.
     #[error("not all routes are known yet: store {store} reports {reported} replicas, {known} are known")]
     NotPrepared {
@@ -76,25 +63,21 @@ pub enum Refusal {
     /// The planner has too few IDs. Pass more to `handle_ids` and try again.
     #[error("{needed} IDs are needed, {available} are available")]
     IdsLacking { needed: u64, available: u64 },
-    /// A split request asks for too many new Regions.
     #[error("{count} new regions were requested, the limit is {limit}")]
     TooManySplits { count: u64, limit: u64 },
     #[error("region {0} has an operator already")]
     OperatorRuns(RegionId),
     #[error("region {0} has no operator")]
     NoOperator(RegionId),
-    /// The Region already is as requested.
     #[error("region {0} already is as requested")]
     NothingToDo(RegionId),
-    /// The limit for running operators of this kind is reached.
     #[error("{running} operators of this kind are running, the limit is {limit} ({item})")]
     OperatorLimit {
-        /// The configuration item with the limit.
+        /// The setting with the limit.
         item: &'static str,
         running: usize,
         limit: usize,
     },
-    /// The Region has a joint membership.
     #[error("region {0} is in a joint state")]
     Joint(RegionId),
     #[error("region {0} has no known leader")]
@@ -103,10 +86,8 @@ pub enum Refusal {
     HoldsReplica(StoreId),
     #[error("store {0} holds no replica of the region")]
     HoldsNoReplica(StoreId),
-    /// The store is being removed, or was removed.
     #[error("store {0} is being removed or was removed")]
     StoreLeaves(StoreId),
-    /// The store is not connected.
     #[error("{}", silence(*store, *health, *silent_ms, *is_awaited))]
     StoreSilent {
         store: StoreId,
@@ -116,13 +97,10 @@ pub enum Refusal {
         /// True when the store has sent no heartbeat since the planner started.
         is_awaited: bool,
     },
-    /// Other processes cannot reach the store at its address.
     #[error("store {0} cannot be reached at its advertised address")]
     StoreUnreached(StoreId),
-    /// The store reports that it is busy.
     #[error("store {0} is busy")]
     StoreBusy(StoreId),
-    /// The store is about to stop, so it gets no leaders.
     #[error("store {0} is about to stop and gets no leaders")]
     StoreStopping(StoreId),
     /// The store reports damaged replicas, or has not had time to delete their data.
@@ -135,10 +113,8 @@ pub enum Refusal {
     IgnoredTransfer { store: StoreId, left_ms: u64 },
     #[error("store {0} is set aside by its label specialUse")]
     SpecialUse(StoreId),
-    /// A user moves all leaders off the store.
     #[error("evict-leader-scheduler keeps leaders off store {0}")]
     LeadersEvicted(StoreId),
-    /// The store is slow, so it gets no leaders.
     #[error("store {store} is slow, and {scheduler} keeps leaders off it")]
     StoreSlow {
         store: StoreId,
@@ -167,7 +143,6 @@ pub enum Refusal {
         /// For example `engine=tiflash`.
         label: String,
     },
-    /// The constraints of the placement rule do not allow the store.
     #[error("placement rule {rule} does not allow store {store}")]
     RuleForbids {
         store: StoreId,
@@ -203,16 +178,10 @@ pub enum Refusal {
         label: String,
     },
     #[error("store {store} uses {} of its disk, the limit is {}", Percent(*used_per_mille), Percent(*limit_per_mille))]
-    LowSpace {
-        store: StoreId,
-        /// Used part of the disk.
-        used_per_mille: u64,
-        limit_per_mille: u64,
-    },
+    LowSpace { store: StoreId, used_per_mille: u64, limit_per_mille: u64 },
     /// The store sends or receives too many snapshots.
     #[error("store {store} has {count} running snapshots, the limit is {limit} (max-snapshot-count)")]
     Snapshots { store: StoreId, count: u64, limit: u64 },
-    /// The store has too many pending peers.
     #[error("store {store} has {count} pending peers, the limit is {limit} (max-pending-peer-count)")]
     PendingPeers { store: StoreId, count: u64, limit: u64 },
     /// Too many replicas are in flight to or from the store.
@@ -221,7 +190,6 @@ pub enum Refusal {
     )]
     MovesInFlight {
         store: StoreId,
-        /// Moves in flight.
         count: u64,
         /// Total size of these moves.
         bytes: u64,
@@ -243,10 +211,8 @@ pub enum Refusal {
         /// Units that the operator costs.
         needed: u64,
     },
-    /// The peer is down or pending.
     #[error("peer {0} is down or pending")]
     PeerUnhealthy(PeerId),
-    /// The peer is not a voter.
     #[error("peer {0} is not a voter")]
     NotVoter(PeerId),
     /// A replica of the Region has to become a witness, but the last switch was a short time ago.
@@ -254,11 +220,7 @@ pub enum Refusal {
         "no replica of region {region} becomes a witness for {} more (switch-witness-interval)",
         Lasting(*left_ms)
     )]
-    WitnessInterval {
-        region: RegionId,
-        /// Time until the interval ends.
-        left_ms: u64,
-    },
+    WitnessInterval { region: RegionId, left_ms: u64 },
     /// A client has scattered the Region a short time ago. Repairs and the balance of load ignore this.
     #[error(
         "region {region} was just scattered, so the balance leaves it alone for {} more, unless a store joins or the region becomes hot",
@@ -277,7 +239,6 @@ pub enum Refusal {
     )]
     NoTarget {
         region: RegionId,
-        /// Number of stores that were checked.
         stores: usize,
         /// Stores among them that are Up and not silent.
         up: usize,
@@ -287,7 +248,6 @@ pub enum Refusal {
         /// accepts any store.
         needs: Option<Box<str>>,
     },
-    /// No other voter may become leader.
     #[error("no other voter of region {0} can lead")]
     NoLeaderTarget(RegionId),
     /// Removing the peer or its data would leave too few healthy voters. Where data is at stake, witnesses do not count.
@@ -298,7 +258,6 @@ pub enum Refusal {
         healthy: usize,
         needed: usize,
     },
-    /// The operators of the Region time out again and again.
     #[error(
         "{times} operators of region {region} timed out one after another, the first {} ago; the last one: {last}",
         Lasting(*for_ms)
@@ -319,7 +278,6 @@ pub enum Refusal {
         count: u64,
         limit: u64,
     },
-    /// The request is invalid.
     #[error("{0}")]
     BadRequest(Cow<'static, str>),
 }

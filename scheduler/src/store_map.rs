@@ -1,11 +1,12 @@
-//! A map by store ID. Each decision of the planner looks up dozens of stores, and new stores are rare.
+//! A map keyed by store ID and optimized for reads, because each decision looks up dozens of stores and new stores are
+//! rare.
 
 use crate::model::StoreId;
 
 /// Marks a cell of the hash table without an entry.
 const EMPTY: u32 = u32::MAX;
 
-/// A look-up takes constant time. A new entry takes linear time, unless it has the highest ID.
+/// A lookup takes constant time. A new entry takes linear time, unless it has the highest ID.
 #[derive(Clone, Debug)]
 pub(crate) struct StoreMap<V> {
     /// Ordered by ID.

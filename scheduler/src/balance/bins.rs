@@ -1,4 +1,4 @@
-//! The stores of a pool while a plan for their sizes grows.
+//! The sizes that the stores of a pool would have after the moves that are planned so far.
 
 use std::cmp::Reverse;
 

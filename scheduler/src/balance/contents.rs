@@ -1,4 +1,4 @@
-//! Counts the Regions that follow each rule list, and adds up their sizes. The balance shares out this data.
+//! Counts the Regions under each rule list and adds up their sizes. This is the data that size balancing distributes.
 
 use crate::cluster::Cluster;
 use crate::rules::ResolvedList;

@@ -1,5 +1,5 @@
-//! Plans the moves that balance sizes. The first part is the fill: stores above their target give Regions to stores
-//! below theirs, and no move overshoots a target. So each move reduces the remaining work by its whole size.
+//! Plans the moves that balance sizes. In the first phase, the fill, stores above their target give Regions to stores
+//! below theirs. No move overshoots a target, so each one reduces the remaining work by its full size.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
@@ -29,8 +29,8 @@ const LOOKED_AT: usize = 32;
 pub(super) const CANDIDATES_MAX: usize = 512;
 /// Weight of the number of Regions when it is compared with their bytes.
 const COUNT_WEIGHT: f64 = 0.3;
-/// Most moves that are checked against the rules for one plan, or for as many moves of a large one. Without this limit, the
-/// search takes seconds if the rules refuse nearly all moves.
+/// Maximum number of moves that are checked against the rules for one plan, or for as many moves of a large one. Without
+/// this limit, the search takes seconds if the rules refuse nearly all moves.
 const CHECKED_MAX: usize = 2_000_000;
 /// Waiting repairs that are examined to find the stores that they relieve.
 const REPAIRS_LOOKED_AT: usize = 4_096;

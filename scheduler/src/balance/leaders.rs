@@ -1,10 +1,10 @@
-//! Balances leaders. A leadership moves from one store to another while the first would still have more leaders for its
-//! weight after the transfer. With equal weights, that is while they differ by two or more. If no Region has voters on
-//! both stores, a chain of transfers goes over other stores.
+//! Balances leaders. A leader is transferred as long as the source would still have more leaders for its weight than the
+//! target afterwards. With equal weights, that is as long as they differ by two or more. If no Region has voters on both
+//! stores, a chain of transfers passes through other stores.
 //!
-//! While replicas are moving, a leadership only moves directly, from a store above its share to one below its share.
-//! Any other transfer would have to be undone when the replicas have arrived. The same holds while a store may be
-//! restarting. It keeps its share meanwhile.
+//! While replicas are moving, leaders are only transferred directly from a store above its share to one below it, because
+//! any other transfer would have to be undone once the replicas arrive. The same applies while a store may be restarting,
+//! and that store keeps its share meanwhile.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};

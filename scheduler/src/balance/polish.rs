@@ -1,5 +1,5 @@
-//! Plans moves that the fill cannot make without overshooting a target. A move may overshoot here if it brings both
-//! stores together closer to their targets.
+//! Plans the moves that remain after the fill. These may overshoot a target, provided that they reduce the combined
+//! distance of both stores from their targets.
 
 use super::bins::Bin;
 use super::fill::{CANDIDATES_MAX, Chosen, Fill, Move, mean_region_kib, real, signed, unsigned};

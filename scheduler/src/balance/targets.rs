@@ -1,9 +1,9 @@
-//! Computes what the balance aims for on each store: the size of its data, and how many Regions it leads where rules limit
-//! the leaders.
+//! Computes each store's balancing targets: the size of its data and, where rules restrict leaders, the number of its
+//! leaders.
 //!
-//! The data of each rule is shared out over the stores that the rule allows, on top of the data of other rules, so that
-//! the levels of the stores rise equally. A store holds at most one replica of each Region, and no more than its disk has
-//! room for. A failure domain holds its part of the replicas of each Region.
+//! The data of each rule is distributed over the stores that the rule allows, on top of the data of other rules, so that
+//! the stores fill up evenly. A store is limited to one replica of each Region and to the space on its disk, and a
+//! failure domain to its share of each Region's replicas.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,7 +55,7 @@ struct Participant {
     stays: bool,
     region_weight: Weight,
     leader_weight: Weight,
-    /// Most data that its disk has room for.
+    /// The amount of data that its disk has room for.
     disk_kib: u64,
 }
 
@@ -270,7 +270,7 @@ fn leader_pools(basis: &Basis) -> StoreMap<usize> {
     stores.iter().enumerate().map(|(at, store)| (store.id, root(&pools, at))).collect()
 }
 
-/// Shares out the demands, those with the fewest stores first.
+/// Distributes the demands, those with the fewest stores first.
 fn share_out_by_reach(recipients: Vec<Recipient>, mut demands: Vec<Demand>) -> Vec<f64> {
     demands.sort_by_key(|demand| demand.domains.iter().map(Vec::len).sum::<usize>());
     share_out(&recipients, &demands)

@@ -1,5 +1,5 @@
-//! Shares out amounts over stores by water-filling. Each amount raises the lowest levels first, on top of what the others
-//! have placed. The level of a store is its load divided by its weight.
+//! Distributes amounts over stores by water-filling: each amount raises the lowest levels first, on top of the amounts
+//! that are already placed. The level of a store is its load divided by its weight.
 
 /// Rounds over all amounts. Most clusters need 2 to 4.
 const ROUNDS_MAX: usize = 32;
@@ -14,7 +14,7 @@ const PRECISION: f64 = 1e-10;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Recipient {
     pub weight: f64,
-    /// Most that the store holds of all amounts together.
+    /// The most that the store holds of all amounts together.
     pub most: f64,
 }
 
@@ -22,7 +22,7 @@ pub(super) struct Recipient {
 #[derive(Clone, Debug)]
 pub(super) struct Demand {
     pub amount: f64,
-    /// Most that one store takes of it.
+    /// The most that one store takes of it.
     pub most_per_store: f64,
     /// Least and most that one failure domain takes of it.
     pub per_domain: (f64, f64),
@@ -30,7 +30,7 @@ pub(super) struct Demand {
     pub domains: Vec<Vec<usize>>,
 }
 
-/// Shares out all demands, and returns the load of each store. A later demand fills the gaps that earlier ones have left,
+/// Distributes all demands, and returns the load of each store. A later demand fills the gaps that earlier ones have left,
 /// so those with the fewest stores should come first. What the limits do not allow is not shared out.
 pub(super) fn share_out(recipients: &[Recipient], demands: &[Demand]) -> Vec<f64> {
     let total: f64 = demands.iter().map(|demand| demand.amount).sum();

@@ -116,7 +116,7 @@ impl PlacementFix {
         }
     }
 
-    /// The configuration item that switches the repair off, if there is one. A surplus peer can be removed because it
+    /// The setting that switches the repair off, if there is one. A surplus peer can be removed because it
     /// is surplus, or because it is down or its store is offline.
     fn switched_off(&self, config: &Config) -> Option<&'static str> {
         let of_cause = |cause| match cause {

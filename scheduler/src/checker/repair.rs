@@ -17,7 +17,7 @@ use crate::operator::{Cause, OperatorController, OperatorKind, OperatorPlan, Ste
 use crate::refusal::Refusal;
 use crate::rules::ResolvedRule;
 
-/// Most keys at which an operator splits a Region. The parts are split further by their own operators.
+/// Maximum number of keys at which an operator splits a Region. The parts are split further by their own operators.
 const SPLIT_KEYS_MAX: usize = 1_024;
 
 /// Checks a Region without an operator, and starts its repair if possible.

@@ -1,5 +1,5 @@
-//! Shares the snapshots of a drain out over the stores. The leader of a Region sends its snapshot, and a few stores may lead
-//! most Regions of the leaving store. Their bandwidth would then limit the drain, while other stores send nothing.
+//! Spreads the sending of snapshots over the stores during a drain. A snapshot is sent by the Region's leader, so if a
+//! few stores lead most Regions of the drained store, their bandwidth would limit the drain while other stores are idle.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! Checks all Regions one after another, like the patrol of tikv/pd. Heartbeats and lost stores put Regions into the
-//! repair queue at once. This finds the others, such as after a change of placement rules, or when a leader starts.
+//! Checks all Regions in turn, like tikv/pd's patrol. Heartbeats and lost stores put Regions into the repair queue
+//! immediately, so the sweep only has to find the rest, for example after a change of placement rules or a failover.
 
 use std::collections::VecDeque;
 
@@ -18,7 +18,7 @@ const SWEEP_CALLS: usize = 1_200;
 /// Regions per call: the minimum, and the number for a fast sweep.
 const SWEEP_MIN: usize = 64;
 const SWEEP_FAST: usize = 8_192;
-/// Most ranges that are checked before the rest.
+/// Maximum number of ranges that are checked before the rest.
 const CHANGED_MAX: usize = 1_024;
 
 /// The position of the sweep.

@@ -1,5 +1,5 @@
-//! What a store allows now: to receive leaders and replicas, and to give them away. Schedulers, checkers and `why` ask
-//! here. Each refusal has its reason.
+//! Decides whether a store may receive or give up leaders and replicas right now, and gives the reason if not.
+//! Schedulers, checkers and `why` all use these checks.
 
 use super::limits::{self, mib};
 use super::{Cluster, Store};

@@ -1,5 +1,5 @@
-//! Store limits: how many replicas per minute may be added to a store and removed from it. Each store and kind has a
-//! token bucket. Time fills it, and operators take from it when they start, at the prices of tikv/pd.
+//! Store limits: how many replicas per minute may be added to a store or removed from it. Each store has one token bucket
+//! per direction, and an operator pays when it starts. The costs are the same as in tikv/pd.
 
 use std::collections::BTreeMap;
 

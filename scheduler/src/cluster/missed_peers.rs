@@ -1,7 +1,7 @@
-//! Measures for how long Region leaders have missed a peer on a store that is alive.
+//! Measures how long Region leaders have been reporting a peer on a live store as down.
 //!
-//! The time that a leader reports cannot be trusted. A TiKV follower notes when it saw a peer being added, and after an
-//! election it reports this peer as down since then, until the peer first responds.
+//! The duration in the report itself cannot be trusted: a TiKV follower notes when it saw a peer being added, and after
+//! winning an election it reports that peer as down since then, until the peer first responds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

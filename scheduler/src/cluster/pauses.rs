@@ -1,5 +1,4 @@
-//! Checkers, which repair and merge Regions, and the pauses of schedulers and checkers. Each has the name that the tools of
-//! tikv/pd know. Schedulers can also be removed.
+//! The names of the checkers, which are those that tikv/pd's tools use, and the pauses of schedulers and checkers.
 
 use std::collections::BTreeMap;
 use std::fmt;

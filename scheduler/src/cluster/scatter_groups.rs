@@ -1,7 +1,7 @@
-//! Remembers for a while where scattered Regions were put. Clients scatter a group one Region at a time, and the group's
-//! key range is unknown, so the next Region is placed by what the stores got of its group before.
+//! Remembers for a while where scattered Regions were placed. Clients scatter a group one Region at a time without naming
+//! its key range, so the next Region is placed according to how much of the group each store already has.
 //!
-//! Meanwhile the balance of sizes and leaders leaves these Regions where they are, because a client is about to fill them.
+//! Size and leader balancing leave these Regions alone meanwhile, because a client is about to fill them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::refusal::Refusal;
 
 /// A group is forgotten this long after its last Region was scattered, in ms. tikv/pd has the same time.
 const GROUP_MS: u64 = 180_000;
-/// Most groups and Regions that are remembered. The group that was not used for the longest time goes first.
+/// Maximum number of groups and Regions that are remembered. The group that was not used for the longest time goes first.
 const GROUPS_MAX: usize = 1_024;
 const REGIONS_MAX: usize = 65_536;
 

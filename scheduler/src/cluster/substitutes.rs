@@ -1,4 +1,4 @@
-//! Finds other places for a new replica when no store can take it for the rule that lacks one.
+//! Finds another rule under which to add a replica, when no store is available for the rule that lacks one.
 
 use super::Cluster;
 use crate::model::{RegionView, Time};

@@ -1,4 +1,4 @@
-//! Answers to questions such as "why is my Region not repaired?". They only read, and change no decision.
+//! Read-only queries that explain the planner's decisions, such as why a Region is not being repaired.
 
 mod notes;
 mod region;

@@ -1,5 +1,5 @@
-//! Records for later questions: refusals by Region and store, how operators ended, and counters. The memory is limited:
-//! the oldest records are dropped first.
+//! The history behind explanations: refusals by Region and store, how operators ended, and counters. Memory is bounded by
+//! dropping the oldest records first.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

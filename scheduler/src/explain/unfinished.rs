@@ -1,4 +1,4 @@
-//! Finds out why drains and repairs do not continue.
+//! Finds out why drains and repairs are stuck.
 
 use std::collections::BTreeMap;
 

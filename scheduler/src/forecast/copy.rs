@@ -1,4 +1,4 @@
-//! Makes a copy of the planner with a change.
+//! Copies the planner and applies the proposed change to the copy.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use crate::planner::Planner;
 use crate::refusal::Refusal;
 use crate::region_index::{RegionIndex, RegionLoader};
 
-/// Most operators of each kind at a time. Each store may send and receive this many replicas, so no operator waits for
-/// another one.
+/// Maximum number of concurrent operators of each kind. Each store may send and receive this many replicas, so no operator
+/// waits for another one.
 const OPERATORS_MAX: usize = 4;
 
 /// A planner with the same stores, settings and Regions, and with the change. It has no operators. The lost stores are still

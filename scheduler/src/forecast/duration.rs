@@ -1,4 +1,4 @@
-//! Estimates how long moves take: as long as the store that is ready last.
+//! Estimates how long a set of moves takes, which is determined by the store that finishes last.
 
 use crate::cluster::Cluster;
 use crate::model::{LimitKind, Time};

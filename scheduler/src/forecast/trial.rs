@@ -1,4 +1,4 @@
-//! Lets a copy of the planner plan to the end.
+//! Runs a copy of the planner until it has nothing left to do.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! The mean of a load over its last reports, and how far they differ.
+//! The mean and the spread of a load over its most recent reports.
 
 use crate::model::Load;
 

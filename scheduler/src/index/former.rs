@@ -1,6 +1,6 @@
-//! Remembers which Region had the keys that no Region covers now. After a split, one of the two Regions reports first.
-//! The other one may report to a new PD leader up to a minute later. Until then, lookups return the Region that had the
-//! keys before: its store knows the current Regions and sends them to the client.
+//! Remembers which Region used to have the keys that no Region covers now. After a split, one of the two Regions reports
+//! first, and the other may take up to a minute to report to a new PD leader. Until then, lookups return the former
+//! Region, because its store knows the current Regions and sends them to the client.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Fills an empty index from Regions in key order. This takes a tenth of the time that adding them one by one takes.
+//! Bulk-loads an empty index from Regions in key order, which is ten times as fast as adding them one by one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,7 +1,7 @@
-//! Loads the memory for several look-ups into the cache of the CPU.
+//! Prefetches the memory for a batch of lookups into the CPU cache.
 //!
-//! A look-up in a large index follows about ten pointers, and waits for the memory at each. Here each step runs for all
-//! keys before the next one begins, so the CPU waits for all of them at the same time.
+//! A lookup in a large index follows about ten pointers and stalls on each. Here each step runs for all keys before the
+//! next one begins, so that the cache misses overlap.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::page::Page;
 use super::reader::RegionReader;
 
 const CACHE_LINE_BYTES: usize = 64;
-/// Most cache lines that are loaded of one array. Long keys would otherwise cost more than their search.
+/// Maximum number of cache lines that are loaded of one array. Long keys would otherwise cost more than their search.
 const LINES_MAX: usize = 16;
 
 type PerKey<T> = SmallVec<[T; RegionReader::PRELOADED_KEYS]>;
@@ -22,7 +22,7 @@ impl RegionReader {
     /// The best number of keys for [`Self::preload`]. The memory for many more does not stay in the cache.
     pub const PRELOADED_KEYS: usize = 32;
 
-    /// Makes the look-ups of these keys faster, if they follow at once. It has no other effect.
+    /// Makes the lookups of these keys faster, if they follow at once. It has no other effect.
     pub fn preload(&self, keys: &[Bytes]) {
         if keys.len() < 2 {
             return;

@@ -1,3 +1,5 @@
+//! Lock-free Region lookups for threads other than the planner's.
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

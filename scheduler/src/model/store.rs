@@ -158,7 +158,7 @@ pub struct StoreLabel {
     pub value: String,
 }
 
-/// True for the label `engine = tiflash`, which stores of TiFlash have. Compute nodes of TiFlash have another value, and
+/// True for the label `engine = tiflash`, which TiFlash stores have. Compute nodes of TiFlash have another value, and
 /// hold no replicas.
 #[must_use]
 pub fn is_tiflash_label(key: &str, value: &str) -> bool {

@@ -1,4 +1,4 @@
-//! What the balance expects from an operator: the scores of the two stores, before and after.
+//! The expected benefit of a balancing operator: the scores of its two stores before and after.
 
 use crate::model::StoreId;
 

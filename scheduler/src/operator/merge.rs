@@ -9,7 +9,7 @@ use crate::index::Slot;
 use crate::model::{OperatorId, Peer, PeerId, PeerRole, RegionId, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
 
-/// Most merges at a time of Regions with a replica on the same store. A store stalls when it has too many.
+/// Maximum number of concurrent merges of Regions with a replica on the same store. A store stalls when it has too many.
 const STORE_MERGES_MAX: u64 = 16;
 
 /// Starts the merge of `source` into its neighbour `target`. Returns the ID of the source's operator. If it is refused,

@@ -1,5 +1,5 @@
-//! The one check that every operator passes before it starts: the Region must not satisfy its placement rules less than
-//! before. Only users may request such operators.
+//! Checks before an operator starts that it does not leave the Region further from its placement rules. Only an operator
+//! that a user requested may do that.
 
 use super::{Cause, OperatorKind, Step};
 use crate::cluster::Cluster;

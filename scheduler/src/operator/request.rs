@@ -15,10 +15,10 @@ use crate::index::REGION_PEERS_MAX;
 use crate::model::{OperatorId, Peer, PeerId, PeerRole, RegionId, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
 
-/// Most split keys per request. A store may split at only some of them per command. The time limit starts again after each
-/// split.
+/// Maximum number of split keys per request. A store may split at only some of them per command. The time limit starts again
+/// after each split.
 const SPLIT_KEYS_MAX: u64 = 1_024;
-/// Most bytes in the name of a group that is scattered. TiDB uses the table's ID.
+/// Maximum number of bytes in the name of a group that is scattered. TiDB uses the table's ID.
 const GROUP_BYTES_MAX: usize = 1_024;
 
 /// The role that a user requests for a replica.

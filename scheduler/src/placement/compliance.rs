@@ -1,5 +1,5 @@
-//! Judges whether the replicas of a Region are where its placement rules want them. Users wait for this before they
-//! switch a data centre off, so every constraint counts. The health of the replicas does not.
+//! Decides whether the replicas of a Region are where its placement rules require. Users wait for this before they shut
+//! down a data centre, so every constraint counts, but the health of the replicas does not.
 
 use super::{PeerFit, Place, Placement};
 use crate::index::{Page, RegionReader, StoreSlot};

@@ -14,7 +14,8 @@ use crate::model::PeerRole;
 use crate::operator::{Step, TargetRole};
 use crate::rules::{ResolvedList, ResolvedRule};
 
-/// Most exchanges of peers between rules. Each leaves fewer peers in shared locations, so more are hardly ever needed.
+/// Maximum number of exchanges of peers between rules. Each leaves fewer peers in shared locations, so more are hardly ever
+/// needed.
 const EXCHANGES_MAX: usize = 64;
 
 /// One value per rule.

@@ -1,4 +1,4 @@
-//! Queries. They change nothing.
+//! Read-only queries.
 
 use super::{Planner, StoreProgress};
 use crate::checker;

@@ -7,7 +7,7 @@ use crate::model::{OperatorId, PeerId, RegionEpoch, RegionId, Time};
 use crate::operator::{OperatorController, OperatorRequest, start_requested};
 use crate::refusal::Refusal;
 
-/// Most new Regions per split request. TiKV asks for one per key of its client, and BR sends up to 10,240 keys.
+/// Maximum number of new Regions per split request. TiKV asks for one per key of its client, and BR sends up to 10,240 keys.
 const SPLIT_COUNT_MAX: u64 = 65_536;
 
 /// Stores do not split a Region on the stores of its affinity group below this many times the size up to which such Regions

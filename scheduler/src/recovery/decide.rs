@@ -1,4 +1,4 @@
-//! Decides on the next step of a recovery, from the reports of all stores that are left.
+//! Decides the next step of a recovery from the reports of the surviving stores.
 
 use std::collections::{BTreeMap, BTreeSet};
 

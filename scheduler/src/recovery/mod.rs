@@ -27,7 +27,7 @@ use crate::model::{RegionId, RegionMeta, StoreId, Time};
 use crate::operator::IdRange;
 use decide::Decision;
 
-/// Most steps of a recovery. Each Region needs two, and some need another attempt.
+/// Maximum number of steps of a recovery. Each Region needs two, and some need another attempt.
 const STEPS_MAX: u64 = 100;
 /// Longest time in which the stores end what a failed recovery has begun, in ms.
 const EXIT_WITHIN_MS: u64 = 60_000;

@@ -1,4 +1,4 @@
-//! The newest state of all Regions, from the reports of the stores that are left.
+//! Derives the newest state of each Region from the reports of the surviving stores.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -50,8 +50,8 @@ impl<'a> Newest<'a> {
         self.regions.values().copied()
     }
 
-    /// The replica with the newest log. Among equal ones, a voter comes first, and a witness last. A witness with a newer log must
-    /// lead, because it would not vote for the others.
+    /// The replica with the newest log. Among equal ones, a voter comes first, and a witness last. A witness with a newer
+    /// log must lead, because it would not vote for the others.
     ///
     /// A replica that the Region has removed does not count. Its term can be the highest, because it campaigns in vain.
     pub fn best_of(&self, region: &RegionMeta) -> Option<(StoreId, &'a ReplicaReport)> {

@@ -1,4 +1,4 @@
-//! Checks of a single rule, without other rules or stores.
+//! Validates a single rule, regardless of other rules and of the stores.
 
 use bytes::Bytes;
 

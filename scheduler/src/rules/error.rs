@@ -1,4 +1,4 @@
-//! Why rules are refused. tikv/pd refuses the same rules.
+//! Why rules are rejected. tikv/pd rejects the same rules.
 
 use std::fmt;
 

@@ -12,7 +12,7 @@ use crate::config::KeyRange;
 use crate::model::{RegionId, StoreId};
 use crate::refusal::Refusal;
 
-/// Most entries in the lists of ranges that contain the same keys. Rules that overlap by the thousand would need
+/// Maximum number of entries in the lists of ranges that contain the same keys. Rules that overlap by the thousand would need
 /// gigabytes.
 const CONTAINING_MAX: usize = 4_000_000;
 

@@ -1,5 +1,5 @@
-//! Rules together with the stores: which stores each rule allows, and where these stores are. The planner computes this
-//! again when a store joins, or when rules or labels change.
+//! Resolves rules against the stores: which stores each rule allows, and where they are. The planner recomputes this when
+//! a store joins, and when rules or labels change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

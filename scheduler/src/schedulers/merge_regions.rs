@@ -20,7 +20,8 @@ use crate::refusal::Refusal;
 
 /// Regions per run. With two runs per second, a million Regions take a minute.
 const REGIONS_PER_RUN: usize = 8_192;
-/// Most pairs that a run tries to merge. Labels or busy stores may refuse all of them, and heartbeats wait meanwhile.
+/// Maximum number of pairs that a run tries to merge. Labels or busy stores may refuse all of them, and heartbeats wait
+/// meanwhile.
 const ATTEMPTS_PER_RUN: usize = 256;
 /// The next run reads this many Regions again, because a pair also depends on the Regions beside it.
 const OVERLAP: usize = 3;

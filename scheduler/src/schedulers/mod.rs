@@ -1,6 +1,6 @@
-//! Schedulers balance stores, move leaders off them, gather the Regions of a group, or merge and split Regions. Each one
-//! reads the cluster and starts operators within the limits. A new scheduler needs a row in `cluster/scheduler_name.rs` and a
-//! call in [`Schedulers::run`].
+//! Schedulers balance stores, evict leaders, gather the Regions of a group, or merge and split Regions. Each one reads
+//! the cluster and starts operators within the limits. A new scheduler needs a row in `cluster/scheduler_name.rs`, a call
+//! in [`Schedulers::run`], and an arm in `pd-server/records/src/config/schedulers/table.rs` for its settings.
 
 mod balance_hot_region;
 mod balance_leader;

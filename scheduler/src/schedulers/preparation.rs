@@ -1,4 +1,4 @@
-//! Decides when the balance may start. A new planner does not know all stores and Regions yet.
+//! Delays balancing until a new planner has learned about the stores and Regions.
 
 use crate::cluster::Cluster;
 use crate::explain::Subject;

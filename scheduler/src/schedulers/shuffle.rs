@@ -1,5 +1,5 @@
-//! Moves leaders and replicas and merges Regions without need, so that tests see a cluster in motion. A counter chooses them
-//! in turn, because the planner has no randomness.
+//! Moves leaders and replicas and merges Regions for no reason, so that tests can run against a changing cluster. The
+//! planner has no randomness, so a counter picks them in turn.
 
 use super::merge_regions::merge;
 use super::start::{start_move, start_transfer};

@@ -1,6 +1,6 @@
-//! Spreads the Regions of key ranges evenly over the stores: all the time (`scatter-range-scheduler`), or once per job
-//! (`balance-range-scheduler`). A pass over a range first counts what each store has of it, and then moves what is uneven.
-//! The balance of sizes and leaders leaves these Regions alone. Otherwise it would undo the spread.
+//! Spreads the Regions of key ranges evenly over the stores, either continuously (`scatter-range-scheduler`) or once per
+//! job (`balance-range-scheduler`). A pass first counts how much of the range each store has, and then evens that out.
+//! Size and leader balancing leave these Regions alone, because they would undo the spread.
 
 use std::collections::{BTreeMap, BTreeSet};
 

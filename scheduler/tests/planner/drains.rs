@@ -178,7 +178,7 @@ fn a_repair_that_is_switched_off_holds_up_no_drain() {
     assert!(cluster.region(1).meta.peer_on(StoreId(3)).is_some());
 }
 
-/// One of the two configuration items is enough: the one for surplus replicas, or the one for replicas that are down.
+/// One of the two settings is enough: the one for surplus replicas, or the one for replicas that are down.
 #[test]
 fn a_voter_too_many_that_is_down_goes_for_either_reason() {
     for (extra, down) in [(true, false), (false, true), (false, false)] {

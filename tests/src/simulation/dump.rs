@@ -1,4 +1,4 @@
-//! A copy of a live cluster: the folder that `pd-ctl snapshot dump` writes.
+//! A copy of a live cluster: the directory that `pd-ctl snapshot dump` writes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -91,7 +91,7 @@ struct DumpedPeer {
     is_witness: bool,
 }
 
-/// Adds the stores and Regions of the folder, and sets its rules and settings.
+/// Adds the stores and Regions of the directory, and sets its rules and settings.
 ///
 /// # Errors
 ///

@@ -21,31 +21,31 @@ pub use scenario::Scenario;
 #[derive(Debug, Parser)]
 #[command(name = "simulate")]
 struct SimulateArguments {
-    /// Names of scenarios, or paths of TOML files. By default all
+    /// Scenario names or paths of TOML files [default: all scenarios]
     #[arg(value_name = "CASE")]
     cases: Vec<String>,
     /// Determines the order in which the planner visits equal Regions
     #[arg(long, value_name = "N", default_value_t = 7)]
     seed: u64,
-    /// Start with a copy of a live cluster: the folder that `pd-ctl snapshot dump` writes
-    #[arg(long, value_name = "FOLDER", requires = "cases")]
+    /// Start with a copy of a live cluster: the directory that `pd-ctl snapshot dump` writes
+    #[arg(long, value_name = "DIR", requires = "cases")]
     cluster: Option<PathBuf>,
-    /// Folder for result.json and the plots
-    #[arg(long, value_name = "FOLDER", default_value = "target/simulate")]
+    /// Directory for result.json and the plots
+    #[arg(long, value_name = "DIR", default_value = "target/simulate")]
     output: PathBuf,
 }
 
-/// The folder of the scenarios.
+/// The directory of the scenarios.
 #[must_use]
 pub fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios")
 }
 
-/// The scenarios in the folder, ordered by name.
+/// The scenarios in the directory, ordered by name.
 ///
 /// # Errors
 ///
-/// The folder cannot be read.
+/// The directory cannot be read.
 pub fn all() -> Result<Vec<PathBuf>> {
     let folder = folder();
     let entries = fs::read_dir(&folder).with_context(|| folder.display().to_string())?;

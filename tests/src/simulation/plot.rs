@@ -8,7 +8,7 @@ const WIDTH: f64 = 860.0;
 const HEIGHT: f64 = 220.0;
 /// Space for titles and numbers.
 const MARGIN: f64 = 60.0;
-/// Most points per line.
+/// Maximum number of points per line.
 const POINTS_MAX: usize = 430;
 
 /// Draws one line per store.

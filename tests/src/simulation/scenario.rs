@@ -203,7 +203,7 @@ pub struct RulePlan {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Conditions {
-    /// Most seconds from the last event to the last change.
+    /// Maximum time in seconds from the last event to the last change.
     pub within_s: u64,
     /// Seconds without any change after it. 0: the planner may go on.
     pub quiet_s: u64,
@@ -223,7 +223,7 @@ pub struct Conditions {
     pub witnesses: Option<usize>,
     /// Stores without replicas.
     pub empty: Vec<u64>,
-    /// Most seconds from the last event until these stores are empty.
+    /// Maximum time in seconds from the last event until these stores are empty.
     pub empty_within_s: Option<u64>,
     /// Stores without leaders.
     pub no_leaders: Vec<u64>,
@@ -246,7 +246,7 @@ pub struct Conditions {
     pub transfers: Option<[u64; 2]>,
     /// Fewest and most operators.
     pub operators: Option<[u64; 2]>,
-    /// Most replicas that came back to a store that they had left.
+    /// Maximum number of replicas that came back to a store that they had left.
     pub returned: Option<u64>,
 }
 

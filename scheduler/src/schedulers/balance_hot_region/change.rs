@@ -1,4 +1,4 @@
-//! A change of one hot Region: its leadership moves, or one of its replicas, or it is split.
+//! A change to one hot Region: a leader transfer, the move of a replica, or a split.
 
 use crate::cluster::{Cluster, check_move, may_give_leader, may_lead_hot, may_take_hot};
 use crate::effect::SplitPolicy;

@@ -1,9 +1,9 @@
-//! Plans how stores with too much load get rid of it. A pure function of the cluster.
+//! Plans how overloaded stores shed load, as a pure function of the cluster.
 //!
-//! The plan takes the store that is furthest above the mean, and tries the cheapest changes first: to transfer a
-//! leadership, to exchange two, to split a Region with much load, and to move a replica. Each change counts for the next
-//! ones. A store gets load only while it stays close to the mean, or has no more than the hot store keeps. So no later plan has
-//! to undo a change.
+//! The plan starts with the store that is furthest above the mean, and tries the cheapest changes first: transferring a
+//! leader, swapping two leaders, splitting a very hot Region, and moving a replica. Each change is taken into account for
+//! the following ones. A store receives load only while it stays close to the mean or below the hot store, so no later
+//! plan has to undo a change.
 
 use std::array;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,8 +23,8 @@ const SOURCE_TOLERANCE_MIN: u64 = 1_000;
 const TARGET_TOLERANCE_MIN: u64 = 1_050;
 /// A store is near the mean up to this ratio. This is below the lowest ratio of a hot store.
 const NEAR_RATIO: f64 = 1.05;
-/// A store may get more load than the hot store keeps, up to this ratio to the mean. It must then have less than the hot store had,
-/// by the second part of the mean. So noise cannot move a Region back and forth.
+/// A store may get more load than the hot store keeps, up to this ratio to the mean. It must then have less than the hot
+/// store had, by the second part of the mean. So noise cannot move a Region back and forth.
 const OVERSHOOT_RATIO_MAX: f64 = 1.1;
 const OVERSHOOT_GAIN_MIN: f64 = 0.025;
 /// An exchange must relieve a store by at least this part of the mean.
@@ -112,7 +112,7 @@ fn store_sets(cluster: &Cluster) -> BTreeMap<BTreeSet<StoreId>, BTreeSet<usize>>
 }
 
 /// Stores that exchange load: those without an exclusive label, or those with the same one. Placement rules can place
-/// replicas on the latter, such as learners on the stores of TiFlash.
+/// replicas on the latter, such as learners on TiFlash stores.
 fn groups(cluster: &Cluster) -> Vec<Option<&StoreLabel>> {
     let includes_tiflash = cluster.config.scheduler_settings.hot_balance.includes_tiflash;
     let is_balanced = |label: &&StoreLabel| includes_tiflash || !is_tiflash_label(&label.key, &label.value);

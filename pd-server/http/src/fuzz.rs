@@ -8,7 +8,7 @@ use super::v2::parameters::Parameters;
 use super::{checkers, json_body, members, operators, store_limits, stores};
 
 /// Query strings of v1 and v2.
-fn http_query(data: &[u8]) {
+pub fn http_query(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let query = Query::parse(&text);
     for name in ["limit", "key", "format", ""] {
@@ -27,7 +27,7 @@ fn http_query(data: &[u8]) {
 }
 
 /// JSON bodies. The decoder must agree with `serde_json` on all that it accepts, and may also accept invalid Unicode.
-fn json_body(data: &[u8]) {
+pub fn json_body(data: &[u8]) {
     let read = json_body::parse::<Value>(data);
     match serde_json::from_slice::<Value>(data) {
         Ok(value) => assert_eq!(read.ok(), Some(value)),
@@ -36,7 +36,7 @@ fn json_body(data: &[u8]) {
 }
 
 /// Requests for operators and for pauses.
-fn operator_body(data: &[u8]) {
+pub fn operator_body(data: &[u8]) {
     let _ = checkers::read_delay(data);
     if let Ok(input) = serde_json::from_slice::<Map<String, Value>>(data) {
         let _ = operators::read(&input, true);
@@ -44,7 +44,7 @@ fn operator_body(data: &[u8]) {
 }
 
 /// Limits, weights and labels of stores, and the priority of a member.
-fn store_body(data: &[u8]) {
+pub fn store_body(data: &[u8]) {
     let _ = store_limits::read_limit(data);
     if let Ok((leader, region)) = store_limits::read_weights(data) {
         assert!(leader >= 0.0 && region >= 0.0, "{leader} {region}");
@@ -61,7 +61,7 @@ fn store_body(data: &[u8]) {
 }
 
 /// Parts of a path. Escaped bytes must come back unchanged, except for invalid UTF-8.
-fn path_part(data: &[u8]) {
+pub fn path_part(data: &[u8]) {
     let _ = places("/region/id/{id}/label/{key}", &String::from_utf8_lossy(data));
     let escaped: String = data.iter().map(|byte| format!("%{byte:02x}")).collect();
     assert_eq!(places("/label/{key}", &format!("/label/{escaped}")), [String::from_utf8_lossy(data)]);

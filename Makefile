@@ -21,25 +21,25 @@ BUILD_MESSAGES = $(BUILD_ALL) --quiet --message-format=json
 RUN_TESTS = $(BUILD_MESSAGES) | $(PROGRAMS)/run-tests
 
 .PHONY: help
-help: ## This list
+help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 22
 
 .PHONY: setup
-setup: ## Say what is missing here, and install what the tests need (root on Debian)
+setup: ## Report missing programs, and install those that the tests need (as root on Debian)
 	@scripts/setup
 
 .PHONY: playground
-playground: ## A whole cluster on this machine with a load: ARGS="--seconds 90 --chaos", ARGS="--real DIR", ARGS=--help
+playground: ## Run a local cluster under load: ARGS="--seconds 90 --chaos", ARGS="--real DIR", ARGS=--help
 	@scripts/setup --check
 	@$(BUILD) --bin pd-server --bin store --bin pd-ctl --bin playground
 	@$(PROGRAMS)/playground $(ARGS)
 
 .PHONY: check
-check: lint ## The everyday check: formatting, clippy, and all tests that are quick
+check: lint ## Run the everyday checks: formatting, clippy and the quick tests
 	@$(RUN_TESTS) --quick $(ARGS)
 
 .PHONY: test
-test: build-and-prepare lint ## What CI runs: formatting, clippy, and all tests
+test: build-and-prepare lint ## Run everything that CI runs: formatting, clippy and all tests
 	@$(RUN_TESTS) $(ARGS)
 	$(CARGO) test --workspace --doc --quiet
 
@@ -50,12 +50,12 @@ build-and-prepare: formatted
 	@nice scripts/prepare-tests & built=0; $(BUILD_ALL) || built=$$?; wait $$!; exit $$built
 
 .PHONY: test-real
-test-real: ## Tests with the real TiKV and TiDB: REAL=DIR or REAL=v8.5.3 (from tiup), PD=tikv-pd, T=name
+test-real: ## Test with the real TiKV and TiDB: REAL=DIR or REAL=v8.5.3 (from tiup), PD=tikv-pd, T=name
 	@$(BUILD) --bin pd-server --bin pd-ctl --test real
 	@REAL='$(or $(realpath $(REAL)),$(REAL))' PD='$(PD)' $(CARGO) test --workspace --test real -- --ignored --nocapture --test-threads=1 $(T)
 
 .PHONY: one
-one: ## One test, or all with this text in their name: T=name
+one: ## Run one test, or all tests whose name contains a text: T=name
 	@$(if $(T),,$(error name a test: make one T=name))
 	@$(BUILD_ALL)
 	@$(RUN_TESTS) $(ARGS) -- '$(T)'
@@ -66,7 +66,7 @@ generate: ## Rewrite all generated files
 	@export UPDATE=1; $(RUN_TESTS) ::generated_
 
 .PHONY: lint
-lint: formatted ## Formatting, clippy and the types of the web page, without tests
+lint: formatted ## Check formatting, clippy and the web page, without running Rust tests
 	@cargo clippy --version >/dev/null
 	scripts/lint-ui
 	@$(BUILD_ALL)
@@ -82,21 +82,21 @@ fmt: ## Format everything
 	cargo fmt --all
 
 .PHONY: package
-package: ## A Debian package and a tarball in target/package: BIN_DIR=target/debug packs programs that are built
+package: ## Build a Debian package and a tarball in target/package: BIN_DIR=DIR packs existing programs
 	@scripts/setup --check
 	@BIN_DIR="$(BIN_DIR)" PACKAGE_DIR="$(PACKAGE_DIR)" scripts/package
 
 .PHONY: power-cuts
-power-cuts: ## Cut the power of members and stores at many moments: ARGS="--seed 7 --cuts 2000", ARGS=--help
+power-cuts: ## Simulate power cuts of members and stores: ARGS="--seed 7 --cuts 2000", ARGS=--help
 	@$(BUILD) --bin pd-server --bin store --bin power-cuts
 	@$(PROGRAMS)/power-cuts $(ARGS)
 
 .PHONY: simulate
-simulate: ## Play scenarios with the planner on simulated time: CASE=drain, ARGS=--help
+simulate: ## Run planner scenarios in simulated time: CASE=drain, ARGS=--help
 	@$(BUILD) --bin simulate
 	@$(PROGRAMS)/simulate $(CASE) $(ARGS)
 
 .PHONY: bench
-bench: ## Measure the hot paths; prints a table and writes target/bench.json
+bench: ## Measure the hot paths, print a table and write target/bench.json
 	cargo build --release -p pd-server -p tests --bin pd-server --bin bench
 	@$(TARGET)/release/bench $(ARGS)

@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, Setup};
 /// Start and end of a certificate that is valid, in days from now.
 pub const VALID: [i64; 2] = [-1, 365];
 
-/// A certificate authority, with the folder for its files.
+/// A certificate authority, with the directory for its files.
 pub struct Authority {
     folder: PathBuf,
     issuer: CertifiedIssuer<'static, KeyPair>,

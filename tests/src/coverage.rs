@@ -15,7 +15,7 @@ use crate::pattern::matches;
 use crate::replay::record;
 use crate::replay::served::leads_nowhere;
 
-/// Longest wait for the first answers of all RPCs.
+/// Longest wait for the first responses of all RPCs.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// gRPC status code of "unimplemented".
 const UNIMPLEMENTED: &str = "12";

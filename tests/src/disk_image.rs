@@ -1,4 +1,4 @@
-//! A small disk for one folder: an ext4 image, mounted by a loop device. Needs root.
+//! A small disk for one directory: an ext4 image, mounted by a loop device. Needs root.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};

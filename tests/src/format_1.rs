@@ -1,4 +1,4 @@
-//! Data folders of format 1. `tests/data/format-1.tar.gz` holds the folders of a member and its store. The programs of
+//! Data directories of format 1. `tests/data/format-1.tar.gz` holds the directories of a member and its store. The programs of
 //! commit b0994f7 wrote them and were stopped with SIGTERM.
 
 use std::path::Path;
@@ -15,13 +15,13 @@ const LAST_ID: u64 = 516;
 /// The member connects to this port until the store has registered its new address.
 const STORE_PORT: u16 = 29_016;
 
-/// Unpacks both data folders into the folder of a cluster with one member and one store.
+/// Unpacks both data directories into the directory of a cluster with one member and one store.
 pub fn unpack(cluster: &Path) -> Result<()> {
     ports::hold(STORE_PORT)?;
     unpack_archive("format-1.tar.gz", cluster)
 }
 
-/// Unpacks an archive of `tests/data` into the folder of a cluster.
+/// Unpacks an archive of `tests/data` into the directory of a cluster.
 pub fn unpack_archive(name: &str, cluster: &Path) -> Result<()> {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("data").join(name);
     let unpacked = Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(cluster).status()?;
@@ -29,7 +29,7 @@ pub fn unpack_archive(name: &str, cluster: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Checks that a cluster still has all data of the old folders.
+/// Checks that a cluster still has all data of the old directories.
 pub async fn check(endpoints: &[String]) -> Result<()> {
     let pd = pd_client::Client::connect(endpoints).await?;
     ensure!(pd.cluster_id() == CLUSTER_ID, "cluster {}", pd.cluster_id());
@@ -38,7 +38,7 @@ pub async fn check(endpoints: &[String]) -> Result<()> {
     check_values(endpoints).await
 }
 
-/// Checks that the stores have the keys and values that were written into the old folders.
+/// Checks that the stores have the keys and values that were written into the old directories.
 pub async fn check_values(endpoints: &[String]) -> Result<()> {
     let client = stock_raw_client(endpoints).await?;
     for (key, expected) in values() {

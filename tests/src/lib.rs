@@ -1,4 +1,4 @@
-//! Shared code of tests, the playground and benchmarks: clusters of real processes, and recorded answers of tikv/pd.
+//! Shared code of tests, the playground and benchmarks: clusters of real processes, and recorded responses of tikv/pd.
 
 pub mod bench;
 pub mod certificates;

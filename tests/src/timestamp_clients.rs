@@ -54,7 +54,7 @@ impl TimestampClients {
         Ok(TimestampClients { shared, clients })
     }
 
-    /// Waits until the clients have received `count` further answers in total. Fails if a client has given up.
+    /// Waits until the clients have received `count` further responses in total. Fails if a client has given up.
     pub async fn further(&mut self, count: u64) -> Result<()> {
         let goal = self.shared.answered.load(Ordering::Relaxed) + count;
         let deadline = Instant::now() + TIMEOUT;

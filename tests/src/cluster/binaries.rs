@@ -1,4 +1,4 @@
-//! Finds the programs under test. They must lie in the same target folder and profile as the running program.
+//! Finds the programs under test. They must lie in the same target directory and profile as the running program.
 
 use std::path::PathBuf;
 use std::process::{Command, Output};

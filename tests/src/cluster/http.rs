@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::wait::{TIMEOUT, eventually};
 
-/// Timeout of a whole request, since a stopped process never answers. It is longer than a member itself waits for a
+/// Timeout of a whole request, since a stopped process never responds. It is longer than a member itself waits for a
 /// leader, for the last message of a member that is gone or for a leadership transfer.
 const LIMIT: Duration = Duration::from_secs(30);
 /// Pause before a request is repeated because there is no leader.
@@ -60,7 +60,7 @@ pub async fn expect(method: &str, url: &str, body: &str, status: u16, text: &str
     Ok(())
 }
 
-/// Sends a request that may be executed twice. Repeats it for at most [`TIMEOUT`] while the answer is 503: there is no
+/// Sends a request that may be executed twice. Repeats it for at most [`TIMEOUT`] while the response is 503: there is no
 /// leader, or the result is unknown. On a busy machine the leader can change at any time.
 pub async fn by_leader(method: Method, url: &str, body: &str) -> Result<(StatusCode, String)> {
     let deadline = Instant::now() + TIMEOUT;

@@ -5,7 +5,7 @@ use anyhow::{Context, Result};
 use super::binaries;
 use super::process::{Process, Start};
 
-/// A `pd-server` process with its addresses and data folder.
+/// A `pd-server` process with its addresses and data directory.
 #[derive(Debug)]
 pub struct Member {
     process: Process,

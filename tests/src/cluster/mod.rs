@@ -11,7 +11,7 @@
 //! # }
 //! ```
 //!
-//! All data and logs are in one folder. It is removed at the end, unless [`Setup::keep`] is set or the program panics.
+//! All data and logs are in one directory. It is removed at the end, unless [`Setup::keep`] is set or the program panics.
 //! With [`Setup::of_a_test`] it is removed only if the test calls [`Cluster::passed`]. Dropping the cluster kills every
 //! process. The programs must have been built before, see [`binaries`].
 
@@ -44,11 +44,11 @@ pub struct Setup {
     pub members: usize,
     /// Number of stores. Each has its own process.
     pub stores: usize,
-    /// Folder for data and logs. Without it, a new folder for temporary files.
+    /// Directory for data and logs. Without it, a new directory for temporary files.
     pub folder: Option<PathBuf>,
-    /// Keep the folder at the end.
+    /// Keep the directory at the end.
     pub keep: bool,
-    /// Keep the folder unless [`Cluster::passed`] is called. A test that fails with an error drops its cluster without
+    /// Keep the directory unless [`Cluster::passed`] is called. A test that fails with an error drops its cluster without
     /// a panic, and its logs are needed to find the cause.
     pub of_a_test: bool,
     /// Configuration of every PD member, in TOML.
@@ -119,7 +119,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Chooses ports and folders without starting any process.
+    /// Chooses ports and directories without starting any process.
     pub fn prepare(setup: Setup) -> Result<Cluster> {
         let folder = ClusterFolder::open(&setup)?;
         let mut cluster =
@@ -174,7 +174,7 @@ impl Cluster {
     }
 
     /// Adds a member that will join the group, without starting it. Returns its index. `name` may be that of a removed
-    /// member, because the new member has a separate folder.
+    /// member, because the new member has a separate directory.
     pub fn prepare_joining_member(&mut self, name: &str, urls: &[String]) -> Result<usize> {
         let index = self.members.len();
         let (client, peer) = (self.port("PD", None)?, self.port("PD peers", None)?);
@@ -225,7 +225,7 @@ impl Cluster {
         &mut self.stores
     }
 
-    /// The folder with all data and logs.
+    /// The directory with all data and logs.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
@@ -380,7 +380,7 @@ pub async fn stores_up(client: &Client) -> Result<usize> {
     Ok(up)
 }
 
-/// The folder of a cluster. It is removed or kept when the cluster is dropped.
+/// The directory of a cluster. It is removed or kept when the cluster is dropped.
 #[derive(Debug)]
 struct ClusterFolder {
     path: PathBuf,

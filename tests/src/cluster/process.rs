@@ -10,14 +10,14 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 
-/// Command line of a process, its log and its working folder.
+/// Command line of a process, its log and its working directory.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Start {
     pub program: PathBuf,
     pub arguments: Vec<String>,
     /// File for standard output and standard error. New output is appended.
     pub log: PathBuf,
-    /// Working folder.
+    /// Working directory.
     pub folder: PathBuf,
 }
 

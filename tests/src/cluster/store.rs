@@ -18,7 +18,7 @@ pd-store-heartbeat-tick-interval = \"1s\"
 split-region-check-tick-interval = \"1s\"
 ";
 
-/// A `store` process with its addresses and data folder.
+/// A `store` process with its addresses and data directory.
 #[derive(Debug)]
 pub struct Store {
     process: Process,

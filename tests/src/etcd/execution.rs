@@ -1,4 +1,4 @@
-//! Executes operations of etcd's API in memory. The checks of a history compare the results with the answers of a server.
+//! Executes operations of etcd's API in memory. The checks of a history compare the results with the responses of a server.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ pub struct Execution<'a> {
 }
 
 impl<'a> Execution<'a> {
-    /// Executes an operation at a revision and returns the answer. `None` if the operation does not read or write keys.
+    /// Executes an operation at a revision and returns the response. `None` if the operation does not read or write keys.
     pub fn of(history: &'a History, operation: &Operation, revision: i64) -> Option<(Self, Answer)> {
         let before = history.at(revision);
         let mut execution = Self { history, before, keys: before.clone(), revision, next: revision + 1 };
@@ -134,7 +134,7 @@ impl<'a> Execution<'a> {
         DeleteRangeResponse { header: self.header(), deleted, prev_kvs }
     }
 
-    /// The answer has the header of an inner transaction, which is empty.
+    /// The response has the header of an inner transaction, which is empty.
     fn txn(&mut self, asked: &TxnRequest) -> TxnResponse {
         let succeeded = asked.compare.iter().all(|condition| self.holds(condition));
         let operations = if succeeded { &asked.success } else { &asked.failure };

@@ -1,4 +1,4 @@
-//! Checks answers against the history of the keys. A revision orders all operations, so each answer must be that of a server
+//! Checks answers against the history of the keys. A revision orders all operations, so each response must be that of a server
 //! that executes one operation after the other.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,8 +48,8 @@ impl History {
         self.0.len()
     }
 
-    /// Checks that each answer fits the keys at its revision, and that each revision was written by an operation of its own.
-    /// An operation without an answer can have written one revision or none.
+    /// Checks that each response fits the keys at its revision, and that each revision was written by an operation of its own.
+    /// An operation without a response can have written one revision or none.
     pub fn check(&self, operations: &[Recorded]) -> Result<()> {
         let (mut answered, mut unanswered) = (BTreeSet::new(), Vec::new());
         for recorded in operations {

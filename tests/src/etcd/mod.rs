@@ -1,4 +1,4 @@
-//! Random operations of etcd's API. Their answers are compared with those of a real etcd, or with the history of the keys.
+//! Random operations of etcd's API. Their responses are compared with those of a real etcd, or with the history of the keys.
 
 mod execution;
 mod history;

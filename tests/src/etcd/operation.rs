@@ -1,4 +1,4 @@
-//! Operations and their answers.
+//! Operations and their responses.
 
 use anyhow::{Context, Result};
 use proto::etcdserverpb::kv_client::KvClient;
@@ -26,7 +26,7 @@ pub enum Operation {
     Leases,
 }
 
-/// The answer to an operation.
+/// The response to an operation.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer {
     Range(wire::RangeResponse),
@@ -94,7 +94,7 @@ impl EtcdClient {
         Ok(self.kv().put(asked).await?.into_inner().header.context("a header")?.revision)
     }
 
-    /// Executes an operation. The answer can be a refusal, but not an error of the network.
+    /// Executes an operation. The response can be a rejection, but not an error of the network.
     pub async fn execute(&self, operation: Operation) -> Answer {
         let (mut kv, mut lease) = (self.kv(), self.lease());
         match operation {

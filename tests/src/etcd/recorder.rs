@@ -1,4 +1,4 @@
-//! Records what several clients ask at the same time, and the answers.
+//! Records what several clients ask at the same time, and the responses.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -11,7 +11,7 @@ use super::{Answer, EtcdClient, Operation};
 pub struct Recorded {
     pub operation: Operation,
     pub answer: Answer,
-    /// The newest revision in any answer before the operation began.
+    /// The newest revision in any response before the operation began.
     pub after: i64,
 }
 
@@ -22,12 +22,12 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// The newest revision in any answer.
+    /// The newest revision in any response.
     pub fn newest(&self) -> i64 {
         self.newest.load(Ordering::SeqCst)
     }
 
-    /// Executes an operation. It is recorded once it has an answer, so the caller must not drop the future before.
+    /// Executes an operation. It is recorded once it has a response, so the caller must not drop the future before.
     pub async fn execute(&self, client: &EtcdClient, operation: Operation) -> Answer {
         let after = self.newest();
         let mut answer = client.execute(operation.clone()).await;

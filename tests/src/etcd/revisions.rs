@@ -90,7 +90,7 @@ impl Revisions {
         }
     }
 
-    /// Translates the revisions in an answer from PD to etcd.
+    /// Translates the revisions in a response from PD to etcd.
     pub fn answer(&self, mut answer: Answer) -> Answer {
         match &mut answer {
             Answer::Range(range) => self.found(range),

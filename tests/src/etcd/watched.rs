@@ -28,10 +28,10 @@ const REOPEN_PAUSE: Duration = Duration::from_millis(20);
 /// The events of each watch, by its ID.
 type EventsByWatch = Arc<Mutex<BTreeMap<i64, Vec<Event>>>>;
 
-/// A stream of watches. A task reads its answers.
+/// A stream of watches. A task reads its responses.
 pub struct WatchedKeys {
     requests: mpsc::Sender<WatchRequest>,
-    /// All answers without events.
+    /// All responses without events.
     answers: mpsc::UnboundedReceiver<WatchResponse>,
     events: EventsByWatch,
 }
@@ -64,7 +64,7 @@ impl WatchedKeys {
         Ok(Self { requests, answers, events })
     }
 
-    /// Opens a watch and returns the answer.
+    /// Opens a watch and returns the response.
     pub async fn create(&mut self, asked: WatchCreateRequest) -> Result<WatchResponse> {
         self.ask(RequestUnion::CreateRequest(asked)).await
     }
@@ -83,7 +83,7 @@ impl WatchedKeys {
         self.answer().await
     }
 
-    /// The next answer without events.
+    /// The next response without events.
     pub async fn answer(&mut self) -> Result<WatchResponse> {
         timeout(TIMEOUT, self.answers.recv()).await?.context("the stream of watches has ended")
     }

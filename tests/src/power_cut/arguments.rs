@@ -28,11 +28,11 @@ pub struct PowerCutArguments {
     #[arg(long, value_name = "MODEL", default_value = "strict")]
     names: NameSyncs,
     /// Ignore syncs of these paths, to show that the checks find a missing sync: `store-1/data/*`, `*/` for all
-    /// folders, or `each` for one path after the other
+    /// directories, or `each` for one path after the other
     #[arg(long, value_name = "PATH")]
     ignore: Option<String>,
-    /// Repeat the check on the disks that a failed cut left in this folder
-    #[arg(long, value_name = "FOLDER", conflicts_with_all = ["operation", "ignore"])]
+    /// Repeat the check on the disks that a failed cut left in this directory
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["operation", "ignore"])]
     repeat: Option<PathBuf>,
 }
 

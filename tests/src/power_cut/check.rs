@@ -12,7 +12,7 @@ use super::machine::{Machine, ProcessRole};
 use crate::cluster::{HeldRegion, Process, TIMEOUT, eventually, http};
 use crate::writes::{again, stock_raw_client};
 
-/// Timeout of all checks after one cut, which usually take some seconds. A Region that cannot start never answers.
+/// Timeout of all checks after one cut, which usually take some seconds. A Region that cannot start never responds.
 const CHECK_MAX: Duration = Duration::from_secs(90);
 /// Interval at which the processes are checked for an unexpected end.
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);

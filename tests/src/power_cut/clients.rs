@@ -1,4 +1,4 @@
-//! Clients that run while an operation is recorded. They record every acknowledged write and every answer.
+//! Clients that run while an operation is recorded. They record every acknowledged write and every response.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,7 +111,7 @@ pub async fn connect(endpoints: &[String]) -> Result<Client> {
     Client::connect_with(endpoints, options).await.context("connecting to PD")
 }
 
-/// Repeatedly requests timestamps and IDs, reads members and Regions, and records the answers. Runs until it is
+/// Repeatedly requests timestamps and IDs, reads members and Regions, and records the responses. Runs until it is
 /// dropped. Errors are normal here, because processes start and end.
 pub async fn observe(ledger: Arc<FactLedger>, endpoints: Vec<String>, stores: Vec<String>) {
     let options = Options { call_timeout: OBSERVE_MAX, ..Options::default() };

@@ -1,4 +1,4 @@
-//! Reads disk images from folders, writes them there, and compares them.
+//! Reads disk images from directories, writes them there, and compares them.
 
 use std::fs::{self, File};
 use std::io::{Seek, SeekFrom, Write};
@@ -36,7 +36,7 @@ fn add(image: &mut Image, root: &Path, path: &Path) -> Result<()> {
 /// Writes an image below `root`.
 pub fn write(root: &Path, image: &Image) -> Result<()> {
     fs::create_dir_all(root)?;
-    // The map is sorted, so a folder comes before its entries.
+    // The map is sorted, so a directory comes before its entries.
     for (path, content) in image {
         let place = root.join(path);
         match content {

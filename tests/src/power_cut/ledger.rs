@@ -43,7 +43,7 @@ pub enum Fact {
     RemovalBegun(String),
     /// A store reported a Region: ID, version and `conf_ver`.
     Region(u64, u64, u64),
-    /// The processes started on the data folders of [`crate::format_1`].
+    /// The processes started on the data directories of [`crate::format_1`].
     Format1,
 }
 

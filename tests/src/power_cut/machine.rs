@@ -9,7 +9,7 @@ use super::disk::Image;
 use super::image;
 use crate::cluster::{Member, Process, Start, Store};
 
-/// One process with its data folder.
+/// One process with its data directory.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Machine {
     pub name: String,
@@ -42,17 +42,17 @@ impl Machine {
         Machine { name, role, start: store.process_mut().start_mut().clone(), data }
     }
 
-    /// The parent of the data folder.
+    /// The parent of the data directory.
     pub fn root(&self) -> Result<&Path> {
         self.data.parent().context("the data folder is the root")
     }
 
-    /// Reads the data folder. Paths in the image begin with the name of that folder.
+    /// Reads the data directory. Paths in the image begin with the name of that directory.
     pub fn image(&self) -> Result<Image> {
         image::read(self.root()?, Path::new(self.data.file_name().context("the data folder has no name")?))
     }
 
-    /// Replaces the data folder with an image, and removes the log.
+    /// Replaces the data directory with an image, and removes the log.
     pub fn restore(&self, image: &Image) -> Result<()> {
         for path in [&self.data, &self.start.log] {
             let removed =

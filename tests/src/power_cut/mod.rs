@@ -42,9 +42,9 @@ type Micros = u64;
 
 /// Operations that run in parallel. Their processes mostly wait for elections, heartbeats and each other.
 const SIDE_BY_SIDE: usize = 4;
-/// A folder in memory, where syncs cost nothing. The model does not depend on real syncs.
+/// A directory in memory, where syncs cost nothing. The model does not depend on real syncs.
 const MEMORY: &str = "/dev/shm";
-/// Free space that the folder in memory must have, in bytes.
+/// Free space that the directory in memory must have, in bytes.
 const MEMORY_FREE_MIN: u64 = 4 << 30;
 
 /// Records the operations and simulates the planned power cuts. `plans` receives an operation and the paths that it
@@ -84,7 +84,7 @@ pub fn cut_power(
         .flatten()
         .collect();
     reports.sort_by_key(|report| report.operation);
-    // The folder is not needed for failures that `--ignore` caused on purpose.
+    // The directory is not needed for failures that `--ignore` caused on purpose.
     if reports.iter().all(|report| report.failures.is_empty() || report.ignored.is_some()) {
         std::fs::remove_dir_all(&folder)?;
     }
@@ -105,7 +105,7 @@ async fn one(
     Ok(reports)
 }
 
-/// Creates a folder, in memory if there is enough space.
+/// Creates a directory, in memory if there is enough space.
 fn folder() -> Result<PathBuf> {
     let memory = Path::new(MEMORY);
     let free = rustix::fs::statvfs(memory).map_or(0, |found| found.f_bavail * found.f_frsize);

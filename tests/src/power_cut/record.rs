@@ -34,7 +34,7 @@ pub struct Recording {
 }
 
 impl Recording {
-    /// Every file and folder that was synced, named as in [`Plan::ignored`](super::CutPlan).
+    /// Every file and directory that was synced, named as in [`Plan::ignored`](super::CutPlan).
     #[must_use]
     pub fn synced(&self) -> BTreeSet<String> {
         let events = self.machines.iter().flat_map(|(_, events)| events);

@@ -68,7 +68,7 @@ pub struct Failure {
     /// Number of the cut within its operation.
     pub cut: usize,
     pub reason: String,
-    /// Folder with the disks as the cut left them.
+    /// Directory with the disks as the cut left them.
     pub folder: PathBuf,
 }
 
@@ -89,11 +89,11 @@ pub struct Kept {
 /// Name of the file with a [`Kept`] cut.
 const KEPT: &str = "cut.json";
 
-/// Simulates the planned power cuts. `folder` is the folder of the recording.
+/// Simulates the planned power cuts. `folder` is the directory of the recording.
 ///
 /// # Errors
 ///
-/// If the recording contradicts itself or a folder cannot be written. Lost data is not an error but a failure in the
+/// If the recording contradicts itself or a directory cannot be written. Lost data is not an error but a failure in the
 /// report.
 pub async fn run(
     operation: CutOperation,

@@ -21,7 +21,7 @@ pub enum Form {
     Indented(usize),
 }
 
-/// A parsed answer.
+/// A parsed response.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RecordedAnswer {
     pub form: Form,
@@ -109,7 +109,7 @@ impl RecordedAnswer {
         self
     }
 
-    /// Formats the answer as text again.
+    /// Formats the response as text again.
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = match (&self.value, self.form) {
@@ -122,7 +122,7 @@ impl RecordedAnswer {
         text
     }
 
-    /// Reduces the answer to field names and types.
+    /// Reduces the response to field names and types.
     #[must_use]
     pub fn shape(mut self) -> RecordedAnswer {
         shape_value(&mut self.value);
@@ -130,7 +130,7 @@ impl RecordedAnswer {
     }
 }
 
-/// Describes each difference of two answers in one line.
+/// Describes each difference of two responses in one line.
 #[must_use]
 pub fn differences(recorded: &RecordedAnswer, ours: &RecordedAnswer) -> Vec<String> {
     let mut found = Vec::new();
@@ -144,7 +144,7 @@ pub fn differences(recorded: &RecordedAnswer, ours: &RecordedAnswer) -> Vec<Stri
     found
 }
 
-/// Limit of reported differences per answer.
+/// Limit of reported differences per response.
 const SHOWN_MAX: usize = 8;
 
 fn compare(path: &str, recorded: Option<&Value>, ours: Option<&Value>, found: &mut Vec<String>) {

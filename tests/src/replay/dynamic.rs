@@ -112,7 +112,7 @@ impl Connection {
     ///
     /// # Errors
     ///
-    /// Returns the status of the server, or `DeadlineExceeded` if there is no answer within the timeout.
+    /// Returns the status of the server, or `DeadlineExceeded` if there is no response within the timeout.
     pub async fn ask(&self, rpc: &Rpc, request: DynamicMessage) -> Result<DynamicMessage, Status> {
         let mut client = Grpc::new(self.channel.clone()).max_decoding_message_size(usize::MAX);
         let call = async {
@@ -124,7 +124,7 @@ impl Connection {
         answer.map_err(|_| Status::deadline_exceeded("no answer in time"))?.map(tonic::Response::into_inner)
     }
 
-    /// Sends a unary request in JSON and returns the answer in JSON. An error status becomes an error that names the
+    /// Sends a unary request in JSON and returns the response in JSON. An error status becomes an error that names the
     /// RPC.
     pub async fn ask_json(&self, name: &str, request: &Value) -> Result<Value> {
         let rpc = self.wire.rpc(name)?;

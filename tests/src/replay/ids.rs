@@ -1,6 +1,6 @@
 //! Finds the IDs of stores, Regions and peers in recorded messages by type and field, and shifts them.
 //!
-//! A replay with all IDs shifted by a constant reveals answers that are right only by chance, because an ID equals
+//! A replay with all IDs shifted by a constant reveals responses that are right only by chance, because an ID equals
 //! another ID, a count or a default.
 
 use prost_reflect::{DynamicMessage, ReflectMessage, Value};

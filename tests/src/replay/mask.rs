@@ -1,4 +1,4 @@
-//! Masks the values in which two correct servers differ, before answers are compared.
+//! Masks the values in which two correct servers differ, before responses are compared.
 
 use serde_json::{Map, Value};
 
@@ -112,7 +112,7 @@ impl Mask {
     }
 }
 
-/// Whether a heartbeat answer is only a keepalive.
+/// Whether a heartbeat response is only a keepalive.
 fn is_bare_header(answer: &Value) -> bool {
     let has_error = answer.get("header").is_some_and(|header| header.get("error").is_some());
     answer.as_object().is_some_and(|fields| fields.keys().all(|name| name == "header")) && !has_error

@@ -1,7 +1,7 @@
-//! Replays recorded requests to tikv/pd on this project's server, and compares the answers.
+//! Replays recorded requests to tikv/pd on this project's server, and compares the responses.
 //!
 //! The recordings (`tests/data`) are JSON. Compiled descriptors convert them to messages, which travel over a real
-//! connection, and the answers are converted back to JSON. So one comparison works for every RPC.
+//! connection, and the responses are converted back to JSON. So one comparison works for every RPC.
 //!
 //! - [`record`] reads the recordings, and [`served`] says which rows are replayed.
 //! - [`server`] starts the member under test, and [`feed`] puts the recorded cluster into it.

@@ -1,7 +1,7 @@
-//! Lists which lists in an answer have no order in tikv/pd, depending on the request. All other lists are compared in
+//! Lists which lists in a response have no order in tikv/pd, depending on the request. All other lists are compared in
 //! order, so that a reversed ranking is found.
 
-/// The lists of one answer that come from Go maps, as field names joined with dots. The empty string is the answer
+/// The lists of one response that come from Go maps, as field names joined with dots. The empty string is the response
 /// itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unordered(&'static [&'static str]);
@@ -38,7 +38,7 @@ const PDCTL: [(&str, Unordered); 7] = [
 ];
 
 impl Unordered {
-    /// For the answer to a path.
+    /// For the response to a path.
     #[must_use]
     pub fn http(path: &str) -> Unordered {
         first(&HTTP, path)
@@ -73,7 +73,7 @@ mod tests {
         !differences(&masked(recorded), &masked(other)).is_empty()
     }
 
-    /// Returns the answer with the list of this name reversed. An empty name means that the answer itself is the list.
+    /// Returns the response with the list of this name reversed. An empty name means that the response itself is the list.
     fn turned(body: &str, list: &str) -> String {
         let mut answer = RecordedAnswer::read(body);
         let items = if list.is_empty() { Some(&mut answer.value) } else { answer.value.get_mut(list) };

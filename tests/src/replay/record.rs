@@ -52,11 +52,11 @@ pub struct Outcome {
     /// Message of the gRPC status.
     #[serde(default)]
     pub details: String,
-    /// The answers as protobuf JSON.
+    /// The responses as protobuf JSON.
     pub answers: Vec<Value>,
 }
 
-/// A row of `grpc-differences.jsonl`: this project's answer that differs from tikv/pd on purpose, with the reason.
+/// A row of `grpc-differences.jsonl`: this project's response that differs from tikv/pd on purpose, with the reason.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Difference {
     /// Number of the row in `grpc.jsonl`.
@@ -67,7 +67,7 @@ pub struct Difference {
     pub why: String,
 }
 
-/// A row of `http.jsonl`: a request and its answer.
+/// A row of `http.jsonl`: a request and its response.
 #[derive(Debug, Clone, Deserialize)]
 pub struct HttpRow {
     /// Number of the row.
@@ -76,7 +76,7 @@ pub struct HttpRow {
     pub ask: String,
     #[serde(flatten)]
     pub answer: HttpAnswer,
-    /// False if the answer differs from run to run in more than times and IDs.
+    /// False if the response differs from run to run in more than times and IDs.
     pub stable: bool,
 }
 
@@ -98,12 +98,12 @@ impl HttpRow {
     }
 }
 
-/// An answer that differs from `http.jsonl` on purpose.
+/// A response that differs from `http.jsonl` on purpose.
 #[derive(Debug, Clone, Deserialize)]
 pub struct HttpDifference {
     /// Number of the row.
     pub n: u32,
-    /// This project's answer.
+    /// This project's response.
     #[serde(flatten)]
     pub answer: HttpAnswer,
     pub why: String,

@@ -1,5 +1,5 @@
 //! Selects the recorded rows that are replayed: those whose calls this project supports. The other rows are listed with
-//! a reason. They are sent as well, and must get the answer of an unknown route.
+//! a reason. They are sent as well, and must get the response of an unknown route.
 
 use anyhow::{Result, ensure};
 use serde::Deserialize;
@@ -134,7 +134,7 @@ impl Row {
     }
 }
 
-/// Whether this is the answer for an unknown route. It has a text of tikv/pd, or below `/pd/api/v2` an error of this
+/// Whether this is the response for an unknown route. It has a text of tikv/pd, or below `/pd/api/v2` an error of this
 /// project.
 #[must_use]
 pub fn leads_nowhere(status: u16, body: &[u8]) -> bool {

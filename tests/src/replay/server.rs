@@ -27,7 +27,7 @@ pub struct Server {
     client_port: u16,
     peer_port: u16,
     passed: bool,
-    // The last field, so that the process is killed before its folder is removed.
+    // The last field, so that the process is killed before its directory is removed.
     folder: TempDir,
 }
 
@@ -101,7 +101,7 @@ impl Server {
         Connection::open(wire, &self.address()).await
     }
 
-    /// Returns the cluster ID in the answers of `pd1`.
+    /// Returns the cluster ID in the responses of `pd1`.
     pub async fn cluster_id(&self) -> Result<u64> {
         let connection = self.connect(&Wire::compiled()?).await?;
         let members = connection.ask_json("pdpb.PD/GetMembers", &json!({})).await?;

@@ -1,4 +1,4 @@
-//! The part of etcd's API that a take-over uses: ranges, transactions that compare revisions, and the end of a lease.
+//! The part of etcd's API that a takeover uses: ranges, transactions that compare revisions, and the end of a lease.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;

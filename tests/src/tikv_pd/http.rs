@@ -1,4 +1,4 @@
-//! The routes of tikv/pd's HTTP API that a take-over uses.
+//! The routes of tikv/pd's HTTP API that a takeover uses.
 
 use axum::Router;
 use axum::extract::{RawQuery, State};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::Shared;
 
-/// Most Regions in one answer. tikv/pd allows 10,240, and here a take-over needs several requests.
+/// Most Regions in one response. tikv/pd allows 10,240, and here a takeover needs several requests.
 const LIMIT_MAX: usize = 8;
 
 pub fn routes(shared: Shared) -> Router {
@@ -33,7 +33,7 @@ async fn count(State(shared): State<Shared>) -> Result<String, (StatusCode, Stri
     Ok(json!({"count": state.regions.len()}).to_string())
 }
 
-/// The body has the form of the recorded answers.
+/// The body has the form of the recorded responses.
 async fn regions(
     State(shared): State<Shared>,
     RawQuery(query): RawQuery,

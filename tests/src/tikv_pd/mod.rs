@@ -1,5 +1,5 @@
 //! A small tikv/pd with one member, for tests that take its cluster over. It is not the original program. Its first records
-//! are those of the recorded tikv/pd, and it follows tikv/pd in what matters for a take-over:
+//! are those of the recorded tikv/pd, and it follows tikv/pd in what matters for a takeover:
 //!
 //! - It reserves IDs by transactions that compare the record of the leader with its own. Like version 8.5, it does not do so
 //!   for timestamps.

@@ -1,4 +1,4 @@
-//! Checks that the Kubernetes manifests fit together. Every name, port and folder in the command lines must exist.
+//! Checks that the Kubernetes manifests fit together. Every name, port and directory in the command lines must exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -173,7 +173,7 @@ fn check_probes(container: &Value, ports: &BTreeMap<String, u16>, asked: u16) ->
     Ok(())
 }
 
-/// Checks that the data folder is on a volume of the set.
+/// Checks that the data directory is on a volume of the set.
 fn check_folder(spec: &Value, container: &Value, folder: &str) -> Result<()> {
     let claims = spec["volumeClaimTemplates"].as_sequence().context("volumeClaimTemplates")?;
     let mounts = container["volumeMounts"].as_sequence().context("volumeMounts")?;

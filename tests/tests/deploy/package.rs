@@ -222,7 +222,7 @@ fn cargo_installs_the_programs_from_a_clone() -> Result<()> {
     let installed = folder.path().join("installed");
     let mut cargo = Command::new("cargo");
     cargo.args(["install", "--locked", "--debug", "--git", &format!("file://{}", clone.display())]);
-    // All three programs use this folder, and it is kept for the next run.
+    // All three programs use this directory, and it is kept for the next run.
     cargo.env("CARGO_TARGET_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).join("install"));
     run(cargo.arg("--root").arg(&installed).args(["pd-server", "pd-client", "store"]))?;
     for program in PROGRAMS {
@@ -253,7 +253,7 @@ impl Package {
     }
 }
 
-/// A folder that dpkg uses as the root of a machine.
+/// A directory that dpkg uses as the root of a machine.
 struct Root {
     folder: PathBuf,
 }

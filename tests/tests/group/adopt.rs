@@ -18,7 +18,7 @@ use tests::writes::{WritePlan, Writers};
 
 const STORES: usize = 4;
 const LOAD: WritePlan = WritePlan { writers: 4, keys_each: 400, value_size: 512 };
-/// Regions before the take-over. The load creates more.
+/// Regions before the takeover. The load creates more.
 const REGIONS: usize = 4;
 const CLIENTS: usize = 4;
 
@@ -128,7 +128,7 @@ async fn everything_goes_along_and_only_once() -> Result<()> {
     let old = TikvPd::start()?;
     old.fail_reads_after_its_stop(2);
     old.know_recorded_cluster()?;
-    // More records than one answer has.
+    // More records than one response has.
     for n in 0..250 {
         old.put(&format!("/tidb/stats/{n}"), "kept", 0);
     }
@@ -181,7 +181,7 @@ async fn everything_goes_along_and_only_once() -> Result<()> {
     cluster.wait_for_pd_leader().await?;
     ensure!(cluster.client().await?.alloc_id().await? > id, "the old records came back");
 
-    // Another member, or this one with an empty folder, must not begin a second group.
+    // Another member, or this one with an empty directory, must not begin a second group.
     let mut second = new_member(Setup::of_a_test(1, 0), &old)?;
     let said = refusal(second.member(0).process_mut())?;
     ensure!(said.contains(&format!("start this member with --join {url}")), "{said}");

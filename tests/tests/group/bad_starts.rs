@@ -1,4 +1,4 @@
-//! Invalid starts of the programs. They must end at once, name the error and a solution, and leave the data folder
+//! Invalid starts of the programs. They must end at once, name the error and a solution, and leave the data directory
 //! unchanged.
 
 use std::collections::BTreeMap;
@@ -14,9 +14,9 @@ use pd_client::Client;
 use rustix::process::{Pid, Signal, kill_process};
 use tests::cluster::{Cluster, Member, Setup, TIMEOUT, binaries, eventually, http, ports};
 
-/// Exit code if a data folder is refused for good.
+/// Exit code if a data directory is refused for good.
 const EXIT_NO_RESTART: i32 = 78;
-/// A folder that nobody can create, not even root.
+/// A directory that nobody can create, not even root.
 const READ_ONLY: &str = "/sys/read-only";
 
 #[test]
@@ -166,7 +166,7 @@ fn a_folder_that_cannot_be_written_is_named() -> Result<()> {
     refuses(&binaries::store()?, &own, folder.path(), &[READ_ONLY])
 }
 
-/// The folder exists and is readable, but not writable. Root can write everywhere, so root starts a copy of the program
+/// The directory exists and is readable, but not writable. Root can write everywhere, so root starts a copy of the program
 /// as another user.
 #[test]
 fn a_folder_without_the_right_to_write_is_named() -> Result<()> {
@@ -207,7 +207,7 @@ async fn folders_in_use_or_of_others_are_refused() -> Result<()> {
     let pd_data = cluster.members()[0].data().to_path_buf();
     let store_data = cluster.stores()[0].data().to_path_buf();
 
-    // Another process already uses the folder.
+    // Another process already uses the directory.
     let name = cluster.members()[0].name().to_string();
     let (pd, store) = (binaries::pd_server()?, binaries::store()?);
     refuses(&pd, &pd_arguments(&name, &pd_data)?, &folder, &[&pd_data.to_string_lossy(), "in use"])?;
@@ -219,7 +219,7 @@ async fn folders_in_use_or_of_others_are_refused() -> Result<()> {
         &[&store_data.to_string_lossy(), "in use"],
     )?;
 
-    // The folder belongs to a member with another name.
+    // The directory belongs to a member with another name.
     cluster.member(0).kill()?;
     let before = files(&pd_data)?;
     refuses(&pd, &pd_arguments("other", &pd_data)?, &folder, &[&name, "other"])?;
@@ -269,7 +269,7 @@ async fn a_member_with_the_folder_of_another_cluster_is_refused_by_the_others() 
         other.member(index).kill()?;
     }
 
-    // The member starts at its own addresses, but with the folder of the other group's member of the same name.
+    // The member starts at its own addresses, but with the directory of the other group's member of the same name.
     cluster.member(STRAY).kill()?;
     let own = cluster.members()[STRAY].data().to_string_lossy().into_owned();
     let foreign = other.members()[STRAY].data().to_string_lossy().into_owned();
@@ -301,7 +301,7 @@ async fn a_member_with_the_folder_of_another_cluster_is_refused_by_the_others() 
         ensure!(stray.cluster_id() == ours || given.is_err(), "the stray member gives {given:?}");
     }
 
-    // With its own folder, the member belongs to the group again. The group needs it for a majority when another member
+    // With its own directory, the member belongs to the group again. The group needs it for a majority when another member
     // is killed.
     cluster.member(STRAY).kill()?;
     change_argument(&mut cluster, STRAY, &foreign, &own);
@@ -382,7 +382,7 @@ fn finish(command: &mut Command) -> Result<Output> {
     Ok(child.wait_with_output()?)
 }
 
-/// Lists all files below a folder with their lengths.
+/// Lists all files below a directory with their lengths.
 fn files(folder: &Path) -> Result<BTreeMap<PathBuf, u64>> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(folder)? {

@@ -17,7 +17,7 @@ use tests::replay::tidb::members::Members;
 async fn folders_of_format_1_open_whole() -> Result<()> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(1, 1))?;
     format_1::unpack(cluster.folder())?;
-    // The second start reads the folders that the first one has converted.
+    // The second start reads the directories that the first one has converted.
     for start in 0..2 {
         cluster.start_members()?;
         cluster.wait_for_pd_leader().await?;
@@ -32,12 +32,12 @@ async fn folders_of_format_1_open_whole() -> Result<()> {
     cluster.passed()
 }
 
-/// The programs of commit b0994f7 wrote the folders of three members and three stores, and were ended with SIGKILL. For
+/// The programs of commit b0994f7 wrote the directories of three members and three stores, and were ended with SIGKILL. For
 /// their last start, the clock of the members was 100 years ahead. So only the stored bound keeps timestamps rising.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_group_of_format_1_opens_whole() -> Result<()> {
     let mut setup = Setup::of_a_test(3, 3);
-    // The folders contain these addresses. No other test uses them.
+    // The directories contain these addresses. No other test uses them.
     setup.preferred = Some(PreferredPorts { pd: 20_810, store: 20_820, status: 20_830 });
     let mut cluster = Cluster::prepare(setup)?;
     ensure!(cluster.replaced_ports().is_empty(), "{:?}", cluster.replaced_ports());

@@ -25,7 +25,7 @@ fn recover(file: &Path, stores: &[String], more: &[&str]) -> Result<Output> {
     run_pd_ctl(&words)
 }
 
-/// Puts the file into the new data folder of the member.
+/// Puts the file into the new data directory of the member.
 fn restore(file: &Path, cluster: &Cluster) -> Result<()> {
     let (file, data) = (file.to_str().context("a path")?, cluster.members()[0].data());
     let done = run_pd_ctl(&["snapshot", "restore", file, "--data-dir", data.to_str().context("a path")?])?;

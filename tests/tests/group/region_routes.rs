@@ -31,11 +31,11 @@ const REAL_REGIONS: usize = 400;
 /// Regions that are placed by hand. Each is then split into the same number of parts, so PD has nothing to balance.
 const PLACED: usize = 8;
 /// TiKV's intervals, 2 s and 10 s. The Raft groups of `store` do not hibernate, and their messages would take much of
-/// the processor time with the shorter intervals that `store` has by default.
+/// the CPU time with the shorter intervals that `store` has by default.
 const RAFT_INTERVALS: &str = "raft-heartbeat-ticks = 20\nraft-election-timeout-ticks = 100\n";
 /// Checks that would be wrong after a kill of PD.
 const FALSE_ALARMS: [&str; 2] = ["KEYS_UNROUTABLE", "REGION_SILENT"];
-/// Regions per answer.
+/// Regions per response.
 const AT_ONCE: u32 = 10_000;
 
 /// The Regions of these stores never send a second heartbeat, like hibernated Regions.
@@ -127,7 +127,7 @@ async fn place_evenly(cluster: &Cluster, url: &str) -> Result<()> {
                 continue;
             }
             misplaced += 1;
-            // PD refuses this while the operator of an earlier request runs.
+            // PD rejects this while the operator of an earlier request runs.
             let order = json!({
                 "name": "transfer-region", "region_id": route.region.id, "to_store_ids": wanted,
                 "peer_roles": ["leader", "follower", "follower"],
@@ -161,7 +161,7 @@ async fn followers_answer_lookups_and_never_go_back() -> Result<()> {
                     anyhow::bail!("no answer from {url}")
                 };
                 let version = region.region_epoch.unwrap_or_default().version;
-                // An older answer ends the test, because it would not be the same after the next attempt.
+                // An older response ends the test, because it would not be the same after the next attempt.
                 let before = newest.fetch_max(version, Ordering::SeqCst);
                 assert!(version >= before, "{url} went back from {before} to {version}");
                 ensure!(region.start_key == key.as_slice(), "{region:?}");
@@ -185,7 +185,7 @@ async fn connect(url: &str) -> Result<(PdClient<Channel>, Option<pdpb::RequestHe
     Ok((pd, Some(pdpb::RequestHeader { cluster_id, ..Default::default() })))
 }
 
-/// Looks up a key at one member, as a client that accepts the answer of a follower.
+/// Looks up a key at one member, as a client that accepts the response of a follower.
 async fn ask_follower(url: &str, key: &[u8]) -> Result<metapb::Region> {
     let (mut pd, header) = connect(url).await?;
     let region_key = key.to_vec().into();

@@ -1,4 +1,4 @@
-//! Habits of tikv/pd's operators: their configuration files, command lines and data folders. If PD refuses something,
+//! Habits of tikv/pd's operators: their configuration files, command lines and data directories. If PD rejects something,
 //! the test follows its advice until the problem is solved.
 
 use std::io::Read;
@@ -171,7 +171,7 @@ async fn a_container_with_a_new_host_name_keeps_its_member() -> Result<()> {
     ensure!(http::get_json(&members).await?["members"] == before, "it became another member");
     pd.stop()?;
 
-    // An explicit name that differs from the one in the folder is refused. The suggested name works.
+    // An explicit name that differs from the one in the directory is refused. The suggested name works.
     pd.arguments().extend(["--name".into(), "other".into()]);
     let said = pd.refuses()?;
     ensure!(said.contains("start with --name pd-old-host"), "{said}");
@@ -214,7 +214,7 @@ async fn the_cluster_of_a_tikv_pd_is_taken_over() -> Result<()> {
         ensure!(client.get_timestamp().await?.physical_ms >= 4_102_444_800_000, "timestamps went back");
         let ahead = pd.check("TIMESTAMPS_AHEAD").await?.context("the status tells")?;
         ensure!(
-            ahead["summary"].as_str().is_some_and(|reported| reported.contains("until 2100-01-01T")),
+            ahead["summary"].as_str().is_some_and(|reported| reported.contains("catches up at 2100-01-01T")),
             "{ahead}"
         );
         let config = http::get_json(&format!("{}/pd/api/v1/config/replicate", pd.url)).await?;
@@ -247,7 +247,7 @@ async fn a_member_alone_asks_only_about_a_clock_that_contradicts_its_files() -> 
     pd.stop()
 }
 
-/// Sets the modification time of all files in a folder.
+/// Sets the modification time of all files in a directory.
 fn date(folder: &Path, time: std::time::SystemTime) -> Result<()> {
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();

@@ -172,7 +172,7 @@ fn body() -> impl Strategy<Value = Vec<u8>> {
 
 /// Number of requests. The seed is fixed, so each run sends the same ones.
 const CASES: u32 = 1_500;
-/// Errors for which the recorded tikv/pd answers with status 500.
+/// Errors for which the recorded tikv/pd responds with status 500.
 const RECORDED_500: [&str; 4] =
     ["strconv.Atoi", "ErrInvalidStoreID", "ErrKeyspaceNotFound", "illegal keyspace name"];
 

@@ -135,7 +135,7 @@ async fn a_read_waits_for_the_next_leader_and_a_write_says_what_is_known() -> Re
     }
     ensure!(read.context("no read was answered by the next leader")?.is_object(), "the section");
 
-    // Leadership is transferred through a third member, which may see the change before the answer arrives.
+    // Leadership is transferred through a third member, which may see the change before the response arrives.
     for _ in 0..STOPS_MAX {
         let leader = cluster.wait_for_pd_leader().await?;
         let (transferee, url) = ((leader + 1) % 3, cluster.members()[(leader + 2) % 3].client_url());
@@ -189,7 +189,7 @@ async fn invalid_requests_get_the_error_of_their_route(urls: &[String]) -> Resul
     Ok(())
 }
 
-/// Sends chunks, and then their end or garbage. Returns the status line and the body of the answer.
+/// Sends chunks, and then their end or garbage. Returns the status line and the body of the response.
 async fn post_chunked(url: &str, chunks: &[&[u8]], ends: bool) -> Result<(String, String)> {
     let address = without_scheme(url);
     let mut socket = TcpStream::connect(address).await?;

@@ -20,7 +20,7 @@ use tonic::Code;
 
 /// Number of random messages for all RPCs together. The seed is fixed.
 const CASES: u32 = 600;
-/// Longest wait for the end of an answer. A watch never ends, and its beginning is enough.
+/// Longest wait for the end of a response. A watch never ends, and its beginning is enough.
 const REST: Duration = Duration::from_millis(50);
 
 /// Region 105 has the keys from `A` to `B`, and Region 106 those from `B` to `C`. Both have the version 60.

@@ -1,4 +1,4 @@
-//! Thousands of random operations of etcd's API go to a real etcd and to PD. All answers and events must be the same, except
+//! Thousands of random operations of etcd's API go to a real etcd and to PD. All responses and events must be the same, except
 //! for the differences in [`DIFFERENCES`]. `SEED=8` tries others.
 //!
 //! etcd's program comes from the Debian package etcd-server. Without it, the test is skipped with a message. With `CI=true`,

@@ -1,5 +1,5 @@
 //! Requests that a follower forwards to the leader because clients set `pd-forwarded-host`, and lookups of many Regions
-//! in one message. The answers must be the same as those of single requests to the leader.
+//! in one message. The responses must be the same as those of single requests to the leader.
 
 use std::time::Duration;
 
@@ -28,12 +28,12 @@ const REGIONS: usize = 5;
 /// Clients must see the end of a stream at once, not only after their own timeout.
 const ENDS_WITHIN: Duration = Duration::from_secs(20);
 
-/// Requests that a client sends through a follower without reading the answers. Each answer has half a MiB. Together
+/// Requests that a client sends through a follower without reading the responses. Each response has half a MiB. Together
 /// they have several times the memory that the leader keeps for one connection.
 const UNREAD: usize = 128;
 
-/// A client that does not read its forwarded answers must not block other clients on the same follower, not even those
-/// that need memory for large answers.
+/// A client that does not read its forwarded responses must not block other clients on the same follower, not even those
+/// that need memory for large responses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_does_not_read_delays_no_other_forwarded_call() -> Result<()> {
     let cluster = Cluster::start(Setup::of_a_test(3, 0)).await?;
@@ -118,7 +118,7 @@ async fn all_kinds_of_calls(cluster: &Cluster, leader: usize) -> Result<Passed> 
     let cluster_id = cluster.client().await?.cluster_id();
     let header = || Some(RequestHeader { cluster_id, ..Default::default() });
 
-    // Without the metadata, a follower refuses the request. With a wrong address, it says what is wrong.
+    // Without the metadata, a follower rejects the request. With a wrong address, it says what is wrong.
     let mut pd = PdClient::new(channel(&follower_url).await?).max_decoding_message_size(usize::MAX);
     let scan = || ScanRegionsRequest { header: header(), ..Default::default() };
     let refused = pd.scan_regions(scan()).await.err().context("a follower does not scan")?;

@@ -70,7 +70,7 @@ impl Clients {
         Ok(Some(clients))
     }
 
-    /// Sends a command and returns the text of its answer.
+    /// Sends a command and returns the text of its response.
     async fn ask(&mut self, command: &str) -> Result<String> {
         self.commands.write_all(format!("{command}\n").as_bytes()).await?;
         self.outcome(command).await

@@ -1,5 +1,5 @@
-//! Large answers of MetaStorage and etcd's KV service. A range arrives complete. Concurrent reads and unread watches
-//! may cost the server only a few parts of answers, and must not delay timestamps or other readers.
+//! Large responses of MetaStorage and etcd's KV service. A range arrives complete. Concurrent reads and unread watches
+//! may cost the server only a few parts of responses, and must not delay timestamps or other readers.
 
 use std::time::Duration;
 
@@ -18,14 +18,14 @@ use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Streaming};
 
-/// Together 64 MiB. A few keys fill one part of an answer.
+/// Together 64 MiB. A few keys fill one part of a response.
 const KEYS: u64 = 128;
 const VALUE_BYTES: usize = 512 << 10;
 /// Watches that are not read, and concurrent readers.
 const WATCHES: usize = 8;
 const READERS: usize = 4;
-/// Most additional memory for all of them, in KiB. A part of an answer has about 2 MiB and exists twice while it is
-/// encoded. The rest is for memory that the allocator keeps. If the server held complete answers, each reader or watch
+/// Most additional memory for all of them, in KiB. A part of a response has about 2 MiB and exists twice while it is
+/// encoded. The rest is for memory that the allocator keeps. If the server held complete responses, each reader or watch
 /// would cost at least 64 MiB.
 const EXTRA_KIB_MAX: u64 = 128 << 10;
 
@@ -35,25 +35,25 @@ const TASK_RANGES: usize = 100_000;
 const CHANGES: usize = 128;
 /// Stores that read the task at the same time.
 const STORES: usize = 8;
-/// Most additional memory for their answers together, in KiB. Each answer has 10 MB, so they cannot all be in memory.
+/// Most additional memory for their responses together, in KiB. Each response has 10 MB, so they cannot all be in memory.
 const TASK_KIB_MAX: u64 = 64 << 10;
 
 /// Unread watches per connection of a greedy client. They ask for more memory than one connection may use.
 const GREEDY_WATCHES: usize = 12;
-/// Connections that are enough to use all memory for large answers.
+/// Connections that are enough to use all memory for large responses.
 const GREEDY_CONNECTIONS: usize = 5;
 
-/// Calls on a connection that reads nothing, close to the limit of concurrent calls. Together, their answers have 300
+/// Calls on a connection that reads nothing, close to the limit of concurrent calls. Together, their responses have 300
 /// MB.
 const DEAF_CALLS: usize = 1_000;
-/// Most additional memory per such connection, in KiB: its share of the memory for answers, and for each call its task
+/// Most additional memory per such connection, in KiB: its share of the memory for responses, and for each call its task
 /// and the state of its HTTP/2 stream.
 const DEAF_KIB_MAX: u64 = 64 << 10;
 
-/// Requests, and lookups per request. Their largest possible answers are several times the share of one connection.
+/// Requests, and lookups per request. Their largest possible responses are several times the share of one connection.
 const QUESTIONS: usize = 8;
 const QUERIES: usize = 65_536;
-/// A connection without an answer for this long is stuck.
+/// A connection without a response for this long is stuck.
 const STUCK: Duration = Duration::from_secs(2);
 
 type Meta = MetaStorageClient<Channel>;
@@ -116,7 +116,7 @@ async fn a_range_of_large_values_comes_whole_and_costs_little() -> Result<()> {
     cluster.passed()
 }
 
-/// Stores never request the rest of an incomplete answer, so it must be complete.
+/// Stores never request the rest of an incomplete response, so it must be complete.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_of_100000_ranges_comes_whole_to_many_stores_at_once() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 0)).await?;
@@ -199,7 +199,7 @@ async fn a_client_that_does_not_read_delays_no_other() -> Result<()> {
     let idle = WatchRequest { key: small.clone(), ..Default::default() };
     let mut idle = other.watch(idle).await?.into_inner();
 
-    // One connection gets only its share of the memory, so that others can still get large answers.
+    // One connection gets only its share of the memory, so that others can still get large responses.
     let mut greedy = vec![leave_unread(&url).await?];
     other.get(large()).await?;
     // Several connections use all of the memory.
@@ -207,7 +207,7 @@ async fn a_client_that_does_not_read_delays_no_other() -> Result<()> {
         greedy.push(leave_unread(&url).await?);
     }
     wait_until_full(&mut other).await?;
-    // Small answers still arrive, and a watch without events needs no memory.
+    // Small responses still arrive, and a watch without events needs no memory.
     let missing = other.get(GetRequest { key: "/missing".into(), ..Default::default() }).await?.into_inner();
     ensure!(missing.count == 0);
     let found = other.get(GetRequest { key: small.clone(), ..Default::default() }).await?.into_inner();
@@ -223,8 +223,8 @@ async fn a_client_that_does_not_read_delays_no_other() -> Result<()> {
     cluster.passed()
 }
 
-/// A batch of lookups reserves memory for its largest possible answer. Once it is answered, it keeps only as much as
-/// the answer needs.
+/// A batch of lookups reserves memory for its largest possible response. Once it is answered, it keeps only as much as
+/// the response needs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_questions_with_small_answers_leave_room() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 0)).await?;
@@ -265,7 +265,7 @@ async fn many_questions_with_small_answers_leave_room() -> Result<()> {
     cluster.passed()
 }
 
-/// The memory for unread answers is limited even if the client's flow-control windows are large, because bytes that
+/// The memory for unread responses is limited even if the client's flow-control windows are large, because bytes that
 /// wait for the socket count, too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unread_answers_use_limited_memory_and_delay_no_other_client() -> Result<()> {
@@ -281,7 +281,7 @@ async fn unread_answers_use_limited_memory_and_delay_no_other_client() -> Result
     for (number, watches) in [false, false, true].into_iter().enumerate() {
         let (channel, reads) = stalled_client::connect(&url).await?;
         let deaf = MetaStorageClient::new(channel).max_decoding_message_size(usize::MAX);
-        // After this answer, the client knows how many calls it may have open.
+        // After this response, the client knows how many calls it may have open.
         deaf.clone().get(GetRequest { key: "/missing".into(), ..Default::default() }).await?;
         reads.close();
         let mut calls = JoinSet::new();
@@ -334,7 +334,7 @@ async fn leave_unread(url: &str) -> Result<Vec<Streaming<WatchResponse>>> {
     Ok(unread)
 }
 
-/// Waits until the server refuses a large answer.
+/// Waits until the server rejects a large response.
 async fn wait_until_full(meta: &mut Meta) -> Result<()> {
     let large = GetRequest { key: key(0), ..Default::default() };
     tokio::time::timeout(TIMEOUT, async {
@@ -364,7 +364,7 @@ async fn narrow(url: &str) -> Result<Channel> {
     Ok(endpoint.connect().await?)
 }
 
-/// Reads all keys in one answer.
+/// Reads all keys in one response.
 async fn read_all(meta: Meta) -> Result<()> {
     let get = GetRequest { key: key(0), range_end: key(KEYS), ..Default::default() };
     let answer = meta.max_decoding_message_size(usize::MAX).get(get).await?.into_inner();

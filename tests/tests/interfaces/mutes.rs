@@ -127,7 +127,7 @@ async fn wrong_requests_change_nothing(url: &str) -> Result<()> {
 }
 
 /// Repeats a `pd-ctl` command until its output has these words. A follower that has just lost contact with the leader
-/// gives another answer.
+/// gives another response.
 async fn pd_ctl_says(words: &[&str], expected: &str) -> Result<String> {
     eventually(&format!("{words:?}"), TIMEOUT, async || {
         let out = pd_ctl(words)?;

@@ -1,5 +1,5 @@
 //! schemathesis tests the v2 API against its OpenAPI document, with valid and invalid requests. There must be no server
-//! error and no answer that contradicts the document. schemathesis is installed in its own environment below `target/`.
+//! error and no response that contradicts the document. schemathesis is installed in its own environment below `target/`.
 //! Without Python's venv, the test is skipped with a message. With `CI=true`, it fails instead. `EXAMPLES=500`
 //! sends more random requests.
 
@@ -19,7 +19,7 @@ const EXAMPLES: &str = "20";
 /// This check expects that the server accepts every request that the document allows. But the document cannot say that
 /// a page must begin where the previous one ended, or that the ends of a range must be in order.
 const NOT_ASKED: &str = "positive_data_acceptance";
-/// This route never ends its answer, so schemathesis cannot test it. `dashboard.rs` does.
+/// This route never ends its response, so schemathesis cannot test it. `dashboard.rs` does.
 const ENDLESS: &str = "/pd/api/v2/stream";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

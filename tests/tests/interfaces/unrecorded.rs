@@ -1,4 +1,4 @@
-//! Commands of `pd-ctl`, probes, routes and streams for which no recording has a successful answer. They are compared
+//! Commands of `pd-ctl`, probes, routes and streams for which no recording has a successful response. They are compared
 //! with the recorded routes.
 
 use std::io::Write;
@@ -309,7 +309,7 @@ async fn probes_and_the_page_answer() -> Result<()> {
     server.passed()
 }
 
-/// An expected value in a JSON answer, with its JSON pointer.
+/// An expected value in a JSON response, with its JSON pointer.
 type ExpectedValue = (&'static str, Value);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -433,7 +433,7 @@ async fn streamed_reports_of_stores_are_accepted_and_shown() -> Result<()> {
     server.passed()
 }
 
-/// Sends one message on a stream and closes the client's side. Returns all answers and the final status.
+/// Sends one message on a stream and closes the client's side. Returns all responses and the final status.
 async fn streamed(
     connection: &Connection,
     name: &str,

@@ -1,7 +1,7 @@
-//! Replays `grpc.jsonl`. Every row whose RPC is supported must get the recorded answer, and all other RPCs must be
+//! Replays `grpc.jsonl`. Every row whose RPC is supported must get the recorded response, and all other RPCs must be
 //! unimplemented.
 //!
-//! `tests/data/grpc-differences.jsonl` lists the rows that differ on purpose, each with this project's answer and the
+//! `tests/data/grpc-differences.jsonl` lists the rows that differ on purpose, each with this project's response and the
 //! reason. A listed row that no longer differs fails, too.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,20 +23,20 @@ const FED_BEFORE: u32 = 37;
 const HEARTBEATS_AGAIN_AFTER: u32 = 68;
 const RESTARTED_BEFORE: u32 = 162;
 
-/// While scheduling is halted, PD refuses splits, too. After that, it allows splits, but limits of 0 still prevent
+/// While scheduling is halted, PD rejects splits, too. After that, it allows splits, but limits of 0 still prevent
 /// operators for the recorded Regions.
 const HALTED: &str = "{\"halt-scheduling\": \"true\"}";
 const LIMITS_ZERO: &str = "{\"halt-scheduling\": \"false\", \"leader-schedule-limit\": 0, \"region-schedule-limit\": 0, \
                            \"replica-schedule-limit\": 0}";
 
-/// Longest time until the next answer, or until a stream ends after the client has closed its side. In the recording,
+/// Longest time until the next response, or until a stream ends after the client has closed its side. In the recording,
 /// every stream of a supported RPC ended within two seconds. A loaded machine gets much more time.
 const STREAM_ENDS_WITHIN: Duration = Duration::from_secs(60);
 
 /// Status and text in the recording for a stream that stayed open until the client left.
 const STAYS_OPEN: &str = "DEADLINE_EXCEEDED";
 const DEADLINE_TEXT: &str = "Stream removed (Deadline Exceeded)";
-/// How long such a stream is read once it has given as many answers as in the recording. Further answers would arrive at
+/// How long such a stream is read once it has given as many responses as in the recording. Further answers would arrive at
 /// once.
 const STREAM_READ_FOR: Duration = Duration::from_secs(1);
 
@@ -164,7 +164,7 @@ fn requests(row: &Row) -> Vec<Value> {
     }
 }
 
-/// Sends the requests of a row, and reads answers until the call ends.
+/// Sends the requests of a row, and reads responses until the call ends.
 async fn ask(
     connection: &Connection,
     rpc: &Rpc,
@@ -231,7 +231,7 @@ fn raised(rpc: &Rpc, outcome: &Outcome, raise: Raise) -> Result<Outcome> {
 struct Given {
     ids: BTreeSet<u64>,
     last_timestamp: (u64, u64),
-    /// The highest revision in MetaStorage's answers.
+    /// The highest revision in MetaStorage's responses.
     revision: u64,
     /// Revisions of writes to MetaStorage, in order.
     written: Vec<u64>,
@@ -265,7 +265,7 @@ impl Given {
                     let timestamp = &answer["timestamp"];
                     let (physical, logical) =
                         (number(&timestamp["physical"])?, number(&timestamp["logical"])?);
-                    // The answer has the highest timestamp of a block of `count`.
+                    // The response has the highest timestamp of a block of `count`.
                     let lowest =
                         (physical, (logical + 1).saturating_sub(answer["count"].as_u64().unwrap_or(1)));
                     ensure!(lowest > self.last_timestamp, "{answer} after {:?}", self.last_timestamp);
@@ -292,7 +292,7 @@ impl Given {
         Ok(())
     }
 
-    /// Checks the revision in an answer of MetaStorage, which must never decrease.
+    /// Checks the revision in a response of MetaStorage, which must never decrease.
     fn read(&mut self, answer: &Value) -> Result<()> {
         let revision = number(&answer["header"]["revision"])?;
         ensure!(revision >= self.revision, "revision {revision} after {}", self.revision);

@@ -1,7 +1,7 @@
-//! Replays `http.jsonl`. Every request whose route is supported must get the recorded answer, including its layout. All
-//! other requests must get the answer of an unknown route.
+//! Replays `http.jsonl`. Every request whose route is supported must get the recorded response, including its layout. All
+//! other requests must get the response of an unknown route.
 //!
-//! `tests/data/http-differences.jsonl` lists the rows that differ on purpose, each with this project's answer and the
+//! `tests/data/http-differences.jsonl` lists the rows that differ on purpose, each with this project's response and the
 //! reason. A listed row that no longer differs fails, too.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +43,7 @@ async fn with_all_ids_raised_by_1000_as_well() -> Result<()> {
 fn every_recorded_answer_is_understood() -> Result<()> {
     let rows = served::http()?;
     for row in &rows {
-        // Languages format numbers differently. Everything else must stay the same when the answer is parsed and
+        // Languages format numbers differently. Everything else must stay the same when the response is parsed and
         // formatted again.
         let read = RecordedAnswer::read(&row.answer.body);
         ensure!(
@@ -145,7 +145,7 @@ async fn create_keyspace(server: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Describes how this project's answer differs from the expected one.
+/// Describes how this project's response differs from the expected one.
 fn compare(
     row: &HttpRow,
     expected: &HttpAnswer,

@@ -52,7 +52,7 @@ async fn a_store_that_lost_its_disk_is_replaced_by_the_advised_command() -> Resu
     let lost = stores.iter().find(|store| store.address == address).context("the store")?.id;
     let (is_done, text) = pd_ctl(&url, &["store", "delete", &lost.to_string(), "--lost"])?;
     ensure!(!is_done && text.contains("it is not lost"), "it lives: {text}");
-    // The server refuses it as well, for callers that do not check the store's state first.
+    // The server rejects it as well, for callers that do not check the store's state first.
     let request = format!("{url}/pd/api/v1/store/{lost}?force=true&if-silent=true");
     let (status, text) = http::request(Method::DELETE, &request).await?;
     let text = String::from_utf8_lossy(&text);

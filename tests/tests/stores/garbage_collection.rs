@@ -20,7 +20,7 @@ async fn the_rust_client_collects_garbage_and_no_safe_point_goes_back() -> Resul
     let moved = (new.physical.cast_unsigned() << 18) + new.logical.cast_unsigned();
     ensure!(safe_point(&mut cluster).await? == moved);
 
-    // The next leader has the same safe point, and refuses an older one.
+    // The next leader has the same safe point, and rejects an older one.
     let leader = cluster.wait_for_pd_leader().await?;
     cluster.member(leader).kill()?;
     ensure!(!again(|| client.gc(old.clone())).await?, "an older safe point was taken");

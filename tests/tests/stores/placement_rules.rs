@@ -1,5 +1,5 @@
 //! Placement rules, label rules and affinity groups with real stores: PD moves replicas and splits Regions as they ask,
-//! refuses bad ones, and keeps them when its leader changes.
+//! rejects bad ones, and keeps them when its leader changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,7 +49,7 @@ async fn accepted(cluster: &Cluster, method: Method, path: &str, body: &Value) -
     Ok(())
 }
 
-/// Sends a request that must succeed. Returns the answer.
+/// Sends a request that must succeed. Returns the response.
 async fn done(cluster: &Cluster, method: Method, path: &str, body: &Value) -> Result<String> {
     let (status, text) = ask(cluster, method, path, body).await?;
     ensure!(status == 200, "{path}: {status} {text}");
@@ -231,7 +231,7 @@ async fn an_affinity_group_keeps_its_leaders_on_one_store() -> Result<()> {
     accepted(&cluster, Method::GET, rule, &Value::Null).await?;
     let (status, text) = ask(&cluster, Method::DELETE, GROUP, &Value::Null).await?;
     ensure!(status == 400 && text.contains("force=true"), "{status} {text}");
-    // If this is carried out twice, the second answer is an error.
+    // If this is carried out twice, the second response is an error.
     let all = json!({"remove": [{"id": "t", "ranges": [{"start_key": "Yg==", "end_key": "Yw=="}]}]});
     let (_, removed) = ask(&cluster, Method::PATCH, "v2/affinity-groups", &all).await?;
     let (status, text) = change(&cluster, Method::GET, rule, &Value::Null).await?;

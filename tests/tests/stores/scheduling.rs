@@ -233,7 +233,7 @@ impl LoadedCluster {
         Ok(loaded)
     }
 
-    /// Sends a request that must succeed, and returns the answer.
+    /// Sends a request that must succeed, and returns the response.
     async fn ask(&self, method: Method, path: &str, body: Value) -> Result<Value> {
         let url = format!("{}/pd/api/{path}", self.cluster.members()[0].client_url());
         let body = if body.is_null() { String::new() } else { body.to_string() };

@@ -1,4 +1,4 @@
-//! Stores and whole clusters that crash, lose their folders or grow. Acknowledged data must not be lost.
+//! Stores and whole clusters that crash, lose their directories or grow. Acknowledged data must not be lost.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The names in a folder of the simulated disk: the synced names, and the changes that a power cut may lose.
+//! The names in a directory of the simulated disk: the synced names, and the changes that a power cut may lose.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::OsString;
@@ -20,7 +20,7 @@ pub struct Folder {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NameChange {
-    /// A new file or folder, or a hard link to a file.
+    /// A new file or directory, or a hard link to a file.
     Add(OsString, Inode),
     Remove(OsString),
     /// The old and the new name. The new name may have been in use.
@@ -48,7 +48,7 @@ impl Folder {
         }
     }
 
-    /// Returns the names after a power cut. Names go through the journal of the file system in order, so the folder
+    /// Returns the names after a power cut. Names go through the journal of the file system in order, so the directory
     /// looks as it did after one of its changes.
     pub fn after_cut(&self, fate: &mut Fate) -> FolderNames {
         let survivors = match fate {

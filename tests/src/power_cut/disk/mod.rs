@@ -23,23 +23,23 @@ pub use file::FileChange;
 use folder::Folder;
 pub use folder::NameChange;
 
-/// Identifies a file or folder independently of its names.
+/// Identifies a file or directory independently of its names.
 pub type Inode = u64;
 
-/// The root folder of the disk.
+/// The root directory of the disk.
 pub const ROOT: Inode = 0;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DiskEvent {
     /// A new file, empty and without a name.
     NewFile(Inode),
-    /// A new folder, empty and without a name.
+    /// A new directory, empty and without a name.
     NewFolder(Inode),
     /// The content or length of a file has changed.
     File(Inode, FileChange),
-    /// The names in a folder have changed.
+    /// The names in a directory have changed.
     Names(Inode, NameChange),
-    /// A sync of this file or folder begins. The first number identifies the sync.
+    /// A sync of this file or directory begins. The first number identifies the sync.
     SyncBegins(u64, Inode),
     /// The sync with this number has returned.
     SyncEnds(u64),
@@ -49,7 +49,7 @@ pub enum DiskEvent {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NameSyncs {
-    /// By a sync of their folder, as POSIX and the Linux manual say
+    /// By a sync of their directory, as POSIX and the Linux manual say
     #[default]
     Strict,
     /// By any sync: ext4 and xfs write one journal, which has the synced change and all changes before it
@@ -74,14 +74,14 @@ impl Fate {
     }
 }
 
-/// Files and folders by path, relative to the root. `None` is a folder.
+/// Files and directories by path, relative to the root. `None` is a directory.
 pub type Image = BTreeMap<PathBuf, Option<FileContent>>;
 
 #[derive(Debug)]
 pub struct Disk {
     names: NameSyncs,
     nodes: BTreeMap<Inode, Node>,
-    /// Syncs in progress: the files and folders that each covers, with the number of covered changes.
+    /// Syncs in progress: the files and directories that each covers, with the number of covered changes.
     syncs: BTreeMap<u64, Vec<(Inode, u64)>>,
 }
 

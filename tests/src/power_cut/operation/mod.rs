@@ -32,7 +32,7 @@ pub enum CutOperation {
     RegionPeers,
     /// PD compacts its Raft log
     LogCompaction,
-    /// A member and a store convert their data folders of format 1
+    /// A member and a store convert their data directories of format 1
     Conversion,
 }
 

@@ -132,7 +132,7 @@ fn split(text: &str) -> Vec<String> {
 /// A file descriptor as `-y` shows it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Descriptor {
-    /// `None` is the working folder.
+    /// `None` is the working directory.
     pub number: Option<u32>,
     /// `None` if the descriptor never had a path, or its file was deleted.
     pub path: Option<PathBuf>,

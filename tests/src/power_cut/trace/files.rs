@@ -15,7 +15,7 @@ use crate::power_cut::disk::{DiskEvent, FileChange, Image, Inode, NameChange, RO
 pub struct TimedEvent {
     pub at: Micros,
     pub event: DiskEvent,
-    /// The file or folder that is synced, if a sync begins.
+    /// The file or directory that is synced, if a sync begins.
     pub synced: Option<Synced>,
 }
 
@@ -27,7 +27,7 @@ pub struct Synced {
 }
 
 impl Synced {
-    /// The path. A folder's path ends with `/`, and the root is `./`.
+    /// The path. A directory's path ends with `/`, and the root is `./`.
     #[must_use]
     pub fn name(&self) -> String {
         let path = self.path.display();
@@ -42,10 +42,10 @@ impl Synced {
 /// The state of one process's files while its record is read.
 #[derive(Debug)]
 pub struct Files {
-    /// The root folder of the simulated disk. Only its entry `data` matters.
+    /// The root directory of the simulated disk. Only its entry `data` matters.
     root: PathBuf,
     data: PathBuf,
-    /// The file or folder that each path below the root refers to now.
+    /// The file or directory that each path below the root refers to now.
     paths: HashMap<PathBuf, Inode>,
     folders: HashSet<Inode>,
     lengths: HashMap<Inode, u64>,
@@ -69,7 +69,7 @@ enum Position {
 }
 
 impl Files {
-    /// Starts with the data folder as it was before the process started. All of it counts as synced.
+    /// Starts with the data directory as it was before the process started. All of it counts as synced.
     pub fn new(data: &Path, before: &Image) -> Result<Files> {
         let root = data.parent().context("the data folder is the root")?.to_path_buf();
         let mut files = Files {
@@ -109,7 +109,7 @@ impl Files {
         self.events
     }
 
-    /// Returns the files and folders of calls that have begun and not returned, relative to the root.
+    /// Returns the files and directories of calls that have begun and not returned, relative to the root.
     pub fn in_doubt(&self) -> BTreeSet<PathBuf> {
         let inodes: HashSet<Inode> = self.begun.values().copied().flatten().collect();
         let paths = self.paths.iter().filter(|(_, inode)| inodes.contains(inode));
@@ -150,7 +150,7 @@ impl Files {
         Ok(())
     }
 
-    /// Returns the file or folder below the root that the first argument refers to, if that is a descriptor.
+    /// Returns the file or directory below the root that the first argument refers to, if that is a descriptor.
     fn target(&self, call: &SystemCall) -> Result<Option<Inode>> {
         let Some(argument) = call.arguments.first() else { return Ok(None) };
         if !argument.starts_with(|first: char| first.is_ascii_digit()) || call.name == "mmap" {
@@ -221,7 +221,7 @@ impl Files {
         }
     }
 
-    /// Handles a call on a descriptor of a file or folder below the root.
+    /// Handles a call on a descriptor of a file or directory below the root.
     fn on_descriptor(&mut self, call: &SystemCall, file: Inode, result: i64) -> Result<()> {
         let arguments: Vec<&str> = call.arguments.iter().map(String::as_str).collect();
         let count = u64::try_from(result).context("a negative result")?;
@@ -330,7 +330,7 @@ impl Files {
         Ok(())
     }
 
-    /// Adds a new file or folder.
+    /// Adds a new file or directory.
     fn add(&mut self, path: &Path, is_folder: bool) -> Result<Inode> {
         let (folder, name) = self.place(path)?;
         self.inodes += 1;
@@ -384,12 +384,12 @@ impl Files {
         self.events.push(TimedEvent { at: self.now, event, synced: None });
     }
 
-    /// Whether changes of this path matter. They do for the root and everything in the data folder.
+    /// Whether changes of this path matter. They do for the root and everything in the data directory.
     fn concerns(&self, path: &Path) -> bool {
         path == self.root || path.starts_with(&self.data)
     }
 
-    /// Returns the parent folder of a path, and its name in there.
+    /// Returns the parent directory of a path, and its name in there.
     fn place(&self, path: &Path) -> Result<(Inode, std::ffi::OsString)> {
         let parent = path.parent().context("no parent")?;
         let folder = self.paths.get(parent).with_context(|| format!("{} is unknown", parent.display()))?;

@@ -14,7 +14,7 @@ use call::{Lines, TraceLine};
 use files::Files;
 pub use files::{Synced, TimedEvent};
 
-/// System calls that change files or could do so. A question mark allows that the call does not exist on this processor
+/// System calls that change files or could do so. A question mark allows that the call does not exist on this CPU
 /// architecture.
 const CALLS: &str = "?open,?creat,openat,?openat2,write,writev,pwrite64,pwritev,pwritev2,lseek,\
     ?truncate,ftruncate,fallocate,fsync,fdatasync,sync_file_range,sync,syncfs,?msync,mmap,\
@@ -29,7 +29,7 @@ const WRITE_MAX: u32 = 64 << 20;
 pub struct Trace {
     record: PathBuf,
     data: PathBuf,
-    /// The data folder before the start.
+    /// The data directory before the start.
     before: Image,
 }
 

@@ -1,7 +1,7 @@
 //! A line of the recording: one message between TiDB and PD.
 //!
 //! `tests/data/tidb.jsonl` was recorded between TiDB (master of February 2025), TiKV 9.0.0-beta.2 and tikv/pd. Headers of
-//! etcd's answers are reduced to their revision, and the statistics of stores to the store's ID.
+//! etcd's responses are reduced to their revision, and the statistics of stores to the store's ID.
 
 use anyhow::Result;
 use serde::Deserialize;
@@ -22,12 +22,12 @@ pub struct Line {
     /// The message in protobuf JSON.
     #[serde(default = "empty")]
     pub msg: Value,
-    /// The revision in the header of an answer of etcd.
+    /// The revision in the header of a response of etcd.
     pub revision: Option<u64>,
     /// The body of an HTTP request or answer.
     #[serde(default)]
     pub text: String,
-    /// The status of an HTTP answer as text, unless it was 200. Streams end with a number.
+    /// The status of an HTTP response as text, unless it was 200. Streams end with a number.
     #[serde(default)]
     pub status: Value,
     /// The JSON in `text` was cut, so it lacks fields.
@@ -62,7 +62,7 @@ impl Line {
         self.rpc.ends_with("/Watch")
     }
 
-    /// The message with the header that an answer of etcd had.
+    /// The message with the header that a response of etcd had.
     #[must_use]
     pub fn whole(&self) -> Value {
         let mut msg = self.msg.clone();

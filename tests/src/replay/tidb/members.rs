@@ -16,7 +16,7 @@ use crate::replay::dynamic::{Connection, DynamicStream, Rpc, StreamEvent, Wire, 
 
 /// Pause before a call is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Longest wait for an answer of a member. A call that is sent to a member without a leader waits at most for 1 s.
+/// Longest wait for a response of a member. A call that is sent to a member without a leader waits at most for 1 s.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 /// Connections to all members.
@@ -42,7 +42,7 @@ pub struct Reply<T> {
     pub interruptions: Vec<String>,
 }
 
-/// A call of gRPC. If it is a stream, each request has one answer.
+/// A call of gRPC. If it is a stream, each request has one response.
 #[derive(Debug)]
 pub struct RecordedCall {
     members: Arc<Members>,
@@ -142,7 +142,7 @@ impl Members {
 }
 
 impl RecordedCall {
-    /// Sends one request in JSON and returns its answer.
+    /// Sends one request in JSON and returns its response.
     pub async fn ask(&mut self, request: &Value) -> Result<Reply<Result<Value, Status>>> {
         let message = crate::replay::dynamic::from_json(&self.rpc.request, request)?;
         let (deadline, mut interruptions) = (Instant::now() + TIMEOUT, Vec::new());

@@ -1,4 +1,4 @@
-//! Replays the recording line by line. A request is sent when the recording has it, and its answer is compared at once.
+//! Replays the recording line by line. A request is sent when the recording has it, and its response is compared at once.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ const SCATTER: [&str; 2] = ["pdpb.PD/ScatterRegion", "pdpb.PD/GetOperator"];
 pub struct TidbReport {
     /// Number of lines that were sent or received.
     pub played: usize,
-    /// Differences from the shape of the recorded answers.
+    /// Differences from the shape of the recorded responses.
     pub differences: Vec<String>,
     /// Failures that made a client repeat a call.
     pub interruptions: Vec<String>,
@@ -44,13 +44,13 @@ pub struct TidbReport {
 pub struct TidbPlayer {
     members: Arc<Members>,
     lines: Vec<Line>,
-    /// The recorded answers that were not compared yet, by call.
+    /// The recorded responses that were not compared yet, by call.
     answers: HashMap<u32, VecDeque<Line>>,
     ours: TidbTranslation,
     borders: Borders,
     sessions: Sessions,
     writes: Writes,
-    /// Open streams with one answer for each request.
+    /// Open streams with one response for each request.
     calls: HashMap<u32, RecordedCall>,
     watches: HashMap<u32, Watches>,
     /// Candidates that wait for the end of a recorded lease.
@@ -123,7 +123,7 @@ impl TidbPlayer {
     ///
     /// # Errors
     ///
-    /// If an event is missing, a lease ends, or an election has two owners. Differences in the shape of answers are only
+    /// If an event is missing, a lease ends, or an election has two owners. Differences in the shape of responses are only
     /// collected in the report.
     pub async fn play(&mut self, until: usize) -> Result<()> {
         for index in self.progress.load(Ordering::SeqCst)..until.min(self.lines.len()) {
@@ -157,7 +157,7 @@ impl TidbPlayer {
                 self.scatter(line).await
             }
             (TidbDirection::ToPd, _, false) => self.ask(line).await,
-            // The answer was compared when the request was sent.
+            // The response was compared when the request was sent.
             (TidbDirection::ToTidb, false, _) => Ok(()),
             (TidbDirection::End, false, _) => {
                 self.calls.remove(&line.call);
@@ -222,7 +222,7 @@ impl TidbPlayer {
         self.answers.entry(line.call).or_default().pop_front();
         let is_scatter = line.rpc == SCATTER[0];
         if is_scatter {
-            // TiDB asked the stores to split the Regions. The first answer that shows them follows later.
+            // TiDB asked the stores to split the Regions. The first response that shows them follows later.
             let shows_table = |later: &&Line| {
                 later.n > line.n && later.rpc == "pdpb.PD/ScanRegions" && later.dir == TidbDirection::ToTidb
             };
@@ -250,7 +250,7 @@ impl TidbPlayer {
         .await
     }
 
-    /// Learns from an answer, and remembers writes. No answer means that the write was carried out before.
+    /// Learns from a response, and remembers writes. No answer means that the write was carried out before.
     async fn written(
         &mut self,
         line: &Line,
@@ -327,7 +327,7 @@ impl TidbPlayer {
         Ok(())
     }
 
-    /// Checks that an interrupted transaction was carried out, and returns the answer that was lost.
+    /// Checks that an interrupted transaction was carried out, and returns the response that was lost.
     async fn carried_out(&self, request: &Value) -> Result<Value> {
         let put = &request["success"][0]["request_put"];
         let found = self.members.ask("etcdserverpb.KV/Range", &json!({"key": put["key"]})).await?;
@@ -441,7 +441,7 @@ impl TidbPlayer {
     }
 }
 
-/// Whether a call changes something, so that repeating it can have another answer.
+/// Whether a call changes something, so that repeating it can have another response.
 fn is_write(rpc: &str) -> bool {
     let writes = ["/Put", "/DeleteRange", "/Txn", "/LeaseRevoke", "ResourceGroup"];
     writes.iter().any(|write| rpc.ends_with(write)) && !rpc.ends_with("/GetResourceGroup")

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::members::Members;
 use crate::cluster::{TIMEOUT, eventually};
 
-/// The borders of the recorded Regions, from the recorded answers so far.
+/// The borders of the recorded Regions, from the recorded responses so far.
 #[derive(Debug, Default)]
 pub struct Borders {
     keys: BTreeSet<Vec<u8>>,
@@ -21,7 +21,7 @@ pub struct Borders {
 }
 
 impl Borders {
-    /// Splits the real Regions at the borders of all Regions in a recorded answer.
+    /// Splits the real Regions at the borders of all Regions in a recorded response.
     pub async fn follow(&mut self, members: &Arc<Members>, cluster_id: u64, answer: &Value) -> Result<()> {
         let mut found = BTreeSet::new();
         self.collect(answer, &mut found)?;
@@ -40,7 +40,7 @@ impl Borders {
         Ok(region_at(members, cluster_id, start).await?.0)
     }
 
-    /// Collects the keys of Regions: base64 in messages, and hexadecimal in HTTP answers.
+    /// Collects the keys of Regions: base64 in messages, and hexadecimal in HTTP responses.
     fn collect(&mut self, answer: &Value, found: &mut BTreeSet<Vec<u8>>) -> Result<()> {
         match answer {
             Value::Array(items) => items.iter().try_for_each(|item| self.collect(item, found)),
@@ -76,7 +76,7 @@ async fn split(members: &Arc<Members>, cluster_id: u64, keys: &[Vec<u8>]) -> Res
         }
         for (id, keys) in &missing {
             let split = json!({"name": "split-region", "region_id": id, "policy": "usekey", "keys": keys});
-            // PD refuses this while another operator of the Region runs. Then the next round repeats it.
+            // PD rejects this while another operator of the Region runs. Then the next round repeats it.
             members.http(&Method::POST, "/pd/api/v1/operators", &split.to_string()).await?;
         }
         ensure!(missing.is_empty(), "{missing:?}");

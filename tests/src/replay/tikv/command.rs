@@ -1,4 +1,4 @@
-//! Parses PD's commands for a Region from the answers on a heartbeat stream.
+//! Parses PD's commands for a Region from the responses on a heartbeat stream.
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
@@ -59,11 +59,11 @@ impl Action {
     }
 }
 
-/// Parses an answer of the heartbeat stream. Returns `None` for a keepalive.
+/// Parses a response of the heartbeat stream. Returns `None` for a keepalive.
 ///
 /// # Errors
 ///
-/// If the answer has an error, lacks a part of a command, or has a command that the simulated stores do not support.
+/// If the response has an error, lacks a part of a command, or has a command that the simulated stores do not support.
 pub fn read(answer: &Value) -> Result<Option<Command>> {
     ensure!(answer["header"].get("error").is_none(), "an error on the heartbeat stream: {answer}");
     let known = ["change_peer", "change_peer_v2", "transfer_leader", "split_region"];

@@ -49,7 +49,7 @@ pub fn lines() -> Result<Vec<RecordedMessage>> {
 }
 
 /// Repairs calls that lost a message when repeated polls were removed from the recording. In one place, only the
-/// request of one call and the answer of the next call remained. Such an answer now belongs to the last open call of
+/// request of one call and the response of the next call remained. Such a response now belongs to the last open call of
 /// the same store and RPC.
 fn join_trimmed_polls(lines: &mut [RecordedMessage]) {
     let mut open: Vec<(u64, String, String)> = Vec::new();

@@ -3,7 +3,7 @@
 //! - [`line`] reads the recording.
 //! - [`region`] models what stores do with commands.
 //! - [`command`] parses the commands of the server.
-//! - [`shape`] compares answers.
+//! - [`shape`] compares responses.
 //! - [`translation`] replaces recorded IDs, and [`voices`] has the connections.
 //! - [`player`] runs the replay.
 //!

@@ -45,7 +45,7 @@ pub struct TikvReport {
     pub crossed: u32,
     /// Number of splits for which PD allocated IDs.
     pub splits: u32,
-    /// Differences from the shape of the recorded answers. The list must be empty at the end.
+    /// Differences from the shape of the recorded responses. The list must be empty at the end.
     pub differences: Vec<String>,
 }
 
@@ -106,8 +106,8 @@ impl TikvPlayer {
     ///
     /// # Errors
     ///
-    /// If the server refuses a request, ends a stream, gives a command that a store must refuse, or does not create the
-    /// replicas. Differences in the shape of answers are only collected in the report.
+    /// If the server rejects a request, ends a stream, gives a command that a store must refuse, or does not create the
+    /// replicas. Differences in the shape of responses are only collected in the report.
     pub async fn play(mut self) -> Result<(TikvReport, Regions)> {
         let lines = std::mem::take(&mut self.lines);
         let mut replicated = false;

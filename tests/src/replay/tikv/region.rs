@@ -1,6 +1,6 @@
 //! A small model of Regions and their peers, which splits and changes them as TiKV does.
 //!
-//! It refuses commands that TiKV would refuse, and commands that would harm a Region. So a wrong command fails the
+//! It rejects commands that TiKV would refuse, and commands that would harm a Region. So a wrong command fails the
 //! replay.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Compares which fields two answers have, but not the values of the fields.
+//! Compares which fields two responses have, but not the values of the fields.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ const DECIDED_BY_TIME: &[&str] = &[
     "logical",
 ];
 
-/// Describes each difference between the shapes of two answers in one line.
+/// Describes each difference between the shapes of two responses in one line.
 #[must_use]
 pub fn differences(recorded: &Value, ours: &Value) -> Vec<String> {
     let mut found = Vec::new();

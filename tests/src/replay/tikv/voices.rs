@@ -12,10 +12,10 @@ use tonic::Status;
 use super::line::RecordedMessage;
 use crate::replay::dynamic::{Connection, DynamicStream, Rpc, StreamEvent, Wire, to_json};
 
-/// Longest wait for an answer on a stream.
+/// Longest wait for a response on a stream.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 
-/// Sends the messages of all stores and receives the answers.
+/// Sends the messages of all stores and receives the responses.
 #[derive(Debug)]
 pub struct Voices {
     address: String,
@@ -76,17 +76,17 @@ impl Voices {
         Ok(())
     }
 
-    /// Whether a recorded call has a unary request without an answer yet.
+    /// Whether a recorded call has a unary request without a response yet.
     #[must_use]
     pub fn asked(&self, call: u64) -> bool {
         self.questions.contains_key(&call)
     }
 
-    /// Waits for the next answer of a recorded call.
+    /// Waits for the next response of a recorded call.
     ///
     /// # Errors
     ///
-    /// If the call has an error status, the stream has ended, or the answer takes too long.
+    /// If the call has an error status, the stream has ended, or the response takes too long.
     pub async fn hear(&mut self, call: u64) -> Result<Value> {
         if let Some(opened) = self.streams.get_mut(&call) {
             return match tokio::time::timeout(ANSWER_WITHIN, opened.stream.next()).await {

@@ -140,7 +140,7 @@ async fn a_voter_without_its_log_does_not_vote_again() -> Result<()> {
     cluster.passed()
 }
 
-/// An old copy of a voter's folder lacks entries that the voter has acknowledged. The leader knows this, and the voter
+/// An old copy of a voter's directory lacks entries that the voter has acknowledged. The leader knows this, and the voter
 /// ends.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_copy_of_a_data_folder_does_not_go_on() -> Result<()> {
@@ -192,14 +192,14 @@ async fn an_old_copy_of_a_data_folder_does_not_go_on() -> Result<()> {
     bail!("it goes on each time")
 }
 
-/// A voter starts with an old copy of its folder, and then the leader dies. The remaining members lack an acknowledged
+/// A voter starts with an old copy of its directory, and then the leader dies. The remaining members lack an acknowledged
 /// write, so none of them may become leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_writes_survive_a_member_with_an_old_copy() -> Result<()> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;
     cluster.start_members()?;
     cluster.wait_for_pd_leader().await?;
-    // The leader reaches no other member while the copy replaces the folder. If it steps down in this time, no leader
+    // The leader reaches no other member while the copy replaces the directory. If it steps down in this time, no leader
     // counts on the copy. Then no data is lost either, and the test tries again.
     for limit in 80..90 {
         let leading = leader(&cluster).await?;

@@ -1,5 +1,5 @@
 //! Members with both `--join` and `--initial-cluster` in a command line that never changes. With it, a member can start
-//! the group, return after its folder was lost, or extend the group. It never starts a second group.
+//! the group, return after its directory was lost, or extend the group. It never starts a second group.
 
 use anyhow::{Result, ensure};
 use tests::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http, ports};
@@ -40,7 +40,7 @@ async fn a_member_whose_folder_was_lost_returns_by_the_same_command_line() -> Re
     group_is(&cluster, &["pd-1", "pd-2", "pd-3"], &[]).await?;
     let (id, _) = group_at(&leader_url(&cluster).await?).await?;
 
-    // The first member, which had started the group, loses its folder.
+    // The first member, which had started the group, loses its directory.
     cluster.member(0).kill()?;
     std::fs::remove_dir_all(cluster.members()[0].data())?;
     for _ in 0..2 {

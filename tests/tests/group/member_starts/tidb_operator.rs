@@ -1,4 +1,4 @@
-//! Members with the start script of tidb-operator 1.x. If a data folder has `member/wal`, the script does not change
+//! Members with the start script of tidb-operator 1.x. If a data directory has `member/wal`, the script does not change
 //! the command line. Otherwise it asks a discovery service how to start the member.
 
 use std::collections::BTreeSet;
@@ -108,7 +108,7 @@ async fn a_group_whose_pods_were_all_killed_comes_back() -> Result<()> {
     ensure!(asked.is_empty(), "pods {asked:?} count as new");
     group_is(&cluster, &ALL, &[]).await?;
 
-    // Older data folders lack this sign. Then the script asks the discovery service, which needs the answer of a member
+    // Older data directories lack this sign. Then the script asks the discovery service, which needs the response of a member
     // while two of three members do not run.
     kill(&mut cluster)?;
     for member in cluster.members() {

@@ -1,4 +1,4 @@
-//! The member that receives the invalid requests, and the peculiarities of tikv/pd's answers.
+//! The member that receives the invalid requests, and the peculiarities of tikv/pd's responses.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use tests::replay::server::Server;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-/// Errors that tikv/pd answers with status 500. They are in the recording, or are similar errors on the same routes.
+/// Errors that tikv/pd responds with status 500. They are in the recording, or are similar errors on the same routes.
 const KNOWN_500: [(&str, &str); 20] = [
     ("POST /pd/api/v1/admin/unsafe/remove-failed-stores", "ErrUnsafeRecoveryInvalidInput"),
     ("GET /pd/api/v1/stores", "strconv.Atoi"),
@@ -84,7 +84,7 @@ impl Asked {
         heartbeats.spawn(async move {
             loop {
                 sleep(BEAT_INTERVAL).await;
-                // PD refuses the heartbeat of a store that a request has removed, which is expected.
+                // PD rejects the heartbeat of a store that a request has removed, which is expected.
                 let _ = feed.stores().await;
             }
         });
@@ -92,7 +92,7 @@ impl Asked {
         Ok(Asked { base: server.client_url(), server, client, _heartbeats: heartbeats })
     }
 
-    /// Sends a request. Returns the status and the body of the answer.
+    /// Sends a request. Returns the status and the body of the response.
     pub async fn send(&self, method: &str, path: &str, body: Vec<u8>) -> Result<(u16, String)> {
         let request =
             Request::builder().method(method.parse::<Method>()?).uri(format!("{}{path}", self.base));
@@ -138,7 +138,7 @@ pub fn reads_a_body(route: &str) -> bool {
     !WITHOUT_BODY.iter().any(|part| route.contains(part)) || route.ends_with("/label")
 }
 
-/// Whether tikv/pd answers with status 500 for this error, too.
+/// Whether tikv/pd responds with status 500 for this error, too.
 pub fn is_known_500(asked: &str, text: &str) -> bool {
     KNOWN_500.iter().any(|(route, words)| asked.starts_with(route) && text.contains(words))
 }

@@ -42,7 +42,7 @@ fn no_wrong_request_changes_anything() -> Result<()> {
             return Ok(());
         }
         let fail = |error: anyhow::Error| TestCaseError::fail(format!("{error:#}"));
-        // A server that does not read a body closes the connection, and the client may not see the answer.
+        // A server that does not read a body closes the connection, and the client may not see the response.
         let body = if reads_a_body(&route) { body } else { Vec::new() };
         let (status, text) = runtime.block_on(asked.send(method, &path, body)).map_err(fail)?;
         let is_known = status == 500 && is_known_500(&route, &text);
@@ -138,7 +138,7 @@ async fn invalid_http_does_not_harm_the_member() -> Result<()> {
         socket.shutdown().await?;
         let mut answer = Vec::new();
         let read = tokio::time::timeout(TIMEOUT, socket.read_to_end(&mut answer)).await;
-        // The member may close the connection without an answer.
+        // The member may close the connection without a response.
         if read.is_err() {
             bail!(
                 "{:?} is neither answered nor hung up",

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 
 use super::asked::Asked;
 
-/// An invalid request: method, path, body, expected status, and words that the answer must contain.
+/// An invalid request: method, path, body, expected status, and words that the response must contain.
 type Case = (&'static str, &'static str, &'static str, u16, &'static [&'static str]);
 
 const CASES_BY_NAME: &[Case] = &[

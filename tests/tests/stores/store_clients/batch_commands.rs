@@ -44,7 +44,7 @@ impl Batches {
         Ok(ids)
     }
 
-    /// Sends commands and waits for their answers. Returns these in the order of the commands.
+    /// Sends commands and waits for their responses. Returns these in the order of the commands.
     async fn ask(&mut self, commands: Vec<Command>) -> Result<Vec<Answer>> {
         let ids = self.send(commands).await?;
         let mut answers = BTreeMap::new();

@@ -140,7 +140,6 @@ async fn timestamps(plan: &BenchPlan) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// The figures of a server that knows many Regions.
 async fn regions(plan: &BenchPlan) -> Result<Vec<Figure>> {
     if !plan.wants_any(&[OF_HEARTBEATS, OF_READS, OF_HEALTH, listing::FLOOD].concat())
         && !lookups::FLOODS.iter().any(|(_, names)| plan.wants_any(names))

@@ -38,7 +38,6 @@ const QUIET_TICKS: usize = 1_200;
 const TICK_MS: u64 = 500;
 const TICKS_PER_HEARTBEAT: usize = 10;
 
-/// Regions whose changes are timed.
 const CHANGED_REGIONS: u64 = 5_000;
 
 const MEMORY: &str = "planner_bytes_per_region";

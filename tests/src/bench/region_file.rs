@@ -39,7 +39,6 @@ const FIGURES: [(&str, &str); 4] = [
 /// Regions that are written again, as if they had changed. They lie far apart.
 const CHANGES: usize = 1_000;
 const NOW: Time = Time(1);
-/// Regions per write.
 const BATCH: usize = 100_000;
 const MESSAGES: &str = "messages";
 

@@ -18,7 +18,6 @@ pub struct Shape {
     /// Number of streams. Each has its own connection.
     pub streams: usize,
     pub in_flight: usize,
-    /// Timestamps per request.
     pub count: u32,
 }
 

@@ -35,7 +35,6 @@ pub struct StoreView {
     pub address: String,
     pub state: StoreState,
     pub has_sent_heartbeat: bool,
-    /// Number of peers on the store.
     pub regions: usize,
     pub leaders: usize,
     pub used_bytes: u64,

@@ -54,7 +54,6 @@ pub async fn run(arguments: Arguments) -> ExitCode {
     }
 }
 
-/// Returns whether every check passed.
 async fn passes(screen: &Screen, arguments: &Arguments, input: UserInput) -> Result<bool> {
     match &arguments.real {
         Some(source) => Box::pin(real::play(screen, arguments, source, input)).await.map(|()| true),

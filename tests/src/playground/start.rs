@@ -53,7 +53,6 @@ pub fn announce(screen: &Screen, cluster: &Cluster) {
     screen.print(&format!("data and logs: {}", cluster.folder().display()));
 }
 
-/// Starts members, stores and the load.
 pub async fn bring_up(screen: &Screen, arguments: &Arguments, cluster: &mut Cluster) -> Result<Up> {
     let names: Vec<&str> = cluster.members().iter().map(Member::name).collect();
     let members = names.join(" ");

@@ -2,7 +2,6 @@
 
 use serde_json::Value;
 
-/// The columns of a known list.
 #[derive(Debug)]
 pub struct Columns {
     /// JSON pointer to the list in the answer. If there is no list, the answer itself is one row.

@@ -18,7 +18,6 @@ pub trait ClosedLoopClient: Send + 'static {
 pub struct Measured {
     /// Answers or events.
     count: u64,
-    /// CPU time of all members.
     cpu_s: f64,
     /// Time that each request took.
     seconds: Vec<f64>,

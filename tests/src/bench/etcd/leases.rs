@@ -19,7 +19,6 @@ const TTL_S: i64 = 60;
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// Leases that are due at each look. Each is due after a third of its time to live, which is 40 looks.
 const DUE: usize = LEASES / 40;
-/// Clients that grant the leases at the same time.
 const GRANTING: usize = 100;
 /// Shortest measurement. CPU time has a resolution of 10 ms per process.
 const LENGTH_MIN: Duration = Duration::from_secs(8);

@@ -35,7 +35,6 @@ pub(super) struct LoadWriter {
     /// Shared with the code that ends the load, so that the ledger survives if this writer is aborted.
     ledger: Arc<Mutex<KeyLedger>>,
     random: StdRng,
-    /// Number of the next value.
     next: u64,
     shared: Arc<LoadState>,
 }

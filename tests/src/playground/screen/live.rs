@@ -37,7 +37,6 @@ impl Screen {
         self.terminal
     }
 
-    /// Prints a line that stays on the screen.
     pub fn print(&self, line: &str) {
         let mut drawn = self.lock();
         // Errors are ignored, because a closed pipe must not prevent an orderly stop of the cluster.

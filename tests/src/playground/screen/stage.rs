@@ -12,7 +12,6 @@ use super::Screen;
 const SAYS_WHAT_FOR_AFTER: Duration = Duration::from_secs(5);
 /// After this time, a stage prints the last line of the log.
 const SHOWS_LOG_AFTER: Duration = Duration::from_secs(30);
-/// Interval at which the line is redrawn.
 const REWRITE_INTERVAL: Duration = Duration::from_millis(150);
 
 /// Progress of a running stage. Clones refer to the same stage.

@@ -319,7 +319,6 @@ fn pane_room(height: u16) -> usize {
     usize::from(height.saturating_sub(4)).max(1)
 }
 
-/// The highest scroll position of the pane.
 pub fn scroll_max(pane: &[String], width: u16, height: u16) -> usize {
     folded(pane, usize::from(width)).len().saturating_sub(pane_room(height))
 }

@@ -12,7 +12,6 @@ use crate::units;
 
 const UNKNOWN: &str = "?";
 
-/// Stores, in at most `lines` lines.
 pub fn stores(
     cluster_data: &ClusterData,
     screen: &Screen,
@@ -57,7 +56,6 @@ pub fn operators(
     table(&header, rows, &[32, 21, 8, 9, 200], screen.row, width, lines)
 }
 
-/// Members, in at most `lines` lines.
 pub fn members(
     cluster_data: &ClusterData,
     screen: &Screen,

@@ -61,7 +61,6 @@ impl Theme {
         (if self.unicode { fine } else { plain }, tone)
     }
 
-    /// The shape and the tone of a store.
     pub fn store(self, node_state: NodeState, liveness: Liveness) -> (&'static str, Tone) {
         let (fine, plain, tone) = match (node_state, liveness) {
             (_, Liveness::Down) => ("✖", "x", Tone::AtRisk),

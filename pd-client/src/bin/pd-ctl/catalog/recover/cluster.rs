@@ -39,7 +39,6 @@ pub struct ClusterFacts {
 #[derive(Debug)]
 pub struct AnsweringStore {
     pub address: String,
-    /// Number of Regions with a peer there.
     pub regions: usize,
 }
 

@@ -298,7 +298,7 @@ mod tests {
             ("https://127.0.0.1", "port is missing"),
             ("unix://localhost:1", "scheme \"unix\""),
             ("http://127.0.0.1:2379/pd", "only a host and a port"),
-            ("http://me@127.0.0.1:2379", "only host and port"),
+            ("http://me@127.0.0.1:2379", "only a host and a port"),
         ] {
             let error = ServerUrl::parse(text).unwrap_err();
             assert!(error.contains(reason) && error.contains(text), "{text}: {error}");

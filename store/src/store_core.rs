@@ -24,7 +24,9 @@ use crate::{KeyRange, PeerId, RegionId, Regions, Signals, StoreId, Tuning};
 pub struct StoreCore {
     pub cluster_id: u64,
     pub id: StoreId,
+    /// The data of all Regions.
     pub engine: Arc<dyn Engine>,
+    /// The records of all Regions that are, or were, here.
     pub states: RegionStates,
     pub regions: Regions,
     /// Regions that need some work.
@@ -112,6 +114,7 @@ impl StoreCore {
         }
     }
 
+    /// The Regions that have data in the Raft log.
     pub fn logged(&self) -> HashSet<RegionId> {
         self.logged.lock().clone()
     }

@@ -87,6 +87,7 @@ pub struct MergeInfo {
 /// The state that a snapshot file contains.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SnapshotSummary {
+    /// The Region at the snapshot's point in the log.
     pub region: Region,
     pub index: u64,
     pub term: u64,

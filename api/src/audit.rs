@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct AuditEntry {
-    /// When it was answered, in ms since 1970.
+    /// When the response was sent, in ms since 1970.
     pub at_ms: u64,
     /// The sender, known by certificate, token or user.
     pub by: String,
@@ -38,6 +38,6 @@ pub struct AuditList {
     pub member: String,
     /// The oldest comes first.
     pub entries: Vec<AuditEntry>,
-    /// There were older entries, but the answer would be too long.
+    /// There were older entries, but the response would be too long.
     pub more: bool,
 }

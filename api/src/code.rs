@@ -1,5 +1,5 @@
-//! The codes of health checks. There are few, and they stay stable. Each one says what it means and what to do.
-//! `docs/health.md` lists them.
+//! The stable codes of health checks, each with its meaning and remedy. The table in `docs/health.md` is generated from
+//! them.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
@@ -65,7 +65,14 @@ struct Details {
 }
 
 impl Code {
-    /// The code in answers, metric labels and docs.
+    #[must_use]
+    pub fn from_word(word: &str) -> Code {
+        let known = Code::ALL.iter().copied().find(|known| known.word() == word);
+        let newer = || newer(word, &mut NEWER.lock().unwrap_or_else(PoisonError::into_inner));
+        known.unwrap_or_else(|| Code::Unknown(newer()))
+    }
+
+    /// The code in responses, metric labels and docs.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -110,10 +117,7 @@ impl Serialize for Code {
 
 impl<'de> Deserialize<'de> for Code {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let word = String::deserialize(deserializer)?;
-        let known = Code::ALL.iter().copied().find(|known| known.word() == word);
-        let newer = || newer(&word, &mut NEWER.lock().unwrap_or_else(PoisonError::into_inner));
-        Ok(known.unwrap_or_else(|| Code::Unknown(newer())))
+        Ok(Code::from_word(&String::deserialize(deserializer)?))
     }
 }
 
@@ -153,169 +157,169 @@ impl fmt::Display for Code {
 
 codes! {
     RegionNoQuorum, "REGION_NO_QUORUM", AtRisk,
-        "At least half of a Region's voters are down. The Region can neither be read nor written.",
-        "At once.",
-        "Start the stores named as cause again, with their disks. Do not delete them: each may hold the last good copy. If they are lost for good, run `pd-ctl unsafe remove-failed-stores ID,ID`.";
+        "At least half of a Region's voters are down, so it can serve neither reads nor writes.",
+        "Immediately.",
+        "Restart the stores named as the cause, with their disks. Do not delete them, because each may hold the last good copy. If they are permanently lost, run `pd-ctl unsafe remove-failed-stores ID,ID`.";
     RegionLastReplica, "REGION_LAST_REPLICA", AtRisk,
-        "One healthy replica is left. If it is lost, the data is lost.",
-        "At once. After 10 min if the other replicas live but lag behind. A Region that never had more than one voter is reported as `REGION_SHORT`.",
-        "Start the stores named as cause again. If there are too few stores, start more or lower `max-replicas`. `pd-ctl why region ID` says whether a store can take new replicas.";
+        "A Region has only one healthy replica left, so one more failure would lose data.",
+        "Immediately, or after 10 min if the other replicas are alive but lagging. A Region that never had more than one voter is reported as `REGION_SHORT`.",
+        "Restart the stores named as the cause. If there are too few stores, add more or lower `max-replicas`. `pd-ctl why region ID` shows whether any store can accept a new replica.";
     NoLeader, "NO_LEADER", Down,
-        "No member is the leader: no timestamps, no IDs, no scheduling. Clients go on with the routes that they know.",
-        "At once: the member that answered knows no leader.",
-        "Start members until a majority runs, and check that they reach each other at their peer URLs. The message names them. `pd-ctl health` works without a leader.";
+        "The PD group has no leader, so it allocates no timestamps or IDs and schedules nothing. Clients keep using their cached routes.",
+        "As soon as the responding member knows no leader.",
+        "Start the members that the message names until a majority is running, and check that they can reach each other's peer URLs. `pd-ctl health` works without a leader.";
     NoTimestamps, "NO_TIMESTAMPS", Down,
-        "The leader serves no timestamps.",
-        "While its lease or its timestamp bound is missing. A new leader needs a moment.",
-        "Read its log: it names what the leader waits for, mostly its disk or the clocks of a majority. This wait has no time limit. If it does not end, restart this member: another one takes over.";
+        "The leader is not serving timestamps.",
+        "While it lacks its lease or its timestamp bound, which is normal for a moment after an election.",
+        "Its log says what it is waiting for, usually its disk or the clocks of a majority. This wait has no timeout, so if it persists, restart the member and another one takes over.";
     KeysUnroutable, "KEYS_UNROUTABLE", Down,
-        "No Region is known for parts of the key space.",
-        "After 10 s. A new leader that does not know all Regions first waits for up to 90 s.",
-        "Start the stores that are down: they led these Regions. `pd-ctl region range-holes` lists the key ranges.";
+        "Parts of the key space are not covered by any known Region.",
+        "After 10 s. A new leader first waits up to 90 s for all Regions to report.",
+        "Restart the stores that are down, because they led these Regions. `pd-ctl region range-holes` lists the key ranges.";
     RegionSilent, "REGION_SILENT", Down,
-        "A Region has no leader, although a majority of its stores sends heartbeats. Its keys can neither be read nor written.",
-        "15 to 23 min after this PD leader saw the store with the Region's leader restart or disappear, if no store has reported the Region since. Silence alone does not show a failure: an idle Region sends no heartbeat for hours.",
-        "Read the logs of the stores that hold it (`pd-ctl why region ID` names them). Do its elections fail? Restart a store that hangs. If the Raft logs of most of its replicas are damaged, run `pd-ctl unsafe remove-failed-stores --auto-detect`.";
+        "A Region has no leader, although a majority of its stores send heartbeats. It can serve neither reads nor writes.",
+        "15 to 23 min after this PD leader saw the store of the Region's leader restart or disappear, unless the Region has reported since. Silence alone proves nothing, because an idle Region sends no heartbeat for hours.",
+        "Look for failed elections in the logs of its stores, which `pd-ctl why region ID` lists, and restart any store that hangs. If most of its replicas have damaged Raft logs, run `pd-ctl unsafe remove-failed-stores --auto-detect`.";
     RegionShort, "REGION_SHORT", Degraded,
-        "Regions have fewer healthy replicas than the placement rule asks for.",
-        "At once.",
-        "Follow the cause. The repair starts by itself once a store counts as down (`max-store-down-time`). `pd-ctl why region ID` says what it waits for.";
+        "Regions have fewer healthy replicas than their placement rule requires.",
+        "Immediately.",
+        "Fix the cause that the check names. PD starts the repair once a store has been silent for `max-store-down-time`, and `pd-ctl why region ID` shows what it is waiting for.";
     StoreDown, "STORE_DOWN", Degraded,
-        "A store has sent no heartbeat for `max-store-down-time`. PD replaces its replicas on other stores, if the Regions still have a majority.",
+        "A store has stopped sending heartbeats. PD recreates its replicas on other stores for every Region that still has a quorum.",
         "After `max-store-down-time` (30 min by default).",
-        "Start the store again. If it will not come back, run `pd-ctl store delete ID`.";
+        "Restart the store. If it will not come back, run `pd-ctl store delete ID`.";
     StoreDisconnected, "STORE_DISCONNECTED", Degraded,
-        "A store sends no heartbeats.",
-        "After 20 s of silence, or after 15 s if its heartbeat stream has closed. A new leader reports a store that has never sent it a heartbeat when Region leaders miss its peers, else after 20 s, or after 60 s if no earlier heartbeat is on record.",
-        "Start the store again, or check its log and the network between it and PD.";
+        "A store is not sending heartbeats.",
+        "After 20 s of silence, or 15 s if its heartbeat stream has closed. A new leader reports a store that it has not heard from as soon as Region leaders report its peers as down, otherwise after 20 s, or 60 s if no earlier heartbeat is recorded.",
+        "Restart the store, or check its log and its network connection to PD.";
     StoreUnreachable, "STORE_UNREACHABLE", Degraded,
-        "A store sends heartbeats, but the leader cannot connect to the address that the store announces, and no replica on it has caught up. The store gets neither replicas nor leaders.",
-        "20 s after the start of the store, if the leader reaches another store.",
-        "Start the store again with an `--advertise-addr` at which the others reach it, or allow connections to that address.";
+        "A store sends heartbeats, but the leader cannot connect to its advertised address and none of its replicas has caught up. It gets neither replicas nor leaders.",
+        "20 s after the store starts, provided that the leader can reach another store.",
+        "Restart the store with an `--advertise-addr` that the others can reach, or allow connections to the current address.";
     StoreDamaged, "STORE_DAMAGED", Degraded,
-        "A store reports replicas with damaged data, such as a corrupt SST file. PD removes them and creates new ones. TiKV stops for good if they are still there after an hour.",
-        "With the next heartbeat of the store.",
-        "Check the disk of the store. If the number does not fall, `pd-ctl status` names what blocks the repair, for example another store that is down.";
+        "A store reports replicas with damaged data, such as a corrupt SST file, so PD replaces them. TiKV shuts down permanently if they are still there after an hour.",
+        "With the store's next heartbeat.",
+        "Check the store's disk. If the number does not fall, `pd-ctl status` shows what blocks the repair, for example another store that is down.";
     PeerDown, "PEER_DOWN", Degraded,
-        "Region leaders miss their peers on a store that itself sends heartbeats.",
+        "Region leaders cannot reach their peers on a store, although that store sends heartbeats.",
         "When a Region leader reports it.",
-        "Check the network between the stores, and the log of that store.";
+        "Check the network between the stores, and that store's log.";
     PlannerStuck, "PLANNER_STUCK", Degraded,
-        "The leader's planner does not answer. Nothing is scheduled, and data about Regions and stores is old.",
-        "After 3 s without an answer.",
-        "Run `pd-ctl member leader resign`: another member takes over. Restart a member that is alone. Keep the log of the old leader.";
+        "The leader's planner is not responding, so nothing is scheduled and the data about Regions and stores is stale.",
+        "After 3 s without a response.",
+        "Run `pd-ctl member leader resign` so that another member takes over, or restart the member if it is the only one. Keep the old leader's log.";
     MemberDiskFull, "MEMBER_DISK_FULL", Degraded,
-        "The disk of a member is full. The member transfers leadership to a member whose disk has room, if there is one. It uses a reserve of 32 MiB. Then its writes wait: it neither follows nor leads.",
-        "When less than 16 MiB or 16 inodes are free, or a write finds no room.",
-        "Free 64 MiB and 64 inodes on the disk of its `--data-dir`. The member then goes on by itself.";
+        "A member's disk is full. It transfers leadership to a member with free space, if there is one. Once it has used its 32 MiB reserve, its writes block and it can neither lead nor follow.",
+        "When less than 16 MiB or 16 inodes are free, or a write fails for lack of space.",
+        "Free 64 MiB and 64 inodes on the disk that holds its `--data-dir`. The member then resumes automatically.";
     MemberWrongUrl, "MEMBER_WRONG_URL", Degraded,
-        "A member announces a URL at which another member answers, or no member. The member leads only if no other one can.",
-        "Within seconds of the announcement. For a group of one: after 15 s in which no store has sent a heartbeat.",
-        "Start the member again with `--advertise-client-urls` and `--advertise-peer-urls` that lead to it. `pd-ctl member` lists the URLs.";
+        "A member advertises a URL that leads to another member, or to none. It becomes leader only if no other member can.",
+        "Within seconds. In a group of one, after 15 s without any store heartbeat.",
+        "Restart the member with the correct `--advertise-client-urls` and `--advertise-peer-urls`. `pd-ctl member` lists the current URLs.";
     DrainBlocked, "DRAIN_BLOCKED", Blocked,
-        "A store that is being removed keeps replicas that no other store can take, or is empty and cannot become a tombstone.",
-        "When the planner refuses each Region of the store that it examined, when the store's operators time out repeatedly, or when the change to tombstone fails twice.",
-        "`pd-ctl why store ID` has the reason: too few stores, too little space, halted scheduling, or a store that takes no replica. To stop the removal, run `pd-ctl store cancel-delete ID`.";
+        "A store that is being removed still has replicas that cannot move, or it is empty but cannot become a tombstone.",
+        "When the planner can move none of the Regions that it examined, when the store's operators time out repeatedly, or when the change to tombstone fails twice.",
+        "`pd-ctl why store ID` gives the reason, such as too few stores, too little space, halted scheduling or a store that accepts no replicas. To keep the store, run `pd-ctl store cancel-delete ID`.";
     RepairBlocked, "REPAIR_BLOCKED", Blocked,
-        "The planner refuses to repair Regions.",
-        "When the reason does not go away with time alone.",
-        "`pd-ctl why region ID` has the reason with its number and limit. Raise the limit or add what is missing.";
+        "The planner cannot repair some Regions.",
+        "When waiting alone will not remove the obstacle.",
+        "`pd-ctl why region ID` gives the reason, with the value and its limit. Raise the limit or add what is missing.";
     RuleUnsatisfiable, "RULE_UNSATISFIABLE", Blocked,
-        "The stores in service cannot satisfy a placement rule: too few match it, they are in too few locations for its isolation level, or other rules need the same stores.",
-        "At once.",
-        "Start a store with the labels that the message names, or run `pd-ctl config set max-replicas N`. This changes the default rule. For other rules, see `pd-ctl config placement-rules show`.";
+        "The stores in service cannot satisfy a placement rule, because too few match it, they span too few locations for its isolation level, or other rules need the same stores.",
+        "Immediately.",
+        "Add a store with the labels that the message names, or change the default rule with `pd-ctl config set max-replicas N`. `pd-ctl config placement-rules show` lists the other rules.";
     SchedulingHalted, "SCHEDULING_HALTED", Attention,
-        "`halt-scheduling` is on, or an unsafe recovery runs: nothing is repaired or balanced, and no split is granted. Or the rule or replica checker is paused: no replica is replaced. Or lost replicas are not replaced, because `replica-schedule-limit` is 0, or `enable-make-up-replica` or `enable-remove-down-replica` is off.",
-        "At once.",
-        "If the group was restored, compare its stores and configuration with the cluster first. `pd-ctl plan set halt-scheduling false` shows which replicas PD would move or remove. Then run `pd-ctl config set halt-scheduling false`. A paused checker resumes with `pd-ctl checker resume rule` or `pd-ctl checker resume replica`. If the message names an item of the configuration, it also names the command that resets it. An unsafe recovery resumes scheduling when it ends: `pd-ctl unsafe remove-failed-stores show` has its progress.";
+        "Nothing is repaired, balanced or split, because `halt-scheduling` is on or an unsafe recovery is running. The code is also used when only repairs have stopped: the rule or replica checker is paused, `replica-schedule-limit` is 0, or `enable-make-up-replica` or `enable-remove-down-replica` is off.",
+        "Immediately.",
+        "After a restore, first compare the group's stores and configuration with the real cluster. Preview the effect with `pd-ctl plan set halt-scheduling false`, then run `pd-ctl config set halt-scheduling false`. Resume a checker with `pd-ctl checker resume rule` or `pd-ctl checker resume replica`. If a setting is the cause, the check includes the command that resets it. An unsafe recovery resumes scheduling when it finishes, and `pd-ctl unsafe remove-failed-stores show` reports its progress.";
     ScheduleDenied, "SCHEDULE_DENIED", Attention,
-        "Label rules with `schedule=deny` keep the Regions of some keys where they are. These Regions are repaired, but neither balanced nor merged.",
-        "Immediately, unless the label has a time limit. Imports, index builds and restores set such labels, which `pd-ctl why region ID` names.",
-        "`pd-ctl config region-label show` lists the rules. If no tool needs a rule, run `pd-ctl config region-label delete ID`.";
+        "Label rules with `schedule=deny` pin some Regions, which are still repaired but neither balanced nor merged.",
+        "Immediately, unless the label expires, as those of imports, index builds and restores do. `pd-ctl why region ID` shows such labels.",
+        "List the rules with `pd-ctl config region-label show`. If no tool needs a rule any more, run `pd-ctl config region-label delete ID`.";
     LeadersEvicted, "LEADERS_EVICTED", Attention,
-        "`evict-leader-scheduler` names all stores in service, so leaders have no store to go to. They stay where they are, and are not balanced.",
-        "At once. This is normal while the only store of a cluster restarts.",
-        "Does a tool still restart stores? If not, run `pd-ctl scheduler config evict-leader-scheduler delete-store ID` for each store. `pd-ctl scheduler config evict-leader-scheduler` lists them.";
+        "`evict-leader-scheduler` names every store in service, so leaders have nowhere to go and are not balanced.",
+        "Immediately. This is normal while the only store of a cluster restarts.",
+        "Unless a tool is still restarting stores, run `pd-ctl scheduler config evict-leader-scheduler delete-store ID` for each store. `pd-ctl scheduler config evict-leader-scheduler` lists them.";
     DrOutOfSync, "DR_OUT_OF_SYNC", Attention,
-        "Two data centres (`dr-auto-sync`) are not in sync. If the first one is lost now, the second one may lack acknowledged writes.",
-        "At once: the replication mode is in another state than `sync`.",
-        "Start the stores of the second data centre, and check the network between both. They then synchronize by themselves. `GET /pd/api/v1/replication_mode/status` shows the progress.";
+        "The two data centres of `dr-auto-sync` are not in sync. If the primary is lost now, the secondary may lack acknowledged writes.",
+        "Whenever the replication state is not `sync`.",
+        "Start the stores in the secondary data centre and check the network between the two. They then synchronize automatically, and `GET /pd/api/v1/replication_mode/status` shows the progress.";
     NotBootstrapped, "NOT_BOOTSTRAPPED", Attention,
-        "No store has ever started in this cluster.",
-        "At once.",
-        "Start a store with this member's client URL. If stores of a lost group call this member, the message names their cluster ID and the command that recovers it.";
+        "No store has bootstrapped this cluster yet.",
+        "Immediately.",
+        "Start a store with this member's client URL. If stores of a lost PD group are calling this member, the check gives their cluster ID and the command that recovers it.";
     RegionPending, "REGION_PENDING", Attention,
-        "Replicas lag so far behind that they need a snapshot, and do not catch up.",
+        "Some replicas lag so far behind that they need a snapshot, and they are not catching up.",
         "After 10 min.",
-        "Check the disks and the network of the stores that hold them. If many replicas move at once, lower `pd-ctl store limit`.";
+        "Check the disks and the network of their stores. If many replicas are moving concurrently, lower `pd-ctl store limit`.";
     RegionLeftover, "REGION_LEFTOVER", Attention,
-        "A Region keeps a surplus peer, a learner, or an unfinished membership change.",
+        "A Region still has a surplus peer, a learner or an unfinished membership change.",
         "After 10 min.",
-        "`pd-ctl why region ID` says what the planner waits for. By hand: `pd-ctl operator add remove-peer REGION STORE`.";
+        "`pd-ctl why region ID` shows what the planner is waiting for. To remove a peer manually, run `pd-ctl operator add remove-peer REGION STORE`.";
     RegionCrowded, "REGION_CROWDED", Attention,
-        "Several replicas of a Region are in one zone, although another zone has room. A zone is a value of the first of the `location-labels`.",
+        "A Region has several replicas in one zone, although another zone has room. The first of the `location-labels` defines the zones.",
         "After 10 min.",
-        "The scheduler moves them apart. If the number does not fall, `pd-ctl why region ID` says what it waits for. With `enable-location-replacement` off, replicas stay where they are.";
+        "PD moves the replicas apart unless `enable-location-replacement` is off. If the number does not fall, `pd-ctl why region ID` shows what it is waiting for.";
     StoreLowSpace, "STORE_LOW_SPACE", Attention,
-        "The disk of a store is so full that the store gets no new replicas.",
-        "From `low-space-ratio` on (80 % used by default), by the store's last report. A store with less than 8 GiB of own data and more than 8 GiB of free space is not reported.",
-        "Add stores or disk space, or find what else fills the disk.";
+        "A store's disk is too full to accept new replicas.",
+        "When its reported usage reaches `low-space-ratio` (80 % by default), unless it holds less than 8 GiB of data and has more than 8 GiB free.",
+        "Add stores or disk space, or find out what else is filling the disk.";
     StoreSlow, "STORE_SLOW", Attention,
         "A store reports a slow disk or network, so PD keeps leaders off it.",
-        "At a slow score of 100, or when its trend or its network scores stand out, and until it has been fast for `recovery-duration` (30 min by default).",
-        "Check the disk and the network of the store. It gets leaders again by itself. `pd-ctl scheduler config evict-slow-store-scheduler` shows the settings.";
+        "When its slow score reaches 100, or its trend or network scores stand out, and until it has been fast for `recovery-duration` (30 min by default).",
+        "Check the store's disk and network. It gets leaders back automatically. `pd-ctl scheduler config evict-slow-store-scheduler` shows the settings.";
     GcHeldBack, "GC_HELD_BACK", Attention,
-        "A service, such as a backup or changefeed, or a transaction needs old snapshots. Stores keep all versions since then, so their disks fill and reads get slower.",
-        "When the oldest snapshot that is needed is older than 24 h, or when a record of garbage collection cannot be read.",
-        "Let the service named catch up, or end it. If it no longer exists, run `pd-ctl service-gc-safepoint delete NAME`. If the check names a key of TiDB, write its right value with `etcdctl put`.";
+        "A transaction or a service, such as a backup or changefeed, still needs an old snapshot. Stores keep every version since then, so disks fill up and reads slow down.",
+        "When that snapshot is older than 24 h, or when a GC record cannot be read.",
+        "Let the service catch up, or stop it. If it no longer exists, run `pd-ctl service-gc-safepoint delete NAME`. If the check names a TiDB key, write the correct value with `etcdctl put`.";
     MemberUnreachable, "MEMBER_UNREACHABLE", Attention,
-        "The leader receives no messages from a member. If one more is lost, the majority may be lost.",
+        "The leader receives no messages from a member, so one more failure may cost the group its quorum.",
         "After 1 s of silence.",
-        "Start the member again, or replace it before the next one fails.";
+        "Restart or replace the member before another one fails.";
     MemberLagging, "MEMBER_LAGGING", Attention,
-        "A member answers, but its log is far behind the leader's, takes no entries, or has lost entries. Or the member does not apply its log, and leaves leadership to the others.",
-        "From 1,000 missing entries on, after 10 s without progress, or when a committed entry has waited 1 s to be applied.",
-        "Check its log and its disk (`etcd_disk_wal_fsync_duration_seconds`). It catches up by itself. Replace a member that has lost entries.";
+        "A member responds, but its Raft log is far behind, has stopped growing or has lost entries. The code is also used for a member that is not applying its log and therefore avoids leadership.",
+        "At 1,000 missing entries, after 10 s without progress, or when a committed entry has waited 1 s to be applied.",
+        "Check its log and its disk (`etcd_disk_wal_fsync_duration_seconds`). It catches up automatically, unless it has lost entries, in which case you must replace it.";
     MemberVersions, "MEMBER_VERSIONS", Attention,
         "Members run different versions.",
-        "At once. This is normal during an upgrade.",
+        "Immediately. This is normal during an upgrade.",
         "Finish the upgrade.";
     MemberCertificate, "MEMBER_CERTIFICATE", Attention,
-        "The certificate of a member expires within 14 days, or its files for TLS have changed and it cannot use them. It then goes on with the former ones.",
+        "A member's certificate expires within 14 days, or its TLS files have changed and cannot be loaded, so it keeps using the previous ones.",
         "Within 3 s on that member, and within 10 s on the others.",
-        "The message names the file and the reason. Replace the file: no restart is needed. See [security.md](security.md#renew-certificates).";
+        "Replace the file that the message names. No restart is needed. See [security.md](security.md#renew-certificates).";
     PlainTextAllowed, "PLAIN_TEXT_ALLOWED", Attention,
-        "A member with certificates also serves clients without TLS, because `security.allow-plain-text` is set.",
-        "At once. This is normal while the group moves to TLS or back.",
-        "Finish the move: remove the item from the configuration of the members named, and restart them one after another.";
+        "A member with certificates also accepts connections without TLS, because `security.allow-plain-text` is set.",
+        "Immediately. This is normal while the group migrates to or from TLS.",
+        "To finish the migration, remove the setting from these members and restart them one at a time.";
     OpenAccess, "OPEN_ACCESS", Attention,
-        "Whoever reaches a member may change everything, because its configuration gives no roles, and it listens on an address other than loopback.",
-        "At once.",
-        "Give roles to certificates in the section `security.roles` of each member. See [security.md](security.md#roles). In a closed test network, mute this check: `pd-ctl mute OPEN_ACCESS --for 7d`.";
+        "Anyone who can connect to a member has full access, because it has no roles configured and listens on an address other than loopback.",
+        "Immediately.",
+        "Assign roles to certificates in each member's `security.roles` section. See [security.md](security.md#roles). In a closed test network, you can run `pd-ctl mute OPEN_ACCESS --for 7d` instead.";
     MembersEven, "MEMBERS_EVEN", Attention,
-        "The group has an even number of members. It survives no more failures than with one member less. A learner may stay a learner until one more member joins.",
-        "At once. This is normal while the group grows or a member is replaced.",
-        "Let one more member join (`--join`), or remove one.";
+        "The group has an even number of members, so it tolerates no more failures than it would with one fewer. A learner may not be promoted until another member joins.",
+        "Immediately. This is normal while the group grows or a member is being replaced.",
+        "Add a member with `--join`, or remove one.";
     ClockAhead, "CLOCK_AHEAD", Attention,
-        "The clock of a member is ahead of the median of all members. Its timestamps wait for the others.",
-        "From 500 ms on.",
-        "Correct the clock of the member named (NTP).";
+        "A member's clock is ahead of the median of all members, so the member holds its timestamps back.",
+        "When it is 500 ms or more ahead.",
+        "Correct that member's clock (NTP).";
     TimestampsAhead, "TIMESTAMPS_AHEAD", Attention,
-        "Timestamps are ahead of the leader's clock, because a clock was ahead before. They still rise, but TiDB computes ages from them.",
-        "From 10 s on.",
-        "Check that the clock is right now (NTP). Timestamps cannot go back: the message says when the clock catches up.";
+        "Timestamps are ahead of the leader's clock, because a clock ran ahead earlier. They still increase, but TiDB computes ages from them.",
+        "When they are 10 s or more ahead.",
+        "Check that the clock is correct now (NTP). Timestamps cannot go backwards, so wait until the time in the message, when the clock catches up.";
     SettingsIgnored, "SETTINGS_IGNORED", Attention,
         "The group's configuration has settings that this version does not apply.",
-        "At once.",
-        "Do not rely on these settings. The commands in the message reset them.";
+        "Immediately.",
+        "Do not rely on these settings. The check includes the commands that reset them.";
     Learning, "LEARNING", Learning,
-        "A new leader has not received reports from all stores yet. Checks that need them wait.",
-        "After a leader change, for at most 90 s.",
-        "Nothing. Problems that only a Region's leader can report, such as `REGION_NO_QUORUM`, may disappear meanwhile and come back.";
+        "A new leader has not heard from all stores yet, so the checks that need their reports are postponed.",
+        "For up to 90 s after a leader change.",
+        "No action is needed. Problems that only a Region's leader can report, such as `REGION_NO_QUORUM`, may disappear during this time and then return.";
     OneMembersView, "ONE_MEMBERS_VIEW", Learning,
-        "The member that answered does not lead and could not ask the leader. It knows nothing about Regions and stores.",
-        "At once.",
-        "Ask another member: `pd-ctl -u URL,URL status`.";
+        "The responding member is not the leader and could not reach it, so it knows nothing about Regions and stores.",
+        "Immediately.",
+        "Ask another member with `pd-ctl -u URL,URL status`.";
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The configuration with details of each item.
+//! The configuration with details of each setting.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -7,15 +7,15 @@ use utoipa::ToSchema;
 /// The configuration of one member.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ConfigView {
-    /// The member that answers; what the group shares is the same on all.
+    /// The responding member. The group's settings are the same on all members.
     pub member: String,
     /// When, in ms since the epoch.
     pub as_of_ms: u64,
-    /// All items, in a fixed order.
+    /// All settings, in a fixed order.
     pub items: Vec<ConfigItem>,
 }
 
-/// An item of the configuration.
+/// A setting.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ConfigItem {
     /// Its name, with dots between sections.
@@ -23,13 +23,13 @@ pub struct ConfigItem {
     pub item: String,
     /// The value in force.
     pub value: Value,
-    /// Only in answers to requests with `origin=1`.
+    /// Only in responses to requests with `origin=1`.
     #[serde(flatten)]
     #[schema(value_type = ConfigOrigin)]
     pub origin: Option<ConfigOrigin>,
 }
 
-/// Where the value of an item comes from, and what else it could be: all of it is there, or nothing.
+/// Where a setting's value comes from, and its alternatives. These fields are either all present or all absent.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ConfigOrigin {
     /// `default`, `file`, `flag`, `online`, `temporary` or `cluster` (worked out by the cluster itself).
@@ -56,16 +56,16 @@ pub struct ConfigOrigin {
     /// The group shares it, and it is changed online.
     #[schema(required = false)]
     pub replicated: bool,
-    /// When a change counts: `at once`, `at start` or `none yet`.
+    /// When a change takes effect: `at once`, `at start` or `none yet`.
     #[schema(required = false)]
     pub effect: String,
-    /// What the file of this member gives; null if it does not give the item.
+    /// The value in this member's configuration file. Null if the file does not set it.
     #[schema(required = false)]
     pub file: Option<Value>,
     /// The file gives another value than the one in force.
     #[schema(required = false)]
     pub differs_from_file: bool,
-    /// One line that explains the item.
+    /// One line that explains the setting.
     #[schema(required = false)]
     pub meaning: String,
 }

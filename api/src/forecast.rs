@@ -23,7 +23,7 @@ pub struct Forecast {
     pub basis: Option<String>,
     /// All stores, ordered by ID. Those that would join come last.
     pub stores: Vec<ForecastStore>,
-    /// Regions with a replica that finds no place, or without a majority.
+    /// Regions with a replica that cannot be placed, or without a quorum.
     pub unplaced: u64,
     /// At most 20 of these Regions.
     pub named: Vec<ForecastRegion>,

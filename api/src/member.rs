@@ -39,7 +39,7 @@ pub enum MemberRole {
     Follower,
     /// Receives the log and does not vote.
     Learner,
-    /// Does not answer.
+    /// Does not respond.
     #[default]
     #[serde(other)]
     Unknown,
@@ -47,7 +47,7 @@ pub enum MemberRole {
 
 words! { MemberRole: Leader "leader", Follower "follower", Learner "learner", Unknown "unknown" }
 
-/// One member, as it reports itself. If it does not answer, its last known data.
+/// One member, as it reports itself. If it does not respond, its last known data.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MemberRow {
     /// The ID in decimal.
@@ -56,7 +56,7 @@ pub struct MemberRow {
     pub role: MemberRole,
     /// URLs for clients.
     pub client_urls: Vec<String>,
-    /// Whether the member answers. Null if unknown.
+    /// Whether the member responds. Null if unknown.
     pub healthy: Option<bool>,
     pub term: Option<u64>,
     /// Index of the last log entry that it applied.
@@ -69,13 +69,13 @@ pub struct MemberRow {
     pub fsync_p99_ms: Option<f64>,
     /// How far its clock is ahead of this member's clock, in milliseconds. Its accuracy depends on the round-trip time.
     pub clock_offset_ms: Option<i64>,
-    /// Its clock when it answered, in ms since 1970.
+    /// Its clock when it responded, in ms since 1970.
     pub clock_ms: Option<u64>,
     /// The version of its program.
     pub version: String,
-    /// Size of its data folder in bytes, measured about once per minute. Null before the first measurement.
+    /// Size of its data directory in bytes, measured about once per minute. Null before the first measurement.
     pub data_bytes: Option<u64>,
-    /// When it last answered, in ms since 1970.
+    /// When it last responded, in ms since 1970.
     pub last_heard_ms: Option<u64>,
 }
 

@@ -114,7 +114,7 @@ pub struct WhyStore {
     pub pending: u64,
     /// Size of its replicas in bytes.
     pub bytes: u64,
-    /// The size that the balance aims at, in bytes. Null if the store takes no part in the balance.
+    /// The size that balancing aims for, in bytes. Null if balancing excludes the store.
     pub target_bytes: Option<u64>,
     /// Time of its last heartbeat, in ms since 1970, to this leader or else the last one on record. Null if there was
     /// none.
@@ -139,14 +139,14 @@ pub struct WhyOperator {
     pub waits_for: Option<String>,
 }
 
-/// The answer to a `why` request.
+/// The response to a `why` request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Why {
-    /// Time of the answer, in ms since 1970.
+    /// Time of the response, in ms since 1970.
     pub as_of_ms: u64,
     /// The Region or store that was asked about.
     pub subject: Subject,
-    /// The answer in one sentence.
+    /// The explanation in one sentence.
     pub summary: String,
     /// True if there is nothing to do.
     pub healthy: bool,

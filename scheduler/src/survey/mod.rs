@@ -5,10 +5,12 @@
 //! read again. So a healthy cluster costs one comparison per page, and other costs grow only with the number of
 //! problems.
 
+mod checks;
 mod finding;
 mod judge;
 mod key_map;
 mod loss;
+mod progress;
 mod rule_names;
 mod silent;
 mod sums;
@@ -23,10 +25,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-pub use finding::{ClusterHealth, Finding, FindingKind, FindingSubject, RegionCause, ReportProgress};
+pub use checks::FindingKind;
+pub use finding::{ClusterHealth, Finding, FindingSubject, RegionCause};
 pub use judge::RegionTrouble;
 pub use key_map::{By, Cell, CellTrouble, KeyMap, MapRequest};
 pub use loss::StoreLoss;
+pub use progress::ReportProgress;
 pub use silent::{REGION_SILENT_MS, leaderless_ms};
 pub(crate) use survey_input::OPERATORS_MAX;
 pub use survey_input::{Drain, RepairStop, SurveyInput, SurveyStore};
@@ -35,7 +39,8 @@ use crate::cluster::REGIONS_REPORT_MS;
 use crate::index::{Page, PageNo, RegionReader, UnhealthyPeers};
 use crate::model::RegionId;
 use crate::placement::Placement;
-use finding::{FirstSeen, SUBJECTS_MAX};
+use checks::FirstSeen;
+use finding::SUBJECTS_MAX;
 use sums::{Judging, PageSum};
 use unhealthy_regions::UnhealthyRegions;
 
@@ -154,7 +159,7 @@ impl Survey {
     /// All problems, the worst first.
     #[must_use]
     pub fn health(&self) -> ClusterHealth {
-        finding::health(self)
+        checks::health(self)
     }
 
     /// Number of Regions in the survey.
@@ -185,7 +190,7 @@ impl Survey {
         let input = &self.input;
         let is_complete = self.hole_count == 0 && self.regions() > 0;
         self.learned |= is_complete && input.expected().all(|s| s.has_reported);
-        let permille = finding::permille(&self.input, is_complete);
+        let permille = progress::permille(&self.input, is_complete);
         // The numbers that stores report go up and down while replicas move. The known share must not fall during that.
         let least = if self.is_learning() { self.heard_permille } else { 0 };
         self.heard_permille = permille.max(least);

@@ -2,8 +2,8 @@
 //!
 //! The planner has finished with these stores. Only the write fails, and it is repeated until it succeeds.
 
-use api::number_text::{count, duration};
 use api::{Check, Code, Reason, Subject};
+use input::number_text::{count, duration};
 
 use super::status::of_stores;
 use crate::StoreRecord;
@@ -38,7 +38,7 @@ impl FailedTombstone {
     /// The number of failures and the last error.
     pub fn reported(&self) -> String {
         format!(
-            "the change to tombstone failed {}, the last one because: {}",
+            "the change to tombstone failed {}, most recently with: {}",
             count(self.times, "time"),
             self.error
         )
@@ -48,7 +48,7 @@ impl FailedTombstone {
     pub fn reason(&self, now_ms: u64) -> Reason {
         Reason {
             text: format!(
-                "{}; the first {} ago",
+                "{}; the first failure was {} ago",
                 self.reported(),
                 duration(now_ms.saturating_sub(self.since_ms))
             ),
@@ -68,7 +68,7 @@ pub fn check(without_tombstone: &[FailedTombstone], now_ms: u64) -> Option<Check
     let and_others =
         if others == 0 { String::new() } else { format!(" and of {}", count(others, "other store")) };
     let summary = format!(
-        "the drain of store {}{and_others} is stuck with nothing left on it: {}",
+        "the drain of store {}{and_others} is stuck although no replica is left: {}",
         first.store,
         first.reported()
     );
@@ -93,7 +93,7 @@ mod tests {
     fn stores_without_a_tombstone_are_one_line_that_names_the_error() {
         assert_eq!(check(&[], 1_000), None);
         let one = check(&[without_tombstone(5, 940_000)], 1_000_000).unwrap();
-        let reported = "the drain of store 5 is stuck with nothing left on it: the change to tombstone failed 7 times, the last one because: \
+        let reported = "the drain of store 5 is stuck although no replica is left: the change to tombstone failed 7 times, most recently with: \
                     state on disk: no space left";
         assert_eq!(
             (one.summary.as_str(), one.code, one.severity),

@@ -1,7 +1,7 @@
 //! Converts a forecast of the planner for the API, and sums it up in one sentence.
 
-use api::number_text::{bytes, count, duration};
 use api::{ForecastLoad, ForecastRegion, ForecastStore};
+use input::number_text::{bytes, count, duration};
 use scheduler::{DurationBasis, Forecast, ForecastDuration, StoreForecast, StoreLoad, UnplacedRegion};
 
 /// Converts the planner's forecast and adds a sentence.
@@ -40,7 +40,7 @@ fn region(unplaced: &UnplacedRegion) -> ForecastRegion {
 fn summary(forecast: &Forecast) -> String {
     let is_are = |number| if number == 1 { "is" } else { "are" };
     let removed =
-        format!("{} {} removed for good", count(forecast.removed, "replica"), is_are(forecast.removed));
+        format!("{} {} permanently removed", count(forecast.removed, "replica"), is_are(forecast.removed));
     let copied = format!(
         "{} with {} {} copied to other stores",
         count(forecast.moves, "replica"),
@@ -56,7 +56,7 @@ fn summary(forecast: &Forecast) -> String {
     // The loss of data and service comes first.
     if forecast.without_majority > 0 {
         let regions = count(forecast.without_majority, "region");
-        text = format!("{regions} will have no majority, so nobody can read or write there; {text}");
+        text = format!("{regions} will lose quorum and become unavailable; {text}");
     }
     if let Some(ForecastDuration { ms, basis }) = forecast.duration {
         let basis = match basis {
@@ -67,7 +67,7 @@ fn summary(forecast: &Forecast) -> String {
     }
     if forecast.recently_scattered > 0 {
         let regions = count(forecast.recently_scattered, "recently scattered region");
-        text += &format!("; the balance waits up to 3 min before it moves {regions}");
+        text += &format!("; balancing waits up to 3 min before it moves {regions}");
     }
     if !forecast.is_complete {
         return text + "; the planning took too long, so this is only the first part";
@@ -114,7 +114,7 @@ mod tests {
         let held = to_api(&Forecast { recently_scattered: 2, ..moving.clone() }).summary;
         assert_eq!(
             held,
-            format!("{moved}; the balance waits up to 3 min before it moves 2 recently scattered regions")
+            format!("{moved}; balancing waits up to 3 min before it moves 2 recently scattered regions")
         );
         let stuck = to_api(&Forecast { unplaced: 1, ..moving.clone() }).summary;
         assert_eq!(stuck, format!("{moved}; 1 region cannot satisfy the placement rules"));
@@ -125,12 +125,13 @@ mod tests {
     #[test]
     fn removed_replicas_and_lost_majorities_are_counted() {
         let fewer = Forecast { removed: 10, ..forecast() };
-        assert_eq!(to_api(&fewer).summary, "10 replicas are removed for good");
+        assert_eq!(to_api(&fewer).summary, "10 replicas are permanently removed");
         let both = Forecast { moves: 1, moved_bytes: 10 << 20, removed: 1, ..forecast() };
-        let expected = "1 replica is removed for good, and 1 replica with 10 MiB is copied to other stores";
+        let expected =
+            "1 replica is permanently removed, and 1 replica with 10 MiB is copied to other stores";
         assert_eq!(to_api(&both).summary, expected);
         let lost = Forecast { unplaced: 5, without_majority: 5, ..forecast() };
-        let expected = "5 regions will have no majority, so nobody can read or write there; no replica moves";
+        let expected = "5 regions will lose quorum and become unavailable; no replica moves";
         assert_eq!(to_api(&lost).summary, expected);
         let more = Forecast { unplaced: 7, ..lost };
         let others = "; 2 other regions cannot satisfy the placement rules";

@@ -1,14 +1,14 @@
 //! The check for a service or transaction that holds garbage collection back for long, or a broken record that stops it.
 
-use api::number_text::duration;
 use api::{Check, Code};
+use input::number_text::duration;
 use pd_kv::keys::Keys;
 use pd_kv::state::Kv;
 use pd_records::gc::{self, Blocker, GcError};
 use pd_records::tso::LOGICAL_BITS;
 
 use super::WAIT_MAX;
-use super::status::bare;
+use super::status::{bare, single};
 
 /// A blocker is reported once it holds garbage collection back by this time, in ms. Working backups and changefeeds
 /// need less, and TiDB keeps 10 min by default.
@@ -17,7 +17,7 @@ const HELD_MS_MIN: u64 = 24 * 60 * 60 * 1_000;
 /// The service or transaction that needs the oldest snapshots, or the error that names a broken record.
 pub type GcNeed = Result<Blocker, String>;
 
-/// `None` if nothing needs old snapshots, or if the disk does not answer in time.
+/// `None` if nothing needs old snapshots, or if the disk does not respond in time.
 pub async fn oldest_need(kv: &Kv, cluster_id: u64, now_ms: u64) -> Option<GcNeed> {
     let now_s = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
     let read =
@@ -33,9 +33,8 @@ pub fn check(need: &GcNeed, now_ms: u64) -> Option<Check> {
     match need {
         Ok(blocker) => held_back(blocker, now_ms),
         Err(error) => {
-            let summary = format!("garbage collection cannot go on, because a record is broken: {error}");
-            let next = vec!["pd-ctl gc-state all".to_owned()];
-            Some(Check { count: 1, next, ..bare(Code::GcHeldBack, summary) })
+            let summary = format!("garbage collection has stopped, because a record is broken: {error}");
+            Some(single(Code::GcHeldBack, summary, "pd-ctl gc-state all"))
         }
     }
 }
@@ -58,7 +57,7 @@ fn held_back(need: &Blocker, now_ms: u64) -> Option<Check> {
         ),
     };
     let summary = format!(
-        "{who} holds garbage collection back: stores keep all versions of the last {}",
+        "{who} is blocking garbage collection, so stores keep all versions from the last {}",
         duration(age_ms)
     );
     Some(Check {
@@ -86,8 +85,7 @@ mod tests {
         };
         assert_eq!(barrier(HELD_MS_MIN - 1), None);
         let found = barrier(HELD_MS_MIN + 3 * 3_600_000).unwrap();
-        let reported =
-            "service ticdc-1 holds garbage collection back: stores keep all versions of the last 1 d 3 h";
+        let reported = "service ticdc-1 is blocking garbage collection, so stores keep all versions from the last 1 d 3 h";
         assert_eq!(found.summary, reported);
         assert_eq!(found.since_ms, Some(NOW_MS - 27 * 3_600_000));
         let transaction = Blocker::Transaction { server: "a".into(), start_ts: 1 };
@@ -95,7 +93,7 @@ mod tests {
             held_back(&transaction, NOW_MS)
                 .unwrap()
                 .summary
-                .starts_with("a transaction of TiDB server a holds")
+                .starts_with("a transaction of TiDB server a is blocking")
         );
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::StoreLoss;
-use api::number_text::count;
+use input::number_text::count;
 use tracing::warn;
 
 use super::HealthMonitor;
@@ -24,7 +24,8 @@ impl HealthMonitor {
             (Arc::clone(&surveyed.survey), surveyed.part.clone())
         };
         let counted = tokio::task::spawn_blocking(move || survey.lock().loss_of(store)).await;
-        let loss = counted.map_err(|error| warn!(%error, "a store's loss is not counted")).ok()?;
+        let loss =
+            counted.map_err(|error| warn!(%error, "cannot compute the effect of losing a store")).ok()?;
         Some(to_api(&loss, part.wall_ms(loss.at), part.health.heard.regions_permille))
     }
 }
@@ -48,15 +49,15 @@ fn summary(loss: &scheduler::StoreLoss, heard_permille: u16) -> String {
     let (store, regions) = (loss.store, count(loss.regions, "region"));
     let unheard = match heard_permille {
         1_000.. => String::new(),
-        share => format!("; only {} % of the regions are known yet", share / 10),
+        share => format!("; only {} % of the regions are known so far", share / 10),
     };
     if loss.regions == 0 {
-        return format!("if store {store} goes now, no region loses a replica{unheard}");
+        return format!("if store {store} fails now, no region loses a replica{unheard}");
     }
     let parts: Vec<String> = [
         (loss.lost, "would be lost"),
-        (loss.on_one_replica, "on one replica"),
-        (loss.without_majority, "without a majority"),
+        (loss.on_one_replica, "would have one replica left"),
+        (loss.without_majority, "would lose quorum"),
     ]
     .into_iter()
     .enumerate()
@@ -64,7 +65,8 @@ fn summary(loss: &scheduler::StoreLoss, heard_permille: u16) -> String {
     .filter(|(place, (number, _))| *place == 0 || *number > 0)
     .map(|(_, (number, words))| format!("{} {words}", count(number, "region")))
     .collect();
-    format!("if store {store} goes now, {regions} lose a replica: {}{unheard}", parts.join(", "))
+    let lose = if loss.regions == 1 { "loses" } else { "lose" };
+    format!("if store {store} fails now, {regions} {lose} a replica: {}{unheard}", parts.join(", "))
 }
 
 #[cfg(test)]
@@ -83,15 +85,15 @@ mod tests {
     #[test]
     fn the_sentence_tells_the_worst_first_and_what_is_not_known() {
         let reported = |numbers, heard| to_api(&loss(numbers), 1_000, heard).summary;
-        assert_eq!(reported([0; 4], 1_000), "if store 4 goes now, no region loses a replica");
+        assert_eq!(reported([0; 4], 1_000), "if store 4 fails now, no region loses a replica");
         assert_eq!(
             reported([1_204, 0, 0, 0], 1_000),
-            "if store 4 goes now, 1,204 regions lose a replica: 0 regions would be lost"
+            "if store 4 fails now, 1,204 regions lose a replica: 0 regions would be lost"
         );
         assert_eq!(
             reported([1_204, 1, 20, 21], 834),
-            "if store 4 goes now, 1,204 regions lose a replica: 1 region would be lost, 20 regions on one replica, \
-             21 regions without a majority; only 83 % of the regions are known yet"
+            "if store 4 fails now, 1,204 regions lose a replica: 1 region would be lost, 20 regions would have one replica left, \
+             21 regions would lose quorum; only 83 % of the regions are known so far"
         );
     }
 

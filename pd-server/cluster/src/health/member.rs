@@ -108,7 +108,7 @@ async fn ask_whether_they_run(tls: &Tls, others: &mut [MemberState]) {
     join_all(others.iter_mut().map(ask)).await;
 }
 
-/// True if the cluster is bootstrapped. `None` if the disk does not answer in time.
+/// True if the cluster is bootstrapped. `None` if the disk does not respond in time.
 async fn bootstrapped(monitor: &HealthMonitor, cluster_id: Option<u64>) -> Option<bool> {
     // Without a cluster ID there is no cluster.
     let Some(id) = cluster_id else { return Some(false) };

@@ -3,9 +3,9 @@
 //! [`status::health_status`] is pure. This file collects its input: a survey of the planner's model, and what this
 //! member knows about itself and the others.
 
-pub mod checks;
 mod dr_auto_sync;
 pub mod failed_tombstones;
+mod findings;
 pub mod forecast;
 mod garbage;
 mod loss;
@@ -49,7 +49,7 @@ const REST: u32 = 20;
 const REST_MAX: Duration = Duration::from_secs(10);
 /// Longest wait for a new survey. After that, the last one is used.
 const WAIT_MAX: Duration = Duration::from_millis(500);
-/// A planner that does not answer for this time is reported. A storm of heartbeats ends sooner.
+/// A planner that does not respond for this time is reported. A storm of heartbeats ends sooner.
 const STUCK_AFTER: Duration = Duration::from_secs(3);
 /// How often this member checks whether there is a leader.
 const LOOK: Duration = Duration::from_millis(250);
@@ -242,7 +242,7 @@ impl HealthMonitor {
         };
         let asked = request.clone();
         let map = tokio::task::spawn_blocking(move || survey.lock().key_map(&asked)).await;
-        let map = Arc::new(map.map_err(|error| warn!(%error, "no key map")).ok()?);
+        let map = Arc::new(map.map_err(|error| warn!(%error, "cannot compute the key map")).ok()?);
         // Caches the map with the survey from which it was made.
         if let Some(surveyed) = self.surveyed.lock().as_mut().filter(|s| s.made == made) {
             if surveyed.maps.len() >= MAPS_MAX {
@@ -338,7 +338,7 @@ impl HealthMonitor {
                     Some(Surveyed { term: session.term, survey, part, made, took, maps: Vec::new() });
             }
             Err(error) => {
-                warn!(%error, "no survey of the cluster");
+                warn!(%error, "the survey of the cluster failed");
                 // The survey is incomplete, so the next one starts from the beginning.
                 *self.surveyed.lock() = None;
             }

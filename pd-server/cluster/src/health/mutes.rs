@@ -67,16 +67,20 @@ pub fn without(mutes: &[Mute], code: Code, subject: Option<&Subject>, now_ms: u6
 
 fn check_request(request: &MuteRequest) -> Result<(), Unmutable> {
     if NEVER.contains(&request.code) {
-        let text = format!("{} cannot be muted: nobody can unmute while it is there", request.code);
+        let text = format!(
+            "{} cannot be muted, because nobody could unmute it while the problem lasts",
+            request.code
+        );
         return Err(Unmutable::Field("code", text));
     }
     if !(1..=FOR_S_MAX).contains(&request.for_s) {
-        let text = format!("for_s is {}, it must be from 1 to {FOR_S_MAX} seconds (7 days)", request.for_s);
+        let text =
+            format!("for_s is {}, but must be between 1 and {FOR_S_MAX} seconds (7 days)", request.for_s);
         return Err(Unmutable::Field("for_s", text));
     }
     let letters = request.by.chars().count();
     if letters == 0 || letters > BY_MAX || request.by.chars().any(char::is_control) {
-        let text = format!("by must say who mutes it, in 1 to {BY_MAX} characters that can be seen");
+        let text = format!("by must name who mutes the check, in 1 to {BY_MAX} printable characters");
         return Err(Unmutable::Field("by", text));
     }
     let is_hex = |key: &str| {
@@ -89,7 +93,7 @@ fn check_request(request: &MuteRequest) -> Result<(), Unmutable> {
                 .is_some_and(|(a, b)| is_hex(a) && is_hex(b) && (b.is_empty() || a < b)) =>
         {
             Some(
-                "a range is START..END in upper-case hex, END behind START, as `pd-ctl status -o json` has it",
+                "a range is START..END in upper-case hex, with END after START, as `pd-ctl status -o json` prints it",
             )
         }
         Some(Subject::Rule(rule)) if rule.split('/').filter(|part| !part.is_empty()).count() != 2 => {
@@ -105,7 +109,7 @@ fn check_request(request: &MuteRequest) -> Result<(), Unmutable> {
         Some(Subject::Region(_) | Subject::Store(_)) | None => 0,
     };
     if long > SUBJECT_BYTES_MAX {
-        let text = format!("subject has {long} bytes, at most {SUBJECT_BYTES_MAX} are taken");
+        let text = format!("subject has {long} bytes, which exceeds the limit of {SUBJECT_BYTES_MAX}");
         return Err(Unmutable::Field("subject", text));
     }
     Ok(())

@@ -2,7 +2,7 @@
 //! commands that help.
 
 use api::{Reason, Subject};
-use pd_records::config::items;
+use pd_records::config::catalog;
 use scheduler::{LimitKind, Rate, Refusal, StoreId, StoreLimit};
 
 /// Shows what halted scheduling would move, and then resumes it. PD does not know who halted it. After a restore, the old
@@ -201,7 +201,7 @@ pub fn during_recovery(mut commands: Vec<String>) -> Vec<String> {
 
 /// Resets a scheduling limit to its default, if it is below the default.
 fn usual(item: &str, limit: u64) -> Option<String> {
-    let usual = items::named(&format!("schedule.{item}"))?.default.as_u64()?;
+    let usual = catalog::named(&format!("schedule.{item}"))?.default.as_u64()?;
     (limit < usual).then(|| format!("pd-ctl config set {item} {usual}"))
 }
 

@@ -1,7 +1,7 @@
 //! The check for label rules that keep Regions where they are.
 
-use api::number_text::count;
 use api::{Check, Code};
+use input::number_text::count;
 
 use super::status::bare;
 
@@ -13,7 +13,7 @@ pub fn check(rules: &[String]) -> Option<Check> {
         1 => format!("label rule {first} keeps its regions"),
         _ => format!("label rule {first} and {} keep their regions", count(all - 1, "other rule")),
     };
-    let summary = format!("{rules} where they are: these are repaired, but neither balanced nor merged");
+    let summary = format!("{rules} in place, so they are repaired, but neither balanced nor merged");
     let next = vec!["pd-ctl config region-label show".to_owned()];
     Some(Check { count: all, next, ..bare(Code::ScheduleDenied, summary) })
 }
@@ -29,8 +29,8 @@ mod tests {
             check(&rules).map(|check| check.summary).unwrap_or_default()
         };
         assert_eq!(summary(&[]), "");
-        assert!(summary(&["br"]).starts_with("label rule br keeps its regions where they are: "));
-        let several = "label rule br and 2 other rules keep their regions where they are: ";
+        assert!(summary(&["br"]).starts_with("label rule br keeps its regions in place, so "));
+        let several = "label rule br and 2 other rules keep their regions in place, so ";
         assert!(summary(&["br", "a", "b"]).starts_with(several));
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use api::{Check, Code, Subject};
+use api::{Check, Code};
 
-use super::status::bare;
+use super::status::of_members;
 
 /// How a member protects its connections, as far as people should know.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,43 +31,32 @@ impl MemberSecurity {
 
 /// One check for each kind of problem that the members have.
 pub fn checks(members: &BTreeMap<String, MemberSecurity>) -> Vec<Check> {
-    let open: Vec<&String> =
-        members.iter().filter(|(_, it)| it.allows_plain_text).map(|(name, _)| name).collect();
-    let broken: Vec<_> = members.iter().filter_map(|(name, it)| Some((name, it.problem.as_ref()?))).collect();
-    let names = |names: &[&String]| names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
-    let verb = if open.len() == 1 { "accepts" } else { "accept" };
-    let plain_text = about(&open, Code::PlainTextAllowed, || {
-        let members = names(&open);
-        let summary =
-            format!("{members} {verb} connections without TLS, because security.allow-plain-text is set");
-        (summary, format!("remove allow-plain-text from the configuration of {members}, and restart"))
-    });
-    let of_files: Vec<&String> = broken.iter().map(|(name, _)| *name).collect();
-    let files = about(&of_files, Code::MemberCertificate, || {
-        let reasons = broken
-            .iter()
-            .map(|(name, problem)| format!("{name} has a problem with its files for TLS: {problem}"));
-        let next = format!("replace the certificate files of {}", names(&of_files));
-        (reasons.collect::<Vec<_>>().join("; "), next)
-    });
-    let unguarded: Vec<&String> =
-        members.iter().filter(|(_, it)| it.open_access).map(|(name, _)| name).collect();
-    let open_access = about(&unguarded, Code::OpenAccess, || {
-        let members = names(&unguarded);
-        let summary = format!("whoever reaches {members} may change everything, because no roles are given");
-        (summary, format!("name certificates in the section security.roles of {members}, and restart"))
-    });
-    files.into_iter().chain(plain_text).chain(open_access).collect()
-}
+    let with = |has: fn(&MemberSecurity) -> bool| -> Vec<String> {
+        members.iter().filter(|(_, it)| has(it)).map(|(name, _)| name.clone()).collect()
+    };
+    let (broken, plain, open) =
+        (with(|it| it.problem.is_some()), with(|it| it.allows_plain_text), with(|it| it.open_access));
 
-/// A check about these members, if there are any. `text` returns the summary and the next step.
-fn about(members: &[&String], code: Code, text: impl FnOnce() -> (String, String)) -> Option<Check> {
-    if members.is_empty() {
-        return None;
-    }
-    let (summary, next) = text();
-    let subjects = members.iter().map(|name| Subject::Member((*name).clone())).collect();
-    Some(Check { count: members.len() as u64, subjects, next: vec![next], ..bare(code, summary) })
+    let problem = |(name, it): (&String, &MemberSecurity)| {
+        Some(format!("{name} has a problem with its TLS files: {}", it.problem.as_ref()?))
+    };
+    let summary = members.iter().filter_map(problem).collect::<Vec<_>>().join("; ");
+    let next = format!("replace the certificate files of {}", broken.join(", "));
+    let files = of_members(Code::MemberCertificate, summary, &broken, next);
+
+    let (names, accept) = (plain.join(", "), if plain.len() == 1 { "accepts" } else { "accept" });
+    let summary =
+        format!("{names} {accept} connections without TLS, because security.allow-plain-text is set");
+    let next = format!("remove allow-plain-text from the configuration of {names}, and restart");
+    let plain_text = of_members(Code::PlainTextAllowed, summary, &plain, next);
+
+    let names = open.join(", ");
+    let summary =
+        format!("anyone who can connect to {names} has full access, because no roles are configured");
+    let next = format!("assign roles to certificates in security.roles of {names}, and restart");
+    let open_access = of_members(Code::OpenAccess, summary, &open, next);
+
+    [files, plain_text, open_access].into_iter().flatten().collect()
 }
 
 #[cfg(test)]
@@ -83,7 +72,7 @@ mod tests {
         members.insert("pd-3".into(), broken);
         let found = checks(&members);
         let expected = [
-            "pd-3 has a problem with its files for TLS: /pd.pem: the certificate expires within 3 d",
+            "pd-3 has a problem with its TLS files: /pd.pem: the certificate expires within 3 d",
             "pd-2, pd-3 accept connections without TLS, because security.allow-plain-text is set",
         ];
         assert_eq!(found.iter().map(|check| check.summary.as_str()).collect::<Vec<_>>(), expected);

@@ -6,15 +6,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use api::number_text::{bytes, count, duration};
 use api::{Check, Code, Health, ReportProgress, Severity, Subject};
+use input::number_text::{bytes, count, duration};
 use pd_member::{MemberState, WrongUrl};
 use pd_records::config::Unapplied;
 use scheduler::{ClusterHealth, Time};
 
 use super::failed_tombstones::{self, FailedTombstone};
 use super::security::{self, MemberSecurity};
-use super::{checks, dr_auto_sync, garbage, schedule_denied, unreached_stores};
+use super::{dr_auto_sync, findings, garbage, schedule_denied, unreached_stores};
 use crate::{DrStatus, UnreachedStore};
 
 #[cfg(test)]
@@ -83,14 +83,14 @@ pub struct MemberPart {
     pub no_leader_since_ms: Option<u64>,
     /// `None` before the group has chosen its cluster ID.
     pub cluster_id: Option<u64>,
-    /// `None` if the disk does not answer in time.
+    /// `None` if the disk does not respond in time.
     pub bootstrapped: Option<bool>,
     /// The ID of another cluster whose stores or clients have called this member while it was empty.
     pub expected_cluster_id: Option<u64>,
     pub others: Vec<MemberState>,
     /// How the members protect their connections, by name.
     pub security: BTreeMap<String, MemberSecurity>,
-    /// For how long the planner of this leader has not answered, if that is too long.
+    /// For how long the planner of this leader has not responded, if that is too long.
     pub planner_stuck_ms: Option<u64>,
     /// Set if the disk is full.
     pub disk: Option<disk::Full>,
@@ -115,15 +115,14 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
     found.extend(stuck(cluster, member));
     if let Some(cluster) = cluster {
         found.extend(learning(cluster));
-        found.extend(checks::of_cluster(cluster));
+        found.extend(findings::checks(cluster));
         found.extend(failed_tombstones::check(&cluster.without_tombstone, member.as_of_ms));
         found.extend(unreached_stores::check(&cluster.unreached, member.as_of_ms));
         found.extend(schedule_denied::check(&cluster.schedule_denied));
         found.extend(cluster.dr_status.as_deref().and_then(dr_auto_sync::check));
     } else if member.serves && member.bootstrapped != Some(false) {
-        let summary = "the leader cannot tell of regions and stores just now".to_owned();
-        let next = vec!["pd-ctl health".to_owned()];
-        found.push(Check { count: 1, next, ..bare(Code::Learning, summary) });
+        let summary = "the leader has no data about regions and stores yet".to_owned();
+        found.push(single(Code::Learning, summary, "pd-ctl health"));
     }
     if member.serves {
         found.extend(others(member));
@@ -132,10 +131,9 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         found.extend(member.gc_need.as_ref().and_then(|need| garbage::check(need, member.as_of_ms)));
     } else if found.is_empty() {
         let leader = member.leader.as_deref().unwrap_or("the leader");
-        let summary = format!("this is only {}'s view: {leader} could not be asked", member.name);
+        let summary = format!("this is only {}'s view, because it could not reach {leader}", member.name);
         // This command works without a leader.
-        let next = vec!["pd-ctl health".to_owned()];
-        found.push(Check { count: 1, next, ..bare(Code::OneMembersView, summary) });
+        found.push(single(Code::OneMembersView, summary, "pd-ctl health"));
     }
     found.extend(stalled(member));
     found.extend(full_disks(member));
@@ -175,6 +173,23 @@ pub(super) fn of_stores(code: Code, summary: String, stores: &[u64], since_ms: u
     }
 }
 
+/// One check for several members. `None` if there are none.
+pub(super) fn of_members<'a>(
+    code: Code,
+    summary: String,
+    names: impl IntoIterator<Item = &'a String>,
+    next: impl Into<String>,
+) -> Option<Check> {
+    let subjects: Vec<Subject> = names.into_iter().cloned().map(Subject::Member).collect();
+    let count = subjects.len() as u64;
+    (count > 0).then(|| Check { count, subjects, ..single(code, summary, next) })
+}
+
+/// A check that counts one problem and suggests one step.
+pub(super) fn single(code: Code, summary: String, next: impl Into<String>) -> Check {
+    Check { count: 1, next: vec![next.into()], ..bare(code, summary) }
+}
+
 /// A check with only a code and a sentence.
 pub(super) fn bare(code: Code, summary: String) -> Check {
     Check {
@@ -202,15 +217,17 @@ fn lead(member: &MemberPart) -> Vec<Check> {
     let majority = majority(member).map_or(String::new(), |reported| format!("; {reported}"));
     let (code, summary) = if member.leader.is_none() {
         let name = &member.name;
-        let summary =
-            format!("no leader{reported}, as {name} sees it: no timestamps and no scheduling{majority}");
+        let summary = format!(
+            "{name} has seen no leader{reported}, so timestamps and scheduling have stopped{majority}"
+        );
         (Code::NoLeader, summary)
     } else if member.leading && !member.serves {
         // Suggests a restart, because a leader that does not serve cannot resign.
         if for_ms.is_some_and(|ms| ms >= NO_TIMESTAMPS_MS_MAX) {
             next.push(restart(member));
         }
-        let summary = format!("{} leads but gives no timestamps{reported}{majority}", member.name);
+        let summary =
+            format!("{} is the leader but has served no timestamps{reported}{majority}", member.name);
         (Code::NoTimestamps, summary)
     } else {
         return Vec::new();
@@ -230,8 +247,12 @@ fn majority(member: &MemberPart) -> Option<String> {
     };
     let places = named.iter().take(VOTERS_NAMED_MAX).map(place).collect::<Vec<_>>().join(", ");
     let all = 1 + voters.len();
-    (all > 1)
-        .then(|| format!("{} of {all} voters must run and reach each other: look at {places}", all / 2 + 1))
+    (all > 1).then(|| {
+        format!(
+            "{} of {all} voters must be running and able to reach each other, so check {places}",
+            all / 2 + 1
+        )
+    })
 }
 
 fn begun(member: &MemberPart) -> Option<Check> {
@@ -240,20 +261,26 @@ fn begun(member: &MemberPart) -> Option<Check> {
     }
     if let Some(id) = member.expected_cluster_id {
         let summary = format!(
-            "this PD group is empty, but stores or clients of cluster {id} call it: if their group was lost, stop this one \
+            "this PD group is empty, but stores or clients of cluster {id} are calling it. If their group was lost, stop this one \
              and restore a snapshot, or recover the cluster without one"
         );
-        let next = vec![format!("pd-ctl recover pd-recovered --cluster-id {id}")];
-        return Some(Check { count: 1, next, ..bare(Code::NotBootstrapped, summary) });
+        return Some(single(
+            Code::NotBootstrapped,
+            summary,
+            format!("pd-ctl recover pd-recovered --cluster-id {id}"),
+        ));
     }
-    let summary = "no store has ever started here: the cluster is empty".to_owned();
+    let summary = "the cluster is empty, because no store has started yet".to_owned();
     // The command may be run on this machine or on another one. A store on a loopback address works only on this
     // machine.
     let host = if is_loopback(&member.address) { "127.0.0.1" } else { "HOST" };
     // A store takes its certificates only from a file.
     let file = if member.uses_tls { " --config store.toml" } else { "" };
-    let next = vec![format!("store --pd {} --addr {host}:20160 --data-dir ./store-1{file}", member.address)];
-    Some(Check { count: 1, next, ..bare(Code::NotBootstrapped, summary) })
+    Some(single(
+        Code::NotBootstrapped,
+        summary,
+        format!("store --pd {} --addr {host}:20160 --data-dir ./store-1{file}", member.address),
+    ))
 }
 
 fn is_loopback(address: &str) -> bool {
@@ -264,7 +291,7 @@ fn is_loopback(address: &str) -> bool {
 
 fn stuck(cluster: Option<&ClusterPart>, member: &MemberPart) -> Option<Check> {
     let stuck_ms = member.planner_stuck_ms?;
-    let old = cluster.map_or("nothing is known of regions and stores".to_owned(), |part| {
+    let old = cluster.map_or("there is no data about regions and stores".to_owned(), |part| {
         let age_ms = member.as_of_ms.saturating_sub(part.wall_ms_at);
         format!("the data about regions and stores is {} old", duration(age_ms))
     });
@@ -274,7 +301,7 @@ fn stuck(cluster: Option<&ClusterPart>, member: &MemberPart) -> Option<Check> {
         false => restart(member),
     };
     let waited = duration(stuck_ms);
-    let summary = format!("the planner of {} has not answered for {waited}: {old}", member.name);
+    let summary = format!("the planner of {} has not responded for {waited}, so {old}", member.name);
     Some(Check {
         count: 1,
         since_ms: Some(member.as_of_ms.saturating_sub(stuck_ms)),
@@ -296,7 +323,7 @@ fn learning(cluster: &ClusterPart) -> Option<Check> {
         share => format!("{} % of the regions", share / 10),
     };
     let stores = count(heard.stores_expected, "store");
-    let summary = format!("a new leader has received reports of {regions} and {} of {stores}", heard.stores);
+    let summary = format!("the new leader has heard from {regions} and {} of {stores}", heard.stores);
     let since = cluster.wall_ms(*began);
     Some(Check {
         // Number of stores without a heartbeat. If all have sent one, the leader still waits for Regions, which counts
@@ -321,8 +348,8 @@ fn others(member: &MemberPart) -> Vec<Check> {
         about(&silent, Code::MemberUnreachable, |names| {
             let verb = if silent.len() == 1 { "is" } else { "are" };
             format!(
-                "{names} {verb} disconnected from the leader; {} more may fail",
-                count(spare as u64, "member")
+                "{names} {verb} disconnected from the leader; the group tolerates {}",
+                count(spare as u64, "more failure")
             )
         })
         .map(|check| Check {
@@ -342,7 +369,7 @@ fn others(member: &MemberPart) -> Vec<Check> {
         let versions: BTreeSet<&str> = differing.iter().map(|o| o.member.program_version.as_str()).collect();
         let versions = versions.into_iter().collect::<Vec<_>>().join(", ");
         let runs = if differing.len() == 1 { "runs" } else { "run" };
-        format!("{names} {runs} another version ({versions}) than {} ({})", member.name, member.version)
+        format!("{names} {runs} a different version ({versions}) than {} ({})", member.name, member.version)
     });
     // Only the table output shows the versions of the programs.
     let next = vec!["pd-ctl -o table member".to_owned()];
@@ -350,7 +377,7 @@ fn others(member: &MemberPart) -> Vec<Check> {
     found
 }
 
-/// Members that answer but do not follow the log.
+/// Members that respond but do not follow the log.
 fn lagging(member: &MemberPart) -> Option<Check> {
     let is_stuck = |o: &MemberState| o.stuck_ms.is_some_and(|ms| ms >= STUCK_MS_MAX);
     let is_far = |o: &MemberState| o.lag_entries.is_some_and(|lag| lag >= LAG_ENTRIES_MAX);
@@ -363,12 +390,12 @@ fn lagging(member: &MemberPart) -> Option<Check> {
             return format!("{name} has lost entries that it had acknowledged and must be replaced");
         }
         let lacks = match o.lag_entries {
-            Some(lag) => format!("{name} lacks {} of the leader's log", count(lag, "entry")),
+            Some(lag) => format!("{name} is {} behind the leader's log", count(lag, "entry")),
             None => format!("{name} follows no leader"),
         };
         match o.stuck_ms.filter(|_| is_stuck(o)) {
-            Some(ms) => format!("{lacks} and has taken none for {}", duration(ms)),
-            None => format!("{lacks}, the limit is {LAG_ENTRIES_MAX}"),
+            Some(ms) => format!("{lacks} and has accepted none for {}", duration(ms)),
+            None => format!("{lacks}, and the limit is {LAG_ENTRIES_MAX}"),
         }
     };
     let reported = lagging.iter().map(how).collect::<Vec<_>>().join("; ");
@@ -382,14 +409,10 @@ fn lagging(member: &MemberPart) -> Option<Check> {
 /// Members that store the log but do not apply it.
 fn stalled(member: &MemberPart) -> Option<Check> {
     let names = &member.stalled;
-    let how = |name| format!("{name} is more than 1 s behind in applying its log: its disk may hang");
+    let how =
+        |name| format!("{name} is more than 1 s behind in applying its log, so its disk may be hanging");
     let summary = names.iter().map(how).collect::<Vec<_>>().join("; ");
-    (!names.is_empty()).then(|| Check {
-        count: names.len() as u64,
-        subjects: names.iter().cloned().map(Subject::Member).collect(),
-        next: vec!["pd-ctl member".to_owned()],
-        ..bare(Code::MemberLagging, summary)
-    })
+    of_members(Code::MemberLagging, summary, names, "pd-ctl member")
 }
 
 /// True if a shell takes the text as one word without a special meaning.
@@ -406,10 +429,10 @@ fn even(member: &MemberPart) -> Option<Check> {
     let learners: Vec<&str> =
         member.others.iter().filter(|o| !o.votes()).map(|o| o.member.name.as_str()).collect();
     let voters = members - learners.len();
-    let may_fail = count((voters.saturating_sub(1) / 2) as u64, "member");
-    let mut summary = format!("{} of {} vote: {may_fail} may fail", voters, count(members as u64, "member"));
+    let failures = count((voters.saturating_sub(1) / 2) as u64, "failure");
+    let mut summary = format!("the group has {} and tolerates {failures}", count(voters as u64, "voter"));
     if !learners.is_empty() {
-        summary.push_str(&format!("; {} learns until another member joins", learners.join(", ")));
+        summary.push_str(&format!("; {} stays a learner until another member joins", learners.join(", ")));
     }
     // Other machines cannot reach a member with the default URLs. On this machine, the default ports are in use.
     let (client, peer) = match is_loopback(&member.address) {
@@ -419,25 +442,18 @@ fn even(member: &MemberPart) -> Option<Check> {
     // With TLS, the command also needs the certificates, which are in the configuration of the other members.
     let (scheme, config) = if member.uses_tls { ("https", " --config pd.toml") } else { ("http", "") };
     let next = format!(
-        "pd-server --name NAME --data-dir FOLDER --client-urls {scheme}://{client} --peer-urls {scheme}://{peer} --join {scheme}://{}{config}",
+        "pd-server --name NAME --data-dir DIR --client-urls {scheme}://{client} --peer-urls {scheme}://{peer} --join {scheme}://{}{config}",
         member.address
     );
-    Some(Check { count: 1, next: vec![next], ..bare(Code::MembersEven, summary) })
+    Some(single(Code::MembersEven, summary, next))
 }
 
 fn about(members: &[&MemberState], code: Code, summary: impl FnOnce(String) -> String) -> Option<Check> {
-    if members.is_empty() {
-        return None;
-    }
-    let names: Vec<&str> = members.iter().map(|other| other.member.name.as_str()).collect();
-    let subjects = names.iter().take(SUBJECTS_MAX).map(|name| Subject::Member((*name).to_owned())).collect();
-    let more = names.len().saturating_sub(SUBJECTS_MAX) as u64;
-    let next = vec!["pd-ctl member".to_owned()];
-    let check = bare(code, summary(names.join(", ")));
-    Some(Check { count: members.len() as u64, subjects, more, next, ..check })
+    let names: Vec<String> = members.iter().map(|other| other.member.name.clone()).collect();
+    of_members(code, summary(names.join(", ")), &names, "pd-ctl member")
 }
 
-/// Members with a full disk. Only for itself does this member know the folder.
+/// Members with a full disk. Only for itself does this member know the directory.
 fn full_disks(member: &MemberPart) -> Option<Check> {
     let own =
         member.disk.as_ref().map(|disk| format!("the disk of {} is full: {}", member.name, shortage(disk)));
@@ -445,28 +461,22 @@ fn full_disks(member: &MemberPart) -> Option<Check> {
     let others = full.iter().map(|other| format!("the disk of {} is full", other.member.name));
     let summary = own.iter().cloned().chain(others).collect::<Vec<_>>().join("; ");
     let names = own.iter().map(|_| &member.name).chain(full.iter().map(|other| &other.member.name));
-    let subjects: Vec<Subject> = names.cloned().map(Subject::Member).collect();
     let next = member.disk.as_ref().map_or("pd-ctl member".to_owned(), |disk| {
         let shown = if disk.free.files < disk.needed.files { "-i" } else { "-h" };
         format!("df {shown} {}", disk.folder.display())
     });
-    (!subjects.is_empty()).then(|| Check {
-        count: subjects.len() as u64,
-        subjects,
-        next: vec![next],
-        ..bare(Code::MemberDiskFull, summary)
-    })
+    of_members(Code::MemberDiskFull, summary, names, next)
 }
 
 /// Says what is missing on a full disk.
 fn shortage(disk: &disk::Full) -> String {
     let (folder, free, needed) = (disk.folder.display(), disk.free, disk.needed);
     if free.bytes < needed.bytes {
-        format!("{} are free in {folder}, {} are needed", bytes(free.bytes), bytes(needed.bytes))
+        format!("{} are free in {folder}, but {} are needed", bytes(free.bytes), bytes(needed.bytes))
     } else if free.files < needed.files {
-        format!("{} inodes are free in {folder}, {} are needed", free.files, needed.files)
+        format!("{} inodes are free in {folder}, but {} are needed", free.files, needed.files)
     } else {
-        format!("a write finds no room in {folder}, perhaps because of a quota")
+        format!("a write ran out of space in {folder}, perhaps because of a quota")
     }
 }
 
@@ -479,13 +489,11 @@ fn timestamps(member: &MemberPart) -> Option<Check> {
     let end = Duration::from_millis(member.as_of_ms.saturating_add(ahead_ms)).min(LAST_MOMENT);
     let end = humantime::format_rfc3339_seconds(UNIX_EPOCH + end);
     let summary = format!(
-        "timestamps are {} ahead of the clock of {}, and go on from there until {end}",
+        "timestamps are {} ahead of the clock of {}, which catches up at {end}",
         duration(ahead_ms),
         member.name
     );
-    let subjects = vec![Subject::Member(member.name.clone())];
-    let next = vec![format!("check the clock of {}", member.name)];
-    Some(Check { count: 1, subjects, next, ..bare(Code::TimestampsAhead, summary) })
+    of_members(Code::TimestampsAhead, summary, [&member.name], format!("check the clock of {}", member.name))
 }
 
 /// Settings that a person changed but that have no effect.
@@ -519,12 +527,7 @@ fn wrong_urls(member: &MemberPart) -> Option<Check> {
         member.others.iter().filter_map(|other| Some((&other.member.name, other.wrong_url.as_ref()?)));
     let wrong: Vec<(&String, &WrongUrl)> = own.chain(others).collect();
     let summary = wrong.iter().map(|(name, url)| format!("{name} {url}")).collect::<Vec<_>>().join("; ");
-    (!wrong.is_empty()).then(|| Check {
-        count: wrong.len() as u64,
-        subjects: wrong.iter().map(|(name, _)| Subject::Member((*name).clone())).collect(),
-        next: vec!["pd-ctl member".to_owned()],
-        ..bare(Code::MemberWrongUrl, summary)
-    })
+    of_members(Code::MemberWrongUrl, summary, wrong.iter().map(|(name, _)| *name), "pd-ctl member")
 }
 
 fn clock(member: &MemberPart) -> Option<Check> {
@@ -534,9 +537,7 @@ fn clock(member: &MemberPart) -> Option<Check> {
     let name = &member.name;
     let ahead = duration(member.clock_ahead_ms);
     let summary = format!(
-        "the clock of {name} is held back: it is {ahead} further ahead than the 500 ms that are believed"
+        "the clock of {name} is ahead of the other members by {ahead} more than the tolerated 500 ms, so it is held back"
     );
-    let subjects = vec![Subject::Member(name.clone())];
-    let next = vec![format!("correct the clock of {name}")];
-    Some(Check { count: 1, subjects, next, ..bare(Code::ClockAhead, summary) })
+    of_members(Code::ClockAhead, summary, [name], format!("correct the clock of {name}"))
 }

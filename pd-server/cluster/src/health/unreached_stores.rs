@@ -1,7 +1,7 @@
 //! The check for stores that cannot be reached at the addresses that they announce.
 
-use api::number_text::count;
 use api::{Check, Code};
+use input::number_text::count;
 
 use super::status::of_stores;
 use crate::UnreachedStore;
@@ -10,10 +10,13 @@ use crate::UnreachedStore;
 pub fn check(unreached: &[UnreachedStore], now_ms: u64) -> Option<Check> {
     let first = unreached.iter().min_by_key(|one| one.since_ms)?;
     let others = unreached.len() as u64 - 1;
-    let and_others =
-        if others == 0 { String::new() } else { format!("; nor is {}", count(others, "other store")) };
+    let and_others = if others == 0 {
+        String::new()
+    } else {
+        format!("; the same applies to {}", count(others, "other store"))
+    };
     let summary = format!(
-        "store {} cannot be reached at {}, its advertised address ({}): it gets no replicas{and_others}",
+        "store {} cannot be reached at {}, its advertised address ({}), so it gets no replicas{and_others}",
         first.store, first.address, first.reason
     );
     let stores: Vec<u64> = unreached.iter().map(|one| one.store).collect();
@@ -35,8 +38,8 @@ mod tests {
         };
         assert_eq!(check(&[], 1_000), None);
         let found = check(&[one(4, 900), one(5, 800)], 1_000).unwrap();
-        let reported = "store 5 cannot be reached at 10.0.0.5:20160, its advertised address (connection refused): it gets no \
-                    replicas; nor is 1 other store";
+        let reported = "store 5 cannot be reached at 10.0.0.5:20160, its advertised address (connection refused), so it gets no \
+                    replicas; the same applies to 1 other store";
         assert_eq!((found.summary.as_str(), found.count, found.oldest_ms), (reported, 2, Some(200)));
     }
 }

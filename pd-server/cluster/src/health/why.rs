@@ -1,5 +1,5 @@
-use api::number_text::{bytes, count, duration};
 use api::{Check, Code, Health, Reason, Subject, Why, WhyLimit, WhyOperator, WhyRegion, WhyStore};
+use input::number_text::{bytes, count, duration};
 use scheduler::{
     Drain, LimitState, MergeObstacle, NodeState, OperatorView, PeerFit, PeerRole, PeerState, Planner,
     REGION_SILENT_MS, Refusal, RegionExplanation, RegionFit, RegionId, RegionView, StoreExplanation,
@@ -138,7 +138,7 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
 
 /// Says why a small Region does not merge. `None` if the reason is among `listed` already.
 fn merge_line(obstacle: &MergeObstacle, listed: &[Refusal]) -> Option<Reason> {
-    let text = format!("it is small, but does not merge: {obstacle}");
+    let text = format!("the region is small, but does not merge: {obstacle}");
     match obstacle {
         MergeObstacle::Refused(refusal) if listed.contains(refusal) => None,
         MergeObstacle::Refused(refusal) => Some(Reason { text, ..reason(refusal) }),
@@ -149,7 +149,7 @@ fn merge_line(obstacle: &MergeObstacle, listed: &[Refusal]) -> Option<Reason> {
 fn silent_line(silent_ms: u64) -> Reason {
     Reason {
         text: format!(
-            "no leader has reported it for {}, and the store that led it has restarted or disappeared since",
+            "no leader has reported the region for {}, and the store that led it has since restarted or disappeared",
             duration(silent_ms)
         ),
         number: Some(silent_ms / 1_000),
@@ -163,7 +163,7 @@ fn without_leader(view: &RegionView, silent_ms: u64) -> String {
     let voters = view.meta.peers.iter().filter(|p| p.role != PeerRole::Learner);
     let stores: Vec<String> = voters.map(|p| p.store.to_string()).collect();
     format!(
-        "region {} was not reported by a leader for {}: perhaps it has none; see the logs of its stores ({})",
+        "region {} has not been reported by a leader for {} and may have none; see the logs of its stores ({})",
         view.meta.id,
         duration(silent_ms),
         stores.join(", ")
@@ -179,13 +179,13 @@ fn without_majority(id: RegionId, fit: &RegionFit, lost: &Voters) -> String {
     };
     let back: Vec<String> =
         fit.peers().iter().filter(may_come_back).map(|p| p.peer.store.to_string()).collect();
-    let lives = if lost.living == 1 { "lives" } else { "live" };
+    let is = if lost.living == 1 { "is" } else { "are" };
     let remedy = match back.as_slice() {
-        [] => "see why its replicas do not answer each other".to_owned(),
+        [] => "find out why its replicas cannot reach each other".to_owned(),
         some => bring_back(some, (lost.count / 2 + 1).saturating_sub(lost.living).max(1)),
     };
     format!(
-        "region {id} has lost the majority: {} of {} {lives}, so nothing can be repaired; {remedy}",
+        "region {id} has lost quorum: {} of {} {is} alive, so PD cannot repair it; {remedy}",
         lost.living,
         count(lost.count as u64, "voter")
     )
@@ -195,7 +195,7 @@ fn without_majority(id: RegionId, fit: &RegionFit, lost: &Voters) -> String {
 fn bring_back(stores: &[String], lacking: usize) -> String {
     let or = stores.join(" or ");
     if lacking > stores.len() {
-        return format!("only store {} may come back, which is not enough", stores.join(" and "));
+        return format!("only store {} can come back, which is not enough", stores.join(" and "));
     }
     match lacking {
         1 => format!("bring store {or} back, and do not remove it"),
@@ -209,8 +209,8 @@ fn bring_back(stores: &[String], lacking: usize) -> String {
 /// Says what happens to a lost replica, and after how many seconds.
 fn replaced(lost: Option<&Voters>, limit_ms: u64) -> (String, Option<u64>) {
     match lost {
-        Some(_) => ("not replaced, for the majority is lost".to_owned(), None),
-        None => (format!("replaced after {}", duration(limit_ms)), Some(limit_ms / 1_000)),
+        Some(_) => ("it cannot be replaced without a quorum".to_owned(), None),
+        None => (format!("it is replaced after {}", duration(limit_ms)), Some(limit_ms / 1_000)),
     }
 }
 
@@ -229,7 +229,8 @@ fn region_summary(
     match operator {
         Some(operator) => {
             let step = (operator.current + 1).min(operator.steps.len());
-            let waits = operator.waits_for.as_ref().map_or(String::new(), |why| format!("; it waits: {why}"));
+            let waits =
+                operator.waits_for.as_ref().map_or(String::new(), |why| format!("; it is waiting: {why}"));
             let (cause, steps) = (operator.cause, operator.steps.len());
             format!("region {id}: {cause} is under way, step {step} of {steps}{waits}")
         }
@@ -243,12 +244,12 @@ fn region_summary(
             )
         }
         None if explanation.is_healthy => {
-            format!("region {id} is not whole, and it is not time yet to repair it{last}")
+            format!("region {id} has an unhealthy replica, but a repair is not due yet{last}")
         }
         None if explanation.now.is_empty() => {
-            format!("region {id} needs a repair, which starts with its turn")
+            format!("region {id} needs a repair and is waiting for its turn")
         }
-        None => format!("region {id} needs a repair and gets none{last}"),
+        None => format!("region {id} needs a repair, but it cannot start{last}"),
     }
 }
 
@@ -283,10 +284,10 @@ pub fn store(
         let rule = match trouble {
             StoreTrouble::Disconnected if !surveyed.status.is_offline => {
                 let after = duration(max_store_down_ms);
-                format!("; where a majority is left, its replicas are made up elsewhere after {after}")
+                format!("; regions that still have a quorum get a new replica elsewhere after {after}")
             }
             StoreTrouble::Disconnected | StoreTrouble::Down => {
-                "; where a majority is left, its replicas are made up elsewhere".to_owned()
+                "; regions that still have a quorum get a new replica elsewhere".to_owned()
             }
             StoreTrouble::Gone | StoreTrouble::Unregistered => String::new(),
         };
@@ -421,7 +422,7 @@ fn store_summary(
     let holds = count(summary.region_count, "replica");
     if let Some(without_tombstone) = without_tombstone {
         return format!(
-            "the drain of store {id} is stuck with nothing left on it: {}",
+            "the drain of store {id} is stuck although no replica is left: {}",
             without_tombstone.reported()
         );
     }
@@ -430,15 +431,15 @@ fn store_summary(
     }
     if drain.is_some_and(|drain| drain.left == 0) {
         return format!(
-            "the drain of store {id} is done: nothing is left on it, and it becomes a tombstone {WITHOUT_TOMBSTONE}"
+            "the drain of store {id} is done: no replica is left, and it becomes a tombstone {WITHOUT_TOMBSTONE}"
         );
     }
     if let Some(drain) = drain {
         let stuck = match &drain.stopped {
             Some(_) => "is stuck",
             None if is_stuck => "is stuck",
-            None if drain.is_judged => "goes on",
-            None => "is not judged yet",
+            None if drain.is_judged => "is in progress",
+            None => "has not been assessed yet",
         };
         let left = count(drain.left, "replica");
         return format!("the drain of store {id} {stuck}: {left} ({}) left", bytes(drain.left_bytes));
@@ -447,15 +448,15 @@ fn store_summary(
         return format!("store {id} {} and holds {holds}", trouble.words());
     }
     match (explanation.refuses_peers.first(), explanation.target_size_bytes) {
-        (Some(refusal), _) => format!("store {id} holds {holds} and gets no more: {refusal}"),
+        (Some(refusal), _) => format!("store {id} holds {holds} and cannot accept more: {refusal}"),
         (None, Some(target)) => {
             let held = bytes(summary.region_size_bytes);
             let why = lines.first().map_or(String::new(), |line| format!("; {}", line.text));
-            format!("store {id} holds {holds}, {held} of the {} that are its share{why}", bytes(target))
+            format!("store {id} holds {holds}, {held} of its target size of {}{why}", bytes(target))
         }
-        (None, None) => format!(
-            "store {id} holds {holds}; the balance has not begun yet, or the store takes no part in it"
-        ),
+        (None, None) => {
+            format!("store {id} holds {holds}; balancing has not started yet, or it excludes this store")
+        }
     }
 }
 
@@ -464,7 +465,7 @@ fn drain_line(drain: &Drain) -> Reason {
     let own = |text| Reason { text, subject: Some(Subject::Store(drain.store.0)), ..Reason::default() };
     if drain.left == 0 && drain.unconfirmed > 0 {
         return own(format!(
-            "the store itself still counts {}, so this new leader first gives all regions 90 s to report",
+            "the store itself still reports {}, so the new leader first waits up to 90 s for all regions to report",
             count(drain.unconfirmed, "replica")
         ));
     }
@@ -474,24 +475,27 @@ fn drain_line(drain: &Drain) -> Reason {
     match (&drain.stopped, &drain.waits) {
         (Some(stop), _) => {
             let looked = count(stop.looked as u64, "region");
-            let text = format!("none of the {looked} looked at gets on, the first because: {}", stop.refusal);
+            let text = format!(
+                "none of the {looked} examined can move; the reason for the first one is: {}",
+                stop.refusal
+            );
             Reason { text, ..reason(&stop.refusal) }
         }
         (None, Some((region, refusal))) => {
-            Reason { text: format!("region {region} waits: {refusal}"), ..reason(refusal) }
+            Reason { text: format!("region {region} is waiting: {refusal}"), ..reason(refusal) }
         }
-        (None, None) if !drain.is_judged => {
-            own("not all stores have reported to the new leader yet; the reason is known within a minute"
-                .to_owned())
-        }
+        (None, None) if !drain.is_judged => own(
+            "not all stores have reported to the new leader yet; the reason will be known within a minute"
+                .to_owned(),
+        ),
         (None, None) => {
-            own("nothing holds it back: its replicas move as fast as the limits allow".to_owned())
+            own("nothing is blocking it, so its replicas move as fast as the limits allow".to_owned())
         }
     }
 }
 
 /// When an empty store becomes a tombstone. Before that, an unknown Region could have a replica on it.
-const WITHOUT_TOMBSTONE: &str = "within 10 s once each part of the key space has a known region";
+const WITHOUT_TOMBSTONE: &str = "within 10 s once the known regions cover the whole key space";
 
 fn why_operator(operator: &OperatorView, clock: Clock) -> WhyOperator {
     WhyOperator {

@@ -138,15 +138,15 @@ fn repairs_that_people_let_wait_are_reported_before_one_is_needed() {
     let mut scene = Scene::new(4, 5);
     scene.planner.pause_checker(scene.now, CheckerName::Rule, 60_000);
     let found = scene.only();
-    assert_eq!((found.kind, found.numbers), (FindingKind::RepairsPaused, Some((60_000, 0))));
+    assert_eq!(found.kind, FindingKind::RepairsPaused { left_ms: 60_000 });
     // The pause is also reported when a drain waits for repairs, because the finding about the drain may be muted.
     put_store(&mut scene.planner, 3, NodeState::Removing, scene.now);
     let kinds: Vec<FindingKind> = scene.health().findings.iter().map(|found| found.kind).collect();
-    assert_eq!(kinds, [FindingKind::DrainBlocked, FindingKind::RepairsPaused]);
+    assert!(matches!(kinds[..], [FindingKind::DrainBlocked, FindingKind::RepairsPaused { .. }]), "{kinds:?}");
     put_store(&mut scene.planner, 3, NodeState::Serving, scene.now);
     scene.pass(60);
     scene.planner.tick(scene.now);
     assert_eq!(scene.health().findings, []);
     scene.planner.pause_checker(scene.now, CheckerName::Replica, 60_000);
-    assert_eq!(scene.only().kind, FindingKind::RepairsPaused);
+    assert!(matches!(scene.only().kind, FindingKind::RepairsPaused { .. }));
 }

@@ -84,7 +84,7 @@ fn many_stores_with_one_trouble_are_one_finding() {
         scene.planner.handle_store_heartbeat(scene.now, stats).unwrap();
     }
     let full = scene.only();
-    assert_eq!((full.kind, full.count, full.subjects.len()), (FindingKind::LowSpace, 60, 50));
+    assert_eq!((full.describe().0, full.count, full.subjects.len()), ("STORE_LOW_SPACE", 60, 50));
     scene.pass(30);
     let silent = scene.only();
     assert_eq!(silent.kind, FindingKind::StoreSilent(StoreTrouble::Disconnected));
@@ -97,8 +97,10 @@ fn too_few_stores_are_reported_when_no_region_suffers_yet() {
     scene.health();
     put_store(&mut scene.planner, 3, NodeState::Removing, scene.now);
     let found = scene.health().findings;
-    let few = found.iter().find(|f| f.kind == FindingKind::TooFewStores).unwrap();
-    assert_eq!(few.numbers, Some((2, 3)));
+    assert!(
+        found.iter().any(|f| f.kind == FindingKind::TooFewStores { in_service: 2, needed: 3 }),
+        "{found:?}"
+    );
 }
 
 #[test]
@@ -114,7 +116,7 @@ fn halted_scheduling_and_a_full_disk_are_reported() {
     };
     scene.planner.handle_store_heartbeat(scene.now, stats).unwrap();
     let found = scene.health().findings;
-    assert_eq!(found[1].kind, FindingKind::LowSpace);
+    assert!(matches!(found[1].kind, FindingKind::LowSpace { .. }));
     assert_eq!(found[1].subjects, [FindingSubject::Store(StoreId(2))]);
 }
 
@@ -169,7 +171,7 @@ fn a_store_with_damaged_replicas_is_reported_until_they_are_gone() {
     let mut scene = Scene::new(3, 5);
     scene.planner.handle_damaged_regions(scene.now, StoreId(2), &[RegionId(1), RegionId(2)]).unwrap();
     let found = scene.only();
-    assert_eq!((found.kind, found.numbers), (FindingKind::Damaged, Some((2, 0))));
+    assert_eq!(found.kind, FindingKind::Damaged { replicas: 2 });
     assert_eq!(found.subjects, [FindingSubject::Store(StoreId(2))]);
     scene.planner.handle_damaged_regions(scene.now, StoreId(2), &[]).unwrap();
     assert_eq!(scene.health().findings, Vec::new());

@@ -11,12 +11,13 @@ use super::tests::{leader, of_version, unprotected, whole};
 use super::*;
 
 /// Placeholders for values that only the user knows.
-const KNOWN_TO_USERS: [&str; 3] = ["FOLDER", "HOST", "NAME"];
+const KNOWN_TO_USERS: [&str; 3] = ["DIR", "HOST", "NAME"];
 
 #[test]
 fn generated_examples_give_each_code_a_way_out() {
     let (mut steps, mut causes) = (BTreeMap::<Code, BTreeSet<String>>::new(), BTreeSet::new());
     for check in statuses().into_iter().flat_map(|health| health.checks) {
+        assert!(Code::ALL.contains(&check.code), "`api/src/code.rs` lacks the code of {check:?}");
         assert!(!check.next.is_empty(), "no way out: {check:?}");
         causes.extend(check.cause.map(|cause| cause.code));
         steps.entry(check.code).or_default().extend(check.next);
@@ -133,6 +134,7 @@ fn findings() -> Vec<Finding> {
     let regions = || vec![FindingSubject::Region(RegionId(7))];
     let stores = || vec![FindingSubject::Store(StoreId(4))];
     let range = FindingSubject::Range(bytes::Bytes::new(), bytes::Bytes::from_static(b"m"));
+    let too_few = FindingKind::TooFewStores { in_service: 1, needed: 3 };
     let of_regions = [
         (RegionTrouble::NoQuorum, Some(RegionCause::Store(StoreId(4), StoreTrouble::Disconnected))),
         (RegionTrouble::NoQuorum, Some(RegionCause::AllStores(3))),
@@ -150,25 +152,16 @@ fn findings() -> Vec<Finding> {
         (FindingKind::StoreSilent(StoreTrouble::Disconnected), stores()),
         (FindingKind::StoreSilent(StoreTrouble::Down), stores()),
         (FindingKind::DrainBlocked, stores()),
-        (FindingKind::TooFewStores, Vec::new()),
+        (too_few, Vec::new()),
         (FindingKind::Halted, Vec::new()),
-        (FindingKind::RepairsPaused, Vec::new()),
-        (FindingKind::LowSpace, stores()),
-        (FindingKind::Damaged, stores()),
+        (FindingKind::RepairsPaused { left_ms: 1 }, Vec::new()),
+        (FindingKind::LowSpace { used_per_mille: 900, limit_per_mille: 800 }, stores()),
+        (FindingKind::Damaged { replicas: 1 }, stores()),
         (FindingKind::Slow, stores()),
         (FindingKind::Crowded, regions()),
     ];
-    let finding = |kind, cause, reason, subjects| Finding {
-        kind,
-        cause,
-        also: Vec::new(),
-        reason,
-        count: 1,
-        bytes: None,
-        since: None,
-        subjects,
-        numbers: Some((1, 3)),
-    };
+    let finding =
+        |kind, cause, reason, subjects| Finding { cause, reason, count: 1, subjects, ..Finding::of(kind) };
     let of_regions =
         of_regions.map(|(trouble, cause)| finding(FindingKind::Region(trouble), cause, None, regions()));
     let others = others.map(|(kind, subjects)| finding(kind, None, None, subjects));
@@ -177,7 +170,7 @@ fn findings() -> Vec<Finding> {
     let rule = RuleName { group_id: "table".into(), id: "ssd".into() };
     let refusal =
         Refusal::TooFewStores(Box::new(Shortage { rule, stores: 1, needed: 3, ..Shortage::default() }));
-    let short_rule = finding(FindingKind::TooFewStores, None, Some(refusal), Vec::new());
+    let short_rule = finding(too_few, None, Some(refusal), Vec::new());
     let off = Some(Refusal::SwitchedOff("enable-make-up-replica"));
     let repairs_off = finding(FindingKind::RepairsOff, None, off, Vec::new());
     let evicted = Some(Refusal::LeadersEvicted(StoreId(4)));

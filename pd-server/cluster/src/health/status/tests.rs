@@ -58,8 +58,7 @@ fn timestamps_ahead_of_the_clock_are_reported_with_their_end() {
         health_status(Some(&whole()), &member).checks.pop().map(|check| check.summary)
     };
     assert_eq!(reported(3_000), None, "as after each change of the leader");
-    let hours =
-        "timestamps are 10 h ahead of the clock of pd-1, and go on from there until 2023-11-15T08:13:20Z";
+    let hours = "timestamps are 10 h ahead of the clock of pd-1, which catches up at 2023-11-15T08:13:20Z";
     assert_eq!(reported(36_000_000).as_deref(), Some(hours));
     assert!(reported(u64::MAX).is_some());
 }
@@ -106,7 +105,7 @@ fn without_a_leader_it_is_down_since_then() {
     assert_eq!(health.verdict, Severity::Down);
     assert_eq!(codes(&health), [Code::NoLeader]);
     assert_eq!((health.checks[0].since_ms, health.checks[0].oldest_ms), (Some(988_000), Some(12_000)));
-    assert!(health.checks[0].summary.starts_with("no leader for 12 s, as pd-1 sees it"), "{health:?}");
+    assert!(health.checks[0].summary.starts_with("pd-1 has seen no leader for 12 s"), "{health:?}");
     assert_eq!(health.checks[0].next, ["pd-ctl health"], "what needs a leader does not help");
     assert_eq!(health.no_leader_since_ms, Some(988_000));
 }
@@ -122,13 +121,13 @@ fn without_a_leader_the_voters_are_named_with_their_places() {
     let others = vec![at("pd-2", None), at("pd-3", None), learner];
     let alone = MemberPart { leader: None, leading: false, serves: false, others, ..leader() };
     let reported = health_status(None, &alone).checks.remove(0).summary;
-    let all = "2 of 3 voters must run and reach each other: look at pd-2 (http://pd-2:2380), pd-3 (http://pd-3:2380)";
+    let all = "2 of 3 voters must be running and able to reach each other, so check pd-2 (http://pd-2:2380), pd-3 (http://pd-3:2380)";
     assert!(reported.ends_with(all), "{reported}");
     // A leader without its lease knows which members are silent.
     let others = vec![at("pd-2", Some(false)), at("pd-3", Some(true))];
     let reported =
         health_status(None, &MemberPart { serves: false, others, ..leader() }).checks.remove(0).summary;
-    assert!(reported.ends_with("look at pd-2 (http://pd-2:2380)"), "{reported}");
+    assert!(reported.ends_with("check pd-2 (http://pd-2:2380)"), "{reported}");
 }
 
 /// In the metrics, a check with the count 0 would look like no problem.
@@ -241,12 +240,18 @@ fn other_members_need_attention() {
     let member = MemberPart { others: vec![silent, lagging, old, fifth], ..leader() };
     let health = health_status(Some(&whole()), &member);
     assert_eq!(codes(&health), [Code::MemberUnreachable, Code::MemberLagging, Code::MemberVersions]);
-    assert_eq!(health.checks[0].summary, "pd-2 is disconnected from the leader; 1 member more may fail");
-    assert_eq!(health.checks[1].summary, "pd-3 lacks 1,000 entries of the leader's log, the limit is 1000");
-    assert_eq!(health.checks[2].summary, "pd-4 runs another version (v0) than pd-1 (v1)");
+    assert_eq!(
+        health.checks[0].summary,
+        "pd-2 is disconnected from the leader; the group tolerates 1 more failure"
+    );
+    assert_eq!(
+        health.checks[1].summary,
+        "pd-3 is 1,000 entries behind the leader's log, and the limit is 1000"
+    );
+    assert_eq!(health.checks[2].summary, "pd-4 runs a different version (v0) than pd-1 (v1)");
     let old = |name| of_version(name, "v0");
     let two = MemberPart { others: vec![old("pd-2"), old("pd-3")], ..leader() };
-    let reported = "pd-2, pd-3 run another version (v0) than pd-1 (v1)";
+    let reported = "pd-2, pd-3 run a different version (v0) than pd-1 (v1)";
     assert_eq!(health_status(Some(&whole()), &two).checks[0].summary, reported);
     assert_eq!(health.checks[0].since_ms, Some(995_000));
     assert_eq!(health.verdict, Severity::Attention);
@@ -265,14 +270,14 @@ fn a_member_that_answers_and_does_not_follow_needs_attention() {
     assert_eq!(codes(&health), [Code::MemberUnreachable, Code::MemberLagging]);
     assert_eq!(
         health.checks[1].summary,
-        "pd-2 lacks 3 entries of the leader's log and has taken none for 10 s; pd-3 has lost entries that it had \
+        "pd-2 is 3 entries behind the leader's log and has accepted none for 10 s; pd-3 has lost entries that it had \
          acknowledged and must be replaced"
     );
 }
 
 #[test]
 fn a_member_that_does_not_apply_its_log_needs_attention() {
-    let summary = "pd-2 is more than 1 s behind in applying its log: its disk may hang";
+    let summary = "pd-2 is more than 1 s behind in applying its log, so its disk may be hanging";
     let member =
         MemberPart { others: vec![other("pd-2"), other("pd-3")], stalled: vec!["pd-2".into()], ..leader() };
     let health = health_status(Some(&whole()), &member);
@@ -293,7 +298,7 @@ fn a_full_disk_is_reported_with_its_member_and_folder() {
     assert_eq!((codes(&health), health.verdict), (vec![Code::MemberDiskFull], Severity::Degraded));
     assert_eq!(
         health.checks[0].summary,
-        "the disk of pd-1 is full: 3 MiB are free in /data/pd-1, 64 MiB are needed; the disk of pd-3 is full"
+        "the disk of pd-1 is full: 3 MiB are free in /data/pd-1, but 64 MiB are needed; the disk of pd-3 is full"
     );
     let subjects = ["pd-1", "pd-3"].map(|name| Subject::Member(name.to_owned()));
     assert_eq!(health.checks[0].subjects, subjects);
@@ -304,12 +309,12 @@ fn a_full_disk_is_reported_with_its_member_and_folder() {
     assert_eq!(
         summary(of(1 << 40, 3)),
         (
-            "the disk of pd-1 is full: 3 inodes are free in /data/pd-1, 64 are needed".to_owned(),
+            "the disk of pd-1 is full: 3 inodes are free in /data/pd-1, but 64 are needed".to_owned(),
             vec!["df -i /data/pd-1".to_owned()]
         )
     );
     let (quota, _) = summary(of(1 << 40, 1_000));
-    assert!(quota.ends_with("a write finds no room in /data/pd-1, perhaps because of a quota"), "{quota}");
+    assert!(quota.ends_with("a write ran out of space in /data/pd-1, perhaps because of a quota"), "{quota}");
 }
 
 #[test]
@@ -332,14 +337,14 @@ fn an_even_number_of_members_needs_attention() {
     };
     let learner = |name| MemberState { role: MemberRole::Learner, ..other(name) };
     let reported = |others| with(others).into_iter().map(|check| check.summary).collect::<Vec<_>>();
-    assert_eq!(reported(vec![other("pd-2")]), ["2 of 2 members vote: 0 members may fail"]);
+    assert_eq!(reported(vec![other("pd-2")]), ["the group has 2 voters and tolerates 0 failures"]);
     assert_eq!(
         reported(vec![learner("pd-2")]),
-        ["1 of 2 members vote: 0 members may fail; pd-2 learns until another member joins"]
+        ["the group has 1 voter and tolerates 0 failures; pd-2 stays a learner until another member joins"]
     );
     assert_eq!(
         reported(vec![other("pd-2"), other("pd-3"), learner("pd-4")]),
-        ["3 of 4 members vote: 1 member may fail; pd-4 learns until another member joins"]
+        ["the group has 3 voters and tolerates 1 failure; pd-4 stays a learner until another member joins"]
     );
     let check = &with(vec![other("pd-2")])[0];
     assert_eq!(
@@ -365,7 +370,7 @@ fn a_planner_that_does_not_answer_is_reported_with_the_age_of_what_is_known() {
     let health = health_status(Some(&old), &member);
     assert_eq!((health.verdict, codes(&health)), (Severity::Degraded, vec![Code::PlannerStuck]));
     let reported =
-        "the planner of pd-1 has not answered for 12 s: the data about regions and stores is 13 s old";
+        "the planner of pd-1 has not responded for 12 s, so the data about regions and stores is 13 s old";
     assert_eq!(health.checks[0].next, ["restart pd-server on pd-1"], "no other member can become leader");
     assert_eq!((health.checks[0].summary.as_str(), health.checks[0].since_ms), (reported, Some(988_000)));
     let health = health_status(None, &member);
@@ -390,7 +395,7 @@ fn a_new_leader_says_how_many_reports_it_has_received() {
     assert_eq!((health.verdict, codes(&health)), (Severity::Learning, vec![Code::Learning]));
     assert_eq!(
         health.checks[0].summary,
-        "a new leader has received reports of 83 % of the regions and 2 of 3 stores"
+        "the new leader has heard from 83 % of the regions and 2 of 3 stores"
     );
     assert_eq!(health.checks[0].since_ms, Some(996_000));
 }

@@ -1,7 +1,7 @@
 //! Explains why a store gets no replica of a Region. The reasons come from the planner's filters.
 
-use api::number_text::bytes;
 use api::{Reason, Subject, Why};
+use input::number_text::bytes;
 use scheduler::{Refusal, RegionView, StoreFit};
 
 use super::super::reason::{reason, remedies};
@@ -36,18 +36,21 @@ fn summary(of: &str, fit: &StoreFit) -> String {
         ([Refusal::HoldsReplica(_), ..], _) => format!("store {store} holds a replica of {of} already"),
         ([first, ..], _) => format!("store {store} gets no replica of {of}: {first}{}", more(&fit.refuses)),
         ([], [first, ..]) => {
-            format!("store {store} may take a replica of {of}, which gets none: {first}{}", more(&fit.waits))
+            format!(
+                "store {store} can accept a replica of {of}, but none can be added now: {first}{}",
+                more(&fit.waits)
+            )
         }
         ([], []) if fit.chosen.is_some_and(|chosen| chosen.store == store) => {
             format!("store {store} is where the next replica of {of} goes")
         }
         ([], []) if fit.needs_replica && fit.chosen.is_none() => {
-            format!("store {store} may take a replica of {of}, and no store is chosen yet")
+            format!("store {store} can accept a replica of {of}, but no store has been chosen yet")
         }
         ([], []) if fit.needs_replica => {
-            format!("store {store} may take a replica of {of}, and another store is chosen first")
+            format!("store {store} can accept a replica of {of}, but another store is chosen first")
         }
-        ([], []) => format!("store {store} may take a replica of {of}, and the rule asks for no new one"),
+        ([], []) => format!("store {store} can accept a replica of {of}, but the rule requires no new one"),
     }
 }
 
@@ -67,7 +70,7 @@ fn preference(fit: &StoreFit) -> Option<Reason> {
         let because = if !fit.refuses.is_empty() {
             String::new()
         } else if chosen.holds_bytes <= fit.holds_bytes {
-            format!(": for its weight it holds less ({its}, not {own})")
+            format!(", because it holds less for its weight ({its}, not {own})")
         } else {
             format!(
                 " although it holds more ({its}, not {own}): its location, free disk space, affinity group or weight is better"
@@ -77,11 +80,11 @@ fn preference(fit: &StoreFit) -> Option<Reason> {
         return line(text, Some(chosen.holds_bytes));
     }
     let target = fit.target_bytes.filter(|_| !fit.needs_replica)?;
-    let of = format!("it holds {} of the {} that are its share", bytes(fit.holds_bytes), bytes(target));
+    let of = format!("it holds {} of its target size of {}", bytes(fit.holds_bytes), bytes(target));
     let text = if fit.holds_bytes < target {
-        format!("the balance may bring it replicas, of this region or of others: {of}")
+        format!("balancing may move replicas of this or other regions to it: {of}")
     } else {
-        format!("the balance brings it none: {of}")
+        format!("balancing moves no replicas to it: {of}")
     };
     line(text, Some(target))
 }

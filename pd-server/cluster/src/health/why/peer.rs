@@ -1,7 +1,7 @@
 //! One replica of a Region: its state as one word, and its problem as a sentence.
 
-use api::number_text::duration;
 use api::{Reason, Subject, WhyPeer};
+use input::number_text::duration;
 use scheduler::{PeerFit, PeerState, RegionFit, StoreTrouble, Time};
 
 use super::{place, silence};
@@ -21,7 +21,7 @@ const fn word(state: PeerState) -> &'static str {
 /// seconds.
 pub(super) fn line(of: &PeerFit, now: Time, replaced: &(String, Option<u64>)) -> Option<Reason> {
     // A replica that leaves anyway is replaced without a pause.
-    let at_once = ("replaced as soon as possible".to_owned(), None);
+    let at_once = ("it is replaced as soon as possible".to_owned(), None);
     let (replaced, limit) = match replaced {
         (_, Some(_)) if of.health.store.is_offline => &at_once,
         replaced => replaced,
@@ -41,7 +41,7 @@ pub(super) fn line(of: &PeerFit, now: Time, replaced: &(String, Option<u64>)) ->
         ),
         PeerState::Down => {
             let missed = duration(lost_s.unwrap_or(0).saturating_mul(1_000));
-            format!("{on} is missed by its leader for {missed}; {replaced}")
+            format!("{on} has not responded to its leader for {missed}; {replaced}")
         }
         PeerState::Pending => format!("{on} is so far behind that it needs a snapshot"),
         PeerState::Offline => format!("{on} will be moved: its store is being removed"),

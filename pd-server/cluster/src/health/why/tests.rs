@@ -93,7 +93,11 @@ fn a_region_without_a_leader_is_not_healthy() {
     assert!(region_why(&planner, Time(now.0 - 1)).healthy);
     let why = region_why(&planner, now);
     assert!(!why.healthy);
-    assert!(why.summary.starts_with("region 7 was not reported by a leader for 15 m"), "{}", why.summary);
+    assert!(
+        why.summary.starts_with("region 7 has not been reported by a leader for 15 m"),
+        "{}",
+        why.summary
+    );
     assert!(why.summary.ends_with("see the logs of its stores (1, 2, 3)"), "{}", why.summary);
     assert_eq!((why.lines[0].number, why.lines[0].limit), (Some(900), Some(900)));
 }
@@ -107,7 +111,7 @@ fn a_replica_on_a_silent_store_is_reported_with_time_and_limit() {
     assert!(!why.healthy);
     assert_eq!((why.lines[0].number, why.lines[0].limit), (Some(60), Some(DOWN_MS / 1_000)));
     assert_eq!(why.lines[0].subject, Some(Subject::Store(3)));
-    assert!(why.summary.starts_with("region 7 is not whole, and it is not time yet to repair it"));
+    assert!(why.summary.starts_with("region 7 has an unhealthy replica, but a repair is not due yet"));
     assert_eq!(why.next[0], "pd-ctl why store 3");
     let why = store_why(&planner, now, 3);
     assert_eq!(why.summary, "store 3 is disconnected and holds 1 replica");
@@ -176,12 +180,12 @@ fn without_a_majority_why_says_what_helps() {
     let why = region_why(&planner, now);
     assert_eq!(
         why.summary,
-        "region 7 has lost the majority: 1 of 3 voters lives, so nothing can be repaired; bring store 2 or 3 back, and do not remove it"
+        "region 7 has lost quorum: 1 of 3 voters is alive, so PD cannot repair it; bring store 2 or 3 back, and do not remove it"
     );
     assert!(!format!("{why:?}").contains("replaced after"), "{why:?}");
     assert_eq!(why.next[..2], ["pd-ctl why store 2", "pd-ctl why store 3"]);
     let why = store_why(&planner, now, 2);
-    assert!(why.lines[0].text.contains("where a majority is left"), "{:?}", why.lines);
+    assert!(why.lines[0].text.contains("still have a quorum"), "{:?}", why.lines);
     assert_eq!(why.lines.len(), 1, "reported once: {:?}", why.lines);
 }
 
@@ -194,8 +198,7 @@ fn a_drain_shows_what_the_health_status_says_of_its_store() {
     for id in [2, 3] {
         put(&mut planner, id, NodeState::Removing);
     }
-    let summary =
-        "1 region has lost the majority because store 2 is disconnected; store 3 is missing as well";
+    let summary = "1 region has lost quorum because store 2 is disconnected; store 3 is missing as well";
     let next =
         ["pd-ctl why store 2", "pd-ctl why store 3", "pd-ctl why region 7"].map(str::to_owned).to_vec();
     let lost = Check { next, ..bare(Code::RegionNoQuorum, summary.to_owned()) };
@@ -206,7 +209,11 @@ fn a_drain_shows_what_the_health_status_says_of_its_store() {
         let caused = caused_by(health.clone(), id);
         let why = store(StoreFacts::ask(&planner, now, StoreId(id)).unwrap(), None, &caused, 1_060_000);
         assert!(why.lines.iter().any(|line| line.text == summary), "{:?}", why.lines);
-        assert!(!why.lines.iter().any(|line| line.text.contains("nothing holds it back")), "{:?}", why.lines);
+        assert!(
+            !why.lines.iter().any(|line| line.text.contains("nothing is blocking it")),
+            "{:?}",
+            why.lines
+        );
         assert!(why.summary.starts_with(&format!("the drain of store {id} is stuck")), "{}", why.summary);
         assert!(why.next.contains(&"pd-ctl why region 7".to_owned()) && !why.healthy, "{:?}", why.next);
     }
@@ -219,11 +226,11 @@ fn as_many_stores_are_asked_back_as_are_lacking() {
     let back = |ids, lacking| bring_back(&stores(ids), lacking);
     assert_eq!(back(&[2], 1), "bring store 2 back, and do not remove it");
     assert_eq!(back(&[2, 3], 2), "bring stores 2 and 3 back, and remove none of them");
-    assert_eq!(back(&[2], 2), "only store 2 may come back, which is not enough");
+    assert_eq!(back(&[2], 2), "only store 2 can come back, which is not enough");
     let reported = region_why(&planner(), Time(60_000)).summary;
     assert_eq!(
         reported,
-        "region 7 has lost the majority: 0 of 3 voters live, so nothing can be repaired; bring 2 of the stores 1, 2, 3 back, and remove none of them"
+        "region 7 has lost quorum: 0 of 3 voters are alive, so PD cannot repair it; bring 2 of the stores 1, 2, 3 back, and remove none of them"
     );
 }
 
@@ -267,7 +274,7 @@ fn a_repair_without_a_place_gives_the_planner_s_chain() {
     let kinds: Vec<&str> = why.lines.iter().filter_map(|line| line.kind.as_deref()).collect();
     assert_eq!(kinds.last(), Some(&"NoTarget"), "{why:?}");
     assert!(kinds.contains(&"HoldsReplica"));
-    assert!(why.summary.contains("needs a repair and gets none: no store can take a replica"));
+    assert!(why.summary.contains("needs a repair, but it cannot start: no store can take a replica"));
     assert!(why.kept.iter().any(|kept| kept.kind.as_deref() == Some("NoTarget") && kept.at_ms.is_some()));
 }
 
@@ -295,7 +302,7 @@ fn a_full_store_gets_no_more_by_number_and_limit() {
     assert_eq!(why.lines[0].kind.as_deref(), Some("LowSpace"));
     assert_eq!((why.lines[0].number, why.lines[0].limit), (Some(1_000), Some(800)));
     assert!(
-        why.summary.starts_with("store 2 holds 1 replica and gets no more: store 2 uses"),
+        why.summary.starts_with("store 2 holds 1 replica and cannot accept more: store 2 uses"),
         "{}",
         why.summary
     );
@@ -313,8 +320,8 @@ fn a_drain_that_waits_for_its_turn_says_what_for() {
     assert!(why.lines[0].text.contains("the limit is 0"), "{:?}", why.lines);
     planner.handle_config(Time(1), Config::default());
     let why = store_why(&planner, Time(1), 3);
-    assert_eq!(why.summary, "the drain of store 3 goes on: 1 replica (10 MiB) left");
-    assert_eq!(why.lines[0].text, "region 7 waits: 1 IDs are needed, 0 are available");
+    assert_eq!(why.summary, "the drain of store 3 is in progress: 1 replica (10 MiB) left");
+    assert_eq!(why.lines[0].text, "region 7 is waiting: 1 IDs are needed, 0 are available");
     assert_eq!(why.lines.len(), 1, "what is left and that it leaves is said by the summary: {:?}", why.lines);
     assert!(why.next.contains(&"pd-ctl why region 7".to_owned()), "{:?}", why.next);
 }
@@ -328,9 +335,9 @@ fn a_drain_that_goes_on_says_that_nothing_holds_it_back() {
     planner.handle_ids(Time(1), scheduler::IdRange { first: 100, count: 100 });
     planner.tick(Time(1));
     let why = store_why(&planner, Time(1), 3);
-    assert_eq!(why.summary, "the drain of store 3 goes on: 1 replica (10 MiB) left");
+    assert_eq!(why.summary, "the drain of store 3 is in progress: 1 replica (10 MiB) left");
     assert_eq!(why.lines.len(), 1, "{:?}", why.lines);
-    assert!(why.lines[0].text.starts_with("nothing holds it back"), "{:?}", why.lines);
+    assert!(why.lines[0].text.starts_with("nothing is blocking it"), "{:?}", why.lines);
 }
 
 #[test]
@@ -339,10 +346,10 @@ fn an_empty_store_waits_for_its_tombstone_and_says_why_it_cannot_be_written() {
     put(&mut planner, 4, NodeState::Removing);
     beat_all(&mut planner, &[1, 2, 3, 4], Time(1));
     let why = store_why(&planner, Time(1), 4);
-    assert!(why.lines[0].text.starts_with("the store itself still counts 1 replica"), "{why:?}");
+    assert!(why.lines[0].text.starts_with("the store itself still reports 1 replica"), "{why:?}");
     beat_all(&mut planner, &[1, 2, 3, 4], Time(90_000));
     let why = store_why(&planner, Time(90_000), 4);
-    assert!(why.summary.starts_with("the drain of store 4 is done: nothing is left on it"), "{why:?}");
+    assert!(why.summary.starts_with("the drain of store 4 is done: no replica is left"), "{why:?}");
     assert!(why.lines[0].text.starts_with("it is empty and becomes a tombstone"), "{why:?}");
     let without_tombstone = FailedTombstone {
         store: 4,
@@ -352,12 +359,11 @@ fn an_empty_store_waits_for_its_tombstone_and_says_why_it_cannot_be_written() {
     };
     let facts = StoreFacts::ask(&planner, Time(90_000), StoreId(4)).unwrap();
     let why = store(facts, Some(&without_tombstone), &[], 1_000_001);
-    let reported =
-        "the change to tombstone failed 6 times, the last one because: state on disk: no space left";
-    assert_eq!(why.summary, format!("the drain of store 4 is stuck with nothing left on it: {reported}"));
+    let reported = "the change to tombstone failed 6 times, most recently with: state on disk: no space left";
+    assert_eq!(why.summary, format!("the drain of store 4 is stuck although no replica is left: {reported}"));
     assert_eq!(
         (why.lines[1].text.as_str(), why.healthy),
-        (&*format!("{reported}; the first 1 m ago"), false)
+        (&*format!("{reported}; the first failure was 1 m ago"), false)
     );
 }
 
@@ -410,7 +416,10 @@ fn each_replica_tells_what_it_is_to_the_rule() {
     let region = region_why(&planner, now).region.unwrap();
     assert_eq!((region.wanted, region.open), (3, 0));
     assert_eq!((region.peers[0].place.as_str(), region.peers[2].place.as_str()), ("voter", "to-replace"));
-    assert_eq!(region.peers[2].fit, "fills one of the 3 voters' places until another does: it is down");
+    assert_eq!(
+        region.peers[2].fit,
+        "is one of the 3 required voters, but will be replaced because it is down"
+    );
 }
 
 #[test]
@@ -425,7 +434,7 @@ fn the_reason_why_a_store_gets_no_replica_is_reported() {
     put(&mut planner, 4, NodeState::Serving);
     beat(&mut planner, 4, now, 1 << 39);
     let free = why_not(&planner, now, 4);
-    assert_eq!(free.summary, "store 4 may take a replica of region 7, and the rule asks for no new one");
+    assert_eq!(free.summary, "store 4 can accept a replica of region 7, but the rule requires no new one");
     assert_eq!(free.may_take, Some(true));
     let stats = StoreStats {
         store: StoreId(4),
@@ -454,10 +463,15 @@ fn another_store_is_chosen_first() {
     beat_all(&mut planner, &[1, 2, 4, 5], now);
     let waits = why_not(&planner, now, 5);
     assert!(
-        waits.summary.starts_with("store 5 may take a replica of region 7, which gets none: 0 operators")
+        waits
+            .summary
+            .starts_with("store 5 can accept a replica of region 7, but none can be added now: 0 operators")
     );
     let chosen = waits.lines.last().unwrap();
-    assert!(chosen.text.starts_with("store 4 is chosen first: for its weight it holds less"), "{chosen:?}");
+    assert!(
+        chosen.text.starts_with("store 4 is chosen first, because it holds less for its weight"),
+        "{chosen:?}"
+    );
 }
 
 /// Stores 1 to 3 are in the zones a, b and c, and each rule asks for one replica in a zone.
@@ -486,7 +500,7 @@ fn a_replica_that_no_rule_allows_is_not_said_to_be_on_a_store_that_is_being_remo
     assert!(why.summary.ends_with("rule pd/follow-a needs another store with zone=a"), "{}", why.summary);
     let misplaced = &why.region.unwrap().peers[1];
     assert!(
-        misplaced.fit.ends_with("no placement rule with an empty place allows its store"),
+        misplaced.fit.ends_with("its store fits no placement rule that needs a replica"),
         "{misplaced:?}"
     );
 
@@ -504,7 +518,7 @@ fn a_voter_that_becomes_a_learner_is_not_said_to_be_in_a_joint_change() {
     let (voter, learner) = (TargetRole::Voter, TargetRole::Learner);
     let planner = with_zone_rules(&[("a", voter, "a"), ("b", voter, "b"), ("c", learner, "c")]);
     let region = region_why(&planner, Time(1)).region.unwrap();
-    assert!(region.peers[2].fit.ends_with("asks for a learner on its store"), "{region:?}");
+    assert!(region.peers[2].fit.ends_with("requires a learner on its store"), "{region:?}");
 }
 
 #[test]

@@ -1,0 +1,528 @@
+//! The health checks that the survey makes.
+//!
+//! To add one, give it a [`FindingKind`], describe that kind in [`Finding::describe`], and look for it in [`health`]. A
+//! new code also needs a row in `api/src/code.rs`.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use input::number_text::{bytes, count, duration, percent};
+
+use super::finding::{ClusterHealth, Finding, FindingSubject, RegionCause, SUBJECTS_MAX};
+use super::judge::RegionTrouble;
+use super::progress::heard;
+use super::survey_input::{SurveyInput, SurveyStore};
+use super::unhealthy_regions::RegionProblem;
+use super::{RepairStop, Survey};
+use crate::model::{RegionId, StoreId, StoreTrouble, Time};
+use crate::refusal::{Refusal, RefusalKind};
+
+/// Every move has pending and leftover peers for a while, and crowded Regions are moved apart. They are reported only
+/// after this time in ms.
+const STAYS_MS: u64 = 10 * 60 * 1000;
+/// The parts of a split Region report one after another, so a hole is reported only after this time in ms.
+const HOLE_STAYS_MS: u64 = 10_000;
+
+/// The kind of a finding, the most severe first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum FindingKind {
+    Region(RegionTrouble),
+    /// Key ranges without a Region.
+    Holes,
+    /// Regions that no leader reports, although a majority of their stores is connected.
+    RegionSilent,
+    /// Stores without heartbeats that no finding about Regions names as its cause.
+    StoreSilent(StoreTrouble),
+    /// Stores that report damaged replicas, with the total for all of them.
+    Damaged {
+        replicas: u64,
+    },
+    DrainBlocked,
+    RepairBlocked,
+    /// Too few stores match the placement rule in [`Finding::reason`], but no Region is affected yet.
+    TooFewStores {
+        in_service: u64,
+        needed: u64,
+    },
+    Halted,
+    RepairsPaused {
+        left_ms: u64,
+    },
+    /// The setting in [`Finding::reason`] disables the repair of lost replicas.
+    RepairsOff,
+    /// Users have evicted the leaders of all stores in service, so no leader can move.
+    LeadersEvicted,
+    /// Stores that are too full for new replicas, with the usage of the fullest disk.
+    LowSpace {
+        used_per_mille: u64,
+        limit_per_mille: u64,
+    },
+    /// Stores that are too slow to get leaders. [`Finding::reason`] is about the first one.
+    Slow,
+    /// Regions with several voters in one zone, although another zone has room.
+    Crowded,
+}
+
+impl Finding {
+    /// Returns the code of the health check, its sentence, and the commands that help with this kind of problem. The
+    /// server adds the commands that follow from the cause, the subjects and the reason.
+    #[must_use]
+    pub fn describe(&self) -> (&'static str, String, Vec<String>) {
+        let (regions, stores, because) = (count(self.count, "region"), self.stores(), self.because());
+        let one = self.count == 1;
+        let (is, has, s) = if one { ("is", "has", "s") } else { ("are", "have", "") };
+        let reason = self.reason.as_ref().map_or(String::new(), |reason| format!(": {reason}"));
+        let mut next = Vec::new();
+        let (code, summary) = match self.kind {
+            FindingKind::Region(RegionTrouble::NoQuorum) => {
+                ("REGION_NO_QUORUM", format!("{regions} {has} lost quorum{because}"))
+            }
+            FindingKind::Region(RegionTrouble::LastReplica) => {
+                ("REGION_LAST_REPLICA", format!("{regions} {has} only one healthy replica left{because}"))
+            }
+            FindingKind::Region(RegionTrouble::Short) => {
+                ("REGION_SHORT", format!("{regions} {has} too few healthy replicas{because}"))
+            }
+            FindingKind::Region(RegionTrouble::Pending) => {
+                ("REGION_PENDING", format!("{regions} {has} a replica that is not catching up"))
+            }
+            FindingKind::Region(RegionTrouble::Leftover) => (
+                "REGION_LEFTOVER",
+                format!("{regions} still {has} a surplus peer or an unfinished membership change"),
+            ),
+            FindingKind::Holes => {
+                // Holes come from Regions whose leaders were on stores that are down.
+                next.push("pd-ctl store".to_owned());
+                (
+                    "KEYS_UNROUTABLE",
+                    format!("{} {is} not covered by any region", count(self.count, "key range")),
+                )
+            }
+            FindingKind::RegionSilent => (
+                "REGION_SILENT",
+                format!("{regions} {has} not been reported by a leader and may be unavailable"),
+            ),
+            FindingKind::StoreSilent(StoreTrouble::Disconnected) => {
+                ("STORE_DISCONNECTED", format!("{stores} {is} disconnected"))
+            }
+            // No heartbeats are expected from a removed or unknown store, so this one is down.
+            FindingKind::StoreSilent(_) => ("STORE_DOWN", format!("{stores} {is} down")),
+            FindingKind::Damaged { replicas } => (
+                "STORE_DAMAGED",
+                format!("{stores} report{s} damaged data in {}", count(replicas, "replica")),
+            ),
+            FindingKind::DrainBlocked => {
+                let left = count(self.count, "replica");
+                let size = self.bytes.map_or(String::new(), |size| format!(" ({})", bytes(size)));
+                ("DRAIN_BLOCKED", format!("the drain of {stores} is stuck with {left}{size} left{reason}"))
+            }
+            FindingKind::RepairBlocked => ("REPAIR_BLOCKED", format!("{regions} cannot be repaired{reason}")),
+            FindingKind::TooFewStores { in_service, needed } => {
+                next.push("pd-ctl store".to_owned());
+                let summary = if let Some(shortage) = self.rule_shortage() {
+                    shortage.to_string()
+                } else {
+                    next.extend(
+                        (in_service > 0).then(|| format!("pd-ctl config set max-replicas {in_service}")),
+                    );
+                    let stores = count(in_service, "store");
+                    format!(
+                        "the placement rule requires {needed} replicas, but the cluster has {stores} in service"
+                    )
+                };
+                ("RULE_UNSATISFIABLE", summary)
+            }
+            FindingKind::Halted => (
+                "SCHEDULING_HALTED",
+                "scheduling is halted, so nothing is repaired, balanced or split".to_owned(),
+            ),
+            FindingKind::RepairsPaused { left_ms } => {
+                next.extend(["rule", "replica"].map(|checker| format!("pd-ctl checker resume {checker}")));
+                let paused =
+                    format!("the rule or replica checker is paused for another {}", duration(left_ms));
+                ("SCHEDULING_HALTED", format!("{paused}, so no replica is replaced"))
+            }
+            FindingKind::RepairsOff => {
+                let reason = match &self.reason {
+                    Some(Refusal::OperatorLimit { item, limit, .. }) => format!(": {item} is {limit}"),
+                    _ => reason,
+                };
+                ("SCHEDULING_HALTED", format!("lost replicas are not replaced{reason}"))
+            }
+            FindingKind::LeadersEvicted => (
+                "LEADERS_EVICTED",
+                format!("leaders have no store to go to, because evict-leader-scheduler names {stores}"),
+            ),
+            FindingKind::LowSpace { used_per_mille, limit_per_mille } => {
+                let disk = if one { "its disk" } else { "the fullest disk" };
+                let usage = format!(
+                    "is {} full, and the limit is {}",
+                    percent(used_per_mille),
+                    percent(limit_per_mille)
+                );
+                ("STORE_LOW_SPACE", format!("{stores} {is} too full for new replicas: {disk} {usage}"))
+            }
+            FindingKind::Slow => match &self.reason {
+                Some(reason) if one => ("STORE_SLOW", reason.to_string()),
+                _ => ("STORE_SLOW", format!("{stores} {is} too slow to get leaders")),
+            },
+            FindingKind::Crowded => (
+                "REGION_CROWDED",
+                format!(
+                    "{regions} {has} several replicas in one zone, although another zone has room{reason}"
+                ),
+            ),
+        };
+        (code, summary, next)
+    }
+}
+
+/// All problems, the worst first.
+pub(super) fn health(survey: &Survey) -> ClusterHealth {
+    let input = &survey.input;
+    let learning = survey.is_learning();
+    let mut findings = regions(survey);
+    let oldest_hole = survey.first_seen.holes.values().min().copied();
+    if oldest_hole.is_some_and(|since| input.at.ms_since(since) >= HOLE_STAYS_MS) && !learning {
+        let range = |(start, end): &(Bytes, Bytes)| FindingSubject::Range(start.clone(), end.clone());
+        findings.push(Finding {
+            count: survey.hole_count,
+            since: oldest_hole,
+            subjects: survey.holes.iter().map(range).collect(),
+            ..Finding::of(FindingKind::Holes)
+        });
+    }
+    findings.extend(silent_regions(survey));
+    let causes = |f: &Finding| f.cause.and_then(RegionCause::store).into_iter().chain(f.also.clone());
+    let blamed: Vec<StoreId> = findings.iter().flat_map(causes).collect();
+    let all_are_silent = findings.iter().any(|f| matches!(f.cause, Some(RegionCause::AllStores(_))));
+    findings.extend(silent_stores(input, &blamed).filter(|_| !all_are_silent));
+    findings.extend(blocked_drains(survey));
+    let is_reported = |findings: &[Finding], cause| findings.iter().any(|f| f.cause == Some(cause));
+    let few_reported = is_reported(&findings, RegionCause::TooFewStores);
+    // While Regions suffer from a silent store, a refused repair is reported only if its reason lasts. Missing stores
+    // are not reported twice.
+    let repairs =
+        input.repairs.iter().filter(|stop| !few_reported || stop.refusal.kind() != RefusalKind::NoTarget);
+    findings.extend(repairs.map(|stop| blocked_repair(stop, survey)));
+    let short_rule = input.placement.short_rules().into_iter().next();
+    if let Some(Refusal::TooFewStores(shortage)) = &short_rule
+        && !few_reported
+        && !learning
+        && blamed.is_empty()
+        && !all_are_silent
+    {
+        let (in_service, needed) = (shortage.stores as u64, shortage.needed as u64);
+        findings.push(Finding {
+            count: needed.saturating_sub(in_service),
+            since: survey.first_seen.of(What::TooFewStores),
+            reason: short_rule,
+            ..Finding::of(FindingKind::TooFewStores { in_service, needed })
+        });
+    }
+    if input.halted && !is_reported(&findings, RegionCause::Halted) {
+        findings.push(Finding {
+            count: 1,
+            since: survey.first_seen.of(What::Halted),
+            ..Finding::of(FindingKind::Halted)
+        });
+    }
+    if let Some(pause) = input.repairs_paused.filter(|_| !input.halted) {
+        findings.push(Finding {
+            count: 1,
+            since: Some(pause.since),
+            ..Finding::of(FindingKind::RepairsPaused { left_ms: pause.until.ms_since(input.at) })
+        });
+    }
+    // A drain or repair that this stops has already been reported with the same reason.
+    let is_known = findings.iter().any(|f| f.reason.is_some() && f.reason == input.repairs_off);
+    if input.repairs_off.is_some() && !input.halted && !is_known {
+        findings.push(Finding {
+            count: 1,
+            since: survey.first_seen.of(What::RepairsOff),
+            reason: input.repairs_off.clone(),
+            ..Finding::of(FindingKind::RepairsOff)
+        });
+    }
+    findings.extend(evicted_leaders(survey));
+    findings.extend(full_stores(survey));
+    findings.extend(damaged_stores(survey));
+    findings.extend(slow_stores(survey));
+    findings.extend(crowded_regions(survey));
+    findings.sort_by_key(|f| f.kind);
+    ClusterHealth { at: input.at, learning, began: input.began, heard: heard(survey), findings }
+}
+
+/// For findings without a start time: when the survey first saw them.
+#[derive(Debug, Default)]
+pub(super) struct FirstSeen {
+    by_what: BTreeMap<What, Time>,
+    /// By the first key of each listed hole.
+    holes: BTreeMap<Bytes, Time>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum What {
+    Drain(StoreId),
+    Repair(RefusalKind),
+    LowSpace(StoreId),
+    Damaged(StoreId),
+    Slow(StoreId),
+    Halted,
+    RepairsOff,
+    LeadersEvicted,
+    TooFewStores,
+    Crowded,
+}
+
+impl FirstSeen {
+    /// Removes findings that are over, and records the time of new ones.
+    pub fn keep(&mut self, input: &SurveyInput, holes: &[(Bytes, Bytes)], has_crowded: bool) {
+        let stopped = input.drains.iter().filter(|d| d.stopped.is_some()).map(|d| What::Drain(d.store));
+        let repairs = input.repairs.iter().map(|r| What::Repair(r.refusal.kind()));
+        let full = input.stores.iter().filter(|s| s.low_space.is_some()).map(|s| What::LowSpace(s.store));
+        let damaged = input.stores.iter().filter(|s| s.damaged > 0).map(|s| What::Damaged(s.store));
+        let slow = input.stores.iter().filter(|s| s.slow.is_some()).map(|s| What::Slow(s.store));
+        let rest = [
+            (input.halted, What::Halted),
+            (input.repairs_off.is_some(), What::RepairsOff),
+            (!input.all_evicted.is_empty(), What::LeadersEvicted),
+            (!input.placement.short_rules().is_empty(), What::TooFewStores),
+            (has_crowded, What::Crowded),
+        ];
+        let rest = rest.into_iter().filter(|(is, _)| *is).map(|(_, what)| what);
+        let known = std::mem::take(&mut self.by_what);
+        let now = input.at;
+        let all = stopped.chain(repairs).chain(full).chain(damaged).chain(slow).chain(rest);
+        self.by_what = all.map(|what| (what, known.get(&what).copied().unwrap_or(now))).collect();
+        let since = |start: &Bytes| self.holes.get(start).copied().unwrap_or(now);
+        self.holes = holes.iter().map(|(start, _)| (start.clone(), since(start))).collect();
+    }
+
+    fn of(&self, what: What) -> Option<Time> {
+        self.by_what.get(&what).copied()
+    }
+}
+
+/// Regions with problems, one finding per cause. Problems that every move has for a while are reported only if they
+/// stay.
+fn regions(survey: &Survey) -> Vec<Finding> {
+    let (now, all_stores) = (survey.input.at, all_silent(&survey.input));
+    let finding_key = |problem: &RegionProblem| finding_key(problem, now, all_stores);
+    let mut groups: BTreeMap<FindingKey, Finding> = BTreeMap::new();
+    for trouble in survey.pages.iter().map(|page| &page.trouble) {
+        let mut names_wanted = false;
+        for alike in trouble.alike() {
+            let Some(finding_key) = finding_key(&alike.problem) else { continue };
+            let finding = groups.entry(finding_key).or_insert_with(|| Finding {
+                cause: finding_key.1,
+                bytes: Some(0),
+                ..Finding::of(FindingKind::Region(finding_key.0))
+            });
+            let since = alike.problem.since;
+            finding.count += alike.count;
+            finding.bytes = finding.bytes.map(|bytes| bytes + (alike.kib << 10));
+            finding.since = Some(finding.since.map_or(since, |known| known.min(since)));
+            names_wanted |= finding.subjects.len() < SUBJECTS_MAX;
+            if let Some(also) =
+                alike.problem.also.filter(|_| finding_key.1.and_then(RegionCause::store).is_some())
+                && finding.also.len() < SUBJECTS_MAX
+                && !finding.also.contains(&also)
+            {
+                finding.also.push(also);
+            }
+        }
+        if !names_wanted {
+            continue;
+        }
+        for (region, problem) in trouble.regions() {
+            let finding = finding_key(problem).and_then(|finding_key| groups.get_mut(&finding_key));
+            if let Some(finding) = finding.filter(|finding| finding.subjects.len() < SUBJECTS_MAX) {
+                finding.subjects.push(FindingSubject::Region(region.region));
+            }
+        }
+    }
+    let mut findings: Vec<Finding> = groups.into_values().collect();
+    for finding in findings.iter_mut().filter(|f| f.cause == Some(RegionCause::TooFewStores)) {
+        finding.reason = short_rule(survey, &finding.subjects);
+    }
+    findings
+}
+
+/// The rule that too few stores match, of the first of these Regions.
+fn short_rule(survey: &Survey, regions: &[FindingSubject]) -> Option<Refusal> {
+    let placement = &survey.input.placement;
+    let region = |subject: &FindingSubject| match subject {
+        FindingSubject::Region(region) => survey.reader.get_by_id(*region),
+        FindingSubject::Store(_) | FindingSubject::Range(..) => None,
+    };
+    let of_region = regions.iter().find_map(region).and_then(|r| placement.short_rule_at(&r.meta.start_key));
+    // The Regions may have been split or merged since the survey.
+    of_region.or_else(|| placement.short_rules().into_iter().next())
+}
+
+/// The problem and its cause, as they are reported.
+type FindingKey = (RegionTrouble, Option<RegionCause>);
+
+fn finding_key(problem: &RegionProblem, now: Time, all_stores: Option<RegionCause>) -> Option<FindingKey> {
+    let stays = now.ms_since(problem.since) >= STAYS_MS;
+    let stays_thin = problem.thin_since.is_some_and(|since| now.ms_since(since) >= STAYS_MS);
+    let trouble = match problem.trouble? {
+        trouble if stays_thin => trouble.min(RegionTrouble::LastReplica),
+        trouble => trouble,
+    };
+    let is_reported = match trouble {
+        RegionTrouble::NoQuorum | RegionTrouble::LastReplica | RegionTrouble::Short => true,
+        RegionTrouble::Pending | RegionTrouble::Leftover => stays,
+    };
+    // If all stores are silent, no single store is the cause.
+    let cause = all_stores.filter(|_| trouble == RegionTrouble::NoQuorum).or(problem.cause);
+    is_reported.then_some((trouble, cause))
+}
+
+/// The common cause when all expected stores are silent. With only one store, it is clearer to name that store.
+fn all_silent(input: &SurveyInput) -> Option<RegionCause> {
+    let stores = input.expected().count() as u64;
+    let is_silent = |s: &SurveyStore| s.status.health.trouble().is_some();
+    (stores > 1 && input.expected().all(is_silent)).then_some(RegionCause::AllStores(stores))
+}
+
+fn silent_regions(survey: &Survey) -> Option<Finding> {
+    let mut found: Option<Finding> = None;
+    let now = survey.input.at;
+    for silent in survey.pages.iter().map(|page| &page.silent).filter(|silent| silent.is_reported(now)) {
+        let finding = found.get_or_insert_with(|| Finding {
+            bytes: Some(0),
+            since: Some(silent.since),
+            ..Finding::of(FindingKind::RegionSilent)
+        });
+        finding.count += silent.regions.len() as u64;
+        finding.bytes = finding.bytes.map(|bytes| bytes + (silent.kib << 10));
+        finding.since = finding.since.min(Some(silent.since));
+        let room = SUBJECTS_MAX - finding.subjects.len();
+        finding.subjects.extend(silent.regions.iter().take(room).copied().map(FindingSubject::Region));
+    }
+    found
+}
+
+/// Adds a store to a finding that counts stores.
+fn count_store(finding: &mut Finding, store: StoreId, since: Option<Time>) {
+    finding.count += 1;
+    finding.since = match (finding.since, since) {
+        (Some(a), Some(b)) => Some(a.min(b)),
+        (known, new) => known.or(new),
+    };
+    if finding.subjects.len() < SUBJECTS_MAX {
+        finding.subjects.push(FindingSubject::Store(store));
+    }
+}
+
+/// Stores without heartbeats, unless a finding about Regions already names them.
+fn silent_stores(input: &SurveyInput, blamed: &[StoreId]) -> impl Iterator<Item = Finding> + use<> {
+    let mut kinds: BTreeMap<StoreTrouble, Finding> = BTreeMap::new();
+    for store in input.expected().filter(|s| !blamed.contains(&s.store)) {
+        let Some(trouble) = store.status.health.trouble() else { continue };
+        let finding = kinds.entry(trouble).or_insert_with(|| Finding::of(FindingKind::StoreSilent(trouble)));
+        count_store(finding, store.store, Some(store.status.silent_since));
+    }
+    kinds.into_values()
+}
+
+fn evicted_leaders(survey: &Survey) -> Option<Finding> {
+    let stores = &survey.input.all_evicted;
+    let first = stores.first()?;
+    Some(Finding {
+        count: stores.len() as u64,
+        since: survey.first_seen.of(What::LeadersEvicted),
+        reason: Some(Refusal::LeadersEvicted(*first)),
+        subjects: stores.iter().take(SUBJECTS_MAX).copied().map(FindingSubject::Store).collect(),
+        ..Finding::of(FindingKind::LeadersEvicted)
+    })
+}
+
+/// One finding for all stores that have a problem.
+fn of_stores(
+    survey: &Survey,
+    kind: FindingKind,
+    has_it: fn(&SurveyStore) -> bool,
+    what: fn(StoreId) -> What,
+) -> Finding {
+    let mut finding = Finding::of(kind);
+    for store in survey.input.stores.iter().filter(|store| has_it(store)) {
+        count_store(&mut finding, store.store, survey.first_seen.of(what(store.store)));
+    }
+    finding
+}
+
+fn full_stores(survey: &Survey) -> Option<Finding> {
+    let (used_per_mille, limit_per_mille) =
+        survey.input.stores.iter().filter_map(|store| store.low_space).max()?;
+    let kind = FindingKind::LowSpace { used_per_mille, limit_per_mille };
+    Some(of_stores(survey, kind, |store| store.low_space.is_some(), What::LowSpace))
+}
+
+fn damaged_stores(survey: &Survey) -> Option<Finding> {
+    let replicas = survey.input.stores.iter().map(|store| store.damaged).sum();
+    let kind = FindingKind::Damaged { replicas };
+    (replicas > 0).then(|| of_stores(survey, kind, |store| store.damaged > 0, What::Damaged))
+}
+
+fn slow_stores(survey: &Survey) -> Option<Finding> {
+    let reason = Some(survey.input.stores.iter().find_map(|store| store.slow.clone())?);
+    Some(Finding { reason, ..of_stores(survey, FindingKind::Slow, |store| store.slow.is_some(), What::Slow) })
+}
+
+fn crowded_regions(survey: &Survey) -> Option<Finding> {
+    let since = survey.first_seen.of(What::Crowded)?;
+    let stays = survey.input.at.ms_since(since) >= STAYS_MS;
+    let is_off = !survey.input.spreads_replicas;
+    stays.then(|| Finding {
+        count: survey.crowded_count,
+        since: Some(since),
+        reason: is_off.then_some(Refusal::SwitchedOff("enable-location-replacement")),
+        subjects: survey.crowded.iter().copied().map(FindingSubject::Region).collect(),
+        ..Finding::of(FindingKind::Crowded)
+    })
+}
+
+/// Drains that cannot continue, one finding per reason. It lists the stores first, then Regions on them.
+fn blocked_drains(survey: &Survey) -> impl Iterator<Item = Finding> + use<> {
+    let mut kinds: BTreeMap<RefusalKind, (Finding, Vec<RegionId>)> = BTreeMap::new();
+    for drain in &survey.input.drains {
+        let Some(stop) = &drain.stopped else { continue };
+        let kind = stop.refusal.kind();
+        let (finding, regions) = kinds.entry(kind).or_insert_with(|| {
+            let found = Finding {
+                bytes: Some(0),
+                cause: (kind == RefusalKind::Halted).then_some(RegionCause::Halted),
+                reason: Some(stop.refusal.clone()),
+                ..Finding::of(FindingKind::DrainBlocked)
+            };
+            (found, Vec::new())
+        });
+        count_store(finding, drain.store, survey.first_seen.of(What::Drain(drain.store)));
+        // The finding counts the remaining replicas, not the stores.
+        finding.count = finding.count - 1 + drain.left;
+        finding.bytes = finding.bytes.map(|bytes| bytes + drain.left_bytes);
+        regions.extend(&stop.regions);
+    }
+    kinds.into_values().map(|(mut finding, regions)| {
+        let room = SUBJECTS_MAX - finding.subjects.len();
+        finding.subjects.extend(regions.into_iter().take(room).map(FindingSubject::Region));
+        finding
+    })
+}
+
+fn blocked_repair(stop: &RepairStop, survey: &Survey) -> Finding {
+    let subjects = stop.regions.iter().take(SUBJECTS_MAX).copied().map(FindingSubject::Region);
+    // If all examined Regions are refused, assume this for all that wait.
+    let all = stop.regions.len() == stop.looked;
+    Finding {
+        count: if all { stop.waiting } else { stop.regions.len() as u64 },
+        cause: (stop.refusal.kind() == RefusalKind::Halted).then_some(RegionCause::Halted),
+        reason: Some(stop.refusal.clone()),
+        since: survey.first_seen.of(What::Repair(stop.refusal.kind())),
+        subjects: subjects.collect(),
+        ..Finding::of(FindingKind::RepairBlocked)
+    }
+}

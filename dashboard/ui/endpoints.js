@@ -75,6 +75,6 @@ async function answer(endpoint, pause, until) {
   /** @type {import("./types.d.ts").Health} */
   const found = await ask("health", until, endpoint.api);
   const cluster = health.peek()?.cluster_id;
-  if (cluster && found.cluster_id && found.cluster_id !== cluster) throw new Error(`${endpoint.url} is of another cluster`);
+  if (cluster && found.cluster_id && found.cluster_id !== cluster) throw new Error(`${endpoint.url} belongs to another cluster`);
   return { endpoint, health: found };
 }

@@ -19,7 +19,7 @@ const HELP = [
   ["Enter", "open the row"],
   ["w", "why: the planner's reasons for the row or this page"],
   ["y", "copy a link to this view"],
-  ["Space", "pause and go on"],
+  ["Space", "pause or resume"],
   ["?", "this help"],
   ["Esc", "close, or leave the search"],
 ];
@@ -118,7 +118,7 @@ async function copyLink() {
   const announce = /** @type {HTMLElement} */ (document.getElementById("announce"));
   try {
     await navigator.clipboard.writeText(location.href);
-    announce.textContent = "The link is copied.";
+    announce.textContent = "Link copied.";
   } catch {
     announce.textContent = `The link: ${location.href}`;
   }
@@ -175,7 +175,7 @@ export function help() {
     h("tr", null, h("th", { scope: "row" }, h("kbd", null, keys)), h("td", null, text)),
   );
   dialog("Keyboard", [
-    h("table", { class: "help" }, h("caption", null, "Every page answers these keys"), h("tbody", null, ...rows)),
+    h("table", { class: "help" }, h("caption", null, "These keys work on every page"), h("tbody", null, ...rows)),
     h("label", { class: "option" }, box, " single-key shortcuts"),
     h("p", null, h("a", { href: `${document.documentElement.dataset.api ?? ""}docs/` }, "API documents")),
   ]);

@@ -294,7 +294,7 @@ function take(topic, text) {
     apply(topic, JSON.parse(text));
     if (failures.peek()[topic]) failures.value = { ...failures.peek(), [topic]: "" };
   } catch (error) {
-    failures.value = { ...failures.peek(), [topic]: `what came about ${topic} cannot be read: ${error}` };
+    failures.value = { ...failures.peek(), [topic]: `the data about ${topic} cannot be read: ${error}` };
   }
 }
 

@@ -160,7 +160,7 @@ function bar() {
   const written = [...$("facts").querySelectorAll("dd")].map((it) => it.textContent);
   const facts = /** @type {[string, (health: import("./types.d.ts").Health) => string][]} */ ([
     ["Leader", (health) => health.leader ?? "none"],
-    ["Cluster", (health) => health.cluster_id ?? "not drawn yet"],
+    ["Cluster", (health) => health.cluster_id ?? "not assigned yet"],
     [
       "Seen by",
       ({ member }) => {
@@ -168,7 +168,7 @@ function bar() {
         return member === name || !name ? member : `${member}, reported by ${name}`;
       },
     ],
-    ["Data of", (health) => clock(health.as_of_ms)],
+    ["Data as of", (health) => clock(health.as_of_ms)],
   ]);
   $("facts").replaceChildren(
     ...facts.map(([term, read], at) =>
@@ -228,7 +228,7 @@ function announce() {
     const word = status();
     if (word === announced) return;
     const first = live.health.peek()?.checks.find((it) => !it.muted_until_ms)?.summary ?? "";
-    const more = word === "unknown" ? `The last data is of ${dataOf()}.` : first;
+    const more = word === "unknown" ? `The latest data is from ${dataOf()}.` : first;
     if (announced) $("announce").textContent = `Health status: ${word}. ${more}`;
     announced = word;
   });
@@ -251,40 +251,40 @@ function notices() {
     if (live.paused.value)
       add("paused", "learning", () => [
         h("strong", null, "Paused"),
-        " at data of ",
+        " with data from ",
         age(),
         ". ",
-        h("button", { type: "button", onclick: () => live.pause(false) }, "go on"),
+        h("button", { type: "button", onclick: () => live.pause(false) }, "resume"),
       ]);
     else if (!live.current.value)
       add("unknown", "unknown", () => [
         h("strong", null, "Unknown"),
-        ": no member answers this page. Data of ",
+        ": no member is responding. Data as of ",
         age(),
         ". ",
         elsewhere,
       ]);
     else if (live.polls.value === "full")
       add("full", "attention", () => [
-        "The server is shedding admin work: lists and figures come every 10 s. Data of ",
+        "The server has too many open streams, so lists and figures refresh only every 10 s. Data as of ",
         age(),
         ".",
       ]);
     else if (live.polls.value === "crowded")
       add("crowded", "learning", () => [
-        "Other tabs of this browser are live: lists and figures come every 10 s here. Data of ",
+        "Other tabs are using all live connections, so lists and figures refresh only every 10 s here. Data as of ",
         age(),
         ".",
       ]);
     else if (live.polls.value === "broken")
       add("broken", "attention", () => [
-        "Each stream to this page breaks off: lists and figures come every 10 s. Data of ",
+        "The live connection keeps dropping, so lists and figures refresh only every 10 s. Data as of ",
         age(),
         ".",
       ]);
     if (live.current.value && live.endpoint.value !== live.OWN)
       add("moved", "attention", () => [
-        () => `${live.endpoint.value.name} answers this page: ${live.OWN.name}, which served it, does not, or knows no leader. `,
+        () => `${live.endpoint.value.name} now supplies the data, because ${live.OWN.name} is not responding or knows no leader. `,
         () => viewOn(live.endpoint.value),
         ".",
       ]);
@@ -292,7 +292,7 @@ function notices() {
       add("leader", "down", () => [
         h("strong", null, `This member's view (${health.member}): no leader since `),
         since(live.health.peek()?.no_leader_since_ms),
-        ". Until there is one nobody gets timestamps, and nothing can be changed. Stores, operators and figures stand as the last leader saw them",
+        ". Until one is elected, nobody gets timestamps, and nothing can be changed. Stores, operators and figures are shown as the last leader saw them",
         () => (live.rowsOf() === null ? "" : [", ", ago(live.rowsOf)]),
         ".",
       ]);
@@ -300,7 +300,7 @@ function notices() {
       add("learning", "learning", () => [
         h("strong", null, () => `Learning ${share(live.health.value?.heard?.regions_permille)}`),
         () =>
-          ` of regions and ${live.health.value?.heard?.stores ?? "?"} of ${live.health.value?.heard?.stores_expected ?? "?"} stores have reported. Some health checks wait for the rest.`,
+          ` of regions and ${live.health.value?.heard?.stores ?? "?"} of ${live.health.value?.heard?.stores_expected ?? "?"} stores have reported. Some health checks are waiting for the rest.`,
       ]);
     } else if (health?.heard && health.heard.stores < health.heard.stores_expected) {
       // No alarm waits for reports any more, but some stores are still silent.
@@ -312,10 +312,10 @@ function notices() {
     }
     if (live.otherVersion.value)
       add("version", "attention", () => [
-        "The server has another version than this page. ",
+        "The server runs a different version than this page. ",
         h("button", { type: "button", onclick: () => location.reload() }, "reload"),
       ]);
-    if (wrong.value) add(`wrong ${wrong.value}`, "attention", () => [`In the address: ${wrong.value}. It is ignored.`]);
+    if (wrong.value) add(`wrong ${wrong.value}`, "attention", () => [`Part of the URL is ignored: ${wrong.value}.`]);
     for (const [topic, text] of Object.entries(live.failures.value)) if (text) add(topic, "attention", () => [text]);
     return list;
   };
@@ -381,5 +381,5 @@ first
   .then(() => import("./endpoints.js"))
   .then(
     (it) => (it.start(), (endpoints.value = it)),
-    (error) => console.warn("no way to other members:", error),
+    (error) => console.warn("cannot fail over to other members:", error),
   );

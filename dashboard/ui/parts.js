@@ -240,7 +240,7 @@ export function trouble(error, retry) {
 
 /** Shown until the first data arrives. It becomes visible only after a short delay. */
 export const skeleton = () =>
-  h("div", { class: "skeleton", role: "status" }, () => (paused.value ? "Paused before it came: Space goes on." : "loading"));
+  h("div", { class: "skeleton", role: "status" }, () => (paused.value ? "Paused before the data arrived. Press Space to resume." : "loading"));
 
 /**
  * Used bytes of a store's disk, including files of other programs. Alarms and the planner use this value too.

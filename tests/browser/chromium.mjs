@@ -5,7 +5,9 @@ import { chromium } from "playwright-core";
 /** Starts the browser. The error of a failed start names the missing program. */
 export function launch() {
   const executablePath = process.env.CHROMIUM || "/usr/bin/chromium-headless-shell";
+  // The pages live too briefly for V8's optimizing compilers or a process that emulates a GPU to pay off.
+  const args = ["--js-flags=--max-opt=1", "--disable-gpu", "--disable-software-rasterizer", "--in-process-gpu"];
   // Chromium's sandbox does not work for root.
-  const args = process.getuid?.() === 0 ? ["--no-sandbox"] : [];
+  if (process.getuid?.() === 0) args.push("--no-sandbox");
   return chromium.launch({ executablePath, args });
 }

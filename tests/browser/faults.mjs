@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { ask } from "./control.mjs";
-import { TIMEOUT_MS, accessible, fits, go, hasNoErrors, open, shoot, showsStatus, waitForText } from "./watch.mjs";
+import { TIMEOUT_MS, accessible, fits, go, hasNoErrors, open, shoot, showsStatus, until, waitForText } from "./watch.mjs";
 
 /** A store is killed. The page shows one check for it, and a keyboard is enough to get from there to the command. */
 export async function storeDies(browser, url) {
@@ -16,7 +16,8 @@ export async function storeDies(browser, url) {
   await waitForText(page, "#verdict", /^(ok|attention)$/);
   const store = await ask("kill-store");
   const killed = Date.now();
-  const counted = await page.waitForFunction(
+  const counted = await until(
+    page,
     (it) => {
       const blames = (cause) =>
         cause.dataset.row.endsWith(` store ${it}`) ||
@@ -58,7 +59,7 @@ async function keyboard(page, store) {
   await page.keyboard.press("g");
   await page.keyboard.press("o");
   await waitForText(page, "h1", /Overview/);
-  await page.waitForFunction((it) => document.querySelector(`.cause[data-row$=" store ${it}"]`), store);
+  await until(page, (it) => document.querySelector(`.cause[data-row$=" store ${it}"]`), store);
   // Moves down the rows until the cause that blames the store has the focus.
   for (let step = 0; ; step += 1) {
     await page.keyboard.press("j");
@@ -75,9 +76,9 @@ async function keyboard(page, store) {
   );
   await page.keyboard.press("Enter");
   await waitForText(page, "h1", new RegExp(`Store ${store}`));
-  await page.waitForFunction(() => document.querySelector("#why-summary")?.textContent);
+  await until(page, () => document.querySelector("#why-summary")?.textContent);
   await page.keyboard.press("w");
-  await page.waitForFunction(() => document.activeElement?.id === "why-summary");
+  await until(page, () => document.activeElement?.id === "why-summary");
   for (let step = 0; ; step += 1) {
     await page.keyboard.press("Tab");
     if (await page.evaluate(() => document.activeElement?.classList.contains("copy"))) break;
@@ -86,14 +87,14 @@ async function keyboard(page, store) {
   // The test reads the clipboard, because the button shows the result only for a moment.
   await page.evaluate(() => navigator.clipboard.writeText(""));
   await page.keyboard.press("Enter");
-  const filled = await page.waitForFunction(() => navigator.clipboard.readText(), null, { polling: 100 });
+  const filled = await until(page, () => navigator.clipboard.readText());
   const copied = await filled.jsonValue();
   assert.match(copied, /^pd-ctl /);
   assert.ok(await page.evaluate(() => document.activeElement?.classList.contains("copy")), "the button keeps the focus");
   console.log(`keyboard only: copied "${copied}"`);
   await page.goBack();
   await waitForText(page, "h1", /Overview/);
-  await page.waitForFunction((it) => document.activeElement?.getAttribute("data-row")?.endsWith(` store ${it}`), store);
+  await until(page, (it) => document.activeElement?.getAttribute("data-row")?.endsWith(` store ${it}`), store);
 }
 
 /**
@@ -139,13 +140,13 @@ export async function membersDie(browser) {
   await mark(page);
   await waitForText(page, "#verdict", /^(ok|attention)$/);
   // The page must know the other members before its own one is killed. Otherwise it could not ask them.
-  await page.waitForFunction(() =>
+  await until(page, () =>
     performance.getEntriesByType("resource").some((it) => it.name.endsWith("/v2/members")),
   );
   let killed = Date.now();
   await ask("kill-survivor");
   await showsStatus(page, killed, /^attention$/, "the member that serves the page is killed");
-  await waitForText(page, "#notices", /answers this page/);
+  await waitForText(page, "#notices", /now supplies the data/);
   await waitForText(page, ".cause", /MEMBER_UNREACHABLE/);
   await shoot(page, "member-gone");
   await accessible(page, "member gone");

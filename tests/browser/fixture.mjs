@@ -19,11 +19,12 @@ const CLIENT_URL = /http:\/\/10\.0\.1\.(\d):2379/g;
  * Starts a server with the answers of a scene. A test can change its state:
  * - `scene`: the name of the scene.
  * - `members`: the origins of the members. At first, each is this server.
+ * - `repeats`: streams send all their topics every second. Otherwise they repeat only the health status.
  * - `hangs`: the server answers nothing, and keeps its connections open, as if its machine had vanished.
  * @param {keyof typeof SCENES} scene
  */
 export async function fixture(scene) {
-  const state = { scene, hash: "fixture", streams: new Set(), members: [], hangs: false };
+  const state = { scene, hash: "fixture", streams: new Set(), members: [], repeats: false, hangs: false };
   const server = createServer((request, response) => {
     if (state.hangs) return;
     const { origin } = request.headers;
@@ -112,18 +113,18 @@ function stream(state, url, response, headers) {
   response.writeHead(200, { ...headers, "content-type": "text/event-stream" });
   const topics = (url.searchParams.get("topics") ?? "").split(",");
   let id = 0;
-  const send = () => {
+  const send = (/** @type {string[]} */ sent) => {
     if (state.hangs) return;
     const answers = SCENES[state.scene]();
-    for (const topic of topics) {
+    for (const topic of sent) {
       if (!answers[topic]) continue;
       const value =
         topic === "stores" || topic === "operators" ? { ...answers[topic], full: true, gone: [] } : answers[topic];
       response.write(`event: ${topic}\nid: ${(id += 1)}\ndata: ${text(state, value)}\n\n`);
     }
   };
-  send();
-  const timer = setInterval(send, 1_000);
+  send(topics);
+  const timer = setInterval(() => send(state.repeats ? topics : ["health"]), 1_000);
   state.streams.add(response);
   response.on("close", () => {
     clearInterval(timer);

@@ -2,8 +2,7 @@
 // answers, and news during a pause, must change nothing.
 
 import assert from "node:assert/strict";
-import { runCanned } from "./parts.mjs";
-import { TIMEOUT_MS, caught, go, hide, open, hasNoErrors, still, stretch, strip, waitForText } from "./watch.mjs";
+import { TIMEOUT_MS, caught, go, hide, open, hasNoErrors, still, stretch, strip, until, waitForText } from "./watch.mjs";
 
 /** Interval at which an open page polls. */
 const NEXT_LOOK_MS = 5_000;
@@ -16,7 +15,7 @@ const SILENCE_MS = 30_000;
 const WIDE = { viewport: { width: 1440, height: 900 } };
 
 /** Each test with its browser options and its scene. The longest tests come first. */
-const PARTS = [
+export const INTERACTION = [
   [held, WIDE],
   [cells, WIDE],
   [late, WIDE],
@@ -26,29 +25,23 @@ const PARTS = [
   [impatient],
   [paused],
   [brokenOff, { ...WIDE, hasTouch: true }],
-  [disks, WIDE],
-  [typed, WIDE],
-  [twice],
+  [storesTable, WIDE],
   [hanging],
-  [pastTheMenu],
-  [early],
   [ownTopics],
   [silent, {}, "silent"],
-  [ages, {}, "shedding"],
 ];
 
-export const interaction = (browser) => runCanned(browser, PARTS);
-
-/** Waits for three messages of the server. */
+/** Waits for two messages of the server. */
 async function news(page) {
-  for (let message = 0; message < 3; message += 1) {
+  for (let message = 0; message < 2; message += 1) {
     const before = await page.locator("#facts").textContent();
-    await page.waitForFunction((text) => document.querySelector("#facts").textContent !== text, before);
+    await until(page, (text) => document.querySelector("#facts").textContent !== text, before);
   }
 }
 
 /** The focus stays where it is when new data arrives. */
 async function held(context, server) {
+  server.state.repeats = true;
   const watched = await open(context, server.url);
   const { page } = watched;
   for (const [place, selector, again] of [
@@ -75,6 +68,7 @@ async function held(context, server) {
 
 /** Without a secure origin, the button selects the command instead of copying it. New data keeps the selection. */
 async function selected(context, server) {
+  server.state.repeats = true;
   await context.addInitScript(() => Object.defineProperty(navigator, "clipboard", { value: undefined }));
   await still(context);
   const { page } = await open(context, server.url);
@@ -83,14 +77,19 @@ async function selected(context, server) {
   await news(page);
   assert.equal(await page.evaluate(() => String(getSelection())), "pd-ctl why store 4");
   await page.clock.runFor(MOMENT_MS);
-  await page.waitForFunction(() => [...document.querySelectorAll(".copy")].every((it) => it.textContent === "copy"));
+  await until(page, () => [...document.querySelectorAll(".copy")].every((it) => it.textContent === "copy"));
   assert.equal(await page.evaluate(() => String(getSelection())), "pd-ctl why store 4", "still selected");
 }
 
-/** The used space of a disk includes the files of other programs. */
-async function disks(context, server) {
+/** The address sorts the table of stores. The following checks share the page, because loading it is the expensive part. */
+async function storesTable(context, server) {
   const { page } = await open(context, `${server.url}#/stores?sort=used&order=down`);
-  await page.waitForFunction(() => document.querySelectorAll("main tbody tr").length === 5);
+  for (const check of [pastTheMenu, disks, typed]) await check(page);
+}
+
+/** The used space of a disk includes the files of other programs. */
+async function disks(page) {
+  await until(page, () => document.querySelectorAll("main tbody tr").length === 5);
   const first = page.locator("main tbody tr").first();
   assert.equal(await first.getAttribute("data-row"), "store 3", "the fullest disk comes first");
   assert.match(await first.textContent(), /95 GiB of 100 GiB.*119 MiB its own/);
@@ -102,16 +101,19 @@ async function disks(context, server) {
   }
 }
 
-/** The address keeps the filter when the table is sorted. */
-async function typed(context, server) {
-  const { page } = await open(context, `${server.url}#/stores`);
+/** The address keeps the filter when the table is sorted, and it restores both after a reload. */
+async function typed(page) {
+  await go(page, "stores");
   await page.getByLabel("Filter").fill("10.0.0.2:");
-  await page.waitForFunction(() => document.querySelectorAll("main tbody tr").length === 1);
+  await until(page, () => document.querySelectorAll("main tbody tr").length === 1);
   await page.getByRole("link", { name: "Regions" }).click();
-  await page.waitForFunction(() => /sort=regions/.test(location.hash));
+  await until(page, () => /sort=regions/.test(location.hash));
   assert.match(page.url(), /filter=10\.0\.0\.2%3A/);
-  await page.waitForFunction(() => /Regions ▲/.test(document.querySelector("main thead").textContent));
+  await waitForText(page, "main thead", /Regions ▲/);
   assert.equal(await page.locator("main tbody tr").count(), 1);
+  await page.reload();
+  await waitForText(page, "main thead", /Regions ▲/);
+  assert.equal(await page.getByLabel("Filter").inputValue(), "10.0.0.2:");
 }
 
 /** A map of one row of cells, all equally hot. @param {string[]} keys @param {object} trouble */
@@ -184,7 +186,7 @@ async function late(context, server) {
   await canvas.press("Home");
   await canvas.press("+");
   await givenUp;
-  await page.waitForFunction(() => /end=/.test(location.hash));
+  await until(page, () => /end=/.test(location.hash));
   assert.equal(await page.locator("main .trouble").count(), 0, "an error of the former part of the map");
 }
 
@@ -199,7 +201,7 @@ async function outward(context, server) {
   /** Ends the gesture, and waits until the address has the new part and its map is shown. */
   const moved = async (before) => {
     await page.clock.runFor(MOMENT_MS);
-    await page.waitForFunction((it) => location.hash !== it, before);
+    await until(page, (it) => location.hash !== it, before);
     return stretch(page);
   };
   const box = await canvas.boundingBox();
@@ -254,13 +256,16 @@ async function brokenOff(context, server) {
   const before = await picture();
   await touch("touchStart", 100);
   for (const at of [150, 200, 250, 300]) await touch("touchMove", at);
-  const drawn = await page.waitForFunction((it) => document.querySelector("canvas").toDataURL() !== it, before);
+  const drawn = await until(page, (it) => document.querySelector("canvas").toDataURL() !== it, before);
   await drawn.dispose();
   await touch("touchCancel", null);
-  await page.waitForFunction((it) => document.querySelector("canvas").toDataURL() === it, before);
+  await until(page, (it) => document.querySelector("canvas").toDataURL() === it, before);
 }
 
-/** A paused page sends no requests. A view without data shows that it is paused. The pause lasts while another tab is open. */
+/**
+ * The space bar pauses the page, which closes its stream, greys its data and sends no requests. A view without data shows
+ * that it is paused. The pause lasts while another tab is open.
+ */
 async function paused(context, server) {
   const { page } = await open(context, server.url);
   await waitForText(page, "#verdict", /degraded/);
@@ -269,9 +274,13 @@ async function paused(context, server) {
   page.on("request", (it) => /v2\/(why|loss|map)/.test(it.url()) && asked.push(it.url()));
   await page.keyboard.press(" ");
   await waitForText(page, "#notices", /Paused/);
+  await until(page, () => document.body.classList.contains("old"));
+  const deadline = Date.now() + TIMEOUT_MS;
+  while (server.state.streams.size > 0 && Date.now() < deadline) await page.waitForTimeout(50);
+  assert.equal(server.state.streams.size, 0, "the stream is closed");
   for (const place of ["region/77", "keys"]) {
     await page.evaluate((it) => (location.hash = `#/${it}`), place);
-    await waitForText(page, "main .skeleton", /Paused before it came/);
+    await waitForText(page, "main .skeleton", /Paused before the data arrived/);
   }
   await page.evaluate(() => {
     dispatchEvent(new PageTransitionEvent("pagehide", { persisted: true }));
@@ -281,8 +290,9 @@ async function paused(context, server) {
   await waitForText(page, "#notices", /Paused/);
   assert.deepEqual(asked, [], "a request while paused");
   await page.keyboard.press(" ");
-  await waitForText(page, "#cell-text", /Move over the strip/);
-  await page.waitForFunction(() => document.querySelector("canvas")?.width > 300);
+  await until(page, () => !document.body.classList.contains("old") && !document.querySelector('[data-notice="paused"]'));
+  await waitForText(page, "#cell-text", /Point at the map/);
+  await until(page, () => document.querySelector("canvas")?.width > 300);
   // A page that already has its data stops updating, too.
   await page.evaluate(() => (location.hash = "#/store/4"));
   await waitForText(page, "#why-summary", /store 4 lacks a replica/);
@@ -296,24 +306,20 @@ async function paused(context, server) {
   await Promise.all([page.waitForRequest(/why\/store\/4/), page.keyboard.press(" ")]);
 }
 
-/** The first view opens a stream with only the topics that it shows. If the server is slow, the page opens it again. */
+/**
+ * The page is opened with the address of the link that skips the menu. It shows the first view, whose stream has only
+ * the topics of that view. If the server is slow, the page opens the stream again.
+ */
 async function ownTopics(context, server) {
   const page = await context.newPage();
   page.setDefaultTimeout(TIMEOUT_MS);
   const streams = [];
   page.on("request", (it) => /v2\/stream/.test(it.url()) && streams.push(new URL(it.url()).search));
-  await page.goto(server.url);
-  await waitForText(page, "#verdict", /degraded/);
-  await waitForText(page, "main", /Stores at a glance/);
-  assert.deepEqual([...new Set(streams)], ["?topics=health,stats,stores"]);
-}
-
-/** The page is opened with the address of the link that skips the menu. It shows the first view, with live data. */
-async function early(context, server) {
-  const { page } = await open(context, `${server.url}#main`);
+  await page.goto(`${server.url}#main`);
   await waitForText(page, "#verdict", /degraded/);
   await waitForText(page, "main", /Stores at a glance/);
   assert.match(page.url(), /#\/overview$/);
+  assert.deepEqual([...new Set(streams)], ["?topics=health,stats,stores"]);
 }
 
 /** The tab is hidden and shown, or the page is paused and resumed, before the module of the first view is loaded. The view still gets live data. */
@@ -349,32 +355,18 @@ async function hanging(context, server) {
   await waitForText(page, "#why-summary", /store 4 lacks a replica/);
 }
 
-/** If the same happened to a Region twice, the page lists it twice. */
-async function twice(context, server) {
-  const { page } = await open(context, `${server.url}#/region/77`);
-  await page.getByText("3 earlier reasons").click();
-  await page.waitForFunction(() => document.querySelectorAll("details .reasons li").length === 3);
-}
-
 /** The link that skips the menu leads to the content, and keeps the address of the view. */
-async function pastTheMenu(context, server) {
-  const { page } = await open(context, `${server.url}#/stores?sort=regions`);
+async function pastTheMenu(page) {
   await page.locator(".skip").focus();
   await page.keyboard.press("Enter");
-  await page.waitForFunction(() => document.activeElement?.id === "main");
-  assert.match(page.url(), /#\/stores\?sort=regions$/);
+  await until(page, () => document.activeElement?.id === "main");
+  assert.match(page.url(), /#\/stores\?sort=used&order=down$/);
 }
 
 /** Rows of stores without new heartbeats are marked as old. */
 async function silent(context, server) {
   const { page } = await open(context, `${server.url}#/stores`);
   await page.locator('main [data-row="store 2"].aged').waitFor();
-}
-
-/** While the page polls, a notice shows the time of the last answer. */
-async function ages(context, server) {
-  const { page } = await open(context, server.url, { network: true });
-  await waitForText(page, "#notices", /shedding admin work.*Data of \d\d:\d\d:\d\d UTC/);
 }
 
 /** The page links to the other members once it knows them, even if its own member was lost before. */
@@ -388,5 +380,5 @@ async function others(context, server) {
   const link = page.locator("#notices a").first();
   await link.waitFor();
   await go(page, "nowhere");
-  await page.waitForFunction(() => /#\/nowhere$/.test(document.querySelector("#notices a")?.getAttribute("href")));
+  await until(page, () => /#\/nowhere$/.test(document.querySelector("#notices a")?.getAttribute("href")));
 }

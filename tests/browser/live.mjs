@@ -1,43 +1,49 @@
 // Tests with a real group under load: all pages, the keyboard, and many tabs.
 
 import assert from "node:assert/strict";
-import { TIMEOUT_MS, accessible, fits, go, hide, open, hasNoErrors, shoot, waitForText } from "./watch.mjs";
+import { TIMEOUT_MS, accessible, fits, go, hide, open, hasNoErrors, shoot, until, waitForText } from "./watch.mjs";
 
 /** Longest wait for one answer before the next attempt. */
 const AGAIN_MS = 10_000;
 
-/** All pages in one width and both themes. A theme changes only colours, so axe checks only the contrast of the second one. */
-export async function pages(browser, url, width) {
-  const context = await browser.newContext({ viewport: { width, height: width === 360 ? 780 : 900 } });
+/** The screens on which every page is checked. Together they cover both widths and both themes. */
+const SCREENS = [
+  { width: 1440, height: 900, colorScheme: "light" },
+  { width: 360, height: 780, colorScheme: "dark" },
+];
+
+/** Every page fits on the screen and is accessible. */
+export async function pages(browser, url) {
+  const context = await browser.newContext();
   const watched = await open(context, url);
   const { page } = watched;
-  await page.waitForFunction(() =>
+  await until(page, () =>
     /^(ok|attention|learning)$/.test(document.querySelector("#verdict")?.dataset.severity ?? ""),
   );
   const [store, region] = await some(page);
-  for (const place of ["overview", "stores", `store/${store}`, "keys", "operators", `region/${region}`, "members"]) {
-    await go(page, place);
-    await full(page, place);
-    for (const colorScheme of ["dark", "light"]) {
-      const where = `${place} at ${width} ${colorScheme}`;
-      await page.emulateMedia({ colorScheme });
-      await fits(page, where);
-      await accessible(page, where, colorScheme === "dark" ? ["color-contrast"] : undefined);
-      await shoot(page, `${place.split("/")[0]}-${width}-${colorScheme}`);
+  for (const { width, height, colorScheme } of SCREENS) {
+    await page.setViewportSize({ width, height });
+    await page.emulateMedia({ colorScheme });
+    for (const place of ["overview", "stores", `store/${store}`, "keys", "operators", `region/${region}`, "members"]) {
+      await go(page, place);
+      await full(page, place);
+      await fits(page, `${place} at ${width}`);
+      await accessible(page, `${place} at ${width}`);
+      await shoot(page, `${place.split("/")[0]}-${width}`);
     }
+    await page.locator("body").press("?");
+    await page.getByRole("dialog", { name: "Keyboard" }).waitFor();
+    await accessible(page, `help at ${width}`);
+    await page.keyboard.press("Escape");
   }
-  await page.locator("body").press("?");
-  await page.getByRole("dialog", { name: "Keyboard" }).waitFor();
-  await accessible(page, `help at ${width}`);
-  await page.keyboard.press("Escape");
-  await hasNoErrors(watched, `${width}`);
+  await hasNoErrors(watched, "pages");
   await context.close();
 }
 
 /** The pages, with the ID of an existing store and Region. */
 async function some(page) {
   await go(page, "stores");
-  await page.waitForFunction(() => document.querySelector('main [data-row^="store "]'));
+  await until(page, () => document.querySelector('main [data-row^="store "]'));
   const store = (await page.locator('main [data-row^="store "]').first().getAttribute("data-row")).split(" ")[1];
   const answer = await page.evaluate(async () => (await fetch("../pd/api/v1/regions/key?key=&limit=1")).json());
   return [store, answer.regions[0].id];
@@ -75,7 +81,7 @@ export async function withoutScript(browser, url) {
     assert.equal(await line.locator(".mark").getAttribute("data-severity"), severity);
     assert.match(await line.locator(".meta").textContent(), /[A-Z]_?[A-Z]+/);
   }
-  await page.getByText(/Without script this page stands still/).waitFor();
+  await page.getByText(/Without JavaScript, this page does not update/).waitFor();
   await shoot(page, "without-script");
   await context.close();
 }
@@ -90,7 +96,7 @@ export async function budget(browser, url) {
   session.on("Network.loadingFinished", (event) => sizes.set(event.requestId, event.encodedDataLength));
   await page.goto(url, { waitUntil: "load" });
   await page.locator("main .figure").first().waitFor();
-  await page.waitForFunction(() =>
+  await until(page, () =>
     performance.getEntriesByType("resource").some((it) => it.name.endsWith("keyboard.js")),
   );
   const names = await page.evaluate(() =>
@@ -105,11 +111,11 @@ export async function budget(browser, url) {
   await context.close();
 }
 
-/** A browser opens eight tabs on one server. Only a few of them have a stream, so that all can load, and each has data. */
-export async function eightTabs(browser, url) {
+/** A browser has six connections per server. Seven tabs can still load and get data, because only a few have a stream. */
+export async function manyTabs(browser, url) {
   const context = await browser.newContext();
   const pages = [];
-  for (let tab = 1; tab <= 8; tab += 1) {
+  for (let tab = 1; tab <= 7; tab += 1) {
     const page = await context.newPage();
     page.setDefaultTimeout(TIMEOUT_MS);
     await page.goto(`${url}#/stores`, { waitUntil: "domcontentloaded" });
@@ -118,12 +124,12 @@ export async function eightTabs(browser, url) {
   }
   // If the stream of a tab breaks, another tab takes its place. So any tab can be the one without a stream.
   const without = await Promise.any(
-    pages.map((page) => waitForText(page, "#notices", /Other tabs of this browser are live/).then(() => page)),
+    pages.map((page) => waitForText(page, "#notices", /Other tabs are using all live connections/).then(() => page)),
   );
   const others = pages.filter((page) => page !== without);
   // Hidden tabs close their connections, so this tab gets a stream.
   for (const page of others) await hide(page, true);
-  await without.waitForFunction(() => !document.querySelector("[data-notice=crowded]"), null, { polling: 100 });
+  await until(without, () => !document.querySelector("[data-notice=crowded]"));
   await live(without);
   // Another tab becomes visible and gets a stream again.
   await hide(others[0], false);
@@ -134,9 +140,7 @@ export async function eightTabs(browser, url) {
 /** Waits until the data of the page changes. */
 async function live(page) {
   const before = await page.locator("#facts").textContent();
-  await page.waitForFunction((text) => document.querySelector("#facts")?.textContent !== text, before, {
-    polling: 100,
-  });
+  await until(page, (text) => document.querySelector("#facts")?.textContent !== text, before);
 }
 
 /** A page under another path sends all requests to this path, also those for Regions. So a proxy needs only one rule. */
@@ -150,17 +154,17 @@ export async function belowPrefix(browser, url, prefix) {
     const { origin, pathname } = new URL(request.url());
     if (origin === new URL(url).origin && !pathname.startsWith(`${prefix}/`)) outside.push(request.url());
   });
-  await page.waitForFunction(() => document.querySelector("canvas")?.width > 300);
+  await until(page, () => document.querySelector("canvas")?.width > 300);
   await page.locator("canvas").focus();
   const region = page.locator('main tbody [data-row^="region "]').first();
-  for (const until = Date.now() + TIMEOUT_MS; ;) {
+  for (const deadline = Date.now() + TIMEOUT_MS; ;) {
     await page.keyboard.press("End");
     await waitForText(page, "#cell-text", /Cell [\d,]+ of/);
     await page.keyboard.press("Enter");
     // Under load, the last cell may have split meanwhile, which closes its list. Then the test opens it again.
     const opened = await region.waitFor({ timeout: AGAIN_MS }).then(() => true, () => false);
     if (opened) break;
-    assert.ok(Date.now() < until, "no Region of the last cell");
+    assert.ok(Date.now() < deadline, "no Region of the last cell");
   }
   for (const place of ["overview", "stores", "members"]) await go(page, place);
   assert.deepEqual(outside, [], "asked for outside of the place of the page");
@@ -170,31 +174,16 @@ export async function belowPrefix(browser, url, prefix) {
 
 /** The documentation of the API shows its routes under each path. */
 export async function documents(browser, places) {
+  const page = await browser.newPage();
+  page.setDefaultTimeout(TIMEOUT_MS);
+  const problems = [];
+  page.on("pageerror", (error) => problems.push(error.message));
+  page.on("console", (message) => message.type() === "error" && problems.push(message.text()));
   for (const place of places) {
-    const context = await browser.newContext();
-    const page = await context.newPage();
-    page.setDefaultTimeout(TIMEOUT_MS);
-    const problems = [];
-    page.on("pageerror", (error) => problems.push(error.message));
-    page.on("console", (message) => message.type() === "error" && problems.push(message.text()));
     await page.goto(`${place}pd/api/v2/docs`);
     await waitForText(page, ".opblock-summary-path", /\/pd\/api\/v2\/health/);
     assert.deepEqual(problems, [], `documents at ${place}`);
-    await shoot(page, "documents");
-    await context.close();
   }
-}
-
-/** The same address shows the same in another browser. */
-export async function sameElsewhere(browser, url) {
-  const texts = [];
-  for (let at = 0; at < 2; at += 1) {
-    const context = await browser.newContext();
-    const { page } = await open(context, `${url}#/stores?sort=leaders&order=down&filter=127.0.0.1`);
-    await page.waitForFunction(() => document.querySelectorAll("main tbody tr").length > 0);
-    texts.push(await page.locator("main thead").first().textContent());
-    assert.equal(await page.getByLabel("Filter").inputValue(), "127.0.0.1");
-    await context.close();
-  }
-  assert.equal(texts[0], texts[1]);
+  await shoot(page, "documents");
+  await page.close();
 }

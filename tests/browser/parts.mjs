@@ -1,36 +1,47 @@
-// Runs parts of the browser tests, several at a time. Most of them wait for messages of a server.
+// Runs the parts of the browser tests, several at a time, because most of them wait for messages from a server.
 
 import { fixture } from "./fixture.mjs";
 
-/** Most parts with canned answers at a time. All at once would need too much CPU time. */
-const AT_ONCE = 4;
+/** @typedef {(browser: import("playwright-core").Browser) => Promise<void>} Part */
 
 /**
- * Runs all tasks, and then reports all failures.
- * @param {(() => Promise<void>)[]} tasks @param {number} atOnce
+ * Runs the parts, prints the result of each one, and returns whether all have passed.
+ * @param {import("playwright-core").Browser} browser @param {[string, Part][]} parts @param {number} concurrency
  */
-export async function runAll(tasks, atOnce) {
-  const waiting = [...tasks];
-  const failures = [];
+export async function runAll(browser, parts, concurrency) {
+  const waiting = [...parts];
+  let passed = true;
   const worker = async () => {
-    while (waiting.length) await waiting.shift()().catch((error) => failures.push(error.stack));
-  };
-  await Promise.all(Array.from({ length: atOnce }, worker));
-  // An assertion would shorten the text of the failures.
-  if (failures.length) throw new Error(failures.join("\n"));
-}
-
-/** Runs each part with a server and a browser context of its own. A part has its test, browser options and scene. */
-export async function runCanned(browser, parts) {
-  const run = async (part, options = {}, scene = "degraded") => {
-    const server = await fixture(scene);
-    const context = await browser.newContext(options);
-    try {
-      await part(context, server);
-    } finally {
-      await context.close();
-      server.close();
+    while (waiting.length) {
+      const [name, part] = waiting.shift();
+      const start = Date.now();
+      try {
+        await part(browser);
+        console.log(`ok ${name} (${((Date.now() - start) / 1_000).toFixed(1)} s)`);
+      } catch (error) {
+        passed = false;
+        console.log(`FAILED ${name}: ${error.stack}`);
+      }
     }
   };
-  await runAll(parts.map((part) => () => run(...part)), AT_ONCE);
+  await Promise.all(Array.from({ length: concurrency }, worker));
+  return passed;
+}
+
+/**
+ * Turns a test into a part with its own browser context, and with one server of canned responses for each scene.
+ * @param {[Function, import("playwright-core").BrowserContextOptions?, ...string[]]} row @returns {[string, Part]}
+ */
+export function canned([test, options = {}, ...scenes]) {
+  const part = async (browser) => {
+    const servers = await Promise.all((scenes.length ? scenes : ["degraded"]).map(fixture));
+    const context = await browser.newContext(options);
+    try {
+      await test(context, ...servers);
+    } finally {
+      await context.close();
+      servers.forEach((server) => server.close());
+    }
+  };
+  return [test.name, part];
 }

@@ -266,7 +266,7 @@ export const SCENES = {
             code: "REGION_NO_QUORUM",
             severity: "at-risk",
             count: 2,
-            summary: "2 regions have lost the majority because store 4 is down",
+            summary: "2 regions have lost quorum because store 4 is down",
             subjects: [{ region: 79 }, { region: 80 }],
           }),
           check({
@@ -467,7 +467,7 @@ export function loss(id) {
     on_one_replica: 1_203,
     without_majority: 1_204,
     named: [77, 78],
-    summary: `if store ${id} goes now, 1,204 regions lose a replica: 0 regions would be lost, 1,203 regions on one replica`,
+    summary: `if store ${id} fails now, 1,204 regions lose a replica: 0 regions would be lost, 1,203 regions on one replica`,
   };
 }
 
@@ -494,9 +494,9 @@ export function why(kind, id, store = null) {
     at_ms: Date.now() - 5_000,
     times: 3,
   };
-  const kept = { place: "voter", fit: "fills one of the 3 voters' places" };
-  const replaced = { place: "to-replace", fit: "fills one of the 3 voters' places until another does: it is down" };
-  const surplus = { place: "surplus", fit: "too many: a learner, and 3 of 3 voters are there" };
+  const kept = { place: "voter", fit: "is one of the 3 required voters" };
+  const replaced = { place: "to-replace", fit: "is one of the 3 required voters, but will be replaced because it is down" };
+  const surplus = { place: "surplus", fit: "surplus: a learner, while 3 of 3 voters exist" };
   return {
     as_of_ms: Date.now(),
     subject: { [kind]: id },

@@ -2,25 +2,20 @@
 // machine had vanished, a member that is cut off from the others, and a computer that slept.
 
 import assert from "node:assert/strict";
-import { fixture } from "./fixture.mjs";
-import { accessible, fits, hide, iconColour, open, shoot, showsStatus, waitForText } from "./watch.mjs";
+import { accessible, fits, hide, iconColour, open, shoot, showsStatus, until, waitForText } from "./watch.mjs";
 
 const NIGHT_MS = 8 * 3_600_000;
 /** Much less than the time for which a hidden page trusts its last data. That clock stops while the machine sleeps. */
 const SOON_MS = 30_000;
 
-export async function silentMembers(browser) {
-  for (const part of [hangs, goesOn, cutOff, slept]) {
-    const servers = [await fixture("degraded"), await fixture("alike")];
-    const context = await browser.newContext({ viewport: { width: 360, height: 800 } });
-    try {
-      await part(context, servers);
-    } finally {
-      await context.close();
-      servers.forEach((server) => server.close());
-    }
-  }
-}
+const NARROW = { viewport: { width: 360, height: 800 } };
+
+/** Each test with its browser options and the scenes of its servers. */
+export const SILENT_MEMBERS = [
+  [hangs, NARROW],
+  [goesOn, NARROW, "degraded", "alike"],
+  [cutOff, NARROW, "degraded", "alike"],
+];
 
 /** Makes the servers one group. The first one serves the page. */
 function group(servers) {
@@ -32,14 +27,14 @@ async function opened(context, server) {
   const watched = await open(context, server.url, { network: true });
   await waitForText(watched.page, "#verdict", /degraded/);
   assert.equal(await iconColour(watched.page), "#a06600");
-  await watched.page.waitForFunction(() =>
+  await until(watched.page, () =>
     performance.getEntriesByType("resource").some((it) => it.name.endsWith("/v2/members")),
   );
   return watched.page;
 }
 
 /** The only member hangs. The page shows the time of its last data, and continues when the member answers again. */
-async function hangs(context, [server]) {
+async function hangs(context, server) {
   const page = await opened(context, server);
   const since = Date.now();
   server.state.hangs = true;
@@ -47,7 +42,7 @@ async function hangs(context, [server]) {
   assert.match(await page.title(), /^unknown since \d\d:\d\d:\d\d UTC · Overview/);
   assert.equal(await iconColour(page), "#6b7280");
   await waitForText(page, "h1", /^Overview as of \d\d:\d\d:\d\d UTC$/);
-  await waitForText(page, "#notices", /Unknown: no member answers this page. Data of \d\d:\d\d:\d\d UTC/);
+  await waitForText(page, "#notices", /Unknown: no member is responding. Data as of \d\d:\d\d:\d\d UTC/);
   await waitForText(page, "#facts", /Leaderunknown/);
   await waitForText(page, "#pause", /no data/);
   await waitForText(page, "#announce", /Health status: unknown/);
@@ -57,10 +52,11 @@ async function hangs(context, [server]) {
   server.state.hangs = false;
   await waitForText(page, "#verdict", /degraded/);
   await waitForText(page, "h1", /^Overview$/);
+  await slept(page, server);
 }
 
 /** The member that serves the page hangs. The page and its panels continue with another one. */
-async function goesOn(context, servers) {
+async function goesOn(context, ...servers) {
   group(servers);
   const page = await opened(context, servers[0]);
   await page.evaluate(() => (location.hash = "#/store/4"));
@@ -68,7 +64,7 @@ async function goesOn(context, servers) {
   const since = Date.now();
   servers[0].state.hangs = true;
   await showsStatus(page, since, /^blocked$/, "one of two members hangs");
-  await waitForText(page, "#notices", /answers this page: pd-2, which served it, does not/);
+  await waitForText(page, "#notices", /now supplies the data, because pd-2 is not responding/);
   assert.equal(
     await page.locator('[data-notice="moved"] a').getAttribute("href"),
     `${servers[1].origin}/dashboard/#/store/4`,
@@ -79,7 +75,7 @@ async function goesOn(context, servers) {
 }
 
 /** The member that serves the page knows no leader. The page shows that until another member knows one. */
-async function cutOff(context, servers) {
+async function cutOff(context, ...servers) {
   group(servers);
   const page = await opened(context, servers[0]);
   servers[1].state.scene = "alone";
@@ -89,19 +85,18 @@ async function cutOff(context, servers) {
   await waitForText(page, "#notices", /no leader since .* nobody gets timestamps, and nothing can be changed/);
   servers[1].state.scene = "alike";
   await waitForText(page, "#verdict", /blocked/);
-  await waitForText(page, "#notices", /answers this page/);
+  await waitForText(page, "#notices", /now supplies the data/);
 }
 
 /** A machine sleeps for a night with the page in a hidden tab. After that, its title says "unknown" at once. */
-async function slept(context, [server]) {
-  const page = await opened(context, server);
+async function slept(page, server) {
   await hide(page, true);
   server.state.hangs = true;
   await page.evaluate((ms) => {
     const right = Date.now;
     Date.now = () => right() + ms;
   }, NIGHT_MS);
-  await page.waitForFunction(() => document.title.startsWith("unknown since"), null, { timeout: SOON_MS, polling: 100 });
+  await until(page, () => document.title.startsWith("unknown since"), null, SOON_MS);
   await hide(page, false);
   await waitForText(page, "#verdict", /unknown/);
   server.state.hangs = false;

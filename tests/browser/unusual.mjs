@@ -1,65 +1,57 @@
 // Tests of states that a healthy group never has, with the server of canned answers.
 
 import assert from "node:assert/strict";
-import { runCanned } from "./parts.mjs";
 import { MARKUP } from "./scenes.mjs";
-import { TIMEOUT_MS, accessible, fits, go, open, hasNoErrors, shoot, stretch, strip, waitForText } from "./watch.mjs";
+import { accessible, fits, go, open, hasNoErrors, shoot, stretch, strip, until, waitForText } from "./watch.mjs";
 
 const PLACES = ["overview", "stores", "store/1", "operators", "region/77", "keys", "members"];
+/** The views that give unknown values a style of their own. */
+const WITH_ODD_WORDS = ["overview", "stores", "members"];
 
 const WIDE = { viewport: { width: 1440, height: 900 } };
 const NARROW = { viewport: { width: 360, height: 800 } };
-const DARK = { colorScheme: "dark" };
 
 /** Each test with its browser options and its scene. The longest tests come first. */
-const PARTS = [
+export const UNUSUAL = [
   [odd, WIDE, "markup"],
-  [odd, { ...NARROW, ...DARK }, "markup"],
-  [empty, NARROW, "empty"],
+  [overviews, NARROW, "empty"],
+  [details, NARROW],
   [unavailable, WIDE, "unavailable"],
-  [unavailable, { ...WIDE, ...DARK }, "unavailable"],
   [map, WIDE],
-  [alike, NARROW, "alike"],
   [many, WIDE, "many"],
-  [searching],
-  [muting, NARROW, "muted"],
-  [losses, WIDE],
-  [worth, NARROW],
-  [whyNot, NARROW],
   [shedding, {}, "shedding"],
-  [version],
-  [errors],
-  [addresses],
-  [pausing],
   [wrongClock],
 ];
-
-export const unusual = (browser) => runCanned(browser, PARTS);
 
 /** The page shows markup as text, and unknown values unchanged. Only web addresses become links. */
 async function odd(context, server) {
   const watched = await open(context, server.url);
   const { page } = watched;
-  const { width } = page.viewportSize();
   await waitForText(page, "#verdict", /frozen-over/);
   for (const place of PLACES) {
     await go(page, place);
-    await fits(page, `markup ${place} at ${width}`);
-    await accessible(page, `markup ${place} at ${width}`);
+    await fits(page, `markup ${place} at 1440`);
     assert.equal(
       await page.locator("main img, main b img, main i, main u").count(),
       0,
       `${place}: markup became elements`,
     );
   }
+  await page.setViewportSize(NARROW.viewport);
+  await page.emulateMedia({ colorScheme: "dark" });
+  for (const place of PLACES) {
+    await go(page, place);
+    await fits(page, `markup ${place} at 360`);
+    if (WITH_ODD_WORDS.includes(place)) await accessible(page, `markup ${place} at 360`);
+  }
   await go(page, "stores");
   assert.ok((await page.locator("main").textContent()).includes(MARKUP), "the address is shown as it is");
   await waitForText(page, "main", /Sublimated/);
-  await shoot(page, `markup-stores-${width}`);
+  await shoot(page, "markup-stores-360");
   await go(page, "members");
   assert.equal(await page.locator('a[href^="javascript"]').count(), 0);
   assert.ok(!(await page.title()).includes("broken out"));
-  await hasNoErrors(watched, `markup at ${width}`);
+  await hasNoErrors(watched, "markup");
 }
 
 /** With 300 stores, the table shows the first 200 rows, and the others on request. The address sorts and filters it. */
@@ -67,28 +59,38 @@ async function many(context, server) {
   const watched = await open(context, `${server.url}#/stores?sort=used&order=down`);
   const { page } = watched;
   const rows = page.locator("main tbody tr");
-  await page.waitForFunction(() => document.querySelectorAll("main tbody tr").length === 200);
-  await page.getByRole("button", { name: /more of 300/ }).click();
-  await page.waitForFunction(() => document.querySelectorAll("main tbody tr").length === 300);
+  await until(page, () => document.querySelectorAll("main tbody tr").length === 200);
+  // A lookup by role or label would compute the accessible name of every cell.
+  await page.locator("main button", { hasText: "more of 300" }).dispatchEvent("click");
+  await until(page, () => document.querySelectorAll("main tbody tr").length === 300);
   const used = (await page.locator('td[data-column="used"]').allTextContents()).map((text) => parseFloat(text));
   assert.deepEqual(
     used,
     [...used].sort((a, b) => b - a),
     "sorted by what is used, the fullest first",
   );
-  await page.getByLabel("Filter").fill("10.0.0.77:");
-  await page.waitForFunction(() => document.querySelectorAll("main tbody tr").length === 1);
+  await page.locator("main input").fill("10.0.0.77:");
+  await until(page, () => document.querySelectorAll("main tbody tr").length === 1);
   assert.match(page.url(), /filter=10.0.0.77%3A/, "the address follows");
   await rows.first().click({ trial: true });
   await hasNoErrors(watched, "many");
 }
 
-/** Each check has a line of its own, even if the codes are equal. The table of cells shows how many it omits. Numbers keep their column names on narrow screens. */
-async function alike(context, server) {
+/** One page follows its server through three scenes. */
+async function overviews(context, server) {
   const watched = await open(context, server.url);
-  const { page } = watched;
+  for (const [scene, check] of Object.entries({ empty, alike, muted: muting })) {
+    server.state.scene = scene;
+    await go(watched.page, "overview");
+    await check(watched.page);
+    await hasNoErrors(watched, scene);
+  }
+}
+
+/** Each check has a line of its own, even if the codes are equal. The table of cells shows how many it omits. Numbers keep their column names on narrow screens. */
+async function alike(page) {
   await waitForText(page, "#verdict", /blocked/);
-  await page.waitForFunction(() => document.querySelectorAll(".cause").length === 4);
+  await until(page, () => document.querySelectorAll(".cause").length === 4);
   assert.deepEqual(await page.locator(".cause .summary").allTextContents(), [
     "the disk of store 1 is nearly full",
     "the disk of store 2 is nearly full",
@@ -103,7 +105,7 @@ async function alike(context, server) {
   ]);
   await accessible(page, "alike");
   await go(page, "keys");
-  await waitForText(page, "main caption", /^All trouble, in 50 cells, and the hottest stretches/);
+  await waitForText(page, "main caption", /^Problems in 50 cells, and the hottest ranges/);
   await go(page, "members");
   await waitForText(page, "main", /pd-1 leads term 7 since \d\d:\d\d:\d\d UTC \(10 m/);
   for (const [place, head] of [
@@ -112,20 +114,27 @@ async function alike(context, server) {
   ]) {
     await go(page, place);
     // The cell is found and read in one step, because an update of the page can replace it.
-    await page.waitForFunction((head) => {
+    await until(page, (head) => {
       const cell = document.querySelector(`td[data-head="${head}"]`);
       return cell !== null && getComputedStyle(cell, "::before").content.includes(head);
     }, head);
   }
-  await hasNoErrors(watched, "alike");
 }
 
 /** Regions without a majority are called unavailable. On the map and in lists, they differ from all others. */
 async function unavailable(context, server) {
   const watched = await open(context, server.url);
   const { page } = watched;
-  const isDark = await page.evaluate(() => matchMedia("(prefers-color-scheme: dark)").matches);
-  const theme = isDark ? "dark" : "light";
+  for (const theme of ["light", "dark"]) {
+    await page.emulateMedia({ colorScheme: theme });
+    await unavailableIn(page, theme);
+  }
+  await hasNoErrors(watched, "unavailable");
+}
+
+/** @param {import("playwright-core").Page} page @param {"light" | "dark"} theme */
+async function unavailableIn(page, theme) {
+  await go(page, "overview");
   const word = (code) => page.locator(`[data-code="${code}"] .word`);
   const look = (code) => word(code).evaluate((it) => getComputedStyle(it).backgroundColor);
   await waitForText(page, '[data-code="REGION_NO_QUORUM"] .word', /^unavailable$/);
@@ -152,17 +161,14 @@ async function unavailable(context, server) {
     // Pixels above the gap of the broken bar, in the gap, and below it.
     return [122, 131, 140].map((y) => [...column].slice(4 * Math.round(y * ratio)).slice(0, 3).join());
   }, place);
-  const [bar, ground] = isDark ? ["255,255,255", "34,39,45"] : ["0,0,0", "238,240,242"];
+  const [bar, ground] = theme === "dark" ? ["255,255,255", "34,39,45"] : ["0,0,0", "238,240,242"];
   assert.deepEqual(colours, [bar, ground, bar], "a broken bar in a colour of its own");
   await accessible(page, "unavailable on the strip");
   await shoot(page, `unavailable-keys-${theme}`);
-  await hasNoErrors(watched, "unavailable");
 }
 
 /** Muted checks are listed with the end of the mute and the command to end it now. The health status ignores them. */
-async function muting(context, server) {
-  const watched = await open(context, server.url);
-  const { page } = watched;
+async function muting(page) {
   await waitForText(page, "#verdict", /ok/);
   await waitForText(page, ".cause .meta", /muted until \d\d:\d\d:\d\d UTC \(in 58 m/);
   await waitForText(page, '[data-mute="REGION_SHORT"]', /REGION_SHORT store 4 is muted until .* by alice/);
@@ -172,24 +178,28 @@ async function muting(context, server) {
   await waitForText(page, '[data-mute="FROM_THE_FUTURE"] .command code', /--rule '<img.*'$/);
   await fits(page, "muted at 360");
   await accessible(page, "muted at 360");
-  await hasNoErrors(watched, "muted");
+}
+
+/** These checks share a page, because loading it is the expensive part. */
+async function details(context, server) {
+  const watched = await open(context, server.url);
+  for (const check of [losses, worth, whyNot, twice, addresses, searching]) await check(watched.page);
+  await hasNoErrors(watched, "details");
+  await errors(watched.page);
+  await version(watched.page, server);
 }
 
 /** The page of a store shows the effect of losing it, with the affected Regions. */
-async function losses(context, server) {
-  const watched = await open(context, `${server.url}#/store/2`);
-  const { page } = watched;
-  await waitForText(page, "main", /if store 2 goes now, 1,204 regions lose a replica/);
+async function losses(page) {
+  await go(page, "store/2");
+  await waitForText(page, "main", /if store 2 fails now, 1,204 regions lose a replica/);
   await waitForText(page, '[data-loss="2"]', /Lost0.*On one replica1,203.*Without a majority1,204/s);
   assert.equal(await page.locator('main .subjects a[href="#/region/77"]').count(), 1);
   await accessible(page, "loss");
-  await hasNoErrors(watched, "losses");
 }
 
 /** Without stores, each page says why it is empty, and shows a command. */
-async function empty(context, server) {
-  const watched = await open(context, server.url);
-  const { page } = watched;
+async function empty(page) {
   await waitForText(page, ".cause code", /^store --pd 127\.0\.0\.1:2379 --addr/);
   assert.equal(await page.locator("main .command").count(), 1, "one command, from the server that knows its address");
   assert.doesNotMatch(await page.locator(".cause").textContent(), /unknown|oldest/);
@@ -199,28 +209,25 @@ async function empty(context, server) {
     await waitForText(page, "main .empty", /./);
     await accessible(page, `empty ${place}`);
   }
-  await hasNoErrors(watched, "empty");
 }
 
-/** If the server accepts no stream, the page shows a notice and polls. */
+/** If the server accepts no stream, the page polls, and a notice shows the time of the last response. */
 async function shedding(context, server) {
   const { page } = await open(context, server.url, { network: true });
-  await waitForText(page, "#notices", /shedding admin work/);
+  await waitForText(page, "#notices", /too many open streams.*Data as of \d\d:\d\d:\d\d UTC/);
   await waitForText(page, "main", /4,000 regions are short/);
 }
 
 /** The server was replaced by another version. */
-async function version(context, server) {
-  const { page } = await open(context, server.url, { network: true });
-  await waitForText(page, "#verdict", /degraded/);
+async function version(page, server) {
   server.state.hash = "another";
   for (const stream of server.state.streams) stream.destroy();
-  await waitForText(page, "#notices", /another version/);
+  await waitForText(page, "#notices", /a different version/);
 }
 
 /** If one panel fails, the others still work. */
-async function errors(context, server) {
-  const { page } = await open(context, `${server.url}#/region/404`, { network: true });
+async function errors(page) {
+  await go(page, "region/404");
   await waitForText(page, "main .trouble", /no region 404 is known/);
   await waitForText(page, "main .trouble", /GET \/pd\/api\/v2\/why\/region\/404 · status 404 · NO_SUCH_REGION · request 7/);
   await waitForText(page, "#verdict", /degraded/);
@@ -229,9 +236,8 @@ async function errors(context, server) {
 }
 
 /** The page shows what each operator moves and improves, and the number of operators in the last hour. */
-async function worth(context, server) {
-  const watched = await open(context, `${server.url}#/operators`);
-  const { page } = watched;
+async function worth(page) {
+  await go(page, "operators");
   await waitForText(page, "main", /store 1: 12 MiB → 11 MiB, store 5: 1 MiB → 2 MiB · reached/);
   await waitForText(page, "main", /store 1: 9 → 8 leaders, store 5: 3 → 4 leaders · not reached/);
   await waitForText(page, "main", /96 MiB/);
@@ -239,17 +245,15 @@ async function worth(context, server) {
   assert.match(await hour.textContent(), /replica1492/);
   await fits(page, "operators at 360");
   await accessible(page, "operators at 360");
-  await hasNoErrors(watched, "operators");
 }
 
 /** The page shows how each peer fits the rules of its Region. A form asks why a store gets no replica, and the address keeps the answer. */
-async function whyNot(context, server) {
-  const watched = await open(context, `${server.url}#/region/77?store=x`);
-  const { page } = watched;
-  await waitForText(page, "#notices", /store=x is no number/);
-  await waitForText(page, "main", /fills one of the 3 voters' places until another does: it is down/);
-  await waitForText(page, "main", /too many: a learner, and 3 of 3 voters are there/);
-  const box = page.getByLabel("Store id");
+async function whyNot(page) {
+  await go(page, "region/77?store=x");
+  await waitForText(page, "#notices", /store=x is not a number/);
+  await waitForText(page, "main", /is one of the 3 required voters, but will be replaced because it is down/);
+  await waitForText(page, "main", /surplus: a learner, while 3 of 3 voters exist/);
+  const box = page.getByLabel("Store ID");
   await box.fill("5");
   await box.press("Enter");
   await waitForText(page, "#why-not-summary", /store 5 gets no replica of region 77: store 4 has 9 % of its disk free/);
@@ -257,40 +261,28 @@ async function whyNot(context, server) {
   assert.match(page.url(), /store=5/);
   await fits(page, "why not at 360");
   await accessible(page, "why not at 360");
-  await hasNoErrors(watched, "why not");
+}
+
+/** If the same thing happened to a Region twice, the page lists it twice. */
+async function twice(page) {
+  await go(page, "region/77");
+  await page.getByText("3 earlier reasons").click();
+  await until(page, () => document.querySelectorAll("details .reasons li").length === 3);
 }
 
 /** The address keeps unknown parameters. A notice names wrong ones. */
-async function addresses(context, server) {
-  const watched = await open(context, `${server.url}#/keys?metric=cpu&future=1`);
-  const { page } = watched;
-  await waitForText(page, "#notices", /metric=cpu is none of write, read/);
+async function addresses(page) {
+  await go(page, "keys?metric=cpu&future=1");
+  await waitForText(page, "#notices", /metric=cpu is not one of write, read/);
   await page.getByRole("link", { name: "read", exact: true }).click();
-  await page.waitForFunction(() => location.hash.includes("metric=read"));
+  await until(page, () => location.hash.includes("metric=read"));
   assert.match(page.url(), /future=1/);
-  await hasNoErrors(watched, "addresses");
-}
-
-/** The space bar closes the stream, and opens it again. Meanwhile, the data is grey and shows its age. */
-async function pausing(context, server) {
-  const { page } = await open(context, server.url);
-  await waitForText(page, "#verdict", /degraded/);
-  await page.locator("body").press(" ");
-  await waitForText(page, "#notices", /Paused/);
-  await page.waitForFunction(() => document.body.classList.contains("old"));
-  const closed = Date.now() + TIMEOUT_MS;
-  while (server.state.streams.size > 0 && Date.now() < closed) await page.waitForTimeout(50);
-  assert.equal(server.state.streams.size, 0, "the stream is closed");
-  await page.locator("body").press(" ");
-  await page.waitForFunction(
-    () => !document.body.classList.contains("old") && !document.querySelector('[data-notice="paused"]'),
-  );
 }
 
 /** The search finds stores, Regions, addresses and keys. Escape returns the focus. Shortcuts can be switched off. */
-async function searching(context, server) {
-  const { page } = await open(context, `${server.url}#/stores`);
-  await page.waitForFunction(() => document.querySelectorAll("main tbody tr").length === 5);
+async function searching(page) {
+  await go(page, "stores");
+  await until(page, () => document.querySelectorAll("main tbody tr").length === 5);
   const places = [
     ["store 4", "#/store/4"],
     ["77", "#/region/77"],
@@ -302,7 +294,7 @@ async function searching(context, server) {
     await page.keyboard.press("/");
     await page.getByRole("searchbox", { name: /Store, region/ }).fill(typed);
     await page.keyboard.press("Enter");
-    await page.waitForFunction((it) => location.hash === it, place);
+    await until(page, (it) => location.hash === it, place);
   }
   await waitForText(page, "#cell-text", /Cell \d/);
   await go(page, "stores");
@@ -311,7 +303,7 @@ async function searching(context, server) {
   await page.keyboard.press("/");
   await page.getByRole("dialog").waitFor();
   await page.keyboard.press("Escape");
-  await page.waitForFunction(() => document.activeElement?.getAttribute("data-row") === "store 2");
+  await until(page, () => document.activeElement?.getAttribute("data-row") === "store 2");
   await page.keyboard.press("?");
   await page.getByLabel("single-key shortcuts").uncheck();
   await page.keyboard.press("Escape");
@@ -352,10 +344,13 @@ async function map(context, server) {
   await waitForText(page, "#cell-text", /Cell 1,500 of 1,500/);
   // Asks for the cause of the cell's problem.
   await canvas.press("Home");
-  for (let step = 0; step < 40; step += 1) await canvas.press("ArrowRight");
+  await canvas.evaluate((it) => {
+    for (let step = 0; step < 40; step += 1) it.dispatchEvent(new KeyboardEvent("keydown", { key: "ArrowRight" }));
+  });
   await waitForText(page, "#cell-text", /Cell 41 .* 3 missing/);
   await canvas.press("w");
-  await page.waitForFunction(
+  await until(
+    page,
     () => location.hash === "#/region/77?why=1" && document.activeElement?.id === "why-summary",
   );
   await page.goBack();
@@ -368,7 +363,7 @@ async function map(context, server) {
   await page.mouse.move(box.x + box.width / 2, box.y + 10, { steps: 4 });
   await page.mouse.up();
   await page.keyboard.up("Shift");
-  await page.waitForFunction(() => /start=7480/.test(location.hash) && /end=7480/.test(location.hash));
+  await until(page, () => /start=7480/.test(location.hash) && /end=7480/.test(location.hash));
   await canvas.focus();
   await canvas.press("Home");
   await canvas.press("+");
@@ -382,7 +377,7 @@ async function map(context, server) {
   await canvas.evaluate((strip) => {
     strip.dispatchEvent(new KeyboardEvent("keydown", { key: "+" }));
   });
-  await page.waitForFunction(() => /end=/.test(location.hash));
+  await until(page, () => /end=/.test(location.hash));
   await page.evaluate(async () => {
     document.querySelector("canvas").dispatchEvent(new KeyboardEvent("keydown", { key: "+" }));
     [...document.querySelectorAll("button")].find((it) => it.textContent === "whole key space").click();

@@ -10,6 +10,7 @@ import { fileURLToPath } from "node:url";
 const AXE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 /** Longest wait for an expected event. It is long, because the machine may be busy. */
 export const TIMEOUT_MS = 120_000;
+const POLL_MS = 50;
 
 /** Folder of the screenshots. */
 export const SHOTS = fileURLToPath(new URL("../../target/browser", import.meta.url));
@@ -38,9 +39,17 @@ export async function open(context, url, allowed = {}) {
     );
   });
   await page.goto(url, { waitUntil: "domcontentloaded" });
-  await page.waitForFunction(() => document.body.dataset.shortcuts === "on");
+  await until(page, () => document.body.dataset.shortcuts === "on");
   return { page, problems };
 }
+
+/**
+ * Waits until `test` returns a true value in the page, and returns a handle to that value. By default, Playwright would
+ * check on every animation frame, which makes the browser render 60 frames per second for the whole wait.
+ * @param {import("playwright-core").Page} page @param {(argument: any) => unknown} test @param {unknown} [argument]
+ */
+export const until = (page, test, argument, timeout = TIMEOUT_MS) =>
+  page.waitForFunction(test, argument, { timeout, polling: POLL_MS });
 
 /** Checks that the page had no error or warning so far. */
 export async function hasNoErrors({ page, problems }, where) {
@@ -48,17 +57,15 @@ export async function hasNoErrors({ page, problems }, where) {
   assert.deepEqual([...problems, ...violations], [], `${where}: problems`);
 }
 
-/**
- * Checks the accessibility of the page with axe. Its code is evaluated, because the page's policy forbids other scripts.
- * @param {string[]} [rules] if given, only these are checked
- */
-export async function accessible(page, where, rules) {
-  if (!(await page.evaluate(() => "axe" in globalThis))) await page.evaluate(AXE);
-  const runOnly = rules && { type: "rule", values: rules };
-  const found = await page.evaluate((it) => globalThis.axe.run(document, { resultTypes: ["violations"], ...it }), {
-    ...(runOnly && { runOnly }),
+/** Checks the accessibility of the page with axe. Its code is evaluated, because the page's policy forbids other scripts. */
+export async function accessible(page, where) {
+  if (!(await page.evaluate(() => "axe" in globalThis))) await page.evaluate(`${AXE}; null`);
+  // The rest of the report is large, so it stays in the page.
+  const found = await page.evaluate(async () => {
+    const { violations } = await globalThis.axe.run(document, { resultTypes: ["violations"] });
+    return violations;
   });
-  const violations = found.violations.map(
+  const violations = found.map(
     (it) =>
       `${it.id}: ${it.help}: ${it.nodes
         .slice(0, 3)
@@ -90,8 +97,11 @@ export async function go(page, place) {
     delete document.body.dataset.page;
     location.hash = hash;
   }, `#/${place}`);
-  await page.waitForFunction((it) => document.body.dataset.page === it, place.split(/[/?]/)[0]);
-  await page.waitForFunction(() => !document.querySelector("main .skeleton"));
+  await until(
+    page,
+    (it) => document.body.dataset.page === it && !document.querySelector("main .skeleton"),
+    place.split(/[/?]/)[0],
+  );
 }
 
 /**
@@ -114,7 +124,8 @@ export async function caught(target, pattern) {
 
 /** Waits until the map of the key space is drawn and does not move any more. */
 export async function strip(page) {
-  await page.waitForFunction(
+  await until(
+    page,
     () => document.querySelector("canvas")?.width > 300 && document.querySelector(".choices.stores a"),
   );
   return page.locator("canvas");
@@ -122,7 +133,7 @@ export async function strip(page) {
 
 /** Waits until the map shows the part that the address names, and returns this part. */
 export async function stretch(page) {
-  const shown = await page.waitForFunction(() => {
+  const shown = await until(page, () => {
     const query = new URLSearchParams(location.hash.split("?")[1]);
     const range = [query.get("start") ?? "", query.get("end") ?? ""];
     const edges = [...document.querySelectorAll(".axis span")].map((edge) => edge.title);
@@ -144,11 +155,12 @@ export async function hide(page, hidden) {
 export async function waitForText(page, selector, pattern, limit = TIMEOUT_MS) {
   const [source, flags] = [pattern.source, pattern.flags];
   try {
-    await page.waitForFunction(
+    await until(
+      page,
       ([it, text, how]) =>
         [...document.querySelectorAll(it)].some((node) => new RegExp(text, how).test(node.textContent)),
       [selector, source, flags],
-      { timeout: limit },
+      limit,
     );
   } catch {
     const seen = await page.locator(selector).allTextContents();
@@ -162,13 +174,13 @@ export async function waitForText(page, selector, pattern, limit = TIMEOUT_MS) {
  * @param {number} since in ms since 1970 @param {RegExp} status
  */
 export async function showsStatus(page, since, status, what) {
-  const seen = await page.waitForFunction(
+  const seen = await until(
+    page,
     (text) => {
       const word = document.querySelector("#verdict strong")?.textContent ?? "";
       return new RegExp(text).test(word) && document.title.startsWith(word) && Date.now();
     },
     status.source,
-    { polling: 20 },
   );
   const took = (await seen.jsonValue()) - since;
   console.log(`${what}: the page says ${await page.locator("#verdict strong").textContent()} after ${took} ms`);

@@ -40,7 +40,7 @@ export function withParameters(place, changes) {
 export function choice(place, name, allowed, wrong) {
   const asked = place.parameters.get(name);
   const found = allowed.find((it) => it === asked);
-  if (asked !== null && found === undefined) wrong?.(`${name}=${asked} is none of ${allowed.join(", ")}`);
+  if (asked !== null && found === undefined) wrong?.(`${name}=${asked} is not one of ${allowed.join(", ")}`);
   return found ?? allowed[0];
 }
 

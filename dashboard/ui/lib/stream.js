@@ -12,7 +12,7 @@ export const target = { api: globalThis.document?.documentElement.dataset.api ||
  */
 const SILENCE_MS = 25_000;
 /** The text for requests that only a leader can answer, while there is none. */
-const NO_LEADER = "There is no leader at the moment, and only a leader knows this. It is asked again.";
+const NO_LEADER = "Only a leader has this data, and there is none at the moment. The page keeps trying.";
 /** Longest line of a stream, in characters. A longer one cannot come from our server. */
 const LINE_MAX = 8 * 1024 * 1024;
 

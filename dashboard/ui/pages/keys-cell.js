@@ -34,7 +34,7 @@ export function cell(shown, cursor, metric) {
   const text = () => {
     const now = shown.value;
     const at = cursor.value;
-    if (!now || at < 0 || at >= now.map.regions.length) return "Move over the strip, touch it, or go into it with the keyboard.";
+    if (!now || at < 0 || at >= now.map.regions.length) return "Point at the map, touch it, or focus it with the keyboard.";
     return words(now, at, metric);
   };
   const open = async () => {

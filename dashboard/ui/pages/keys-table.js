@@ -55,7 +55,7 @@ const kinds = (map, at) => troubleKinds(map.trouble[at]).join();
 /** The caption, which says what the table contains. @param {Shown | null} shown */
 function caption(shown) {
   const cells = Object.keys(shown?.map.trouble ?? {}).length;
-  return cells ? `All trouble, in ${some(cells, "cell")}, and the hottest stretches` : "The hottest stretches";
+  return cells ? `Problems in ${some(cells, "cell")}, and the hottest ranges` : "The hottest ranges";
 }
 
 /**
@@ -112,12 +112,12 @@ export function twin(shown, cursor, metric) {
       );
     },
   );
-  const heads = ["Keys", "Regions", "Leader", `Hottest ${metric}`, "Trouble"].map((text, at) =>
+  const heads = ["Keys", "Regions", "Leader", `Hottest ${metric}`, "Problems"].map((text, at) =>
     h("th", { scope: "col", class: at === 1 || at === 3 ? "number" : null }, text),
   );
-  const none = () => (shown.value && !rows().length ? empty("No heat and no trouble.") : "");
+  const none = () => (shown.value && !rows().length ? empty("No load and no problems.") : "");
   return panel(
-    "Trouble and heat",
+    "Problems and hot ranges",
     none,
     h(
       "div",

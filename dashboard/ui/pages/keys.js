@@ -42,7 +42,7 @@ export function page(place, wrong) {
   const by = choice(place, "by", ["regions", "bytes", "keys"], wrong);
   const picked = picks(place, wrong);
   for (const name of ["start", "end"])
-    if (!/^([0-9a-f]{2})*$/i.test(place.parameters.get(name) ?? "")) wrong(`${name} is no hex`);
+    if (!/^([0-9a-f]{2})*$/i.test(place.parameters.get(name) ?? "")) wrong(`${name} is not hexadecimal`);
   /** @type {import("../lib/dom.js").Signal<Shown | null>} */
   const shown = signal(/** @type {Shown | null} */ (null));
   /** @type {import("../lib/dom.js").Signal<any>} */
@@ -151,7 +151,7 @@ export function page(place, wrong) {
     panel(
       "Map",
       () => (error.value ? trouble(error.value, load) : shown.value || none() ? "" : skeleton()),
-      () => (none() ? empty("No Region is known yet: the first store brings the first one.") : ""),
+      () => (none() ? empty("There are no Regions yet. The first store creates one when it starts.") : ""),
       strip,
       h("p", { class: "quiet" }, () =>
         shown.value
@@ -179,7 +179,7 @@ function picks(place, wrong) {
   const text = place.parameters.get("store");
   if (text === null) return null;
   if (/^\d+$/.test(text)) return Number(text);
-  wrong(`store=${text} is no number`);
+  wrong(`store=${text} is not a number`);
   return null;
 }
 
@@ -256,7 +256,7 @@ function lanes(shown, view, cursor, picked, look, metric) {
       tabindex: "0",
       role: "application",
       "aria-label":
-        "Key space from left to right: arrows move the cell cursor, Enter opens, plus and minus zoom. The table below says the same.",
+        "Key space from left to right: arrows move the cell cursor, Enter opens, plus and minus zoom. The table below has the same data.",
       "aria-describedby": "cell-text",
       style: { height: `${HEIGHT}px` },
     })
@@ -336,7 +336,7 @@ function legend(map, metric) {
         ? [number(lane.min, lane.unit), " ", ramp, " ", number(lane.max, lane.unit), ", logarithmic"]
         : "nothing",
     ),
-    h("span", null, "leader: short bars where several lead"),
+    h("span", null, "leader: short bars where several stores lead"),
     h(
       "span",
       null,
@@ -345,7 +345,7 @@ function legend(map, metric) {
       swatch("var(--risk)"),
       "missing, down or without a Region ",
       swatch("var(--warn)"),
-      "lesser trouble ",
+      "minor problems ",
       swatch("var(--good)"),
       "operators",
     ),

@@ -116,7 +116,7 @@ function table() {
       h(
         "table",
         { class: "rows members" },
-        h("caption", { class: "spoken" }, "Members, as this one sees them"),
+        h("caption", { class: "spoken" }, "Members, as seen by this member"),
         h("thead", null, h("tr", null, ...heads)),
         body,
       ),
@@ -144,11 +144,11 @@ function timestamps() {
   return panel("Timestamps", () => {
     const it = members.value?.timestamps;
     if (!members.value) return "";
-    if (!it) return empty("Not known: only a leader gives timestamps.");
+    if (!it) return empty("Unknown, because only the leader allocates timestamps.");
     return h(
       "dl",
       { class: "terms" },
-      fact("Given", `${count(it.per_s === null ? null : Math.round(it.per_s))}/s`),
+      fact("Allocated", `${count(it.per_s === null ? null : Math.round(it.per_s))}/s`),
       fact("Durable bound", `${count(it.bound_ahead_ms)} ms ahead`),
       fact("Against clock", offset(it.offset_ms)),
     );
@@ -173,16 +173,16 @@ function changes() {
       );
     },
   );
-  const heads = ["When", "Lead", "Term", "Without a leader"].map((text, at) =>
+  const heads = ["When", "Leader", "Term", "Without a leader"].map((text, at) =>
     h("th", { scope: "col", class: at > 1 ? "number" : null }, text),
   );
   return panel(
-    "Changes of the leader",
+    "Leader changes",
     () => (members.value?.changes.length === 0 ? empty("None since this member started.") : ""),
     h(
       "table",
       { class: "rows narrow", hidden: () => !members.value?.changes.length },
-      h("caption", null, "As this member saw them, the newest first"),
+      h("caption", null, "As seen by this member, newest first"),
       h("thead", null, h("tr", null, ...heads)),
       body,
     ),
@@ -209,11 +209,11 @@ function safePoints() {
   );
   return panel(
     "Safe points",
-    () => (members.value && !members.value.safe_points.length ? empty("Nobody holds garbage collection back.") : ""),
+    () => (members.value && !members.value.safe_points.length ? empty("No service has set a safe point.") : ""),
     h(
       "table",
       { class: "rows narrow", hidden: () => !members.value?.safe_points.length },
-      h("caption", null, "Who holds garbage collection back"),
+      h("caption", null, "Services that hold back garbage collection"),
       h("thead", null, h("tr", null, ...heads)),
       body,
     ),

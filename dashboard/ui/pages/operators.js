@@ -23,7 +23,7 @@ export const title = () => "Operators";
 export function page(place, wrong) {
   for (const name of /** @type {const} */ (["store", "region"])) {
     const value = place.parameters.get(name);
-    if (value !== null && !/^\d+$/.test(value)) wrong(`${name}=${value} is no number`);
+    if (value !== null && !/^\d+$/.test(value)) wrong(`${name}=${value} is not a number`);
   }
   const matching = () =>
     [...(operators.value?.rows.values() ?? [])].filter((row) =>
@@ -35,28 +35,28 @@ export function page(place, wrong) {
       .filter((row) => row.state !== "running" && row.state !== "waiting")
       .sort((a, b) => (b.finished_ms ?? 0) - (a.finished_ms ?? 0) || b.id - a.id);
   const isFiltered = FILTERS.some((name) => place.parameters.has(name));
-  const none = (/** @type {string} */ text) => (isFiltered ? "None that the filter lets through." : text);
+  const none = (/** @type {string} */ text) => (isFiltered ? "No operator matches the filter." : text);
   return [
     filters(place),
     part(
       "Running",
       at(["running"]),
-      none("No operator runs: nothing moves, because nothing has to or something holds it back."),
-      ["Region", "What for", "Steps", "Bytes", "Gain", "Age", "Stores"],
+      none("No operator is running. Either nothing needs to move, or something is blocking it."),
+      ["Region", "Purpose", "Steps", "Bytes", "Gain", "Age", "Stores"],
       running,
     ),
     part(
       "Waiting",
       at(["waiting"]),
-      none("No operator waits for a limit."),
-      ["Region", "What for", "Waits for", "Bytes", "Gain", "Age", "Stores"],
+      none("No operator is waiting for a limit."),
+      ["Region", "Purpose", "Waiting for", "Bytes", "Gain", "Age", "Stores"],
       waiting,
     ),
     part(
       "Ended",
       others,
-      none("No operator has ended since this leader began."),
-      ["Region", "What for", "How", "Bytes", "Gain", "Took", "When"],
+      none("No operator has finished since this leader was elected."),
+      ["Region", "Purpose", "Result", "Bytes", "Gain", "Took", "When"],
       ended,
     ),
     rates(),
@@ -189,16 +189,16 @@ function rates() {
         h("td", { class: "number", "data-head": names[at + 1] }, count(value)),
       ),
     );
-  const names = ["Kind", "Begun", "Finished", "Broken off"];
+  const names = ["Kind", "Started", "Finished", "Aborted"];
   const heads = names.map((text, at) => h("th", { scope: "col", class: at ? "number" : "" }, text));
   return panel("In the last hour", () => {
     const all = operators.value?.rates ?? [];
     if (!operators.value) return skeleton();
-    if (!all.length) return empty("None has begun or ended in the last hour, as far as this leader was there.");
+    if (!all.length) return empty("This leader has not started or finished any operator in the last hour.");
     return h(
       "table",
       { class: "rows narrow" },
-      h("caption", null, "Operators of the last hour, as far as this leader was there"),
+      h("caption", null, "Operators of the last hour under this leader"),
       h("thead", null, h("tr", null, ...heads)),
       h("tbody", null, ...all.map(row)),
     );

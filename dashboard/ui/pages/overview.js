@@ -55,8 +55,8 @@ function causes() {
     if (health.value.checks.length) return "";
     if (health.value.verdict !== "ok") return empty("No check explains the health status.");
     // The last checks passed, but that does not say anything about now.
-    if (!current.value) return empty("Every check passed then. Nothing is known of now.");
-    return h("p", { class: "well" }, mark("ok"), "Nothing is wrong: every check passes.");
+    if (!current.value) return empty("All checks passed at that time, but the current state is unknown.");
+    return h("p", { class: "well" }, mark("ok"), "All checks pass.");
   };
   return panel("Checks", list, quiet, mutes());
 }

@@ -28,7 +28,7 @@ export const title = (place) => `Region ${place.argument || "?"}`;
 
 /** @param {Place} place @param {(text: string) => void} wrong */
 export function page(place, wrong) {
-  if (!/^\d{1,19}$/.test(place.argument)) return [empty(`“${place.argument}” is no Region id: an id is a number.`)];
+  if (!/^\d{1,19}$/.test(place.argument)) return [empty(`“${place.argument}” is not a Region ID, because IDs are numbers.`)];
   const question = asked("region", place.argument);
   return [
     whyPanel(question, place.parameters.has("why")),
@@ -62,8 +62,8 @@ function facts({ answer }) {
   const list = h(
     "dl",
     { class: "terms", hidden: () => !answer.value?.region },
-    fact("Keys from", h("code", { title: of((it) => it.start_hex) }, of((it) => key(it.start_hex)))),
-    fact("Keys up to", h("code", { title: of((it) => it.end_hex) }, of((it) => key(it.end_hex, "end")))),
+    fact("Start key", h("code", { title: of((it) => it.start_hex) }, of((it) => key(it.start_hex)))),
+    fact("End key", h("code", { title: of((it) => it.end_hex) }, of((it) => key(it.end_hex, "end")))),
     fact("Epoch", of((it) => `version ${it.version} · conf_ver ${it.conf_ver}`)),
     fact(
       "Majority",
@@ -75,13 +75,13 @@ function facts({ answer }) {
     fact("Leader", of((it) => (it.leader === null ? "not known" : storeLink(it.leader)))),
     fact("Size", of((it) => `${bytes(it.bytes)} · ${count(it.keys)} keys`)),
     fact("Last seen", ago(() => answer.value?.region?.heard_ms)),
-    fact("On the map", h("a", { href: map }, "show its stretch")),
+    fact("On the map", h("a", { href: map }, "show its key range")),
   );
   const none = () =>
     answer.value?.region
       ? ""
-      : empty("Nothing is known of this Region: no leader of it has reported since this member's leader began.");
-  return answeredPanel(answer, "What it is", none, list);
+      : empty("This Region is unknown, because it has not reported since the current PD leader was elected.");
+  return answeredPanel(answer, "Details", none, list);
 }
 
 /** @param {ReturnType<typeof asked>} question */
@@ -137,7 +137,7 @@ function replicas({ answer }) {
 }
 
 /** @param {number} places */
-const open = (places) => (places ? `, ${some(places, "place")} that nobody fills` : "");
+const open = (places) => (places ? `, ${some(places, "replica")} missing` : "");
 
 /**
  * Explains why a certain store gets no replica of the Region. The planner's own filters give the answer.
@@ -146,9 +146,9 @@ const open = (places) => (places ? `, ${some(places, "place")} that nobody fills
 function whyNot(place, wrong) {
   const given = place.parameters.get("store");
   const store = given !== null && /^\d{1,19}$/.test(given) ? given : null;
-  if (given !== null && !store) wrong(`store=${given} is no number`);
+  if (given !== null && !store) wrong(`store=${given} is not a number`);
   const input = /** @type {HTMLInputElement} */ (
-    h("input", { type: "search", inputmode: "numeric", autocomplete: "off", "aria-label": "Store id", placeholder: "4" })
+    h("input", { type: "search", inputmode: "numeric", autocomplete: "off", "aria-label": "Store ID", placeholder: "4" })
   );
   input.value = store ?? "";
   const form = h(
@@ -165,7 +165,7 @@ function whyNot(place, wrong) {
     " ",
     h("button", { type: "submit" }, "ask"),
   );
-  return panel("Why not there?", form, ...(store ? notThere(asked("region", place.argument, store), place, store) : []));
+  return panel("Why not on another store?", form, ...(store ? notThere(asked("region", place.argument, store), place, store) : []));
 }
 
 /** @param {ReturnType<typeof asked>} question @param {Place} place @param {string} store */
@@ -183,7 +183,7 @@ function operator({ answer }) {
   return answeredPanel(answer, "Operator", () => {
     const it = answer.value?.operator;
     if (!answer.value) return "";
-    if (!it) return empty("None: nothing is being done to it.");
+    if (!it) return empty("No operator is running on this Region.");
     return h(
       "div",
       null,
@@ -195,7 +195,7 @@ function operator({ answer }) {
         ago(() => it.created_ms),
       ),
       steps(it.steps, it.step),
-      it.waits_for ? h("p", { class: "quiet" }, `waits for ${it.waits_for}`) : "",
+      it.waits_for ? h("p", { class: "quiet" }, `waiting for ${it.waits_for}`) : "",
     );
   });
 }

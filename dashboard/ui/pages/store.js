@@ -22,7 +22,7 @@ export const title = (place) => `Store ${place.argument || "?"}`;
 
 /** @param {Place} place */
 export function page(place) {
-  if (!/^\d{1,19}$/.test(place.argument)) return [empty(`“${place.argument}” is no Store id: an id is a number.`)];
+  if (!/^\d{1,19}$/.test(place.argument)) return [empty(`“${place.argument}” is not a store ID, because IDs are numbers.`)];
   const id = Number(place.argument);
   const row = () => stores.value?.rows.get(id) ?? null;
   return [
@@ -91,7 +91,7 @@ function facts(id, row) {
     ),
     fact(
       "Full in",
-      of((it) => (it.full_in_s === null ? "not in sight" : span(it.full_in_s * 1_000))),
+      of((it) => (it.full_in_s === null ? "not expected" : span(it.full_in_s * 1_000))),
     ),
     fact(
       "Regions",
@@ -121,9 +121,9 @@ function facts(id, row) {
     ),
   );
   return panel(
-    "What it is",
+    "Details",
     () =>
-      !stores.value ? skeleton() : row() ? "" : empty(`No store ${id} is known. The Stores page has those that are.`),
+      !stores.value ? skeleton() : row() ? "" : empty(`No store ${id} is known. The Stores page lists all stores.`),
     list,
   );
 }
@@ -136,7 +136,7 @@ function loss(id) {
   const number = (/** @type {"regions" | "lost" | "on_one_replica" | "without_majority"} */ name) => () =>
     count(answer.value?.[name]);
   return panel(
-    "If it goes now",
+    "If this store fails now",
     () => (error.value ? trouble(error.value, again) : answer.value ? "" : skeleton()),
     h("p", { class: "summary" }, () => answer.value?.summary ?? ""),
     h(
@@ -169,7 +169,7 @@ function limits(row) {
         null,
         h("th", { scope: "row" }, item.peek().kind),
         h("td", { class: "number", "data-head": "Rate" }, () =>
-          item.value.rate === null ? "no limit" : `${count(item.value.rate)} a minute`,
+          item.value.rate === null ? "no limit" : `${count(item.value.rate)} per minute`,
         ),
         h("td", { class: "number", "data-head": "Refused in 1 h" }, () => count(item.value.refused_1h)),
       ),
@@ -188,7 +188,7 @@ function limits(row) {
       h("thead", null, h("tr", null, ...heads)),
       body,
     ),
-    () => (row()?.limits.length ? "" : empty("No limit of its own.")),
+    () => (row()?.limits.length ? "" : empty("This store has no limits of its own.")),
   );
 }
 
@@ -220,7 +220,7 @@ function moves(id) {
   return panel(
     "Operators",
     list,
-    () => (read().length ? "" : empty("No operator touches it now.")),
+    () => (read().length ? "" : empty("No running operator involves this store.")),
     h("p", null, h("a", { href: `#/operators?store=${id}` }, "all operators of this store")),
   );
 }

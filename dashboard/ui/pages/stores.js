@@ -153,8 +153,8 @@ export function page(place, wrong) {
         ? ""
         : empty(
             text.value
-              ? `No store's id, address, label or state contains “${text.value}”.`
-              : "No store has joined yet. Start one; the Overview has the command.",
+              ? `No store's ID, address, label or state contains “${text.value}”.`
+              : "No store has joined yet. The Overview shows the command that starts one.",
           );
   if (label)
     return [
@@ -276,7 +276,7 @@ function table(here, name, read, sort, direction) {
     h(
       "table",
       { class: "rows stores" },
-      h("caption", null, () => `${name}: ${count(read().length)}`),
+      h("caption", null, () => `${name} (${some(read().length, "store")})`),
       h("thead", null, h("tr", null, ...heads)),
       body,
     ),

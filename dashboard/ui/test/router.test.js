@@ -23,7 +23,7 @@ test("a wrong choice is named and the first one holds", () => {
     choice(parse("#/keys?metric=cpu"), "metric", ["write", "read"], (text) => wrong.push(text)),
     "write",
   );
-  assert.deepEqual(wrong, ["metric=cpu is none of write, read"]);
+  assert.deepEqual(wrong, ["metric=cpu is not one of write, read"]);
   assert.equal(
     choice(parse("#/keys?metric=read"), "metric", ["write", "read"], (text) => wrong.push(text)),
     "read",

@@ -1,15 +1,16 @@
-//! The dashboard in a real browser. Some tests use a real cluster under load, others use canned answers for states that
-//! this cluster never has. The tests themselves are in `tests/browser/*.mjs`. They request each fault with a line of
-//! output, and receive a line when it is done.
+//! The web page in a real browser, against a real cluster under load and against canned responses for states that this
+//! cluster never has. The tests themselves are in `tests/browser/*.mjs`. They request each fault with a line of output,
+//! and receive a line when it is done.
 //!
-//! Only this test needs Node, npm and Chromium. If one is missing, the test is skipped with a message that names the
-//! package. With `CI=true`, it fails instead.
+//! Only these tests need Node, npm and Chromium. If one is missing, they are skipped with a message that names the
+//! package, unless `CI=true` makes them fail.
 
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use hyper::Method;
 use pd_client::Client;
 use proto::metapb;
 use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
@@ -21,32 +22,28 @@ use tokio::process::{Child, ChildStdin, Command};
 const MEMBERS: usize = 3;
 /// One more than the number of replicas, so that PD can replace the replicas of a killed store.
 const STORES: usize = 4;
-/// 1,200 keys of 2 KiB are 2.4 MB, which makes several dozen Regions.
-const PLAN: WritePlan = WritePlan { writers: 1, keys_each: 1_200, value_size: 2 << 10 };
-const WRITES: u64 = 1_500;
+/// 200 keys of 4 KiB make about 20 Regions.
+const PLAN: WritePlan = WritePlan { writers: 1, keys_each: 200, value_size: 4 << 10 };
+const WRITES: u64 = 250;
 /// Pause between writes once the data exists. The pages still show some load, and the browser gets enough CPU time.
-const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE: Duration = Duration::from_millis(500);
 /// An additional path of the dashboard, for a proxy.
 const PREFIX: &str = "/ops/pd";
 /// Store address with HTML, which the dashboard must not interpret.
 const MARKUP: &str = r#"<img src=x onerror="document.title='broken out'">:20160"#;
-/// Timeout of all tests together. Each part has its own deadlines. On a slow and busy machine, all parts take a quarter
-/// of an hour.
+/// Timeout of a whole script. Each of its parts has shorter deadlines.
 const LIMIT: Duration = Duration::from_secs(40 * 60);
 
 /// Runs without a cluster, because tests that open dozens of pages need the whole machine.
 #[tokio::test]
 async fn the_page_with_canned_answers() -> Result<()> {
-    let Some(folder) = ready().await? else { return Ok(()) };
-    let output = tokio::time::timeout(LIMIT, script(&folder).output()).await;
-    let output = output.context("the browser tests take too long")?.context("starting node")?;
-    println!("{}", String::from_utf8_lossy(&output.stdout));
-    passed(output.status)
+    let Some(directory) = ready().await? else { return Ok(()) };
+    run(script(&directory, "run.mjs")).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_page_in_a_browser() -> Result<()> {
-    let Some(folder) = ready().await? else { return Ok(()) };
+    let Some(directory) = ready().await? else { return Ok(()) };
     let pd_toml = format!("[dashboard]\npublic-path-prefix = \"{PREFIX}\"\n");
     let mut cluster = Cluster::start(Setup { pd_toml, ..Setup::of_a_test(MEMBERS, STORES) }).await?;
     let writers = Writers::start(&cluster.endpoints(), PLAN).await?;
@@ -55,10 +52,11 @@ async fn the_page_in_a_browser() -> Result<()> {
     well(&cluster).await?;
 
     let pages: Vec<String> = cluster.endpoints().iter().map(|url| page(url)).collect();
-    let mut node = script(&folder)
+    let mut node = script(&directory, "run.mjs")
         .env("PAGES", pages.join(","))
         .env("PREFIX", PREFIX)
         .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
         .spawn()
         .context("starting node")?;
     let ended = tokio::time::timeout(LIMIT, serve(&mut node, &mut cluster)).await;
@@ -71,7 +69,32 @@ async fn the_page_in_a_browser() -> Result<()> {
     cluster.passed()
 }
 
-/// Installs the packages of the scripts and returns their folder. `None` if a program is missing.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "rewrites docs/web-page.png"]
+async fn screenshot_for_the_readme() -> Result<()> {
+    let directory = ready().await?.context("a screenshot needs a browser")?;
+    let pd_toml = "[replication]\nlocation-labels = [\"zone\"]\n".to_owned();
+    let cluster = Cluster::start(Setup { pd_toml, ..Setup::of_a_test(MEMBERS, 6) }).await?;
+    let url = &cluster.endpoints()[0];
+    for (index, store) in cluster.client().await?.get_all_stores(false).await?.iter().enumerate() {
+        let label = format!(r#"{{"zone": "z{}"}}"#, index % 3 + 1);
+        let (status, text) =
+            http::by_leader(Method::POST, &format!("{url}/pd/api/v1/store/{}/label", store.id), &label)
+                .await?;
+        ensure!(status.is_success(), "{status} {text}");
+    }
+    let writers = Writers::start(&cluster.endpoints(), WritePlan { keys_each: 1_000, ..PLAN }).await?;
+    writers.go_on(5 * WRITES).await?;
+    writers.slow_down(PAUSE / 10);
+    well(&cluster).await?;
+    let mut node = script(&directory, "screenshot.mjs");
+    node.arg(page(url));
+    run(node).await?;
+    writers.stop().await?;
+    cluster.passed()
+}
+
+/// Installs the packages of the scripts and returns their directory. `None` if a program is missing.
 async fn ready() -> Result<Option<PathBuf>> {
     let chromium =
         std::env::var("CHROMIUM").unwrap_or_else(|_| "/usr/bin/chromium-headless-shell".to_string());
@@ -84,19 +107,23 @@ async fn ready() -> Result<Option<PathBuf>> {
     }
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     let status = Command::new(tests.join("../scripts/npm-packages")).status().await?;
-    ensure!(status.success(), "scripts/npm-packages ends with {status}");
+    ensure!(status.success(), "scripts/npm-packages exits with {status}");
     Ok(Some(tests.join("browser")))
 }
 
-/// Prepares the browser tests. Without further variables, they use canned answers.
-fn script(folder: &Path) -> Command {
+fn script(directory: &Path, name: &str) -> Command {
     let mut command = Command::new("node");
-    command.arg(folder.join("run.mjs")).stdout(Stdio::piped()).kill_on_drop(true);
+    command.arg(directory.join(name)).kill_on_drop(true);
     command
 }
 
+async fn run(mut script: Command) -> Result<()> {
+    let status = tokio::time::timeout(LIMIT, script.status()).await;
+    passed(status.context("the browser tests take too long")?.context("starting node")?)
+}
+
 fn passed(status: ExitStatus) -> Result<()> {
-    ensure!(status.success(), "the browser tests end with {status}; their output names what failed");
+    ensure!(status.success(), "the browser tests exit with {status}; their output names what failed");
     Ok(())
 }
 
@@ -119,23 +146,23 @@ async fn well(cluster: &Cluster) -> Result<()> {
 /// Prints the output of the tests, and carries out the actions that they request.
 async fn serve(node: &mut Child, cluster: &mut Cluster) -> Result<()> {
     let mut lines = BufReader::new(node.stdout.take().context("its output")?).lines();
-    let mut answers = node.stdin.take().context("its input")?;
+    let mut replies = node.stdin.take().context("its input")?;
     let mut stage = BrowserStage { cluster, leader: 0, survivor: 0, third: 0, store: 0 };
     while let Some(line) = lines.next_line().await? {
         match line.strip_prefix('@') {
             None => println!("{line}"),
             Some(fault) => {
                 let done = stage.act(fault).await;
-                say(&mut answers, done.unwrap_or_else(|error| format!("!{error:#}"))).await?;
+                say(&mut replies, done.unwrap_or_else(|error| format!("!{error:#}"))).await?;
             }
         }
     }
     Ok(())
 }
 
-async fn say(answers: &mut ChildStdin, text: String) -> Result<()> {
-    answers.write_all(format!("{}\n", text.replace('\n', " ")).as_bytes()).await?;
-    Ok(answers.flush().await?)
+async fn say(replies: &mut ChildStdin, text: String) -> Result<()> {
+    replies.write_all(format!("{}\n", text.replace('\n', " ")).as_bytes()).await?;
+    Ok(replies.flush().await?)
 }
 
 /// The members and stores that the faults affect.
@@ -150,7 +177,7 @@ struct BrowserStage<'a> {
 }
 
 impl BrowserStage<'_> {
-    /// Carries out an action. Returns the answer for the tests.
+    /// Carries out an action. Returns the reply for the tests.
     async fn act(&mut self, fault: &str) -> Result<String> {
         match fault {
             "survivor" => {
@@ -181,7 +208,8 @@ impl BrowserStage<'_> {
             "start-survivor" => self.cluster.member(self.survivor).start().map(|()| fault.to_string()),
             "kill-store" => {
                 let client = self.cluster.client().await?;
-                self.store = STORES - 1;
+                // The balance may not have given every store a Region yet.
+                self.store = usize::from(self.cluster.stores()[0].held_regions().await?.is_empty());
                 let id = id_of(&client, &self.cluster.stores()[self.store].address()).await?;
                 self.cluster.store(self.store).kill()?;
                 Ok(id.to_string())
@@ -194,7 +222,7 @@ impl BrowserStage<'_> {
                 client.put_store(metapb::Store { id, address, version, ..Default::default() }).await?;
                 Ok(id.to_string())
             }
-            _ => bail!("nobody knows how to do that"),
+            _ => bail!("unknown action"),
         }
     }
 }

@@ -126,6 +126,8 @@ const MISSED_MS: u64 = 15_000;
 /// `HEARD_AGAIN`, until heartbeats have arrived again.
 const STOOD_STILL: Duration = Duration::from_secs(2);
 const HEARD_AGAIN: Duration = Duration::from_secs(10);
+/// The test checks at least this many responses of the new leader.
+const RESPONSES_MIN: u32 = 40;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_leader_says_the_same_of_a_dead_store() -> Result<()> {
@@ -156,9 +158,9 @@ async fn a_new_leader_says_the_same_of_a_dead_store() -> Result<()> {
         urls.iter().enumerate().filter(|(n, _)| *n != leader).map(|(_, url)| url).collect();
     cluster.member(leader).kill()?;
     // Every single answer must be correct. The test does not wait until a wrong answer becomes right.
-    let (mut term, mut permille, mut answers, mut lies) = (Value::Null, 0, 0, Vec::new());
+    let (mut term, mut permille, mut checked, mut lies) = (Value::Null, 0, 0, Vec::new());
     let (mut looked, mut stood_still) = (Instant::now(), None::<Instant>);
-    eventually("the new leader has learned", SETTLED, async || {
+    eventually("the new leader knows all Regions and living stores", SETTLED, async || {
         for url in &others {
             let now = Instant::now();
             if now - looked > STOOD_STILL {
@@ -169,10 +171,10 @@ async fn a_new_leader_says_the_same_of_a_dead_store() -> Result<()> {
             if health["by_leader"] != true {
                 continue;
             }
-            answers += 1;
             if stood_still.is_some_and(|at| at.elapsed() < HEARD_AGAIN) {
                 continue;
             }
+            checked += 1;
             if term != health["term"] {
                 (term, permille) = (health["term"].clone(), 0);
             }
@@ -198,7 +200,9 @@ async fn a_new_leader_says_the_same_of_a_dead_store() -> Result<()> {
         }
         let health = health(others[0]).await?;
         let count = checks(&health).find(|check| check["code"] == "REGION_SHORT").map(|c| c["count"].clone());
-        ensure!(health["by_leader"] == true && !reported(&health, "LEARNING"), "{health}");
+        // `LEARNING` lasts for 90 s, because the dead store never reports. The survey's own tests cover its end.
+        ensure!(health["by_leader"] == true && health["heard"]["stores"] == 3, "{health}");
+        ensure!(checked >= RESPONSES_MIN, "only {checked} responses were checked");
         // The number can differ from the one before, because the new leader removes learners that unfinished moves had
         // put on the store.
         let held = held_on(&cluster, lost).await?;
@@ -208,7 +212,6 @@ async fn a_new_leader_says_the_same_of_a_dead_store() -> Result<()> {
     })
     .await?;
     ensure!(lies.is_empty(), "{lies:#?}");
-    ensure!(answers > 2, "only {answers} answers were looked at");
 
     // All APIs must report the same time of the store's last heartbeat. A busy machine can delay an update, so the test
     // retries.
@@ -246,10 +249,6 @@ fn the_one_cause(health: &Value, killed_ms: u64) -> Result<Option<u64>> {
         "killed at {killed_ms}, reported since {since_ms}: {health}"
     );
     Ok(Some(short["cause"]["subject"]["store"].as_u64().context("the cause is a store")?))
-}
-
-fn reported(health: &Value, code: &str) -> bool {
-    checks(health).any(|check| check["code"] == code)
 }
 
 fn now_ms() -> Result<u64> {

@@ -44,11 +44,11 @@ pub enum BootError {
     Engine(#[from] io::Error),
 }
 
-/// Returns the ident of the folder. For a new folder, PD allocates the store ID.
+/// Returns the ident of the directory. For a new directory, PD allocates the store ID.
 pub async fn ident(dir: &DataDir, pd: &Client) -> Result<Ident, BootError> {
     let cluster_id = pd.cluster_id();
     if let Some(ident) = dir.ident(cluster_id)? {
-        info!(store = ident.store_id, dir = %dir.path().display(), "store found in its folder");
+        info!(store = ident.store_id, dir = %dir.path().display(), "found an existing store in the data directory");
         return Ok(ident);
     }
     let ident = Ident { cluster_id, store_id: pd.alloc_id().await? };
@@ -57,7 +57,7 @@ pub async fn ident(dir: &DataDir, pd: &Client) -> Result<Ident, BootError> {
     Ok(ident)
 }
 
-/// Registers this store with PD. If PD answers that the store is a tombstone, the folder is marked as removed.
+/// Registers this store with PD. If PD answers that the store is a tombstone, the directory is marked as removed.
 pub async fn announce(dir: &DataDir, pd: &Client, store: metapb::Store) -> Result<(), BootError> {
     let id = StoreId(store.id);
     match pd.put_store(store).await {
@@ -76,7 +76,7 @@ pub fn is_removal(error: &pd_client::Error) -> bool {
 
 /// Creates the cluster's first Region here if the cluster has none.
 ///
-/// The store saves the Region before it asks PD. If PD's answer is lost, the store offers the same Region again. If PD
+/// The store saves the Region before it asks PD. If PD's response is lost, the store offers the same Region again. If PD
 /// already has this Region, it belongs to this store.
 pub async fn bootstrap(
     engine: &Arc<dyn Engine>,
@@ -86,7 +86,7 @@ pub async fn bootstrap(
     let states = RegionStates::new(engine.clone());
     let prepared = engine.get(PREPARED)?.map(RegionState::decode).transpose().map_err(io::Error::other)?;
     if pd.is_bootstrapped().await? {
-        // An earlier run may have lost PD's answer, or ended before it created the Region.
+        // An earlier run may have lost PD's response, or ended before it created the Region.
         if let Some(state) = prepared {
             settle(engine, pd, state).await?;
         }
@@ -94,7 +94,7 @@ pub async fn bootstrap(
     }
     if !states.all()?.is_empty() {
         // PD will refuse to register the store, and its error says why.
-        warn!(store = store.id, "PD knows of no cluster, but the folder holds regions");
+        warn!(store = store.id, "PD is not bootstrapped, but the data directory contains regions");
         return Ok(());
     }
     let state = match prepared {
@@ -152,7 +152,7 @@ async fn settle(engine: &Arc<dyn Engine>, pd: &Client, state: RegionState) -> Re
         info!(region = prepared.0, "this store had bootstrapped the cluster");
         return Ok(());
     }
-    info!(region = first.0, "another store was first to bootstrap the cluster");
+    info!(region = first.0, "another store bootstrapped the cluster first");
     let mut batch = Batch::default();
     batch.delete(PREPARED.to_vec());
     engine.write(batch)?;
@@ -202,7 +202,7 @@ mod tests {
         let client = pd.client().await;
         let (_folder, engine) = engine();
         let store = store(&client).await;
-        // PD accepts the Region, but the store does not receive the answer.
+        // PD accepts the Region, but the store does not receive the response.
         let prepared = prepare(&engine, &client, StoreId(store.id)).await.unwrap();
         client.bootstrap(store.clone(), prepared.region.clone().unwrap()).await.unwrap();
         assert_eq!(regions(&engine), []);

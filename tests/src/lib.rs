@@ -1,4 +1,4 @@
-//! Shared code of tests, the playground and benchmarks: clusters of real processes, and recorded answers of tikv/pd.
+//! Shared code of tests, the playground and benchmarks: clusters of real processes, and recorded responses of tikv/pd.
 
 pub mod bench;
 pub mod certificates;
@@ -9,6 +9,7 @@ pub mod etcd;
 pub mod format_1;
 pub mod membership;
 pub mod pages;
+pub mod pattern;
 pub mod playground;
 pub mod power_cut;
 pub mod real;

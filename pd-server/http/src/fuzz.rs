@@ -69,3 +69,27 @@ pub fn path_part(data: &[u8]) {
     let escaped: String = data.iter().map(|byte| format!("%{byte:02x}")).collect();
     assert_eq!(parameters("/label/{key}", &format!("/label/{escaped}")), [String::from_utf8_lossy(data)]);
 }
+
+type Parser = (&'static str, fn(&[u8]), &'static [&'static str]);
+
+/// Each parser with its name and some valid inputs.
+pub const PARSERS: &[Parser] = &[
+    ("http_query", http_query, &["key=%61%FF&limit=7&format=hex", "start=6100&cells=9", "%zz&=&+"]),
+    ("json_body", json_body, &[r#"{"a": [1, -2.5e3, "\u00e9", null, true]}"#, "[[[{}]]]"]),
+    (
+        "operator_body",
+        operator_body,
+        &[r#"{"name": "add-peer", "region_id": 1, "store_id": 2}"#, r#"{"delay": 30}"#],
+    ),
+    (
+        "store_body",
+        store_body,
+        &[
+            r#"{"rate": 5, "type": "add-peer", "labels": {"zone": "z1"}}"#,
+            r#"{"leader": 1.5, "region": 2}"#,
+            r#"{"zone": "z1", "host": "h1"}"#,
+            r#"{"leader-priority": -3}"#,
+        ],
+    ),
+    ("path_part", path_part, &["/region/id/7/label/a%2Fb", "/a+b/%ff"]),
+];

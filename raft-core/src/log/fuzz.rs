@@ -3,7 +3,7 @@
 use super::tail::{FILE_HEADER_BYTES, MAGIC, Tail, examine};
 
 /// Checks the end of a log file. If it is cut as the reader says, the rest must be whole.
-pub fn log_tail(data: &[u8]) {
+fn log_tail(data: &[u8]) {
     // Most inputs should get past the header.
     for bytes in [data.to_vec(), [head(), data.to_vec()].concat()] {
         if let Tail::Unfinished { offset } = examine(&bytes, 1) {
@@ -21,6 +21,11 @@ fn head() -> Vec<u8> {
     head.truncate(FILE_HEADER_BYTES);
     head
 }
+
+type Parser = (&'static str, fn(&[u8]), &'static [&'static str]);
+
+/// Each parser with its name and some valid inputs.
+pub const PARSERS: &[Parser] = &[("log_tail", log_tail, &[""])];
 
 #[cfg(test)]
 mod tests {

@@ -1,5 +1,7 @@
 //! A store: its recorded state, its heartbeats and its health.
 
+use serde::{Deserialize, Serialize};
+
 use super::StoreId;
 
 /// The state of a store as clients see it.
@@ -148,7 +150,7 @@ impl StoreTrouble {
 }
 
 /// A label of a store, such as `zone = z1`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StoreLabel {
     /// For example `zone`.
     pub key: String,
@@ -156,7 +158,7 @@ pub struct StoreLabel {
     pub value: String,
 }
 
-/// True for the label `engine = tiflash`, which stores of TiFlash have. Compute nodes of TiFlash have another value, and
+/// True for the label `engine = tiflash`, which TiFlash stores have. Compute nodes of TiFlash have another value, and
 /// hold no replicas.
 #[must_use]
 pub fn is_tiflash_label(key: &str, value: &str) -> bool {

@@ -24,15 +24,13 @@ const MAX_ANSWERS: usize = 128;
 /// A message that has reached this size, in bytes, takes no further answer.
 const FULL_ANSWER_BYTES: usize = 1 << 20;
 
-/// The commands of one stream.
 struct Commands<S> {
     service: RawService,
-    /// Messages from the client.
     messages: stream::Fuse<S>,
     /// Commands of the last message that have not started.
     waiting: VecDeque<(u64, Request)>,
     running: JoinSet<Done>,
-    /// Size of the requests that wait or run, and of the answers that are not sent, in bytes.
+    /// Size of the requests that wait or run, and of the responses that are not sent, in bytes.
     bytes: Arc<AtomicUsize>,
 }
 
@@ -42,7 +40,7 @@ struct Done {
     answer_bytes: usize,
 }
 
-/// Executes the commands of `messages`. They are cancelled when the stream of answers is dropped.
+/// Executes the commands of `messages`. They are cancelled when the stream of responses is dropped.
 ///
 /// The next message is read only while the client takes answers. So a client that takes none cannot send more commands.
 pub fn answers<S>(

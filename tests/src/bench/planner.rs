@@ -38,7 +38,6 @@ const QUIET_TICKS: usize = 1_200;
 const TICK_MS: u64 = 500;
 const TICKS_PER_HEARTBEAT: usize = 10;
 
-/// Regions whose changes are timed.
 const CHANGED_REGIONS: u64 = 5_000;
 
 const MEMORY: &str = "planner_bytes_per_region";
@@ -56,7 +55,6 @@ const OF_CLUSTER: [&str; 11] = [
     "planner_decision_us",
 ];
 
-/// The Regions of the simulated cluster.
 #[derive(Clone, Copy)]
 struct SimulatedRegions {
     count: u64,
@@ -150,7 +148,6 @@ impl SimulatedRegions {
     /// A cluster whose planner knows all stores and Regions.
     fn cluster(self) -> Result<SimCluster> {
         let mut cluster = SimCluster::new(Config::default(), 0, STORES);
-        cluster.keeps_log = false;
         // Only Regions that change send heartbeats.
         cluster.region_interval_ms = u64::MAX;
         for id in 1..=STORES {

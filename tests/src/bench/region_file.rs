@@ -39,13 +39,12 @@ const FIGURES: [(&str, &str); 4] = [
 /// Regions that are written again, as if they had changed. They lie far apart.
 const CHANGES: usize = 1_000;
 const NOW: Time = Time(1);
-/// Regions per write.
 const BATCH: usize = 100_000;
 const MESSAGES: &str = "messages";
 
 struct Format {
     name: &'static str,
-    /// Writes these Regions to a folder. The first call has all of them, and the next one those that have changed.
+    /// Writes these Regions to a directory. The first call has all of them, and the next one those that have changed.
     write: fn(&Path, &RegionReader, &[RegionId]) -> Result<()>,
     /// Reads all Regions. The argument is their number.
     load: fn(&Path, usize) -> Result<RegionIndex>,

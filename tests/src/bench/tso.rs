@@ -17,9 +17,7 @@ use super::target::BenchedServer;
 pub struct Shape {
     /// Number of streams. Each has its own connection.
     pub streams: usize,
-    /// Requests in flight per stream.
     pub in_flight: usize,
-    /// Timestamps per request.
     pub count: u32,
 }
 

@@ -10,14 +10,14 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 
-/// Command line of a process, its log and its working folder.
+/// Command line of a process, its log and its working directory.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Start {
     pub program: PathBuf,
     pub arguments: Vec<String>,
     /// File for standard output and standard error. New output is appended.
     pub log: PathBuf,
-    /// Working folder.
+    /// Working directory.
     pub folder: PathBuf,
 }
 
@@ -177,6 +177,18 @@ impl Process {
         let text = tail_text(&self.start.log).unwrap_or_else(|error| format!("({error})"));
         let lines: Vec<&str> = text.lines().collect();
         lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
+    }
+
+    /// Resets the kernel's record of the peak of resident memory, and returns the current amount in KiB.
+    pub fn reset_peak_memory(&self) -> Result<u64> {
+        std::fs::write(format!("/proc/{}/clear_refs", self.pid().context("not running")?), "5")?;
+        self.peak_memory_kib()
+    }
+
+    pub fn peak_memory_kib(&self) -> Result<u64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid().context("not running")?))?;
+        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("no VmHWM")?;
+        Ok(peak.trim_end_matches("kB").trim().parse()?)
     }
 
     /// Fails if the log has a panic. A process that was never started has no log.

@@ -40,7 +40,7 @@ pub fn setup(arguments: &Arguments) -> Setup {
     }
 }
 
-/// Creates the cluster's folder and chooses ports.
+/// Creates the cluster's directory and chooses ports.
 pub fn prepare(screen: &Screen, arguments: &Arguments) -> Result<Cluster> {
     let cluster = Cluster::prepare(setup(arguments))?;
     announce(screen, &cluster);
@@ -53,7 +53,6 @@ pub fn announce(screen: &Screen, cluster: &Cluster) {
     screen.print(&format!("data and logs: {}", cluster.folder().display()));
 }
 
-/// Starts members, stores and the load.
 pub async fn bring_up(screen: &Screen, arguments: &Arguments, cluster: &mut Cluster) -> Result<Up> {
     let names: Vec<&str> = cluster.members().iter().map(Member::name).collect();
     let members = names.join(" ");

@@ -9,8 +9,13 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::dynamic::{Connection, Wire};
+use super::feed::Feed;
+use super::ids::Raise;
+use super::record;
 use crate::cluster::{Process, Start, TIMEOUT, binaries, eventually, http, ports};
 
+/// A configuration that halts scheduling, so that the recorded cluster does not change.
+pub const HALTED: &str = "[schedule]\nhalt-scheduling = true\n";
 /// Longest time that a member may take to stop after SIGTERM.
 const STOP_WITHIN: Duration = TIMEOUT;
 
@@ -22,7 +27,7 @@ pub struct Server {
     client_port: u16,
     peer_port: u16,
     passed: bool,
-    // The last field, so that the process is killed before its folder is removed.
+    // The last field, so that the process is killed before its directory is removed.
     folder: TempDir,
 }
 
@@ -59,6 +64,22 @@ impl Server {
         Ok(server)
     }
 
+    /// Starts `pd1` with the recorded cluster, which has six stores and sixty Regions, and halts scheduling.
+    pub async fn recorded() -> Result<(Server, Feed)> {
+        let server = Server::start(HALTED).await?;
+        let feed = server.feed().await?;
+        Ok((server, feed))
+    }
+
+    /// Bootstraps `pd1` and loads the recorded cluster.
+    pub async fn feed(&self) -> Result<Feed> {
+        let connection = self.connect(&Wire::compiled()?).await?;
+        let mut feed = Feed::new(record::state()?, connection, self.cluster_id().await?, Raise(0));
+        feed.bootstrap().await?;
+        feed.all().await.with_context(|| self.log_tail())?;
+        Ok(feed)
+    }
+
     /// Stops `pd1` in an orderly way and starts it again with another configuration, on the same data and ports.
     pub async fn restart(&mut self, toml: &str) -> Result<()> {
         self.process.request_stop()?;
@@ -80,7 +101,7 @@ impl Server {
         Connection::open(wire, &self.address()).await
     }
 
-    /// Returns the cluster ID in the answers of `pd1`.
+    /// Returns the cluster ID in the responses of `pd1`.
     pub async fn cluster_id(&self) -> Result<u64> {
         let connection = self.connect(&Wire::compiled()?).await?;
         let members = connection.ask_json("pdpb.PD/GetMembers", &json!({})).await?;

@@ -25,15 +25,17 @@ const WRITTEN_AFTER: Duration = Duration::from_secs(2);
 const REPORTED_AFTER: Duration = Duration::from_secs(5);
 /// The usual deadline of a client, which looks for all Regions right after a kill. `make bench` measures how long it takes.
 const FOUND_WITHIN: Duration = Duration::from_secs(10);
-const REGIONS: usize = 2_000;
+const HIBERNATED_REGIONS: usize = 2_000;
+/// Enough for several pages of the index. Each of them costs three Raft peers that never hibernate.
+const REAL_REGIONS: usize = 400;
 /// Regions that are placed by hand. Each is then split into the same number of parts, so PD has nothing to balance.
 const PLACED: usize = 8;
 /// TiKV's intervals, 2 s and 10 s. The Raft groups of `store` do not hibernate, and their messages would take much of
-/// the processor time with the shorter intervals that `store` has by default.
+/// the CPU time with the shorter intervals that `store` has by default.
 const RAFT_INTERVALS: &str = "raft-heartbeat-ticks = 20\nraft-election-timeout-ticks = 100\n";
 /// Checks that would be wrong after a kill of PD.
 const FALSE_ALARMS: [&str; 2] = ["KEYS_UNROUTABLE", "REGION_SILENT"];
-/// Regions per answer.
+/// Regions per response.
 const AT_ONCE: u32 = 10_000;
 
 /// The Regions of these stores never send a second heartbeat, like hibernated Regions.
@@ -41,7 +43,7 @@ const AT_ONCE: u32 = 10_000;
 async fn hibernated_regions_stay_known_over_kills() -> Result<()> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;
     cluster.start_members()?;
-    let invented = Invented { regions: REGIONS as u64, stores: 4, empty_stores: 0 };
+    let invented = Invented { regions: HIBERNATED_REGIONS as u64, stores: 4, empty_stores: 0 };
     let leader = cluster.wait_for_pd_leader().await?;
     let mut streams = Streams::open(&BenchedServer::of(&cluster.members()[leader]).await?, invented).await?;
     streams.round(false).await?;
@@ -54,7 +56,7 @@ async fn regions_of_real_stores_stay_known_over_kills() -> Result<()> {
     let mut setup = Setup::of_a_test(3, 4);
     setup.store_toml.push_str(RAFT_INTERVALS);
     let mut cluster = Cluster::start(setup).await?;
-    let keys: Vec<Vec<u8>> = (0..REGIONS).map(|n| format!("{n:04}").into_bytes()).collect();
+    let keys: Vec<Vec<u8>> = (0..REAL_REGIONS).map(|n| format!("{n:04}").into_bytes()).collect();
     let pairs: Vec<(Vec<u8>, Vec<u8>)> = keys.iter().map(|key| (key.clone(), key.clone())).collect();
     let writer = stock_raw_client(&cluster.endpoints()).await?;
     again(|| writer.batch_put(pairs.clone())).await.context("writing")?;
@@ -62,7 +64,7 @@ async fn regions_of_real_stores_stay_known_over_kills() -> Result<()> {
     cluster.wait_for_voters(3).await?;
     let leader = cluster.wait_for_pd_leader().await?;
     let url = cluster.members()[leader].client_url();
-    let each = REGIONS / PLACED;
+    let each = REAL_REGIONS / PLACED;
     split_at(&url, keys.iter().skip(each).step_by(each)).await?;
     place_evenly(&cluster, &url).await?;
     split_at(&url, keys.iter().skip(1)).await?;
@@ -125,7 +127,7 @@ async fn place_evenly(cluster: &Cluster, url: &str) -> Result<()> {
                 continue;
             }
             misplaced += 1;
-            // PD refuses this while the operator of an earlier request runs.
+            // PD rejects this while the operator of an earlier request runs.
             let order = json!({
                 "name": "transfer-region", "region_id": route.region.id, "to_store_ids": wanted,
                 "peer_roles": ["leader", "follower", "follower"],
@@ -151,13 +153,7 @@ async fn followers_answer_lookups_and_never_go_back() -> Result<()> {
         let regions = cluster.client().await?.scan_regions(key.to_vec(), "", 1).await?;
         let id = regions.first().context("a Region")?.region.id;
         let split = json!({"name": "split-region", "region_id": id, "policy": "usekey", "keys": [hex::encode_upper(key)]});
-        eventually("the order to split", TIMEOUT, async || {
-            let (status, _, text) =
-                http::send(Method::POST, &format!("{url}/pd/api/v1/operators"), &split.to_string()).await?;
-            ensure!(status.is_success(), "{}", String::from_utf8_lossy(&text));
-            Ok(())
-        })
-        .await?;
+        http::add_operator(&url, &split).await?;
         for (member, newest) in newest.iter().enumerate() {
             let url = cluster.members()[member].client_url();
             eventually("the new Region on each member", TIMEOUT, async || {
@@ -165,7 +161,7 @@ async fn followers_answer_lookups_and_never_go_back() -> Result<()> {
                     anyhow::bail!("no answer from {url}")
                 };
                 let version = region.region_epoch.unwrap_or_default().version;
-                // An older answer ends the test, because it would not be the same after the next attempt.
+                // An older response ends the test, because it would not be the same after the next attempt.
                 let before = newest.fetch_max(version, Ordering::SeqCst);
                 assert!(version >= before, "{url} went back from {before} to {version}");
                 ensure!(region.start_key == key.as_slice(), "{region:?}");
@@ -189,7 +185,7 @@ async fn connect(url: &str) -> Result<(PdClient<Channel>, Option<pdpb::RequestHe
     Ok((pd, Some(pdpb::RequestHeader { cluster_id, ..Default::default() })))
 }
 
-/// Looks up a key at one member, as a client that accepts the answer of a follower.
+/// Looks up a key at one member, as a client that accepts the response of a follower.
 async fn ask_follower(url: &str, key: &[u8]) -> Result<metapb::Region> {
     let (mut pd, header) = connect(url).await?;
     let region_key = key.to_vec().into();
@@ -219,7 +215,7 @@ async fn every_key_has_a_region_when_pd_dies_right_after_a_split() -> Result<()>
         })
         .await?;
         let split = json!({"name": "split-region", "region_id": id, "policy": "usekey", "keys": ["6D"]});
-        http::send(Method::POST, &format!("{url}/pd/api/v1/operators"), &split.to_string()).await?;
+        http::add_operator(&url, &split).await?;
         eventually("the split", TIMEOUT, async || {
             ensure!(regions().await?["count"] == 2, "not yet");
             Ok(())
@@ -248,7 +244,8 @@ async fn kills_change_nothing(cluster: &mut Cluster, invented: Option<Invented>)
     tokio::time::sleep(WRITTEN_AFTER).await;
     let urls = cluster.endpoints();
     let routes = cluster.client().await?.scan_regions("", "", AT_ONCE).await?;
-    ensure!(routes.len() == REGIONS, "{} Regions", routes.len());
+    let expected = if invented.is_some() { HIBERNATED_REGIONS } else { REAL_REGIONS };
+    ensure!(routes.len() == expected, "{} Regions", routes.len());
     let leader = cluster.wait_for_pd_leader().await?;
     cluster.member(leader).kill()?;
     let killed = Instant::now();

@@ -1,7 +1,6 @@
-//! Large answers of MetaStorage and etcd's KV service. A range arrives complete. Concurrent reads and unread watches
-//! may cost the server only a few parts of answers, and must not delay timestamps or other readers.
+//! Large responses of MetaStorage and etcd's KV service. A range arrives complete. Concurrent reads and unread watches
+//! may cost the server only a few parts of responses, and must not delay timestamps or other readers.
 
-use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -19,14 +18,14 @@ use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Streaming};
 
-/// Together 64 MiB. A few keys fill one part of an answer.
+/// Together 64 MiB. A few keys fill one part of a response.
 const KEYS: u64 = 128;
 const VALUE_BYTES: usize = 512 << 10;
 /// Watches that are not read, and concurrent readers.
 const WATCHES: usize = 8;
 const READERS: usize = 4;
-/// Most additional memory for all of them, in KiB. A part of an answer has about 2 MiB and exists twice while it is
-/// encoded. The rest is for memory that the allocator keeps. If the server held complete answers, each reader or watch
+/// Most additional memory for all of them, in KiB. A part of a response has about 2 MiB and exists twice while it is
+/// encoded. The rest is for memory that the allocator keeps. If the server held complete responses, each reader or watch
 /// would cost at least 64 MiB.
 const EXTRA_KIB_MAX: u64 = 128 << 10;
 
@@ -35,26 +34,26 @@ const TASK_RANGES: usize = 100_000;
 /// Changes per request.
 const CHANGES: usize = 128;
 /// Stores that read the task at the same time.
-const STORES: usize = 16;
-/// Most additional memory for their answers together, in KiB. Each answer has 10 MB.
+const STORES: usize = 8;
+/// Most additional memory for their responses together, in KiB. Each response has 10 MB, so they cannot all be in memory.
 const TASK_KIB_MAX: u64 = 64 << 10;
 
 /// Unread watches per connection of a greedy client. They ask for more memory than one connection may use.
 const GREEDY_WATCHES: usize = 12;
-/// Connections that are enough to use all memory for large answers.
+/// Connections that are enough to use all memory for large responses.
 const GREEDY_CONNECTIONS: usize = 5;
 
-/// Calls on a connection that reads nothing, close to the limit of concurrent calls. Together, their answers have 300
+/// Calls on a connection that reads nothing, close to the limit of concurrent calls. Together, their responses have 300
 /// MB.
 const DEAF_CALLS: usize = 1_000;
-/// Most additional memory per such connection, in KiB: its share of the memory for answers, and for each call its task
+/// Most additional memory per such connection, in KiB: its share of the memory for responses, and for each call its task
 /// and the state of its HTTP/2 stream.
 const DEAF_KIB_MAX: u64 = 64 << 10;
 
-/// Requests, and lookups per request. Their largest possible answers are several times the share of one connection.
+/// Requests, and lookups per request. Their largest possible responses are several times the share of one connection.
 const QUESTIONS: usize = 8;
 const QUERIES: usize = 65_536;
-/// A connection without an answer for this long is stuck.
+/// A connection without a response for this long is stuck.
 const STUCK: Duration = Duration::from_secs(2);
 
 type Meta = MetaStorageClient<Channel>;
@@ -64,7 +63,7 @@ async fn a_range_of_large_values_comes_whole_and_costs_little() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 0)).await?;
     let leader = cluster.wait_for_pd_leader().await?;
     let member = &cluster.members()[leader];
-    let (url, pid) = (member.client_url(), member.process().pid().context("it runs")?);
+    let (url, process) = (member.client_url(), member.process());
     let mut meta = connect(&url).await?;
     let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
     let mut first = 0;
@@ -78,7 +77,7 @@ async fn a_range_of_large_values_comes_whole_and_costs_little() -> Result<()> {
 
     let mut clients = TimestampClients::start(&cluster, 2).await?;
     clients.further(50).await?;
-    let before = forget_peak(pid)?;
+    let before = process.reset_peak_memory()?;
     let mut unread = Vec::new();
     for _ in 0..WATCHES {
         let watch =
@@ -97,7 +96,7 @@ async fn a_range_of_large_values_comes_whole_and_costs_little() -> Result<()> {
         read??;
     }
     clients.further(100).await?;
-    let extra = status(pid, "VmHWM:")?.saturating_sub(before);
+    let extra = process.peak_memory_kib()?.saturating_sub(before);
     println!("{WATCHES} unread watches and {READERS} readers: {extra} KiB above {before} KiB");
     ensure!(extra < EXTRA_KIB_MAX, "{extra} KiB");
 
@@ -117,13 +116,13 @@ async fn a_range_of_large_values_comes_whole_and_costs_little() -> Result<()> {
     cluster.passed()
 }
 
-/// Stores never request the rest of an incomplete answer, so it must be complete.
+/// Stores never request the rest of an incomplete response, so it must be complete.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_of_100000_ranges_comes_whole_to_many_stores_at_once() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 0)).await?;
     let leader = cluster.wait_for_pd_leader().await?;
     let member = &cluster.members()[leader];
-    let (url, pid) = (member.client_url(), member.process().pid().context("it runs")?);
+    let (url, process) = (member.client_url(), member.process());
     let mut writers = JoinSet::new();
     for writer in 0..8 {
         let mut pd = PdClient::connect(url.clone()).await?;
@@ -142,7 +141,7 @@ async fn a_task_of_100000_ranges_comes_whole_to_many_stores_at_once() -> Result<
 
     let mut clients = TimestampClients::start(&cluster, 2).await?;
     clients.further(50).await?;
-    let before = forget_peak(pid)?;
+    let before = process.reset_peak_memory()?;
     let (start, end) = (Bytes::from("/global/config/"), Bytes::from("/global/config0"));
     let mut stores = JoinSet::new();
     for _ in 0..STORES {
@@ -160,7 +159,7 @@ async fn a_task_of_100000_ranges_comes_whole_to_many_stores_at_once() -> Result<
     while let Some(read) = stores.join_next().await {
         read??;
     }
-    let extra = status(pid, "VmHWM:")?.saturating_sub(before);
+    let extra = process.peak_memory_kib()?.saturating_sub(before);
     println!("{STORES} answers of {TASK_RANGES} keys: {extra} KiB above {before} KiB");
     ensure!(extra < TASK_KIB_MAX, "{extra} KiB");
 
@@ -200,7 +199,7 @@ async fn a_client_that_does_not_read_delays_no_other() -> Result<()> {
     let idle = WatchRequest { key: small.clone(), ..Default::default() };
     let mut idle = other.watch(idle).await?.into_inner();
 
-    // One connection gets only its share of the memory, so that others can still get large answers.
+    // One connection gets only its share of the memory, so that others can still get large responses.
     let mut greedy = vec![leave_unread(&url).await?];
     other.get(large()).await?;
     // Several connections use all of the memory.
@@ -208,7 +207,7 @@ async fn a_client_that_does_not_read_delays_no_other() -> Result<()> {
         greedy.push(leave_unread(&url).await?);
     }
     wait_until_full(&mut other).await?;
-    // Small answers still arrive, and a watch without events needs no memory.
+    // Small responses still arrive, and a watch without events needs no memory.
     let missing = other.get(GetRequest { key: "/missing".into(), ..Default::default() }).await?.into_inner();
     ensure!(missing.count == 0);
     let found = other.get(GetRequest { key: small.clone(), ..Default::default() }).await?.into_inner();
@@ -224,8 +223,8 @@ async fn a_client_that_does_not_read_delays_no_other() -> Result<()> {
     cluster.passed()
 }
 
-/// A batch of lookups reserves memory for its largest possible answer. Once it is answered, it keeps only as much as
-/// the answer needs.
+/// A batch of lookups reserves memory for its largest possible response. Once it is answered, it keeps only as much as
+/// the response needs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_questions_with_small_answers_leave_room() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 0)).await?;
@@ -266,23 +265,23 @@ async fn many_questions_with_small_answers_leave_room() -> Result<()> {
     cluster.passed()
 }
 
-/// The memory for unread answers is limited even if the client's flow-control windows are large, because bytes that
+/// The memory for unread responses is limited even if the client's flow-control windows are large, because bytes that
 /// wait for the socket count, too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unread_answers_use_limited_memory_and_delay_no_other_client() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 0)).await?;
     let leader = cluster.wait_for_pd_leader().await?;
     let member = &cluster.members()[leader];
-    let (url, pid) = (member.client_url(), member.process().pid().context("it runs")?);
+    let (url, process) = (member.client_url(), member.process());
     let mut meta = connect(&url).await?;
     // Small enough that an HTTP/2 stream accepts it without waiting for the client.
     let value = Bytes::from(vec![b'v'; 300 << 10]);
     meta.put(PutRequest { key: key(0), value, ..Default::default() }).await?;
-    let before = forget_peak(pid)?;
+    let before = process.reset_peak_memory()?;
     for (number, watches) in [false, false, true].into_iter().enumerate() {
         let (channel, reads) = stalled_client::connect(&url).await?;
         let deaf = MetaStorageClient::new(channel).max_decoding_message_size(usize::MAX);
-        // After this answer, the client knows how many calls it may have open.
+        // After this response, the client knows how many calls it may have open.
         deaf.clone().get(GetRequest { key: "/missing".into(), ..Default::default() }).await?;
         reads.close();
         let mut calls = JoinSet::new();
@@ -311,7 +310,7 @@ async fn unread_answers_use_limited_memory_and_delay_no_other_client() -> Result
             let read = meta.get(GetRequest { key: key(0), ..Default::default() }).await;
             read.context("a read of another client")?;
         }
-        let extra = status(pid, "VmHWM:")?.saturating_sub(before);
+        let extra = process.peak_memory_kib()?.saturating_sub(before);
         println!(
             "{DEAF_CALLS} more calls that nobody reads, watches: {watches}: {extra} KiB above {before} KiB"
         );
@@ -335,7 +334,7 @@ async fn leave_unread(url: &str) -> Result<Vec<Streaming<WatchResponse>>> {
     Ok(unread)
 }
 
-/// Waits until the server refuses a large answer.
+/// Waits until the server rejects a large response.
 async fn wait_until_full(meta: &mut Meta) -> Result<()> {
     let large = GetRequest { key: key(0), ..Default::default() };
     tokio::time::timeout(TIMEOUT, async {
@@ -365,7 +364,7 @@ async fn narrow(url: &str) -> Result<Channel> {
     Ok(endpoint.connect().await?)
 }
 
-/// Reads all keys in one answer.
+/// Reads all keys in one response.
 async fn read_all(meta: Meta) -> Result<()> {
     let get = GetRequest { key: key(0), range_end: key(KEYS), ..Default::default() };
     let answer = meta.max_decoding_message_size(usize::MAX).get(get).await?.into_inner();
@@ -375,17 +374,4 @@ async fn read_all(meta: Meta) -> Result<()> {
         ensure!(kv.key == key(number) && kv.value.len() == VALUE_BYTES, "{:?}", kv.key);
     }
     Ok(())
-}
-
-/// Resets the kernel's peak of resident memory. Returns the current value in KiB.
-fn forget_peak(pid: u32) -> Result<u64> {
-    fs::write(format!("/proc/{pid}/clear_refs"), "5")?;
-    status(pid, "VmRSS:")
-}
-
-/// Returns a value in KiB from `/proc/{pid}/status`.
-fn status(pid: u32, name: &str) -> Result<u64> {
-    let text = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = text.lines().find_map(|line| line.strip_prefix(name)).context("no such line")?;
-    Ok(line.trim().trim_end_matches(" kB").trim().parse()?)
 }

@@ -25,7 +25,7 @@ const OTHERS_WITHIN: Duration = Duration::from_secs(2);
 /// A health status, and where it comes from.
 pub struct Reported {
     pub health: Health,
-    /// The answer as the member sent it.
+    /// The response as the member sent it.
     pub json: String,
     /// The endpoint that answered, if it was asked alone.
     pub endpoint: Option<String>,
@@ -87,7 +87,7 @@ async fn ask_any(session: &Session) -> Result<Reported, Failure> {
         Ok(health) => Ok(Reported { health, json: answer.text, endpoint: None }),
         Err(error) => Err(Failure {
             code: NO_HEALTH_STATUS,
-            ..Failure::local(format!("no health status: the answer cannot be read: {error}\n"))
+            ..Failure::local(format!("no health status: cannot parse the response: {error}\n"))
         }),
     }
 }

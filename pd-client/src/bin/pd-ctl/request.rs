@@ -1,4 +1,4 @@
-//! One request of a command, and how its answer is shown.
+//! One request of a command, and how its response is shown.
 
 use std::time::Duration;
 
@@ -23,9 +23,8 @@ pub struct ApiRequest {
     pub own: bool,
     /// The text that tikv/pd's `pd-ctl` prints before `[status] body` after an error.
     pub failed: String,
-    /// Longest wait for the answer, if the server needs longer than usual.
+    /// Longest wait for the response, if the server needs longer than usual.
     pub timeout: Option<Duration>,
-    /// Whether errors go to standard error.
     pub on_stderr: bool,
     /// Whether white space around the body of an error is removed.
     pub trims: bool,
@@ -33,7 +32,7 @@ pub struct ApiRequest {
     pub show: Show,
     /// The columns for `-o table`.
     pub columns: Option<&'static Columns>,
-    /// A jq filter for the answer.
+    /// A jq filter for the response.
     pub jq: Option<String>,
 }
 
@@ -43,7 +42,7 @@ pub enum Show {
     Body,
     /// The body with one newline at its end.
     Trimmed,
-    /// Like `Trimmed`, but without the numeric state of each store. The answer also has the name of the state.
+    /// Like `Trimmed`, but without the numeric state of each store. The response also has the name of the state.
     Stores,
     /// `Success!`.
     Done,
@@ -94,7 +93,6 @@ impl ApiRequest {
         ApiRequest { failed: failed.into(), trims: false, ..self }
     }
 
-    /// Prints errors on standard error.
     #[must_use]
     pub fn on_stderr(self) -> ApiRequest {
         ApiRequest { on_stderr: true, ..self }
@@ -177,7 +175,6 @@ fn without_state_numbers(body: &str) -> String {
     body.split_inclusive('\n').filter(|line| !is_number_of_state(line)).collect()
 }
 
-/// Escapes a text for a path or a query.
 pub fn escaped(text: &str) -> String {
     text.bytes().fold(String::with_capacity(text.len()), |mut escaped, byte| {
         match byte {

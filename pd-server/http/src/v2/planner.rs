@@ -7,7 +7,7 @@ use axum::extract::RawQuery;
 use dashboard::response;
 use pd_front::Need::Read;
 use pd_front::Responder::Leader;
-use scheduler::{Event, Input, Time};
+use scheduler::DumpedInput;
 
 use super::admission::{QUERY_TIMEOUT, admitted};
 use super::annotation;
@@ -38,9 +38,9 @@ async fn planner(session: Session, RawQuery(query): RawQuery) -> V2Result {
             (planner.config().clone(), Arc::clone(planner.rules()), Arc::clone(planner.labels()))
         });
         let (config, rules, labels) = set.await.map_err(|_| ErrorResponse::NotLeader)?;
-        let (rules, labels) = (Arc::unwrap_or_clone(rules), Arc::unwrap_or_clone(labels));
-        let inputs = [Input::Config(config), Input::Rules(rules), Input::Labels(labels)];
-        Ok(inputs.map(|input| Event { at: Time(0), input }.to_string()))
+        let inputs = DumpedInput::all(config, &rules, &labels);
+        let lines: serde_json::Result<Vec<String>> = inputs.iter().map(serde_json::to_string).collect();
+        lines.map_err(|error| ErrorResponse::internal(error.to_string()))
     });
     Ok(response::json(&lines.await?))
 }

@@ -1,4 +1,4 @@
-//! A load by clients that wait for each answer before they send the next request.
+//! A load by clients that wait for each response before they send the next request.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,6 @@ pub trait ClosedLoopClient: Send + 'static {
 pub struct Measured {
     /// Answers or events.
     count: u64,
-    /// CPU time of all members.
     cpu_s: f64,
     /// Time that each request took.
     seconds: Vec<f64>,

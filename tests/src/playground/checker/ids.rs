@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::{Mutex, PoisonError};
 
-/// Receives the IDs of all clients.
 #[derive(Debug, Default)]
 pub struct IdChecker {
     received: Mutex<ReceivedIds>,
@@ -22,7 +21,7 @@ struct ReceivedIds {
 }
 
 impl IdChecker {
-    /// Records the IDs of one answer. Returns how many of them were already given before.
+    /// Records the IDs of one response. Returns how many of them were already given before.
     pub fn given(&self, ids: RangeInclusive<u64>) -> u64 {
         let mut received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
         let (mut first, mut last) = ids.into_inner();
@@ -41,7 +40,6 @@ impl IdChecker {
         repeated
     }
 
-    /// Number of IDs so far.
     pub fn taken(&self) -> u64 {
         self.received.lock().unwrap_or_else(PoisonError::into_inner).taken
     }

@@ -27,8 +27,12 @@ pub fn command() -> Command {
                 "choose the stores of the affinity group of a table",
                 update,
             ))
-            .flag(Flag::text("leader", None, "ID of the store for the leaders"))
-            .flag(Flag::text("voters", None, "IDs of all stores for voters: 1,2,3")),
+            .flag(Flag::text("leader", None, "ID of the store that gets the leaders"))
+            .flag(Flag::text(
+                "voters",
+                None,
+                "IDs of all stores that get voters, such as 1,2,3",
+            )),
         ],
     )
 }
@@ -84,7 +88,7 @@ async fn update(session: Session, args: Args) -> Result<Answer, Failure> {
     shown(&put.show(Show::Body).with_error_prefix("Failed to update affinity group peers: "), &session).await
 }
 
-/// The answer with an indent of two spaces. A list of groups is shown without the name of the list.
+/// The response with an indent of two spaces. A list of groups is shown without the name of the list.
 async fn shown(request: &ApiRequest, session: &Session) -> Result<Answer, Failure> {
     let found = request.send(session).await?;
     let mut answer: Value =

@@ -10,10 +10,8 @@ use super::screen::Screen;
 use super::theme::{Theme, Tone};
 use crate::units;
 
-/// Shown for an unknown number.
 const UNKNOWN: &str = "?";
 
-/// Stores, in at most `lines` lines.
 pub fn stores(
     cluster_data: &ClusterData,
     screen: &Screen,
@@ -58,7 +56,6 @@ pub fn operators(
     table(&header, rows, &[32, 21, 8, 9, 200], screen.row, width, lines)
 }
 
-/// Members, in at most `lines` lines.
 pub fn members(
     cluster_data: &ClusterData,
     screen: &Screen,

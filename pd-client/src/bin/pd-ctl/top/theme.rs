@@ -3,7 +3,6 @@
 use api::{Liveness, NodeState, Severity};
 use ratatui::style::{Color, Modifier, Style};
 
-/// The capabilities of the terminal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Theme {
     pub colour: bool,
@@ -62,7 +61,6 @@ impl Theme {
         (if self.unicode { fine } else { plain }, tone)
     }
 
-    /// The shape and the tone of a store.
     pub fn store(self, node_state: NodeState, liveness: Liveness) -> (&'static str, Tone) {
         let (fine, plain, tone) = match (node_state, liveness) {
             (_, Liveness::Down) => ("✖", "x", Tone::AtRisk),

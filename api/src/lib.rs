@@ -20,7 +20,6 @@ mod loss;
 mod map;
 mod member;
 mod mute;
-pub mod number_text;
 mod operator;
 mod snapshot_file;
 mod stats;

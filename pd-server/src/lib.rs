@@ -1,7 +1,4 @@
 //! The placement driver: serves the gRPC services and the HTTP API of a member on its client port. The crates in the
 //! directories beside `src/` hold the parts, and ARCHITECTURE.md shows how they fit together.
 
-#[doc(hidden)]
-#[cfg(feature = "fuzz")]
-pub mod fuzz;
 pub mod server;

@@ -11,7 +11,7 @@ use crate::store::{store_limits, stores};
 use crate::v2::parameters::Parameters;
 
 /// Query strings of v1 and v2.
-pub fn http_query(data: &[u8]) {
+fn http_query(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let query = Query::parse(&text);
     for name in ["limit", "key", "format", ""] {
@@ -30,7 +30,7 @@ pub fn http_query(data: &[u8]) {
 }
 
 /// JSON bodies. The decoder must agree with `serde_json` on all that it accepts, and may also accept invalid Unicode.
-pub fn json_body(data: &[u8]) {
+fn json_body(data: &[u8]) {
     let read = json_body::parse::<Value>(data);
     match serde_json::from_slice::<Value>(data) {
         Ok(value) => assert_eq!(read.ok(), Some(value)),
@@ -39,7 +39,7 @@ pub fn json_body(data: &[u8]) {
 }
 
 /// Requests for operators and for pauses.
-pub fn operator_body(data: &[u8]) {
+fn operator_body(data: &[u8]) {
     let _ = checkers::read_delay(data);
     if let Ok(input) = serde_json::from_slice::<Map<String, Value>>(data) {
         let _ = operators::read(&input, true);
@@ -47,7 +47,7 @@ pub fn operator_body(data: &[u8]) {
 }
 
 /// Limits, weights and labels of stores, and the priority of a member.
-pub fn store_body(data: &[u8]) {
+fn store_body(data: &[u8]) {
     let _ = store_limits::read_limit(data);
     if let Ok((leader, region)) = store_limits::read_weights(data) {
         assert!(leader >= 0.0 && region >= 0.0, "{leader} {region}");
@@ -64,7 +64,7 @@ pub fn store_body(data: &[u8]) {
 }
 
 /// Parts of a path. Escaped bytes must come back unchanged, except for invalid UTF-8.
-pub fn path_part(data: &[u8]) {
+fn path_part(data: &[u8]) {
     let _ = parameters("/region/id/{id}/label/{key}", &String::from_utf8_lossy(data));
     let escaped: String = data.iter().map(|byte| format!("%{byte:02x}")).collect();
     assert_eq!(parameters("/label/{key}", &format!("/label/{escaped}")), [String::from_utf8_lossy(data)]);

@@ -74,7 +74,7 @@ async fn the_health_status_names_what_holds_garbage_collection_back() {
         }
     };
     ask(&mut pd, "br", 3_600, 10).await.unwrap();
-    reports("service br holds garbage collection back").await;
+    reports("service br is blocking garbage collection").await;
     let mut meta = MetaStorageClient::connect(server.url()).await.unwrap();
     meta.put(PutRequest { key: TXN_SAFE_POINT.into(), value: "junk".into(), ..Default::default() })
         .await

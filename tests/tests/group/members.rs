@@ -82,7 +82,7 @@ async fn members_come_and_go_under_load() -> Result<()> {
     let leads = leader(&cluster).await?;
     let healthy = if leads == second { "pd-1" } else { "pd-2" };
     for _ in 0..2 {
-        is_refused(&cluster, healthy, &["2 voting members are left", "pd-ctl member delete name pd-3"])
+        is_refused(&cluster, healthy, &["would leave 2 voting members", "pd-ctl member delete name pd-3"])
             .await?;
     }
     for _ in 0..2 {

@@ -193,8 +193,8 @@ async fn the_cluster_of_a_tikv_pd_is_taken_over() -> Result<()> {
     std::fs::write(old.join("db"), &database)?;
 
     let said = pd.refuses()?;
-    let advice = "start this one with an empty --data-dir and --take-over old";
-    ensure!(said.contains(advice) && said.contains("begins another cluster"), "{said}");
+    let advice = "start this member with an empty --data-dir and --take-over old";
+    ensure!(said.contains(advice) && said.contains("would create a new cluster"), "{said}");
     ensure!(std::fs::read_dir(pd.folder.path().join("old"))?.count() <= 2, "the folder was written to");
     *pd.arguments().last_mut().context("a folder")? = "new".into();
     pd.arguments().extend(["--take-over".into(), "old".into()]);
@@ -238,7 +238,7 @@ async fn a_member_alone_asks_only_about_a_clock_that_contradicts_its_files() -> 
     pd.stop()?;
     date(&pd.folder.path().join("data"), now + 3 * day)?;
     let said = pd.refuses()?;
-    ensure!(said.contains("ahead of what the wall clock shows") && said.contains("--accept-clock"), "{said}");
+    ensure!(said.contains("ahead of the wall clock") && said.contains("--accept-clock"), "{said}");
     pd.arguments().push("--accept-clock".into());
     pd.start().await?;
     pd.stop()?;

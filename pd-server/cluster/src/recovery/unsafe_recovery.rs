@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use api::number_text::duration;
+use input::number_text::duration;
 use parking_lot::Mutex;
 use pd_kv::term::Term;
 use pd_records::author::Author;

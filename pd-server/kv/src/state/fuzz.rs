@@ -5,7 +5,7 @@ use super::layout::{data_key, history_key, parse_data_key, parse_history_key};
 use crate::keys::{decode_be, decode_decimal, decode_hex, encode_be, encode_decimal, encode_hex};
 
 /// A command or result that can be decoded must survive encoding and decoding.
-pub fn state_command(data: &[u8]) {
+fn state_command(data: &[u8]) {
     if let Ok(command) = StateCommand::decode(data) {
         assert_eq!(StateCommand::decode(&command.encode()), Ok(command));
     }
@@ -15,7 +15,7 @@ pub fn state_command(data: &[u8]) {
 }
 
 /// A table key that can be parsed must encode to the same bytes.
-pub fn state_key(data: &[u8]) {
+fn state_key(data: &[u8]) {
     if let Some((key, position)) = parse_data_key(data) {
         assert_eq!(data_key(&key, position), data);
     }
@@ -25,7 +25,7 @@ pub fn state_key(data: &[u8]) {
 }
 
 /// Numbers in the replicated state. A number that was read must stay the same after it is written and read again.
-pub fn key_number(data: &[u8]) {
+fn key_number(data: &[u8]) {
     if let Ok(number) = decode_be(data) {
         assert_eq!(encode_be(number), data);
     }

@@ -120,7 +120,7 @@ async fn a_voter_without_its_log_does_not_vote_again() -> Result<()> {
     for _ in 0..2 {
         cluster.member(third).start()?;
         let words =
-            ["votes or has acknowledged entries", "pd-ctl member delete name pd-3", "empty --data-dir"];
+            ["has voted or acknowledged entries", "pd-ctl member delete name pd-3", "empty --data-dir"];
         ends(&mut cluster, third, 1, &words)?;
     }
     group_is(&cluster, &["pd-1", "pd-2", "pd-3"], &[]).await?;
@@ -176,13 +176,13 @@ async fn an_old_copy_of_a_data_folder_does_not_go_on() -> Result<()> {
         cluster.member(copied).start()?;
         if let Ok(status) = cluster.member(copied).process_mut().wait_end(END_TIMEOUT) {
             let log = cluster.members()[copied].process().log_text()?;
-            let is_reported = log.contains("its log does not hold them");
+            let is_reported = log.contains("missing from its log");
             ensure!(status.code() == Some(EXIT_NO_RESTART) && is_reported, "{status}: {log}");
             let advice = format!("pd-ctl member delete name {name}");
             ensure!(log.contains(&advice), "{log}");
             // After every restart, the member reports the same error and does not take part in the group.
             cluster.member(copied).start()?;
-            let words = ["its log does not hold them", &advice, "empty --data-dir and --join"];
+            let words = ["missing from its log", &advice, "empty --data-dir and --join"];
             ends(&mut cluster, copied, EXIT_NO_RESTART, &words)?;
             let record = std::fs::read_to_string(data.join("member.json"))?;
             ensure!(record.contains("\"entries_lost\": true"), "{record}");
@@ -231,7 +231,7 @@ async fn acknowledged_writes_survive_a_member_with_an_old_copy() -> Result<()> {
         cluster.member(leading).kill()?;
         cluster.member(third).start()?;
         cluster.member(copied).start()?;
-        ends(&mut cluster, copied, EXIT_NO_RESTART, &["its log does not hold them"])?;
+        ends(&mut cluster, copied, EXIT_NO_RESTART, &["missing from its log"])?;
         let alone = format!("{}/pd/api/v1/leader", cluster.members()[third].client_url());
         let (status, body) =
             eventually("the third answers", TIMEOUT, async || http::request(Method::GET, &alone).await)

@@ -45,7 +45,7 @@ async fn a_member_whose_folder_was_lost_returns_by_the_same_command_line() -> Re
     std::fs::remove_dir_all(cluster.members()[0].data())?;
     for _ in 0..2 {
         cluster.member(0).start()?;
-        ends(&mut cluster, 0, 1, &["its data folder was lost", "pd-ctl member delete name pd-1"])?;
+        ends(&mut cluster, 0, 1, &["its data directory was lost", "pd-ctl member delete name pd-1"])?;
     }
     let delete = async || {
         let url = format!("{}/pd/api/v1/members/name/pd-1", leader_url(&cluster).await?);
@@ -95,7 +95,7 @@ async fn a_lost_folder_that_reaches_nobody_begins_no_second_group() -> Result<()
     for place in [0, 1] {
         cluster.member(place).start()?;
     }
-    ends(&mut cluster, 2, 1, &["its data folder was lost", "pd-ctl member delete name pd-3"])?;
+    ends(&mut cluster, 2, 1, &["its data directory was lost", "pd-ctl member delete name pd-3"])?;
     group_is(&cluster, &["pd-1", "pd-2", "pd-3"], &[]).await?;
     cluster.passed()
 }

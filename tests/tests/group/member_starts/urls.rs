@@ -62,7 +62,7 @@ async fn a_member_with_a_wrong_url_is_named_and_does_not_lead() -> Result<()> {
             "taken" => ("--advertise-client-urls", client.replace("127.0.0.1", "localhost"), ALL[leads]),
             "old" => {
                 let old = format!("http://127.0.0.1:{}", ports::free()?);
-                ("--advertise-client-urls", old, "no member answers")
+                ("--advertise-client-urls", old, "no member responds")
             }
             _ => ("--advertise-peer-urls", peer, ALL[leads]),
         };

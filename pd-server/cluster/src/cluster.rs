@@ -190,7 +190,7 @@ impl Cluster {
     }
 
     /// Returns once the owner uses the configuration that was read last, or once the leader term is over.
-    pub async fn apply_configuration(&self) {
+    pub(crate) async fn apply_configuration(&self) {
         self.rules.follow_configuration().await;
         self.labels.follow_configuration().await;
         let (done, response) = oneshot::channel();

@@ -377,7 +377,7 @@ impl LeaderSessions {
 
     /// The ID of another cluster for which this leader has received requests while its own cluster was empty. This happens
     /// if an empty member is started at the URL of a lost group.
-    pub fn expected_cluster_id(&self) -> Option<u64> {
+    pub(crate) fn expected_cluster_id(&self) -> Option<u64> {
         let session = self.begun.borrow();
         Some(session.as_ref()?.expected_cluster_id.load(Relaxed)).filter(|id| *id != 0)
     }

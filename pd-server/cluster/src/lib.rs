@@ -31,8 +31,7 @@ pub use owner::forecast::ForecastError;
 pub use owner::load::{LoadView, QueueDepth};
 pub use owner::queries::{KnownStore, PlannerQueries};
 pub use owner::requests::{
-    AddOperatorCall, AskSplit, CallError, HEARTBEATS_PER_BATCH_MAX, HeartbeatBatch, ReplySender, Request,
-    StoreAnswer,
+    AskSplit, CallError, HEARTBEATS_PER_BATCH_MAX, HeartbeatBatch, Request, StoreAnswer,
 };
 pub use owner::streams::{Outbox, StoreMessage};
 pub use recovery::dr_auto_sync::DrStatus;
@@ -47,7 +46,7 @@ pub use regions::scan::{PAGES_PER_TURN, RegionFilter, RegionScan};
 pub use rules::affinity_groups::{GroupPhase, GroupState};
 pub use rules::labels::PresentLabels;
 pub use rules::placement::RuleChangeError;
-pub use stores::changes::StoreChange;
+
 pub use stores::labels::{LABELS_MAX, LabelChange};
 pub use stores::min_resolved::MinResolvedView;
 pub use stores::node_states::prepared_bytes;

@@ -41,7 +41,7 @@ pub fn peer(peer: &metapb::Peer) -> Peer {
     }
 }
 
-pub fn store_meta(meta: &metapb::Store) -> StoreMeta {
+pub(crate) fn store_meta(meta: &metapb::Store) -> StoreMeta {
     StoreMeta {
         id: StoreId(meta.id),
         node_state: match meta.node_state() {
@@ -58,7 +58,7 @@ pub fn store_meta(meta: &metapb::Store) -> StoreMeta {
     }
 }
 
-pub fn store_stats(stats: &StoreHeartbeat) -> StoreStats {
+pub(crate) fn store_stats(stats: &StoreHeartbeat) -> StoreStats {
     StoreStats {
         store: StoreId(stats.store_id),
         capacity_bytes: stats.capacity,
@@ -82,17 +82,17 @@ pub fn store_stats(stats: &StoreHeartbeat) -> StoreStats {
 }
 
 /// The scores of a store for its connections to other stores.
-pub fn network_scores(stats: &StoreHeartbeat) -> Vec<(StoreId, u64)> {
+pub(crate) fn network_scores(stats: &StoreHeartbeat) -> Vec<(StoreId, u64)> {
     stats.network_slow_scores.iter().map(|(store, score)| (StoreId(*store), *score)).collect()
 }
 
 /// The Regions whose replicas on the store have damaged data.
-pub fn damaged_regions(stats: &StoreHeartbeat) -> Vec<RegionId> {
+pub(crate) fn damaged_regions(stats: &StoreHeartbeat) -> Vec<RegionId> {
     stats.damaged_regions_id.iter().copied().map(RegionId).collect()
 }
 
 /// The traffic in a store heartbeat.
-pub fn store_traffic(stats: &StoreHeartbeat) -> StoreTraffic {
+pub(crate) fn store_traffic(stats: &StoreHeartbeat) -> StoreTraffic {
     let queries = queries(stats.query_stats.as_ref());
     let interval = stats.interval.as_ref();
     StoreTraffic {

@@ -25,7 +25,7 @@ pub const RESOURCE_GROUP_CONTROLLER: &[u8] = b"resource_group/controller";
 
 /// Start of the names of staged writes, below the root of a cluster. It sorts after the records that are staged, so a restore
 /// from a snapshot file does not give these a later revision than the commit of their change.
-pub const STAGED: &str = "staged/";
+pub(crate) const STAGED: &str = "staged/";
 
 /// The keys that are reserved for PD itself, in order. Each end is exclusive.
 const OWN: [Range<&[u8]>; 2] = [b"/pd/"..b"/pd0", b"resource_group/"..b"resource_group0"];
@@ -64,7 +64,7 @@ pub fn keyspace_min_start_ts(keyspace_id: u32) -> Bytes {
 }
 
 /// Whether a TiDB server holds its server ID with this key, in any keyspace.
-pub fn is_tidb_server_id(key: &[u8]) -> bool {
+pub(crate) fn is_tidb_server_id(key: &[u8]) -> bool {
     let directory = key.iter().rposition(|byte| *byte == b'/').map(|end| &key[..end]);
     directory.is_some_and(|directory| directory.ends_with(b"/tidb/server_id"))
 }
@@ -107,13 +107,13 @@ pub fn resource_group_of(key: &[u8]) -> Option<(Option<u32>, String)> {
 }
 
 /// True for records of current and removed members, in any cluster.
-pub fn is_about_members(key: &[u8]) -> bool {
+pub(crate) fn is_about_members(key: &[u8]) -> bool {
     path(key).is_some_and(|path| path.starts_with(b"member/") || path.starts_with(b"removed_member/"))
 }
 
 /// True for the replicated configuration, its record, limits of calls, and the users, in any cluster. Also true for the
 /// cluster ID, which is needed to find them.
-pub fn is_about_config(key: &[u8]) -> bool {
+pub(crate) fn is_about_config(key: &[u8]) -> bool {
     let known: [&[u8]; 4] = [b"config", b"config/record", b"service_middleware", b"users"];
     key == CLUSTER_ID || path(key).is_some_and(|path| known.contains(&path))
 }
@@ -284,7 +284,7 @@ impl Keys {
     }
 
     /// The ID in the path of a lease's record.
-    pub fn lease_id(&self, key: &[u8]) -> Option<i64> {
+    pub(crate) fn lease_id(&self, key: &[u8]) -> Option<i64> {
         let id = std::str::from_utf8(key.strip_prefix(self.leases().as_ref())?).ok()?;
         u64::from_str_radix(id, 16).ok().map(u64::cast_signed)
     }

@@ -339,7 +339,7 @@ mod tests {
         let mut larger = identity("pd2", 2);
         larger.initial.push("pd3".into());
         let text = check_handshake(&fresh, &larger).unwrap_err().to_string();
-        assert!(text.contains("initial-cluster pd1, pd2, pd3, this one with pd1, pd2"), "{text}");
+        assert!(text.contains("initial-cluster pd1, pd2, pd3, but this member with pd1, pd2"), "{text}");
 
         let (mut here, mut there) = (ours.clone(), agreed(identity("pd2", 2)));
         (here.cluster_id, there.cluster_id) = (10, 11);

@@ -209,7 +209,7 @@ mod tests {
             Ok(())
         );
         let text = survey(&[("http://a", 7, ""), ("http://b", 8, "")]).one_cluster().unwrap_err().to_string();
-        assert!(text.contains("http://a is of cluster 7, http://b is of cluster 8"), "{text}");
+        assert!(text.contains("http://a belongs to cluster 7, http://b belongs to cluster 8"), "{text}");
     }
 
     #[test]

@@ -418,7 +418,7 @@ impl MemberDirectory {
     }
 
     /// Saves an agreement durably.
-    pub fn agree(&self, members: Vec<AgreedMember>, started: bool) -> std::io::Result<()> {
+    pub(crate) fn agree(&self, members: Vec<AgreedMember>, started: bool) -> std::io::Result<()> {
         self.data_dir.agree(Agreement { members, started })?;
         self.refresh_addresses();
         Ok(())

@@ -10,7 +10,7 @@ use pd_kv::term::Term;
 use tokio::sync::Mutex;
 
 /// Number of IDs that are reserved at a time, as in tikv/pd.
-pub const WINDOW: u64 = 1_000;
+pub(crate) const WINDOW: u64 = 1_000;
 
 /// Number of attempts to reserve a window. An attempt fails if somebody else has moved the window, such as an
 /// administrator. More than one failure in a row would mean that two leaders write, which the terms rule out.

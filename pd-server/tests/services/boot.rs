@@ -296,7 +296,7 @@ async fn a_member_alone_names_its_dead_url_until_a_store_reaches_it() {
             if health.contains("MEMBER_WRONG_URL") == is_named {
                 return health;
             }
-            deadline.pause(&format!("{health}")).await;
+            deadline.pause(&health).await;
         }
     };
     let health = until_named(true).await;

@@ -1,5 +1,6 @@
 //! Tests etcd's JSON gateway. The expected statuses and bodies are those of tikv/pd 8.5.
 
+use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::kv_client::KvClient;

@@ -102,24 +102,25 @@ fn a_disk_that_hangs_delays_neither_health_status_nor_metrics() {
     runtime.unwrap().block_on(async {
         let (group, app, address) = member().await;
         let session = app.sessions.serve().await.unwrap();
-        let bootstrapped = async || get(&address, "/pd/api/v2/health").await.1["bootstrapped"].clone();
+        // The route runs on the dashboard's runtime, whose threads this test cannot occupy, so it asks the monitor directly.
+        let bootstrapped = async || app.health_monitor.health().await.bootstrapped;
         let on_disk = async || {
             let scraped = request(&address, "/metrics").await.1;
             assert!(scraped.contains("pd_tso_events"), "it still reports what is in memory: {scraped}");
             ["pd_cluster_id", "etcd_mvcc_db_total_size_in_bytes"].map(|name| scraped.contains(name))
         };
-        assert_eq!((bootstrapped().await, on_disk().await), (Value::Bool(false), [true; 2]));
+        assert_eq!((bootstrapped().await, on_disk().await), (Some(false), [true; 2]));
 
         let hung = hang_reads();
-        assert_eq!((bootstrapped().await, on_disk().await), (Value::Null, [false; 2]));
+        assert_eq!((bootstrapped().await, on_disk().await), (None, [false; 2]));
         drop(hung);
         let begun = async { while bootstrap(&session).await.is_err() {} };
         tokio::time::timeout(TIMEOUT, begun).await.unwrap();
-        let reported = async { while bootstrapped().await != Value::Bool(true) {} };
+        let reported = async { while bootstrapped().await != Some(true) {} };
         tokio::time::timeout(TIMEOUT, reported).await.unwrap();
 
         let hung = hang_reads();
-        assert_eq!(bootstrapped().await, Value::Bool(true), "once it was, it stays so");
+        assert_eq!(bootstrapped().await, Some(true), "once it was, it stays so");
         assert_eq!(on_disk().await, [false; 2]);
         drop(hung);
         group.stop().await;

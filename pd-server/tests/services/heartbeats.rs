@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 
-use crate::boot::{first_store, store};
+use crate::boot::{empty_store, first_store, store};
 use crate::ports;
 use crate::server::{Deadline, PdConnection, Server, TIMEOUT};
 

@@ -59,7 +59,7 @@ async fn ask(server: &Server, method: &str, path: &str, body: Value) -> (u16, Va
 #[tokio::test]
 async fn a_new_keyspace_gets_regions_of_its_own() {
     let server = Server::start();
-    let mut pd = server.bootstrap().await;
+    let pd = server.bootstrap().await;
     let mut keyspaces = KeyspaceClient::connect(server.url()).await.unwrap();
     let header = pd.header();
     let watch = wire::WatchKeyspacesRequest { header: header.clone() };

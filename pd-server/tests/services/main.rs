@@ -32,7 +32,7 @@ mod scatter;
 mod schedulers;
 mod server;
 mod skewed_group;
-mod take_over;
+mod takeover;
 mod time_limits;
 mod timestamps;
 mod tools;

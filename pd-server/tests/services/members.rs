@@ -541,7 +541,8 @@ async fn a_refusal_leaves_only_from_a_leader() {
     leader(std::slice::from_ref(&pd)).await;
     let sessions = LeaderSessions::start(Arc::clone(&pd), Arc::default(), CancellationToken::new());
     let session = sessions.serve().await.unwrap();
-    let calls = ConfirmedSessions::new(&sessions, &pd_front::RequestContext::for_test(&pd.limits));
+    let context = pd_front::RequestContext::for_test(&pd.limits);
+    let calls = ConfirmedSessions::new(&sessions, &context);
     // This call has read the state before leadership is lost, and responds after that.
     let late = calls.of_etcd().respond(|session| async move {
         session.ended().await;

@@ -73,7 +73,9 @@ async fn a_range_is_not_replicated_while_a_region_crosses_its_rules_or_is_unknow
     left.region_epoch.as_mut().unwrap().version += 1;
     heartbeats.send(&left).await;
     for range in ["startKey=63&endKey=64", "startKey=63&endKey="] {
-        wait_for(&server, &format!("regions/replicated?{range}"), |state| state == "INPROGRESS").await;
+        server
+            .wait_for(&format!("/pd/api/v1/regions/replicated?{range}"), |state| state == "INPROGRESS")
+            .await;
     }
 
     // The encoded form of the key `bb`.

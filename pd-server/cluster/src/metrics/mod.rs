@@ -87,7 +87,7 @@ impl Metrics {
     }
 
     /// A leader's term is over. Its operators and heartbeat streams ended with it.
-    pub fn session_over(&self) {
+    pub(crate) fn session_over(&self) {
         self.operators.forget_running();
         self.heartbeat_streams.set(0);
     }

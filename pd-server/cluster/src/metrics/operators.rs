@@ -73,7 +73,7 @@ impl Operators {
     }
 
     /// This member leads no longer, so its operators ended.
-    pub fn forget_running(&self) {
+    pub(crate) fn forget_running(&self) {
         self.running.lock().clear();
     }
 

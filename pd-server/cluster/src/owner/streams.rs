@@ -53,7 +53,7 @@ impl Outbox {
     }
 
     /// Sends a message if there is space. The owner uses this, because it never waits.
-    pub fn offer(&self, message: StoreMessage) -> SendResult {
+    pub(crate) fn offer(&self, message: StoreMessage) -> SendResult {
         match self.sender.try_send(message) {
             Ok(()) => SendResult::Ok,
             Err(TrySendError::Full(_)) => SendResult::Full,

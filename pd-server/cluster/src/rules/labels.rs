@@ -283,7 +283,7 @@ impl Cluster {
     }
 
     /// Gives the keys of each keyspace their label rule. Call it after a keyspace was created or removed.
-    pub async fn follow_keyspaces(&self) {
+    pub(crate) async fn follow_keyspaces(&self) {
         self.labels.follow_keyspaces().await;
     }
 

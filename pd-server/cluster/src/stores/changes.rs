@@ -155,7 +155,7 @@ pub struct WrittenChange {
 impl WrittenChange {
     /// Responds to the caller. Call it once everybody can see the change.
     pub fn reply_to_requester(self) {
-        response(self.by, Ok(()));
+        respond(self.by, Ok(()));
     }
 
     /// The author of the change.
@@ -213,7 +213,7 @@ impl StoreChanges {
             | StoreChange::BackUp(_, by)
             | StoreChange::Relabel { by, .. }
             | StoreChange::Weigh { by, .. }
-            | StoreChange::Purge(_, by) => response(Some(by), Err(CallError::Busy(WAITING_MAX))),
+            | StoreChange::Purge(_, by) => respond(Some(by), Err(CallError::Busy(WAITING_MAX))),
             StoreChange::SetTombstone(_) | StoreChange::Serve(_) | StoreChange::Heartbeat(_) => {}
         }
     }
@@ -252,8 +252,8 @@ impl StoreChanges {
             let (decided, by) = decide(store_change, records, too_few_without);
             match decided {
                 Ok(Some(change)) => return Some(DecidedChange { change, by }),
-                Ok(None) => response(by, Ok(())),
-                Err(refusal) => response(by, Err(refusal.into())),
+                Ok(None) => respond(by, Ok(())),
+                Err(refusal) => respond(by, Err(refusal.into())),
             }
         }
         None
@@ -298,7 +298,7 @@ impl StoreChanges {
                 {
                     records.tombstone_failed(id, now_ns, error.to_string());
                 }
-                response(decided.by, Err(error.into()));
+                respond(decided.by, Err(error.into()));
                 None
             }
         }
@@ -370,7 +370,7 @@ impl Cluster {
 }
 
 /// Responds to the caller. It is no error if nobody waits any longer.
-fn response(caller: Option<Requester>, response: Result<(), CallError>) {
+fn respond(caller: Option<Requester>, response: Result<(), CallError>) {
     if let Some(caller) = caller {
         let _ = caller.reply.send(response);
     }

@@ -82,7 +82,7 @@ impl StoreRecord {
     ///
     /// The stored time of a live store's last heartbeat can be minutes old, and BR would skip the store as dead. So a new
     /// leader omits such a time until the store has had the chance to send a heartbeat. BR accepts a store without one.
-    pub fn meta_for_clients(&self, leading_for: Duration, now_ns: i64) -> metapb::Store {
+    pub(crate) fn meta_for_clients(&self, leading_for: Duration, now_ns: i64) -> metapb::Store {
         let silence_max = Duration::from_millis(scheduler::DISCONNECTED_MS);
         let age = Duration::from_nanos(now_ns.abs_diff(self.meta.last_heartbeat));
         let may_be_outdated = (silence_max..HEARTBEAT_PERSIST_INTERVAL + 2 * silence_max).contains(&age);

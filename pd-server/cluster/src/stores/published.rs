@@ -27,13 +27,13 @@ impl Stores {
     }
 
     /// The highest version of all stores that are not removed.
-    pub fn newest_version(&self) -> Option<Version> {
+    pub(crate) fn newest_version(&self) -> Option<Version> {
         let present = self.table.values().map(|record| &record.meta).filter(|meta| self.has(meta.id));
         present.filter_map(|meta| version::parse(&meta.version).ok()).max()
     }
 
     /// True if a store of TiFlash exists and is not removed.
-    pub fn has_tiflash(&self) -> bool {
+    pub(crate) fn has_tiflash(&self) -> bool {
         let mut present = self.table.values().map(|record| &record.meta).filter(|meta| self.has(meta.id));
         present.any(|meta| labels::is_tiflash(&meta.labels))
     }

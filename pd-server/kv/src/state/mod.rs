@@ -52,7 +52,7 @@ pub use writer::{Writer, run_to_completion};
 use crate::redaction::user_data;
 
 /// Most events per call of [`Watch::next`], unless a single revision has more.
-pub const WATCH_EVENTS_MAX: usize = 1_000;
+pub(crate) const WATCH_EVENTS_MAX: usize = 1_000;
 
 /// Most bytes of keys and values per call of [`Watch::next`], unless a single revision has more. One value may have
 /// [`TXN_BYTES_MAX`] bytes, and a batch stays in memory until its reader has taken it.

@@ -262,7 +262,7 @@ impl StateView {
     }
 
     /// Whether a lease can take one more key without exceeding `bytes_max` bytes of keys.
-    pub fn can_attach(&self, lease: u64, key: &Bytes, bytes_max: usize) -> bool {
+    pub(crate) fn can_attach(&self, lease: u64, key: &Bytes, bytes_max: usize) -> bool {
         self.shared.tables.load().attachments.can_take(lease, key, bytes_max)
     }
 

@@ -38,10 +38,10 @@ use crate::{Member, MemberId, Members, Membership};
 pub const HOLD_MAX: Duration = Duration::from_secs(1);
 
 /// A member names its leader without waiting if it has received a heartbeat within this time.
-pub const HEARTBEAT_FRESH: Duration = Duration::from_millis(150);
+pub(crate) const HEARTBEAT_FRESH: Duration = Duration::from_millis(150);
 
 /// Longest time for which a member waits for a leader that it can name.
-pub const NAME_LEADER_WAIT: Duration = Duration::from_millis(800);
+pub(crate) const NAME_LEADER_WAIT: Duration = Duration::from_millis(800);
 
 /// Interval at which waiting calls check the lease and the age of the last heartbeat. Nothing wakes them when these
 /// change.

@@ -31,7 +31,7 @@ use tracing::info;
 use crate::keyspaces::{self, KeyspaceError, KeyspaceState};
 
 /// The garbage collector of TiDB, as a service.
-pub const GC_WORKER: &str = "gc_worker";
+pub(crate) const GC_WORKER: &str = "gc_worker";
 /// A backup service whose safe point counts for all keyspaces.
 const NATIVE_BR: &str = "native_br";
 

@@ -105,7 +105,7 @@ impl GcScope {
     }
 
     /// The GC safe point, or 0 if it was never set.
-    pub fn read_gc(self, kv: &Kv, keys: &Keys) -> Result<u64, GcError> {
+    pub(crate) fn read_gc(self, kv: &Kv, keys: &Keys) -> Result<u64, GcError> {
         let key = match self {
             Self::Unified => keys.gc_safe_point(),
             Self::Keyspace(id) => keys.keyspace_gc_safe_point(id),

@@ -11,7 +11,8 @@ use bytes::Bytes;
 pub use changes::{KEYSPACES_MAX, KeyspaceRef, Keyspaces};
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{KeyRange, Kv, KvError};
-pub use record::{KEYSPACE_ID_MAX, Keyspace, KeyspaceState};
+pub(crate) use record::KEYSPACE_ID_MAX;
+pub use record::{Keyspace, KeyspaceState};
 
 /// The keyspace that always exists. It has the ID 0.
 pub const DEFAULT_KEYSPACE: &str = "DEFAULT";

@@ -42,7 +42,7 @@ pub enum KeyspaceState {
 
 impl Keyspace {
     /// True if the keyspace has a garbage collector and safe points of its own.
-    pub fn collects_own_garbage(&self) -> bool {
+    pub(crate) fn collects_own_garbage(&self) -> bool {
         self.config.get(GC_MANAGEMENT).is_some_and(|by| by == GC_BY_ITSELF)
     }
 

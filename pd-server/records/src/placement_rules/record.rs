@@ -112,7 +112,7 @@ impl RuleRecord {
 
     /// True if the user wrote the same rule. The version and the time of creation do not count.
     #[must_use]
-    pub fn is_same_rule(&self, other: &RuleRecord) -> bool {
+    pub(crate) fn is_same_rule(&self, other: &RuleRecord) -> bool {
         let counted =
             RuleRecord { version: self.version, create_timestamp: self.create_timestamp, ..other.clone() };
         *self == counted
@@ -225,7 +225,7 @@ impl GroupRecord {
     }
 
     #[must_use]
-    pub fn to_group(&self) -> RuleGroup {
+    pub(crate) fn to_group(&self) -> RuleGroup {
         RuleGroup { id: self.id.clone(), index: self.index, is_override: self.is_override }
     }
 }

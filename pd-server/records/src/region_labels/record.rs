@@ -150,7 +150,7 @@ impl LabelRuleRecord {
 
     /// When the first label ends, in ms since 1970. `None` if no label has a time limit.
     #[must_use]
-    pub fn first_end_ms(&self) -> Option<u64> {
+    pub(crate) fn first_end_ms(&self) -> Option<u64> {
         self.labels.iter().filter_map(|label| label.end_ms().ok().flatten()).min()
     }
 

@@ -69,7 +69,7 @@ impl TokenBucket {
     }
 
     /// Changes the limits. If the clients owe tokens, their debts were made under the old limits and are forgiven.
-    pub fn set_limits(&mut self, limits: TokenLimits, now: BootTime) {
+    pub(crate) fn set_limits(&mut self, limits: TokenLimits, now: BootTime) {
         self.adjust_limits(limits, now);
         if self.tokens() <= 0.0 {
             self.spare = 0.0;
@@ -80,7 +80,7 @@ impl TokenBucket {
     }
 
     /// Changes the limits and keeps the debts, for limits that change all the time.
-    pub fn adjust_limits(&mut self, limits: TokenLimits, now: BootTime) {
+    pub(crate) fn adjust_limits(&mut self, limits: TokenLimits, now: BootTime) {
         self.refill(now);
         self.limits = limits.with_rate();
     }
@@ -107,7 +107,7 @@ impl TokenBucket {
     }
 
     /// Takes tokens back that a client was granted, but may not spend.
-    pub fn take_back(&mut self, client: u64, tokens: f64) {
+    pub(crate) fn take_back(&mut self, client: u64, tokens: f64) {
         if let Some(share) = self.clients.get_mut(&client) {
             share.tokens += tokens;
         }

@@ -1,5 +1,7 @@
 //! Tests a takeover that is interrupted while it copies the records of tikv/pd.
 
+use std::io::Read;
+
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{Op, Txn};
 

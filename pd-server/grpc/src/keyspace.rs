@@ -1,88 +1,58 @@
-//! Keyspaces: read, watch and change their state. Only the leader answers, and calls are not forwarded.
+//! `keyspacepb.Keyspace`. Only the leader serves these calls, and as in tikv/pd, followers never forward them.
 
 use std::future::ready;
 use std::sync::Arc;
 
 use futures::{StreamExt, stream};
 use pd_cluster::LeaderSession;
+use pd_front::Policy;
 use pd_kv::state::{EventKind, KeyRange, KvError, Revision, WatchBatch};
-use pd_member::rpcs;
 use pd_records::keyspaces::{KEYSPACES_MAX, KeyspaceError, KeyspaceRef};
 use prost::Message;
-use proto::keyspacepb::keyspace_server::Keyspace as KeyspaceRpcs;
-use proto::keyspacepb::{self as wire};
+use proto::methods::keyspace as method;
 use proto::pdpb::ErrorType;
+use proto::{RequestWithHeader, keyspacepb as wire};
+use tonic::Request;
 use tonic::codegen::BoxStream;
-use tonic::{Request, Response, Status};
 use tracing::warn;
 
-use super::confirmed_sessions::ConfirmedSessions;
-use super::header::{self, CallRefusal, CallResult, RequestWithHeader};
-use super::watches::{self, WatchAnswer};
+use crate::dispatch::call::Call;
+use crate::dispatch::header::{self, PdError, PdResult};
+use crate::dispatch::rpcs::{RpcResult, Rpcs};
+use crate::dispatch::words::{Changes, Local, Never, Normal, Operate, Read};
+use crate::watches::{self, WatchMessage};
 
-pub struct KeyspaceService {
-    pub sessions: ConfirmedSessions,
-}
-
-rpcs! { impl KeyspaceRpcs for KeyspaceService;
-    async fn load_keyspace(
-        &self,
-        request: Request<wire::LoadKeyspaceRequest>,
-    ) -> Result<Response<wire::LoadKeyspaceResponse>, Status> {
-        self.sessions.lead(request, load).await
-    }
-
-    async fn load_keyspace_by_id(
-        &self,
-        request: Request<wire::LoadKeyspaceByIdRequest>,
-    ) -> Result<Response<wire::LoadKeyspaceResponse>, Status> {
-        self.sessions.lead(request, load_by_id).await
-    }
-
-    async fn get_all_keyspaces(
-        &self,
-        request: Request<wire::GetAllKeyspacesRequest>,
-    ) -> Result<Response<wire::GetAllKeyspacesResponse>, Status> {
-        self.sessions.lead(request, get_all).await
-    }
-
-    async fn update_keyspace_state(
-        &self,
-        request: Request<wire::UpdateKeyspaceStateRequest>,
-    ) -> Result<Response<wire::UpdateKeyspaceStateResponse>, Status> {
-        self.sessions.lead(request, update_state).await
-    }
-
-    async fn watch_keyspaces(
-        &self,
-        request: Request<wire::WatchKeyspacesRequest>,
-    ) -> Result<Response<BoxStream<wire::WatchKeyspacesResponse>>, Status> {
-        self.sessions.open(|session| watch(session, request.into_inner())).await
-    }
+pub fn register(rpcs: &mut Rpcs) {
+    rpcs.on_leader(method::LoadKeyspace, Policy::new(Read, Local, Never, Normal), load);
+    rpcs.on_leader(method::LoadKeyspaceByID, Policy::new(Read, Local, Never, Normal), load_by_id);
+    rpcs.on_leader(method::GetAllKeyspaces, Policy::new(Read, Local, Never, Normal), get_all);
+    rpcs.on_leader(method::UpdateKeyspaceState, Policy::new(Operate, Local, Changes, Normal), update_state);
+    rpcs.server_stream(method::WatchKeyspaces, Policy::new(Read, Local, Never, Normal), watch);
 }
 
 /// The first message has all keyspaces, and later ones those that have changed.
 async fn watch(
-    session: Arc<LeaderSession>,
-    request: wire::WatchKeyspacesRequest,
-) -> Result<Response<BoxStream<wire::WatchKeyspacesResponse>>, Status> {
-    session.check_cluster_id(request.cluster_id())?;
+    call: Call,
+    request: Request<wire::WatchKeyspacesRequest>,
+) -> RpcResult<BoxStream<wire::WatchKeyspacesResponse>> {
+    let session = call.leader().open_stream().await?;
+    session.check_cluster_id(request.get_ref().cluster_id()).map_err(header::wrong_cluster)?;
     // The list can be newer than this revision. The watch then repeats changes that the list already has.
     let seen = session.kv().revision();
-    let found = session.keyspaces().list(0, KEYSPACES_MAX).await.map_err(CallRefusal::from);
+    let found = session.keyspaces().list(0, KEYSPACES_MAX).await.map_err(PdError::from);
     let found = session.confirm(found).await?.into_inner()?;
     let keyspaces = found.into_iter().map(wire::KeyspaceMeta::from).collect();
     let header = Some(header::header(session.cluster_id));
     let first = wire::WatchKeyspacesResponse { header, keyspaces };
     let range = KeyRange::prefix(session.keys.keyspace_metas());
-    let changes = watches::open(session, range, Some(Revision(seen.0 + 1)), false)?;
+    let changes = watches::open(call, session, range, Some(Revision(seen.0 + 1)), false)?;
     Ok(changes.map(|changes| -> BoxStream<_> { Box::pin(stream::once(ready(Ok(first))).chain(changes)) }))
 }
 
 async fn load(
     session: Arc<LeaderSession>,
     request: wire::LoadKeyspaceRequest,
-) -> CallResult<wire::LoadKeyspaceResponse> {
+) -> PdResult<wire::LoadKeyspaceResponse> {
     let found = session.keyspaces().find(KeyspaceRef::Name(request.name)).await?;
     Ok(wire::LoadKeyspaceResponse { header: None, keyspace: Some(found.into()) })
 }
@@ -90,7 +60,7 @@ async fn load(
 async fn load_by_id(
     session: Arc<LeaderSession>,
     request: wire::LoadKeyspaceByIdRequest,
-) -> CallResult<wire::LoadKeyspaceResponse> {
+) -> PdResult<wire::LoadKeyspaceResponse> {
     use wire::load_keyspace_by_id_request::Keyspace::{Id, KeyspaceIdentity};
     let id = match request.keyspace {
         Some(Id(id)) => id,
@@ -104,7 +74,7 @@ async fn load_by_id(
 async fn get_all(
     session: Arc<LeaderSession>,
     request: wire::GetAllKeyspacesRequest,
-) -> CallResult<wire::GetAllKeyspacesResponse> {
+) -> PdResult<wire::GetAllKeyspacesResponse> {
     use wire::get_all_keyspaces_request::StartKeyspace::{StartId, StartKeyspaceIdentity};
     let start = match request.start_keyspace {
         Some(StartId(id)) => id,
@@ -120,7 +90,7 @@ async fn get_all(
 async fn update_state(
     session: Arc<LeaderSession>,
     request: wire::UpdateKeyspaceStateRequest,
-) -> CallResult<wire::UpdateKeyspaceStateResponse> {
+) -> PdResult<wire::UpdateKeyspaceStateResponse> {
     use wire::update_keyspace_state_request::Keyspace::{Id, KeyspaceIdentity};
     let id = match request.keyspace {
         Some(Id(id)) => id,
@@ -128,12 +98,12 @@ async fn update_state(
         None => 0,
     };
     let to = wire::KeyspaceState::try_from(request.state)
-        .map_err(|_| CallRefusal::unknown(format!("state: {} is no state of a keyspace", request.state)))?;
+        .map_err(|_| PdError::unknown(format!("state: {} is not a keyspace state", request.state)))?;
     let moved = session.move_keyspace(KeyspaceRef::Id(id), to.into()).await?;
     Ok(wire::UpdateKeyspaceStateResponse { header: None, keyspace: Some(moved.into()) })
 }
 
-impl WatchAnswer for wire::WatchKeyspacesResponse {
+impl WatchMessage for wire::WatchKeyspacesResponse {
     fn events(session: &LeaderSession, batch: WatchBatch) -> Option<Self> {
         let put = batch.events.into_iter().filter(|event| matches!(event.kind, EventKind::Put));
         let decode = |record: bytes::Bytes| {
@@ -146,12 +116,12 @@ impl WatchAnswer for wire::WatchKeyspacesResponse {
     }
 
     fn compacted(session: &LeaderSession, error: &KvError, _: Revision) -> Self {
-        let header = header::refused(session.cluster_id, ErrorType::DataCompacted, error.to_string());
+        let header = header::with_error(session.cluster_id, ErrorType::DataCompacted, error.to_string());
         Self { header: Some(header), ..Self::default() }
     }
 }
 
-impl From<KeyspaceError> for CallRefusal {
+impl From<KeyspaceError> for PdError {
     fn from(error: KeyspaceError) -> Self {
         match error {
             KeyspaceError::NotFound => Self::Header(ErrorType::EntryNotFound, error.to_string()),

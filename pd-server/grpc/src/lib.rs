@@ -1,53 +1,36 @@
-//! The gRPC handlers. They decode a request, call the owner of the data, and encode the answer. They hold no locks and
-//! have no logic of their own.
+//! The gRPC services on the client port. A handler decodes its request, calls the owner of the data, and encodes the
+//! response.
+//!
+//! Each file of handlers begins with a function `register`, which gives every call its policy. A call that is not
+//! registered is not served, so none can lack a policy. `policies.tsv` lists them all, and `dispatch` takes a request to
+//! its handler.
 
-mod access;
-mod audit;
-mod backlog;
-mod bootstrap;
-mod buckets;
-mod call;
-mod call_counts;
-mod confirmed_sessions;
-mod conversions;
 mod diagnostics;
+mod dispatch;
 mod etcd;
-mod forward;
-mod gc_states;
-mod global_config;
-pub mod header;
-mod incomplete_messages;
+mod health;
 mod keyspace;
-mod long_answer;
-mod members;
 mod meta_storage;
 mod pd;
-mod poll_on_wake;
 mod ranges;
-mod recovery;
-mod region_heartbeat;
-mod region_queries;
-mod regions;
-mod replication_mode;
 mod resource_manager;
-mod safe_points;
-mod scatter;
-mod served;
-mod services;
-mod small_writes;
-mod splits;
-mod stores;
-pub mod system_info;
-mod text;
-mod timestamps;
-mod tso;
 mod tso_groups;
-mod unread;
 mod watches;
 
-pub use access::refuse;
-pub use call::Calls;
-pub use confirmed_sessions::ConfirmedSessions;
-pub use header::CallRefusal;
-pub use served::{SERVED, is_call, no_call, not_started, too_many_requests};
-pub use services::Services;
+pub use dispatch::confirmed_sessions::ConfirmedSessions;
+pub use dispatch::header::PdError;
+use dispatch::rpcs::Rpcs;
+pub use dispatch::{api, api_before_start};
+
+fn rpcs() -> Rpcs {
+    let mut rpcs = Rpcs::default();
+    diagnostics::register(&mut rpcs);
+    etcd::register(&mut rpcs);
+    health::register(&mut rpcs);
+    keyspace::register(&mut rpcs);
+    meta_storage::register(&mut rpcs);
+    pd::register(&mut rpcs);
+    resource_manager::register(&mut rpcs);
+    tso_groups::register(&mut rpcs);
+    rpcs
+}

@@ -1,125 +1,115 @@
-//! `MetaStorage`, through which stores and clients read, write and watch replicated keys. Only the leader answers, and
-//! the cluster ID is not checked. PD's own records can be read and watched here, but not written. A wrong byte in them
-//! could stop timestamps or make IDs repeat.
+//! `MetaStorage`, through which stores and clients read, write and watch replicated keys. The cluster ID is not checked.
+//! PD's own records can be read and watched here but not written, because a wrong byte in them could stop
+//! timestamps or make IDs repeat.
 
-use std::future::ready;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use pd_cluster::LeaderSession;
+use pd_front::Policy;
 use pd_kv::etcd::{Operation, Put, Transaction, TransactionError};
 use pd_kv::state::{Event, EventKind, KeyRange, KeyValue, KvError, OpResult, Revision, WatchBatch};
-use pd_member::rpcs;
-use proto::meta_storagepb::meta_storage_server::MetaStorage;
-use proto::meta_storagepb::{self as wire};
+use proto::meta_storagepb as wire;
+use proto::methods::metastorage as method;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use super::confirmed_sessions::ConfirmedSessions;
-use super::header::CallRefusal;
-use super::ranges::{self, CarriesKeys, RangeQuery, Ranges, ReadError};
-use super::watches::{self, WatchAnswer};
+use crate::dispatch::call::Call;
+use crate::dispatch::header::PdError;
+use crate::dispatch::rpcs::{RpcResult, Rpcs};
+use crate::dispatch::words::{KeyChanges, NamedLeader, Never, Normal, Operate, Read};
+use crate::ranges::{self, CarriesKeys, RangeQuery, ReadError, signed};
+use crate::watches::{self, WatchMessage};
 
-pub struct MetaStorageService {
-    pub sessions: ConfirmedSessions,
-    pub ranges: Ranges,
+#[rustfmt::skip]
+pub fn register(rpcs: &mut Rpcs) {
+    rpcs.unary(method::Get, Policy::new(Read, NamedLeader, Never, Normal).of_meta_storage(), get);
+    rpcs.unary(method::Put, Policy::new(Operate, NamedLeader, KeyChanges, Normal).of_meta_storage(), put);
+    rpcs.unary(method::Delete, Policy::new(Operate, NamedLeader, KeyChanges, Normal).of_meta_storage(), delete);
+    rpcs.server_stream(method::Watch, Policy::new(Read, NamedLeader, Never, Normal).of_meta_storage(), watch);
 }
 
-rpcs! { impl MetaStorage for MetaStorageService;
-    async fn get(&self, request: Request<wire::GetRequest>) -> Result<Response<wire::GetResponse>, Status> {
-        self.sessions.answer(|session| get(session, &self.ranges, request.into_inner())).await
-    }
-
-    async fn put(&self, request: Request<wire::PutRequest>) -> Result<Response<wire::PutResponse>, Status> {
-        self.sessions.answer(|session| put(session, request.into_inner())).await
-    }
-
-    async fn delete(
-        &self,
-        request: Request<wire::DeleteRequest>,
-    ) -> Result<Response<wire::DeleteResponse>, Status> {
-        self.sessions.answer(|session| delete(session, request.into_inner())).await
-    }
-
-    async fn watch(
-        &self,
-        request: Request<wire::WatchRequest>,
-    ) -> Result<Response<BoxStream<wire::WatchResponse>>, Status> {
-        let asked = request.into_inner();
-        let (range, from) = (range(asked.key, asked.range_end)?, ranges::revision(asked.start_revision));
-        self.sessions.open(|session| ready(watches::open(session, range, from, asked.prev_kv))).await
-    }
+async fn watch(
+    call: Call,
+    request: Request<wire::WatchRequest>,
+) -> RpcResult<BoxStream<wire::WatchResponse>> {
+    let asked = request.into_inner();
+    let (range, from) = (range(asked.key, asked.range_end)?, ranges::revision(asked.start_revision));
+    let session = call.leader().open_stream().await?;
+    watches::open(call, session, range, from, asked.prev_kv)
 }
 
-async fn get(
-    session: Arc<LeaderSession>,
-    ranges: &Ranges,
-    asked: wire::GetRequest,
-) -> Result<Response<wire::GetResponse>, Status> {
-    let wanted = RangeQuery {
-        range: range(asked.key, asked.range_end)?,
-        limit: ranges::limit(asked.limit),
-        revision: ranges::revision(asked.revision),
-        keys_only: false,
-    };
-    match session.during(ranges.read::<wire::GetResponse>(wanted)).await? {
-        Ok(found) => {
-            let head = wire::GetResponse {
-                header: Some(header_at(&session, found.revision)),
-                kvs: Vec::new(),
-                count: signed(found.count),
-                more: found.more,
-            };
-            found.answer(head)
+async fn get(call: Call, request: Request<wire::GetRequest>) -> RpcResult<wire::GetResponse> {
+    let (call, asked) = (&call, request.into_inner());
+    let work = |session: Arc<LeaderSession>| async move {
+        let wanted = RangeQuery {
+            range: range(asked.key, asked.range_end)?,
+            limit: ranges::limit(asked.limit),
+            revision: ranges::revision(asked.revision),
+            keys_only: false,
+        };
+        match session.during(ranges::read::<wire::GetResponse>(call, wanted)).await? {
+            Ok(found) => {
+                let head = wire::GetResponse {
+                    header: Some(header_at(&session, found.revision)),
+                    kvs: Vec::new(),
+                    count: signed(found.count),
+                    more: found.more,
+                };
+                found.into_response(head)
+            }
+            Err(ReadError::Rejected(status)) => Err(status),
+            Err(ReadError::State(error @ KvError::Compacted { .. })) => {
+                let header = Some(compacted(&session, &error));
+                Ok(Response::new(wire::GetResponse { header, ..Default::default() }))
+            }
+            Err(ReadError::State(error)) => Err(Status::unknown(error.to_string())),
         }
-        Err(ReadError::Refused(status)) => Err(status),
-        Err(ReadError::State(error @ KvError::Compacted { .. })) => {
-            let header = Some(compacted(&session, &error));
-            Ok(Response::new(wire::GetResponse { header, ..Default::default() }))
-        }
-        Err(ReadError::State(error)) => Err(Status::unknown(error.to_string())),
-    }
+    };
+    call.leader().respond(work).await
 }
 
-async fn put(
-    session: Arc<LeaderSession>,
-    asked: wire::PutRequest,
-) -> Result<Response<wire::PutResponse>, Status> {
-    let put = Put {
-        key: asked.key,
-        value: Some(asked.value),
-        lease: Some(asked.lease.cast_unsigned()),
-        prev_kv: asked.prev_kv,
+async fn put(call: Call, request: Request<wire::PutRequest>) -> RpcResult<wire::PutResponse> {
+    let asked = request.into_inner();
+    let work = |session: Arc<LeaderSession>| async move {
+        let put = Put {
+            key: asked.key,
+            value: Some(asked.value),
+            lease: Some(asked.lease.cast_unsigned()),
+            prev_kv: asked.prev_kv,
+        };
+        let (revision, result) = write(&session, Operation::Put(put)).await?;
+        let previous = match result {
+            Some(OpResult::Put { previous }) => previous,
+            Some(OpResult::Delete { .. } | OpResult::Range(_)) | None => None,
+        };
+        let header = Some(header_at(&session, revision));
+        Ok(Response::new(wire::PutResponse { header, prev_kv: previous.map(plain) }))
     };
-    let (revision, result) = write(&session, Operation::Put(put)).await?;
-    let previous = match result {
-        Some(OpResult::Put { previous }) => previous,
-        Some(OpResult::Delete { .. } | OpResult::Range(_)) | None => None,
-    };
-    let header = Some(header_at(&session, revision));
-    Ok(Response::new(wire::PutResponse { header, prev_kv: previous.map(plain) }))
+    call.leader().respond(work).await
 }
 
 /// Deletes exactly one key. The end of a range is ignored.
-async fn delete(
-    session: Arc<LeaderSession>,
-    asked: wire::DeleteRequest,
-) -> Result<Response<wire::DeleteResponse>, Status> {
-    if asked.key.is_empty() {
-        return Err(Status::invalid_argument("key is not provided"));
-    }
-    let delete = Operation::Delete { range: KeyRange::single(asked.key), prev_kv: asked.prev_kv };
-    let (revision, result) = write(&session, delete).await?;
-    let previous = match result {
-        Some(OpResult::Delete { previous, .. }) => previous,
-        Some(OpResult::Put { .. } | OpResult::Range(_)) | None => Vec::new(),
+async fn delete(call: Call, request: Request<wire::DeleteRequest>) -> RpcResult<wire::DeleteResponse> {
+    let asked = request.into_inner();
+    let work = |session: Arc<LeaderSession>| async move {
+        if asked.key.is_empty() {
+            return Err(Status::invalid_argument("key is not provided"));
+        }
+        let delete = Operation::Delete { range: KeyRange::single(asked.key), prev_kv: asked.prev_kv };
+        let (revision, result) = write(&session, delete).await?;
+        let previous = match result {
+            Some(OpResult::Delete { previous, .. }) => previous,
+            Some(OpResult::Put { .. } | OpResult::Range(_)) | None => Vec::new(),
+        };
+        Ok(Response::new(wire::DeleteResponse {
+            header: Some(header_at(&session, revision)),
+            // tikv/pd does not set it. Clients know that and count the returned keys.
+            deleted: 0,
+            prev_kvs: previous.into_iter().map(plain).collect(),
+        }))
     };
-    Ok(Response::new(wire::DeleteResponse {
-        header: Some(header_at(&session, revision)),
-        // tikv/pd does not set it. Clients know that and count the returned keys.
-        deleted: 0,
-        prev_kvs: previous.into_iter().map(plain).collect(),
-    }))
+    call.leader().respond(work).await
 }
 
 impl CarriesKeys for wire::GetResponse {
@@ -128,7 +118,7 @@ impl CarriesKeys for wire::GetResponse {
     }
 }
 
-impl WatchAnswer for wire::WatchResponse {
+impl WatchMessage for wire::WatchResponse {
     fn events(session: &LeaderSession, batch: WatchBatch) -> Option<Self> {
         let event = |event: Event| wire::Event {
             r#type: match event.kind {
@@ -160,10 +150,7 @@ async fn write(
     let text = |error: &TransactionError| error.to_string();
     match session.etcd.txn(Transaction::of(vec![operation])).await {
         Ok(mut done) => Ok((done.revision, done.take_last())),
-        Err(TransactionError::State(error)) => match CallRefusal::from(error) {
-            CallRefusal::Status(status) => Err(status),
-            CallRefusal::Header(_, text) => Err(Status::unknown(text)),
-        },
+        Err(TransactionError::State(error)) => Err(PdError::from(error).into()),
         Err(error @ TransactionError::OwnRecord(_)) => Err(Status::permission_denied(text(&error))),
         Err(error @ TransactionError::LeaseNotFound) => Err(Status::not_found(text(&error))),
         Err(error @ TransactionError::LeaseIsFull) => Err(Status::resource_exhausted(text(&error))),
@@ -203,8 +190,4 @@ fn full(kv: KeyValue) -> wire::KeyValue {
         key: kv.key,
         value: kv.value,
     }
-}
-
-fn signed(number: u64) -> i64 {
-    i64::try_from(number).unwrap_or(i64::MAX)
 }

@@ -1,112 +1,113 @@
-//! `ResourceManager`: clients read and change resource groups, and ask for tokens. Only the leader answers, and the
-//! cluster ID is not checked.
+//! `ResourceManager`: clients read and change resource groups, and ask for tokens. The cluster ID is not checked.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use pd_cluster::LeaderSession;
-use pd_cluster::metrics::Metrics;
-use pd_member::rpcs;
+use pd_front::Policy;
 use pd_records::resource_control::{GroupError, GroupId, GroupView, Work, keyspace_id};
+use proto::methods::resourcemanager as method;
+use proto::resource_manager as wire;
 use proto::resource_manager::keyspace_id_value::Keyspace;
-use proto::resource_manager::resource_manager_server::ResourceManager;
 use proto::resource_manager::token_bucket_request::Request as Needed;
-use proto::resource_manager::{self as wire};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::confirmed_sessions::ConfirmedSessions;
-use super::header::CallRefusal;
+use crate::dispatch::call::Call;
+use crate::dispatch::header::PdError;
+use crate::dispatch::rpcs::{RpcResult, Rpcs};
+use crate::dispatch::words::{Changes, NamedLeader, Never, Normal, Operate, Read};
 
-/// Most groups in one request for tokens. A client asks for the groups that its users work in.
+/// Maximum number of groups in one request for tokens. A client asks for the groups that its users work in.
 const REQUESTS_MAX: usize = 10_000;
-/// Most kinds of tokens that are requested for one group. There is only one kind, the request unit.
+/// Maximum number of kinds of tokens that are requested for one group. There is only one kind, the request unit.
 const KINDS_MAX: usize = 16;
-/// The answer to a change.
+/// The response to a change.
 const DONE: &str = "Success!";
 
-pub struct ResourceManagerService {
-    pub sessions: ConfirmedSessions,
-    pub metrics: Arc<Metrics>,
+#[rustfmt::skip]
+pub fn register(rpcs: &mut Rpcs) {
+    rpcs.unary(method::ListResourceGroups, Policy::new(Read, NamedLeader, Never, Normal), list_resource_groups);
+    rpcs.unary(method::GetResourceGroup, Policy::new(Read, NamedLeader, Never, Normal), get_resource_group);
+    rpcs.unary(method::AddResourceGroup, Policy::new(Operate, NamedLeader, Changes, Normal), add_resource_group);
+    rpcs.unary(method::ModifyResourceGroup, Policy::new(Operate, NamedLeader, Changes, Normal), modify_resource_group);
+    rpcs.unary(method::DeleteResourceGroup, Policy::new(Operate, NamedLeader, Changes, Normal), delete_resource_group);
+    rpcs.bidi_stream(method::AcquireTokenBuckets, Policy::new(Operate, NamedLeader, Changes, Normal), acquire_token_buckets);
 }
 
-type ResourceResult<T> = Result<Response<T>, Status>;
+async fn list_resource_groups(
+    call: Call,
+    request: Request<wire::ListResourceGroupsRequest>,
+) -> RpcResult<wire::ListResourceGroupsResponse> {
+    let asked = request.into_inner();
+    let list = |session: Arc<LeaderSession>| async move {
+        let groups = session.resource_groups.list(keyspace_id(asked.keyspace_id)).await.map_err(status)?;
+        let groups = groups.into_iter().map(|group| shown(group, asked.with_ru_stats)).collect();
+        Ok(Response::new(wire::ListResourceGroupsResponse { error: None, groups }))
+    };
+    call.leader().respond(list).await
+}
 
-rpcs! { impl ResourceManager for ResourceManagerService;
-    async fn list_resource_groups(
-        &self,
-        request: Request<wire::ListResourceGroupsRequest>,
-    ) -> ResourceResult<wire::ListResourceGroupsResponse> {
-        let asked = request.into_inner();
-        let list = |session: Arc<LeaderSession>| async move {
-            let groups = session.resource_groups.list(keyspace_id(asked.keyspace_id)).await?;
-            let groups = groups.into_iter().map(|group| shown(group, asked.with_ru_stats)).collect();
-            Ok(Response::new(wire::ListResourceGroupsResponse { error: None, groups }))
-        };
-        self.sessions.answer(list).await
-    }
+async fn get_resource_group(
+    call: Call,
+    request: Request<wire::GetResourceGroupRequest>,
+) -> RpcResult<wire::GetResourceGroupResponse> {
+    let asked = request.into_inner();
+    let id = GroupId { keyspace_id: keyspace_id(asked.keyspace_id), name: asked.resource_group_name };
+    let get = |session: Arc<LeaderSession>| async move {
+        let group = Some(shown(session.resource_groups.get(&id).await.map_err(status)?, asked.with_ru_stats));
+        Ok(Response::new(wire::GetResourceGroupResponse { error: None, group }))
+    };
+    call.leader().respond(get).await
+}
 
-    async fn get_resource_group(
-        &self,
-        request: Request<wire::GetResourceGroupRequest>,
-    ) -> ResourceResult<wire::GetResourceGroupResponse> {
-        let asked = request.into_inner();
-        let id = GroupId { keyspace_id: keyspace_id(asked.keyspace_id), name: asked.resource_group_name };
-        let get = |session: Arc<LeaderSession>| async move {
-            let group = Some(shown(session.resource_groups.get(&id).await?, asked.with_ru_stats));
-            Ok(Response::new(wire::GetResourceGroupResponse { error: None, group }))
-        };
-        self.sessions.answer(get).await
-    }
+async fn add_resource_group(
+    call: Call,
+    request: Request<wire::PutResourceGroupRequest>,
+) -> RpcResult<wire::PutResourceGroupResponse> {
+    let group = request.into_inner().group.unwrap_or_default();
+    let add = |session: Arc<LeaderSession>| async move {
+        session.resource_groups.add(group).await.map_err(status)?;
+        Ok(put_response())
+    };
+    call.leader().respond(add).await
+}
 
-    async fn add_resource_group(
-        &self,
-        request: Request<wire::PutResourceGroupRequest>,
-    ) -> ResourceResult<wire::PutResourceGroupResponse> {
-        let group = request.into_inner().group.unwrap_or_default();
-        let add = |session: Arc<LeaderSession>| async move {
-            session.resource_groups.add(group).await?;
-            Ok(put_response())
-        };
-        self.sessions.answer(add).await
-    }
+async fn modify_resource_group(
+    call: Call,
+    request: Request<wire::PutResourceGroupRequest>,
+) -> RpcResult<wire::PutResourceGroupResponse> {
+    let group = request.into_inner().group.unwrap_or_default();
+    let modify = |session: Arc<LeaderSession>| async move {
+        session.resource_groups.modify(group).await.map_err(status)?;
+        Ok(put_response())
+    };
+    call.leader().respond(modify).await
+}
 
-    async fn modify_resource_group(
-        &self,
-        request: Request<wire::PutResourceGroupRequest>,
-    ) -> ResourceResult<wire::PutResourceGroupResponse> {
-        let group = request.into_inner().group.unwrap_or_default();
-        let modify = |session: Arc<LeaderSession>| async move {
-            session.resource_groups.modify(group).await?;
-            Ok(put_response())
-        };
-        self.sessions.answer(modify).await
-    }
+async fn delete_resource_group(
+    call: Call,
+    request: Request<wire::DeleteResourceGroupRequest>,
+) -> RpcResult<wire::DeleteResourceGroupResponse> {
+    let asked = request.into_inner();
+    let id = GroupId { keyspace_id: keyspace_id(asked.keyspace_id), name: asked.resource_group_name };
+    let delete = |session: Arc<LeaderSession>| async move {
+        session.resource_groups.delete(&id).await.map_err(status)?;
+        Ok(Response::new(wire::DeleteResourceGroupResponse { error: None, body: DONE.to_owned() }))
+    };
+    call.leader().respond(delete).await
+}
 
-    async fn delete_resource_group(
-        &self,
-        request: Request<wire::DeleteResourceGroupRequest>,
-    ) -> ResourceResult<wire::DeleteResourceGroupResponse> {
-        let asked = request.into_inner();
-        let id = GroupId { keyspace_id: keyspace_id(asked.keyspace_id), name: asked.resource_group_name };
-        let delete = |session: Arc<LeaderSession>| async move {
-            session.resource_groups.delete(&id).await?;
-            Ok(Response::new(wire::DeleteResourceGroupResponse { error: None, body: DONE.to_owned() }))
-        };
-        self.sessions.answer(delete).await
-    }
-
-    async fn acquire_token_buckets(
-        &self,
-        request: Request<Streaming<wire::TokenBucketsRequest>>,
-    ) -> ResourceResult<BoxStream<wire::TokenBucketsResponse>> {
-        let metrics = Arc::clone(&self.metrics);
-        let grant = move |session, request: wire::TokenBucketsRequest| {
-            metrics.token_requests.inc_by(request.requests.len() as u64);
-            grant(session, request)
-        };
-        self.sessions.answer_each(request.into_inner(), grant).await
-    }
+async fn acquire_token_buckets(
+    call: Call,
+    request: Request<Streaming<wire::TokenBucketsRequest>>,
+) -> RpcResult<BoxStream<wire::TokenBucketsResponse>> {
+    let metrics = Arc::clone(&call.services().metrics);
+    let grant = move |session, request: wire::TokenBucketsRequest| {
+        metrics.token_requests.inc_by(request.requests.len() as u64);
+        grant(session, request)
+    };
+    call.leader().respond_to_each(request.into_inner(), grant).await
 }
 
 fn put_response() -> Response<wire::PutResourceGroupResponse> {
@@ -114,7 +115,7 @@ fn put_response() -> Response<wire::PutResourceGroupResponse> {
 }
 
 /// Grants tokens for each group of a request, and counts what the client has spent. Unknown groups are left out of the
-/// answer.
+/// response.
 async fn grant(
     session: Arc<LeaderSession>,
     request: wire::TokenBucketsRequest,
@@ -175,11 +176,9 @@ fn shown(group: GroupView, with_stats: bool) -> wire::ResourceGroup {
     wire::ResourceGroup { ru_stats, ..group.settings }
 }
 
-impl From<GroupError> for Status {
-    fn from(error: GroupError) -> Self {
-        match error {
-            GroupError::State(error) => CallRefusal::from(error).into(),
-            error => Self::unknown(error.to_string()),
-        }
+fn status(error: GroupError) -> Status {
+    match error {
+        GroupError::State(error) => PdError::from(error).into(),
+        error => Status::unknown(error.to_string()),
     }
 }

@@ -3,77 +3,67 @@
 use std::sync::Arc;
 
 use pd_cluster::LeaderSession;
-use pd_member::rpcs;
+use pd_front::Policy;
 use pd_records::tso::TimestampReply;
-use proto::tsopb::tso_server::Tso;
-use proto::tsopb::{self as wire};
-use tonic::codegen::BoxStream;
-use tonic::{Request, Response, Status, Streaming};
+use proto::methods::tso as method;
+use proto::tsopb as wire;
+use tonic::{Request, Response, Status};
 
-use super::confirmed_sessions::ConfirmedSessions;
-use super::tso::{self, TsoMessages, failure, wire_timestamp};
+use crate::dispatch::call::Call;
+use crate::dispatch::header;
+use crate::dispatch::rpcs::{RpcResult, Rpcs};
+use crate::dispatch::words::{NamedLeader, Never, Normal, Read, Timestamp};
+use crate::pd::tso::{self, TsoMessages, failure, wire_timestamp};
 
 /// The group of all keyspaces.
 const GROUP: u32 = 0;
 
-pub struct TsoService {
-    pub sessions: ConfirmedSessions,
-}
-
-rpcs! { impl Tso for TsoService;
-    async fn tso(
-        &self,
-        request: Request<Streaming<wire::TsoRequest>>,
-    ) -> Result<Response<BoxStream<wire::TsoResponse>>, Status> {
-        tso::serve::<GroupMessages>(&self.sessions, request).await
-    }
-
-    async fn find_group_by_keyspace_id(
-        &self,
-        request: Request<wire::FindGroupByKeyspaceIdRequest>,
-    ) -> Result<Response<wire::FindGroupByKeyspaceIdResponse>, Status> {
-        self.sessions.answer(|session| find_group(session, request.into_inner())).await
-    }
-
-    async fn get_min_ts(
-        &self,
-        request: Request<wire::GetMinTsRequest>,
-    ) -> Result<Response<wire::GetMinTsResponse>, Status> {
-        self.sessions.answer(|session| get_min_ts(session, request.into_inner())).await
-    }
+#[rustfmt::skip]
+pub fn register(rpcs: &mut Rpcs) {
+    rpcs.bidi_stream(method::Tso, Policy::new(Read, NamedLeader, Never, Timestamp), tso::serve::<GroupMessages>);
+    rpcs.unary(method::FindGroupByKeyspaceID, Policy::new(Read, NamedLeader, Never, Normal), find_group);
+    rpcs.unary(method::GetMinTS, Policy::new(Read, NamedLeader, Never, Timestamp), get_min_ts);
 }
 
 async fn find_group(
-    session: Arc<LeaderSession>,
-    request: wire::FindGroupByKeyspaceIdRequest,
-) -> Result<Response<wire::FindGroupByKeyspaceIdResponse>, Status> {
-    check(&session, request.header.as_ref())?;
-    let leader = session.members().own().id;
-    let members = session.members().list();
-    let members = members.iter().filter_map(|member| {
-        let address = member.client_urls.first()?.clone();
-        Some(wire::KeyspaceGroupMember { address, is_primary: member.id == leader })
-    });
-    let group = wire::KeyspaceGroup { id: GROUP, members: members.collect(), ..Default::default() };
-    Ok(Response::new(wire::FindGroupByKeyspaceIdResponse {
-        header: Some(answer_header(session.cluster_id)),
-        keyspace_group: Some(group),
-        mod_revision: 0,
-    }))
+    call: Call,
+    request: Request<wire::FindGroupByKeyspaceIdRequest>,
+) -> RpcResult<wire::FindGroupByKeyspaceIdResponse> {
+    let request = request.into_inner();
+    let work = |session: Arc<LeaderSession>| async move {
+        check(&session, request.header.as_ref())?;
+        let leader = session.members().own().id;
+        let members = session.members().list();
+        let members = members.iter().filter_map(|member| {
+            let address = member.client_urls.first()?.clone();
+            Some(wire::KeyspaceGroupMember { address, is_primary: member.id == leader })
+        });
+        let group = wire::KeyspaceGroup { id: GROUP, members: members.collect(), ..Default::default() };
+        Ok(Response::new(wire::FindGroupByKeyspaceIdResponse {
+            header: Some(response_header(session.cluster_id)),
+            keyspace_group: Some(group),
+            mod_revision: 0,
+        }))
+    };
+    call.leader().respond(work).await
 }
 
 async fn get_min_ts(
-    session: Arc<LeaderSession>,
-    request: wire::GetMinTsRequest,
-) -> Result<Response<wire::GetMinTsResponse>, Status> {
-    check(&session, request.header.as_ref())?;
-    let reply = session.tso().request(1).await.map_err(|error| failure(&error))?;
-    Ok(Response::new(wire::GetMinTsResponse {
-        header: Some(answer_header(session.cluster_id)),
-        timestamp: Some(wire_timestamp(&reply)),
-        keyspace_groups_serving: 1,
-        keyspace_groups_total: 1,
-    }))
+    call: Call,
+    request: Request<wire::GetMinTsRequest>,
+) -> RpcResult<wire::GetMinTsResponse> {
+    let request = request.into_inner();
+    let work = |session: Arc<LeaderSession>| async move {
+        check(&session, request.header.as_ref())?;
+        let reply = session.tso().request(1).await.map_err(|error| failure(&error))?;
+        Ok(Response::new(wire::GetMinTsResponse {
+            header: Some(response_header(session.cluster_id)),
+            timestamp: Some(wire_timestamp(&reply)),
+            keyspace_groups_serving: 1,
+            keyspace_groups_total: 1,
+        }))
+    };
+    call.leader().respond(work).await
 }
 
 struct GroupMessages;
@@ -87,9 +77,9 @@ impl TsoMessages for GroupMessages {
         Ok(request.count)
     }
 
-    fn answer(cluster_id: u64, reply: &TimestampReply) -> wire::TsoResponse {
+    fn response(cluster_id: u64, reply: &TimestampReply) -> wire::TsoResponse {
         wire::TsoResponse {
-            header: Some(answer_header(cluster_id)),
+            header: Some(response_header(cluster_id)),
             count: reply.count,
             timestamp: Some(wire_timestamp(reply)),
         }
@@ -98,7 +88,7 @@ impl TsoMessages for GroupMessages {
 
 /// Checks that a request is for this cluster, and for the only group.
 fn check(session: &LeaderSession, asked: Option<&wire::RequestHeader>) -> Result<(), Status> {
-    session.check_cluster_id(asked.map_or(0, |header| header.cluster_id))?;
+    session.check_cluster_id(asked.map_or(0, |header| header.cluster_id)).map_err(header::wrong_cluster)?;
     match asked.map_or(GROUP, |header| header.keyspace_group_id) {
         GROUP => Ok(()),
         other => {
@@ -107,6 +97,6 @@ fn check(session: &LeaderSession, asked: Option<&wire::RequestHeader>) -> Result
     }
 }
 
-fn answer_header(cluster_id: u64) -> wire::ResponseHeader {
+fn response_header(cluster_id: u64) -> wire::ResponseHeader {
     wire::ResponseHeader { cluster_id, keyspace_group_id: GROUP, ..Default::default() }
 }

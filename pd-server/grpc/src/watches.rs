@@ -5,19 +5,21 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream;
 use pd_cluster::LeaderSession;
+use pd_front::ResponseGuards;
 use pd_kv::state::{Event, KeyRange, KvError, Revision, WATCH_BYTES_MAX, Watch, WatchBatch};
-use pd_limits::{AnswerMemory, BudgetPart, Memory};
+use pd_limits::{Memory, Permit};
 use tokio::sync::OwnedSemaphorePermit;
+use tonic::Status;
 use tonic::codegen::BoxStream;
-use tonic::{Response, Status};
 
-use super::access::{check_read, confirm_caller};
-use super::call::Call;
-use super::header;
-use super::unread::UNREAD;
+use crate::dispatch::access::{check_read, confirm_caller};
+use crate::dispatch::call::Call;
+use crate::dispatch::header;
+use crate::dispatch::response_memory::guarded_stream;
+use crate::dispatch::rpcs::RpcResult;
 
 /// A message that a service sends on its watches.
-pub trait WatchAnswer: Sized + Send + 'static {
+pub trait WatchMessage: Sized + Send + 'static {
     /// The message for the events of one or more revisions. `None` if the service does not report them.
     fn events(session: &LeaderSession, batch: WatchBatch) -> Option<Self>;
 
@@ -30,53 +32,51 @@ pub trait WatchAnswer: Sized + Send + 'static {
 ///
 /// # Errors
 /// `RESOURCE_EXHAUSTED` if too many watches are open.
-pub fn open<A: WatchAnswer>(
+pub fn open<A: WatchMessage>(
+    call: Call,
     session: Arc<LeaderSession>,
     range: KeyRange,
     from: Option<Revision>,
     prev_kv: bool,
-) -> Result<Response<BoxStream<A>>, Status> {
-    let place = place(&Call::current(), &range)?;
-    let memory = AnswerMemory::default();
+) -> RpcResult<BoxStream<A>> {
+    let permit = admit(&call, &range)?;
+    let memory = ResponseGuards::default();
     let state = match session.kv().watch(range, from) {
         Ok(watch) => {
-            let reader = EventReader::new(Call::current(), memory.clone());
+            let reader = EventReader::new(call, memory.clone());
             let watch = watch.with_prev_kv(prev_kv);
-            Watching::Events { open: Box::new(WatchReader { watch, reader, _place: place }), session }
+            Watching::Events { open: Box::new(WatchReader { watch, reader, _permit: permit }), session }
         }
         Err(error) => Watching::Failed { error, session },
     };
-    let mut response: Response<BoxStream<A>> = Response::new(Box::pin(stream::unfold(state, Watching::next)));
-    response.extensions_mut().insert(memory);
-    Ok(response)
+    Ok(guarded_stream(stream::unfold(state, Watching::next), memory))
 }
 
-/// A place for a watch, in total and among those of the client's address.
-pub struct WatchPlace {
-    _in_total: BudgetPart,
-    _of_address: Option<OwnedSemaphorePermit>,
+/// A permit for a watch, in total and among those of the client's address.
+pub struct WatchPermit {
+    _in_total: Permit,
+    _of_address: OwnedSemaphorePermit,
 }
 
-/// Checks that the sender of `call` may read a range, and takes a place for a watch, which it occupies as long as it is
-/// open. One with long keys takes a place for each KiB, because the keys stay in memory.
+/// Checks that the sender of `call` may read a range, and takes a permit for a watch, which it holds as long as it is
+/// open. One with long keys takes a permit for each KiB, because the keys stay in memory.
 ///
 /// # Errors
 /// `PERMISSION_DENIED`, or `RESOURCE_EXHAUSTED` if too many watches are open.
-pub fn place(call: &Call, range: &KeyRange) -> Result<WatchPlace, Status> {
+pub fn admit(call: &Call, range: &KeyRange) -> Result<WatchPermit, Status> {
     check_read(call, range)?;
     let key_bytes = range.start.len() + range.end.as_ref().map_or(0, Bytes::len);
-    let places = 1 + key_bytes / 1_024;
+    let permits = 1 + key_bytes / 1_024;
     let full = |max: usize, whose: &str| {
         Status::resource_exhausted(format!(
-            "{max} watches{whose} are open already: end some of them, then ask again"
+            "{max} watches{whose} are already open: cancel some of them, then try again"
         ))
     };
-    let of_address = call.client().map(|client| {
-        let taken = client.take_watches(places);
-        taken.ok_or_else(|| full(pd_limits::WATCHES_PER_ADDRESS_MAX, " of this client address"))
-    });
-    let in_total = pd_limits::WATCHES.try_take(places).map_err(|over| full(over.max, over.whose()))?;
-    Ok(WatchPlace { _in_total: in_total, _of_address: of_address.transpose()? })
+    let of_address = call.connection().client.take_watches(permits);
+    let of_address =
+        of_address.ok_or_else(|| full(pd_limits::WATCHES_PER_ADDRESS_MAX, " of this client address"));
+    let in_total = call.limits().watches.try_take(permits).map_err(|over| full(over.max, over.whose()))?;
+    Ok(WatchPermit { _in_total: in_total, _of_address: of_address? })
 }
 
 /// Events, and the memory that is reserved for them.
@@ -85,8 +85,7 @@ pub type ReadEvents = (WatchBatch, Memory);
 /// Reads events for one call, when there is memory for them.
 pub struct EventReader {
     call: Call,
-    /// The memory of the answers.
-    memory: AnswerMemory,
+    memory: ResponseGuards,
 }
 
 /// The state of a watch's stream.
@@ -100,7 +99,7 @@ enum Watching {
 struct WatchReader {
     watch: Watch,
     reader: EventReader,
-    _place: WatchPlace,
+    _permit: WatchPermit,
 }
 
 impl WatchReader {
@@ -122,7 +121,7 @@ impl WatchReader {
 }
 
 impl EventReader {
-    pub fn new(call: Call, memory: AnswerMemory) -> Self {
+    pub fn new(call: Call, memory: ResponseGuards) -> Self {
         Self { call, memory }
     }
 
@@ -133,7 +132,7 @@ impl EventReader {
     /// Reads the next events of a watch that is ready. `next_revision_bytes` is the size of the next revision.
     ///
     /// # Errors
-    /// `RESOURCE_EXHAUSTED` if there is no memory in time, because clients do not read their answers. `UNAVAILABLE` if the
+    /// `RESOURCE_EXHAUSTED` if there is no memory in time, because clients do not read their responses. `UNAVAILABLE` if the
     /// permissions of the client have changed. Clients then open the watch again, and are checked again.
     pub async fn read(
         &self,
@@ -142,7 +141,7 @@ impl EventReader {
     ) -> Result<Result<Option<ReadEvents>, KvError>, Status> {
         let memory = self.reserve(next_revision_bytes).await.map_err(|full| {
             let from = watch.next_revision().0;
-            Status::resource_exhausted(format!("{}; this watch goes on at revision {from}", full.message()))
+            Status::resource_exhausted(format!("{}; resume this watch at revision {from}", full.message()))
         })?;
         let batch = watch.read_batch(memory.bytes()).await;
         confirm_caller(&self.call).await?;
@@ -161,12 +160,12 @@ impl EventReader {
     /// Reserves memory for the largest batch, or at least for the next revision.
     async fn reserve(&self, next_revision_bytes: usize) -> Result<Memory, Status> {
         let most = WATCH_BYTES_MAX.max(next_revision_bytes);
-        UNREAD.reserve_up_to(&self.call, most, async { Ok(next_revision_bytes) }).await
+        self.call.memory().reserve_up_to(most, async { Ok(next_revision_bytes) }).await
     }
 }
 
 impl Watching {
-    async fn next<A: WatchAnswer>(mut self) -> Option<(Result<A, Status>, Self)> {
+    async fn next<A: WatchMessage>(mut self) -> Option<(Result<A, Status>, Self)> {
         loop {
             match self {
                 Self::Events { mut open, session } => {
@@ -176,9 +175,9 @@ impl Watching {
                     };
                     match next {
                         Ok(Ok((batch, memory))) => match A::events(&session, batch) {
-                            Some(answer) => {
+                            Some(response) => {
                                 open.reader.keep(memory);
-                                return Some((Ok(answer), Self::Events { open, session }));
+                                return Some((Ok(response), Self::Events { open, session }));
                             }
                             None => self = Self::Events { open, session },
                         },
@@ -194,7 +193,7 @@ impl Watching {
     }
 }
 
-fn failed<A: WatchAnswer>(error: &KvError, session: &LeaderSession) -> (Result<A, Status>, Watching) {
+fn failed<A: WatchMessage>(error: &KvError, session: &LeaderSession) -> (Result<A, Status>, Watching) {
     let status = Status::unknown(error.to_string());
     match error {
         KvError::Compacted { compacted, .. } => {

@@ -1,177 +1,142 @@
-//! `v3electionpb.Election`: elections among clients. The one at the head of the queue is elected, as long as its lease
-//! lasts. Only PD's leader answers.
+//! `v3lockpb.Lock` and `v3electionpb.Election`. Both put their clients into a [`Queue`], whose head holds the lock or is
+//! elected for as long as its lease lasts.
 
-use std::collections::VecDeque;
-use std::future::ready;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::stream;
 use pd_cluster::LeaderSession;
-use pd_kv::state::{EventKind, KeyRange, KeyValue, Revision, Watch};
-use pd_member::rpcs;
-use proto::v3electionpb::election_server::Election;
+use pd_kv::etcd::{Operation, Queue, QueueEntry, Transaction};
+use pd_kv::state::{KeyRange, Revision};
+use proto::methods::{election as method, lock as lock_method};
 use proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
+use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use super::queue::{self, QueuePlace};
-use super::{errors, header_of, range};
-use crate::access::{check_read, confirm_caller};
-use crate::call::Call;
-use crate::confirmed_sessions::ConfirmedSessions;
+use super::{errors, header_of, newest_header, policy, range};
+use crate::dispatch::access::{check_read, confirm_caller};
+use crate::dispatch::call::Call;
+use crate::dispatch::rpcs::{RpcResult, Rpcs};
+use crate::dispatch::words::{KeyChanges, Leader, Never, Normal, Operate, Read};
+use crate::ranges::signed;
 
-/// Most bytes of proclaimed values that an observer has in memory, unless one is larger.
-const OBSERVED_BYTES_MAX: usize = 64 << 10;
+pub fn register(rpcs: &mut Rpcs) {
+    rpcs.unary(lock_method::Lock, policy(Operate, Leader, KeyChanges, Normal), lock);
+    rpcs.unary(lock_method::Unlock, policy(Operate, Leader, KeyChanges, Normal), unlock);
+    rpcs.unary(method::Campaign, policy(Operate, Leader, KeyChanges, Normal), campaign);
+    rpcs.unary(method::Proclaim, policy(Operate, Leader, KeyChanges, Normal), proclaim);
+    rpcs.unary(method::Leader, policy(Read, Leader, Never, Normal), leader);
+    rpcs.server_stream(method::Observe, policy(Read, Leader, Never, Normal), observe);
+    rpcs.unary(method::Resign, policy(Operate, Leader, KeyChanges, Normal), resign);
+}
 
-pub struct ElectionService(pub ConfirmedSessions);
+async fn lock(call: Call, request: Request<LockRequest>) -> RpcResult<LockResponse> {
+    let (call, request) = (&call, request.into_inner());
+    let lock = |session: Arc<LeaderSession>| async move {
+        let entry = reach_head(call, &session, &request.name, request.lease, Bytes::new()).await?;
+        Ok(Response::new(LockResponse { header: newest_header(&session), key: entry.key }))
+    };
+    call.etcd_leader().respond(lock).await
+}
 
-/// The place that a client names.
-fn place(leader: Option<LeaderKey>) -> Result<QueuePlace, Status> {
+async fn unlock(call: Call, request: Request<UnlockRequest>) -> RpcResult<UnlockResponse> {
+    let key = request.into_inner().key;
+    if key.is_empty() {
+        return Err(errors::empty_key());
+    }
+    let delete = Operation::Delete { range: KeyRange::single(key), prev_kv: false };
+    let unlock = |session: Arc<LeaderSession>| async move {
+        let done = session.etcd.txn(Transaction::of(vec![delete])).await.map_err(errors::of_txn)?;
+        Ok(Response::new(UnlockResponse { header: header_of(&session, done.revision) }))
+    };
+    call.etcd_leader().respond(unlock).await
+}
+
+/// Returns once the client is elected.
+async fn campaign(call: Call, request: Request<CampaignRequest>) -> RpcResult<CampaignResponse> {
+    let (call, CampaignRequest { name, lease, value }) = (&call, request.into_inner());
+    let campaign = |session: Arc<LeaderSession>| async move {
+        let QueueEntry { key, lease, revision } = reach_head(call, &session, &name, lease, value).await?;
+        let leader = Some(LeaderKey { name, key, rev: signed(revision.0), lease });
+        Ok(Response::new(CampaignResponse { header: newest_header(&session), leader }))
+    };
+    call.etcd_leader().respond(campaign).await
+}
+
+async fn proclaim(call: Call, request: Request<ProclaimRequest>) -> RpcResult<ProclaimResponse> {
+    let request = request.into_inner();
+    let entry = entry(request.leader)?;
+    let proclaim = |session: Arc<LeaderSession>| async move {
+        if !entry.rewrite(&session.etcd, request.value).await.map_err(errors::of_txn)? {
+            return Err(Status::unknown("election: not leader"));
+        }
+        Ok(Response::new(ProclaimResponse { header: newest_header(&session) }))
+    };
+    call.etcd_leader().respond(proclaim).await
+}
+
+async fn leader(call: Call, request: Request<LeaderRequest>) -> RpcResult<LeaderResponse> {
+    let queue = Queue::named(&request.into_inner().name);
+    check_read(&call, &queue.keys())?;
+    let leader = |session: Arc<LeaderSession>| async move {
+        let head = queue.head(session.kv()).await.map_err(errors::of_state)?;
+        let head = head.ok_or_else(|| Status::unknown("election: no leader"))?;
+        Ok(Response::new(LeaderResponse { header: newest_header(&session), kv: Some(range::to_wire(head)) }))
+    };
+    call.etcd_leader().respond(leader).await
+}
+
+/// Sends the value of the elected client, and each later one, as long as this member leads.
+async fn observe(call: Call, request: Request<LeaderRequest>) -> RpcResult<BoxStream<LeaderResponse>> {
+    let queue = Queue::named(&request.into_inner().name);
+    check_read(&call, &queue.keys())?;
+    let session = call.etcd_leader().open_stream().await?;
+    let state = (queue.observe(session.kv().clone()), call, session);
+    let responses = stream::try_unfold(state, |(mut observer, call, session)| async move {
+        let next = async {
+            let kv = observer.next().await.map_err(errors::of_state)?;
+            confirm_caller(&call).await.map(|()| kv)
+        };
+        let kv = session.during(next).await.map_err(errors::leader_changed)??;
+        let response =
+            LeaderResponse { header: header_of(&session, kv.mod_revision), kv: Some(range::to_wire(kv)) };
+        Ok(Some((response, (observer, call, session))))
+    });
+    Ok(Response::new(Box::pin(responses)))
+}
+
+async fn resign(call: Call, request: Request<ResignRequest>) -> RpcResult<ResignResponse> {
+    let entry = entry(request.into_inner().leader)?;
+    let resign = |session: Arc<LeaderSession>| async move {
+        entry.leave(&session.etcd).await.map_err(errors::of_txn)?;
+        Ok(Response::new(ResignResponse { header: newest_header(&session) }))
+    };
+    call.etcd_leader().respond(resign).await
+}
+
+/// Joins a queue and waits until the client is at its head. The wait can outlast the client's permissions.
+async fn reach_head(
+    call: &Call,
+    session: &LeaderSession,
+    name: &[u8],
+    lease: i64,
+    value: Bytes,
+) -> Result<QueueEntry, Status> {
+    let waiter = Queue::named(name).join(&session.etcd, lease, value).await.map_err(errors::of_queue)?;
+    session.during(waiter.wait()).await.map_err(errors::leader_changed)?.map_err(errors::of_state)?;
+    confirm_caller(call).await?;
+    waiter.acquire().await.map_err(errors::of_queue)
+}
+
+fn entry(leader: Option<LeaderKey>) -> Result<QueueEntry, Status> {
     let leader = leader.ok_or_else(|| Status::unknown("\"leader\" field must be provided"))?;
     if leader.key.is_empty() {
         return Err(errors::empty_key());
     }
     let revision = Revision(u64::try_from(leader.rev).unwrap_or_default());
-    Ok(QueuePlace { key: leader.key, lease: leader.lease, revision })
-}
-
-rpcs! { impl Election for ElectionService;
-    /// Returns once the client is elected.
-    async fn campaign(
-        &self,
-        request: Request<CampaignRequest>,
-    ) -> Result<Response<CampaignResponse>, Status> {
-        let asked = request.into_inner();
-        let campaign = |session: Arc<LeaderSession>| async move {
-            let place = queue::lead(&session, &asked.name, asked.lease, asked.value).await?;
-            let header = Some(header_of(&session, session.kv().revision()));
-            let rev = range::signed(place.revision.0);
-            let leader = Some(LeaderKey { name: asked.name, key: place.key, rev, lease: place.lease });
-            Ok(Response::new(CampaignResponse { header, leader }))
-        };
-        self.0.answer(campaign).await
-    }
-
-    async fn proclaim(
-        &self,
-        request: Request<ProclaimRequest>,
-    ) -> Result<Response<ProclaimResponse>, Status> {
-        let asked = request.into_inner();
-        let place = place(asked.leader)?;
-        let proclaim = |session: Arc<LeaderSession>| async move {
-            if !queue::rewrite(&session, &place, asked.value).await? {
-                return Err(Status::unknown("election: not leader"));
-            }
-            let header = Some(header_of(&session, session.kv().revision()));
-            Ok(Response::new(ProclaimResponse { header }))
-        };
-        self.0.answer(proclaim).await
-    }
-
-    async fn leader(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderResponse>, Status> {
-        let keys = queue::keys(&request.into_inner().name);
-        check_read(&Call::current(), &keys)?;
-        let leader = |session: Arc<LeaderSession>| async move {
-            let head = queue::head(&session, &keys, session.kv().revision()).await?;
-            let head = head.ok_or_else(|| Status::unknown("election: no leader"))?;
-            let header = Some(header_of(&session, session.kv().revision()));
-            Ok(Response::new(LeaderResponse { header, kv: Some(range::to_wire(head)) }))
-        };
-        self.0.answer(leader).await
-    }
-
-    /// Sends the value of the elected client, and each later one.
-    async fn observe(
-        &self,
-        request: Request<LeaderRequest>,
-    ) -> Result<Response<BoxStream<LeaderResponse>>, Status> {
-        let keys = queue::keys(&request.into_inner().name);
-        check_read(&Call::current(), &keys)?;
-        self.0.open(|session| ready(Ok(Response::new(proclaimed(session, keys))))).await
-    }
-
-    async fn resign(&self, request: Request<ResignRequest>) -> Result<Response<ResignResponse>, Status> {
-        let place = place(request.into_inner().leader)?;
-        let resign = |session: Arc<LeaderSession>| async move {
-            queue::leave(&session, &place).await?;
-            let header = Some(header_of(&session, session.kv().revision()));
-            Ok(Response::new(ResignResponse { header }))
-        };
-        self.0.answer(resign).await
-    }
-}
-
-/// The values of the elected clients, as long as this member leads.
-fn proclaimed(session: Arc<LeaderSession>, keys: KeyRange) -> BoxStream<LeaderResponse> {
-    let observer =
-        Observer { call: Call::current(), session, keys, watch: None, proclaimed: VecDeque::new() };
-    Box::pin(stream::unfold(Some(observer), |observer| async move {
-        let mut observer = observer?;
-        let session = Arc::clone(&observer.session);
-        let next = session.during(observer.next()).await;
-        let next = next.unwrap_or_else(|lost| Err(errors::leader_changed(lost)));
-        let header = |kv: &KeyValue| Some(header_of(&session, kv.mod_revision));
-        let answer = next.map(|kv| LeaderResponse { header: header(&kv), kv: Some(range::to_wire(kv)) });
-        let observer = answer.is_ok().then_some(observer);
-        Some((answer, observer))
-    }))
-}
-
-/// Follows the values of the elected clients.
-struct Observer {
-    call: Call,
-    session: Arc<LeaderSession>,
-    keys: KeyRange,
-    /// Watches the key of the elected client.
-    watch: Option<Watch>,
-    proclaimed: VecDeque<KeyValue>,
-}
-
-impl Observer {
-    async fn next(&mut self) -> Result<KeyValue, Status> {
-        loop {
-            if let Some(kv) = self.proclaimed.pop_front() {
-                confirm_caller(&self.call).await?;
-                return Ok(kv);
-            }
-            let Some(watch) = &mut self.watch else {
-                self.find().await?;
-                continue;
-            };
-            watch.ready().await.map_err(errors::of_state)?;
-            let batch = watch.read_batch(OBSERVED_BYTES_MAX).await.map_err(errors::of_state)?;
-            for event in batch.into_iter().flat_map(|batch| batch.events) {
-                if event.kind == EventKind::Delete {
-                    self.watch = None;
-                    break;
-                }
-                self.proclaimed.push_back(event.kv);
-            }
-        }
-    }
-
-    /// Waits until a client is elected.
-    async fn find(&mut self) -> Result<(), Status> {
-        let kv = &self.session.kv();
-        let at = kv.revision();
-        let range = match queue::head(&self.session, &self.keys, at).await? {
-            Some(head) => {
-                let key = KeyRange::single(head.key.clone());
-                self.proclaimed.push_back(head);
-                key
-            }
-            None => self.keys.clone(),
-        };
-        let watch = kv.watch(range, Some(at.next())).map_err(errors::of_state)?;
-        let mut watch = watch.with_prev_kv(false);
-        if self.proclaimed.is_empty() {
-            watch.ready().await.map_err(errors::of_state)?;
-        } else {
-            self.watch = Some(watch);
-        }
-        Ok(())
-    }
+    Ok(QueueEntry { key: leader.key, lease: leader.lease, revision })
 }

@@ -1,6 +1,7 @@
-//! The errors of etcd. Clients decide by their texts and codes what to do.
+//! etcd's errors. Their texts and codes must stay exactly as they are, because clients match on them.
 
-use pd_kv::etcd::{LeaseError, TransactionError};
+use pd_cluster::ClientTxnError;
+use pd_kv::etcd::{LeaseError, QueueError, TransactionError};
 use pd_kv::keys;
 use pd_kv::state::KvError;
 use pd_records::access::UsersError;
@@ -15,7 +16,7 @@ pub const NO_LEADER: &str = "etcdserver: no leader";
 /// Also the reason why a watch is cancelled.
 pub const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 
-/// Answer to `pd-recover` of tikv/pd, which gives a new group the ID of a lost one.
+/// The error for `pd-recover` of tikv/pd, which gives a new group the ID of a lost one.
 const OTHER_CLUSTER: &str = "etcdserver: a group that has stores cannot get another cluster ID; use a new group, or start \
                              one from a snapshot with `pd-ctl snapshot restore`";
 
@@ -39,11 +40,6 @@ pub fn key_not_found() -> Status {
 
 pub fn too_large() -> Status {
     Status::invalid_argument("etcdserver: request is too large")
-}
-
-/// The group has a cluster, so its ID cannot change.
-pub fn other_cluster() -> Status {
-    Status::permission_denied(OTHER_CLUSTER)
 }
 
 pub fn of_state(error: KvError) -> Status {
@@ -71,7 +67,7 @@ pub fn of_state(error: KvError) -> Status {
 pub fn of_read(error: ReadError) -> Status {
     match error {
         ReadError::State(error) => of_state(error),
-        ReadError::Refused(status) => status,
+        ReadError::Rejected(status) => status,
     }
 }
 
@@ -84,9 +80,30 @@ pub fn of_txn(error: TransactionError) -> Status {
         | TransactionError::KeyNotFound => Status::invalid_argument(text),
         TransactionError::LeaseNotFound => Status::not_found(text),
         TransactionError::LeaseIsFull => Status::resource_exhausted(text),
-        TransactionError::OwnRecord(key) if key == keys::CLUSTER_ID => other_cluster(),
+        TransactionError::OwnRecord(key) if key == keys::CLUSTER_ID => {
+            Status::permission_denied(OTHER_CLUSTER)
+        }
         TransactionError::OwnRecord(_) => Status::permission_denied(text),
         TransactionError::State(error) => of_state(error),
+    }
+}
+
+pub fn of_client_txn(error: ClientTxnError) -> Status {
+    let text = format!("etcdserver: {error}");
+    match error {
+        ClientTxnError::Transaction(error) => of_txn(error),
+        ClientTxnError::Malformed(_) => Status::invalid_argument(text),
+        ClientTxnError::Rejected(_) => Status::failed_precondition(text),
+        ClientTxnError::Contended => Status::unavailable(text),
+        ClientTxnError::NotLeader => leader_changed(error),
+    }
+}
+
+pub fn of_queue(error: QueueError) -> Status {
+    match error {
+        QueueError::Expired => Status::unknown(error.to_string()),
+        QueueError::Lease(error) => of_lease(error),
+        QueueError::Transaction(error) => of_txn(error),
     }
 }
 

@@ -1,6 +1,6 @@
-//! Lets a follower answer linearizable reads from its own state. After a read has arrived, the follower asks the leader for
+//! Lets a follower serve linearizable reads from its own state. After a read has arrived, the follower asks the leader for
 //! its newest revision, waits until it has applied it, and reads at exactly that revision. It must not show a later one,
-//! because the leader may not have applied that yet, and would then answer the next read with older data.
+//! because the leader may not have applied that yet, and would then serve the next read with older data.
 //!
 //! All reads that wait share one request to the leader. If anything fails, the read is forwarded like other calls. This
 //! includes a leader of an older version, which does not know the request.
@@ -8,10 +8,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::Uri;
 use pd_kv::state::{Announced, Revision};
 use pd_member::leadership::NotLeader;
-use pd_records::access::AccessControl;
+use pd_member::pd::Pd;
 use proto::memberpb::reads_client::ReadsClient;
 use proto::memberpb::{ReadRevisionRequest, ReadRevisionResponse};
 use tokio::sync::{mpsc, oneshot};
@@ -19,11 +18,9 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tracing::debug;
 
-use super::LocalState;
-use crate::call::Call;
+use crate::dispatch::call::Call;
 
-const RANGE: &str = "/etcdserverpb.KV/Range";
-/// Most reads that wait for the next request to the leader. Further ones are forwarded.
+/// Maximum number of reads that wait for the next request to the leader. Further ones are forwarded.
 const WAITING_MAX: usize = 16_384;
 /// Longest wait for the leader's response. The group replaces a silent leader in about this time.
 const RESPONSE_MAX: Duration = Duration::from_millis(500);
@@ -32,15 +29,12 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// Longest wait until this member has applied the leader's revision. A member that lags more forwards its reads.
 const APPLIED_WITHIN: Duration = Duration::from_millis(200);
 
-/// The revision at which a follower answers a call. It is an extension of the request.
+/// The revision at which a follower serves a call. It is an extension of the request.
 #[derive(Clone, Copy)]
 pub struct ReadRevision(pub Revision);
 
-/// Cheap to clone.
-#[derive(Clone)]
 pub struct FollowerReads {
-    local: Arc<LocalState>,
-    access: AccessControl,
+    pd: Arc<Pd>,
     waiting: mpsc::Sender<WaitingRead>,
 }
 
@@ -48,25 +42,25 @@ pub struct FollowerReads {
 type WaitingRead = oneshot::Sender<ReadRevisionResponse>;
 
 impl FollowerReads {
-    /// Starts the task that asks the leader. It ends with the last clone.
-    pub fn start(local: Arc<LocalState>, access: AccessControl) -> Self {
+    /// Starts the task that asks the leader. It ends when this value is dropped.
+    pub fn start(pd: Arc<Pd>) -> Self {
         let (waiting, reads) = mpsc::channel(WAITING_MAX);
-        tokio::spawn(ReadRevisionClient { local: Arc::clone(&local), connected: None }.serve(reads));
-        Self { local, access, waiting }
+        tokio::spawn(ReadRevisionClient { pd: Arc::clone(&pd), connected: None }.serve(reads));
+        Self { pd, waiting }
     }
 
-    /// The revision for the current call. `None` unless it is a read that this member answers as a follower.
-    pub async fn revision_for(&self, uri: &Uri) -> Option<ReadRevision> {
-        let leadership = &self.local.leadership;
+    /// The revision at which this member serves a read as a follower, or `None` if the leader must serve it.
+    pub async fn revision_for(&self, call: &Call) -> Option<ReadRevision> {
+        let leadership = &self.pd.leadership;
         // A silent leader is not asked. The read then waits for the next leader, as other calls do.
-        if uri.path() != RANGE || leadership.is_leading() || !leadership.has_fresh_heartbeat() {
+        if leadership.is_leading() || !leadership.has_fresh_heartbeat() {
             return None;
         }
         // Boxed, so that other calls need no memory for it.
         let revision = Box::pin(self.ask()).await.ok()?;
         // The call was admitted before. If users have changed up to this revision, the leader must check it again.
-        let is_admitted = self.access.has_read_users()
-            && Call::current().caller().is_some_and(|caller| !caller.is_outdated());
+        let is_admitted = call.services().access.has_read_users()
+            && call.caller().is_some_and(|caller| !caller.is_outdated());
         is_admitted.then_some(ReadRevision(revision))
     }
 
@@ -76,14 +70,14 @@ impl FollowerReads {
         self.waiting.try_send(read).map_err(|_| NotLeader)?;
         let ReadRevisionResponse { revision, compacted } = response.await.map_err(|_| NotLeader)?;
         let has_applied = |state: &Announced| state.revision.0 >= revision && state.compacted.0 >= compacted;
-        let mut announced = self.local.kv.announced();
+        let mut announced = self.pd.kv.announced();
         let is_applied = matches!(timeout(APPLIED_WITHIN, announced.wait_for(has_applied)).await, Ok(Ok(_)));
         is_applied.then_some(Revision(revision)).ok_or(NotLeader)
     }
 }
 
 struct ReadRevisionClient {
-    local: Arc<LocalState>,
+    pd: Arc<Pd>,
     /// The peer address of the last leader, and a client for it.
     connected: Option<(String, ReadsClient<Channel>)>,
 }
@@ -108,8 +102,8 @@ impl ReadRevisionClient {
     }
 
     async fn ask(&mut self) -> Option<ReadRevisionResponse> {
-        let (local, directory) = (&self.local, self.local.members.directory());
-        let address = directory.address(local.leadership.state().leader?.id.0)?;
+        let (pd, directory) = (&self.pd, self.pd.members.directory());
+        let address = directory.address(pd.leadership.state().leader?.id.0)?;
         if self.connected.as_ref().is_none_or(|(to, _)| *to != address) {
             let endpoint =
                 directory.tls().endpoint(&address).ok()?.connect_timeout(CONNECT_MAX).tcp_nodelay(true);
@@ -117,9 +111,9 @@ impl ReadRevisionClient {
         }
         let (address, client) = self.connected.as_mut()?;
         let request = ReadRevisionRequest {
-            cluster_id: local.cluster_id(),
-            member_id: local.members.own().id.0,
-            revision: local.kv.revision().0,
+            cluster_id: pd.kv.cluster_id().unwrap_or(0),
+            member_id: pd.members.own().id.0,
+            revision: pd.kv.revision().0,
         };
         let response = client.get_read_revision(request).await.map(tonic::Response::into_inner);
         response.inspect_err(|status| debug!(%address, %status, "the leader sent no read revision")).ok()

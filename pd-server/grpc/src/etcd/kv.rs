@@ -1,170 +1,159 @@
-//! `etcdserverpb.KV`: reads, writes and transactions. Only the leader answers, except for `Range`.
+//! `etcdserverpb.KV`: reads, writes and transactions.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use pd_cluster::LeaderSession;
 use pd_kv::etcd::{Transaction, TransactionResult};
 use pd_kv::state::{self, KvError, OpResult, Revision, TXN_BYTES_MAX};
-use pd_limits::AnswerMemory;
-use pd_member::rpcs;
 use prost::Message;
-use proto::etcdserverpb::kv_server::Kv;
+use proto::etcdserverpb::request_op::Request as Operation;
 use proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
-    RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse,
+    RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest, TxnResponse,
 };
+use proto::methods::kv as method;
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 
-use super::follower_reads::{FollowerReads, ReadRevision};
-use super::{LocalState, errors, header_of, lost_group, own_numbers, range, txn};
-use crate::access;
-use crate::confirmed_sessions::ConfirmedSessions;
-use crate::ranges::{self, Ranges};
+use super::follower_reads::ReadRevision;
+use super::{errors, header_of, newest_header, policy, range, txn};
+use crate::dispatch::access::check_txn;
+use crate::dispatch::call::Call;
+use crate::dispatch::response_memory::holding;
+use crate::dispatch::rpcs::{RpcResult, Rpcs, Special};
+use crate::dispatch::words::{Admin, Always, KeyChanges, Keys, Leader, LeaderOrLocal, Never, Normal};
+use crate::ranges;
 
-/// Interval at which a client's compaction is checked that waits until the old versions are removed.
+/// Maximum number of operations of a small transaction in both branches. Each adds a few bytes to the response.
+const SMALL_TXN_OPERATIONS_MAX: usize = 64;
+/// How often a physical compaction checks whether the old versions are gone.
 const COMPACTION_PAUSE: Duration = Duration::from_millis(50);
 
-pub struct KvService {
-    pub local: Arc<LocalState>,
-    pub sessions: ConfirmedSessions,
-    pub ranges: Ranges,
-    pub follower_reads: FollowerReads,
+#[rustfmt::skip]
+pub fn register(rpcs: &mut Rpcs) {
+    rpcs.unary(method::Range, policy(Keys, LeaderOrLocal, Never, Normal), range);
+    rpcs.unary(method::Put, policy(Keys, Leader, KeyChanges, Normal), put).with(Special::SmallWrite(is_small_put));
+    rpcs.unary(method::DeleteRange, policy(Keys, Leader, KeyChanges, Normal), delete_range).with(Special::SmallWrite(is_small_delete));
+    rpcs.unary(method::Txn, policy(Keys, Leader, KeyChanges, Normal), txn).with(Special::SmallWrite(is_small_txn));
+    rpcs.unary(method::Compact, policy(Admin, Leader, Always, Normal), compact);
 }
 
-impl KvService {
-    /// Reads what this member has applied.
-    async fn read_applied(&self, asked: RangeRequest) -> Result<Response<RangeResponse>, Status> {
-        range::wait_for_revision(&self.local, &asked).await;
-        range::read(&self.local, &self.ranges, asked, None).await
+async fn range(call: Call, request: Request<RangeRequest>) -> RpcResult<RangeResponse> {
+    let of_leader = request.extensions().get::<ReadRevision>().copied();
+    let (call, asked) = (&call, request.into_inner());
+    if let Some(ReadRevision(newest)) = of_leader {
+        return read_as_follower(call, asked, newest).await;
     }
-
-    /// Gives the answer that the leader would have given when `newest` was its newest revision.
-    async fn read_as_follower(
-        &self,
-        asked: RangeRequest,
-        mut newest: Revision,
-    ) -> Result<Response<RangeResponse>, Status> {
-        if ranges::revision(asked.revision).is_some_and(|revision| revision > newest) {
-            range::wait_for_revision(&self.local, &asked).await;
-            newest = self.follower_reads.ask().await.map_err(errors::leader_changed)?;
-        }
-        loop {
-            let answer = range::read(&self.local, &self.ranges, asked.clone(), Some(newest)).await;
-            if answer.is_ok() || self.local.kv.compacted() <= newest {
-                return answer;
-            }
-            // A compaction has overtaken the read.
-            newest = self.follower_reads.ask().await.map_err(errors::leader_changed)?;
-        }
+    if asked.serializable {
+        // A serializable read may be outdated, so it needs no leader.
+        return read_applied(call, asked).await;
     }
-
-    /// Executes a transaction as leader, and turns its result into the answer. Its request has `bytes` bytes.
-    async fn execute<A: Message>(
-        &self,
-        txn: Transaction,
-        bytes: usize,
-        answer: impl FnOnce(TransactionResult, Option<ResponseHeader>) -> A + Send,
-    ) -> Result<Response<A>, Status> {
-        if bytes > TXN_BYTES_MAX {
-            return Err(errors::too_large());
-        }
-        // Only a valid transaction has a limited number of ranges.
-        txn.check().map_err(errors::of_txn)?;
-        access::check_txn(&txn)?;
-        let execute = |session: Arc<LeaderSession>| async move {
-            // The memory is reserved before anything is written. Otherwise an applied write could be reported as refused.
-            let returned = txn.returned();
-            let memory = match returned.is_empty() {
-                true => None,
-                false => Some(self.ranges.reserve(returned).await.map_err(errors::of_read)?),
-            };
-            let by_tool = match own_numbers::raise(&session, &txn).await {
-                None => lost_group::take_id(&session, &txn).await,
-                raised => raised,
-            };
-            let result = match by_tool {
-                Some(done) => done?,
-                None => session.etcd.txn(txn).await.map_err(errors::of_txn)?,
-            };
-            let header = Some(header_of(&session, result.revision));
-            let mut response = Response::new(answer(result, header));
-            if let Some(memory) = memory {
-                let memory = memory.shrink_to(response.get_ref().encoded_len());
-                response.extensions_mut().insert(AnswerMemory::from(memory));
-            }
-            Ok(response)
-        };
-        self.sessions.answer(execute).await
-    }
+    let read = |session: Arc<LeaderSession>| async move {
+        let read = session.during(read_applied(call, asked)).await;
+        read.map_err(errors::leader_changed)?
+    };
+    call.etcd_leader().respond(read).await
 }
 
-rpcs! { impl Kv for KvService;
-    async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
-        let of_leader = request.extensions().get::<ReadRevision>().copied();
-        let asked = request.into_inner();
-        if let Some(ReadRevision(newest)) = of_leader {
-            return self.read_as_follower(asked, newest).await;
+async fn put(call: Call, request: Request<PutRequest>) -> RpcResult<PutResponse> {
+    let asked = request.into_inner();
+    let put = Transaction::of(vec![txn::put(&asked)?]);
+    let respond = |mut result: TransactionResult, header| {
+        let previous = match result.take_last() {
+            Some(OpResult::Put { previous }) => previous,
+            Some(OpResult::Delete { .. } | OpResult::Range(_)) | None => None,
+        };
+        txn::put_response(previous, header)
+    };
+    execute(&call, put, asked.encoded_len(), respond).await
+}
+
+async fn delete_range(call: Call, request: Request<DeleteRangeRequest>) -> RpcResult<DeleteRangeResponse> {
+    let asked = request.into_inner();
+    let delete = Transaction::of(vec![txn::delete(&asked)?]);
+    let respond = |mut result: TransactionResult, header| {
+        let (deleted, previous) = match result.take_last() {
+            Some(OpResult::Delete { deleted, previous }) => (deleted, previous),
+            Some(OpResult::Put { .. } | OpResult::Range(_)) | None => (0, Vec::new()),
+        };
+        txn::delete_response(deleted, previous, header)
+    };
+    execute(&call, delete, asked.encoded_len(), respond).await
+}
+
+async fn txn(call: Call, request: Request<TxnRequest>) -> RpcResult<TxnResponse> {
+    let asked = request.into_inner();
+    let respond = |result, header| TxnResponse { header, ..txn::txn_response(&asked, result) };
+    execute(&call, txn::transaction(&asked)?, asked.encoded_len(), respond).await
+}
+
+async fn compact(call: Call, request: Request<CompactionRequest>) -> RpcResult<CompactionResponse> {
+    call.etcd_leader().respond(|session| compact_history(session, request.into_inner())).await
+}
+
+/// Reads what this member has applied.
+async fn read_applied(call: &Call, asked: RangeRequest) -> RpcResult<RangeResponse> {
+    range::wait_for_revision(call.pd(), &asked).await;
+    range::read(call, asked, None).await
+}
+
+/// Returns what the leader would have returned when `newest` was its newest revision.
+async fn read_as_follower(
+    call: &Call,
+    asked: RangeRequest,
+    mut newest: Revision,
+) -> RpcResult<RangeResponse> {
+    if ranges::revision(asked.revision).is_some_and(|revision| revision > newest) {
+        range::wait_for_revision(call.pd(), &asked).await;
+        newest = call.services().follower_reads.ask().await.map_err(errors::leader_changed)?;
+    }
+    loop {
+        let response = range::read(call, asked.clone(), Some(newest)).await;
+        if response.is_ok() || call.pd().kv.compacted() <= newest {
+            return response;
         }
-        if asked.serializable {
-            // A serializable read may be outdated, so it needs no leader.
-            return self.read_applied(asked).await;
-        }
-        let read = |session: Arc<LeaderSession>| async move {
-            let read = session.during(self.read_applied(asked)).await;
-            read.map_err(errors::leader_changed)?
-        };
-        self.sessions.answer(read).await
-    }
-
-    async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        let asked = request.into_inner();
-        let put = Transaction::of(vec![txn::put(&asked)?]);
-        let answer = |mut result: TransactionResult, header| {
-            let previous = match result.take_last() {
-                Some(OpResult::Put { previous }) => previous,
-                Some(OpResult::Delete { .. } | OpResult::Range(_)) | None => None,
-            };
-            txn::put_response(previous, header)
-        };
-        self.execute(put, asked.encoded_len(), answer).await
-    }
-
-    async fn delete_range(
-        &self,
-        request: Request<DeleteRangeRequest>,
-    ) -> Result<Response<DeleteRangeResponse>, Status> {
-        let asked = request.into_inner();
-        let delete = Transaction::of(vec![txn::delete(&asked)?]);
-        let answer = |mut result: TransactionResult, header| {
-            let (deleted, previous) = match result.take_last() {
-                Some(OpResult::Delete { deleted, previous }) => (deleted, previous),
-                Some(OpResult::Put { .. } | OpResult::Range(_)) | None => (0, Vec::new()),
-            };
-            txn::delete_response(deleted, previous, header)
-        };
-        self.execute(delete, asked.encoded_len(), answer).await
-    }
-
-    async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        let asked = request.into_inner();
-        let answer = |result, header| TxnResponse { header, ..txn::txn_response(&asked, result) };
-        self.execute(txn::transaction(&asked)?, asked.encoded_len(), answer).await
-    }
-
-    async fn compact(
-        &self,
-        request: Request<CompactionRequest>,
-    ) -> Result<Response<CompactionResponse>, Status> {
-        self.sessions.answer(|session| compact(session, request.into_inner())).await
+        // A compaction has overtaken the read.
+        newest = call.services().follower_reads.ask().await.map_err(errors::leader_changed)?;
     }
 }
 
-async fn compact(
+/// Executes a transaction as leader, and turns its result into the response. Its request has `bytes` bytes.
+async fn execute<A: Message>(
+    call: &Call,
+    txn: Transaction,
+    bytes: usize,
+    respond: impl FnOnce(TransactionResult, Option<ResponseHeader>) -> A + Send,
+) -> RpcResult<A> {
+    if bytes > TXN_BYTES_MAX {
+        return Err(errors::too_large());
+    }
+    // Only a valid transaction has a limited number of ranges.
+    txn.check().map_err(errors::of_txn)?;
+    check_txn(call, &txn)?;
+    let execute = |session: Arc<LeaderSession>| async move {
+        // The memory is reserved before anything is written. Otherwise an applied write could be reported as rejected.
+        let returned = txn.returned();
+        let memory = match returned.is_empty() {
+            true => None,
+            false => Some(ranges::reserve(call, returned).await.map_err(errors::of_read)?),
+        };
+        let result = session.client_txn(txn).await.map_err(errors::of_client_txn)?;
+        let header = header_of(&session, result.revision);
+        let response = Response::new(respond(result, header));
+        Ok(match memory {
+            Some(memory) => holding(response, memory),
+            None => response,
+        })
+    };
+    call.etcd_leader().respond(execute).await
+}
+
+async fn compact_history(
     session: Arc<LeaderSession>,
     asked: CompactionRequest,
-) -> Result<Response<CompactionResponse>, Status> {
+) -> RpcResult<CompactionResponse> {
     let kv = session.kv();
     let revision = Revision(u64::try_from(asked.revision).unwrap_or_default());
     let (compacted, newest) = (kv.compacted(), kv.revision());
@@ -174,11 +163,11 @@ async fn compact(
     if revision > newest {
         return Err(errors::of_state(KvError::Future { asked: revision, newest }));
     }
-    kv.compact(session.term, revision).await.map_err(errors::of_state)?;
+    session.writer.compact(revision).await.map_err(errors::of_state)?;
     if asked.physical {
         session.during(removed(kv)).await.map_err(errors::leader_changed)??;
     }
-    Ok(Response::new(CompactionResponse { header: Some(header_of(&session, kv.revision())) }))
+    Ok(Response::new(CompactionResponse { header: newest_header(&session) }))
 }
 
 /// Waits until this member has removed the versions that a compaction has made unreadable.
@@ -187,4 +176,45 @@ async fn removed(kv: &state::Kv) -> Result<(), Status> {
         sleep(COMPACTION_PAUSE).await;
     }
     Ok(())
+}
+
+/// A write is small if its response carries no keys or values.
+fn is_small_put(message: Bytes) -> bool {
+    PutRequest::decode(message).is_ok_and(|put| !put.prev_kv)
+}
+
+fn is_small_delete(message: Bytes) -> bool {
+    DeleteRangeRequest::decode(message).is_ok_and(|delete| !delete.prev_kv)
+}
+
+fn is_small_txn(message: Bytes) -> bool {
+    let returns_nothing = |operation: &RequestOp| match &operation.request {
+        Some(Operation::RequestPut(put)) => !put.prev_kv,
+        Some(Operation::RequestDeleteRange(delete)) => !delete.prev_kv,
+        Some(Operation::RequestRange(_) | Operation::RequestTxn(_)) | None => false,
+    };
+    TxnRequest::decode(message).is_ok_and(|TxnRequest { success, failure, .. }| {
+        success.len() + failure.len() <= SMALL_TXN_OPERATIONS_MAX
+            && success.iter().chain(&failure).all(returns_nothing)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_is_small_only_if_its_response_has_no_values() {
+        let put = |prev_kv| PutRequest { prev_kv, ..Default::default() };
+        assert!(
+            is_small_put(put(false).encode_to_vec().into())
+                && !is_small_put(put(true).encode_to_vec().into())
+        );
+        let is_small = |operation| {
+            let failure = vec![RequestOp { request: Some(operation) }];
+            is_small_txn(TxnRequest { failure, ..Default::default() }.encode_to_vec().into())
+        };
+        assert!(is_small(Operation::RequestPut(put(false))) && !is_small(Operation::RequestPut(put(true))));
+        assert!(!is_small(Operation::RequestRange(RangeRequest::default())));
+    }
 }

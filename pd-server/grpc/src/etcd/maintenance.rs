@@ -1,133 +1,123 @@
 //! `etcdserverpb.Maintenance`: the state of the member that is asked, snapshots of it, and transfers of the leadership.
 
-use std::sync::Arc;
-
+use futures::stream;
 use pd_kv::PD_GROUP;
 use pd_kv::state::{Revision, StateHash};
+use pd_member::MemberId;
 use pd_member::leadership::TransferError;
-use pd_member::rpcs;
-use pd_member::{MemberId, Membership};
 use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::maintenance_server::Maintenance;
 use proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
     HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse,
     SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
 };
+use proto::methods::maintenance as method;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use super::range::signed;
 use super::snapshot::SnapshotStream;
-use super::{LocalState, errors, header};
-use crate::ranges::{self, Ranges};
+use super::{errors, header, policy};
+use crate::dispatch::call::Call;
+use crate::dispatch::rpcs::{RpcResult, Rpcs};
+use crate::dispatch::words::{Admin, Always, Bulk, Changes, NamedLeader, Never, Normal, Operate, Read};
+use crate::ranges::{self, signed};
 
 /// The version of etcd whose API this member offers.
 const ETCD_VERSION: &str = "3.5.0";
 
-pub struct MaintenanceService {
-    pub local: Arc<LocalState>,
-    pub raft: raft_core::Handle,
-    pub membership: Membership,
-    pub ranges: Ranges,
+pub fn register(rpcs: &mut Rpcs) {
+    rpcs.unary(method::Status, policy(Read, NamedLeader, Never, Normal), status);
+    rpcs.unary(method::Alarm, policy(Read, NamedLeader, Never, Normal), alarm);
+    rpcs.unary(method::Defragment, policy(Operate, NamedLeader, Changes, Normal), defragment);
+    rpcs.unary(method::Hash, policy(Read, NamedLeader, Never, Bulk), hash);
+    rpcs.unary(method::HashKV, policy(Read, NamedLeader, Never, Bulk), hash_kv);
+    rpcs.server_stream(method::Snapshot, policy(Admin, NamedLeader, Always, Bulk), snapshot);
+    rpcs.unary(method::MoveLeader, policy(Operate, NamedLeader, Always, Normal), move_leader);
 }
 
-impl MaintenanceService {
-    async fn state_hash(&self, revision: Option<Revision>) -> Result<StateHash, Status> {
-        self.ranges.long_read(move |kv| kv.hash(revision)).await.map_err(errors::of_state)
-    }
+async fn status(call: Call, _: Request<StatusRequest>) -> RpcResult<StatusResponse> {
+    let pd = call.pd();
+    let not_started = || Status::unavailable("etcdserver: server stopped");
+    let raft = pd.raft.status(PD_GROUP).ok_or_else(not_started)?.borrow().clone();
+    let bytes = pd.kv.off_thread(|kv| kv.bytes_on_disk()).await;
+    let bytes = bytes.map_err(|error| Status::unknown(error.to_string()))?;
+    let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
+    let errors = if raft.leader == 0 { vec![errors::NO_LEADER.to_owned()] } else { Vec::new() };
+    Ok(Response::new(StatusResponse {
+        header: Some(header(pd, pd.kv.revision())),
+        version: ETCD_VERSION.to_owned(),
+        db_size: bytes,
+        // The size of free pages is not known, so this includes them.
+        db_size_in_use: bytes,
+        leader: raft.leader,
+        raft_index: raft.committed,
+        raft_term: raft.term,
+        raft_applied_index: raft.applied,
+        errors,
+        is_learner: raft.conf_state.learners.contains(&raft.id),
+        ..StatusResponse::default()
+    }))
 }
 
-rpcs! { impl Maintenance for MaintenanceService;
-    async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        let local = &self.local;
-        let not_started = || Status::unavailable("etcdserver: server stopped");
-        let raft = self.raft.status(PD_GROUP).ok_or_else(not_started)?.borrow().clone();
-        let bytes = local.kv.off_thread(|kv| kv.bytes_on_disk()).await;
-        let bytes = bytes.map_err(|error| Status::unknown(error.to_string()))?;
-        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
-        let errors = if raft.leader == 0 { vec![errors::NO_LEADER.to_owned()] } else { Vec::new() };
-        Ok(Response::new(StatusResponse {
-            header: Some(header(local, local.kv.revision())),
-            version: ETCD_VERSION.to_owned(),
-            db_size: bytes,
-            // The size of free pages is not known, so this includes them.
-            db_size_in_use: bytes,
-            leader: raft.leader,
-            raft_index: raft.committed,
-            raft_term: raft.term,
-            raft_applied_index: raft.applied,
-            errors,
-            is_learner: raft.conf_state.learners.contains(&raft.id),
-            ..StatusResponse::default()
-        }))
+/// Shows whether this member's disk is full. The alarm follows the disk, so nobody can change it.
+async fn alarm(call: Call, request: Request<AlarmRequest>) -> RpcResult<AlarmResponse> {
+    let pd = call.pd();
+    if request.into_inner().action() != AlarmAction::Get {
+        let text = "an alarm cannot be set or cleared: it ends when the member's disk has space again";
+        return Err(Status::failed_precondition(text));
     }
+    let own = AlarmMember { member_id: pd.members.own().id.0, alarm: AlarmType::Nospace.into() };
+    let alarms = if pd.raft.disk_full() { vec![own] } else { Vec::new() };
+    Ok(Response::new(AlarmResponse { header: Some(header(pd, pd.kv.revision())), alarms }))
+}
 
-    /// Shows whether this member's disk is full. The alarm follows the disk, so nobody can change it.
-    async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
-        let local = &self.local;
-        if request.into_inner().action() != AlarmAction::Get {
-            let text = "an alarm cannot be set or cleared: it ends when the member's disk has space again";
-            return Err(Status::failed_precondition(text));
-        }
-        let own = AlarmMember { member_id: local.members.own().id.0, alarm: AlarmType::Nospace.into() };
-        let alarms = if self.raft.disk_full() { vec![own] } else { Vec::new() };
-        Ok(Response::new(AlarmResponse { header: Some(header(local, local.kv.revision())), alarms }))
-    }
+/// Does nothing, because the state uses the space of removed data again.
+async fn defragment(call: Call, _: Request<DefragmentRequest>) -> RpcResult<DefragmentResponse> {
+    let pd = call.pd();
+    Ok(Response::new(DefragmentResponse { header: Some(header(pd, pd.kv.revision())) }))
+}
 
-    /// Does nothing, because the state uses the space of removed data again.
-    async fn defragment(
-        &self,
-        _: Request<DefragmentRequest>,
-    ) -> Result<Response<DefragmentResponse>, Status> {
-        let local = &self.local;
-        Ok(Response::new(DefragmentResponse { header: Some(header(local, local.kv.revision())) }))
-    }
+async fn hash(call: Call, _: Request<HashRequest>) -> RpcResult<HashResponse> {
+    let found = state_hash(&call, None).await?;
+    let header = Some(header(call.pd(), found.revision));
+    Ok(Response::new(HashResponse { header, hash: found.hash }))
+}
 
-    async fn hash(&self, _: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
-        let found = self.state_hash(None).await?;
-        let header = Some(header(&self.local, found.revision));
-        Ok(Response::new(HashResponse { header, hash: found.hash }))
-    }
+/// Members with the same history return the same hash for a revision.
+async fn hash_kv(call: Call, request: Request<HashKvRequest>) -> RpcResult<HashKvResponse> {
+    let found = state_hash(&call, ranges::revision(request.into_inner().revision)).await?;
+    Ok(Response::new(HashKvResponse {
+        header: Some(header(call.pd(), call.pd().kv.revision())),
+        hash: found.hash,
+        compact_revision: signed(found.compacted.0),
+        hash_revision: signed(found.revision.0),
+    }))
+}
 
-    /// Members with the same history give the same answer for a revision.
-    async fn hash_kv(&self, request: Request<HashKvRequest>) -> Result<Response<HashKvResponse>, Status> {
-        let found = self.state_hash(ranges::revision(request.into_inner().revision)).await?;
-        Ok(Response::new(HashKvResponse {
-            header: Some(header(&self.local, self.local.kv.revision())),
-            hash: found.hash,
-            compact_revision: signed(found.compacted.0),
-            hash_revision: signed(found.revision.0),
-        }))
-    }
+async fn snapshot(call: Call, _: Request<SnapshotRequest>) -> RpcResult<BoxStream<SnapshotResponse>> {
+    let snapshot = SnapshotStream::begin(call)?;
+    Ok(Response::new(Box::pin(stream::try_unfold(snapshot, SnapshotStream::next))))
+}
 
-    async fn snapshot(
-        &self,
-        _: Request<SnapshotRequest>,
-    ) -> Result<Response<BoxStream<SnapshotResponse>>, Status> {
-        let stream = SnapshotStream::begin(&self.local, self.ranges.clone())?;
-        Ok(Response::new(Box::pin(futures::stream::try_unfold(stream, SnapshotStream::next))))
+async fn move_leader(call: Call, request: Request<MoveLeaderRequest>) -> RpcResult<MoveLeaderResponse> {
+    let (pd, to) = (call.pd(), MemberId(request.into_inner().target_id));
+    if !pd.leadership.state().leading {
+        return Err(Status::failed_precondition("etcdserver: not leader"));
     }
+    if pd.members.get(to).is_none() {
+        return Err(Status::failed_precondition("etcdserver: bad leader transferee"));
+    }
+    if to != pd.members.own().id {
+        pd.membership.transfer(Some(to)).await.map_err(|error| match error {
+            TransferError::NotLeader(lost) => errors::leader_changed(lost),
+            TransferError::NoTransferee | TransferError::NotTaken(_) => {
+                Status::unavailable(format!("etcdserver: {error}"))
+            }
+        })?;
+    }
+    Ok(Response::new(MoveLeaderResponse { header: Some(header(pd, pd.kv.revision())) }))
+}
 
-    async fn move_leader(
-        &self,
-        request: Request<MoveLeaderRequest>,
-    ) -> Result<Response<MoveLeaderResponse>, Status> {
-        let (local, to) = (&self.local, MemberId(request.into_inner().target_id));
-        if !local.leadership.state().leading {
-            return Err(Status::failed_precondition("etcdserver: not leader"));
-        }
-        if local.members.get(to).is_none() {
-            return Err(Status::failed_precondition("etcdserver: bad leader transferee"));
-        }
-        if to != local.members.own().id {
-            self.membership.transfer(Some(to)).await.map_err(|error| match error {
-                TransferError::NotLeader(lost) => errors::leader_changed(lost),
-                TransferError::NoTransferee | TransferError::NotTaken(_) => {
-                    Status::unavailable(format!("etcdserver: {error}"))
-                }
-            })?;
-        }
-        Ok(Response::new(MoveLeaderResponse { header: Some(header(local, local.kv.revision())) }))
-    }
+async fn state_hash(call: &Call, revision: Option<Revision>) -> Result<StateHash, Status> {
+    ranges::bulk_read(call, move |kv| kv.hash(revision)).await.map_err(errors::of_state)
 }

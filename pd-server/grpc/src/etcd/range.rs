@@ -3,20 +3,23 @@
 use std::time::Duration;
 
 use pd_kv::state::{KeyRange, KeyValue, KvError, RangeResult, Revision};
+use pd_member::pd::Pd;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
 use proto::mvccpb;
 use tokio::time::timeout;
 use tonic::{Response, Status};
 
-use super::{LocalState, errors, header};
-use crate::ranges::{self, CarriesKeys, RangeAnswer, RangeQuery, Ranges};
+use super::{errors, header};
+use crate::dispatch::call::Call;
+use crate::dispatch::rpcs::RpcResult;
+use crate::ranges::{self, CarriesKeys, FoundRange, RangeQuery, signed};
 
 /// How long a read waits for a revision that this member has not applied yet. The client may know it from another
 /// member.
 const REVISION_WAIT: Duration = Duration::from_secs(1);
 
-/// How the keys of an answer are selected and sorted.
+/// How the keys of a response are selected and sorted.
 #[derive(Clone, Copy)]
 pub struct RangeOptions {
     order: SortOrder,
@@ -26,21 +29,16 @@ pub struct RangeOptions {
     created: (i64, i64),
 }
 
-/// Waits for a moment until this member has the revision that a client asks for. If it does not come, the read refuses it.
-pub async fn wait_for_revision(local: &LocalState, asked: &RangeRequest) {
+/// Waits for a moment until this member has the revision that a client asks for. If it does not come, the read rejects it.
+pub async fn wait_for_revision(pd: &Pd, asked: &RangeRequest) {
     if let Some(revision) = ranges::revision(asked.revision) {
-        let mut announced = local.kv.announced();
+        let mut announced = pd.kv.announced();
         let _ = timeout(REVISION_WAIT, announced.wait_for(|state| state.revision >= revision)).await;
     }
 }
 
-/// Reads a range as it was applied here. With `newest`, the answer shows nothing of later revisions.
-pub async fn read(
-    local: &LocalState,
-    reads: &Ranges,
-    asked: RangeRequest,
-    newest: Option<Revision>,
-) -> Result<Response<RangeResponse>, Status> {
+/// Reads a range as it was applied here. With `newest`, the response shows nothing of later revisions.
+pub async fn read(call: &Call, asked: RangeRequest, newest: Option<Revision>) -> RpcResult<RangeResponse> {
     if asked.key.is_empty() {
         return Err(errors::empty_key());
     }
@@ -54,14 +52,14 @@ pub async fn read(
     let found = if choice.is_everything_in_order() {
         // Counting does not need the keys themselves.
         let limit = if asked.count_only { 1 } else { limit };
-        reads.read::<RangeResponse>(RangeQuery { range, limit, revision, keys_only }).await
+        ranges::read::<RangeResponse>(call, RangeQuery { range, limit, revision, keys_only }).await
     } else {
         let choose = move |kvs: &mut Vec<KeyValue>| choice.choose(kvs, limit, keys_only);
-        reads.choose(range, revision, move |kv| choice.has(kv), choose).await
+        ranges::choose(call, range, revision, move |kv| choice.has(kv), choose).await
     };
-    let found: RangeAnswer = found.map_err(errors::of_read)?;
+    let found: FoundRange = found.map_err(errors::of_read)?;
     let head = RangeResponse {
-        header: Some(header(local, newest.unwrap_or(found.revision))),
+        header: Some(header(call.pd(), newest.unwrap_or(found.revision))),
         kvs: Vec::new(),
         more: found.more && !asked.count_only,
         count: signed(found.count),
@@ -69,7 +67,7 @@ pub async fn read(
     if asked.count_only {
         return Ok(Response::new(head));
     }
-    found.answer(head)
+    found.into_response(head)
 }
 
 impl RangeOptions {
@@ -119,8 +117,8 @@ impl RangeOptions {
         has_more
     }
 
-    /// The answer to a read within a transaction, which has returned all keys of the range unless they are in order.
-    pub fn answer(&self, asked: &RangeRequest, mut found: RangeResult) -> RangeResponse {
+    /// The response to a read within a transaction, which has returned all keys of the range unless they are in order.
+    pub fn response(&self, asked: &RangeRequest, mut found: RangeResult) -> RangeResponse {
         if !self.is_everything_in_order() {
             found.kvs.retain(|kv| self.has(kv));
             found.more = self.choose(&mut found.kvs, ranges::limit(asked.limit), false);
@@ -155,10 +153,6 @@ pub fn to_wire(kv: KeyValue) -> mvccpb::KeyValue {
     }
 }
 
-pub fn signed(number: u64) -> i64 {
-    i64::try_from(number).unwrap_or(i64::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -174,8 +168,8 @@ mod tests {
         }
     }
 
-    /// The keys of an answer, and whether there are more.
-    fn answer(asked: RangeRequest) -> (String, bool) {
+    /// The keys of a response, and whether there are more.
+    fn keys(asked: RangeRequest) -> (String, bool) {
         let choice = RangeOptions::of(&asked).unwrap();
         let all = [kv("a", "3", 1, 9, 5), kv("b", "1", 4, 4, 1), kv("c", "2", 2, 6, 2)];
         let mut kvs: Vec<KeyValue> = all.into_iter().filter(|kv| choice.has(kv)).collect();
@@ -187,7 +181,7 @@ mod tests {
     fn keys_come_in_the_order_that_is_asked_for() {
         let sorted = |target: SortTarget, order: SortOrder, limit| {
             let (sort_target, sort_order) = (target.into(), order.into());
-            answer(RangeRequest { sort_target, sort_order, limit, ..Default::default() })
+            keys(RangeRequest { sort_target, sort_order, limit, ..Default::default() })
         };
         assert_eq!(sorted(SortTarget::Key, SortOrder::Descend, 0), ("cba".into(), false));
         assert_eq!(sorted(SortTarget::Key, SortOrder::Descend, 1), ("c".into(), true));
@@ -200,11 +194,11 @@ mod tests {
     #[test]
     fn revisions_choose_keys_with_both_ends() {
         let modified = |min_mod_revision, max_mod_revision| {
-            answer(RangeRequest { min_mod_revision, max_mod_revision, ..Default::default() }).0
+            keys(RangeRequest { min_mod_revision, max_mod_revision, ..Default::default() }).0
         };
         assert_eq!((modified(6, 0), modified(0, 6), modified(5, 6)), ("ac".into(), "bc".into(), "c".into()));
         let created = |min_create_revision, max_create_revision| {
-            answer(RangeRequest { min_create_revision, max_create_revision, ..Default::default() }).0
+            keys(RangeRequest { min_create_revision, max_create_revision, ..Default::default() }).0
         };
         assert_eq!((created(2, 0), created(0, 2), created(5, 0)), ("bc".into(), "ac".into(), String::new()));
     }

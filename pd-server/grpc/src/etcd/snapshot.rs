@@ -4,21 +4,21 @@
 use api::{SnapshotEncoder, SnapshotHead};
 use pd_kv::keys::Keys;
 use pd_kv::state::{KeyRange, PageLimit, Revision};
-use pd_limits::{BudgetPart, SNAPSHOTS};
+use pd_limits::Permit;
 use proto::etcdserverpb::SnapshotResponse;
 use tonic::Status;
 
-use super::{LocalState, errors, header};
-use crate::access::check_read;
-use crate::call::Call;
-use crate::ranges::Ranges;
+use super::{errors, header};
+use crate::dispatch::access::check_read;
+use crate::dispatch::call::Call;
+use crate::ranges;
 
 /// Limit for one part of the stream.
 const PAGE: PageLimit = PageLimit { keys: 10_000, bytes: 1 << 20 };
 
 /// A snapshot that is being sent.
 pub(super) struct SnapshotStream {
-    ranges: Ranges,
+    call: Call,
     keys: Keys,
     revision: Revision,
     /// The keys that are still to be sent.
@@ -26,26 +26,27 @@ pub(super) struct SnapshotStream {
     /// `None` once the last part was sent.
     encoder: Option<SnapshotEncoder>,
     header: proto::etcdserverpb::ResponseHeader,
-    _place: BudgetPart,
+    _permit: Permit,
 }
 
 impl SnapshotStream {
-    pub(super) fn begin(local: &LocalState, ranges: Ranges) -> Result<Self, Status> {
+    pub(super) fn begin(call: Call) -> Result<Self, Status> {
+        let pd = call.pd();
         let all = KeyRange { start: bytes::Bytes::new(), end: None };
-        check_read(&Call::current(), &all)?;
+        check_read(&call, &all)?;
         let busy =
             |_| Status::resource_exhausted("etcdserver: another snapshot is being sent: try again later");
-        let place = SNAPSHOTS.try_take(1).map_err(busy)?;
-        let cluster_id = local.kv.cluster_id().ok_or_else(|| errors::no_leader(()))?;
-        let revision = local.kv.revision();
+        let permit = call.limits().snapshots.try_take(1).map_err(busy)?;
+        let cluster_id = pd.kv.cluster_id().ok_or_else(|| errors::no_leader(()))?;
+        let revision = pd.kv.revision();
         Ok(Self {
-            ranges,
             keys: Keys::new(cluster_id),
             revision,
             rest: all,
             encoder: Some(SnapshotEncoder::new(SnapshotHead { cluster_id, revision: revision.0 })),
-            header: header(local, revision),
-            _place: place,
+            header: header(pd, revision),
+            _permit: permit,
+            call,
         })
     }
 
@@ -53,7 +54,7 @@ impl SnapshotStream {
     pub(super) async fn next(mut self) -> Result<Option<(SnapshotResponse, Self)>, Status> {
         let Some(mut encoder) = self.encoder.take() else { return Ok(None) };
         let (rest, revision) = (self.rest.clone(), self.revision);
-        let read = self.ranges.long_read(move |kv| kv.first(&rest, PAGE, revision)).await;
+        let read = ranges::bulk_read(&self.call, move |kv| kv.first(&rest, PAGE, revision)).await;
         let kvs = read.map_err(errors::of_state)?;
         // Leases end with their group, and the new group has its own members.
         for kv in kvs.iter().filter(|kv| kv.lease == 0 && !self.keys.is_of_this_group(&kv.key)) {
@@ -68,7 +69,8 @@ impl SnapshotStream {
             }
             None => encoder.finish(),
         };
-        let answer = SnapshotResponse { header: Some(self.header), blob: blob.into(), ..Default::default() };
-        Ok(Some((answer, self)))
+        let response =
+            SnapshotResponse { header: Some(self.header), blob: blob.into(), ..Default::default() };
+        Ok(Some((response, self)))
     }
 }

@@ -1,17 +1,18 @@
-//! Converts writes of etcd's API to transactions, and their results to answers.
+//! Converts writes of etcd's API to transactions, and their results to responses.
 
 use bytes::Bytes;
 use pd_kv::etcd::{
     BranchResult, Condition, Operation, OperationResult, Put, RangeRead, Transaction, TransactionResult,
 };
 use pd_kv::state::{Compare, KeyRange, KeyValue, OpResult, Relation, Revision, Target};
+use proto::etcdserverpb as wire;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::{self as wire, request_op, response_op};
+use proto::etcdserverpb::{request_op, response_op};
 use tonic::Status;
 
 use super::errors;
-use super::range::{RangeOptions, signed, to_wire};
-use crate::ranges;
+use super::range::{RangeOptions, to_wire};
+use crate::ranges::{self, signed};
 
 pub fn transaction(asked: &wire::TxnRequest) -> Result<Transaction, Status> {
     Ok(Transaction {
@@ -116,13 +117,13 @@ fn condition(asked: &wire::Compare) -> Result<Condition, Status> {
     })
 }
 
-/// The answer to a transaction, without its header.
+/// The response to a transaction, without its header.
 pub fn txn_response(asked: &wire::TxnRequest, result: TransactionResult) -> wire::TxnResponse {
     let revision = if result.branch.has_written() { result.revision.0 - 1 } else { result.revision.0 };
     Responses { revision: Revision(revision), after: result.revision }.txn(asked, result.branch)
 }
 
-/// Creates the answers to the operations of a transaction, in their order.
+/// Creates the responses to the operations of a transaction, in their order.
 struct Responses {
     /// The revision that the next operation sees. The first write raises it.
     revision: Revision,
@@ -151,8 +152,11 @@ impl Responses {
                 response_op::Response::ResponseTxn(wire::TxnResponse { header, ..self.txn(asked, branch) })
             }
             (request_op::Request::RequestRange(asked), OperationResult::Plain(OpResult::Range(found))) => {
-                let answer = RangeOptions::of(asked).ok()?.answer(asked, found);
-                response_op::Response::ResponseRange(wire::RangeResponse { header: self.header(), ..answer })
+                let response = RangeOptions::of(asked).ok()?.response(asked, found);
+                response_op::Response::ResponseRange(wire::RangeResponse {
+                    header: self.header(),
+                    ..response
+                })
             }
             (_, OperationResult::Plain(OpResult::Put { previous })) => {
                 self.revision = self.after;

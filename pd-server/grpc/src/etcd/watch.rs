@@ -8,24 +8,29 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::{self, FuturesUnordered, StreamExt};
+use pd_front::ResponseGuards;
 use pd_kv::state::{Event, EventKind, KeyRange, KvError, Revision, Watch, WatchBatch, WatchPosition};
-use pd_limits::{AnswerMemory, Memory, WATCHES_PER_CALL_MAX};
-use pd_member::rpcs;
+use pd_limits::{Memory, WATCHES_PER_CALL_MAX};
+use pd_member::pd::Pd;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::watch_server::Watch as WatchRpc;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use proto::methods::watch as method;
 use proto::mvccpb;
 use tokio::time::{Instant, Interval, interval_at, sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::codegen::BoxStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
-use super::range::{signed, to_wire};
-use super::{LeaderContact, LocalState, errors, header};
-use crate::call::Call;
-use crate::poll_on_wake::PollOnWake;
-use crate::watches::{self, EventReader, WatchPlace};
+use super::range::to_wire;
+use super::{errors, header, policy};
+use crate::dispatch::call::Call;
+use crate::dispatch::poll_on_wake::PollOnWake;
+use crate::dispatch::response_memory::guarded_stream;
+use crate::dispatch::rpcs::{RpcResult, Rpcs};
+use crate::dispatch::words::{Keys, NamedLeader, Never, Normal};
+use crate::ranges::signed;
+use crate::watches::{self, EventReader, WatchPermit};
 
 /// Largest part of a batch for a watch that asks for fragments, in bytes. This is etcd's limit for requests.
 const FRAGMENT_BYTES_MAX: usize = 3 << 19;
@@ -35,69 +40,61 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10 * 60);
 const PROGRESS_PAUSE: Duration = Duration::from_millis(50);
 /// Metadata of clients that require a leader.
 const HAS_LEADER: &str = "hasleader";
-/// The ID in an answer that belongs to no watch, or to all of them.
+/// The ID in a response that belongs to no watch, or to all of them.
 const NO_WATCH: i64 = -1;
 
-pub struct WatchService {
-    pub local: Arc<LocalState>,
-    pub leader_contact: LeaderContact,
+pub fn register(rpcs: &mut Rpcs) {
+    rpcs.bidi_stream(method::Watch, policy(Keys, NamedLeader, Never, Normal), watch);
 }
 
-rpcs! { impl WatchRpc for WatchService;
-    async fn watch(
-        &self,
-        request: Request<Streaming<WatchRequest>>,
-    ) -> Result<Response<BoxStream<WatchResponse>>, Status> {
-        let leaderless: BoxFuture<'static, ()> = match request.metadata().contains_key(HAS_LEADER) {
-            true => Box::pin(self.leader_contact.clone().lost()),
-            false => Box::pin(pending()),
+async fn watch(call: Call, request: Request<Streaming<WatchRequest>>) -> RpcResult<BoxStream<WatchResponse>> {
+    let leaderless: BoxFuture<'static, ()> = match request.metadata().contains_key(HAS_LEADER) {
+        true => Box::pin(call.services().leader_contact.clone().lost()),
+        false => Box::pin(pending()),
+    };
+    let memory = ResponseGuards::default();
+    let stream = WatchStream {
+        pd: Arc::clone(&call.services().pd),
+        reader: EventReader::new(call, memory.clone()),
+        requests: PollOnWake::new(request.into_inner()),
+        progress: interval_at(Instant::now() + PROGRESS_INTERVAL, PROGRESS_INTERVAL),
+        progress_asked: false,
+        open: BTreeMap::new(),
+        compacted_ids: BTreeSet::new(),
+        next_id: 0,
+        waiting: FuturesUnordered::new(),
+        responses: VecDeque::new(),
+    };
+    let responses = stream::unfold(Some((Box::new(stream), leaderless)), |state| async move {
+        let (mut stream, mut leaderless) = state?;
+        // This also ends a stream whose read of events waits for a hung disk.
+        let response = tokio::select! {
+            response = stream.next() => response?,
+            () = &mut leaderless => Err(errors::no_leader(())),
         };
-        let memory = AnswerMemory::default();
-        let stream = WatchStream {
-            local: Arc::clone(&self.local),
-            reader: EventReader::new(Call::current(), memory.clone()),
-            requests: PollOnWake::new(request.into_inner()),
-            progress: interval_at(Instant::now() + PROGRESS_INTERVAL, PROGRESS_INTERVAL),
-            progress_asked: false,
-            open: BTreeMap::new(),
-            compacted_ids: BTreeSet::new(),
-            next_id: 0,
-            waiting: FuturesUnordered::new(),
-            answers: VecDeque::new(),
-        };
-        let answers = stream::unfold(Some((Box::new(stream), leaderless)), |state| async move {
-            let (mut stream, mut leaderless) = state?;
-            // This also ends a stream whose read of events waits for a hung disk.
-            let answer = tokio::select! {
-                answer = stream.next() => answer?,
-                () = &mut leaderless => Err(errors::no_leader(())),
-            };
-            // The stream ends after an error.
-            let state = answer.is_ok().then_some((stream, leaderless));
-            Some((answer, state))
-        });
-        let mut response: Response<BoxStream<WatchResponse>> = Response::new(Box::pin(PollOnWake::new(Box::pin(answers))));
-        response.extensions_mut().insert(memory);
-        Ok(response)
-    }
+        // The stream ends after an error.
+        let state = response.is_ok().then_some((stream, leaderless));
+        Some((response, state))
+    });
+    Ok(guarded_stream(PollOnWake::new(Box::pin(responses)), memory))
 }
 
 /// All watches of one call.
 struct WatchStream {
-    local: Arc<LocalState>,
+    pd: Arc<Pd>,
     reader: EventReader,
     requests: PollOnWake<Streaming<WatchRequest>>,
     progress: Interval,
-    /// The client has asked for the progress of all watches, and has no answer yet.
+    /// The client has asked for the progress of all watches, and has no response yet.
     progress_asked: bool,
     open: BTreeMap<i64, OpenWatch>,
     /// IDs of watches that have ended because of a compaction. As in etcd, an ID stays in use until the client cancels the
     /// watch. The smallest ones are forgotten above [`WATCHES_PER_CALL_MAX`].
     compacted_ids: BTreeSet<i64>,
     next_id: i64,
-    /// Each watch waits here for events. None is read before the client has taken the former answers.
+    /// Each watch waits here for events. None is read before the client has taken the former responses.
     waiting: FuturesUnordered<BoxFuture<'static, ReadyWatch>>,
-    answers: VecDeque<WatchResponse>,
+    responses: VecDeque<WatchResponse>,
 }
 
 struct OpenWatch {
@@ -111,7 +108,7 @@ struct OpenWatch {
     /// The revision at which the client would resume: the start of the watch, or the one after its last events.
     resumes_at: Revision,
     cancelled: CancellationToken,
-    _place: WatchPlace,
+    _permit: WatchPermit,
 }
 
 impl OpenWatch {
@@ -132,17 +129,17 @@ struct ReadyWatch {
 }
 
 impl WatchStream {
-    /// The next answer. `None` once the client has ended its requests.
+    /// The next response. `None` once the client has ended its requests.
     async fn next(&mut self) -> Option<Result<WatchResponse, Status>> {
         loop {
-            if let Some(answer) = self.answers.pop_front() {
-                return Some(Ok(answer));
+            if let Some(response) = self.responses.pop_front() {
+                return Some(Ok(response));
             }
             let progress_pause = OptionFuture::from(self.progress_asked.then(|| sleep(PROGRESS_PAUSE)));
             tokio::select! {
                 request = self.requests.next() => match request? {
                     Ok(request) => {
-                        if let Err(status) = self.reader.call().turn(1).await {
+                        if let Err(status) = self.reader.call().throttle(1).await {
                             return Some(Err(status));
                         }
                         self.handle(request);
@@ -161,8 +158,8 @@ impl WatchStream {
                 && let Some(revision) = self.delivered_to_all()
             {
                 self.progress_asked = false;
-                let answer = self.answer(NO_WATCH, revision);
-                self.answers.push_back(answer);
+                let response = self.response(NO_WATCH, revision);
+                self.responses.push_back(response);
             }
         }
     }
@@ -176,8 +173,8 @@ impl WatchStream {
                     open.cancelled.cancel();
                 }
                 if open.is_some() || self.compacted_ids.remove(&asked.watch_id) {
-                    let answer = self.answer(asked.watch_id, self.local.kv.revision());
-                    self.answers.push_back(WatchResponse { canceled: true, ..answer });
+                    let response = self.response(asked.watch_id, self.pd.kv.revision());
+                    self.responses.push_back(WatchResponse { canceled: true, ..response });
                 }
             }
             Some(RequestUnion::ProgressRequest(_)) => self.progress_asked = true,
@@ -186,52 +183,52 @@ impl WatchStream {
     }
 
     fn create(&mut self, asked: &WatchCreateRequest) {
-        let revision = self.local.kv.revision();
-        let (id, answer) = match self.open(asked, revision) {
+        let revision = self.pd.kv.revision();
+        let (id, response) = match self.open(asked, revision) {
             Ok(id) => (id, WatchResponse::default()),
-            Err(WatchRefusal::Compacted { id, start }) => {
+            Err(WatchRejection::Compacted { id, start }) => {
                 // As in etcd, the watch is created first, and then cancelled.
-                let created = WatchResponse { created: true, ..self.answer(id, revision) };
-                self.answers.push_back(created);
+                let created = WatchResponse { created: true, ..self.response(id, revision) };
+                self.responses.push_back(created);
                 return self.cancel_compacted(id, start);
             }
-            Err(WatchRefusal::Invalid(reason)) => {
+            Err(WatchRejection::Invalid(reason)) => {
                 (NO_WATCH, WatchResponse { canceled: true, cancel_reason: reason, ..Default::default() })
             }
         };
-        let header = Some(header(&self.local, revision));
-        self.answers.push_back(WatchResponse { header, watch_id: id, created: true, ..answer });
+        let header = Some(header(&self.pd, revision));
+        self.responses.push_back(WatchResponse { header, watch_id: id, created: true, ..response });
     }
 
     /// Opens a watch. `newest` is the revision after which a watch without a start begins.
-    fn open(&mut self, asked: &WatchCreateRequest, newest: Revision) -> Result<i64, WatchRefusal> {
+    fn open(&mut self, asked: &WatchCreateRequest, newest: Revision) -> Result<i64, WatchRejection> {
         // An empty key stands for the smallest one.
         let key = if asked.key.is_empty() { b"\0"[..].into() } else { asked.key.clone() };
         let range = KeyRange::from_etcd(key, asked.range_end.clone());
         if range.end.as_ref().is_some_and(|end| *end <= range.start) {
-            return Err(WatchRefusal::Invalid("mvcc: watcher range is empty".to_owned()));
+            return Err(WatchRejection::Invalid("mvcc: watcher range is empty".to_owned()));
         }
         if self.open.len() >= WATCHES_PER_CALL_MAX {
-            let reason = format!("there are {WATCHES_PER_CALL_MAX} watches on this stream already");
-            return Err(WatchRefusal::Invalid(reason));
+            let reason = format!("this stream already has the maximum of {WATCHES_PER_CALL_MAX} watches");
+            return Err(WatchRejection::Invalid(reason));
         }
         let id = match asked.watch_id {
             0 => self.free_id(),
             id if self.has(id) => {
                 let reason = "mvcc: duplicate watch ID provided on the WatchStream";
-                return Err(WatchRefusal::Invalid(reason.to_owned()));
+                return Err(WatchRejection::Invalid(reason.to_owned()));
             }
             id => id,
         };
-        let place = watches::place(self.reader.call(), &range);
-        let place = place.map_err(|refused| WatchRefusal::Invalid(refused.message().to_owned()))?;
+        let permit = watches::admit(self.reader.call(), &range);
+        let permit = permit.map_err(|rejected| WatchRejection::Invalid(rejected.message().to_owned()))?;
         let start = u64::try_from(asked.start_revision).ok().filter(|start| *start > 0);
-        let watch = match self.local.kv.watch(range, Some(start.map_or(newest.next(), Revision))) {
+        let watch = match self.pd.kv.watch(range, Some(start.map_or(newest.next(), Revision))) {
             Ok(watch) => watch.with_prev_kv(asked.prev_kv),
             Err(KvError::Compacted { compacted, .. }) => {
-                return Err(WatchRefusal::Compacted { id, start: compacted });
+                return Err(WatchRejection::Compacted { id, start: compacted });
             }
-            Err(error) => return Err(WatchRefusal::Invalid(error.to_string())),
+            Err(error) => return Err(WatchRejection::Invalid(error.to_string())),
         };
         let filter = |filter: FilterType| match filter {
             FilterType::Noput => EventKind::Put,
@@ -245,7 +242,7 @@ impl WatchStream {
             position: watch.position(),
             resumes_at: watch.next_revision(),
             cancelled: CancellationToken::new(),
-            _place: place,
+            _permit: permit,
         };
         self.wait(id, Box::new(watch), open.cancelled.clone());
         self.open.insert(id, open);
@@ -327,9 +324,9 @@ impl WatchStream {
                 Some(to_event(next))
             });
             let part: Vec<_> = part.collect();
-            let answer = self.answer(id, batch.revision);
+            let response = self.response(id, batch.revision);
             let fragment = events.peek().is_some();
-            self.answers.push_back(WatchResponse { events: part, fragment, ..answer });
+            self.responses.push_back(WatchResponse { events: part, fragment, ..response });
         }
     }
 
@@ -338,21 +335,26 @@ impl WatchStream {
         if self.compacted_ids.len() > WATCHES_PER_CALL_MAX {
             self.compacted_ids.pop_first();
         }
-        let answer = self.answer(id, self.local.kv.revision());
+        let response = self.response(id, self.pd.kv.revision());
         let cancel_reason = errors::COMPACTED.to_owned();
         let compact_revision = signed(start.0);
-        self.answers.push_back(WatchResponse { canceled: true, compact_revision, cancel_reason, ..answer });
+        self.responses.push_back(WatchResponse {
+            canceled: true,
+            compact_revision,
+            cancel_reason,
+            ..response
+        });
     }
 
     /// The newest revision whose events all watches have returned. `None` while one of them is behind it or ahead of it.
     fn delivered_to_all(&self) -> Option<Revision> {
-        let revision = self.local.kv.announced().borrow().revision;
+        let revision = self.pd.kv.announced().borrow().revision;
         self.open.values().all(|open| open.is_at(revision)).then_some(revision)
     }
 
     /// Reports the revision for watches that ask for it and had no events for a while.
     fn notify_progress(&mut self) {
-        let revision = self.local.kv.announced().borrow().revision;
+        let revision = self.pd.kv.announced().borrow().revision;
         let mut due = Vec::new();
         for (id, open) in &mut self.open {
             if open.progress_notify && open.is_quiet && open.is_at(revision) {
@@ -361,18 +363,18 @@ impl WatchStream {
             open.is_quiet = true;
         }
         for id in due {
-            let answer = self.answer(id, revision);
-            self.answers.push_back(answer);
+            let response = self.response(id, revision);
+            self.responses.push_back(response);
         }
     }
 
-    fn answer(&self, watch_id: i64, revision: Revision) -> WatchResponse {
-        WatchResponse { header: Some(header(&self.local, revision)), watch_id, ..WatchResponse::default() }
+    fn response(&self, watch_id: i64, revision: Revision) -> WatchResponse {
+        WatchResponse { header: Some(header(&self.pd, revision)), watch_id, ..WatchResponse::default() }
     }
 }
 
 /// Why a watch was not opened.
-enum WatchRefusal {
+enum WatchRejection {
     /// The history starts after the requested revision.
     Compacted {
         id: i64,

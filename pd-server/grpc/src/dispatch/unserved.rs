@@ -1,0 +1,100 @@
+//! Responses to requests that reach no handler. The errors name the call, because clients print their text.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use axum::body::Body;
+use futures::future::BoxFuture;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Request, Response, StatusCode};
+use pd_front::{Api, Endpoint, Policy, Rejection, RequestContext};
+use pd_member::Waiting;
+use tonic::Status;
+
+use super::rpcs::Rpc;
+use super::words::{Local, Never, Normal, Nothing, OpenKeys, Read};
+
+/// Members call this service at their peer URLs, so a call on the client port is a mistake in the configuration.
+const RAFT_SERVICE: &str = "/raftcore.Raft/";
+const WRONG_URL: &str = "this is a client URL, and members find each other at peer URLs";
+
+/// Rejects every call while this member is `waiting` for its group, as tikv/pd does while it starts.
+pub fn api_before_start(waiting: Waiting) -> Arc<dyn Api> {
+    Arc::new(NotStarted(waiting))
+}
+
+struct NotStarted(Waiting);
+
+impl Api for NotStarted {
+    fn route(&self, request: &mut Request<Body>) -> Result<Arc<dyn Endpoint>, Box<Response<Body>>> {
+        require_grpc(request)?;
+        // Another waiting member quotes this response in its own. If both contained the text, they would grow without end.
+        let status = match request.uri().path().starts_with(RAFT_SERVICE) {
+            true => Status::unimplemented(WRONG_URL),
+            false => Status::unavailable(format!("server not started: {}", self.0.text())),
+        };
+        Err(Box::new(status.into_http()))
+    }
+}
+
+/// As in tikv/pd, HTTP/2 serves only gRPC. The limits for all other requests work only with HTTP/1.
+pub fn require_grpc(request: &Request<Body>) -> Result<(), Box<Response<Body>>> {
+    if request
+        .headers()
+        .get(CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+    {
+        return Ok(());
+    }
+    let text = "this port serves only gRPC over HTTP/2: use HTTP/1.1 for other requests\n";
+    let mut response = Response::new(Body::from(text));
+    *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    Err(Box::new(response))
+}
+
+/// A call that is not served. Only a caller that may read learns this.
+pub struct UnknownRpc {
+    policy: Policy,
+    reason: String,
+}
+
+impl UnknownRpc {
+    pub fn new<'a>(path: &str, mut served: impl Iterator<Item = &'a Rpc>) -> Self {
+        let path = path.trim_start_matches('/');
+        let (service, method) = path.split_once('/').unwrap_or((path, ""));
+        let prefix = format!("/{service}/");
+        let sibling = served.find(|rpc| rpc.path.starts_with(&prefix));
+        let reason = match sibling {
+            Some(_) => format!("unknown method {method} for service {service}"),
+            None if prefix == RAFT_SERVICE => WRONG_URL.to_owned(),
+            None => format!("unknown service {service}"),
+        };
+        let policy = Policy::new(Read, Local, Never, Normal);
+        // A service that checks users without roles does so for its unknown methods, too.
+        let policy = match sibling.map(|rpc| rpc.policy.need_without_roles) {
+            None | Some(Nothing) => policy,
+            Some(OpenKeys) => policy.of_meta_storage(),
+            Some(_) => policy.of_etcd(),
+        };
+        Self { policy, reason }
+    }
+}
+
+impl Endpoint for UnknownRpc {
+    fn policy(&self) -> Policy {
+        self.policy
+    }
+
+    fn name(&self) -> Option<&str> {
+        None
+    }
+
+    fn reject(&self, _: &Request<Body>, rejection: &Rejection) -> Response<Body> {
+        super::reject(rejection)
+    }
+
+    fn call(self: Arc<Self>, _: Request<Body>, _: RequestContext) -> BoxFuture<'static, Response<Body>> {
+        Box::pin(ready(Status::unimplemented(&self.reason).into_http()))
+    }
+}

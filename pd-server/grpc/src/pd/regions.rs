@@ -1,0 +1,252 @@
+//! Lookups of Regions. They read the published index directly, without a lock and without asking the cluster owner.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use pd_cluster::{Cluster, LeaderSession, Routes, WrongCluster};
+use pd_front::Policy;
+use prost::Message;
+use proto::methods::pd as method;
+use proto::{RequestWithHeader, ResponseWithHeader, metapb, pdpb as wire};
+use scheduler::{RegionId, RegionView};
+use tonic::Request;
+
+use super::conversions::region_to_wire;
+use super::{members, region_queries};
+use crate::dispatch::call::Call;
+use crate::dispatch::header::{self, PdError, PdResult};
+use crate::dispatch::response_memory::holding;
+use crate::dispatch::rpcs::{RpcResult, Rpcs, Special};
+use crate::dispatch::words::{Bulk, NamedLeader, Never, Normal, Read};
+
+/// Maximum number of Regions in the response to a scan, which is about 20 MiB.
+const SCAN_MAX: usize = 100_000;
+/// Estimated size in bytes of a Region in a response, with keys of usual length and three peers.
+pub const REGION_BYTES: usize = 200;
+/// Metadata of a lookup that a follower may serve.
+const FOLLOWER_ALLOWED: &str = "pd-allow-follower-handle";
+/// Regions that are read at a time.
+const PAGE: usize = 1_024;
+
+#[rustfmt::skip]
+pub fn register(rpcs: &mut Rpcs) {
+    rpcs.unary(method::GetRegion, Policy::new(Read, NamedLeader, Never, Normal), get_region).with(Special::RegionLookup);
+    rpcs.unary(method::GetPrevRegion, Policy::new(Read, NamedLeader, Never, Normal), get_prev_region).with(Special::RegionLookup);
+    rpcs.unary(method::GetRegionByID, Policy::new(Read, NamedLeader, Never, Normal), get_region_by_id).with(Special::RegionLookup);
+    rpcs.unary(method::ScanRegions, Policy::new(Read, NamedLeader, Never, Bulk), scan_regions).with(Special::RegionLookup);
+}
+
+/// The data from which a lookup is served.
+pub enum RegionSource {
+    /// This member is the leader.
+    Leader(Arc<LeaderSession>, Arc<Cluster>),
+    /// This member is a follower with a recent copy of what the leader knows.
+    Follower(Box<Routes>),
+}
+
+impl RegionSource {
+    fn of(session: Arc<LeaderSession>) -> PdResult<Self> {
+        let cluster = session.cluster()?;
+        Ok(Self::Leader(session, cluster))
+    }
+
+    pub fn routes(&self) -> &Routes {
+        match self {
+            Self::Leader(_, cluster) => cluster.regions(),
+            Self::Follower(routes) => routes,
+        }
+    }
+
+    /// The buckets that the Region's leader last reported, if the caller wants them. Only PD's leader has them.
+    pub fn buckets(&self, region: RegionId, wanted: bool) -> Option<metapb::Buckets> {
+        match self {
+            Self::Leader(session, _) => region_queries::buckets(session, region, wanted),
+            Self::Follower(_) => None,
+        }
+    }
+
+    /// Creates the response. If there is no Region, the leader responds without one. A follower returns an error, so that
+    /// the client asks the leader.
+    fn found(&self, view: Option<RegionView>, need_buckets: bool) -> PdResult<wire::GetRegionResponse> {
+        match (view, self) {
+            (Some(view), _) => {
+                let region = region_to_wire(&view);
+                Ok(wire::GetRegionResponse {
+                    header: None,
+                    region: region.region,
+                    leader: region.leader,
+                    down_peers: region.down_peers,
+                    pending_peers: region.pending_peers,
+                    buckets: self.buckets(view.meta.id, need_buckets),
+                })
+            }
+            (None, Self::Leader(..)) => Ok(wire::GetRegionResponse::default()),
+            (None, Self::Follower(_)) => {
+                let text = "region not found on this follower".to_owned();
+                Err(PdError::Header(wire::ErrorType::RegionNotFound, text))
+            }
+        }
+    }
+}
+
+/// Runs a lookup whose response has about `bytes` bytes. If the client allows it, a follower serves it too, as long as its
+/// Regions are up to date.
+pub async fn look_up<Q, A, F>(
+    call: &Call,
+    bytes: usize,
+    request: Request<Q>,
+    work: impl FnOnce(RegionSource, Q) -> F + Send,
+) -> RpcResult<A>
+where
+    Q: RequestWithHeader,
+    A: ResponseWithHeader + Message,
+    F: Future<Output = PdResult<A>> + Send,
+{
+    let pd = call.pd();
+    if !request.metadata().contains_key(FOLLOWER_ALLOWED) || pd.leadership.state().leading {
+        let work = async |session, request| work(RegionSource::of(session)?, request).await;
+        return if bytes <= pd_limits::UNCOUNTED_RESPONSE_BYTES {
+            call.leader().lead(request, work).await
+        } else {
+            call.leader().lead_large(bytes, request, work).await
+        };
+    }
+    let memory = call.memory().reserve(bytes).await?;
+    if !pd.regions.is_current() {
+        return Err(header::not_leader());
+    }
+    let (cluster_id, request) = (members::cluster_id(pd)?, request.into_inner());
+    WrongCluster::check(cluster_id, request.cluster_id()).map_err(header::wrong_cluster)?;
+    let known = RegionSource::Follower(Box::new(Routes::of_follower(pd.regions.known().reader.clone())));
+    Ok(holding(header::respond_unconfirmed(call, cluster_id, work(known, request).await)?, memory))
+}
+
+/// The Region that contains a key.
+async fn get_region(
+    call: Call,
+    request: Request<wire::GetRegionRequest>,
+) -> RpcResult<wire::GetRegionResponse> {
+    // A leader that still reads its Regions after a start looks into their file. If the key is not there, the call waits.
+    let regions = &call.pd().regions;
+    if regions.is_reading()
+        && let Some(view) =
+            regions.unread().await.and_then(|unread| unread.get(&request.get_ref().region_key))
+    {
+        let wire::Region { region, leader, .. } = region_to_wire(&view);
+        let found = wire::GetRegionResponse { region, leader, ..Default::default() };
+        return call.leader().without_cluster().lead(request, |_, _| ready(Ok(found))).await;
+    }
+    look_up(&call, REGION_BYTES, request, |known, request| {
+        ready(known.found(known.routes().get(&request.region_key), request.need_buckets))
+    })
+    .await
+}
+
+/// The Region before the one that contains a key.
+async fn get_prev_region(
+    call: Call,
+    request: Request<wire::GetRegionRequest>,
+) -> RpcResult<wire::GetRegionResponse> {
+    look_up(&call, REGION_BYTES, request, |known, request| {
+        ready(known.found(known.routes().get_prev(&request.region_key), request.need_buckets))
+    })
+    .await
+}
+
+async fn get_region_by_id(
+    call: Call,
+    request: Request<wire::GetRegionByIdRequest>,
+) -> RpcResult<wire::GetRegionResponse> {
+    look_up(&call, REGION_BYTES, request, |known, request| {
+        ready(known.found(known.routes().get_by_id(RegionId(request.region_id)), request.need_buckets))
+    })
+    .await
+}
+
+async fn scan_regions(
+    call: Call,
+    request: Request<wire::ScanRegionsRequest>,
+) -> RpcResult<wire::ScanRegionsResponse> {
+    look_up(&call, response_bytes(request.get_ref().limit), request, scan_range).await
+}
+
+/// The Regions in key order, from the one that contains the start key. A reversed range has no Regions.
+async fn scan_range(
+    known: RegionSource,
+    request: wire::ScanRegionsRequest,
+) -> PdResult<wire::ScanRegionsResponse> {
+    let limit = limit(request.limit);
+    let reversed = !request.end_key.is_empty() && request.start_key >= request.end_key;
+    let views = if reversed {
+        Vec::new()
+    } else {
+        scan(known.routes(), request.start_key, &request.end_key, limit).await
+    };
+    check_length(views.len())?;
+    let mut response = wire::ScanRegionsResponse::default();
+    for view in &views {
+        let region = region_to_wire(view);
+        response.region_metas.extend(region.region.clone());
+        response.leaders.push(region.leader.unwrap_or_default());
+        response.regions.push(region);
+    }
+    Ok(response)
+}
+
+/// Maximum number of Regions that a scan reads, for the limit in the request. It can be one more than a response holds,
+/// so that [`check_length`] notices a range that is too large.
+pub fn limit(asked: i32) -> usize {
+    usize::try_from(asked).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX).min(SCAN_MAX + 1)
+}
+
+/// Rejects a scan that has found too many Regions. TiDB and BR scan without a limit and assume that the response is
+/// complete, so they would silently miss the rest of a truncated one.
+pub fn check_length(found: usize) -> PdResult<()> {
+    if found > SCAN_MAX {
+        return Err(PdError::unknown(format!(
+            "the scan exceeds the limit of {SCAN_MAX} Regions per response: set a limit of at most {SCAN_MAX}, and \
+             continue from the last end key"
+        )));
+    }
+    Ok(())
+}
+
+/// Estimated size in bytes of the response to a scan that finds as many Regions as requested.
+pub fn response_bytes(asked: i32) -> usize {
+    limit(asked) * REGION_BYTES
+}
+
+/// Scans page by page, so that a long scan does not delay other calls of its thread.
+pub async fn scan(regions: &Routes, mut from: Bytes, end: &[u8], limit: usize) -> Vec<RegionView> {
+    let mut views: Vec<RegionView> = Vec::new();
+    loop {
+        let page = regions.scan(&from, end, PAGE.min(limit - views.len()));
+        let Some(last) = page.last().map(|last| last.meta.end_key.clone()) else { return views };
+        // Regions may have merged between two pages. Skip a Region that reaches back over those already listed.
+        let fresh = |view: &RegionView| views.is_empty() || view.meta.start_key >= from;
+        let fresh: Vec<_> = page.into_iter().filter(fresh).collect();
+        views.extend(fresh);
+        let over = last.is_empty() || (!end.is_empty() && last.as_ref() >= end);
+        if over || views.len() >= limit {
+            return views;
+        }
+        from = last;
+        tokio::task::yield_now().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SCAN_MAX, check_length, limit};
+
+    #[test]
+    fn a_scan_is_rejected_instead_of_truncated_below_the_limit_of_the_client() {
+        let is_served = |asked: i32, in_range: usize| check_length(in_range.min(limit(asked))).is_ok();
+        for asked in [-1, 0, 100_001, i32::MAX] {
+            assert!(is_served(asked, SCAN_MAX), "{asked}");
+            assert!(!is_served(asked, SCAN_MAX + 1), "{asked}");
+        }
+        assert!(is_served(100_000, 2 * SCAN_MAX));
+    }
+}

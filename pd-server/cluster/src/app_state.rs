@@ -31,7 +31,6 @@ pub struct Owners {
     pub sessions: LeaderSessions,
     /// The counters of this process.
     pub metrics: Arc<Metrics>,
-    /// Computes the health status.
     pub health_monitor: Arc<HealthMonitor>,
     /// Checks the permissions of callers.
     pub access: AccessControl,

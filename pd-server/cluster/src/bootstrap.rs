@@ -20,19 +20,16 @@ pub enum BadBootstrap {
     KeyRange(u64),
     #[error("invalid zero region id")]
     ZeroRegion,
-    /// The first Region must have exactly one peer.
     #[error("invalid first region peer count {found}, must be 1 for bootstrap {cluster_id}")]
     PeerCount {
         /// Number of peers in the request.
         found: usize,
         cluster_id: u64,
     },
-    /// The peer is on another store than the one that bootstraps.
     #[error("invalid peer store id {found} != {store} for bootstrap {cluster_id}")]
     PeerStore {
         /// The store that the peer names.
         found: u64,
-        /// The store that bootstraps.
         store: u64,
         cluster_id: u64,
     },

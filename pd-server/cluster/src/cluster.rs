@@ -199,7 +199,6 @@ impl Cluster {
         }
     }
 
-    /// Accepts batches of Region heartbeats.
     pub fn heartbeats(&self) -> &mpsc::Sender<HeartbeatBatch> {
         &self.heartbeats
     }

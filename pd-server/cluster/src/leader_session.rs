@@ -35,7 +35,6 @@ use crate::{BadBootstrap, Buckets, CallError, Cluster, StoreRecord, bootstrap};
 /// Pause before another attempt to start a leader term.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// No store has bootstrapped the cluster yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cluster is not bootstrapped")]
 pub struct NotBootstrapped;
@@ -55,7 +54,6 @@ impl WrongCluster {
     }
 }
 
-/// Why the cluster was not bootstrapped.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum BootstrapError {
     #[error("cluster is already bootstrapped")]
@@ -151,9 +149,9 @@ impl LeaderSession {
         // If a later step fails, this guard cancels the tasks that have already started.
         let failed = over.clone().drop_guard();
         let groups = StoredGroups::load(&pd.kv)?;
+        let writer = pd.kv.writer(term);
         // This comes last, because the leases start to expire here, and clients cannot renew them before this function
         // returns.
-        let writer = pd.kv.writer(term);
         let etcd = Etcd::begin(writer.clone(), keys.clone(), pd.limits.transactions.clone())?;
         tokio::spawn(over.clone().run_until_cancelled_owned(etcd.clone().expire()));
         let resource_groups = ResourceGroups::new(pd.kv.clone(), keys.clone(), etcd.clone(), groups);
@@ -210,7 +208,6 @@ impl LeaderSession {
         self.pd.leadership.confirm_now(self.term, response)
     }
 
-    /// Checks that a request is meant for this cluster.
     pub fn check_cluster_id(&self, asked: u64) -> Result<(), WrongCluster> {
         WrongCluster::check(self.cluster_id, asked).inspect_err(|_| {
             let is_empty = self.cluster.load().is_none();
@@ -291,7 +288,6 @@ impl LeaderSession {
         self.pd.replicated_config.try_out(self.with_store_checks(edit)).await
     }
 
-    /// Adds the checks that depend on the stores.
     fn with_store_checks(
         &self,
         edit: impl Fn(&mut Draft) -> Result<(), SettingError>,
@@ -418,7 +414,6 @@ impl LeaderSessions {
         self.current.borrow().clone()
     }
 
-    /// The leader, if it is another member.
     pub fn other_leader(&self) -> Option<Member> {
         self.pd.leadership.state().leader.filter(|leader| leader.id != self.pd.members.own().id)
     }

@@ -91,7 +91,6 @@ pub(crate) fn damaged_regions(stats: &StoreHeartbeat) -> Vec<RegionId> {
     stats.damaged_regions_id.iter().copied().map(RegionId).collect()
 }
 
-/// The traffic in a store heartbeat.
 pub(crate) fn store_traffic(stats: &StoreHeartbeat) -> StoreTraffic {
     let queries = queries(stats.query_stats.as_ref());
     let interval = stats.interval.as_ref();

@@ -130,7 +130,6 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// The keys of the cluster with this id.
     pub fn new(cluster_id: u64) -> Self {
         Self { shared: ClusterKeys::new(cluster_id) }
     }
@@ -189,7 +188,6 @@ impl Keys {
         self.under(&format!("scheduler_config/{name}"))
     }
 
-    /// Prefix of the Region records.
     pub fn regions(&self) -> Bytes {
         self.under("raft/r/")
     }
@@ -289,7 +287,6 @@ impl Keys {
         u64::from_str_radix(id, 16).ok().map(u64::cast_signed)
     }
 
-    /// Prefix of the service safe points.
     pub fn service_safe_points(&self) -> Bytes {
         self.under("gc/safe_point/service/")
     }
@@ -329,7 +326,6 @@ impl Keys {
         self.under("keyspaces/alloc_id")
     }
 
-    /// Prefix of the keyspaces' records.
     pub fn keyspace_metas(&self) -> Bytes {
         self.under("keyspaces/meta/")
     }
@@ -375,7 +371,6 @@ impl Keys {
         self.placement_rule("pd", "default")
     }
 
-    /// Prefix of the groups of placement rules.
     pub fn rule_groups(&self) -> Bytes {
         self.under("rule_group/")
     }
@@ -489,11 +484,9 @@ impl Keys {
     }
 }
 
-/// A value does not have the format of its key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("value is not {expected}: {found}")]
 pub struct DecodeError {
-    /// The expected format.
     pub expected: &'static str,
     /// The start of the value, in hexadecimal.
     pub found: String,

@@ -14,7 +14,6 @@ pub enum MemberChangeError {
     NotLeader(#[from] NotLeader),
     #[error("member not found")]
     NotFound,
-    /// The only voter cannot be removed.
     #[error(
         "{name} is the only voting member, so it cannot be removed; add members first (pd-server --join), or stop \
          its process to shut down the group"

@@ -266,7 +266,6 @@ impl Membership {
         }
     }
 
-    /// The term in which this member leads, and the keys of the records.
     pub(super) async fn lead(&self) -> Result<(Term, Keys), MemberChangeError> {
         let term = self.leadership.serve().await?;
         let cluster_id = self.kv.cluster_id().ok_or(NotLeader)?;

@@ -80,16 +80,16 @@ fn is_unsynchronised(service: &Path) -> bool {
 }
 
 fn files(data_dir: &Path) -> Vec<(SystemTime, PathBuf)> {
-    let (mut found, mut folders) = (Vec::new(), vec![data_dir.to_path_buf()]);
-    while let Some(data_dir) = folders.pop() {
+    let (mut found, mut directories) = (Vec::new(), vec![data_dir.to_path_buf()]);
+    while let Some(directory) = directories.pop() {
         // Unreadable directories are skipped. The code that opens the data directory reports the error.
-        for entry in std::fs::read_dir(&data_dir).into_iter().flatten().flatten() {
+        for entry in std::fs::read_dir(&directory).into_iter().flatten().flatten() {
             let Ok(meta) = entry.metadata() else { continue };
-            if found.len() + folders.len() >= FILES_MAX {
+            if found.len() + directories.len() >= FILES_MAX {
                 return found;
             }
             if meta.is_dir() {
-                folders.push(entry.path());
+                directories.push(entry.path());
             } else if let Ok(changed) = meta.modified() {
                 found.push((changed, entry.path()));
             }

@@ -24,7 +24,6 @@ use super::service::ask_for_members;
 use super::waiting::Waiting;
 use super::{Member, MemberId, StartError};
 
-/// Timeout of one handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pause between two rounds of handshakes before the group exists.

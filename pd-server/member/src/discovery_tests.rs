@@ -79,7 +79,6 @@ fn another_build_is_recorded_by_its_handshake() {
     assert!(here.directory.unrecorded().is_empty(), "once is enough");
 }
 
-/// The handshake message of the other member.
 fn identity_of(other: &Member) -> MemberIdentity {
     MemberIdentity {
         name: other.name.clone(),
@@ -157,7 +156,6 @@ async fn believes(leader: Option<u64>, refusal: impl Fn(&TestMember) -> (String,
     here.is_removed()
 }
 
-/// The removal notice for this member.
 fn removal_notice(here: &TestMember) -> MemberIdentity {
     identity_of(&here.other).removal_notice(here.directory.own().id)
 }

@@ -216,7 +216,7 @@ pub(super) fn check_against_records(
     let is_other_cluster =
         ours.cluster_id != 0 && theirs.cluster_id != 0 && ours.cluster_id != theirs.cluster_id;
     // A new group can get the ID of a lost one. A member that was down meanwhile must catch up to learn it.
-    if is_other_cluster && !member_records.has_folder_of(theirs) {
+    if is_other_cluster && !member_records.has_data_dir_of(theirs) {
         return Err(HandshakeRefusal::OtherCluster {
             theirs: name(),
             their_cluster: theirs.cluster_id,

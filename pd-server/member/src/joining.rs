@@ -30,7 +30,6 @@ const ASK_PAUSE: Duration = Duration::from_millis(500);
 )]
 pub struct OtherClusters(String);
 
-/// The responses of the members at some URLs.
 #[derive(Debug, Default)]
 struct MemberResponses {
     /// Cluster ID and members by URL. The cluster ID is 0 if the member does not know it yet.

@@ -77,7 +77,6 @@ pub struct Member {
     pub git_hash: String,
 }
 
-/// The role of a member in the group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MemberRole {

@@ -109,7 +109,7 @@ impl MemberRecords {
     }
 
     /// Whether a handshake comes from the data directory that this member knows under its name.
-    pub(crate) fn has_folder_of(&self, theirs: &MemberIdentity) -> bool {
+    pub(crate) fn has_data_dir_of(&self, theirs: &MemberIdentity) -> bool {
         self.by_name(&theirs.name).is_some_and(|known| {
             known.member.id.0 == theirs.member_id
                 && !known.incarnation.is_empty()
@@ -148,7 +148,6 @@ pub fn add(keys: &Keys, member: &Member, incarnation: String) -> Txn {
     txn
 }
 
-/// Removes a member permanently.
 pub fn remove(keys: &Keys, member: &Member) -> Txn {
     let id = member.id.0;
     Txn::of(vec![

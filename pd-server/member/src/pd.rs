@@ -54,7 +54,6 @@ pub struct Pd {
     pub kv: Kv,
     /// The configuration that the group shares.
     pub replicated_config: ReplicatedConfig,
-    /// The Regions that this member knows.
     pub regions: Arc<Regions>,
     pub leadership: Leadership,
     pub tso: TsoHandle,

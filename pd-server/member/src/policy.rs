@@ -15,10 +15,8 @@ const LAG_MAX_ENTRIES: u64 = 100;
 /// heartbeat interval. The Raft core has its own conditions in addition.
 const SILENCE_MAX_MS: u64 = 200;
 
-/// Why a member cannot be removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NotRemovable {
-    /// The member is the only voter.
     LastVoter,
     /// The remaining voters would have no majority that responds.
     NoQuorum {
@@ -50,8 +48,8 @@ pub(crate) fn promotions(status: &GroupStatus) -> Vec<MemberId> {
 pub(crate) fn may_promote(status: &GroupStatus, promoted: &[MemberId], since: BootTime) -> bool {
     let voters = status.conf_state.voters.iter().copied();
     let all: Vec<u64> = voters.chain(promoted.iter().map(|id| id.0)).collect();
-    let answering = all.iter().filter(|id| answers(status, **id, since)).count();
-    promoted.iter().all(|id| answers(status, id.0, since)) && answering > all.len() / 2
+    let responding = all.iter().filter(|id| has_responded(status, **id, since)).count();
+    promoted.iter().all(|id| has_responded(status, id.0, since)) && responding > all.len() / 2
 }
 
 /// Whether a member took part in past decisions: it is a voter, or has acknowledged entries.
@@ -73,7 +71,7 @@ pub(crate) fn may_remove(status: &GroupStatus, id: MemberId, since: BootTime) ->
     if left.is_empty() {
         return Err(NotRemovable::LastVoter);
     }
-    let silent = left.iter().copied().filter(|voter| !answers(status, *voter, since));
+    let silent = left.iter().copied().filter(|voter| !has_responded(status, *voter, since));
     let silent: Vec<MemberId> = silent.map(MemberId).collect();
     let needed = left.len() / 2 + 1;
     if left.len() - silent.len() < needed {
@@ -129,7 +127,7 @@ pub(crate) fn is_fit_to_lead(progress: &Progress, status: &GroupStatus, unfit: &
 }
 
 /// Whether a member has responded to a message that this leader sent after `since`.
-fn answers(status: &GroupStatus, id: u64, since: BootTime) -> bool {
+fn has_responded(status: &GroupStatus, id: u64, since: BootTime) -> bool {
     id == status.id || status.progress.iter().any(|p| p.id == id && p.answered >= since)
 }
 

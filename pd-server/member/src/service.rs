@@ -36,7 +36,6 @@ const ASK_MAX: Duration = Duration::from_secs(6);
 /// Timeout of the question which member responds at a URL.
 const WHO_MAX: Duration = Duration::from_secs(2);
 
-/// Timeout for connecting to a member.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
 
 /// The service. It responds "not started" until this member runs in its group.

@@ -8,7 +8,6 @@ use super::{DataDirError, MemberRefused, OtherClusters};
 /// Why a member does not start. Each text names the cause and what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The data directory cannot be used.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
     /// The replicated state cannot be opened.
@@ -22,7 +21,6 @@ pub enum StartError {
     /// The replicated state cannot be opened, but its files are not damaged.
     #[error("{error}; nothing is damaged: {remedy}, and start this member again with the same directory")]
     StateInaccessible {
-        /// The error of the system.
         error: io::Error,
         /// The first step that the user should take.
         remedy: &'static str,
@@ -30,7 +28,6 @@ pub enum StartError {
     /// A socket, a thread or a file failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The Raft core does not start.
     #[error(transparent)]
     Raft(raft_core::Error),
     /// Data that this member acknowledged may be lost, so it must not continue (rule 3).
@@ -39,7 +36,6 @@ pub enum StartError {
          member, then start it with an empty --data-dir and --join"
     )]
     Lost(raft_core::Error),
-    /// Another member rejects this one.
     #[error(transparent)]
     Refused(#[from] MemberRefused),
     /// The cluster of tikv/pd cannot be taken over.
@@ -51,7 +47,6 @@ pub enum StartError {
     /// The URLs in `join` belong to different clusters.
     #[error(transparent)]
     OtherClusters(#[from] OtherClusters),
-    /// The wall clock is doubtful.
     #[error(
         "{0}. There is no other member to compare the clock with. Correct the clock, or start once with \
          --accept-clock if it is right"

@@ -25,7 +25,6 @@ impl Waiting {
         *self.0.lock() = text;
     }
 
-    /// The text on one line.
     pub fn text(&self) -> String {
         self.0.lock().replace(['\n', '\r'], " ")
     }

@@ -27,13 +27,10 @@ pub struct Ids {
     window: Arc<Mutex<IdWindow>>,
 }
 
-/// Why no ID was allocated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdError {
-    /// The window could not be reserved.
     #[error(transparent)]
     Reserve(#[from] KvError),
-    /// There are no IDs left.
     #[error("IDs are exhausted: {0} more do not fit into 64 bits")]
     Exhausted(u64),
     /// The stored end of the window cannot be read.

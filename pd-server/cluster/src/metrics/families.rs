@@ -17,12 +17,10 @@ impl Families {
         self.family(name, help, MetricType::GAUGE)
     }
 
-    /// Begins a family of counters.
     pub fn counters(&mut self, name: &str, help: &str) -> Family<'_> {
         self.family(name, help, MetricType::COUNTER)
     }
 
-    /// Begins a family of histograms.
     pub fn histograms(&mut self, name: &str, help: &str) -> Family<'_> {
         self.family(name, help, MetricType::HISTOGRAM)
     }
@@ -62,7 +60,6 @@ impl Families {
     }
 }
 
-/// The samples of one family.
 pub struct Family<'a>(&'a mut Vec<Metric>);
 
 impl Family<'_> {

@@ -24,13 +24,11 @@ pub struct Metrics {
     registry: Registry,
     /// Region heartbeats that the planner accepted, of all stores. The web page shows their rate.
     pub region_heartbeats: AtomicU64,
-    /// Store heartbeats.
     pub store_heartbeats: IntCounter,
     /// Stores with an open heartbeat stream.
     pub heartbeat_streams: IntGauge,
     /// Cluster owners that panicked.
     pub planner_deaths: IntCounter,
-    /// Requests for tokens of resource groups.
     pub token_requests: IntCounter,
     /// Time for each message of batched Region lookups.
     pub query_region: Arc<Durations>,
@@ -38,7 +36,6 @@ pub struct Metrics {
     pub looked_up: IntCounter,
     /// Counts of each store. Only the leader exports them.
     pub stores: CountsByStore,
-    /// Operators by cause.
     pub operators: Operators,
 }
 
@@ -96,7 +93,6 @@ impl Metrics {
 /// The message for `expect`. Registration cannot fail, because all names are constants.
 const NAMED: &str = "each metric has a valid name and is registered once";
 
-/// Registers a metric.
 fn registered<M: Collector + Clone + 'static>(registry: &Registry, metric: prometheus::Result<M>) -> M {
     let metric = metric.and_then(|metric| registry.register(Box::new(metric.clone())).map(|()| metric));
     metric.expect(NAMED)

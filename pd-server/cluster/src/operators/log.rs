@@ -35,7 +35,6 @@ pub struct OperatorLog {
     hour: BTreeMap<OperatorKind, [LastHour; 3]>,
 }
 
-/// A copy of the log for callers.
 #[derive(Debug)]
 pub struct OperatorLogView {
     /// Oldest first.

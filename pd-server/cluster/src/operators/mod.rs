@@ -108,7 +108,6 @@ impl Cluster {
         self.call(|reply| Request::AddOperator(AddOperatorCall { request, reply })).await
     }
 
-    /// The running operators, by Region.
     pub async fn operators(&self) -> Result<Vec<OperatorRecord>, CallError> {
         self.ask(Request::Operators).await
     }

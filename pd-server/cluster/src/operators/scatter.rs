@@ -106,7 +106,6 @@ impl Cluster {
         Ok(regions)
     }
 
-    /// The Region that starts at this key.
     fn starts_at(&self, key: &Bytes) -> Option<RegionId> {
         let region = self.regions().get(key).filter(|region| region.meta.start_key == *key);
         region.map(|region| region.meta.id)

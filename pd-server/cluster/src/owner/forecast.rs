@@ -11,7 +11,6 @@ use crate::owner::requests::CallError;
 /// Longest time for the planning, without the copy of the Regions. A forecast that takes longer shows the first moves.
 const PLANNING_MAX: Duration = Duration::from_secs(10);
 
-/// Why there is no forecast.
 #[derive(Debug, thiserror::Error)]
 pub enum ForecastError {
     #[error("another forecast is in progress; try again")]

@@ -15,7 +15,6 @@ const WAITING_MAX: usize = 1_024;
 /// Pause after a failed reservation of IDs.
 const IDS_RETRY: Duration = Duration::from_millis(200);
 
-/// A request that waits for IDs.
 pub(super) enum WaitingForIds {
     Split(AskSplit),
     Operator(AddOperatorCall),

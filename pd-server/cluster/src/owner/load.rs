@@ -21,7 +21,6 @@ impl OwnerLoad {
     }
 }
 
-/// A queue with its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueDepth {
     /// Number of entries that wait now.

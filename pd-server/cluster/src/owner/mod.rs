@@ -539,7 +539,6 @@ impl Owner {
         }
     }
 
-    /// Whether a store leads at least one Region.
     fn leads(&self, store: u64) -> bool {
         self.planner.store_summary(self.now(), StoreId(store)).is_some_and(|summary| summary.leader_count > 0)
     }

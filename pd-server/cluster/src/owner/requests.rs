@@ -35,19 +35,14 @@ pub type ReplySender<T> = oneshot::Sender<Result<T, CallError>>;
 /// Why the owner did not carry out a request.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
-    /// A change of a store was rejected.
     #[error(transparent)]
     Store(#[from] StoreRefusal),
-    /// The planner rejected the request.
     #[error(transparent)]
     Planner(#[from] scheduler::Refusal),
-    /// The change could not be written.
     #[error("cannot write: {0}")]
     Write(#[from] KvError),
-    /// No IDs could be reserved.
     #[error("cannot reserve IDs: {0}")]
     Ids(#[from] IdError),
-    /// Too many requests are waiting.
     #[error("busy: {0} requests are already waiting")]
     Busy(usize),
     /// This member's leader term is over.
@@ -55,7 +50,6 @@ pub enum CallError {
     Over,
 }
 
-/// The response to a store heartbeat.
 #[derive(Clone, Debug)]
 pub struct StoreAnswer {
     pub cluster_version: String,
@@ -70,7 +64,6 @@ pub type PlannerWork = Box<dyn FnOnce(&mut Planner, Time) + Send>;
 
 /// Everything that the owner can be asked to do.
 pub enum Request {
-    /// Change a store's record.
     Store(Box<StoreChange>),
     StoreHeartbeat {
         stats: Box<StoreHeartbeat>,
@@ -93,16 +86,13 @@ pub enum Request {
         /// Whether the store has sent a heartbeat on this stream. Otherwise it is a guess.
         is_certain: bool,
     },
-    /// A heartbeat stream has ended.
     StreamClosed {
         store: u64,
         outbox: Outbox,
     },
     /// A Region leader needs IDs for a split.
     AskSplit(AskSplit),
-    /// A person requests an operator.
     AddOperator(AddOperatorCall),
-    /// The running operators, by Region.
     Operators(oneshot::Sender<Vec<OperatorRecord>>),
     /// The running operator of a Region, or else the last one that ended recently.
     OperatorOf {
@@ -160,7 +150,6 @@ pub struct AddOperatorCall {
     pub reply: ReplySender<OperatorId>,
 }
 
-/// A request for the IDs of a split.
 pub struct AskSplit {
     pub region: RegionId,
     /// The epoch that the Region's leader knows.

@@ -68,7 +68,6 @@ impl PartialEq for Outbox {
     }
 }
 
-/// The result of sending a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SendResult {
     /// The message is in the queue.
@@ -79,7 +78,6 @@ pub enum SendResult {
     Gone,
 }
 
-/// The streams of each store.
 #[derive(Default)]
 pub struct HeartbeatStreams {
     by_store: BTreeMap<u64, StoreStreams>,

@@ -85,7 +85,6 @@ pub(crate) struct DrLeader {
 }
 
 impl Cluster {
-    /// Whether the replication mode is DR Auto-Sync.
     pub fn is_dr_auto_sync(&self) -> bool {
         self.replicated_config.now().replication_mode.is_dr_auto_sync()
     }

@@ -30,10 +30,8 @@ use crate::{Cluster, LeaderSession, NotBootstrapped};
 /// Interval at which the end of a recovery and its need for IDs are checked.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// The parameters of a requested recovery.
 #[derive(Clone, Debug)]
 pub struct RecoveryOrder {
-    /// The stores that are lost permanently.
     pub lost: BTreeSet<u64>,
     /// All silent stores are lost, too. Regions whose replicas have damaged logs are recovered even if they have lost no
     /// store.

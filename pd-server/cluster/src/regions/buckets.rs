@@ -30,11 +30,9 @@ const HOT_RATES: [u64; 4] = [8 << 10, 128, 1 << 10, 32];
 /// Hot degrees stay between the negative of this number and the number itself, as in tikv/pd.
 const DEGREE_MAX: i8 = 20;
 
-/// The result of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BucketReportResult {
     Kept,
-    /// No heartbeat of this Region has arrived.
     UnknownRegion,
     /// The stored buckets are newer.
     Stale,

@@ -13,7 +13,6 @@ use tracing::{info, warn};
 
 use crate::{BootstrapError, CallError, Cluster, LeaderSession, NotBootstrapped};
 
-/// Why no keyspace was created.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum KeyspaceCreationError {
     #[error(transparent)]

@@ -24,7 +24,6 @@ pub enum RegionKind {
     /// The Region's leader reports that a replica is down. As in tikv/pd, only the report counts. `TroubleKinds::DOWN`
     /// also covers replicas on silent stores.
     DownPeer,
-    /// A replica is a learner.
     LearnerPeer,
     /// A replica is on a store that is being removed.
     OfflinePeer,
@@ -68,7 +67,6 @@ pub async fn count_kinds(
 }
 
 impl RegionKind {
-    /// The kind with this name.
     pub fn named(name: &str) -> Option<Self> {
         input::choose(name, &KINDS)
     }

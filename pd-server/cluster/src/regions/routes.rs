@@ -44,7 +44,6 @@ impl Routes {
         self.reported.get_prev(key)
     }
 
-    /// The Region with this ID.
     pub fn get_by_id(&self, id: RegionId) -> Option<RegionView> {
         self.reported.get_by_id(id).or_else(|| self.unreported().filter(|first| first.meta.id == id).cloned())
     }

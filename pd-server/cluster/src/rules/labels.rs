@@ -81,7 +81,6 @@ struct StoreChoice {
 
 struct LabelChanges {
     stored: StoredLabels,
-    /// The IDs of all keyspaces.
     keyspaces: Arc<[u32]>,
     /// Whether the planner uses the stored rules. False from a write or read of the rules until the planner has them.
     is_followed: bool,

@@ -34,7 +34,6 @@ pub enum RuleChangeError {
     NoRule,
     #[error("{0}")]
     TooLarge(String),
-    /// There is no label rule with this ID.
     #[error("[PD:region:ErrRegionRuleNotFound]region label rule not found for id {0}")]
     NoLabelRule(String),
     #[error(transparent)]
@@ -49,7 +48,6 @@ pub enum RuleChangeError {
     Call(#[from] CallError),
 }
 
-/// The placement rules of one leader term.
 pub(crate) struct PlacementRuleOwner {
     kv: Kv,
     keys: Keys,

@@ -46,7 +46,6 @@ pub struct Requester {
     pub reply: ReplySender<()>,
 }
 
-/// A requested change of a store.
 pub enum StoreChange {
     /// Register a store.
     Put {
@@ -56,7 +55,6 @@ pub enum StoreChange {
         strict: Option<Vec<String>>,
         by: Requester,
     },
-    /// Remove a store.
     Remove {
         id: u64,
         /// True if its data is lost permanently.
@@ -88,11 +86,9 @@ pub enum StoreChange {
 
 /// The write that a request leads to.
 enum RecordChange {
-    /// Write this record.
     Record(metapb::Store),
     /// Delete this record.
     Gone(metapb::Store),
-    /// Write the weights of this store.
     Weights(u64, WeightChange),
 }
 
@@ -105,7 +101,6 @@ impl RecordChange {
         }
     }
 
-    /// The store that is removed permanently by this change.
     fn removed_store(&self) -> Option<u64> {
         let meta = self.meta()?;
         (meta.node_state() == metapb::NodeState::Removed).then_some(meta.id)
@@ -138,11 +133,9 @@ impl Proposal {
     }
 }
 
-/// A change that is durable now.
 pub enum Durable {
     /// The record that was written or deleted.
     Store(Box<metapb::Store>),
-    /// A store's weights.
     Weights(StoreId, StoreWeights),
 }
 
@@ -158,7 +151,6 @@ impl WrittenChange {
         respond(self.by, Ok(()));
     }
 
-    /// The author of the change.
     pub fn author(&self) -> Author {
         author(self.by.as_ref())
     }
@@ -170,7 +162,6 @@ struct DecidedChange {
     by: Option<Requester>,
 }
 
-/// A transaction to propose.
 pub struct Proposal {
     ops: Vec<Op>,
     /// The new cluster version, if this change raises it.

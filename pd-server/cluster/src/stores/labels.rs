@@ -16,14 +16,12 @@ pub const LABELS_BYTES_MAX: usize = 16 << 10;
 /// The labels that name the kind of a store, for example a write node of TiFlash.
 const KIND_LABELS: [&str; 2] = ["engine", "engine_role"];
 
-/// A change of a store's labels.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LabelChange {
     /// Add these labels. A label replaces one with the same key, and an empty value deletes it.
     Merge(Vec<StoreLabel>),
     /// Replace all labels. `engine` stays unless it is among the new ones, because a TiFlash store would count as TiKV without it.
     Replace(Vec<StoreLabel>),
-    /// Delete the label with this key.
     Delete(String),
 }
 

@@ -35,7 +35,6 @@ pub fn record(before: Option<&Store>, after: Option<&Store>, by: &Author) {
     }
 }
 
-/// Logs written weights.
 pub fn weights(id: u64, before: StoreWeights, after: StoreWeights, by: &Author) {
     for (field, before, after) in
         [("leader_weight", before.leader, after.leader), ("region_weight", before.region, after.region)]

@@ -1,4 +1,4 @@
-//! All stores with the data that they reported, and the rules for changes of their state. This module does no I/O. A
+//! All stores with the data that they reported, and the rules for changes of their state. This file does no I/O: a
 //! decision returns the record to write, and [`StoreRecords::install`] takes the record once it is durable.
 
 pub(crate) mod changes;
@@ -46,7 +46,6 @@ pub type StoreHeartbeat = pdpb::StoreStats;
 /// Queries by kind, in the heartbeats of stores and Regions.
 pub type QueryStats = pdpb::QueryStats;
 
-/// A store with its record and its last heartbeat.
 #[derive(Clone, Debug)]
 pub struct StoreRecord {
     /// As in the replicated state, except `last_heartbeat`, which is the newest one that this member knows.
@@ -66,7 +65,6 @@ pub struct TombstoneFailure {
     pub since_ns: i64,
     /// Number of failures.
     pub times: u64,
-    /// Error of the last failure.
     pub error: String,
 }
 
@@ -94,7 +92,6 @@ impl StoreRecord {
     }
 }
 
-/// The stores and the version of the cluster.
 #[derive(Debug)]
 pub struct StoreRecords {
     table: Arc<StoreTable>,
@@ -107,7 +104,6 @@ impl StoreRecords {
         Self { table: Arc::new(table), cluster_version }
     }
 
-    /// The current version of the table.
     pub fn table(&self) -> &Arc<StoreTable> {
         &self.table
     }

@@ -13,22 +13,17 @@ pub enum StoreRefusal {
     /// Stores search for "not found" in this text.
     #[error("[PD:core:ErrStoreNotFound]store {0} not found")]
     NotFound(u64),
-    /// The store is already removed.
     #[error("store is tombstone")]
     Tombstone(u64),
     /// The store was declared physically destroyed before.
     #[error("[PD:core:ErrStoreDestroyed]store {0} has been physically destroyed")]
     Destroyed(u64),
-    /// The record has no ID.
     #[error("invalid put store {0}")]
     NoId(String),
-    /// The version is unreadable.
     #[error("invalid put store {store}, error: {source}")]
     Version { store: String, source: BadVersion },
-    /// The version is too old for the cluster.
     #[error("version should compatible with version  {cluster}, got {store}")]
     Incompatible { cluster: Version, store: Version },
-    /// Another store has this address.
     #[error(
         "duplicated store {kind}: {asked}, already registered by {holder}; if the data of store {id} is lost for \
          good, for example with its disk, run `pd-ctl store delete {id} --lost` and start this store again; \
@@ -51,10 +46,8 @@ pub enum StoreRefusal {
     /// Only the record of a removed store can be deleted.
     #[error("store {0} is not tombstone; remove it first: DELETE /pd/api/v1/store/{0}")]
     NotRemoved(u64),
-    /// A label to delete does not exist.
     #[error("the label key {key} does not exist on store {id}")]
     NoLabel { id: u64, key: String },
-    /// The store would have too many labels.
     #[error(
         "store {id} would have {count} labels with {bytes} bytes in total, but at most {LABELS_MAX} labels and \
          {LABELS_BYTES_MAX} bytes are allowed; delete some first"
@@ -69,7 +62,6 @@ pub enum StoreRefusal {
     /// A label has an invalid key or value.
     #[error("a label of store {id}: {text}")]
     BadLabel { id: u64, text: String },
-    /// The record is too large to store.
     #[error("the record of store {id} would have {bytes} bytes, but at most {RECORD_BYTES_MAX} are allowed")]
     TooLarge { id: u64, bytes: usize },
     /// With `strictly-match-label` a store must have all location labels.

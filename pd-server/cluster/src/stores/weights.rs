@@ -6,7 +6,6 @@ use pd_kv::state::{Kv, KvError, Op};
 use scheduler::{StoreWeights, Weight};
 use tracing::warn;
 
-/// Weights that a person requested.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct WeightChange {
     pub leader: f64,

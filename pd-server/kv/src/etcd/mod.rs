@@ -64,7 +64,6 @@ pub struct Etcd {
     writing: Arc<RwLock<()>>,
 }
 
-/// A lease as it was granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GrantedLease {
     pub id: i64,

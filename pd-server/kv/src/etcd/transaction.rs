@@ -18,9 +18,7 @@ const ALL_OPERATIONS_MAX: usize = 1_024;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Transaction {
     pub conditions: Vec<Condition>,
-    /// The operations if all conditions hold.
     pub then: Vec<Operation>,
-    /// The operations if a condition does not hold.
     pub otherwise: Vec<Operation>,
 }
 
@@ -51,7 +49,6 @@ pub struct Put {
     pub value: Option<Bytes>,
     /// 0 is no lease. `None` keeps the lease of the key.
     pub lease: Option<u64>,
-    /// Return the previous key and value.
     pub prev_kv: bool,
 }
 
@@ -66,7 +63,6 @@ pub struct RangeRead {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct TransactionResult {
-    /// The revision after the transaction.
     pub revision: Revision,
     pub branch: BranchResult,
 }

@@ -149,7 +149,6 @@ fn note(audit: &AuditRecord, own: &OwnClusters, key: &[u8], before: Option<&[u8]
     }
 }
 
-/// Notes each field that differs.
 fn note_fields(audit: &AuditRecord, name: &str, before: &Value, after: &Value) {
     if before == after {
         return;

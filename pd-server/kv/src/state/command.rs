@@ -32,7 +32,6 @@ pub(crate) enum StateAction {
     RaiseRevision(Revision),
 }
 
-/// The result of applying an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CommandResult {
     /// The entry was committed in another term than its proposer's. Nothing was changed.
@@ -99,7 +98,7 @@ impl CommandResult {
 
     pub fn decode(data: &[u8]) -> Result<Self, String> {
         let response = wire::WireResult::decode(data).map_err(|e| e.to_string())?;
-        Ok(match response.kind.ok_or("an empty answer")? {
+        Ok(match response.kind.ok_or("an empty result")? {
             wire::WireResultKind::Fenced(fenced) => Self::Fenced { asked: fenced.asked, term: fenced.term },
             wire::WireResultKind::Txn(result) => Self::Txn(result.try_into()?),
             wire::WireResultKind::Bound(bound) => {

@@ -27,11 +27,9 @@ pub(super) struct Located {
     pub bytes: Option<usize>,
 }
 
-/// The result of one read of the history.
 #[derive(Debug)]
 pub(super) struct HistoryRead {
     pub events: Vec<Event>,
-    /// The revision to continue from.
     pub next: Revision,
 }
 

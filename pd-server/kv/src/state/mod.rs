@@ -97,7 +97,6 @@ pub enum KvError {
         /// The first revision that is still readable.
         compacted: Revision,
     },
-    /// The requested revision does not exist yet.
     #[error("revision {} does not exist yet, the newest is {}", asked.0, newest.0)]
     Future { asked: Revision, newest: Revision },
     /// More than [`TXN_OPERATIONS_MAX`] conditions or operations.
@@ -108,7 +107,6 @@ pub enum KvError {
     TooManyBytes { found: usize },
     #[error("key is not provided")]
     EmptyKey,
-    /// A transaction writes one key twice.
     #[error("duplicate key {} in a transaction", user_data(&String::from_utf8_lossy(key)))]
     DuplicateKey { key: Bytes },
     /// The files of the state cannot be read, or contain invalid data.

@@ -20,7 +20,6 @@ pub struct KeyValue {
     pub value: Bytes,
     /// The revision that created the key. A key that was deleted and written again counts as new.
     pub create_revision: Revision,
-    /// The revision that wrote this value.
     pub mod_revision: Revision,
     /// Number of writes since the key was created. The first write makes it 1.
     pub version: u64,
@@ -114,7 +113,6 @@ pub struct RangeResult {
 }
 
 impl RangeResult {
-    /// The result for a range of one key.
     pub(super) fn of_key(revision: Revision, kv: Option<KeyValue>) -> Self {
         Self { revision, count: kv.is_some().into(), kvs: Vec::from_iter(kv), more: false }
     }

@@ -12,7 +12,6 @@ use super::{Compare, KeyValue, KvError, Op, Relation, Revision, Target, Txn};
 pub struct RecordRevisions(BTreeMap<Bytes, Revision>);
 
 impl RecordRevisions {
-    /// Notes that a record was read.
     pub fn was_read(&mut self, record: KeyValue) {
         self.0.insert(record.key, record.mod_revision);
     }

@@ -65,7 +65,6 @@ pub enum Op {
         value: Bytes,
         /// The lease that the key is attached to, or 0.
         lease: u64,
-        /// Return the previous key and value.
         prev_kv: bool,
     },
     Delete {
@@ -83,7 +82,6 @@ pub enum Op {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnResult {
     pub succeeded: bool,
-    /// The revision after the transaction.
     pub revision: Revision,
     /// One result per executed operation.
     pub results: Vec<OpResult>,

@@ -324,7 +324,6 @@ impl Watch {
         self.registration.position()
     }
 
-    /// The revision that the watch continues from.
     pub fn next_revision(&self) -> Revision {
         self.next
     }

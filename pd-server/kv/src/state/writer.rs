@@ -53,7 +53,7 @@ impl Writer {
     ///
     /// # Errors
     /// The transaction is invalid, leadership was lost, or the term is over. The transaction may still be applied after
-    /// [`ProposeError::Unknown`], and only then.
+    /// [`raft_core::ProposeError::Unknown`], and only then.
     pub async fn txn(&self, txn: Txn) -> Result<TxnResult, KvError> {
         txn.check()?;
         self.transact(txn).await
@@ -134,11 +134,11 @@ impl Writer {
         }
     }
 
-    /// Changes the membership of the group and the member records, either both or neither. Waits
-    /// until this member has applied it. More than one change starts a joint membership, and an empty list leaves it.
+    /// Changes the membership of the group and the member records, either both or neither, and waits until this member has
+    /// applied that. More than one change starts a joint membership, and an empty list leaves it.
     ///
     /// # Errors
-    /// As [`Self::txn`], and [`ProposeError::Refused`] if a condition of the transaction does not hold.
+    /// As [`Self::txn`], and [`raft_core::ProposeError::Refused`] if a condition of the transaction does not hold.
     pub async fn change_members(
         &self,
         changes: Vec<ConfChangeSingle>,

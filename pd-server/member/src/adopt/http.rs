@@ -20,7 +20,6 @@ use crate::region_sync::Regions;
 
 /// Longest wait for a response. A member that does not lead forwards the request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The route that lists Regions from a key on.
 const REGIONS: &str = "/pd/api/v1/regions/key";
 /// Regions in one response. tikv/pd allows 10,240.
 const PAGE: usize = 4_096;

@@ -48,7 +48,6 @@ const CONTROLLER: &str = concat!(
     r#""enable-controller-trace-log":"false","push-metrics-address":"","push-metrics-interval":"0s"}"#,
 );
 
-/// The task of this member in one term as leader.
 pub(super) struct LeaderTerm {
     pub(super) term: Term,
     pub(super) leadership: Leadership,

@@ -80,12 +80,10 @@ impl From<NotLeader> for tonic::Status {
     }
 }
 
-/// Why leadership was not transferred.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     #[error(transparent)]
     NotLeader(#[from] NotLeader),
-    /// There is no other voter.
     #[error("no other member votes")]
     NoTransferee,
     /// No member took over. The text is the last refusal of raft-core, or what speaks against the requested member.
@@ -253,7 +251,7 @@ impl Leadership {
         to: Option<MemberId>,
         limit: Duration,
     ) -> Result<MemberId, TransferError> {
-        let mut last = "no answer".to_owned();
+        let mut last = "no response".to_owned();
         let mut tried = false;
         let handed = timeout_at(Instant::now() + limit, async {
             loop {
@@ -400,14 +398,12 @@ impl Leadership {
     }
 }
 
-/// Next step of a leadership transfer.
 #[derive(Debug, PartialEq, Eq)]
 enum TransferStep {
     /// Ask raft-core to transfer leadership.
     Ask,
     /// MsgTimeoutNow may have been sent. Wait for the result of the election.
     Wait,
-    /// This member has taken over.
     Taken(MemberId),
 }
 

@@ -250,7 +250,6 @@ impl FileContent {
         &self.blocks[self.whole..]
     }
 
-    /// All Regions.
     pub fn load(&self, now: Time) -> RegionIndex {
         let regions = (self.bytes.len() as u64 / RECORD_BYTES).min(REGIONS_EXPECTED_MAX);
         let mut loader = RegionLoader::new(now, regions as usize);

@@ -26,7 +26,6 @@ const INTERVAL: Duration = Duration::from_millis(20);
 const AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// Longest wait for a connection to the leader.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
-/// The longest wait for one response.
 const RESPONSE_MAX: Duration = Duration::from_secs(5);
 
 /// How far a follower has received the leader's Regions.
@@ -41,7 +40,6 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    /// The request for the next changes.
     pub fn request(&self, cluster_id: u64, member_id: u64) -> RegionsRequest {
         RegionsRequest {
             cluster_id,

@@ -44,7 +44,6 @@ const REST_PER_WRITE: u32 = 20;
 const REST_MAX: Duration = Duration::from_secs(5);
 /// Most changes per write during a rest. Splits and changes of peers are far fewer, so they are not delayed.
 const RESTING_REGIONS: usize = 1_000;
-/// Pause after a failed write.
 const WRITE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// Longest wait until the file has new Regions. A million take a second.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
@@ -67,7 +66,6 @@ pub struct Regions {
     written: AtomicU64,
 }
 
-/// The present owner of the index.
 enum IndexState {
     /// The index is being read from the file.
     Loading,
@@ -177,7 +175,6 @@ impl Regions {
         BEGIN.after_ms(self.elapsed_ms())
     }
 
-    /// The Regions that this member knows now.
     pub fn known(&self) -> Arc<KnownRegions> {
         self.known.load_full()
     }

@@ -64,7 +64,6 @@ pub struct GcLeader<'a> {
     pub ttl_start_s: i64,
 }
 
-/// Request of a service to set a barrier.
 #[derive(Clone, Debug)]
 pub struct BarrierRequest {
     /// The name of the service.
@@ -474,7 +473,6 @@ impl GcState {
         }
     }
 
-    /// Removes barriers that have expired.
     fn remove_expired(&self, leader: GcLeader<'_>, scope: GcScope) -> Vec<Op> {
         let scopes = [BarrierScope::One(scope), BarrierScope::All].into_iter();
         let all =

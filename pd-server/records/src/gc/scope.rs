@@ -80,7 +80,6 @@ impl GcScope {
         }
     }
 
-    /// Writes the transaction safe point.
     pub(super) fn put_txn(self, keys: &Keys, txn_safe_point: u64) -> Vec<Op> {
         let mut ops = vec![Op::put(self.txn_key(), keys::encode_decimal(txn_safe_point))];
         // Members of earlier versions read the transaction safe point from the service safe point of the garbage
@@ -93,7 +92,6 @@ impl GcScope {
         ops
     }
 
-    /// Writes the GC safe point.
     pub(super) fn put_gc(self, keys: &Keys, gc_safe_point: u64) -> Op {
         match self {
             Self::Unified => Op::put(keys.gc_safe_point(), keys::encode_hex(gc_safe_point)),
@@ -119,7 +117,6 @@ impl GcScope {
         }
     }
 
-    /// Reads all records of the scope.
     pub fn read(self, kv: &Kv, keys: &Keys) -> Result<GcState, GcError> {
         let txn_key = self.txn_key();
         let txn_record = kv.get(&txn_key)?.map(|found| found.value);

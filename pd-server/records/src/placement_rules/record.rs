@@ -7,9 +7,7 @@ use scheduler::{
 };
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// The group of the default rule.
 pub const DEFAULT_GROUP: &str = "pd";
-/// The ID of the default rule in its group.
 pub const DEFAULT_ID: &str = "default";
 
 /// A placement rule. A field that is missing or null has its default value, as in tikv/pd.
@@ -61,7 +59,6 @@ pub struct ConstraintRecord {
     pub values: Vec<String>,
 }
 
-/// A rule group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupRecord {
@@ -93,7 +90,6 @@ pub struct Bundle {
 pub struct BadRule {
     /// The name of the placement rule, or the ID of the label rule.
     pub rule: String,
-    /// The wrong field.
     pub field: &'static str,
     pub text: String,
 }
@@ -187,7 +183,6 @@ impl RuleRecord {
         }
     }
 
-    /// The error for a wrong field.
     pub(super) fn wrong(&self, field: &'static str, problem: &str) -> BadRule {
         let text = format!("[PD:placement:ErrRuleContent]invalid rule content, {problem}");
         BadRule { rule: self.name().to_string(), field, text }

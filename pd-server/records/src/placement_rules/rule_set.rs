@@ -24,7 +24,6 @@ pub struct RuleSet {
 }
 
 impl RuleRecord {
-    /// The default rule that follows from the configuration.
     #[must_use]
     pub fn of_config(config: &ClusterConfig) -> RuleRecord {
         let replication = &config.replication;
@@ -255,12 +254,10 @@ impl RuleSet {
         self.rules.keys().filter(move |name| !after.rules.contains_key(*name))
     }
 
-    /// The groups that have a record.
     pub(super) fn group_records(&self) -> &BTreeMap<String, GroupRecord> {
         &self.groups
     }
 
-    /// The rules by name.
     pub(super) fn rule_records(&self) -> &BTreeMap<RuleName, Arc<RuleRecord>> {
         &self.rules
     }

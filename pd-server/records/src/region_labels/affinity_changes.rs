@@ -8,7 +8,6 @@ use super::affinity_group::{self, AffinityError, AffinityGroupRecord};
 use super::label_set::LabelSet;
 use super::record::KeyRangeRecord;
 
-/// Key ranges by the ID of their group.
 pub type GroupRanges = BTreeMap<String, Vec<KeyRangeRecord>>;
 
 impl LabelSet {

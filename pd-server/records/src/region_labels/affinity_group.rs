@@ -9,9 +9,7 @@ use crate::placement_rules::{is_default, or_default};
 
 /// The key of the label, and the start of the ID of the label rule.
 const LABEL: &str = "affinity_group";
-/// Most bytes of an ID.
 const ID_BYTES_MAX: usize = 64;
-/// Most voters of a Region.
 const VOTERS_MAX: usize = 64;
 
 /// An affinity group. A field that is missing or null has its default value.
@@ -68,7 +66,6 @@ impl AffinityGroupRecord {
         Err(AffinityError::BadId(id.chars().take(ID_BYTES_MAX).collect()))
     }
 
-    /// Checks a group that was read.
     pub fn check(&self) -> Result<(), AffinityError> {
         Self::check_id(&self.id)?;
         if self.leader_store_id == 0 && self.voter_store_ids.is_empty() {
@@ -111,7 +108,6 @@ pub fn rule_id(group: &str) -> String {
     format!("{LABEL}/{group}")
 }
 
-/// The ID of the group to which a label rule belongs.
 pub fn group_of(rule: &LabelRuleRecord) -> Option<&str> {
     let group = rule.id.strip_prefix(LABEL)?.strip_prefix('/')?;
     rule.labels.iter().any(|label| label.key == LABEL && label.value == group).then_some(group)

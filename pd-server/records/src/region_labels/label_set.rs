@@ -11,7 +11,6 @@ use crate::keyspaces::KeyMode;
 
 /// Most label rules, and most affinity groups. TiDB sets one for each table and partition with attributes.
 const RULES_MAX: usize = 1_000_000;
-/// Most bytes of all rules.
 const BYTES_MAX: usize = 512 << 20;
 
 /// The label rules and affinity groups of a cluster, by ID. A copy is cheap, because it shares them.
@@ -123,7 +122,6 @@ impl LabelSet {
         is_too_large.then(|| format!("the label rules are too large: at most {} MiB", BYTES_MAX >> 20))
     }
 
-    /// Compiles the rules for the planner.
     pub fn compile(&self) -> Result<RegionLabels, LabelsOverlap> {
         let compiled = |record: &LabelRuleRecord| {
             // Every rule was checked when it was set or read.

@@ -52,7 +52,6 @@ pub struct KeyRangeRecord {
 }
 
 impl LabelRuleRecord {
-    /// The rule that marks the keys of a keyspace.
     #[must_use]
     pub fn of_keyspace(id: u32, mode: KeyMode) -> LabelRuleRecord {
         let keys = keyspaces::range(mode, id);
@@ -203,7 +202,6 @@ fn rule_type<'de, D: Deserializer<'de>>(reader: D) -> Result<String, D::Error> {
     Ok(if input::same(&typed, KEY_RANGE) { KEY_RANGE.to_owned() } else { typed })
 }
 
-/// The ID of the rule that marks the keys of a keyspace.
 fn keyspace_rule(id: u32) -> String {
     format!("keyspaces/{id}")
 }

@@ -86,7 +86,6 @@ impl Consumed {
 
 type Fields<'a, T, const N: usize> = [(&'static str, &'a mut T); N];
 
-/// All fields with their names in JSON.
 fn fields(of: &mut Consumption) -> (Fields<'_, f64, 11>, Fields<'_, u64, 2>) {
     let amounts = [
         ("r_r_u", &mut of.r_r_u),

@@ -172,7 +172,6 @@ impl ResourceGroups {
         Ok(all.take_while(|(id, _)| id.keyspace_id == keyspace_id).map(|(_, group)| group.view()).collect())
     }
 
-    /// All groups of all keyspaces.
     pub fn all(&self) -> Vec<(GroupId, GroupView)> {
         self.groups.lock().iter().map(|(id, group)| (id.clone(), group.view())).collect()
     }

@@ -41,7 +41,6 @@ struct PriorityShare {
 #[derive(Clone, Copy, Debug)]
 pub struct LimitedClient {
     pub keyspace_id: u32,
-    /// The priority of the group.
     pub priority: u32,
     pub id: u64,
 }

@@ -33,7 +33,6 @@ pub struct TokenBucket {
     limits: TokenLimits,
     /// Tokens that belong to no client. The next refill distributes them.
     spare: f64,
-    /// The clients by ID.
     clients: BTreeMap<u64, ClientShare>,
     refilled_at: BootTime,
 }

@@ -66,12 +66,9 @@ struct IssuerState {
     stopping: bool,
 }
 
-/// Counters of the requests for timestamps.
 #[derive(Debug, Default)]
 pub struct TimestampCounters {
-    /// Number of served requests.
     pub requests: AtomicU64,
-    /// Number of allocated timestamps.
     pub timestamps: AtomicU64,
     /// Number of allocation rounds. Each has one check of the lease.
     pub rounds: AtomicU64,

@@ -56,13 +56,11 @@ pub struct TimestampReply {
 /// Why a stream of timestamps ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TsoError {
-    /// This member does not lead, or has lost leadership.
     #[error("not leader")]
     NotLeader,
     /// The count is 0, or too high for one millisecond.
     #[error("tso count must be between 1 and {}, not {count}", LOGICAL_END - 1, count = .0)]
     Count(u32),
-    /// The bound could not be raised in time.
     #[error("timestamps are exhausted up to the saved bound; it could not be raised within 1 s")]
     BoundReached,
 }

@@ -120,7 +120,7 @@ impl<M: TsoMessages, R: Stream<Item = Result<M::Request, Status>> + Unpin> TsoSt
             return (status.map(Err).into_iter().collect(), false);
         }
         self.replies.clear();
-        match self.tso.response(self.taken, waiting, &mut self.replies).await {
+        match self.tso.serve(self.taken, waiting, &mut self.replies).await {
             Ok(served) => self.served += served,
             Err(error) => return (vec![Err(failure(&error))], false),
         }

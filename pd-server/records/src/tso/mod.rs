@@ -90,7 +90,7 @@ impl TsoHandle {
     /// Serves a single request, for calls that are not streams.
     pub async fn request(&self, count: u32) -> Result<TimestampReply, TsoError> {
         let mut replies = Vec::with_capacity(1);
-        self.response(BootTime::now(), &[count], &mut replies).await?;
+        self.serve(BootTime::now(), &[count], &mut replies).await?;
         replies.pop().ok_or(TsoError::Count(count))
     }
 
@@ -103,7 +103,7 @@ impl TsoHandle {
     ///
     /// # Errors
     /// [`TsoError::Count`] if the first count is wrong. Otherwise, the reason why this member allocates no timestamps.
-    pub async fn response(
+    pub async fn serve(
         &self,
         taken: BootTime,
         counts: &[u32],

@@ -32,7 +32,7 @@ async fn all(tso: &TsoHandle, counts: &[u32]) -> Result<Vec<TimestampReply>, (us
     let mut replies = Vec::new();
     while replies.len() < counts.len() {
         let (before, waiting) = (replies.len(), &counts[replies.len()..]);
-        let given = tso.response(BootTime::now(), waiting, &mut replies).await;
+        let given = tso.serve(BootTime::now(), waiting, &mut replies).await;
         let given = given.map_err(|error| (before, error))?;
         assert!(given > 0);
         assert_eq!(replies.len(), before + given);
@@ -153,10 +153,10 @@ async fn a_reached_bound_waits_for_a_higher_one() {
     let counts = [LOGICAL_END - 1, 1, 1];
     let mut replies = Vec::new();
     // Requests that fit below the bound do not wait for the others.
-    assert_eq!(bench.tso.response(BootTime::now(), &counts, &mut replies).await, Ok(1));
+    assert_eq!(bench.tso.serve(BootTime::now(), &counts, &mut replies).await, Ok(1));
     bench.tso.bound_wanted().await;
     {
-        let mut held = std::pin::pin!(bench.tso.response(BootTime::now(), &counts[1..], &mut replies));
+        let mut held = std::pin::pin!(bench.tso.serve(BootTime::now(), &counts[1..], &mut replies));
         assert!(futures::poll!(&mut held).is_pending());
         bench.tso.set_state(1, TsoState::Serving(TimestampWindow { bound_ms: start_ms + 10_000, ..narrow }));
         assert_eq!(held.await, Ok(2));

@@ -216,7 +216,7 @@ pub(super) fn check_against_records(
     let is_other_cluster =
         ours.cluster_id != 0 && theirs.cluster_id != 0 && ours.cluster_id != theirs.cluster_id;
     // A new group can get the ID of a lost one. A member that was down meanwhile must catch up to learn it.
-    if is_other_cluster && !member_records.has_folder_of(theirs) {
+    if is_other_cluster && !member_records.has_data_dir_of(theirs) {
         return Err(HandshakeRefusal::OtherCluster {
             theirs: name(),
             their_cluster: theirs.cluster_id,
@@ -339,7 +339,7 @@ mod tests {
         let mut larger = identity("pd2", 2);
         larger.initial.push("pd3".into());
         let text = check_handshake(&fresh, &larger).unwrap_err().to_string();
-        assert!(text.contains("initial-cluster pd1, pd2, pd3, this one with pd1, pd2"), "{text}");
+        assert!(text.contains("initial-cluster pd1, pd2, pd3, but this member with pd1, pd2"), "{text}");
 
         let (mut here, mut there) = (ours.clone(), agreed(identity("pd2", 2)));
         (here.cluster_id, there.cluster_id) = (10, 11);

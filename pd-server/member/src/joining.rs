@@ -30,7 +30,6 @@ const ASK_PAUSE: Duration = Duration::from_millis(500);
 )]
 pub struct OtherClusters(String);
 
-/// The responses of the members at some URLs.
 #[derive(Debug, Default)]
 struct MemberResponses {
     /// Cluster ID and members by URL. The cluster ID is 0 if the member does not know it yet.
@@ -209,7 +208,7 @@ mod tests {
             Ok(())
         );
         let text = survey(&[("http://a", 7, ""), ("http://b", 8, "")]).one_cluster().unwrap_err().to_string();
-        assert!(text.contains("http://a is of cluster 7, http://b is of cluster 8"), "{text}");
+        assert!(text.contains("http://a belongs to cluster 7, http://b belongs to cluster 8"), "{text}");
     }
 
     #[test]

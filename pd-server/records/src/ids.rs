@@ -10,7 +10,7 @@ use pd_kv::term::Term;
 use tokio::sync::Mutex;
 
 /// Number of IDs that are reserved at a time, as in tikv/pd.
-pub const WINDOW: u64 = 1_000;
+pub(crate) const WINDOW: u64 = 1_000;
 
 /// Number of attempts to reserve a window. An attempt fails if somebody else has moved the window, such as an
 /// administrator. More than one failure in a row would mean that two leaders write, which the terms rule out.
@@ -27,13 +27,10 @@ pub struct Ids {
     window: Arc<Mutex<IdWindow>>,
 }
 
-/// Why no ID was allocated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdError {
-    /// The window could not be reserved.
     #[error(transparent)]
     Reserve(#[from] KvError),
-    /// There are no IDs left.
     #[error("IDs are exhausted: {0} more do not fit into 64 bits")]
     Exhausted(u64),
     /// The stored end of the window cannot be read.

@@ -53,7 +53,7 @@ impl Outbox {
     }
 
     /// Sends a message if there is space. The owner uses this, because it never waits.
-    pub fn offer(&self, message: StoreMessage) -> SendResult {
+    pub(crate) fn offer(&self, message: StoreMessage) -> SendResult {
         match self.sender.try_send(message) {
             Ok(()) => SendResult::Ok,
             Err(TrySendError::Full(_)) => SendResult::Full,
@@ -68,7 +68,6 @@ impl PartialEq for Outbox {
     }
 }
 
-/// The result of sending a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SendResult {
     /// The message is in the queue.
@@ -79,7 +78,6 @@ pub enum SendResult {
     Gone,
 }
 
-/// The streams of each store.
 #[derive(Default)]
 pub struct HeartbeatStreams {
     by_store: BTreeMap<u64, StoreStreams>,

@@ -81,7 +81,6 @@ struct StoreChoice {
 
 struct LabelChanges {
     stored: StoredLabels,
-    /// The IDs of all keyspaces.
     keyspaces: Arc<[u32]>,
     /// Whether the planner uses the stored rules. False from a write or read of the rules until the planner has them.
     is_followed: bool,
@@ -283,7 +282,7 @@ impl Cluster {
     }
 
     /// Gives the keys of each keyspace their label rule. Call it after a keyspace was created or removed.
-    pub async fn follow_keyspaces(&self) {
+    pub(crate) async fn follow_keyspaces(&self) {
         self.labels.follow_keyspaces().await;
     }
 

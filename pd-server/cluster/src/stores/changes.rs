@@ -46,7 +46,6 @@ pub struct Requester {
     pub reply: ReplySender<()>,
 }
 
-/// A requested change of a store.
 pub enum StoreChange {
     /// Register a store.
     Put {
@@ -56,7 +55,6 @@ pub enum StoreChange {
         strict: Option<Vec<String>>,
         by: Requester,
     },
-    /// Remove a store.
     Remove {
         id: u64,
         /// True if its data is lost permanently.
@@ -88,11 +86,9 @@ pub enum StoreChange {
 
 /// The write that a request leads to.
 enum RecordChange {
-    /// Write this record.
     Record(metapb::Store),
     /// Delete this record.
     Gone(metapb::Store),
-    /// Write the weights of this store.
     Weights(u64, WeightChange),
 }
 
@@ -105,7 +101,6 @@ impl RecordChange {
         }
     }
 
-    /// The store that is removed permanently by this change.
     fn removed_store(&self) -> Option<u64> {
         let meta = self.meta()?;
         (meta.node_state() == metapb::NodeState::Removed).then_some(meta.id)
@@ -138,11 +133,9 @@ impl Proposal {
     }
 }
 
-/// A change that is durable now.
 pub enum Durable {
     /// The record that was written or deleted.
     Store(Box<metapb::Store>),
-    /// A store's weights.
     Weights(StoreId, StoreWeights),
 }
 
@@ -155,10 +148,9 @@ pub struct WrittenChange {
 impl WrittenChange {
     /// Responds to the caller. Call it once everybody can see the change.
     pub fn reply_to_requester(self) {
-        response(self.by, Ok(()));
+        respond(self.by, Ok(()));
     }
 
-    /// The author of the change.
     pub fn author(&self) -> Author {
         author(self.by.as_ref())
     }
@@ -170,7 +162,6 @@ struct DecidedChange {
     by: Option<Requester>,
 }
 
-/// A transaction to propose.
 pub struct Proposal {
     ops: Vec<Op>,
     /// The new cluster version, if this change raises it.
@@ -213,7 +204,7 @@ impl StoreChanges {
             | StoreChange::BackUp(_, by)
             | StoreChange::Relabel { by, .. }
             | StoreChange::Weigh { by, .. }
-            | StoreChange::Purge(_, by) => response(Some(by), Err(CallError::Busy(WAITING_MAX))),
+            | StoreChange::Purge(_, by) => respond(Some(by), Err(CallError::Busy(WAITING_MAX))),
             StoreChange::SetTombstone(_) | StoreChange::Serve(_) | StoreChange::Heartbeat(_) => {}
         }
     }
@@ -252,8 +243,8 @@ impl StoreChanges {
             let (decided, by) = decide(store_change, records, too_few_without);
             match decided {
                 Ok(Some(change)) => return Some(DecidedChange { change, by }),
-                Ok(None) => response(by, Ok(())),
-                Err(refusal) => response(by, Err(refusal.into())),
+                Ok(None) => respond(by, Ok(())),
+                Err(refusal) => respond(by, Err(refusal.into())),
             }
         }
         None
@@ -298,7 +289,7 @@ impl StoreChanges {
                 {
                     records.tombstone_failed(id, now_ns, error.to_string());
                 }
-                response(decided.by, Err(error.into()));
+                respond(decided.by, Err(error.into()));
                 None
             }
         }
@@ -370,7 +361,7 @@ impl Cluster {
 }
 
 /// Responds to the caller. It is no error if nobody waits any longer.
-fn response(caller: Option<Requester>, response: Result<(), CallError>) {
+fn respond(caller: Option<Requester>, response: Result<(), CallError>) {
     if let Some(caller) = caller {
         let _ = caller.reply.send(response);
     }

@@ -1,4 +1,4 @@
-//! All stores with the data that they reported, and the rules for changes of their state. This module does no I/O. A
+//! All stores with the data that they reported, and the rules for changes of their state. This file does no I/O: a
 //! decision returns the record to write, and [`StoreRecords::install`] takes the record once it is durable.
 
 pub(crate) mod changes;
@@ -46,7 +46,6 @@ pub type StoreHeartbeat = pdpb::StoreStats;
 /// Queries by kind, in the heartbeats of stores and Regions.
 pub type QueryStats = pdpb::QueryStats;
 
-/// A store with its record and its last heartbeat.
 #[derive(Clone, Debug)]
 pub struct StoreRecord {
     /// As in the replicated state, except `last_heartbeat`, which is the newest one that this member knows.
@@ -66,7 +65,6 @@ pub struct TombstoneFailure {
     pub since_ns: i64,
     /// Number of failures.
     pub times: u64,
-    /// Error of the last failure.
     pub error: String,
 }
 
@@ -82,7 +80,7 @@ impl StoreRecord {
     ///
     /// The stored time of a live store's last heartbeat can be minutes old, and BR would skip the store as dead. So a new
     /// leader omits such a time until the store has had the chance to send a heartbeat. BR accepts a store without one.
-    pub fn meta_for_clients(&self, leading_for: Duration, now_ns: i64) -> metapb::Store {
+    pub(crate) fn meta_for_clients(&self, leading_for: Duration, now_ns: i64) -> metapb::Store {
         let silence_max = Duration::from_millis(scheduler::DISCONNECTED_MS);
         let age = Duration::from_nanos(now_ns.abs_diff(self.meta.last_heartbeat));
         let may_be_outdated = (silence_max..HEARTBEAT_PERSIST_INTERVAL + 2 * silence_max).contains(&age);
@@ -94,7 +92,6 @@ impl StoreRecord {
     }
 }
 
-/// The stores and the version of the cluster.
 #[derive(Debug)]
 pub struct StoreRecords {
     table: Arc<StoreTable>,
@@ -107,7 +104,6 @@ impl StoreRecords {
         Self { table: Arc::new(table), cluster_version }
     }
 
-    /// The current version of the table.
     pub fn table(&self) -> &Arc<StoreTable> {
         &self.table
     }

@@ -52,7 +52,7 @@ pub use writer::{Writer, run_to_completion};
 use crate::redaction::user_data;
 
 /// Most events per call of [`Watch::next`], unless a single revision has more.
-pub const WATCH_EVENTS_MAX: usize = 1_000;
+pub(crate) const WATCH_EVENTS_MAX: usize = 1_000;
 
 /// Most bytes of keys and values per call of [`Watch::next`], unless a single revision has more. One value may have
 /// [`TXN_BYTES_MAX`] bytes, and a batch stays in memory until its reader has taken it.
@@ -97,7 +97,6 @@ pub enum KvError {
         /// The first revision that is still readable.
         compacted: Revision,
     },
-    /// The requested revision does not exist yet.
     #[error("revision {} does not exist yet, the newest is {}", asked.0, newest.0)]
     Future { asked: Revision, newest: Revision },
     /// More than [`TXN_OPERATIONS_MAX`] conditions or operations.
@@ -108,7 +107,6 @@ pub enum KvError {
     TooManyBytes { found: usize },
     #[error("key is not provided")]
     EmptyKey,
-    /// A transaction writes one key twice.
     #[error("duplicate key {} in a transaction", user_data(&String::from_utf8_lossy(key)))]
     DuplicateKey { key: Bytes },
     /// The files of the state cannot be read, or contain invalid data.

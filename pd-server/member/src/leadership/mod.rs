@@ -38,10 +38,10 @@ use crate::{Member, MemberId, Members, Membership};
 pub const HOLD_MAX: Duration = Duration::from_secs(1);
 
 /// A member names its leader without waiting if it has received a heartbeat within this time.
-pub const HEARTBEAT_FRESH: Duration = Duration::from_millis(150);
+pub(crate) const HEARTBEAT_FRESH: Duration = Duration::from_millis(150);
 
 /// Longest time for which a member waits for a leader that it can name.
-pub const NAME_LEADER_WAIT: Duration = Duration::from_millis(800);
+pub(crate) const NAME_LEADER_WAIT: Duration = Duration::from_millis(800);
 
 /// Interval at which waiting calls check the lease and the age of the last heartbeat. Nothing wakes them when these
 /// change.
@@ -80,12 +80,10 @@ impl From<NotLeader> for tonic::Status {
     }
 }
 
-/// Why leadership was not transferred.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     #[error(transparent)]
     NotLeader(#[from] NotLeader),
-    /// There is no other voter.
     #[error("no other member votes")]
     NoTransferee,
     /// No member took over. The text is the last refusal of raft-core, or what speaks against the requested member.
@@ -253,7 +251,7 @@ impl Leadership {
         to: Option<MemberId>,
         limit: Duration,
     ) -> Result<MemberId, TransferError> {
-        let mut last = "no answer".to_owned();
+        let mut last = "no response".to_owned();
         let mut tried = false;
         let handed = timeout_at(Instant::now() + limit, async {
             loop {
@@ -400,14 +398,12 @@ impl Leadership {
     }
 }
 
-/// Next step of a leadership transfer.
 #[derive(Debug, PartialEq, Eq)]
 enum TransferStep {
     /// Ask raft-core to transfer leadership.
     Ask,
     /// MsgTimeoutNow may have been sent. Wait for the result of the election.
     Wait,
-    /// This member has taken over.
     Taken(MemberId),
 }
 

@@ -31,7 +31,7 @@ use tracing::info;
 use crate::keyspaces::{self, KeyspaceError, KeyspaceState};
 
 /// The garbage collector of TiDB, as a service.
-pub const GC_WORKER: &str = "gc_worker";
+pub(crate) const GC_WORKER: &str = "gc_worker";
 /// A backup service whose safe point counts for all keyspaces.
 const NATIVE_BR: &str = "native_br";
 
@@ -64,7 +64,6 @@ pub struct GcLeader<'a> {
     pub ttl_start_s: i64,
 }
 
-/// Request of a service to set a barrier.
 #[derive(Clone, Debug)]
 pub struct BarrierRequest {
     /// The name of the service.
@@ -474,7 +473,6 @@ impl GcState {
         }
     }
 
-    /// Removes barriers that have expired.
     fn remove_expired(&self, leader: GcLeader<'_>, scope: GcScope) -> Vec<Op> {
         let scopes = [BarrierScope::One(scope), BarrierScope::All].into_iter();
         let all =

@@ -52,7 +52,6 @@ pub struct KeyRangeRecord {
 }
 
 impl LabelRuleRecord {
-    /// The rule that marks the keys of a keyspace.
     #[must_use]
     pub fn of_keyspace(id: u32, mode: KeyMode) -> LabelRuleRecord {
         let keys = keyspaces::range(mode, id);
@@ -150,7 +149,7 @@ impl LabelRuleRecord {
 
     /// When the first label ends, in ms since 1970. `None` if no label has a time limit.
     #[must_use]
-    pub fn first_end_ms(&self) -> Option<u64> {
+    pub(crate) fn first_end_ms(&self) -> Option<u64> {
         self.labels.iter().filter_map(|label| label.end_ms().ok().flatten()).min()
     }
 
@@ -203,7 +202,6 @@ fn rule_type<'de, D: Deserializer<'de>>(reader: D) -> Result<String, D::Error> {
     Ok(if input::same(&typed, KEY_RANGE) { KEY_RANGE.to_owned() } else { typed })
 }
 
-/// The ID of the rule that marks the keys of a keyspace.
 fn keyspace_rule(id: u32) -> String {
     format!("keyspaces/{id}")
 }

@@ -56,13 +56,11 @@ pub struct TimestampReply {
 /// Why a stream of timestamps ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TsoError {
-    /// This member does not lead, or has lost leadership.
     #[error("not leader")]
     NotLeader,
     /// The count is 0, or too high for one millisecond.
     #[error("tso count must be between 1 and {}, not {count}", LOGICAL_END - 1, count = .0)]
     Count(u32),
-    /// The bound could not be raised in time.
     #[error("timestamps are exhausted up to the saved bound; it could not be raised within 1 s")]
     BoundReached,
 }
@@ -92,7 +90,7 @@ impl TsoHandle {
     /// Serves a single request, for calls that are not streams.
     pub async fn request(&self, count: u32) -> Result<TimestampReply, TsoError> {
         let mut replies = Vec::with_capacity(1);
-        self.response(BootTime::now(), &[count], &mut replies).await?;
+        self.serve(BootTime::now(), &[count], &mut replies).await?;
         replies.pop().ok_or(TsoError::Count(count))
     }
 
@@ -105,7 +103,7 @@ impl TsoHandle {
     ///
     /// # Errors
     /// [`TsoError::Count`] if the first count is wrong. Otherwise, the reason why this member allocates no timestamps.
-    pub async fn response(
+    pub async fn serve(
         &self,
         taken: BootTime,
         counts: &[u32],

@@ -56,8 +56,8 @@ struct UnsentBytes {
 
 pub struct ResponseBody {
     body: Body,
-    log: RejectionLog,
-    /// `None` if the request was not admitted.
+    log: Option<RejectionLog>,
+    /// `None` if the request was not admitted, or if an inner body holds it.
     context: Option<RequestContext>,
     guards: Option<ResponseGuards>,
     has_sent_data: bool,
@@ -67,13 +67,30 @@ pub struct ResponseBody {
     _send_timeout: Option<AbortOnDropHandle<()>>,
 }
 
+/// Marks a response that has passed [`RequestContext::guard`].
+#[derive(Clone)]
+struct Guarded;
+
+impl RequestContext {
+    /// Applies the guards and the check of permissions to a response that is translated before it is sent, because both
+    /// refer to its original parts. The translation must keep the response's extensions.
+    pub fn guard(self, response: Response<Body>) -> Response<Body> {
+        let mut response = ResponseBody::wrap(response, None, Some(self)).map(Body::new);
+        response.extensions_mut().insert(Guarded);
+        response
+    }
+}
+
 impl ResponseBody {
     pub fn wrap(
         mut response: Response<Body>,
-        mut log: RejectionLog,
+        mut log: Option<RejectionLog>,
         context: Option<RequestContext>,
     ) -> Response<Self> {
-        log.inspect_head(&response);
+        if let Some(log) = &mut log {
+            log.inspect_head(&response);
+        }
+        let context = context.filter(|_| response.extensions().get::<Guarded>().is_none());
         let guards = response.extensions_mut().remove::<ResponseGuards>();
         let mut _send_timeout = None;
         if let Some(guards) = &guards
@@ -121,7 +138,9 @@ impl HttpBody for ResponseBody {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
         let polled = ready!(self.poll_guarded(cx));
         if let Some(Ok(frame)) = &polled {
-            self.log.inspect(frame);
+            if let Some(log) = &mut self.log {
+                log.inspect(frame);
+            }
             // A stream fails once its caller's permissions have changed, so that the client asks again and is checked
             // again. The first part always passes, because it may confirm a completed change, and so do trailers,
             // because they may carry a more specific error.
@@ -223,11 +242,10 @@ impl Drop for UnsentBytes {
 #[cfg(test)]
 mod tests {
     use std::convert::Infallible;
-    use std::net::Ipv4Addr;
     use std::pin::pin;
 
     use futures::stream;
-    use http::{HeaderMap, Uri};
+    use http::HeaderMap;
     use http_body_util::{BodyExt, StreamBody};
     use pd_limits::Budget;
     use tokio::sync::Semaphore;
@@ -239,8 +257,7 @@ mod tests {
 
     fn guarded(body: Body, guards: &ResponseGuards) -> ResponseBody {
         let response = Response::builder().extension(guards.clone()).body(body).unwrap();
-        let log = RejectionLog::new(Uri::default(), Ipv4Addr::LOCALHOST.into());
-        ResponseBody::wrap(response, log, None).into_body()
+        ResponseBody::wrap(response, None, None).into_body()
     }
 
     #[tokio::test]

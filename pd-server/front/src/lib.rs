@@ -71,7 +71,7 @@ impl Front {
         connection: Arc<Connection>,
         spawner: &CallSpawner,
     ) -> BoxFuture<'static, Response<ResponseBody>> {
-        let log = RejectionLog::new(request.uri().clone(), connection.remote.ip());
+        let log = Some(RejectionLog::new(request.uri().clone(), connection.remote.ip()));
         let is_http2 = request.version() == Version::HTTP_2;
         let routed = if is_http2 { self.grpc.route(&mut request) } else { self.http.route(&mut request) };
         let is_bulk = routed.as_ref().is_ok_and(|endpoint| endpoint.policy().cost == Cost::Bulk);

@@ -262,13 +262,14 @@ async fn long_read<T: Send + 'static>(
     read_on(Handle::current(), &call.limits().long_reads, &call.pd().kv, read).await
 }
 
-/// Reads much of the state at low priority. That can take long, so such reads share the permits of readers, which leaves
-/// one for others, such as the transactions of a lock.
+/// Reads much of the state at low priority. That can take long, so without roles such reads share the permits of
+/// readers, which leaves one for others, such as the transactions of a lock. With roles, only readers wait for readers.
 pub async fn bulk_read<T: Send + 'static>(
     call: &Call,
     read: impl FnOnce(&Kv) -> Result<T, KvError> + Send + 'static,
 ) -> Result<T, KvError> {
-    read_on(low_priority(), &call.limits().of_readers().long_reads, &call.pd().kv, read).await
+    let limits = if call.pd().config.is_open() { call.limits().of_readers() } else { call.limits() };
+    read_on(low_priority(), &limits.long_reads, &call.pd().kv, read).await
 }
 
 async fn read_on<T: Send + 'static>(

@@ -266,7 +266,7 @@ mod tests {
             (&[], "[raftstore]\nhibernate-regions = 'no'", "hibernate-regions"),
             (&[], "pd = ", "line 1"),
             (&["--addr", "nowhere"], "", "addr: `nowhere`"),
-            (&["--addr", "a:1", "--advertise-addr", "http://a:1"], "", "advertise-addr: `http://a:1` is no"),
+            (&["--addr", "a:1", "--advertise-addr", "http://a:1"], "", "advertise-addr: `http://a:1` is not"),
             (&["--addr", "a b:1"], "", "addr: `a b:1` is not an address"),
             (&["--addr", "[a]:1"], "", "addr: `[a]:1` is not an address"),
             (&["--addr", "a:1,a:2", "--data-dir", "x"], "", "--data-dir: 1 given for 2"),

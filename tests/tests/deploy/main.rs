@@ -160,7 +160,10 @@ async fn a_member_that_waits_for_others_is_well() -> Result<()> {
     // the same reason.
     for command in ["health", "status", "member"] {
         let refused = format!("{:#}", ask(command).err().with_context(|| format!("{command} is answered"))?);
-        ensure!(refused.contains("server not started") && refused.contains("hint: start what"), "{refused}");
+        ensure!(
+            refused.contains("server not started") && refused.contains("hint: start the members"),
+            "{refused}"
+        );
         ensure!(!refused.contains("`pd-ctl"), "{command} leads in a circle: {refused}");
     }
     cluster.passed()

@@ -65,7 +65,7 @@ fn the_store_refuses_a_wrong_start() -> Result<()> {
     let cases: [(&[&str], &[&str]); 5] = [
         (&["--config", &malformed], &["malformed.toml"]),
         (&["--config", &unknown], &["region-spilt-size"]),
-        (&["--addr", "127.0.0.1"], &["127.0.0.1", "is no address"]),
+        (&["--addr", "127.0.0.1"], &["127.0.0.1", "is not an address"]),
         (&["--addr", "0.0.0.0:0"], &["advertise-addr", "0.0.0.0:0"]),
         (&["--no-such-flag"], &["--no-such-flag"]),
     ];

@@ -98,7 +98,7 @@ async fn top_in_a_terminal() -> Result<()> {
     let new = cluster.wait_for_pd_leader().await?;
     let name = cluster.members()[new].name().to_owned();
     top.shows(&format!("leader {name}")).await?;
-    top.shows(&format!("{name} leads")).await.with_context(|| format!("{old} died"))?;
+    top.shows(&format!("{name} became the leader")).await.with_context(|| format!("{old} died"))?;
     top.types("gm")?;
     top.shows("MEMBER").await?;
     top.types("q")?;

@@ -3,6 +3,7 @@
 mod coverage;
 mod docs;
 mod examples;
+mod fields;
 mod layers;
 mod metrics;
 mod simulate;

@@ -120,8 +120,8 @@ mod tests {
         assert_eq!(full.len(), LABELS_MAX);
         let refused = merged(7, &full, &labels(64, 65, "v")).unwrap_err();
         assert_eq!(refused, StoreRefusal::TooManyLabels { id: 7, count: 65, bytes: 185 + 65 });
-        let reported = "store 7 would have 65 labels of 250 bytes together; at most 64 labels of 16384 bytes are kept: take \
-                    some away first";
+        let reported = "store 7 would have 65 labels with 250 bytes in total, but at most 64 labels and 16384 bytes are \
+                        allowed; delete some first";
         assert_eq!(refused.to_string(), reported);
         let large = "v".repeat(512);
         assert!(merged(7, &[], &labels(0, 31, &large)).is_ok());

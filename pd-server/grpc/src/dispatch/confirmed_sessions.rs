@@ -138,7 +138,8 @@ impl<'a> ConfirmedSessions<'a> {
     }
 
     /// The session for a stream, which must check each message with [`LeaderSession::check_cluster_id`] and end with the
-    /// leader term. It may send only applied changes, timestamps, and responses that it confirms one by one.
+    /// leader term. It may send only applied changes, timestamps, responses that it confirms one by one, and commands to
+    /// stores. A command needs no confirmation, because the store checks the Region's epoch in it.
     pub(crate) async fn open_stream(self) -> Result<Arc<LeaderSession>, Status> {
         self.enter().await
     }

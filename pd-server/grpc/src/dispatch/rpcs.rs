@@ -81,6 +81,7 @@ macro_rules! register_kind {
                 Box::pin(async move { grpc.$serve(service, request).await })
             });
             let rpc = Rpc { path: method.path, policy, kind: stringify!($kind), special: None, handler };
+            assert!(!self.0.contains_key(method.path), "{} is registered twice", method.path);
             self.0.entry(method.path).or_insert(rpc)
         }
     };

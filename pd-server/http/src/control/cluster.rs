@@ -39,7 +39,7 @@ pub fn routes() -> Vec<Route> {
         Route::get("/pd/api/v1/version", Nothing, Local, version).label("GetVersion"),
     ];
     // tikv/pd treats all methods like GET on these two paths.
-    for method in [Method::POST, Method::PUT, Method::PATCH, Method::DELETE] {
+    for method in [Method::POST, Method::PUT, Method::PATCH, Method::DELETE, Method::OPTIONS] {
         routes.push(Route::new(method.clone(), "/pd/api/v1/cluster/status", Read, Leader, status));
         routes.push(Route::new(method, "/pd/api/v1/replication_mode/status", Read, Leader, replication_mode));
     }

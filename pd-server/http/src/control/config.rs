@@ -16,6 +16,7 @@ use pd_records::config::{
     change_controller, controller_setting, default_document, process_document, schedule_section, version,
 };
 use pd_records::logging;
+use pd_records::resource_control::GroupError;
 use prost::Message;
 use proto::metapb;
 use serde::Serialize;
@@ -25,7 +26,7 @@ use tracing::info;
 use crate::HttpResult;
 use crate::codec::query::Query;
 use crate::codec::{json, json_body};
-use crate::routing::{Route, Session, not_written};
+use crate::routing::{Route, Session, not_leader, not_written};
 use crate::tenant::resource_groups;
 
 /// Header with the name of the caller.
@@ -137,7 +138,11 @@ async fn change(session: Session, query: Query, headers: HeaderMap, body: Bytes)
         }
     }
     if !controller.is_empty() {
-        session.resource_groups.change_controller(&controller).await.map_err(resource_groups::rejected)?;
+        session.resource_groups.change_controller(&controller).await.map_err(|error| match &error {
+            // The other settings are already written, so the response must not claim that nothing was done.
+            GroupError::State(cause) if cause.is_leadership_lost() && !replicated.is_empty() => not_leader(),
+            _ => resource_groups::rejected(error),
+        })?;
     }
     if let Some(level) = level {
         logging::set_level(level);

@@ -158,7 +158,7 @@ impl Endpoint for GatewayCall {
     ) -> BoxFuture<'static, Response<Body>> {
         Box::pin(async move {
             self.respond(match self.read_body(json, context.limits()).await {
-                Ok(request) => Arc::clone(&self.call).call(request, context).await,
+                Ok(request) => context.clone().guard(Arc::clone(&self.call).call(request, context).await),
                 Err(rejected) => rejected,
             })
         })
@@ -198,7 +198,6 @@ impl GatewayCall {
             Some(status) => response::of_status(&status),
             None => response::of_message(Arc::clone(&self.translator), self.method.output(), body),
         };
-        // They hold the permits of the response.
         *response.extensions_mut() = head.extensions;
         response
     }

@@ -113,6 +113,8 @@ impl RouteEndpoint {
         if let Some(rejected) = other_sites::reject_writes(&request) {
             return rejected;
         }
+        // The web page reads no body, and a stalled one would hold one of its few permits.
+        let request = if self.route.lane == Lane::Page { request.map(|_| Body::empty()) } else { request };
         let limits = context.limits();
         let mut request = match body_limit::read_body(request, limits, self.route.has_large_body).await {
             Ok(request) => request,

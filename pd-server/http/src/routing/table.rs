@@ -123,10 +123,13 @@ impl Resource {
         let other =
             Route::get(&first.path, Need::Read, Responder::Local, not_allowed).lane(first.lane).exempt();
         let with_need = |need| Arc::new(Route { policy: Policy { need, ..other.policy }, ..other.clone() });
-        let get = routes.iter().find(|route| route.method == Method::GET);
+        let need_of = |is_safe| {
+            let similar = routes.iter().find(|route| route.method.is_safe() == is_safe);
+            similar.map_or(Need::Read, |route| route.policy.need)
+        };
         Self {
-            other_reads: with_need(get.map_or(Need::Read, |get| get.policy.need)),
-            other_writes: with_need(Need::Admin),
+            other_reads: with_need(need_of(true)),
+            other_writes: with_need(need_of(false)),
             routes: routes.into_iter().map(Arc::new).collect(),
             prefix_bytes,
         }

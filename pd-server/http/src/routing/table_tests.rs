@@ -23,15 +23,16 @@ fn generated_table_of_policies_is_current() {
         let flags = if flags.is_empty() { "-".to_owned() } else { flags.join(",") };
         let Route { method, lane, label, .. } = &route;
         for query in [""].into_iter().chain(route.has_dry_run.then_some("?dry-run=1")) {
-            let Policy { need, responder, audit, .. } =
+            let Policy { need, responder, audit, cost, .. } =
                 route.policy_of(&format!("/{query}").parse().unwrap());
             let (path, label) = (format!("{}{query}", route.path), label.unwrap_or("-"));
-            let row =
-                format!("{method}\t{path}\t{need:?}\t{responder:?}\t{audit:?}\t{lane:?}\t{flags}\t{label}\n");
+            let row = format!(
+                "{method}\t{path}\t{need:?}\t{responder:?}\t{audit:?}\t{cost:?}\t{lane:?}\t{flags}\t{label}\n"
+            );
             assert_eq!(rows.insert((path, method.to_string()), row), None, "a route is declared twice");
         }
     }
-    let head = "# method\troute\trole\tresponder\taudit\tlane\tflags\tlabel in tikv/pd\n";
+    let head = "# method\troute\trole\tresponder\taudit\tcost\tlane\tflags\tlabel in tikv/pd\n";
     let text = head.to_owned() + &rows.into_values().collect::<String>();
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/policies.tsv");
     if std::env::var_os("UPDATE").is_some() {
@@ -55,9 +56,9 @@ fn a_request_needs_the_role_of_the_route_that_handles_it() {
         ("DELETE /pd/api/v1/store/%34", Some(Admin)),
         ("DELETE /pd/api/v1/%73tore/4", None),
         ("DELETE /pd/api/v1/config/rule/pd/api", Some(Operate)),
-        ("PUT /pd/api/v1/config", Some(Admin)),
+        ("PUT /pd/api/v1/config", Some(Operate)),
         ("GET /livez", Some(Nothing)),
-        ("POST /livez", Some(Admin)),
+        ("POST /livez", Some(Read)),
         ("GET /nothing", None),
         ("GET /x/pd/api/pd/api/v2/audit", None),
         ("HEAD /pd/api/v2/audit", Some(Admin)),
@@ -68,7 +69,7 @@ fn a_request_needs_the_role_of_the_route_that_handles_it() {
         ("GET /ops/pd/assets/a/b.js", Some(Read)),
         ("GET /dashboard/livez", Some(Read)),
         ("GET /dashboard/pd/api/v1/ping", Some(Nothing)),
-        ("POST /dashboard/pd/api/v1/config", Some(Admin)),
+        ("POST /dashboard/pd/api/v1/config", Some(Read)),
         ("GET /pd/api/v2/docs/pd/api/v1/ping", Some(Read)),
         ("POST /pd/api/v1/config/placement-rule?dry-run=1&partial=true", Some(Read)),
         ("POST /pd/api/v1/config/rules?dry-run=0&dry-run=1", Some(Operate)),

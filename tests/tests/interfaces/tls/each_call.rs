@@ -85,11 +85,11 @@ async fn try_routes(tls: &Tls, url: &str, meets: &[&str]) -> Result<()> {
                 Some(need) => need,
                 None if !query.is_empty() => continue,
                 None if is_get => "Read",
-                None => "Admin",
+                None => needs.iter().find(|(method, _)| **method != "GET").map_or("Read", |(_, need)| need),
             };
             let mut tries = vec![(path.clone(), need)];
             if route.starts_with("/pd/api/") {
-                tries.push((format!("/dashboard{path}"), if is_get { need } else { "Admin" }));
+                tries.push((format!("/dashboard{path}"), if is_get { need } else { "Read" }));
             }
             for (path, need) in tries {
                 let found = status(&method, &path).await?;

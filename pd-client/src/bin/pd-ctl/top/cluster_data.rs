@@ -87,7 +87,7 @@ impl ClusterData {
         if let (Some(old), Some(new)) = (&before, &health.leader)
             && old != new
         {
-            self.change = Some(format!("the leader changed from {old} to {new} (term {})", health.term));
+            self.change = Some(format!("{new} became the leader in term {}, after {old}", health.term));
         } else if let (Some(old), None) = (&before, &health.leader) {
             self.change = Some(format!("{old} is no longer the leader"));
         } else if let (None, Some(_), Some(new)) = (&before, &self.change, &health.leader) {

@@ -177,29 +177,29 @@ export interface MemberList {
 
 export type MemberRole = "leader" | "follower" | "learner" | "unknown";
 
-/** One member, as it reports itself. If it does not answer, its last known data. */
+/** One member, as it reports itself. If it does not respond, its last known data. */
 export interface MemberRow {
   /** Index of the last log entry that it applied. */
   applied: number | null;
   /** URLs for clients. */
   client_urls: string[];
-  /** Its clock when it answered, in ms since 1970. */
+  /** Its clock when it responded, in ms since 1970. */
   clock_ms: number | null;
   /** How far its clock is ahead of this member's clock, in milliseconds. Its accuracy depends on the round-trip time. */
   clock_offset_ms: number | null;
-  /** Size of its data folder in bytes, measured about once per minute. Null before the first measurement. */
+  /** Size of its data directory in bytes, measured about once per minute. Null before the first measurement. */
   data_bytes: number | null;
   /** Mean duration of a log sync in the last 30 s, in milliseconds. Null if there was none. */
   fsync_mean_ms: number | null;
   /** 99th percentile of the duration of a log sync in the last 30 s, in milliseconds. Null if there was none. */
   fsync_p99_ms: number | null;
-  /** Whether the member answers. Null if unknown. */
+  /** Whether the member responds. Null if unknown. */
   healthy: boolean | null;
   /** The ID in decimal. */
   id: string;
   /** Number of log entries by which it is behind the most advanced member. */
   lag: number | null;
-  /** When it last answered, in ms since 1970. */
+  /** When it last responded, in ms since 1970. */
   last_heard_ms: number | null;
   name: string;
   role: MemberRole;
@@ -463,9 +463,9 @@ export interface Trouble {
   unplaced: number;
 }
 
-/** The answer to a `why` request. */
+/** The response to a `why` request. */
 export interface Why {
-  /** Time of the answer, in ms since 1970. */
+  /** Time of the response, in ms since 1970. */
   as_of_ms: number;
   /** True if there is nothing to do. */
   healthy: boolean;
@@ -482,7 +482,7 @@ export interface Why {
   store: WhyStore | null;
   /** The Region or store that was asked about. */
   subject: Subject;
-  /** The answer in one sentence. */
+  /** The explanation in one sentence. */
   summary: string;
 }
 
@@ -580,6 +580,6 @@ export interface WhyStore {
   pending: number;
   /** Number of its replicas. */
   regions: number;
-  /** The size that the balance aims at, in bytes. Null if the store takes no part in the balance. */
+  /** The size that balancing aims for, in bytes. Null if balancing excludes the store. */
   target_bytes: number | null;
 }

@@ -169,7 +169,9 @@ pub enum Refusal {
         effect: &'static str,
     },
     /// The store is in the same location as another replica of the Region. The replica that would be replaced is not.
-    #[error("store {store} and store {other}, which holds a replica of the region, do not differ in {label}")]
+    #[error(
+        "store {other} already holds a replica of the region, and store {store} has the same {label} label, or one of them has none"
+    )]
     SharesLocation {
         store: StoreId,
         /// The store with the other replica.
@@ -233,7 +235,7 @@ pub enum Refusal {
     },
     /// No store may take the replica. The reasons of the single stores come before this one in the list.
     #[error(
-        "no store can take a replica of region {region}: {stores} stores were checked, {up} of them are in service{}{}",
+        "no store can take a replica of region {region}: {up} of {stores} stores are in service{}{}",
         each(because),
         another_store(*stores, because, needs.as_deref())
     )]

@@ -483,7 +483,7 @@ mod tests {
         let foreign = dir.path().join("foreign");
         fs::create_dir_all(foreign.join("member")).unwrap();
         let refused = refusal(&foreign, "pd1");
-        assert!(refused.contains("holds member and no member.json"), "{refused}");
+        assert!(refused.contains("contains member but no member.json"), "{refused}");
 
         let file = dir.path().join("file");
         fs::write(&file, "").unwrap();

@@ -53,7 +53,7 @@ impl Group {
             std::process::abort();
         }
         let (group, id, conf) = (self.id, self.config.id, self.membership.conf());
-        tracing::info!(group, id, ?conf, "membership in force");
+        tracing::info!(group, id, ?conf, "membership applied");
         self.followers.set_members(self.raw.raft.prs().iter().map(|(id, _)| *id), env.now);
         if let Some(lease) = &mut self.lease {
             lease.membership_changed();

@@ -324,7 +324,7 @@ impl VacantPlace<'_> {
                 let level = holders.map(|holder| self.rule.shared(old, *holder)).min()?;
                 (level < self.rule.label_count()).then(|| {
                     let label = self.rule.label(level);
-                    format!(" whose {label} is that of store {store} or has no replica of the region")
+                    format!(" with a {label} label that equals store {store}'s, or that no other replica of the region has")
                 })
             }
             Vacancy::Missing | Vacancy::Lost(_) => {

@@ -85,6 +85,7 @@ impl Store {
         self.last_heartbeat.or(self.recorded_heartbeat).unwrap_or(self.awaited_since)
     }
 
+    /// The only place that judges whether a store is alive, so that all decisions and reports agree.
     pub fn health(&self, now: Time, config: &Config) -> StoreHealth {
         if self.state() == StoreState::Tombstone {
             return StoreHealth::Removed;

@@ -39,12 +39,12 @@ impl fmt::Display for Shortage {
         }
         if rivals.is_empty() {
             let noun = if *needed == 1 { "store" } else { "stores" };
-            write!(f, "placement rule {rule} needs {needed} {noun}, {stores} in service match it")?;
+            write!(f, "placement rule {rule} needs {needed} {noun}, but has only {stores} in service")?;
         } else {
             let rivals = rivals.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             write!(
                 f,
-                "placement rules {rivals} and {rule} need {needed} different stores together, {stores} in service match them"
+                "placement rules {rivals} and {rule} need {needed} different stores together, but have only {stores} in service"
             )?;
         }
         labels.as_ref().map_or(Ok(()), |labels| write!(f, "; a new store needs {labels}"))

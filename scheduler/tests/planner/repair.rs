@@ -86,7 +86,7 @@ fn a_drain_without_a_place_names_its_blocker() {
     assert!(cluster.regions.values().all(|r| r.report.meta.peer_on(StoreId(2)).is_some()));
     let why = cluster.planner.explain_region(cluster.now, RegionId(1)).unwrap();
     assert!(matches!(why.now.last(), Some(Refusal::NoTarget { stores: 3, up: 2, .. })), "{why:?}");
-    let reported = "no store can take a replica of region 1: 3 stores were checked, 2 of them are in service; 3 hold a replica of it; start another store";
+    let reported = "no store can take a replica of region 1: 2 of 3 stores are in service; 3 hold a replica of it; start another store";
     assert_eq!(why.now.last().unwrap().to_string(), reported);
     assert!(matches!(why.kept.last().unwrap().refusal, Refusal::NoTarget { .. }));
     assert!(cluster.tombstones.is_empty());

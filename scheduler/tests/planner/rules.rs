@@ -221,7 +221,7 @@ fn a_rule_that_too_few_stores_match_is_reported_and_stops_no_other_repair() {
     assert!(cluster.all_hold(9), "one learner is better than none");
     let short: Vec<String> =
         cluster.planner.short_rules(cluster.now).iter().map(ToString::to_string).collect();
-    let reported = "placement rule table/tiflash needs 2 stores, 1 in service match it; a new store needs engine=tiflash";
+    let reported = "placement rule table/tiflash needs 2 stores, but has only 1 in service; a new store needs engine=tiflash";
     assert_eq!(short, [reported]);
     let why = cluster.planner.explain_region(cluster.now, RegionId(1)).unwrap();
     assert!(matches!(why.now.last(), Some(Refusal::NoTarget { .. })), "{why:?}");

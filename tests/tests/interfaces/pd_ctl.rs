@@ -59,7 +59,7 @@ async fn status_ends_with_0_1_2_and_3() -> Result<()> {
     ensure!(data.status.code() == Some(2) && health["leader"].is_null(), "{health}");
 
     cluster.member(survivor).kill()?;
-    ends_with(3, &all, "no member answered").await?;
+    ends_with(3, &all, "no member responded").await?;
     let frame = run_pd_ctl(&["-u", &all, "top", "--once"])?;
     ensure!(frame.status.code() == Some(3) && text(&frame.stderr).contains("hint: "), "{frame:?}");
 
@@ -187,7 +187,7 @@ fn wrong_commands_end_with_an_error_status() -> Result<()> {
         (&["--cacert", "no-such-file.pem", "store"], "--cacert: no-such-file.pem: No such file"),
         (&["--cert", "a.pem", "store"], "--cacert: it is missing"),
         (&["-o", "xml", "store"], "json or table"),
-        (&["-u", "127.0.0.1:1", "store"], "no member answered"),
+        (&["-u", "127.0.0.1:1", "store"], "no member responded"),
         (&["tso", "abc"], "should be a number"),
         (&["microservice", "primary"], "not supported here: pd-server runs all services"),
     ] {

@@ -249,7 +249,7 @@ async fn a_rule_that_too_few_stores_match_is_accepted_and_named_everywhere() -> 
     let on_hdd = json!([{"key": "disk", "op": "in", "values": ["hdd"]}]);
     let rule =
         json!({"group_id": "t", "id": "hdd", "role": "voter", "count": 2, "label_constraints": on_hdd});
-    let named = "placement rule t/hdd needs 2 stores, 1 in service match it; a new store needs disk=hdd";
+    let named = "placement rule t/hdd needs 2 stores, but has only 1 in service; a new store needs disk=hdd";
     let forecast = done(&cluster, Method::POST, "v1/config/rule?dry-run=1", &rule).await?;
     ensure!(forecast.contains(named), "{forecast}");
     let answer = done(&cluster, Method::POST, "v1/config/rule", &rule).await?;

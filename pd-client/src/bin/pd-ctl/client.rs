@@ -99,9 +99,9 @@ fn endpoint(part: &str) -> Result<String, Failure> {
     }
 }
 
-/// The error if no member answered, with the reason for each.
+/// The error if no member responded, with the reason for each.
 pub fn nobody(reasons: &[String]) -> Failure {
-    let words = format!("no member answered: {}\n", reasons.join("; "));
+    let words = format!("no member responded: {}\n", reasons.join("; "));
     Failure { kind: FailureKind::NoEndpoint, ..Failure::local(words) }
 }
 

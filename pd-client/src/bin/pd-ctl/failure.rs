@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn a_refused_caller_is_told_what_it_lacks() {
-        let words = "no member answered: https://a:1: the other side rejects this program's certificate: its common name is not allowed\n";
+        let words = "no member responded: https://a:1: the other side rejects this program's certificate: its common name is not allowed\n";
         let advice = Failure { kind: FailureKind::NoEndpoint, ..Failure::local(words) }.advice_for("status");
         assert!(advice.contains("cert-allowed-cn"), "{advice}");
         let words =

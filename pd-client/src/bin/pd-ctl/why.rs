@@ -46,7 +46,7 @@ pub fn lines(why: &Why, now_ms: u64) -> Vec<String> {
         lines.extend(why.lines.iter().map(|reason| format!("  {}", reason.text)));
     }
     if !why.kept.is_empty() {
-        lines.push("said before".to_owned());
+        lines.push("earlier reasons".to_owned());
         lines.extend(why.kept.iter().map(|reason| earlier(reason, now_ms)));
     }
     lines.extend(why.next.iter().map(|next| format!("next: {next}")));
@@ -93,13 +93,16 @@ fn of_region(region: &WhyRegion, now_ms: u64) -> Vec<String> {
 }
 
 fn of_store(store: &WhyStore, now_ms: u64) -> Vec<String> {
-    let target = store.target_bytes.map_or_else(|| "?".to_owned(), units::bytes);
+    let target = store
+        .target_bytes
+        .map(|bytes| format!(" of a target of {}", units::bytes(bytes)))
+        .unwrap_or_default();
     let heard = store.last_heartbeat_ms.map_or_else(
         || "no heartbeat to this leader".to_owned(),
         |at| format!("last heartbeat {} ago", units::duration(now_ms.saturating_sub(at))),
     );
     let mut lines = vec![format!(
-        "  {}, {}, {}, {}, {} of a target of {target}, {heard}",
+        "  {}, {}, {}, {}, {}{target}, {heard}",
         store.node_state,
         store.liveness,
         units::count(store.leaders, "leader"),
@@ -190,7 +193,7 @@ mod tests {
         let why = Why { store: Some(store), ..why(Subject::Store(4), "store 4 takes nothing") };
         let expected = [
             "store 4 takes nothing",
-            "  Serving, Connected, 3 leaders, 1 region, 1 KiB of a target of ?, last heartbeat 1 s ago",
+            "  Serving, Connected, 3 leaders, 1 region, 1 KiB, last heartbeat 1 s ago",
             "  add-peer: 15 a minute, room for 2.5 large replicas, refused 1,200 times in 1 h",
             "  remove-peer: unlimited",
         ];
@@ -249,7 +252,7 @@ mod tests {
                 "    now  b",
                 "because",
                 "  store 2 is full",
-                "said before",
+                "earlier reasons",
                 "  10 s ago, 3 times: store 3: limit used up",
                 "next: pd-ctl why store 2",
             ]

@@ -229,7 +229,7 @@ mod tests {
         assert!(check.summary.contains("lower max-replicas"), "{}", check.summary);
         assert_eq!(check.next, next);
         let check = short(("table", "ssd"), None, TOO_FEW);
-        let reported = "placement rule table/ssd needs 3 stores, 1 in service match it";
+        let reported = "placement rule table/ssd needs 3 stores, but has only 1 in service";
         assert_eq!(check.summary, reported);
         assert!(!check.next.iter().any(|command| command.contains("max-replicas")), "{:?}", check.next);
     }

@@ -201,8 +201,8 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn every_response_carries_the_cluster_id() {
+    #[tokio::test]
+    async fn every_response_carries_the_cluster_id() {
         let context = RequestContext::for_test(&Limits::new());
         let respond =
             |result| respond_unconfirmed::<AllocIdResponse>(&context, 7, result).map(Response::into_inner);

@@ -58,7 +58,7 @@ fn too_few_stores_are_the_cause_only_for_regions_of_their_rule() {
     let region = |id| [FindingSubject::Region(RegionId(id))];
     assert_eq!(reported, [(None, &region(5)[..]), (Some(RegionCause::TooFewStores), &region(3)[..])]);
     let reason = found[1].reason.as_ref().map(ToString::to_string);
-    let expected = "placement rule table/wide needs 5 stores, 4 in service match it";
+    let expected = "placement rule table/wide needs 5 stores, but has only 4 in service";
     assert_eq!(reason.as_deref(), Some(expected));
 }
 

@@ -539,8 +539,8 @@ fn rules_that_compete_for_a_store_are_named_and_leaders_follow_their_rule_meanwh
             rule("follow-c", TargetRole::Follower, 1, ("zone", "c")),
         ];
         set(&mut cluster, overriding(rules));
-        let reported = "placement rules table/follow-a and table/lead need 2 different stores together, 1 in service \
-                        match them; a new store needs zone=a";
+        let reported = "placement rules table/follow-a and table/lead need 2 different stores together, but have only \
+                        1 in service; a new store needs zone=a";
         assert_eq!(short_rules(&cluster), [reported]);
         let follows_rule = |c: &SimCluster| c.regions.values().all(|r| r.report.leader.store == StoreId(1));
         cluster.run_until(60_000, "all leaders are in zone a", follows_rule);

@@ -25,7 +25,7 @@ use crate::dispatch::call::Call;
 use crate::dispatch::header::{self, PdError, PdResult};
 use crate::dispatch::response_memory::guarded_stream;
 use crate::dispatch::rpcs::{RpcResult, Rpcs, Special};
-use crate::dispatch::words::{Bulk, NamedLeader, Never, Normal, Read};
+use crate::dispatch::words::{NamedLeader, Never, Normal, Read};
 
 /// Maximum number of ranges per call. Each costs at least one lookup.
 const RANGES_MAX: usize = 65_536;
@@ -38,7 +38,7 @@ const LOOKUPS_IN_A_ROW: usize = 256;
 #[rustfmt::skip]
 pub fn register(rpcs: &mut Rpcs) {
     rpcs.bidi_stream(method::QueryRegion, Policy::new(Read, NamedLeader, Never, Normal), query_region).with(Special::RegionLookup);
-    rpcs.unary(method::BatchScanRegions, Policy::new(Read, NamedLeader, Never, Bulk), batch_scan_regions).with(Special::RegionLookup);
+    rpcs.unary(method::BatchScanRegions, Policy::new(Read, NamedLeader, Never, Normal), batch_scan_regions).with(Special::RegionLookup);
 }
 
 /// Responds to each message with the Regions that it asks for, in the order of the messages, until the client closes the

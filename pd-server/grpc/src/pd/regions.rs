@@ -18,7 +18,7 @@ use crate::dispatch::call::Call;
 use crate::dispatch::header::{self, PdError, PdResult};
 use crate::dispatch::response_memory::holding;
 use crate::dispatch::rpcs::{RpcResult, Rpcs, Special};
-use crate::dispatch::words::{Bulk, NamedLeader, Never, Normal, Read};
+use crate::dispatch::words::{NamedLeader, Never, Normal, Read};
 
 /// Maximum number of Regions in the response to a scan, which is about 20 MiB.
 const SCAN_MAX: usize = 100_000;
@@ -34,7 +34,8 @@ pub fn register(rpcs: &mut Rpcs) {
     rpcs.unary(method::GetRegion, Policy::new(Read, NamedLeader, Never, Normal), get_region).with(Special::RegionLookup);
     rpcs.unary(method::GetPrevRegion, Policy::new(Read, NamedLeader, Never, Normal), get_prev_region).with(Special::RegionLookup);
     rpcs.unary(method::GetRegionByID, Policy::new(Read, NamedLeader, Never, Normal), get_region_by_id).with(Special::RegionLookup);
-    rpcs.unary(method::ScanRegions, Policy::new(Read, NamedLeader, Never, Bulk), scan_regions).with(Special::RegionLookup);
+    // Clients route their requests with scans, so those must not starve at low priority on a busy machine.
+    rpcs.unary(method::ScanRegions, Policy::new(Read, NamedLeader, Never, Normal), scan_regions).with(Special::RegionLookup);
 }
 
 /// The data from which a lookup is served.

@@ -109,7 +109,7 @@ impl<R: Read> SnapshotReader<R> {
         let head = SnapshotHead { cluster_id: 0, revision: 0 };
         let mut reader = Self { input, hash: Sha256::new(), bytes: 0, records: 0, head, has_ended: false };
         if reader.array::<8>()? != *MAGIC {
-            return Err(invalid("it is no snapshot of PD".to_owned()));
+            return Err(invalid("it is not a PD snapshot".to_owned()));
         }
         let version = u32::from_be_bytes(reader.array()?);
         if version != VERSION {

@@ -14,7 +14,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: PD {{ $labels.instance }} does not answer
+          summary: PD {{ $labels.instance }} does not respond
           description: Start it again, or replace it (docs/members.md).
       # count(up) is the number of members. A majority is floor(count / 2) + 1.
       - alert: PdMajorityAtStake

@@ -49,7 +49,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: pd, instance: a}
             exp_annotations:
-              summary: PD a does not answer
+              summary: PD a does not respond
               description: Start it again, or replace it (docs/members.md).
       - eval_time: 5m
         alertname: PdMajorityAtStake

@@ -199,7 +199,7 @@ impl Client {
                             header::check(call, self.cluster_id(), answer.header()).map(|()| answer)
                         }
                         Ok(Err(status)) => Err(AttemptFailure::of_status(call, name, &status)),
-                        Err(_) => Err(AttemptFailure::NotLeader(format!("{name} did not answer for {limit:?}"))),
+                        Err(_) => Err(AttemptFailure::NotLeader(format!("{name} did not respond for {limit:?}"))),
                     },
                     why = self.discovery.superseded(&lead, self.options.silence) => Err(AttemptFailure::NotLeader(why)),
                 };

@@ -194,7 +194,7 @@ impl Discovery {
         let mut asked = self.ask(&self.addresses());
         let mut same_again: Option<(Leader, Address, Vec<Member>)> = None;
         let mut settle_by = Instant::now() + ASK_TIMEOUT;
-        let mut last = "no member answers".to_string();
+        let mut last = "no member responds".to_string();
         while let Ok(Some((address, answer))) = timeout_at(settle_by, asked.next()).await {
             let answer = match self.judge(&address, answer) {
                 Ok(answer) => answer,
@@ -300,7 +300,7 @@ fn ask_each(
                         status.message(),
                         likely_cause(&status, uses_tls)
                     ))),
-                    Err(_) => Err(AttemptFailure::NotLeader(format!("{address} does not answer"))),
+                    Err(_) => Err(AttemptFailure::NotLeader(format!("{address} does not respond"))),
                 };
                 (address, answer)
             }

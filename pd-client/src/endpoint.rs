@@ -14,7 +14,7 @@ impl Address {
     /// Reads an address from the caller. With `https`, the client needs certificates.
     pub fn given(text: &str, tls: &Tls) -> Result<Address> {
         if text.trim().to_ascii_lowercase().starts_with("https://") && !tls.is_on() {
-            let reason = "https needs the file of a certificate authority".to_string();
+            let reason = "https requires a CA certificate file".to_string();
             return Err(Error::BadEndpoint { endpoint: text.to_string(), reason });
         }
         Address::parse(text, tls)

@@ -49,7 +49,7 @@ pub enum Error {
         other_id: u64,
     },
     /// An answer came from another cluster than this client's.
-    #[error("{call}: the answer is of cluster {got}, this client is of cluster {ours}")]
+    #[error("{call}: the response is from cluster {got}, but this client belongs to cluster {ours}")]
     WrongCluster {
         /// Name of the call.
         call: &'static str,
@@ -69,7 +69,7 @@ pub enum Error {
         message: String,
     },
     /// PD refused the call with a gRPC status that another attempt does not change.
-    #[error("{call}: {member} answers {code:?}: {message}")]
+    #[error("{call}: {member} responded with {code:?}: {message}")]
     Refused {
         /// Name of the call.
         call: &'static str,
@@ -81,7 +81,7 @@ pub enum Error {
         message: String,
     },
     /// The call did not succeed before its deadline.
-    #[error("{call}: no answer within {}; last: {last}", seconds(*.waited))]
+    #[error("{call}: no response within {}; last: {last}", seconds(*.waited))]
     Deadline {
         /// Name of the call.
         call: &'static str,
@@ -91,7 +91,7 @@ pub enum Error {
         last: String,
     },
     /// An answer violates the protocol.
-    #[error("{call}: malformed answer: {what}")]
+    #[error("{call}: malformed response: {what}")]
     Malformed {
         /// Name of the call.
         call: &'static str,

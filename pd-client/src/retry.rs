@@ -63,7 +63,7 @@ pub(crate) fn likely_cause(status: &Status, uses_tls: bool) -> &'static str {
         Code::Cancelled if !uses_tls => {
             "; perhaps this port serves TLS only, and this program has no certificates"
         }
-        Code::Unimplemented => "; this is no client URL of PD, but perhaps a peer URL",
+        Code::Unimplemented => "; this is not a PD client URL, but may be a peer URL",
         _ => "",
     }
 }
@@ -85,7 +85,7 @@ pub(crate) struct Attempts {
 impl Attempts {
     /// `limit` is for all attempts together.
     pub fn new(call: &'static str, limit: Duration) -> Attempts {
-        let last = "the first attempt had no answer".to_string();
+        let last = "the first attempt got no response".to_string();
         Attempts { call, started: Instant::now(), limit, backoff: Backoff::new(), last }
     }
 

@@ -6,7 +6,7 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The folder cannot be used. Another process uses it, it is not writable, or its format is wrong.
-    #[error("raft log folder {dir}: {reason}")]
+    #[error("Raft log directory {dir}: {reason}")]
     Folder {
         /// Path of the folder.
         dir: String,

@@ -116,7 +116,7 @@ pub async fn merge(core: &Arc<StoreCore>, source: &Arc<Peer>, target: &Region) -
     }
     finish(core, source).await?;
     match source.stage_now() {
-        Stage::Normal => Err("the target has changed, or a peer did not answer in time".into()),
+        Stage::Normal => Err("the target has changed, or a peer did not respond in time".into()),
         Stage::Empty | Stage::Applying | Stage::Merging | Stage::Dying => Ok(()),
     }
 }

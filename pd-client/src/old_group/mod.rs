@@ -283,7 +283,7 @@ impl OldGroup {
                 Ok(Ok(())) => Timestamps::Given(member.name.clone()),
                 Ok(Err(status)) if says_not_leader(status.message()) => Timestamps::Refused,
                 Ok(Err(status)) => Timestamps::Unknown(format!("{}: {}", member.name, status.message())),
-                Err(_) => Timestamps::Unknown(format!("{} does not answer", member.name)),
+                Err(_) => Timestamps::Unknown(format!("{} does not respond", member.name)),
             };
         }
         Timestamps::Refused
@@ -344,7 +344,7 @@ async fn ask<T>(
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) => Err(refused(address, call, status.code(), status.message())),
         Err(_) => {
-            Err(refused(address, call, Code::DeadlineExceeded, &format!("no answer within {ANSWER_MAX:?}")))
+            Err(refused(address, call, Code::DeadlineExceeded, &format!("no response within {ANSWER_MAX:?}")))
         }
     }
 }

@@ -38,7 +38,7 @@ pub(crate) struct Tso {
 impl Tso {
     pub fn start(discovery: Arc<Discovery>, options: &Options) -> Tso {
         let (asks, waiting) = mpsc::channel(WAITING_MAX);
-        let (report, last_failure) = watch::channel("the stream had no answer yet".to_string());
+        let (report, last_failure) = watch::channel("the stream has no response yet".to_string());
         tokio::spawn(stream::serve(discovery, waiting, report, options.silence));
         Tso { asks, last_failure }
     }

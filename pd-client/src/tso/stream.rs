@@ -109,7 +109,7 @@ impl Server {
                     // No answer is due now. If one arrived, it would later be taken for the answer to another request.
                     extra = next_answer(&mut answers, name) => {
                         extra?;
-                        return Err(AttemptFailure::NotLeader(format!("{name} answered without being asked")));
+                        return Err(AttemptFailure::NotLeader(format!("{name} responded without a request")));
                     }
                     ask = self.waiting.recv() => match ask {
                         Some(ask) => self.pending.push(ask),
@@ -143,7 +143,7 @@ impl Server {
     fn judge(&mut self, answer: TsoResponse, name: &str) -> Result<TimestampRange, AttemptFailure> {
         header::check(TSO, self.discovery.cluster_id(), answer.header.as_ref())?;
         let range = range_of(&answer, self.pending.count())
-            .map_err(|what| AttemptFailure::NotLeader(format!("{name}: malformed answer: {what}")))?;
+            .map_err(|what| AttemptFailure::NotLeader(format!("{name}: malformed response: {what}")))?;
         if let Some(previous) = self.highest
             && range.first() <= previous
         {

@@ -120,6 +120,6 @@ async fn a_group_that_hangs_as_a_whole_ends_in_the_callers_deadline() {
     let (id, timestamp) = tokio::join!(hurried.alloc_id(), hurried.get_timestamp());
     let error = id.unwrap_err();
     assert!(matches!(error, Error::Deadline { call: "AllocID", .. }), "{error}");
-    assert!(error.to_string().contains("did not answer"), "{error}");
+    assert!(error.to_string().contains("did not respond"), "{error}");
     assert!(matches!(timestamp, Err(Error::Deadline { call: "Tso", .. })));
 }

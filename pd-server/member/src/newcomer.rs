@@ -168,7 +168,7 @@ mod tests {
             assert!(text.contains(any) && text.contains("--advertise-client-urls"), "{text}");
         }
         let text = refused(&identity("x/../\n<b>", 4), &member_records);
-        assert!(text.contains("is no name"), "{text}");
+        assert!(text.contains("is not a valid name"), "{text}");
         let text = refused(&identity("pd4", 2), &member_records);
         assert!(text.contains("id 2, which belongs to member pd2"), "{text}");
         let (_, full) = group(9);

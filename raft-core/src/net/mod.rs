@@ -145,7 +145,7 @@ pub async fn greet_over(
         greet_on(address, &mut client, identity).await
     });
     asked.await.unwrap_or_else(|_| {
-        let reason = format!("no answer within {} ms", timeout.as_millis());
+        let reason = format!("no response within {} ms", timeout.as_millis());
         Err(GreetError::Unreachable { address: address.into(), reason })
     })
 }
@@ -191,7 +191,10 @@ async fn connect_admitted(
         Ok((client, theirs))
     });
     let (client, theirs) = asked.await.unwrap_or_else(|_| {
-        Err(GreetError::Unreachable { address: address.into(), reason: "no answer to the handshake".into() })
+        Err(GreetError::Unreachable {
+            address: address.into(),
+            reason: "no response to the handshake".into(),
+        })
     })?;
     handshake.admit(&theirs).map_err(|ours| GreetError::Refused {
         address: address.into(),

@@ -475,7 +475,7 @@ fn drain_line(drain: &Drain) -> Reason {
     match (&drain.stopped, &drain.waits) {
         (Some(stop), _) => {
             let looked = count(stop.looked as u64, "region");
-            let text = format!("{looked} could not be moved; for example, {}", stop.refusal);
+            let text = format!("PD examined {looked} and can move none; for example, {}", stop.refusal);
             Reason { text, ..reason(&stop.refusal) }
         }
         (None, Some((region, refusal))) => {

@@ -33,9 +33,7 @@ impl Query {
         match self.get(name) {
             None => Ok(false),
             Some(_) if given.is_empty() || input::boolean(&given) == Some(true) => Ok(true),
-            Some(_) => Err(format!(
-                "{name}={given} is not understood: {name}=true asks for it, leaving it out does not"
-            )),
+            Some(_) => Err(format!("{name}={given} is not valid: use {name}=true, or omit the parameter")),
         }
     }
 
@@ -157,7 +155,7 @@ mod tests {
         assert_eq!(query.all("state").collect::<Vec<_>>(), [b"1", b"2"]);
         let flags = Query::parse("a&b=1&c=true&d=false&e=0");
         assert_eq!(["a", "b", "c", "x"].map(|name| flags.flag(name).unwrap()), [true, true, true, false]);
-        let reported = "d=false is not understood: d=true asks for it, leaving it out does not";
+        let reported = "d=false is not valid: use d=true, or omit the parameter";
         assert_eq!(flags.flag("d").unwrap_err(), reported);
         assert!(flags.flag("e").is_err());
         assert_eq!(decode("a%4").unwrap_err(), "invalid URL escape \"%4\"");

@@ -99,7 +99,7 @@ async fn limit_route(
         "label" => {
             table.name_of_label(&asked.label).unwrap_or(&asked.label).split_once(' ').ok_or_else(|| {
                 let text = format!(
-                    "label: {:?} is no route; write method and path, such as \"GET /pd/api/v1/regions\"",
+                    "label: {:?} is not a route; give its method and path, such as \"GET /pd/api/v1/regions\"",
                     asked.label
                 );
                 json::bad_request(text)
@@ -108,7 +108,7 @@ async fn limit_route(
         other => return Err(json::bad_request(format!("type: {other:?} is none of path and label"))),
     };
     let target = table.limit_name(method, path).map(LimitTarget::Route).ok_or_else(|| {
-        json::bad_request(format!("path: {method} {path} is no route that can have a limit"))
+        json::bad_request(format!("path: {method} {path} is not a route that can be limited"))
     })?;
     limit(&middleware, &session, target, &asked, "Rate limiter is updated.").await
 }

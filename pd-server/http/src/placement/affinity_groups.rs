@@ -261,7 +261,7 @@ fn by_group(changes: Vec<RangesOfGroup>) -> Result<GroupRanges, String> {
 fn ranges(given: Vec<RangeBody>) -> Result<Vec<KeyRangeRecord>, String> {
     let key = |given: Option<String>| {
         let decoded = STANDARD.decode(given.unwrap_or_default());
-        decoded.map(hex::encode).map_err(|error| format!("a key is no base64: {error}"))
+        decoded.map(hex::encode).map_err(|error| format!("a key is not valid base64: {error}"))
     };
     let range = |range: RangeBody| -> Result<KeyRangeRecord, String> {
         // An empty key leaves that side open. If only one of the fields is missing, it is probably misspelled.

@@ -45,7 +45,7 @@ impl LeaderStoresRequest {
     fn read(input: &Map<String, Value>) -> Result<LeaderStoresRequest, String> {
         let field = |name: &str| json_body::field(input, name).filter(|value| !value.is_null());
         let whole =
-            |value: &Value| value.as_u64().ok_or_else(|| format!("store_id {value} is no store's id"));
+            |value: &Value| value.as_u64().ok_or_else(|| format!("store_id {value} is not a store ID"));
         let store = field("store_id").map(whole).transpose()?;
         let ranges = field("ranges").map(read_ranges).transpose()?;
         if ranges.is_some() && store.is_none() {
@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn errors_name_the_wrong_field() {
         for (input, reported) in [
-            (r#"{"store_id": "2"}"#, "store_id \"2\" is no store's id"),
+            (r#"{"store_id": "2"}"#, "store_id \"2\" is not a store ID"),
             (r#"{"store_id": -1}"#, "store_id -1"),
             (r#"{"batch": 11}"#, "[1, 10]"),
             (r#"{"ranges": []}"#, "store_id is missing"),

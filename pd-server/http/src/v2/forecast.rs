@@ -111,7 +111,7 @@ fn stores(parameters: &Parameters, name: &str, cluster: &Cluster) -> Result<Vec<
     ids.map(|id| match id.trim().parse() {
         Ok(id) if known.has(id) => Ok(StoreId(id)),
         Ok(id) => Err(wrong(format!("{name}: store {id} is not known, or was removed"))),
-        Err(_) => Err(wrong(format!("{name}: {id:?} is no store ID; it must be like 4 or 4,5"))),
+        Err(_) => Err(wrong(format!("{name}: {id:?} is not a store ID, such as 4 or 4,5"))),
     })
     .collect()
 }
@@ -124,7 +124,7 @@ fn joined(parameters: &Parameters) -> Result<Vec<Vec<StoreLabel>>, ErrorResponse
         Some((key, value)) if !key.trim().is_empty() => {
             Ok(StoreLabel { key: key.trim().to_owned(), value: value.trim().to_owned() })
         }
-        Some(_) | None => Err(wrong(format!("labels: {label:?} is no label; it must be like zone=z1"))),
+        Some(_) | None => Err(wrong(format!("labels: {label:?} is not a label, such as zone=z1"))),
     });
     let labels: Vec<StoreLabel> = labels.collect::<Result<_, _>>()?;
     match parameters.integer("join", 1, JOINED_MAX)? {

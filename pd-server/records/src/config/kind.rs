@@ -257,7 +257,7 @@ mod tests {
         for (name, sent, words) in [
             ("schedule.halt-scheduling", json!("yes"), "halt-scheduling: \"yes\" is neither true nor false"),
             ("schedule.halt-scheduling", json!(2), "halt-scheduling: 2 is neither"),
-            ("schedule.max-store-down-time", json!("30"), "max-store-down-time: \"30\" is no duration"),
+            ("schedule.max-store-down-time", json!("30"), "max-store-down-time: \"30\" is not a duration"),
             ("schedule.max-store-down-time", json!(30), "number into Go struct field"),
             ("replication.location-labels", json!([1]), "ReplicationConfig.location-labels"),
             ("replication.isolation-level", json!(1), "of type string"),

@@ -405,7 +405,7 @@ pub fn check_name(name: &str) -> Result<(), String> {
     let bad = |c: char| c.is_whitespace() || c.is_control() || matches!(c, ',' | '=' | '/');
     if name.is_empty() || name.len() > 255 || name.contains(bad) {
         return Err(format!(
-            "{name:?} is no name: 1 to 255 bytes without spaces, commas, slashes and equals signs"
+            "{name:?} is not a valid name: use 1 to 255 bytes without spaces, commas, slashes or equals signs"
         ));
     }
     Ok(())

@@ -159,7 +159,7 @@ const DURATION_MAX: Duration = Duration::from_nanos(i64::MAX.unsigned_abs());
 
 /// Reads a duration in Go's form: numbers with units in any order, such as `1h30m`, `1.5s`, `100ms`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("{text:?} is no duration; 30m, 1h30m or 500ms would be one");
+    let wrong = || format!("{text:?} is not a duration, such as 30m, 1h30m or 500ms");
     if text == "0" {
         return Ok(Duration::ZERO);
     }
@@ -195,7 +195,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 
 /// Reads a size: a number of bytes, or a number with a unit such as `KiB`, `MB`, `GiB`.
 pub(super) fn parse_size(text: &str) -> Result<u64, String> {
-    let wrong = || format!("{text:?} is no size; 512MiB or 8GiB would be one");
+    let wrong = || format!("{text:?} is not a size, such as 512MiB or 8GiB");
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
     let shift = match unit.trim().to_ascii_lowercase().as_str() {

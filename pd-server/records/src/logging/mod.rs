@@ -75,7 +75,7 @@ fn log_panics() {
     std::panic::set_hook(Box::new(move |panic| {
         let thread = std::thread::current();
         let place = panic.location().map(ToString::to_string).unwrap_or_default();
-        let message = panic.payload_as_str().unwrap_or("something that is no text");
+        let message = panic.payload_as_str().unwrap_or("a value that is not text");
         error!(
             thread = thread.name().unwrap_or("unnamed"),
             place, "a task or thread has panicked: {message}"

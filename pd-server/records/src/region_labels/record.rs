@@ -275,7 +275,7 @@ mod tests {
             assert_eq!(refused.to_string(), text);
         }
         for (ttl, problem) in
-            [("soon", "is no duration"), ("0", "should be positive"), ("-5m", "is no duration")]
+            [("soon", "is not a duration"), ("0", "should be positive"), ("-5m", "is not a duration")]
         {
             let mut bad = good();
             bad["labels"][0]["ttl"] = json!(ttl);

@@ -46,7 +46,7 @@ pub fn command() -> Command {
             Command::new("check", "<file>", "verify a snapshot file", Work::Local(check)),
             Command::new(
                 "restore",
-                "<file> --data-dir <folder>",
+                "<file> --data-dir <directory>",
                 "restore a snapshot into the data directory of a new group's first member",
                 Work::Local(restore),
             )
@@ -57,7 +57,7 @@ pub fn command() -> Command {
             )),
             Command::new(
                 "dump",
-                "<folder>",
+                "<directory>",
                 "save stores, regions, placement rules and scheduling settings for the simulator",
                 Work::Flow(|session, args| Box::pin(dump(session, args))),
             ),

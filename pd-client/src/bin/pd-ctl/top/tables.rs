@@ -66,7 +66,7 @@ pub fn members(
     let header = ["MEMBER", "ROLE", "TERM", "APPLIED", "BEHIND", "CLOCK", "VERSION", "ADDRESS"];
     let rows = cluster_data.members.values().map(|member| {
         let (role, tone) = match (member.healthy, member.role) {
-            (Some(false), _) => ("does not answer", Tone::AtRisk),
+            (Some(false), _) => ("unreachable", Tone::AtRisk),
             (None, MemberRole::Unknown) => ("unknown", Tone::Unknown),
             (_, role) => (role.word(), Tone::Ok),
         };

@@ -23,7 +23,7 @@ impl HexRange {
         let key = |text: &str| {
             hex::decode(text)
                 .map(Bytes::from)
-                .map_err(|_| format!("{:?} is no key in hexadecimal digits", user_data(text)))
+                .map_err(|_| format!("{:?} is not a hexadecimal key", user_data(text)))
         };
         let (start_key, end_key) = (key(&self.start_key)?, key(&self.end_key)?);
         if !end_key.is_empty() && start_key >= end_key {

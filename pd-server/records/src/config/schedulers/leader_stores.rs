@@ -45,7 +45,7 @@ impl LeaderStores {
                 all.store_id_ranges.extend(kept.store_id_ranges);
             }
             for store in entry.args.iter().flatten() {
-                let id = store.parse().map_err(|_| format!("args of {kind}: {store:?} is no store's id"))?;
+                let id = store.parse().map_err(|_| format!("args of {kind}: {store:?} is not a store ID"))?;
                 all.store_id_ranges.insert(id, vec![HexRange::default()]);
             }
         }
@@ -112,9 +112,9 @@ mod tests {
         let read = |args: &[&str], payload| LeaderStores::read(&[entry(args, payload)], EVICT);
         assert_eq!(read(&["3"], "").unwrap().store_id_ranges[&3], [HexRange::default()]);
         for (args, payload, reported) in [
-            (&["x"][..], "", "\"x\" is no store's id"),
+            (&["x"][..], "", "\"x\" is not a store ID"),
             (&[], "{", "args-payload of evict-leader"),
-            (&[], r#"{"store-id-ranges":{"1":[{"start-key":"7"}]}}"#, "\"7\" is no key"),
+            (&[], r#"{"store-id-ranges":{"1":[{"start-key":"7"}]}}"#, "\"7\" is not a hexadecimal key"),
             (&[], r#"{"store-id-ranges":{"1":[{"start-key":"62","end-key":"61"}]}}"#, "does not lie before"),
         ] {
             let refused = read(args, payload).unwrap_err();

@@ -49,7 +49,7 @@ pub enum Cost {
     /// Exempt from the limits of readers, so that their timestamps do not wait for their lookups and lists.
     Timestamp,
     Normal,
-    /// A list or a scan, whose handler and response body run on the low-priority runtime. It must only read, because
+    /// A long list or a snapshot, whose handler and response body run at low priority. It must only read, because
     /// the tasks that it spawns stay on that runtime.
     Bulk,
 }

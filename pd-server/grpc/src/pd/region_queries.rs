@@ -20,7 +20,9 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::conversions::{epoch_to_wire, peer_to_wire, region_to_wire};
-use super::regions::{REGION_BYTES, RegionSource, check_length, limit, look_up, response_bytes, scan};
+use super::regions::{
+    REGION_BYTES, RegionSource, check_length, limit, look_up, response_bytes, scan, visit_in_turns,
+};
 use crate::dispatch::call::Call;
 use crate::dispatch::header::{self, PdError, PdResult};
 use crate::dispatch::response_memory::guarded_stream;
@@ -281,14 +283,16 @@ async fn scan_ranges(
         views.extend(found.into_iter().filter(|view| Some(view.meta.id) != again).take(left));
     }
     check_length(views.len())?;
-    let regions = views.iter().map(|view| {
+    let mut regions = Vec::with_capacity(views.len());
+    visit_in_turns(&views, |view| {
         let mut region = region_to_wire(view);
         // Clients consider a response without a leader damaged.
         region.leader.get_or_insert_default();
         region.buckets = known.buckets(view.meta.id, request.need_buckets);
-        region
-    });
-    Ok(wire::BatchScanRegionsResponse { header: None, regions: regions.collect() })
+        regions.push(region);
+    })
+    .await;
+    Ok(wire::BatchScanRegionsResponse { header: None, regions })
 }
 
 fn check_ranges(ranges: &[wire::KeyRange]) -> PdResult<()> {

@@ -186,13 +186,24 @@ async fn scan_range(
     };
     check_length(views.len())?;
     let mut response = wire::ScanRegionsResponse::default();
-    for view in &views {
+    visit_in_turns(&views, |view| {
         let region = region_to_wire(view);
         response.region_metas.extend(region.region.clone());
         response.leaders.push(region.leader.unwrap_or_default());
         response.regions.push(region);
-    }
+    })
+    .await;
     Ok(response)
+}
+
+/// Lets timestamps and other tasks run between the pages of a long scan.
+pub async fn visit_in_turns<T: Sync>(regions: &[T], mut visit: impl FnMut(&T)) {
+    for (number, page) in regions.chunks(PAGE).enumerate() {
+        if number > 0 {
+            tokio::task::yield_now().await;
+        }
+        page.iter().for_each(&mut visit);
+    }
 }
 
 /// Maximum number of Regions that a scan reads, for the limit in the request. It can be one more than a response holds,

@@ -17,8 +17,8 @@ const LAYERS: [&[&str]; 4] = [
     &["fuzz", "tests"],
 ];
 
-/// These crates do not use each other, so that they compile in parallel and a change of one does not rebuild the other.
-const SIDE_BY_SIDE: [&str; 2] = ["pd-grpc", "pd-http"];
+/// The crates of a pair do not use each other, so that they compile in parallel and a change of one does not rebuild the other.
+const SIDE_BY_SIDE: [[&str; 2]; 2] = [["pd-grpc", "pd-http"], ["pd-cluster", "pd-front"]];
 
 /// Crates that would give the planner a clock, threads, randomness, I/O or wire types.
 const NOT_IN_THE_PLANNER: &str =
@@ -39,8 +39,9 @@ fn crates_depend_only_on_lower_layers_and_share_the_lints() -> Result<()> {
         for dependency in package["dependencies"].as_array().context("no dependencies")? {
             let Some(path) = dependency["path"].as_str() else { continue };
             let (used, from, to) = (layer_of(path)?, &package["name"], &dependency["name"]);
-            let is_sideways =
-                from != to && [from, to].iter().all(|name| SIDE_BY_SIDE.iter().any(|side| *name == side));
+            let is_sideways = SIDE_BY_SIDE
+                .iter()
+                .any(|[one, other]| (from == one && to == other) || (from == other && to == one));
             ensure!((used.0 < own.0 || used == own) && !is_sideways, "{from} must not depend on {to}");
         }
         let manifest: Value = toml::from_str(&std::fs::read_to_string(manifest)?)?;

@@ -75,7 +75,8 @@ impl Front {
         let is_http2 = request.version() == Version::HTTP_2;
         let routed = if is_http2 { self.grpc.route(&mut request) } else { self.http.route(&mut request) };
         let is_bulk = routed.as_ref().is_ok_and(|endpoint| endpoint.policy().cost == Cost::Bulk);
-        let task = is_http2.then(|| spawner.prepare(is_bulk));
+        let low_priority = is_bulk.then(|| self.limits.low_priority());
+        let task = is_http2.then(|| spawner.prepare(low_priority.clone()));
         Box::pin(async move {
             let endpoint = match routed {
                 Ok(endpoint) => endpoint,
@@ -92,8 +93,8 @@ impl Front {
             };
             let mut handler = endpoint.call(request, context.clone());
             // A gRPC call already has a task on the right runtime, whereas HTTP/1 runs in the task of its connection.
-            if is_bulk && !is_http2 {
-                handler = tasks::at_low_priority(handler);
+            if let Some(runtime) = low_priority.filter(|_| !is_http2) {
+                handler = tasks::run_on(runtime, handler);
             }
             ResponseBody::wrap(handler.await, log, Some(context))
         })

@@ -15,7 +15,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use pd_limits::connection::{Accepting, AuthorityRepair, LogThrottle, MinReadRate, take_all_descriptors};
-use pd_limits::{ClientConnection, HEADER_WITHIN, low_priority};
+use pd_limits::{ClientConnection, HEADER_WITHIN};
 use tls::Tls;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
@@ -99,7 +99,7 @@ impl Port {
         if !self.tls.is_on() {
             return Box::pin(handshake).await;
         }
-        AbortOnDropHandle::new(low_priority().spawn(handshake)).await.ok()?
+        AbortOnDropHandle::new(self.front.limits.low_priority().spawn(handshake)).await.ok()?
     }
 
     async fn serve(self: Arc<Self>, stream: TcpStream, remote: SocketAddr, mut client: ClientConnection) {

@@ -12,7 +12,7 @@ use http::{Response, StatusCode};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::rt::Executor;
 use parking_lot::Mutex;
-use pd_limits::low_priority;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio_stream::wrappers::ReceiverStream;
@@ -29,7 +29,7 @@ pub struct CallSpawner(Arc<Mutex<Option<NextCall>>>);
 
 struct NextCall {
     task: CallTask,
-    is_bulk: bool,
+    runtime: Option<Handle>,
 }
 
 /// The task of a gRPC call. It is not polled while its client reads nothing, so it has to be ended from outside.
@@ -37,10 +37,10 @@ struct NextCall {
 pub struct CallTask(Arc<OnceLock<AbortHandle>>);
 
 impl CallSpawner {
-    /// Announces the call that hyper will spawn next.
-    pub fn prepare(&self, is_bulk: bool) -> CallTask {
+    /// Announces the call that hyper will spawn next. Without `runtime`, it runs on that of its connection.
+    pub fn prepare(&self, runtime: Option<Handle>) -> CallTask {
         let task = CallTask::default();
-        *self.0.lock() = Some(NextCall { task: task.clone(), is_bulk });
+        *self.0.lock() = Some(NextCall { task: task.clone(), runtime });
         task
     }
 }
@@ -48,8 +48,10 @@ impl CallSpawner {
 impl<F: Future<Output: Send + 'static> + Send + 'static> Executor<F> for CallSpawner {
     fn execute(&self, call: F) {
         let next = self.0.lock().take();
-        let is_bulk = next.as_ref().is_some_and(|next| next.is_bulk);
-        let spawned = if is_bulk { low_priority().spawn(call) } else { tokio::spawn(call) };
+        let spawned = match next.as_ref().and_then(|next| next.runtime.as_ref()) {
+            Some(runtime) => runtime.spawn(call),
+            None => tokio::spawn(call),
+        };
         if let Some(next) = next {
             next.task.0.get_or_init(|| spawned.abort_handle());
         }
@@ -64,19 +66,22 @@ impl CallTask {
     }
 }
 
-/// Runs the handler of an HTTP/1 request at low priority, and also its response body if that is streamed.
-pub fn at_low_priority(handler: BoxFuture<'static, Response<Body>>) -> BoxFuture<'static, Response<Body>> {
-    let handled = AbortOnDropHandle::new(low_priority().spawn(handler));
-    Box::pin(handled.map(|handled| match handled {
+/// Runs the handler of an HTTP/1 request on another runtime, and also its response body if that is streamed.
+pub fn run_on(
+    runtime: Handle,
+    handler: BoxFuture<'static, Response<Body>>,
+) -> BoxFuture<'static, Response<Body>> {
+    let handled = AbortOnDropHandle::new(runtime.spawn(handler));
+    Box::pin(handled.map(move |handled| match handled {
         Ok(response) if response.body().size_hint().exact().is_some() => response,
-        Ok(response) => response.map(stream_at_low_priority),
+        Ok(response) => response.map(|body| stream_on(&runtime, body)),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }))
 }
 
-fn stream_at_low_priority(mut body: Body) -> Body {
+fn stream_on(runtime: &Handle, mut body: Body) -> Body {
     let (sender, parts) = mpsc::channel(PARTS_AHEAD);
-    let produced = AbortOnDropHandle::new(low_priority().spawn(async move {
+    let produced = AbortOnDropHandle::new(runtime.spawn(async move {
         while let Ok(slot) = sender.reserve().await
             && let Some(part) = body.frame().await
         {
@@ -98,6 +103,7 @@ mod tests {
     use std::io;
 
     use futures::stream;
+    use pd_limits::Limits;
     use tokio::sync::oneshot;
 
     use super::*;
@@ -108,10 +114,10 @@ mod tests {
 
     #[tokio::test]
     async fn only_bulk_calls_run_at_low_priority_and_each_can_be_aborted() {
-        let spawner = CallSpawner::default();
+        let (spawner, limits) = (CallSpawner::default(), Limits::new());
         for is_bulk in [false, true, false] {
             let ((report, ran_low), (alive, ended)) = (oneshot::channel(), oneshot::channel::<()>());
-            let task = spawner.prepare(is_bulk);
+            let task = spawner.prepare(is_bulk.then(|| limits.low_priority()));
             spawner.execute(async move {
                 let _alive = alive;
                 report.send(is_low()).unwrap();
@@ -132,7 +138,8 @@ mod tests {
             });
             Response::new(Body::from_stream(parts))
         };
-        let parts = at_low_priority(handler.boxed()).await.into_body().into_data_stream();
+        let limits = Limits::new();
+        let parts = run_on(limits.low_priority(), handler.boxed()).await.into_body().into_data_stream();
         let parts: Vec<_> =
             parts.map(|part| part.unwrap_or_else(|error| error.to_string().into())).collect().await;
         assert_eq!(parts, ["true", "true", "true", "broken"]);

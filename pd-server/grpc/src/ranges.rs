@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::stream;
 use pd_front::ResponseGuards;
 use pd_kv::state::{KeyRange, KeyValue, Kv, KvError, PageLimit, RangeResult, Revision};
-use pd_limits::{Budget, Memory, RESPONSE_BYTES_MAX, SMALL_RESPONSE_BYTES, SORTED_BYTES_MAX, low_priority};
+use pd_limits::{Budget, Memory, RESPONSE_BYTES_MAX, SMALL_RESPONSE_BYTES, SORTED_BYTES_MAX};
 use prost::Message;
 use tokio::runtime::Handle;
 use tonic::{Response, Status};
@@ -269,7 +269,7 @@ pub async fn bulk_read<T: Send + 'static>(
     read: impl FnOnce(&Kv) -> Result<T, KvError> + Send + 'static,
 ) -> Result<T, KvError> {
     let limits = if call.pd().config.is_open() { call.limits().of_readers() } else { call.limits() };
-    read_on(low_priority(), &limits.long_reads, &call.pd().kv, read).await
+    read_on(limits.low_priority(), &limits.long_reads, &call.pd().kv, read).await
 }
 
 async fn read_on<T: Send + 'static>(

@@ -18,7 +18,6 @@ pub use self::budget::{Budget, Memory, OverBudget, Permit, permits};
 pub use self::call_limits::{CallLimit, CallLimited, CallLimits, CallPermit};
 pub use self::client::{ClientConnection, ClientLimited};
 pub use self::long_text::cut;
-pub use self::low_priority::low_priority;
 pub use self::member::Limits;
 
 /// Keeps one client from using up all connections. It is generous because a proxy puts many clients on one address.

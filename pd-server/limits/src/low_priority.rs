@@ -1,7 +1,7 @@
-//! Threads for bulk work such as lists, scans and TLS handshakes, which must not delay timestamps and heartbeats. They
+//! Threads for bulk work such as long lists and TLS handshakes, which must not delay timestamps and heartbeats. They
 //! have their own queues and the kernel prefers other threads, but they still get all CPU time that is left.
 
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 use std::thread::available_parallelism;
 
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -11,9 +11,27 @@ use tracing::warn;
 /// responses would time out on a busy machine, and Raft would wait for the locks that these threads hold.
 const NICE: i32 = 5;
 
-/// It belongs to the process, as the CPUs do. One CPU stays free, so that a thread of normal priority never has to wait
-/// until the kernel preempts one of these.
-static RUNTIME: LazyLock<Option<Runtime>> = LazyLock::new(|| {
+/// The threads start when they are first needed.
+#[derive(Default)]
+pub(crate) struct LowPriority(OnceLock<Option<Runtime>>);
+
+impl LowPriority {
+    pub fn handle(&self) -> Handle {
+        self.0.get_or_init(start).as_ref().map_or_else(Handle::current, |runtime| runtime.handle().clone())
+    }
+}
+
+impl Drop for LowPriority {
+    fn drop(&mut self) {
+        // A plain drop waits for the tasks, and panics on a thread of a runtime.
+        if let Some(runtime) = self.0.take().flatten() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// One CPU stays free, so that a thread of normal priority never has to wait until the kernel preempts one of these.
+fn start() -> Option<Runtime> {
     let built = Builder::new_multi_thread()
         .worker_threads(available_parallelism().map_or(1, |cpus| (cpus.get() - 1).max(1)))
         .thread_name("low-priority")
@@ -24,9 +42,4 @@ static RUNTIME: LazyLock<Option<Runtime>> = LazyLock::new(|| {
         .enable_all()
         .build();
     built.inspect_err(|error| warn!(%error, "cannot start the low-priority threads")).ok()
-});
-
-/// The low-priority runtime, or the current one if it could not be started. Tasks that are spawned from it stay on it.
-pub fn low_priority() -> Handle {
-    RUNTIME.as_ref().map_or_else(Handle::current, |runtime| runtime.handle().clone())
 }

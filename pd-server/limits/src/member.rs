@@ -5,7 +5,10 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
+use tokio::runtime::Handle;
+
 use crate::client::Addresses;
+use crate::low_priority::LowPriority;
 use crate::rate_limiter::RateLimiter;
 use crate::{
     BODY_BYTES_MAX, Budget, CALLS_MAX, ClientLimited, INCOMPLETE_BYTES_MAX, RATE_WAIT_MAX,
@@ -28,16 +31,21 @@ macro_rules! limits {
         pub struct Limits {
             $($(#[$doc])* pub $field: Budget,)*
             pub(crate) addresses: Addresses,
+            low_priority: Arc<LowPriority>,
             view: View,
         }
 
         impl Limits {
             pub fn new() -> Arc<Self> {
                 $(let $field = $budget;)*
-                let addresses = Addresses::default();
-                let readers =
-                    Self { $($field: $field.of_readers(),)* addresses: addresses.clone(), view: View::of_readers() };
-                Arc::new(Self { $($field,)* addresses, view: View::All { readers: Box::new(readers) } })
+                let (addresses, low_priority) = (Addresses::default(), Arc::<LowPriority>::default());
+                let readers = Self {
+                    $($field: $field.of_readers(),)*
+                    addresses: addresses.clone(),
+                    low_priority: Arc::clone(&low_priority),
+                    view: View::of_readers(),
+                };
+                Arc::new(Self { $($field,)* addresses, low_priority, view: View::All { readers: Box::new(readers) } })
             }
 
             pub fn budgets(&self) -> impl Iterator<Item = &Budget> {
@@ -114,6 +122,11 @@ impl Limits {
 
     pub fn is_of_readers(&self) -> bool {
         matches!(self.view, View::Readers { .. })
+    }
+
+    /// The runtime for bulk work, or the current one if it could not be started. Tasks that are spawned from it stay on it.
+    pub fn low_priority(&self) -> Handle {
+        self.low_priority.handle()
     }
 
     /// Waits until `requests` more requests are within the rate of all readers. Other clients do not wait.

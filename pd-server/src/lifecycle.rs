@@ -1,0 +1,98 @@
+//! The life of a member's process: it starts, serves, and stops when it is asked to or has been removed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use pd_member::pd::Pd;
+use pd_member::{MembershipEnd, MembershipEndReason, RemovalSource, Waiting};
+use pd_records::config::Config;
+use pd_records::tso::WallClock;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use crate::server;
+
+/// Timeout of each step of a stop: first for connections to end, then for threads. It is short, because a person who
+/// stops a whole group waits for each member.
+const STOP_MAX: Duration = Duration::from_millis(500);
+
+/// How long a removed member still serves, so that the client that removed it gets its response, and clients that know
+/// only this member learn the addresses of the others.
+const SERVE_AFTER_REMOVAL: Duration = Duration::from_secs(3);
+
+/// This member can no longer take part in its group. The reason is a refusal or lost entries, not a confirmed removal.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct MembershipEnded(String);
+
+/// Runs a member until `asked_to_stop` returns the name of a signal. `started` is called once the member has joined its
+/// group. If the member ends because an operator removed it, the result is the message that says so.
+pub async fn serve(
+    config: Config,
+    asked_to_stop: impl Future<Output = anyhow::Result<&'static str>>,
+    started: impl FnOnce(&Arc<Pd>),
+) -> anyhow::Result<Option<String>> {
+    // Bind first, before anything is opened or written, because a busy port is the most common reason for a failed
+    // start.
+    let listeners = server::Listeners::bind(&config.client_urls, &config.tls).await?;
+    let mut asked_to_stop = std::pin::pin!(asked_to_stop);
+    let (waiting, begun) = (Waiting::default(), CancellationToken::new());
+    tokio::spawn(server::run_before_start(listeners.clone(), waiting.clone(), begun.clone()));
+    let pd = tokio::select! {
+        pd = Box::pin(Pd::start_reporting(config, WallClock::default(), &waiting)) => Arc::new(pd?),
+        signal = &mut asked_to_stop => {
+            info!(signal = signal?, "stopped before joining the group");
+            return Ok(None);
+        }
+    };
+    begun.cancel();
+    started(&pd);
+    let stop = CancellationToken::new();
+    let mut serving = tokio::spawn(server::run(Arc::clone(&pd), listeners, stop.clone()));
+    let mut membership_end = std::pin::pin!(pd.members.membership_end());
+    let mut farewell = None;
+    let served = tokio::select! {
+        served = &mut serving => served,
+        reported = &mut membership_end => {
+            if matches!(reported.reason, MembershipEndReason::Removed(_)) {
+                sleep(SERVE_AFTER_REMOVAL).await;
+            }
+            farewell = Some(reported);
+            stop.cancel();
+            timeout(STOP_MAX, &mut serving).await.unwrap_or(Ok(Ok(())))
+        }
+        signal = &mut asked_to_stop => {
+            info!(signal = signal?, "stopping");
+            pd.leadership.resign().await;
+            stop.cancel();
+            match timeout(STOP_MAX, &mut serving).await {
+                Ok(served) => served,
+                Err(_) => {
+                    warn!("open connections are closed");
+                    Ok(Ok(()))
+                }
+            }
+        }
+    };
+    if timeout(STOP_MAX, pd.stop()).await.is_err() {
+        // No data is lost, because acknowledged data is in the log.
+        warn!("some tasks did not stop in time; exiting anyway");
+    }
+    served.context("the server's task failed")??;
+    match farewell {
+        // The removal was requested, so the exit code is 0. With another one, a service manager would start the process
+        // again.
+        Some(MembershipEnd {
+            text,
+            reason: MembershipEndReason::Removed(RemovalSource::ByState | RemovalSource::ByLeader),
+        }) => Ok(Some(text)),
+        // The member learned of this only from a refusal or from lost entries, so a person should look at it.
+        Some(MembershipEnd {
+            text,
+            reason: MembershipEndReason::Removed(RemovalSource::ByRefusal) | MembershipEndReason::EntriesLost,
+        }) => Err(MembershipEnded(text).into()),
+        None => Ok(None),
+    }
+}

@@ -10,6 +10,7 @@ mod file;
 mod format_1;
 mod map;
 mod space;
+mod threshold;
 
 pub use failure::end_process;
 pub use file::{
@@ -17,3 +18,4 @@ pub use file::{
 };
 pub use map::{Batch, Check, Entries, Entry, Map, View};
 pub use space::{Free, Full, Space};
+pub use threshold::Threshold;

@@ -29,7 +29,7 @@ use redb::{BackendError, Builder, Database, Durability, ReadableDatabase, Storag
 pub use view::{Entries, Entry, View};
 
 use self::view::RecentWrites;
-use crate::{Space, create_folder, drop_page_cache, end_process, format_1, sync_folder};
+use crate::{Space, Threshold, create_folder, drop_page_cache, end_process, format_1, sync_folder};
 
 const TABLE: TableDefinition<'_, &'static [u8], &'static [u8]> = TableDefinition::new("map");
 const FILE: &str = "map.redb";
@@ -37,10 +37,12 @@ const DRAFT: &str = "map.redb.draft";
 
 /// After this many written bytes, a write is synced even if the caller has not asked for it. redb reuses the space of
 /// old pages only after a sync. Until then, it keeps them in memory or writes them to the disk.
-const UNSYNCED_BYTES_MAX: u64 = 64 << 20;
+const UNSYNCED_BYTES_MAX: Threshold =
+    Threshold { name: "unsynced state bytes", usual: 64 << 20, smallest: 8 << 10 };
 
 /// Most bytes of the recent writes. With more, their commit would delay the next write by more than a few ms.
-const RECENT_BYTES_MAX: u64 = 256 << 10;
+const RECENT_BYTES_MAX: Threshold =
+    Threshold { name: "write buffer bytes", usual: 256 << 10, smallest: 1 << 10 };
 /// Memory of a recent write besides its key and value, in bytes.
 const RECENT_WRITE_BYTES: u64 = 96;
 
@@ -171,10 +173,10 @@ impl Map {
         let mut recent_bytes = self.recent_bytes.lock();
         let bytes = batch.bytes();
         let needed = bytes + batch.len() as u64 * RECENT_WRITE_BYTES;
-        if *recent_bytes + needed > RECENT_BYTES_MAX {
+        if *recent_bytes + needed > RECENT_BYTES_MAX.get() {
             self.commit_recent(&mut recent_bytes)?;
         }
-        if needed > RECENT_BYTES_MAX {
+        if needed > RECENT_BYTES_MAX.get() {
             self.commit(batch.writes.iter().map(|(key, value)| (&key[..], value.as_deref())), false)?;
         } else {
             // Copies, because a value may be a small part of a large message, which would stay in memory as a whole.
@@ -187,7 +189,7 @@ impl Map {
             *recent_bytes += needed;
         }
         drop(recent_bytes);
-        match self.unsynced_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes >= UNSYNCED_BYTES_MAX {
+        match self.unsynced_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes >= UNSYNCED_BYTES_MAX.get() {
             true => self.sync(),
             false => Ok(()),
         }

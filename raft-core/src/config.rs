@@ -3,6 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use disk::Threshold;
+
+const PD_LOG_KEEP: Threshold = Threshold { name: "entries kept for followers", usual: 10_000, smallest: 5 };
+
 /// Settings of one runtime, which has one Raft thread and one log engine.
 #[derive(Clone, Debug)]
 pub struct RuntimeConfig {
@@ -58,7 +62,7 @@ impl GroupConfig {
             heartbeat_tick: 5,
             max_size_per_msg: 1 << 20,
             max_inflight_msgs: 256,
-            log_keep: 10_000,
+            log_keep: PD_LOG_KEEP.get(),
             lease: true,
         }
     }

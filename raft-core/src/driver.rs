@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use disk::Threshold;
 use proto::raftcore::Envelope;
 use tokio::sync::oneshot;
 
@@ -19,7 +20,7 @@ use crate::start::{self, Redo};
 use crate::{BootTime, Busy, Error, ProposeError, Result};
 
 /// Interval between two searches for old log files. A search costs little when there are none.
-const PURGE_EVERY: Duration = Duration::from_secs(10);
+const PURGE_EVERY_MS: Threshold = Threshold { name: "ms between log purges", usual: 10_000, smallest: 200 };
 
 pub(crate) struct Driver {
     env: Env,
@@ -46,7 +47,7 @@ impl Driver {
         let now = Instant::now();
         Self {
             next_tick: now + env.tick,
-            next_purge: now + PURGE_EVERY,
+            next_purge: now + Duration::from_millis(PURGE_EVERY_MS.get()),
             env,
             shared,
             orphan,
@@ -155,7 +156,7 @@ impl Driver {
         }
         self.due.extend(due);
         if now >= self.next_purge {
-            self.next_purge = now + PURGE_EVERY;
+            self.next_purge = now + Duration::from_millis(PURGE_EVERY_MS.get());
             self.env.files(FileJob::Purge);
         }
     }

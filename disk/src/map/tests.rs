@@ -83,7 +83,7 @@ fn a_reader_sees_whole_batches_while_they_move_into_the_table() {
         let writer = scope.spawn(|| {
             for round in 0..400_u32 {
                 // Each seventh batch is too large for the recent writes.
-                let bytes = if round % 7 == 0 { RECENT_BYTES_MAX } else { RECENT_BYTES_MAX / 4 };
+                let bytes = if round % 7 == 0 { RECENT_BYTES_MAX.usual } else { RECENT_BYTES_MAX.usual / 4 };
                 let mut batch = Batch::default();
                 batch.put("filler", vec![0; bytes as usize].into());
                 batch.put("last", round.to_be_bytes().to_vec().into());

@@ -3,11 +3,12 @@
 
 use std::collections::VecDeque;
 
+use disk::Threshold;
 use raft::eraftpb::Entry;
 
 /// Limit for the cached entries of one group, in bytes. The newest entry stays even if it is larger.
 const MAX_BYTES: usize = 2 << 20;
-const MAX_ENTRIES: usize = 4_096;
+const MAX_ENTRIES: Threshold = Threshold { name: "cached entries", usual: 4_096, smallest: 1 };
 /// Assumed memory for an entry in addition to its data.
 const ENTRY_OVERHEAD_BYTES: usize = 128;
 
@@ -32,7 +33,9 @@ impl Cache {
             self.bytes += cost(&entry);
             self.entries.push_back(entry);
         }
-        while self.entries.len() > MAX_ENTRIES || self.bytes > MAX_BYTES && self.entries.len() > 1 {
+        while self.entries.len() as u64 > MAX_ENTRIES.get()
+            || self.bytes > MAX_BYTES && self.entries.len() > 1
+        {
             self.drop_first();
         }
     }
@@ -105,7 +108,7 @@ mod tests {
         assert!(cache.bytes <= MAX_BYTES, "{}", cache.bytes);
         assert!(cache.get(99).is_some());
         cache.append(entries(100..20_000, 1, 1));
-        assert!(cache.entries.len() <= MAX_ENTRIES);
+        assert!(cache.entries.len() as u64 <= MAX_ENTRIES.usual);
         assert_eq!(cache.get(19_999).unwrap().index, 19_999);
     }
 }

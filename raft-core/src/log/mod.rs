@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use disk::{Space, end_process, sync_folder};
+use disk::{Space, Threshold, end_process, sync_folder};
 use prost::Message as _;
 use proto::eraftpb as wire;
 use proto::raftcore::{LogStart, Origin};
@@ -39,10 +39,10 @@ const ORIGIN: &[u8] = b"origin";
 const LOST: &[u8] = b"lost";
 
 /// Log files grow up to this size. It is small enough for a purge to free space soon.
-const FILE_SIZE: ReadableSize = ReadableSize::mb(32);
-/// Above this total size, the engine copies the entries that are still needed and deletes old files. More files would
+const FILE_SIZE: Threshold = Threshold { name: "log file bytes", usual: 32 << 20, smallest: 4 << 10 };
+/// With more files than this, the engine copies the entries that are still needed and deletes old files. More files would
 /// only make a restart longer.
-const PURGE_ABOVE: ReadableSize = ReadableSize::mb(256);
+const PURGE_ABOVE_FILES: u64 = 8;
 
 /// Gives raft-engine the index of an entry.
 pub(crate) struct Entries;
@@ -85,8 +85,8 @@ impl Log {
         let path = dir.to_str().ok_or_else(|| folder("its name is not UTF-8".into()))?;
         let config = Config {
             dir: path.into(),
-            target_file_size: FILE_SIZE,
-            purge_threshold: PURGE_ABOVE,
+            target_file_size: ReadableSize(FILE_SIZE.get()),
+            purge_threshold: ReadableSize(PURGE_ABOVE_FILES * FILE_SIZE.get()),
             // Compression does not make small entries smaller, and recycling would fill the disk in advance.
             batch_compression_threshold: ReadableSize(0),
             enable_log_recycle: false,

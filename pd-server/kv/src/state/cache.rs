@@ -6,6 +6,7 @@ use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use disk::Threshold;
 use parking_lot::RwLock;
 use pd_limits::UNCOUNTED_RESPONSE_BYTES;
 
@@ -17,7 +18,8 @@ const ENTRY_BYTES_MAX: usize = UNCOUNTED_RESPONSE_BYTES / 2;
 /// Most bytes of all cached keys. Above it, the cache forgets all of them, and reads bring back those that are in use.
 const ALL_ENTRIES_BYTES_MAX: usize = 8 << 20;
 /// Most bytes of events. Above it, the cache forgets the oldest ones.
-const EVENTS_BYTES_MAX: usize = 2 << 20;
+const EVENTS_BYTES_MAX: Threshold =
+    Threshold { name: "cached event bytes", usual: 2 << 20, smallest: 1 << 10 };
 /// Memory that a key or an event needs besides its keys and values, in bytes.
 const OVERHEAD_BYTES: usize = 256;
 /// Most writes that are added at a time. After more, the cache starts empty. Threads that serve timestamps wait for its
@@ -150,7 +152,7 @@ impl Cached {
         let event = Event { kind, kv, prev_kv };
         self.events_bytes += OVERHEAD_BYTES + event.bytes();
         self.events.push_back(CachedEvent { event, has_prev_kv });
-        while self.events_bytes > EVENTS_BYTES_MAX
+        while self.events_bytes as u64 > EVENTS_BYTES_MAX.get()
             && let Some(oldest) = self.events.pop_front()
         {
             self.events_bytes -= OVERHEAD_BYTES + oldest.event.bytes();
@@ -249,7 +251,7 @@ mod tests {
         assert_eq!((count(Revision(from.0 - 1)), count(from)), (None, Some(last + 1 - from.0)));
         let cached = cache.0.read();
         assert!(
-            cached.events.len() * 1_000 < EVENTS_BYTES_MAX
+            cached.events.len() as u64 * 1_000 < EVENTS_BYTES_MAX.usual
                 && cached.keys.len() * 1_000 < ALL_ENTRIES_BYTES_MAX
         );
     }

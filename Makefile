@@ -9,7 +9,7 @@ T ?=
 REAL ?=
 PD ?=
 
-# All commands except `bench` and `package` share one build, so switching between them compiles nothing again. Clippy is
+# All commands except `bench`, `package` and `sim` share one build, so switching between them compiles nothing again. Clippy is
 # its compiler for the crates of this repository, because `cargo clippy` would process them and all dependencies a second
 # time. `--workspace --examples` makes cargo choose the same features of dependencies with and without the tests.
 CARGO = RUSTC_WORKSPACE_WRAPPER=$(shell cargo clippy --version >/dev/null 2>&1 && echo clippy-driver) cargo
@@ -90,6 +90,15 @@ package: ## Build a Debian package and a tarball in target/package: BIN_DIR=DIR 
 power-cuts: ## Simulate power cuts of members and stores: ARGS="--seed 7 --cuts 2000", ARGS=--help
 	@$(BUILD) --bin pd-server --bin store --bin power-cuts
 	@$(PROGRAMS)/power-cuts $(ARGS)
+
+.PHONY: sim
+sim: ## Run members through simulated faults: SEEDS=10000, SEED=7 for one timeline, STORES=1, ARGS=--help
+	@cargo build --profile sim -p sim
+	@$(TARGET)/sim/sim $(if $(SEED),--seed $(SEED),$(if $(SEEDS),--seeds $(SEEDS))) $(if $(STORES),--stores) $(ARGS)
+
+.PHONY: sim-bugs
+sim-bugs: ## Show that the simulation finds each deliberate bug in sim/bugs: ARGS=lease-too-long
+	@scripts/sim-bugs $(ARGS)
 
 .PHONY: simulate
 simulate: ## Run planner scenarios in simulated time: CASE=drain, ARGS=--help

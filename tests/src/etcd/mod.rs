@@ -1,19 +1,11 @@
-//! Random operations of etcd's API. Their responses are compared with those of a real etcd, or with the history of the keys.
+//! A real etcd, and clients that compare PD's responses with its own or with the history of the keys.
 
-mod execution;
-mod history;
-mod operation;
-mod random;
-mod recorder;
 mod revisions;
 mod watched;
 
-pub use history::History;
-pub use operation::{Answer, EtcdClient, Operation};
-pub use random::{Random, leases, seed};
-pub use recorder::{Recorded, Recorder};
+pub use models::etcd::*;
 pub use revisions::Revisions;
-pub use watched::{Watched, WatchedKeys, follow};
+pub use watched::{WatchedKeys, follow};
 
 use std::path::{Path, PathBuf};
 

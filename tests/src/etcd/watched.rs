@@ -1,25 +1,22 @@
-//! Watches of etcd's API for tests, and the events that each watch must return. `tests/tests/interfaces/etcd_compare.rs` opens the
-//! same watches at PD and at a real etcd.
+//! Clients that collect the events of watches of etcd's API.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use proto::etcdserverpb::watch_client::WatchClient;
-use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
-use proto::mvccpb::{Event, event::EventType};
+use proto::mvccpb::Event;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::EtcdClient;
-use super::execution::is_within;
 use crate::cluster::TIMEOUT;
 
 /// Pause before a watch is opened again.
@@ -92,50 +89,6 @@ impl WatchedKeys {
     pub fn events(&self, watch_id: i64) -> Vec<Event> {
         let events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
         events.get(&watch_id).cloned().unwrap_or_default()
-    }
-}
-
-/// A watch that was opened, with etcd's revisions.
-#[derive(Clone, Debug)]
-pub struct Watched {
-    pub id: i64,
-    pub asked: WatchCreateRequest,
-    /// The first revision whose events it returns.
-    pub start: i64,
-}
-
-impl Watched {
-    /// The events that this watch must return, out of all events of the state.
-    fn expected(&self, all: &[Event]) -> Vec<Event> {
-        let is_filtered = |event: &Event| {
-            self.asked.filters().any(|filter| match filter {
-                FilterType::Noput => event.r#type() == EventType::Put,
-                FilterType::Nodelete => event.r#type() == EventType::Delete,
-            })
-        };
-        let is_watched = |event: &&Event| {
-            let kv = event.kv.clone().unwrap_or_default();
-            let is_asked_for = is_within(&self.asked.key, &self.asked.range_end, &kv.key);
-            kv.mod_revision >= self.start && is_asked_for && !is_filtered(event)
-        };
-        let shown = |event: &Event| Event {
-            prev_kv: event.prev_kv.clone().filter(|_| self.asked.prev_kv),
-            ..event.clone()
-        };
-        all.iter().filter(is_watched).map(shown).collect()
-    }
-
-    /// Compares the events that the watch has returned with those that it must return, out of all events of the state.
-    pub fn check(&self, all: &[Event], returned: &[Event]) -> Result<()> {
-        let expected = self.expected(all);
-        let differs = expected.iter().zip(returned).find(|(expected, event)| expected != event);
-        ensure!(
-            differs.is_none() && expected.len() == returned.len(),
-            "{self:?}: {} events instead of {}, the first other one {differs:?}",
-            returned.len(),
-            expected.len()
-        );
-        Ok(())
     }
 }
 

@@ -2,7 +2,6 @@
 //! checks that no data was lost.
 
 mod arguments;
-mod checker;
 mod cluster_view;
 mod finish;
 mod load;
@@ -21,7 +20,6 @@ use std::process::ExitCode;
 use anyhow::Result;
 
 pub use arguments::Arguments;
-pub use checker::{IdChecker, TimestampChecker};
 pub use region_count::{RegionCount, count_regions};
 pub use summary::Summary;
 

@@ -8,9 +8,9 @@ use anyhow::Result;
 use pd_client::{Client, Error};
 use tokio::task::JoinSet;
 
-use super::checker::{IdChecker, TimestampChecker};
 use super::load::Gaps;
 use crate::cluster::Cluster;
+use models::{IdChecker, TimestampChecker};
 
 /// Clients that request timestamps in batches. One more client requests them one at a time.
 const BULK_CLIENTS: usize = 3;

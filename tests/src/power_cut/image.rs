@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 
-use super::disk::{FileContent, Image};
+use models::disk::{FileContent, Image};
 
 /// Reads everything at `path` below `root`. The image is empty if there is nothing.
 pub fn read(root: &Path, path: &Path) -> Result<Image> {

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
-use super::disk::Image;
 use super::image;
 use crate::cluster::{Member, Process, Start, Store};
+use models::disk::Image;
 
 /// One process with its data directory.
 #[derive(Debug, Clone, Serialize, Deserialize)]

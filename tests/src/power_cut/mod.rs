@@ -4,7 +4,7 @@
 //! No real power is cut:
 //!
 //! 1. The unmodified programs run once under `strace` (`record`), which records their file operations (`trace`).
-//! 2. A model of the disk (`disk`) reads this record and shows what a power cut at any time would leave.
+//! 2. A model of the disk (`models::disk`) reads this record and shows what a power cut at any time would leave.
 //! 3. The tests make many cuts of one recording (`run`). They restore the disks of all processes as of the same time,
 //!    so that no other replica hides a loss.
 //! 4. The programs start on these disks, and all data is read back (`check`).
@@ -14,7 +14,6 @@
 mod arguments;
 mod check;
 mod clients;
-mod disk;
 mod hex;
 mod image;
 mod ledger;
@@ -33,7 +32,7 @@ use std::sync::{Mutex, PoisonError};
 use anyhow::{Context, Result};
 
 pub use arguments::{PowerCutArguments, judge, main};
-pub use disk::NameSyncs;
+pub use models::disk::NameSyncs;
 pub use operation::CutOperation;
 pub use run::{CutPlan, CutReport, Failure};
 

@@ -4,8 +4,8 @@ use rand::Rng;
 use rand::rngs::StdRng;
 
 use super::Micros;
-use super::disk::{DiskEvent, FileChange};
 use super::trace::TimedEvent;
+use models::disk::{DiskEvent, FileChange};
 
 /// The time around one sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,7 +80,7 @@ mod tests {
     use rand::SeedableRng;
 
     use super::*;
-    use crate::power_cut::disk::{NameChange, ROOT};
+    use models::disk::{NameChange, ROOT};
 
     fn event(at: Micros, event: DiskEvent) -> TimedEvent {
         TimedEvent { at, event, synced: None }

@@ -8,12 +8,12 @@ use anyhow::{Context, Result, ensure};
 use tokio::task::JoinSet;
 
 use super::clients::observe;
-use super::disk::{Disk, Fate, NameSyncs};
 use super::image;
 use super::ledger::FactLedger;
 use super::machine::Machine;
 use super::trace::{TimedEvent, Trace};
 use crate::cluster::{Cluster, Setup, TIMEOUT};
+use models::disk::{Disk, Fate, NameSyncs};
 
 /// A cluster whose processes are recorded.
 #[derive(Debug)]

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use super::Micros;
 use super::check::check;
-use super::disk::{Disk, DiskEvent, Fate, Image, NameSyncs};
 use super::image;
 use super::ledger::Expected;
 use super::machine::Machine;
@@ -21,6 +20,7 @@ use super::operation::CutOperation;
 use super::record::Recording;
 use super::trace::TimedEvent;
 use crate::pattern::matches;
+use models::disk::{Disk, DiskEvent, Fate, Image, NameSyncs};
 
 /// The number of cuts and how they are made.
 #[derive(Debug, Clone)]

@@ -13,8 +13,8 @@ use crate::root;
 const LAYERS: [&[&str]; 4] = [
     &["api", "disk", "input", "proto", "tls"],
     &["dashboard", "pd-client", "raft-core", "scheduler"],
-    &["pd-server", "store"],
-    &["fuzz", "tests"],
+    &["models", "pd-server", "store"],
+    &["fuzz", "sim", "tests"],
 ];
 
 /// The crates of a pair do not use each other, so that they compile in parallel and a change of one does not rebuild the other.

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::call::{SystemCall, buffers, descriptor, string};
 use crate::power_cut::Micros;
-use crate::power_cut::disk::{DiskEvent, FileChange, Image, Inode, NameChange, ROOT};
+use models::disk::{DiskEvent, FileChange, Image, Inode, NameChange, ROOT};
 
 /// A disk event and its time.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -409,7 +409,7 @@ impl Files {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::power_cut::disk::{Disk, Fate, FileContent, NameSyncs};
+    use models::disk::{Disk, Fate, FileContent, NameSyncs};
 
     /// Encodes the text in `"text"` or `3</path>` in hexadecimal, as strace does.
     fn argument(text: &str) -> String {

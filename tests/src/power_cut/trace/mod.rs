@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::disk::Image;
 use crate::cluster::{Start, TIMEOUT, eventually};
 use call::{Lines, TraceLine};
 use files::Files;
 pub use files::{Synced, TimedEvent};
+use models::disk::Image;
 
 /// System calls that change files or could do so. A question mark allows that the call does not exist on this CPU
 /// architecture.

@@ -29,8 +29,13 @@ impl Recorder {
 
     /// Executes an operation. It is recorded once it has a response, so the caller must not drop the future before.
     pub async fn execute(&self, client: &EtcdClient, operation: Operation) -> Answer {
+        self.record(operation.clone(), client.execute(operation)).await
+    }
+
+    /// Like [`Recorder::execute`], but `executed` sends the operation and waits for the response.
+    pub async fn record(&self, operation: Operation, executed: impl Future<Output = Answer>) -> Answer {
         let after = self.newest();
-        let mut answer = client.execute(operation.clone()).await;
+        let mut answer = executed.await;
         if let Some(header) = answer.header_mut() {
             self.newest.fetch_max(header.revision, Ordering::SeqCst);
         }

@@ -141,6 +141,21 @@ impl Disk {
         Ok(())
     }
 
+    /// Records that a sync of a file has failed, so that its unsynced data has the given fate.
+    pub fn fail_sync(&mut self, inode: Inode, fate: &mut Fate) {
+        if let Some(Node::File(file)) = self.nodes.get_mut(&inode) {
+            file.fail_sync(fate);
+        }
+    }
+
+    /// Returns what the disk will hold of a file once everything is written back.
+    pub fn written_back(&self, inode: Inode) -> Option<FileContent> {
+        match self.nodes.get(&inode)? {
+            Node::File(file) => Some(file.after_cut(&mut Fate::Kept)),
+            Node::Folder(_) => None,
+        }
+    }
+
     /// Returns the content of the disk if the power is cut now.
     pub fn after_cut(&self, fate: &mut Fate) -> Image {
         let mut image = Image::new();

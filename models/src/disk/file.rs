@@ -52,6 +52,15 @@ impl File {
         }
     }
 
+    /// Records that a sync has failed. Linux does not write the data again, but the length goes through the journal.
+    pub fn fail_sync(&mut self, fate: &mut Fate) {
+        let length = self.after_cut(&mut Fate::Kept).length();
+        self.synced = self.after_cut(fate);
+        self.synced.set_length(length);
+        self.synced_changes = self.changes();
+        self.unsynced.clear();
+    }
+
     /// Returns the content of the file after a power cut.
     pub fn after_cut(&self, fate: &mut Fate) -> FileContent {
         let mut content = self.synced.clone();

@@ -43,7 +43,7 @@ impl Folder {
         while self.synced_changes < changes
             && let Some(change) = self.unsynced.pop_front()
         {
-            apply(&mut self.synced, change);
+            change.apply(&mut self.synced);
             self.synced_changes += 1;
         }
     }
@@ -57,22 +57,24 @@ impl Folder {
             Fate::Random(random) => random.random_range(0..=self.unsynced.len()),
         };
         let mut names = self.synced.clone();
-        self.unsynced.iter().take(survivors).for_each(|change| apply(&mut names, change.clone()));
+        self.unsynced.iter().take(survivors).for_each(|change| change.apply(&mut names));
         names
     }
 }
 
-fn apply(names: &mut FolderNames, change: NameChange) {
-    match change {
-        NameChange::Add(name, inode) => {
-            names.insert(name, inode);
-        }
-        NameChange::Remove(name) => {
-            names.remove(&name);
-        }
-        NameChange::Rename(from, to) => {
-            if let Some(inode) = names.remove(&from) {
-                names.insert(to, inode);
+impl NameChange {
+    pub fn apply(&self, names: &mut FolderNames) {
+        match self {
+            NameChange::Add(name, inode) => {
+                names.insert(name.clone(), *inode);
+            }
+            NameChange::Remove(name) => {
+                names.remove(name);
+            }
+            NameChange::Rename(from, to) => {
+                if let Some(inode) = names.remove(from) {
+                    names.insert(to.clone(), inode);
+                }
             }
         }
     }

@@ -21,6 +21,23 @@ impl FileContent {
         self.length
     }
 
+    /// Fills `buffer` from `offset` on, up to the end of the file. Returns the number of bytes.
+    pub fn read(&self, offset: u64, buffer: &mut [u8]) -> usize {
+        let count =
+            buffer.len().min(usize::try_from(self.length.saturating_sub(offset)).unwrap_or(usize::MAX));
+        let (mut at, mut rest) = (offset, &mut buffer[..count]);
+        while !rest.is_empty() {
+            let start = usize::try_from(at % PAGE_BYTES).unwrap_or(0);
+            let (now, later) = rest.split_at_mut(rest.len().min(PAGE_LENGTH - start));
+            match self.pages.get(&(at / PAGE_BYTES)) {
+                Some(page) => now.copy_from_slice(&page[start..start + now.len()]),
+                None => now.fill(0),
+            }
+            (at, rest) = (at + now.len() as u64, later);
+        }
+        count
+    }
+
     /// Writes `data` at `offset` and extends the file if necessary.
     pub fn write(&mut self, offset: u64, data: &[u8]) {
         let (mut at, mut rest) = (offset, data);

@@ -1,0 +1,30 @@
+//! IDs never repeat.
+
+use models::IdChecker;
+use proto::pdpb::AllocIdRequest;
+use proto::pdpb::pd_client::PdClient;
+
+use crate::chance::{millis, percent};
+use crate::report::{self, check};
+use crate::world::World;
+
+pub async fn check(world: &'static World) {
+    let (checker, pace) = (IdChecker::default(), millis(50, 500));
+    let client = async || {
+        while world.think(pace).await {
+            // Large counts use up the IDs that the leader has reserved.
+            let count = if percent(30) { rand::random_range(100..=1_000) } else { 1 };
+            let (request, node) =
+                (AllocIdRequest { header: world.header().await, count }, world.likely_leader());
+            let Ok(given) = world.call(PdClient::new(node.channel.clone()).alloc_id(request)).await else {
+                continue;
+            };
+            if given.header.is_some_and(|header| header.error.is_none()) {
+                let ids = given.id + 1 - u64::from(given.count.max(1))..=given.id;
+                check!(checker.given(ids.clone()) == 0, "{} gave some of {ids:?} again", node.name);
+                report::checked("IDs", 1);
+            }
+        }
+    };
+    tokio::join!(client(), client());
+}

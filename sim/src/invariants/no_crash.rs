@@ -1,0 +1,28 @@
+//! Only a fault or the operator ends a process. Nothing panics, and every start succeeds.
+
+use sim_os::{End, Host};
+
+use crate::node::Node;
+use crate::report::violation;
+
+pub fn watch_for_panics() {
+    std::panic::set_hook(Box::new(|panic| match Host::current() {
+        Some(host) => violation!("{} {panic}", host.name()),
+        None => {
+            eprintln!("the simulation itself {panic}");
+            sim_os::exit(1)
+        }
+    }));
+}
+
+/// Judges the end of a process. Returns whether it must not be started again.
+pub fn is_final(node: &Node, end: &End) -> bool {
+    let has_failed_sync = node.host.change_disk(|disk| std::mem::take(&mut disk.has_failed_sync));
+    match end {
+        End::Crashed(_) => false,
+        End::Returned(Ok(())) if node.is_terminated() => false,
+        End::Exited | End::Returned(Err(_)) if has_failed_sync => false,
+        End::Returned(_) if node.state.lock().is_leaving => true,
+        End::Returned(_) | End::Exited | End::Aborted => violation!("{} ended by itself: {end:?}", node.name),
+    }
+}

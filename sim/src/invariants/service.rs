@@ -1,0 +1,116 @@
+//! A healthy majority keeps serving, whatever is wrong with the other members. After the last fault, every member catches
+//! up and serves.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use futures::future::join_all;
+use proto::eraftpb::ConfState;
+use proto::etcdserverpb::RangeRequest;
+use tokio::time::{sleep, timeout};
+
+use super::linearizable::client_of;
+use super::timestamps;
+use crate::node::{Kind, Node};
+use crate::report::{self, check, violation};
+use crate::world::{Phase, World};
+
+/// The longest time without service while a majority is healthy, and the time to recover after the last fault.
+const OUTAGE_MAX: Duration = Duration::from_secs(5);
+const PROBE_INTERVAL: Duration = Duration::from_millis(400);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub async fn check(world: &'static World) {
+    // The last time at which some member gave a timestamp and committed a write.
+    let served: &'static _ = Box::leak(Box::new(Cell::new(Duration::ZERO)));
+    let probes = world.at_each_member(|node| async move {
+        while world.think(PROBE_INTERVAL / 2).await && !node.is_gone() {
+            if sim_os::now() - served.get() > PROBE_INTERVAL
+                && timeout(PROBE_TIMEOUT, serves(world, node)).await == Ok(true)
+            {
+                served.set(sim_os::now());
+            }
+        }
+    });
+    let judge = async {
+        let mut excused = Duration::ZERO;
+        while world.phase() < Phase::Over {
+            sleep(PROBE_INTERVAL).await;
+            let Some((since, names)) = healthy_majority(world) else {
+                excused = sim_os::now();
+                continue;
+            };
+            let outage = sim_os::now() - since.max(served.get()).max(excused);
+            check!(
+                outage <= OUTAGE_MAX,
+                "{names:?} have been healthy since {since:?}, but nobody served for {outage:?}"
+            );
+            report::checked("service", usize::from(sim_os::now() - since > OUTAGE_MAX));
+        }
+    };
+    tokio::join!(probes, judge);
+}
+
+/// Call it once all faults are healed.
+pub async fn has_returned(world: &World) {
+    sleep(OUTAGE_MAX).await;
+    let catch_up = async |node: &Node| {
+        let client = client_of(node);
+        let written = client.put("probe", "").await?;
+        sleep(PROBE_INTERVAL).await;
+        let local = RangeRequest { key: "probe".into(), serializable: true, ..Default::default() };
+        let applied = client.kv().range(local).await?.into_inner().header.map(|header| header.revision);
+        anyhow::ensure!(applied >= Some(written), "it is at revision {applied:?} instead of {written}");
+        let linearizable = client.revision().await?;
+        anyhow::ensure!(linearizable >= written, "it read revision {linearizable} after {written}");
+        Ok(())
+    };
+    let members = world.nodes(Kind::Member);
+    let results = join_all(members.iter().map(|node| timeout(PROBE_TIMEOUT, Box::pin(catch_up(node))))).await;
+    for (node, result) in members.iter().zip(results) {
+        if let Err(error) = result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            violation!("{} does not serve {OUTAGE_MAX:?} after the last fault: {error:#}", node.name);
+        }
+    }
+}
+
+async fn serves(world: &World, node: &Node) -> bool {
+    timestamps::ask(world, node, &mut None, 1).await.is_some()
+        && client_of(node).put("probe", "").await.is_ok()
+}
+
+/// The majority that has been healthy for longest, with that time. It must be one in the newest membership, and in each
+/// that its members know, because they may not have learned of a change before the others failed.
+fn healthy_majority(world: &World) -> Option<(Duration, Vec<&'static str>)> {
+    let members: Vec<_> =
+        world.nodes(Kind::Member).into_iter().filter_map(|node| Some((node, node.status()?))).collect();
+    let (_, newest) = members.iter().max_by_key(|(_, status)| status.applied)?;
+    // Clients must reach every member, because nothing moves leadership away from one that they cannot reach.
+    let reachable_since =
+        members.iter().map(|(node, _)| world.link_healthy_since(world.clients, node.host)).max()?;
+    let majorities = (1..1u32 << members.len()).filter_map(|chosen| {
+        let group: Vec<_> = members
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| chosen >> at & 1 == 1)
+            .map(|(_, member)| member)
+            .collect();
+        let ids: Vec<_> = group.iter().map(|(_, status)| status.id).collect();
+        let hosts: Vec<_> = group.iter().map(|(node, _)| node.host).collect();
+        let is_majority = group
+            .iter()
+            .map(|(_, status)| status)
+            .chain([newest])
+            .all(|status| is_quorum(&ids, &status.conf_state));
+        let names = || group.iter().map(|(node, _)| node.name.as_str()).collect();
+        is_majority.then(|| (world.healthy_since(&hosts).max(reachable_since), names()))
+    });
+    majorities.min()
+}
+
+fn is_quorum(ids: &[u64], membership: &ConfState) -> bool {
+    let has_majority =
+        |voters: &[u64]| 2 * voters.iter().filter(|id| ids.contains(id)).count() > voters.len();
+    has_majority(&membership.voters)
+        && (membership.voters_outgoing.is_empty() || has_majority(&membership.voters_outgoing))
+}

@@ -1,0 +1,104 @@
+//! The stores lose no acknowledged key and return no outdated value, through splits, merges and moving replicas.
+
+use std::collections::BTreeMap;
+
+use pd_client::{Client, Route};
+use proto::kvrpcpb::{Context, RawGetRequest, RawPutRequest};
+use proto::tikvpb::tikv_client::TikvClient;
+use tonic::transport::Channel;
+
+use crate::chance::{millis, one_of, percent};
+use crate::node::Kind;
+use crate::report::{self, check};
+use crate::world::World;
+
+const WRITERS: usize = 4;
+const KEYS_PER_WRITER: usize = 25;
+
+/// The values that a key may have.
+#[derive(Debug, Default)]
+struct Written {
+    /// The last acknowledged one. Empty if there is none.
+    acknowledged: String,
+    /// A write without a response may take effect at any later time.
+    unanswered: Vec<String>,
+}
+
+pub fn any_key() -> String {
+    key(rand::random_range(0..WRITERS))
+}
+
+/// Each writer has its own keys, which lie between those of the others.
+fn key(writer: usize) -> String {
+    format!("k{:03}", rand::random_range(0..KEYS_PER_WRITER) * WRITERS + writer)
+}
+
+pub async fn check(world: &'static World) {
+    let pd = world.repeat(async |node| world.attempt(Client::connect([node.address()])).await?.ok()).await;
+    let pace = millis(50, 300);
+    let writer = async |writer: usize| {
+        let mut keys = BTreeMap::<_, Written>::new();
+        while world.think(pace).await {
+            let key = key(writer);
+            let written = keys.entry(key.clone()).or_default();
+            if percent(30) {
+                read(world, &pd, &key, written).await;
+            } else {
+                write(world, &pd, &key, written).await;
+            }
+        }
+        for (key, written) in &keys {
+            world.repeat(async |_| read(world, &pd, key, written).await).await;
+        }
+    };
+    futures::future::join_all((0..WRITERS).map(|number| Box::pin(writer(number)))).await;
+}
+
+async fn write(world: &World, pd: &Client, key: &str, written: &mut Written) -> Option<()> {
+    let (mut store, context) = world.attempt(locate(world, pd, key)).await??;
+    let value = format!("{:?}{}", sim_os::now(), " ".repeat(rand::random_range(0..500)));
+    let request = RawPutRequest {
+        context,
+        key: key.to_owned().into(),
+        value: value.clone().into(),
+        ..Default::default()
+    };
+    let response = world.call(store.raw_put(request)).await;
+    if response.is_ok_and(|response| response.region_error.is_none() && response.error.is_empty()) {
+        written.acknowledged = value.trim().to_owned();
+        report::checked("store writes", 1);
+    } else {
+        written.unanswered.push(value.trim().to_owned());
+    }
+    Some(())
+}
+
+async fn read(world: &World, pd: &Client, key: &str, written: &Written) -> Option<()> {
+    let (mut store, context) = world.attempt(locate(world, pd, key)).await??;
+    let request = RawGetRequest { context, key: key.to_owned().into(), ..Default::default() };
+    let response = world.call(store.raw_get(request)).await.ok();
+    let response =
+        response.filter(|response| response.region_error.is_none() && response.error.is_empty())?;
+    let value = String::from_utf8_lossy(&response.value).trim().to_owned();
+    check!(
+        value == written.acknowledged || written.unanswered.contains(&value),
+        "{key} is {value:?} after {written:?}"
+    );
+    report::checked("store reads", 1);
+    Some(())
+}
+
+/// Mostly chooses the leader that PD names, and sometimes another peer, as a client with an old route would.
+async fn locate(world: &World, pd: &Client, key: &str) -> Option<(TikvClient<Channel>, Option<Context>)> {
+    let Route { region, leader, .. } = Box::pin(pd.get_region(key.to_owned())).await.ok()??;
+    let peer = leader.filter(|_| percent(85)).or_else(|| one_of(region.peers))?;
+    let (store, _) = Box::pin(pd.get_store(peer.store_id)).await.ok()?;
+    let node = world.nodes(Kind::Store).into_iter().find(|node| node.address() == store.address)?;
+    let context = Context {
+        region_id: region.id,
+        region_epoch: region.region_epoch,
+        peer: Some(peer),
+        ..Default::default()
+    };
+    Some((TikvClient::new(node.channel.clone()), Some(context)))
+}

@@ -1,0 +1,61 @@
+//! Deterministic simulation: the production code of members and stores runs with its clients on the simulated operating
+//! system of `sim-os`, while faults strike and an operator changes the cluster. docs/simulation.md describes its use.
+//!
+//! `seeds` starts one process for each seed, in which `run` plays it. `plan` draws what the seed switches on, `faults`
+//! and `operator` disturb the `world`, and each file in `invariants/` has the clients and the checks of one promise.
+
+#![cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
+
+mod chance;
+mod faults;
+mod invariants;
+mod node;
+mod operator;
+mod plan;
+mod report;
+mod run;
+mod seeds;
+mod world;
+
+use std::process::ExitCode;
+
+use clap::Parser;
+
+/// Runs members and stores through simulated faults, and checks PD's promises.
+#[derive(Parser)]
+struct Arguments {
+    /// Number of seeds to run
+    #[arg(long, value_name = "N", default_value_t = 100)]
+    seeds: u64,
+    /// The first of these seeds
+    #[arg(long, value_name = "SEED", default_value_t = 1)]
+    first: u64,
+    /// Run only this seed, and print its timeline
+    #[arg(long, conflicts_with_all = ["seeds", "first"])]
+    seed: Option<u64>,
+    /// Add stores, with splits, merges and moving replicas
+    #[arg(long)]
+    stores: bool,
+    /// Run every Nth seed twice, and fail unless both timelines are the same
+    #[arg(long, value_name = "N", default_value = "100")]
+    repeat_every: std::num::NonZeroU64,
+    /// Run all seeds, even after a violation
+    #[arg(long)]
+    keep_going: bool,
+    /// Which log lines appear in the timeline, such as info,raft_core=debug
+    #[arg(long, value_name = "FILTER", default_value = "info")]
+    log: String,
+    /// Play the seed in this process, and print the report as JSON
+    #[arg(long, hide = true, value_name = "SEED")]
+    play: Option<u64>,
+}
+
+pub fn main() -> anyhow::Result<ExitCode> {
+    let arguments = Arguments::parse();
+    let is_clean = match (arguments.play, arguments.seed) {
+        (Some(seed), _) => run::play(seed, arguments.stores, &arguments.log),
+        (None, Some(seed)) => seeds::replay(seed, &arguments)?,
+        (None, None) => seeds::run_all(&arguments)?,
+    };
+    Ok(if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}

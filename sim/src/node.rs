@@ -1,0 +1,190 @@
+//! A member or a store: its process, and what a service manager does for it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Parser;
+use parking_lot::Mutex;
+use pd_kv::PD_GROUP;
+use pd_records::config::{Config, Flags};
+use raft_core::{GroupStatus, Lease};
+use sim_os::Host;
+use tokio::runtime::Builder;
+use tokio::sync::{oneshot, watch};
+use tokio::time::sleep;
+use tonic::transport::{Channel, Endpoint};
+
+use crate::chance::{millis, percent};
+use crate::invariants::no_crash;
+use crate::report;
+use crate::world::World;
+
+pub const DATA_DIR: &str = "/data";
+const CLIENT_PORT: u16 = 2379;
+const PEER_PORT: u16 = 2380;
+const STORE_PORT: u16 = 20160;
+/// How often the service manager looks at the process.
+const SUPERVISION_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Member,
+    Store,
+}
+
+pub struct Node {
+    pub name: String,
+    pub kind: Kind,
+    pub host: Host,
+    /// The clients' connection, which reconnects by itself.
+    pub channel: Channel,
+    pub state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub struct State {
+    pub starts: u32,
+    /// The operator has asked to remove it, so its process may end for good.
+    pub is_leaving: bool,
+    /// It is never started again.
+    pub is_gone: bool,
+    /// The member's part of the Raft group, from the last process that got that far.
+    pub raft: Option<RaftView>,
+    stop: Option<oneshot::Sender<()>>,
+}
+
+pub struct RaftView {
+    pub lease: Arc<Lease>,
+    pub status: watch::Receiver<GroupStatus>,
+    /// The value of [`State::starts`] for that process.
+    pub start: u32,
+}
+
+pub fn peer_url(host: Host) -> String {
+    format!("http://{}:{PEER_PORT}", host.address())
+}
+
+impl Node {
+    pub fn new(name: String, kind: Kind, host: Host) -> &'static Self {
+        let endpoint = Endpoint::from_shared(format!("http://{}", address(kind, host))).expect("a valid URL");
+        let second = Duration::from_secs(1);
+        let endpoint =
+            endpoint.connect_timeout(second).http2_keep_alive_interval(second).keep_alive_timeout(second);
+        let channel = endpoint.keep_alive_while_idle(true).connect_lazy();
+        Box::leak(Box::new(Self { name, kind, host, channel, state: Mutex::default() }))
+    }
+
+    /// The address for clients.
+    pub fn address(&self) -> String {
+        address(self.kind, self.host)
+    }
+
+    pub fn is_gone(&self) -> bool {
+        self.state.lock().is_gone
+    }
+
+    pub fn status(&self) -> Option<GroupStatus> {
+        self.state.lock().raft.as_ref().map(|raft| raft.status.borrow().clone())
+    }
+
+    /// Asks the process to stop, as `SIGTERM` does.
+    pub fn terminate(&self) {
+        // The lock is released first, because waking the process may let it run.
+        let stop = self.state.lock().stop.take();
+        drop(stop);
+    }
+
+    pub fn is_terminated(&self) -> bool {
+        self.state.lock().stop.is_none()
+    }
+
+    /// Runs the process, and starts it again some time after each end. `flags` say where it finds the others.
+    pub async fn supervise(&'static self, world: &'static World, flags: [String; 2]) {
+        while !self.is_gone() {
+            self.start(flags.clone());
+            let end = loop {
+                sleep(SUPERVISION_INTERVAL).await;
+                match self.host.end() {
+                    _ if self.is_gone() => return,
+                    Some(end) => break end,
+                    None => {}
+                }
+            };
+            report::note(&self.name, format_args!("the process has ended: {end:?}"));
+            if no_crash::is_final(self, &end) {
+                self.state.lock().is_gone = true;
+                return;
+            }
+            let _down = world.disturb(self.host, self.host);
+            world.endure(if percent(25) { millis(4_000, 20_000) } else { millis(10, 4_000) }).await;
+        }
+    }
+
+    fn start(&'static self, flags: [String; 2]) {
+        report::note(&self.name, "the process starts");
+        let (stop, stopped) = oneshot::channel();
+        let earlier = {
+            let mut state = self.state.lock();
+            state.starts += 1;
+            state.stop.replace(stop)
+        };
+        // Dropping it would wake a task of the dead process.
+        std::mem::forget(earlier);
+        self.host.start(move || {
+            let runtime =
+                Builder::new_multi_thread().enable_all().build().map_err(|error| error.to_string())?;
+            let result = match self.kind {
+                Kind::Member => runtime.block_on(Box::pin(self.run_member(flags, stopped))),
+                Kind::Store => runtime.block_on(Box::pin(self.run_store(flags, stopped))),
+            };
+            runtime.shutdown_background();
+            result.map_err(|error| format!("{error:#}"))
+        });
+    }
+
+    async fn run_member(&self, flags: [String; 2], stopped: oneshot::Receiver<()>) -> anyhow::Result<()> {
+        let (clients, peers) = (format!("http://{}", self.address()), peer_url(self.host));
+        let own =
+            ["--name", &self.name, "--data-dir", DATA_DIR, "--client-urls", &clients, "--peer-urls", &peers];
+        let flags = Flags::try_parse_from(["pd-server", &flags[0], &flags[1]].into_iter().chain(own))?;
+        let signal = async { stopped.await.or(Ok(())).map(|()| "SIGTERM") };
+        let served = pd_server::lifecycle::serve(Config::load(&flags)?, signal, |pd| {
+            if let Some((lease, status)) = pd.raft.lease(PD_GROUP).zip(pd.raft.status(PD_GROUP)) {
+                let mut state = self.state.lock();
+                let view = RaftView { lease, status, start: state.starts };
+                std::mem::forget(state.raft.replace(view));
+            }
+        });
+        served.await.map(drop)
+    }
+
+    async fn run_store(&self, flags: [String; 2], mut stopped: oneshot::Receiver<()>) -> anyhow::Result<()> {
+        let own = ["store", &flags[0], &flags[1], "--addr", &self.address(), "--data-dir", DATA_DIR];
+        let mut config = store::Flags::try_parse_from(own)?.config()?;
+        speed_up(&mut config.tuning);
+        let mut node = tokio::select! {
+            node = store::Node::start(config) => node?,
+            _ = &mut stopped => return Ok(()),
+        };
+        tokio::select! {
+            _ = stopped => {}
+            () = node.removed() => {}
+        }
+        node.stop().await;
+        Ok(())
+    }
+}
+
+fn address(kind: Kind, host: Host) -> String {
+    format!("{}:{}", host.address(), if kind == Kind::Member { CLIENT_PORT } else { STORE_PORT })
+}
+
+/// With these settings, a store elects, splits, reports and truncates logs many times in a run.
+fn speed_up(tuning: &mut store::Tuning) {
+    (tuning.tick, tuning.heartbeat_ticks, tuning.election_ticks) = (Duration::from_millis(50), 3, 12);
+    (tuning.store_heartbeat, tuning.region_heartbeat) = (Duration::from_secs(1), Duration::from_secs(2));
+    (tuning.max_peer_down, tuning.stale_peer) = (Duration::from_secs(5), Duration::from_secs(2));
+    (tuning.thresholds.split_keys, tuning.thresholds.max_keys) = (12, 18);
+    tuning.log_keep = 4 << rand::random_range(0..8);
+    tuning.hibernate_regions = false;
+}

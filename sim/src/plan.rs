@@ -1,0 +1,70 @@
+//! What a seed switches on. Each run has only some faults and some loads, because a bug that needs several of one kind
+//! would drown in all the others.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::ValueEnum;
+use disk::Threshold;
+use parking_lot::Mutex;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use crate::chance::{millis, percent, scale};
+use crate::faults::Fault;
+use crate::operator::Command;
+use crate::report;
+
+#[derive(Debug)]
+pub struct Plan {
+    pub members: usize,
+    pub stores: usize,
+    /// How long faults strike.
+    pub length: Duration,
+    pub faults: Vec<Fault>,
+    /// The mean time between two faults.
+    pub fault_interval: Duration,
+    /// Faults strike only a minority, so that the other members have to keep serving.
+    pub spares_majority: bool,
+    /// Whether several wall clocks may be wrong, and not just that of one member.
+    pub has_many_wrong_clocks: bool,
+    pub commands: Vec<Command>,
+    /// How many of a hundred calls the clients cancel within milliseconds.
+    pub cancelled_percent: u32,
+}
+
+impl Plan {
+    pub fn draw(has_stores: bool) -> Self {
+        let share = rand::random_range(15..80);
+        let commands =
+            Command::value_variants().iter().filter(|command| has_stores || !command.needs_stores());
+        Self {
+            members: if has_stores || percent(60) { 3 } else { rand::random_range(4..=5) },
+            stores: if has_stores { rand::random_range(3..=5) } else { 0 },
+            length: if has_stores { millis(20_000, 40_000) } else { millis(10_000, 30_000) },
+            faults: Fault::value_variants().iter().copied().filter(|_| percent(share)).collect(),
+            fault_interval: millis(200, 3_000),
+            spares_majority: percent(35),
+            has_many_wrong_clocks: percent(30),
+            commands: commands
+                .copied()
+                .filter(|command| percent(if command.needs_stores() { 75 } else { 45 }))
+                .collect(),
+            cancelled_percent: if percent(60) { rand::random_range(1..30) } else { 0 },
+        }
+    }
+}
+
+/// Draws each threshold when it is first used. Most are close to the smallest value, and some keep the usual one.
+pub fn draw_thresholds(seed: u64) {
+    let drawn = Mutex::new(BTreeMap::new());
+    Threshold::choose_with(move |Threshold { name, usual, smallest }| {
+        *drawn.lock().entry(name).or_insert_with(|| {
+            let mut random = StdRng::seed_from_u64(seed ^ u64::from(crc32fast::hash(name.as_bytes())) << 32);
+            let lowered = scale(smallest as f64, usual as f64, random.random::<f64>().powi(4)) as u64;
+            let value = if random.random_ratio(1, 8) { usual } else { lowered };
+            report::note("PLAN", format_args!("{name}: {value}"));
+            value
+        })
+    });
+}

@@ -1,0 +1,49 @@
+//! The course of one seed: faults, then calm, then the final checks.
+
+use std::time::Duration;
+
+use tokio::task::{LocalSet, spawn_local};
+use tokio::time::{sleep, timeout};
+
+use crate::invariants::{self, no_crash, service};
+use crate::plan::{self, Plan};
+use crate::report::{self, violation};
+use crate::world::{Phase, World};
+use crate::{faults, operator};
+
+/// Simulated time in which a healthy cluster must complete what is pending. A drain takes longest.
+const COMPLETED_WITHIN: Duration = Duration::from_secs(180);
+
+pub fn play(seed: u64, has_stores: bool, log: &str) -> ! {
+    let log = tracing_subscriber::fmt().with_env_filter(log).with_writer(|| report::Log);
+    log.without_time().with_ansi(false).with_target(false).init();
+    no_crash::watch_for_panics();
+    plan::draw_thresholds(seed);
+    sim_os::run(seed, move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        LocalSet::new().block_on(&runtime, run(Plan::draw(has_stores)));
+        report::finish(None)
+    })
+}
+
+async fn run(plan: Plan) {
+    report::note("PLAN", format_args!("{plan:?}"));
+    let world = World::start(plan);
+    let checks = invariants::start(world);
+    let (faults, operator) = (spawn_local(faults::strike(world)), spawn_local(operator::work(world)));
+    sleep(world.plan.length).await;
+
+    world.enter(Phase::Calm);
+    complete("healing the faults", faults).await;
+    complete("the operator's last command", operator).await;
+    service::has_returned(world).await;
+
+    world.enter(Phase::Over);
+    futures::future::join_all(checks.into_iter().map(|(name, check)| complete(name, check))).await;
+}
+
+async fn complete(what: &str, task: impl Future) {
+    if timeout(COMPLETED_WITHIN, task).await.is_err() {
+        violation!("{what} does not finish within {COMPLETED_WITHIN:?} without faults");
+    }
+}

@@ -1,0 +1,251 @@
+//! The cluster of one run, and the ways in which clients reach it.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use proto::pdpb::pd_client::PdClient;
+use proto::pdpb::{GetMembersRequest, RequestHeader};
+use raft_core::Role;
+use sim_os::Host;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::sync::{OnceCell, watch};
+use tokio::task::{JoinSet, spawn_local};
+use tokio::time::{sleep, timeout};
+use tonic::{Response, Status};
+
+use crate::chance::{millis, one_of, percent};
+use crate::node::{Kind, Node, peer_url};
+use crate::plan::Plan;
+use crate::report;
+
+/// Clocks run fast or slow by up to 1 %, which is what leases tolerate.
+pub const DRIFT_PPM_MAX: i64 = 10_000;
+/// The pause before a client repeats a call that has failed.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Phase {
+    Faults,
+    /// All faults are healed, and the clients go on.
+    Calm,
+    /// The clients stop and make their final checks.
+    Over,
+}
+
+pub struct World {
+    pub plan: Plan,
+    /// The host of all clients.
+    pub clients: Host,
+    nodes: Mutex<Vec<&'static Node>>,
+    phase: watch::Sender<Phase>,
+    /// For each pair of hosts, the number of disturbances between them and the end of the last one.
+    disturbances: Mutex<BTreeMap<(Host, Host), (u32, Duration)>>,
+    cluster_id: OnceCell<u64>,
+}
+
+/// A host or a link counts as unhealthy until this is dropped.
+pub struct Disturbance(&'static World, (Host, Host));
+
+impl World {
+    pub fn start(plan: Plan) -> &'static Self {
+        let world: &'static Self = Box::leak(Box::new(Self {
+            plan,
+            clients: Host::current().expect("a simulated thread"),
+            nodes: Mutex::default(),
+            phase: watch::Sender::new(Phase::Faults),
+            disturbances: Mutex::default(),
+            cluster_id: OnceCell::new(),
+        }));
+        let founders: Vec<_> = (0..world.plan.members).map(|_| world.add(Kind::Member)).collect();
+        let urls: Vec<_> =
+            founders.iter().map(|node| format!("{}={}", node.name, peer_url(node.host))).collect();
+        for node in founders {
+            spawn_local(node.supervise(world, ["--initial-cluster".into(), urls.join(",")]));
+        }
+        (0..world.plan.stores).for_each(|_| world.join(world.add(Kind::Store)));
+        world
+    }
+
+    /// Adds a node on a new host, without starting it.
+    pub fn add(&self, kind: Kind) -> &'static Node {
+        let number = self.nodes.lock().iter().filter(|node| node.kind == kind).count() as u8 + 1;
+        let (name, network) = if kind == Kind::Member { ("pd", 1) } else { ("store", 2) };
+        let name = format!("{name}{number}");
+        let drift =
+            rand::random_range(-2 * DRIFT_PPM_MAX..=2 * DRIFT_PPM_MAX).clamp(-DRIFT_PPM_MAX, DRIFT_PPM_MAX);
+        let host = Host::new(&name, Ipv4Addr::new(127, 0, network, number), drift);
+        self.add_on(name, kind, host)
+    }
+
+    pub fn add_on(&self, name: String, kind: Kind, host: Host) -> &'static Node {
+        let node = Node::new(name, kind, host);
+        self.nodes.lock().push(node);
+        node
+    }
+
+    /// Starts a new node with the addresses of the current members.
+    pub fn join(&'static self, node: &'static Node) {
+        let others = self.nodes(Kind::Member).into_iter().filter(|other| other.host != node.host);
+        let urls: Vec<_> = others.map(|other| format!("http://{}", other.address())).collect();
+        let flag = if node.kind == Kind::Member { "--join" } else { "--pd" };
+        spawn_local(node.supervise(self, [flag.into(), urls.join(",")]));
+    }
+
+    /// The nodes that are not gone for good.
+    pub fn nodes(&self, kind: Kind) -> Vec<&'static Node> {
+        self.nodes.lock().iter().copied().filter(|node| node.kind == kind && !node.is_gone()).collect()
+    }
+
+    pub fn any_member(&self) -> &'static Node {
+        one_of(self.nodes(Kind::Member)).expect("the operator keeps some members")
+    }
+
+    /// The member that has led in the highest term, with that term. It may be dead or cut off.
+    pub fn leader(&self) -> Option<(&'static Node, u64)> {
+        let statuses = self.nodes(Kind::Member).into_iter().filter_map(|node| Some((node, node.status()?)));
+        let leaders = statuses.filter(|(_, status)| status.role == Role::Leader);
+        leaders.map(|(node, status)| (node, status.term)).max_by_key(|(_, term)| *term)
+    }
+
+    /// The member that a client believes to be the leader.
+    pub fn likely_leader(&self) -> &'static Node {
+        self.leader().filter(|_| percent(75)).map_or_else(|| self.any_member(), |(node, _)| node)
+    }
+
+    pub fn enter(&self, phase: Phase) {
+        report::note("PHASE", format_args!("{phase:?}"));
+        self.phase.send_replace(phase);
+    }
+
+    pub fn phase(&self) -> Phase {
+        *self.phase.borrow()
+    }
+
+    pub async fn reached(&self, phase: Phase) {
+        let _ = self.phase.subscribe().wait_for(|now| *now >= phase).await;
+    }
+
+    /// Waits for the length of a fault, which ends early when the calm begins.
+    pub async fn endure(&self, length: Duration) {
+        let _ = timeout(length, self.reached(Phase::Calm)).await;
+    }
+
+    /// Makes a client pause for `pace` on average, and sometimes not at all. Returns whether the run goes on.
+    pub async fn think(&self, pace: Duration) -> bool {
+        sleep(if percent(30) { Duration::ZERO } else { pace.mul_f64(rand::random_range(0.0..3.0)) }).await;
+        self.phase() < Phase::Over
+    }
+
+    /// Marks the link between two hosts as unhealthy, or one host if both are the same.
+    pub fn disturb(&'static self, one: Host, other: Host) -> Disturbance {
+        let pair = (one.min(other), one.max(other));
+        self.disturbances.lock().entry(pair).or_default().0 += 1;
+        Disturbance(self, pair)
+    }
+
+    /// The time since which nothing has been wrong with these hosts or between them.
+    pub fn healthy_since(&self, hosts: &[Host]) -> Duration {
+        let pairs = hosts.iter().flat_map(|one| hosts.iter().map(move |other| (*one, *other)));
+        pairs.map(|(one, other)| self.link_healthy_since(one, other)).max().unwrap_or_default()
+    }
+
+    pub fn link_healthy_since(&self, one: Host, other: Host) -> Duration {
+        match self.disturbances.lock().get(&(one.min(other), one.max(other))).copied().unwrap_or_default() {
+            (0, ended) => ended,
+            _ => sim_os::now(),
+        }
+    }
+
+    /// Runs one client for each member, including those that join later, until the member is gone or the run is over.
+    pub async fn at_each_member<F: Future<Output = ()> + 'static>(
+        &self,
+        client: impl Fn(&'static Node) -> F,
+    ) {
+        let (mut clients, mut started) = (JoinSet::new(), 0);
+        while self.phase() < Phase::Over {
+            let new = self.nodes.lock()[started..].to_vec();
+            started += new.len();
+            for node in new.into_iter().filter(|node| node.kind == Kind::Member) {
+                clients.spawn_local(client(node));
+            }
+            sleep(5 * RETRY_PAUSE).await;
+        }
+        clients.join_all().await;
+    }
+
+    /// Waits for a response with limited patience, and sometimes cancels the call while it is under way.
+    pub async fn attempt<T>(&self, call: impl Future<Output = T>) -> Option<T> {
+        let is_cancelled = self.phase() == Phase::Faults && percent(self.plan.cancelled_percent);
+        let response =
+            timeout(if is_cancelled { millis(1, 20) } else { millis(500, 3_000) }, call).await.ok();
+        if response.is_none() {
+            report::count_fault("cancelled call");
+        }
+        response
+    }
+
+    pub async fn call<T>(
+        &self,
+        call: impl Future<Output = Result<Response<T>, Status>>,
+    ) -> Result<T, Status> {
+        let response =
+            self.attempt(call).await.unwrap_or_else(|| Err(Status::deadline_exceeded("cancelled")));
+        response.map(Response::into_inner)
+    }
+
+    /// Repeats a request at random members until it has a result.
+    pub async fn repeat<T>(&self, mut request: impl AsyncFnMut(&'static Node) -> Option<T>) -> T {
+        loop {
+            if let Some(result) = Box::pin(request(self.any_member())).await {
+                return result;
+            }
+            report::count_fault("repeated call");
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// The header of PD's calls. It waits until the cluster has an ID.
+    pub async fn header(&self) -> Option<RequestHeader> {
+        let find = self.repeat(async |node| {
+            let members = self
+                .call(PdClient::new(node.channel.clone()).get_members(GetMembersRequest::default()))
+                .await;
+            members.ok()?.header.map(|header| header.cluster_id).filter(|id| *id != 0)
+        });
+        Some(RequestHeader {
+            cluster_id: *self.cluster_id.get_or_init(|| find).await,
+            ..RequestHeader::default()
+        })
+    }
+
+    /// Sends a request such as `POST /leader/resign` to the first version of the HTTP API. Returns the status code.
+    pub async fn http(&self, node: &Node, request: &str, body: &str) -> Option<u16> {
+        let (method, path) = request.split_once(' ')?;
+        let head =
+            format!("{method} /pd/api/v1{path} HTTP/1.1\r\nhost: {}\r\nconnection: close", node.address());
+        let exchange = async {
+            let (mut stream, mut response) = (TcpStream::connect(node.address()).await.ok()?, String::new());
+            stream
+                .write_all(format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).as_bytes())
+                .await
+                .ok()?;
+            stream.read_to_string(&mut response).await.ok().map(|_| response)
+        };
+        let response = self.attempt(exchange).await??;
+        let (status, text) =
+            (response.split(' ').nth(1)?.parse().ok()?, response.split_once("\r\n\r\n")?.1.trim());
+        report::note("operator", format_args!("{request} {body} at {}: {status} {text}", node.name));
+        Some(status)
+    }
+}
+
+impl Drop for Disturbance {
+    fn drop(&mut self) {
+        if let Some((active, ended)) = self.0.disturbances.lock().get_mut(&self.1) {
+            (*active, *ended) = (*active - 1, sim_os::now());
+        }
+    }
+}

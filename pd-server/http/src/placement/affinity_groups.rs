@@ -291,7 +291,7 @@ mod tests {
         let keys: Vec<_> = groups["t"].iter().map(keys).collect();
         assert_eq!(keys, [("61".to_owned(), "62".to_owned()), (String::new(), String::new())]);
         assert!(groups["u"].is_empty() && remove.is_empty());
-        for (start_key, expected) in [("?", "no base64"), ("YQ==", "both start_key and end_key")] {
+        for (start_key, expected) in [("?", "not valid base64"), ("YQ==", "both start_key and end_key")] {
             let wrong = RangeBody { start_key: Some(start_key.to_owned()), end_key: None };
             assert!(ranges(vec![wrong]).unwrap_err().contains(expected));
         }

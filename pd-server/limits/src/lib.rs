@@ -9,6 +9,7 @@ mod long_text;
 mod low_priority;
 mod member;
 mod rate_limiter;
+mod side_runtime;
 #[cfg(test)]
 mod table;
 
@@ -19,6 +20,7 @@ pub use self::call_limits::{CallLimit, CallLimited, CallLimits, CallPermit};
 pub use self::client::{ClientConnection, ClientLimited};
 pub use self::long_text::cut;
 pub use self::member::Limits;
+pub use self::side_runtime::SideRuntime;
 
 /// Keeps one client from using up all connections. It is generous because a proxy puts many clients on one address.
 const CONNECTIONS_PER_ADDRESS_MAX: usize = 12 * 1_024;

@@ -4,8 +4,10 @@
 use std::sync::OnceLock;
 use std::thread::available_parallelism;
 
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Builder, Handle};
 use tracing::warn;
+
+use crate::SideRuntime;
 
 /// A thread with this nice value gets a quarter of a CPU beside a busy one. With 19 it would get 1.5 %, so long
 /// responses would time out on a busy machine, and Raft would wait for the locks that these threads hold.
@@ -13,7 +15,7 @@ const NICE: i32 = 5;
 
 /// The threads start when they are first needed.
 #[derive(Default)]
-pub(crate) struct LowPriority(OnceLock<Option<Runtime>>);
+pub(crate) struct LowPriority(OnceLock<Option<SideRuntime>>);
 
 impl LowPriority {
     pub fn handle(&self) -> Handle {
@@ -21,25 +23,17 @@ impl LowPriority {
     }
 }
 
-impl Drop for LowPriority {
-    fn drop(&mut self) {
-        // A plain drop waits for the tasks, and panics on a thread of a runtime.
-        if let Some(runtime) = self.0.take().flatten() {
-            runtime.shutdown_background();
-        }
-    }
-}
-
 /// One CPU stays free, so that a thread of normal priority never has to wait until the kernel preempts one of these.
-fn start() -> Option<Runtime> {
-    let built = Builder::new_multi_thread()
+fn start() -> Option<SideRuntime> {
+    let mut builder = Builder::new_multi_thread();
+    builder
         .worker_threads(available_parallelism().map_or(1, |cpus| (cpus.get() - 1).max(1)))
         .thread_name("low-priority")
         .on_thread_start(|| {
             // On Linux, this changes only the calling thread. If it fails, the threads still have their own queues.
             let _ = rustix::process::setpriority_process(None, NICE);
-        })
-        .enable_all()
-        .build();
-    built.inspect_err(|error| warn!(%error, "cannot start the low-priority threads")).ok()
+        });
+    SideRuntime::start(&mut builder)
+        .inspect_err(|error| warn!(%error, "cannot start the low-priority threads"))
+        .ok()
 }

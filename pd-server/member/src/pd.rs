@@ -15,7 +15,7 @@ use pd_kv::restore::RestoredSnapshot;
 use pd_kv::state::{Kv, Machine, Revision, StateView};
 use pd_kv::takeover::{Inheritance, Origin};
 use pd_kv::term::Term;
-use pd_limits::Limits;
+use pd_limits::{Limits, SideRuntime};
 use pd_records::config::{Config, ReplicatedConfig};
 use pd_records::gc::SafePoints;
 use pd_records::ids::Ids;
@@ -24,6 +24,7 @@ use pd_records::tso::{self, TsoHandle, TsoThread, WallClock};
 use proto::eraftpb::ConfState;
 use raft_core::net::Peers;
 use raft_core::{GroupStatus, Role, Runtime, RuntimeConfig, StateMachine};
+use tokio::runtime::Builder;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -35,8 +36,8 @@ use crate::clock_check::Facts;
 use crate::leadership::{Leadership, lease_holds};
 use crate::region_sync::{Regions, RegionsService, RegionsThread};
 use crate::{
-    ClusterService, MemberDirectory, Members, Membership, PeerListeners, PeerRuntime, RaftDirectory,
-    StartError, Waiting, adopt, region_sync,
+    ClusterService, MemberDirectory, Members, Membership, PeerListeners, RaftDirectory, StartError, Waiting,
+    adopt, region_sync,
 };
 
 /// Interval of the checks whether this member has caught up.
@@ -75,7 +76,7 @@ struct Running {
     tasks: JoinSet<()>,
     /// These tasks end when the set is dropped.
     listening: JoinSet<()>,
-    peer_runtime: PeerRuntime,
+    peer_runtime: SideRuntime,
     tso: TsoThread,
     runtime: Runtime,
     regions: RegionsThread,
@@ -138,7 +139,9 @@ impl Pd {
         log_unusual_settings(&config, &directory);
 
         let origin = origin(&config, &view, &directory, &regions, waiting, &clock).await?;
-        let peer_runtime = PeerRuntime::start()?;
+        // Raft messages must not share the queues of the threads that serve clients.
+        let peer_runtime =
+            SideRuntime::start(Builder::new_multi_thread().worker_threads(1).thread_name("members"))?;
         let binding = peer_runtime.handle().spawn(PeerListeners::bind(config.peer_urls.clone()));
         let listeners = binding.await.map_err(io::Error::other)??;
         let raft_directory = Arc::new(RaftDirectory::new(&directory));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use pd_kv::PD_GROUP;
 use pd_records::config::{Config, Flags};
@@ -53,11 +54,18 @@ pub struct State {
     stop: Option<oneshot::Sender<()>>,
 }
 
+impl State {
+    /// [`State::raft`], unless it is from an earlier process.
+    pub fn running_raft(&self) -> Option<&RaftView> {
+        self.raft.as_ref().filter(|raft| raft.start == self.starts)
+    }
+}
+
 pub struct RaftView {
     pub lease: Arc<Lease>,
     pub status: watch::Receiver<GroupStatus>,
     /// The value of [`State::starts`] for that process.
-    pub start: u32,
+    start: u32,
 }
 
 pub fn peer_url(host: Host) -> String {
@@ -81,6 +89,11 @@ impl Node {
 
     pub fn is_gone(&self) -> bool {
         self.state.lock().is_gone
+    }
+
+    /// Whether the last process has got as far as running the PD group. A store returns errors only from its start.
+    pub fn has_started(&self) -> bool {
+        self.state.lock().running_raft().is_some()
     }
 
     pub fn status(&self) -> Option<GroupStatus> {
@@ -158,20 +171,11 @@ impl Node {
         served.await.map(drop)
     }
 
-    async fn run_store(&self, flags: [String; 2], mut stopped: oneshot::Receiver<()>) -> anyhow::Result<()> {
+    async fn run_store(&self, flags: [String; 2], stopped: oneshot::Receiver<()>) -> anyhow::Result<()> {
         let own = ["store", &flags[0], &flags[1], "--addr", &self.address(), "--data-dir", DATA_DIR];
         let mut config = store::Flags::try_parse_from(own)?.config()?;
         speed_up(&mut config.tuning);
-        let mut node = tokio::select! {
-            node = store::Node::start(config) => node?,
-            _ = &mut stopped => return Ok(()),
-        };
-        tokio::select! {
-            _ = stopped => {}
-            () = node.removed() => {}
-        }
-        node.stop().await;
-        Ok(())
+        Ok(store::Node::serve(config, stopped.map(|_| "SIGTERM")).await?)
     }
 }
 

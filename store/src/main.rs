@@ -6,7 +6,6 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser};
 use store::{Flags, Node, NodeConfig};
 use tokio::signal::unix::{SignalKind, signal};
-use tracing::info;
 use tracing_subscriber::EnvFilter;
 
 #[global_allocator]
@@ -52,16 +51,11 @@ fn start(flags: &Flags) -> anyhow::Result<()> {
 async fn run(config: NodeConfig) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut node = tokio::select! {
-        node = Node::start(config) => node?,
-        _ = terminate.recv() => return Ok(()),
-        _ = interrupt.recv() => return Ok(()),
+    let asked_to_stop = async {
+        tokio::select! {
+            _ = terminate.recv() => "SIGTERM",
+            _ = interrupt.recv() => "SIGINT",
+        }
     };
-    tokio::select! {
-        _ = terminate.recv() => info!("SIGTERM: transferring all leaderships"),
-        _ = interrupt.recv() => info!("SIGINT: transferring all leaderships"),
-        () = node.removed() => info!("all stores of this process were removed from the cluster"),
-    }
-    node.stop().await;
-    Ok(())
+    Ok(Node::serve(config, asked_to_stop).await?)
 }

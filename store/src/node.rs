@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pd_client::{Client, Options};
 use tls::Tls;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::store::{Prepared, StoreError};
 use crate::{ConfigError, NodeConfig, Store};
@@ -27,6 +27,24 @@ pub struct Node {
 }
 
 impl Node {
+    /// Runs the stores until `asked_to_stop` returns the name of a signal, or until PD has removed all of them.
+    pub async fn serve(
+        config: NodeConfig,
+        asked_to_stop: impl Future<Output = &'static str>,
+    ) -> Result<(), NodeError> {
+        let mut asked_to_stop = std::pin::pin!(asked_to_stop);
+        let mut node = tokio::select! {
+            node = Self::start(config) => node?,
+            _ = &mut asked_to_stop => return Ok(()),
+        };
+        tokio::select! {
+            signal = asked_to_stop => info!("{signal}: transferring all leaderships"),
+            () = node.removed() => info!("all stores of this process were removed from the cluster"),
+        }
+        node.stop().await;
+        Ok(())
+    }
+
     /// Locks the directories, binds the addresses, connects to PD and starts all stores. If one fails, those that already
     /// run are stopped again. A store that PD has removed permanently is left out.
     pub async fn start(config: NodeConfig) -> Result<Self, NodeError> {
@@ -57,7 +75,7 @@ impl Node {
     }
 
     /// Waits until PD has removed all stores of this node permanently. Each store stops as soon as it is removed.
-    pub async fn removed(&mut self) {
+    async fn removed(&mut self) {
         while !self.stores.is_empty() {
             let waiting = self.stores.iter().map(|store| Box::pin(store.removed()));
             let ((), at, _) = futures::future::select_all(waiting).await;

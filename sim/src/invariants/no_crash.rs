@@ -1,4 +1,5 @@
-//! Only a fault or the operator ends a process. Nothing panics, and every start succeeds.
+//! Only a fault or the operator ends a process. Nothing panics, and every start succeeds unless the disk has no
+//! space at all.
 
 use sim_os::{End, Host};
 
@@ -22,6 +23,7 @@ pub fn is_final(node: &Node, end: &End) -> bool {
         End::Crashed(_) => false,
         End::Returned(Ok(())) if node.is_terminated() => false,
         End::Exited | End::Returned(Err(_)) if has_failed_sync => false,
+        End::Returned(Err(error)) if error.contains("No space left") && !node.has_started() => false,
         End::Returned(_) if node.state.lock().is_leaving => true,
         End::Returned(_) | End::Exited | End::Aborted => violation!("{} ended by itself: {end:?}", node.name),
     }

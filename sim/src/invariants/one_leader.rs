@@ -11,8 +11,7 @@ pub fn check(world: &'static World) {
         let mut holder = None;
         for node in world.nodes(Kind::Member).into_iter().filter(|node| node.host.is_running()) {
             let (state, now) = (node.state.lock(), BootTime(node.host.uptime().as_nanos() as u64));
-            let running = state.raft.as_ref().filter(|raft| raft.start == state.starts);
-            if let Some(term) = running.and_then(|raft| raft.lease.check(now)) {
+            if let Some(term) = state.running_raft().and_then(|raft| raft.lease.check(now)) {
                 let other = holder.replace((&node.name, term));
                 check!(other.is_none(), "{} has a lease in term {term}, and so has {other:?}", node.name);
             }

@@ -1,4 +1,4 @@
-//! The files of the web page. They are embedded in the program and compressed once. Their URLs are `assets/HASH/PATH`,
+//! The files of the web page. They are embedded in the program and compressed on first use. Their URLs are `assets/HASH/PATH`,
 //! with one hash of all files. So modules can import each other by relative paths, and never get a module of another
 //! version. The content of such a URL never changes, so browsers can cache it for ever.
 //!
@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use api::ApiError;
@@ -45,7 +45,7 @@ pub struct Assets {
 struct Asset {
     kind: &'static str,
     plain: Bytes,
-    packed: Bytes,
+    packed: OnceLock<Bytes>,
 }
 
 /// Holds the newest version of the files.
@@ -101,8 +101,7 @@ impl Assets {
             }
             let Some(kind) = kind_of(&path) else { continue };
             let plain = Bytes::from(file.data.into_owned());
-            let packed = Bytes::from(response::compressed(&plain, Compression::best()));
-            by_path.insert(path.into_owned(), Asset { kind, plain, packed });
+            by_path.insert(path.into_owned(), Asset { kind, plain, packed: OnceLock::new() });
         }
         Self { hash: format!("{:016x}", hasher.finish()), shell, by_path }
     }
@@ -115,7 +114,8 @@ impl Assets {
             };
             return response::error(StatusCode::NOT_FOUND, &ApiError::new("NOT_FOUND", text));
         };
-        let body = if gzip { asset.packed.clone() } else { asset.plain.clone() };
+        let pack = || Bytes::from(response::compressed(&asset.plain, Compression::best()));
+        let body = if gzip { asset.packed.get_or_init(pack) } else { &asset.plain }.clone();
         let mut response = response::with_type(StatusCode::OK, asset.kind, body);
         if gzip {
             response::mark_gzip(response.headers_mut());

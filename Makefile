@@ -9,9 +9,9 @@ T ?=
 REAL ?=
 PD ?=
 
-# All commands except `bench`, `package` and `sim` share one build, so switching between them compiles nothing again. Clippy is
-# its compiler for the crates of this repository, because `cargo clippy` would process them and all dependencies a second
-# time. `--workspace --examples` makes cargo choose the same features of dependencies with and without the tests.
+# All commands except `bench`, `package`, `sim` and `sim-bugs` share one build, so switching between them compiles nothing
+# again. Clippy is its compiler for the crates of this repository, because `cargo clippy` would process them and all
+# dependencies a second time. `--workspace --examples` makes cargo choose the same features with and without the tests.
 CARGO = RUSTC_WORKSPACE_WRAPPER=$(shell cargo clippy --version >/dev/null 2>&1 && echo clippy-driver) cargo
 BUILD = $(CARGO) build --workspace --examples
 BUILD_ALL = $(BUILD) --lib --bins --tests

@@ -1,6 +1,6 @@
 //! Runs seeds on all cores and sums up their reports. Each has a process of its own, so that statics start fresh.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::io::{IsTerminal, Read, stdout};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -48,7 +48,12 @@ pub fn run_all(arguments: &Arguments) -> Result<bool> {
         drop(sender);
         let (mut totals, mut shown) = (Totals::new(), Instant::now());
         for (seed, report) in reports {
-            totals.add(seed, report?);
+            let report = report?;
+            if let Some(violation) = &report.violation {
+                let erase_progress = if stdout().is_terminal() { "\r\x1b[K" } else { "" };
+                println!("{erase_progress}seed {seed} violates {violation}");
+            }
+            totals.add(seed, report);
             is_stopped.store(!totals.violations.is_empty() && !arguments.keep_going, Relaxed);
             if stdout().is_terminal() {
                 eprint!("\r{}\x1b[K", totals.progress(arguments.seeds));
@@ -78,8 +83,7 @@ fn play(seed: u64, arguments: &Arguments) -> Result<Report> {
     let mut command = Command::new(std::env::current_exe()?);
     command.env_clear().args(["--play", &seed.to_string(), "--log", &arguments.log]);
     command.args(arguments.stores.then_some("--stores")).stdout(Stdio::piped());
-    let mut child =
-        sim_os::with_fixed_addresses(&mut command).spawn().context("starting a seed's process")?;
+    let mut child = command.spawn().context("starting a seed's process")?;
     let (mut pipe, (sender, output)) = (child.stdout.take().context("its output")?, mpsc::channel());
     thread::spawn(move || {
         let mut json = Vec::new();
@@ -102,18 +106,18 @@ struct Totals {
     began: Instant,
     seeds: u64,
     sums: Report,
-    violations: BTreeMap<u64, String>,
+    violations: BTreeSet<u64>,
 }
 
 impl Totals {
     fn new() -> Self {
-        Self { began: Instant::now(), seeds: 0, sums: Report::EMPTY, violations: BTreeMap::new() }
+        Self { began: Instant::now(), seeds: 0, sums: Report::EMPTY, violations: BTreeSet::new() }
     }
 
     fn add(&mut self, seed: u64, report: Report) {
         self.seeds += 1;
         self.sums.simulated_s += report.simulated_s;
-        self.violations.extend(report.violation.map(|violation| (seed, violation)));
+        self.violations.extend(report.violation.map(|_| seed));
         for (sums, counts) in
             [(&mut self.sums.faults, report.faults), (&mut self.sums.checked, report.checked)]
         {
@@ -135,10 +139,7 @@ impl Totals {
             counts.iter().for_each(|(kind, count)| println!("{count:>12}  {kind}"));
         }
         println!("\n{}", self.progress(arguments.seeds));
-        for (seed, violation) in &self.violations {
-            println!("seed {seed} violates {violation}");
-        }
-        if let Some(seed) = self.violations.keys().next() {
+        if let Some(seed) = self.violations.first() {
             println!(
                 "To see what happened, run: make sim SEED={seed}{}",
                 if arguments.stores { " STORES=1" } else { "" }

@@ -28,7 +28,6 @@ pub enum Crash {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
     Returned(Result<(), String>),
-    /// It called `exit`.
     Exited,
     Aborted,
     Crashed(Crash),

@@ -21,6 +21,8 @@ pub type Errno = i32;
 
 pub struct Kernel {
     pub now: Duration,
+    /// How often the running thread has read a clock in this turn.
+    pub clock_reads: u32,
     pub random: StdRng,
     pub machines: Vec<Machine>,
     pub threads: Threads,
@@ -64,6 +66,7 @@ pub fn run<T: Send + 'static>(seed: u64, main: impl FnOnce() -> T + Send + 'stat
     let mut random = StdRng::seed_from_u64(seed);
     let kernel = Kernel {
         now: Duration::ZERO,
+        clock_reads: 0,
         machines: Vec::new(),
         threads: Threads::new(&mut random),
         descriptors: Descriptors::default(),

@@ -20,13 +20,13 @@ mod files;
 mod host;
 mod kernel;
 mod libc;
+mod lock_timers;
 mod network;
 #[cfg(test)]
 mod tests;
+mod thread_storage;
 mod threads;
 
-use std::os::unix::process::CommandExt as _;
-use std::process::Command;
 use std::time::Duration;
 
 pub use disk::{DiskFaults, Trap};
@@ -43,15 +43,4 @@ pub fn now() -> Duration {
 pub fn exit(code: i32) -> ! {
     // SAFETY: the call has no preconditions.
     unsafe { ::libc::_exit(code) }
-}
-
-/// Makes a command place its memory at the same addresses in every run, because some hash tables are seeded from them.
-pub fn with_fixed_addresses(command: &mut Command) -> &mut Command {
-    let fix = || {
-        // SAFETY: a plain system call. If a sandbox forbids it, the program still runs.
-        unsafe { ::libc::personality(::libc::ADDR_NO_RANDOMIZE as ::libc::c_ulong) };
-        Ok(())
-    };
-    // SAFETY: `fix` neither allocates nor takes a lock.
-    unsafe { command.pre_exec(fix) }
 }

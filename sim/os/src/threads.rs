@@ -2,26 +2,18 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
-use std::ffi::c_void;
-use std::mem::MaybeUninit;
-use std::ptr;
 use std::time::Duration;
 
 use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult, Yielder};
-use libc::{c_int, c_long, pthread_attr_t, pthread_t};
+use libc::pthread_t;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
 use crate::host::Host;
 use crate::kernel::{self, Event, Kernel};
-use crate::libc::real;
-
-/// The argument of `arch_prctl` that sets the pointer to the thread-local storage.
-const ARCH_SET_FS: c_long = 0x1002;
-/// A donor's stack only has to hold its thread-local storage.
-const DONOR_STACK_BYTES: usize = 256 << 10;
+use crate::{lock_timers, thread_storage};
 
 pub type ThreadId = usize;
 
@@ -73,8 +65,6 @@ pub fn enter_simulation() -> impl Drop {
             ROLE.set(Role::Outsider);
         }
     }
-    // SAFETY: it only sets an option. With an arena for each thread, addresses would depend on the number of real CPUs.
-    unsafe { libc::mallopt(libc::M_ARENA_MAX, 1) };
     ROLE.set(Role::Scheduler);
     Inside
 }
@@ -93,12 +83,13 @@ pub fn current() -> Option<ThreadId> {
 
 /// Starts a thread in the process of `host`.
 pub fn spawn(host: Host, stack_bytes: usize, work: impl FnOnce() + 'static) -> pthread_t {
-    let handle = new_thread_storage();
+    let handle = thread_storage::allocate();
     let stack = DefaultStack::new(stack_bytes).expect("memory for a stack");
     kernel::with(|kernel| {
         let id = kernel.threads.all.len();
         let coroutine = Coroutine::with_stack(stack, move |yielder, ()| {
             ROLE.set(Role::Simulated(id, yielder));
+            lock_timers::stop();
             work();
         });
         let coroutine = Some(coroutine);
@@ -107,36 +98,6 @@ pub fn spawn(host: Host, stack_bytes: usize, work: impl FnOnce() + 'static) -> p
         kernel.threads.all.push(thread);
         kernel.wake(id);
     });
-    handle
-}
-
-/// Only the C library can set up thread-local storage, and only for a real thread. So a donor thread starts, and then
-/// exits behind the library's back, which leaves its storage allocated and intact.
-fn new_thread_storage() -> pthread_t {
-    type Start = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
-    unsafe extern "C" fn donate(started: *mut c_void) -> *mut c_void {
-        let syscall = real!(syscall: fn(c_long, c_long) -> c_long);
-        // SAFETY: `started` is an initialised semaphore that is never freed. The first call keeps the kernel from
-        // clearing the thread ID in the storage, and after the second, this thread no longer touches the storage.
-        unsafe {
-            syscall(libc::SYS_set_tid_address, 0);
-            libc::sem_post(started.cast());
-            syscall(libc::SYS_exit, 0);
-        }
-        ptr::null_mut()
-    }
-    let create =
-        real!(pthread_create: fn(*mut pthread_t, *const pthread_attr_t, Start, *mut c_void) -> c_int);
-    let started = Box::leak(Box::new(MaybeUninit::<libc::sem_t>::uninit())).as_mut_ptr();
-    let (mut handle, mut attributes) = (0, MaybeUninit::uninit());
-    // SAFETY: the semaphore and the attributes are initialised before they are used.
-    unsafe {
-        libc::sem_init(started, 0, 0);
-        libc::pthread_attr_init(attributes.as_mut_ptr());
-        libc::pthread_attr_setstacksize(attributes.as_mut_ptr(), DONOR_STACK_BYTES);
-        assert_eq!(create(&raw mut handle, attributes.as_ptr(), donate, started.cast()), 0, "no real thread");
-        while libc::sem_wait(started) != 0 {}
-    }
     handle
 }
 
@@ -152,17 +113,17 @@ pub fn resume(id: ThreadId, wait: u64) -> bool {
             return None;
         }
         thread.wait += 1;
+        kernel.clock_reads = 0;
         Some((thread.coroutine.take()?, thread.handle))
     });
     let Some((mut coroutine, handle)) = turn else { return false };
-    let syscall = real!(syscall: fn(c_long, c_long, pthread_t) -> c_long);
     // SAFETY: on x86-64, a `pthread_t` is the thread's pointer to its storage. No real thread uses that of `handle`, a
     // coroutine always runs with the same one, and this function uses none between the two calls.
     let result = unsafe {
         let own = libc::pthread_self();
-        syscall(libc::SYS_arch_prctl, ARCH_SET_FS, handle);
+        thread_storage::switch_to(handle);
         let result = coroutine.resume(());
-        syscall(libc::SYS_arch_prctl, ARCH_SET_FS, own);
+        thread_storage::switch_to(own);
         result
     };
     kernel::with(|kernel| match result {

@@ -9,11 +9,11 @@ use rand::RngCore;
 use super::{NOT_SIMULATED, buffer, replace};
 use crate::host::{End, end_own_process};
 use crate::kernel::{self, Errno};
-use crate::threads;
+use crate::{lock_timers, threads};
 
 const CPUS: usize = 2;
-/// Reading a clock takes this long, so that a loop that waits for a time comes to an end.
-const CLOCK_READ: Duration = Duration::from_nanos(50);
+/// After this many reads of a clock in one turn, each takes a microsecond, so that a loop that waits for a time ends.
+const FREE_CLOCK_READS: u32 = 10_000;
 
 type Start = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
 
@@ -58,7 +58,7 @@ replace! {
     }
 
     fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_int {
-        let now = read_clock(clock);
+        let now = lock_timers::false_time().unwrap_or_else(|| read_clock(clock));
         *time = timespec { tv_sec: now.as_secs().cast_signed(), tv_nsec: now.subsec_nanos().into() };
         Ok(0)
     }
@@ -110,7 +110,8 @@ fn fill_randomly(buffer: &mut [u8]) -> usize {
 
 fn read_clock(clock: clockid_t) -> Duration {
     kernel::with(|kernel| {
-        kernel.now += CLOCK_READ;
+        kernel.clock_reads += 1;
+        kernel.now += Duration::from_micros((kernel.clock_reads > FREE_CLOCK_READS).into());
         let (now, own) = (kernel.now, &kernel.machine().clock);
         if clock == libc::CLOCK_REALTIME { own.wall(now) } else { own.monotonic(now) }
     })

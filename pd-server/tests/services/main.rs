@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod boot;
+mod broken_connections;
 mod calls;
 mod connections;
 mod diagnostics;

@@ -37,7 +37,8 @@ const FORWARDED: &str = "pd-passed-on";
 /// Timeout for connecting to the leader. It is longer than any connection within a cluster takes, and shorter than the
 /// timeouts of clients.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
-/// Pings find a leader that disappeared without closing its connections. Forwarded streams end then.
+/// Pings find a leader that disappeared without closing its connections. Forwarded streams end then, and
+/// an idle connection is replaced before it fails the next call.
 const PING_INTERVAL: Duration = Duration::from_secs(3);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -56,6 +57,7 @@ fn leader_channel(tls: &Tls) -> ForwardChannel {
         .http2_initial_connection_window_size(FORWARD_WINDOW_BYTES * CALLS_MAX)
         .http2_keep_alive_interval(PING_INTERVAL)
         .http2_keep_alive_timeout(PING_TIMEOUT)
+        .http2_keep_alive_while_idle(true)
         .timer(TokioTimer::new())
         .pool_timer(TokioTimer::new())
         .build(tls.connector(Protocol::Grpc, CONNECT_LIMIT))

@@ -116,6 +116,11 @@ impl PlacementFix {
         }
     }
 
+    /// Whether the fix moves a replica off a draining store. One drain that is blocked must not hold up another.
+    const fn drains(&self) -> bool {
+        matches!(self, PlacementFix::Replace { cause: Cause::ReplaceOfflinePeer, .. })
+    }
+
     /// The setting that switches the repair off, if there is one. A surplus peer can be removed because it
     /// is surplus, or because it is down or its store is offline.
     fn switched_off(&self, config: &Config) -> Option<&'static str> {
@@ -152,8 +157,8 @@ pub(crate) fn next_fix(region: &RegionView, cluster: &Cluster, now: Time) -> Opt
     next_fixes(region, cluster, now).first().copied()
 }
 
-/// The repair of `next_fix`, and behind it the most urgent one of each other rule, and all repairs that belong to no rule.
-/// They may start if the first one has to wait. So a rule that too few stores match does not stop the repairs of others.
+/// The repair of `next_fix`, and behind it the most urgent one of each other rule, further drains, and all repairs that
+/// belong to no rule. They may start if the first one has to wait, so a rule that too few stores match stops no other.
 /// The removal of damaged replicas comes first, and the split at labels last.
 pub(crate) fn next_fixes(region: &RegionView, cluster: &Cluster, now: Time) -> SmallVec<[PlacementFix; 2]> {
     let fit = cluster.fit(region, &[], now);
@@ -175,7 +180,7 @@ fn repairs(region: &RegionView, fit: &RegionFit, cluster: &Cluster) -> SmallVec<
     let mut next: SmallVec<[PlacementFix; 2]> = SmallVec::new();
     for fix in all.iter().filter(is_on) {
         let is_of_same_rule = |earlier: &PlacementFix| match fix.rule() {
-            Some(rule) => earlier.rule() == Some(rule),
+            Some(rule) => earlier.rule() == Some(rule) && !(earlier.drains() && fix.drains()),
             None => earlier == fix,
         };
         if !next.iter().any(is_of_same_rule) {
@@ -188,7 +193,7 @@ fn repairs(region: &RegionView, fit: &RegionFit, cluster: &Cluster) -> SmallVec<
     // The first repair may wait for a witness to get its data.
     let switches = fit.peers().iter().any(|p| p.switch.is_some());
     if cluster.rules_of(region).is_configured && !fit.crosses && !switches {
-        next.truncate(1);
+        next.truncate(next.iter().take_while(|fix| fix.drains()).count().max(1));
     }
     next
 }

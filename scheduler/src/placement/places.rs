@@ -85,7 +85,7 @@ impl RuleMatcher<'_> {
             is_open
                 && (rule.is_witness || !self.is_witness(&peers[at]))
                 && self.list.keeps(rule, self.slots[at])
-                && (self.list.is_configured || self.is_isolated(rule, peers, at, replaces))
+                && self.is_isolated(rule, peers, at, replaces)
         };
         let open = || (0..self.free.len()).filter(needs);
         open().find(|nth| self.free[*nth] > 0).or_else(|| open().next())
@@ -109,12 +109,13 @@ impl RuleMatcher<'_> {
     /// peer takes the place of the voter that has to leave, so that one does not count.
     fn is_isolated(&self, rule: &ResolvedRule, peers: &[PeerFit], at: usize, replaces: bool) -> bool {
         let Some(store) = self.slots[at].filter(|_| rule.isolation_levels > 0) else { return true };
-        let others = peers.iter().zip(&self.slots).filter(|(other, _)| {
-            let is_replaced = replaces && matches!(other.place, Place::ToReplace(_));
-            other.peer.role == PeerRole::Voter && other.protects() && !is_replaced
-        });
         let is_near = |other: StoreSlot| other != store && rule.shared(store, other) >= rule.isolation_levels;
-        !others.filter_map(|(_, slot)| *slot).any(is_near)
+        let voters = peers.iter().zip(&self.slots).filter(|(other, _)| other.peer.role == PeerRole::Voter);
+        let mut near = voters.filter(|(_, slot)| slot.is_some_and(is_near)).map(|(other, _)| other);
+        let is_replaced = |other: &PeerFit| replaces && matches!(other.place, Place::ToReplace(_));
+        // Without written rules, a replacement may stay in a location that was shared before.
+        (self.list.is_configured && near.clone().any(is_replaced))
+            || near.all(|other| is_replaced(other) || !other.protects())
     }
 
     /// The place of a learner without a learner's place. `is_needed` is true when it could become a voter.

@@ -204,6 +204,34 @@ fn the_isolation_level_keeps_a_learner_that_replaces_a_voter_of_its_zone() {
 }
 
 #[test]
+fn the_isolation_level_keeps_a_leftover_learner_from_replacing_a_voter_of_another_zone() {
+    let mut cluster = SimCluster::new(Config { isolation_levels: 1, ..with_zones() }, 7, 0);
+    (1..=4).for_each(|store| add_to_zone(&mut cluster, store));
+    cluster.add_regions(&[(vec![3, 1, 2], 20_000)]);
+    cluster.run(5_000);
+    cluster.set_state(1, NodeState::Removing);
+    cluster.run_until(30_000, "store 4 gets a learner", |c| c.region(1).meta.peer_on(StoreId(4)).is_some());
+    cluster.set_state(1, NodeState::Serving);
+    cluster.set_state(2, NodeState::Removing);
+    cluster.fail_over(2);
+    cluster.run(300_000);
+    assert!(cluster.holds_any(2), "zone z2 has no other store");
+    add_to_zone(&mut cluster, 5);
+    cluster.run_until(300_000, "store 2 has nothing", |c| !c.holds_any(2));
+    assert_eq!(sharing(&cluster), 0);
+}
+
+#[test]
+fn a_drain_ends_although_that_of_another_zone_is_blocked() {
+    let mut cluster = SimCluster::new(Config { isolation_levels: 1, ..with_zones() }, 7, 0);
+    [1, 2, 3, 5, 6].into_iter().for_each(|store| add_to_zone(&mut cluster, store));
+    cluster.add_regions(&vec![(vec![2, 1, 6], 1); 5]);
+    cluster.set_state(1, NodeState::Removing);
+    cluster.set_state(6, NodeState::Removing);
+    cluster.run_until(300_000, "store 6 has nothing", |c| !c.holds_any(6));
+}
+
+#[test]
 fn the_isolation_level_lets_a_replica_of_a_removed_store_stay_in_its_zone() {
     let mut cluster = SimCluster::new(Config { isolation_levels: 1, ..with_zones() }, 7, 0);
     [1, 2, 5, 8].into_iter().for_each(|store| add_to_zone(&mut cluster, store));

@@ -55,7 +55,10 @@ impl File {
     /// Records that a sync has failed. Linux does not write the data again, but the length goes through the journal.
     pub fn fail_sync(&mut self, fate: &mut Fate) {
         let length = self.after_cut(&mut Fate::Kept).length();
-        self.synced = self.after_cut(fate);
+        self.synced = match fate {
+            Fate::Random(random) => self.survivors(self.unsynced.len(), random),
+            Fate::Lost | Fate::Kept => self.after_cut(fate),
+        };
         self.synced.set_length(length);
         self.synced_changes = self.changes();
         self.unsynced.clear();
@@ -67,13 +70,15 @@ impl File {
         match fate {
             Fate::Lost => {}
             Fate::Kept => self.unsynced.iter().for_each(|change| apply(&mut content, change)),
-            Fate::Random(random) if !self.unsynced.is_empty() => self.survivors(&mut content, random),
+            Fate::Random(random) if !self.unsynced.is_empty() => {
+                content = self.survivors(random.random_range(0..=self.unsynced.len()), random)
+            }
             Fate::Random(_) => {}
         }
         content
     }
 
-    /// Applies a random selection of the unsynced changes.
+    /// Applies a random selection of the unsynced changes, of which the first `journaled` have reached the journal.
     ///
     /// - The length is metadata and goes through the journal of the file system in order. So the file has the length
     ///   after one of its changes. Data within the new length may be missing and then reads as zeros.
@@ -81,8 +86,8 @@ impl File {
     ///   memory, and the kernel writes that page. So a sector with a later write also has the earlier ones.
     /// - If a truncation did not reach the journal, the old blocks still belong to the file. Later writes beyond that
     ///   length went to other blocks, and are lost with the truncation.
-    fn survivors(&self, content: &mut FileContent, random: &mut StdRng) {
-        let journaled = random.random_range(0..=self.unsynced.len());
+    fn survivors(&self, journaled: usize, random: &mut StdRng) -> FileContent {
+        let mut content = self.synced.clone();
         let newest = self.newest_survivors(random);
         let mut length = content.length();
         let mut reach = u64::MAX;
@@ -106,6 +111,7 @@ impl File {
             }
         }
         content.set_length(length);
+        content
     }
 
     /// Chooses for each sector the number of the last write that survives.
@@ -174,6 +180,19 @@ mod tests {
 
     fn texts(texts: &[&str]) -> BTreeSet<Vec<u8>> {
         texts.iter().map(|text| text.as_bytes().to_vec()).collect()
+    }
+
+    #[test]
+    fn a_failed_sync_keeps_the_new_length_and_whole_sectors() {
+        let after_failure = |seed| {
+            let mut file = File::default();
+            file.change(FileChange::SetLength(2));
+            file.sync(1);
+            file.change(FileChange::Write(0, b"new!".to_vec()));
+            file.fail_sync(&mut Fate::random(seed));
+            bytes(&file.after_cut(&mut Fate::Lost))
+        };
+        assert_eq!((0..100).map(after_failure).collect::<BTreeSet<_>>(), texts(&["\0\0\0\0", "new!"]));
     }
 
     #[test]

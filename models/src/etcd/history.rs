@@ -28,11 +28,14 @@ impl History {
             let (key, revision) = (kv.key.clone(), kv.mod_revision);
             ensure!(revision >= newest, "{event:?} comes after revision {newest}");
             newest = revision;
-            let previous = match event.r#type() {
+            // As in etcd, a key that one transaction writes twice has the value from before it in both events.
+            let is_created = kv.create_revision == revision;
+            let previous = history.at(revision - 1).get(&key).filter(|_| !is_created);
+            ensure!(event.prev_kv.as_ref() == previous, "{event:?}: the key was {previous:?} before");
+            match event.r#type() {
                 EventType::Put => keys.insert(key, kv),
                 EventType::Delete => keys.remove(&key),
             };
-            ensure!(event.prev_kv == previous, "{event:?}: the key was {previous:?} before");
             history.0.insert(revision, keys.clone());
         }
         Ok(history)

@@ -11,8 +11,6 @@ use crate::node::{DATA_DIR, Kind, Node};
 use crate::report;
 use crate::world::{Phase, World};
 
-/// The parts of a data directory that can hang: all of it, the Raft log, the state, and the snapshots.
-const HANGING: [&str; 4] = [DATA_DIR, "/data/raft/log", "/data/state", "/data/raft/snap"];
 /// A wall clock jumps by up to an hour.
 pub const CLOCK_ERROR_MS_MAX: u32 = 3_600_000;
 
@@ -52,7 +50,7 @@ pub async fn strike(world: &'static World) {
             break;
         };
         let mut node = target(world, &mut victims);
-        if *fault == Fault::ClockJump && !world.plan.has_many_wrong_clocks {
+        if *fault == Fault::ClockJump && node.kind == Kind::Member && !world.plan.has_many_wrong_clocks {
             node = *wrong_clock.get_or_insert(node);
         }
         if *fault != Fault::Blackout || !world.plan.spares_majority {
@@ -81,7 +79,12 @@ fn target(world: &World, victims: &mut Vec<&'static Node>) -> &'static Node {
 impl Fault {
     async fn strike(self, world: &'static World, node: &'static Node) {
         let host = node.host;
-        let length = if percent(25) { millis(5_000, 15_000) } else { millis(20, 5_000) };
+        if matches!(self, Self::Reset | Self::Pause | Self::Stop | Self::Kill) && !host.is_running() {
+            return;
+        }
+        // A hung disk has an effect only once a buffer is full.
+        let is_long = percent(if self == Self::HungDisk { 60 } else { 25 });
+        let length = if is_long { millis(5_000, 15_000) } else { millis(20, 5_000) };
         let log = |detail: &str| report::fault(&name(&self), format_args!("{} {detail}", node.name));
         let endure = async |detail: &str| {
             log(&format!("for {length:?} {detail}"));
@@ -143,11 +146,16 @@ impl Fault {
                 let crash = if percent(70) { Crash::PowerCut } else { Crash::Kill };
                 let trap = Trap { crash, after: rand::random_range(0..12), waits_for_name: percent(70) };
                 host.change_disk(|disk| disk.trap = Some(trap));
-                endure(&format!("{trap:?}")).await;
+                report::note("FAULT", format_args!("{}: {} for {length:?} {trap:?}", name(&self), node.name));
+                world.endure(length).await;
                 host.change_disk(|disk| disk.trap = None);
+                if host.change_disk(|disk| std::mem::take(&mut disk.has_trapped)) {
+                    report::count_fault(&name(&self));
+                }
             }
             Self::HungDisk => {
-                let path = one_of(HANGING);
+                let state = if node.kind == Kind::Member { "/data/state" } else { "/data/data" };
+                let path = one_of([DATA_DIR, "/data/raft/log", "/data/raft/snap", state]);
                 host.change_disk(|disk| disk.hung = path);
                 endure(path.unwrap_or_default()).await;
                 host.change_disk(|disk| disk.hung = None);

@@ -39,6 +39,9 @@ struct Arguments {
     /// Run every Nth seed twice, and fail unless both timelines are the same
     #[arg(long, value_name = "N", default_value = "100")]
     repeat_every: std::num::NonZeroU64,
+    /// Number of seeds that run concurrently [default: one per CPU]
+    #[arg(long, value_name = "N")]
+    jobs: Option<std::num::NonZeroUsize>,
     /// Run all seeds, even after a violation
     #[arg(long)]
     keep_going: bool,

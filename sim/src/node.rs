@@ -37,6 +37,7 @@ pub struct Node {
     pub name: String,
     pub kind: Kind,
     pub host: Host,
+    pub zone: Option<u8>,
     /// The clients' connection, which reconnects by itself.
     pub channel: Channel,
     pub state: Mutex<State>,
@@ -73,13 +74,13 @@ pub fn peer_url(host: Host) -> String {
 }
 
 impl Node {
-    pub fn new(name: String, kind: Kind, host: Host) -> &'static Self {
+    pub fn new(name: String, kind: Kind, host: Host, zone: Option<u8>) -> &'static Self {
         let endpoint = Endpoint::from_shared(format!("http://{}", address(kind, host))).expect("a valid URL");
         let second = Duration::from_secs(1);
         let endpoint =
             endpoint.connect_timeout(second).http2_keep_alive_interval(second).keep_alive_timeout(second);
         let channel = endpoint.keep_alive_while_idle(true).connect_lazy();
-        Box::leak(Box::new(Self { name, kind, host, channel, state: Mutex::default() }))
+        Box::leak(Box::new(Self { name, kind, host, zone, channel, state: Mutex::default() }))
     }
 
     /// The address for clients.
@@ -112,9 +113,9 @@ impl Node {
     }
 
     /// Runs the process, and starts it again some time after each end. `flags` say where it finds the others.
-    pub async fn supervise(&'static self, world: &'static World, flags: [String; 2]) {
+    pub async fn supervise(&'static self, world: &'static World, flags: impl Fn() -> [String; 2]) {
         while !self.is_gone() {
-            self.start(flags.clone());
+            self.start(flags());
             let end = loop {
                 sleep(SUPERVISION_INTERVAL).await;
                 match self.host.end() {
@@ -173,7 +174,8 @@ impl Node {
 
     async fn run_store(&self, flags: [String; 2], stopped: oneshot::Receiver<()>) -> anyhow::Result<()> {
         let own = ["store", &flags[0], &flags[1], "--addr", &self.address(), "--data-dir", DATA_DIR];
-        let mut config = store::Flags::try_parse_from(own)?.config()?;
+        let labels = self.zone.map(|zone| format!("--labels=zone=z{zone}"));
+        let mut config = store::Flags::try_parse_from(own.into_iter().chain(labels.as_deref()))?.config()?;
         speed_up(&mut config.tuning);
         Ok(store::Node::serve(config, stopped.map(|_| "SIGTERM")).await?)
     }

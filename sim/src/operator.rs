@@ -1,8 +1,10 @@
 //! An operator who changes the cluster through the HTTP API, one command at a time, whatever else is going on.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use proto::metapb::Store;
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{GetAllStoresRequest, ScanRegionsRequest};
 use serde_json::json;
@@ -64,6 +66,11 @@ pub async fn work(world: &'static World) {
         });
         insist(world, "POST /config", &config.to_string(), &[200]).await;
         insist(world, "POST /stores/limit", r#"{"rate": 6000}"#, &[200]).await;
+        if world.plan.has_zones {
+            let rule = r#"{"location-labels": "zone", "isolation-level": "zone"}"#;
+            insist(world, "POST /config/replicate", rule, &[200]).await;
+            world.has_zone_rule.store(true, Relaxed);
+        }
     }
     let interval = millis(300, 3_000);
     while let Some(command) = one_of(&world.plan.commands).filter(|_| world.phase() == Phase::Faults) {
@@ -98,8 +105,7 @@ impl Command {
             Self::TransferLeadership | Self::Resign => {
                 let path =
                     if self == Self::Resign { "resign".into() } else { format!("transfer/{}", member.name) };
-                log(&path);
-                world.http(world.any_member(), &format!("POST /leader/{path}"), "").await;
+                self.try_once(world, &format!("POST /leader/{path}"), "").await;
             }
             Self::AddStore if stores.len() < STORES_MAX => {
                 let store = world.add(Kind::Store);
@@ -109,9 +115,9 @@ impl Command {
             Self::DrainStore => {
                 let staying: Vec<_> =
                     stores.into_iter().filter(|store| !store.state.lock().is_leaving).collect();
-                let mut known = store_ids(world).await?;
-                known.retain(|(_, address)| staying.iter().any(|store| store.address() == *address));
-                let (id, address) = one_of(&known).filter(|_| known.len() > REPLICAS)?;
+                let mut known = self::stores(world).await?;
+                known.retain(|known| staying.iter().any(|store| store.address() == known.address));
+                let Store { id, address, .. } = one_of(&known).filter(|_| known.len() > REPLICAS)?;
                 let store = staying.into_iter().find(|store| store.address() == *address)?;
                 log(&store.name);
                 store.state.lock().is_leaving = true;
@@ -119,17 +125,24 @@ impl Command {
             }
             Self::SplitRegion | Self::MergeRegions | Self::MoveReplica | Self::MoveRegionLeader => {
                 let operator = self.operator(world).await?.to_string();
-                log(&operator);
-                world.http(world.any_member(), "POST /operators", &operator).await;
+                self.try_once(world, "POST /operators", &operator).await;
             }
             Self::AddMember | Self::RemoveMember | Self::ReplaceMember | Self::AddStore => {}
         }
         Some(())
     }
 
+    /// Sends a request, and counts the command if PD accepts it.
+    async fn try_once(self, world: &World, request: &str, body: &str) {
+        report::note("FAULT", format_args!("{}: {request} {body}", faults::name(&self)));
+        if world.http(world.any_member(), request, body).await == Some(200) {
+            report::count_fault(&faults::name(&self));
+        }
+    }
+
     /// A request for an operator on a random Region.
     async fn operator(self, world: &World) -> Option<serde_json::Value> {
-        let key = any_key();
+        let key = any_key(world);
         let scan = ScanRegionsRequest {
             header: world.header().await,
             start_key: key.clone().into(),
@@ -150,8 +163,11 @@ impl Command {
                 json!({"name": "merge-region", "source_region_id": ids[0], "target_region_id": ids[1]})
             }
             Self::MoveReplica => {
-                let stores = store_ids(world).await?.into_iter().map(|(id, _)| id);
-                let to = one_of(stores.filter(|id| region.peers.iter().all(|peer| peer.store_id != *id)))?;
+                let stores = stores(world).await?;
+                let from = stores.iter().find(|store| store.id == own)?;
+                let is_free = |store: &&Store| region.peers.iter().all(|peer| peer.store_id != store.id);
+                let to =
+                    one_of(stores.iter().filter(is_free).filter(|store| store.labels == from.labels))?.id;
                 json!({"name": "transfer-peer", "region_id": id, "from_store_id": own, "to_store_id": to})
             }
             _ => json!({"name": "transfer-leader", "region_id": id, "to_store_id": own}),
@@ -198,16 +214,12 @@ async fn insist(world: &World, request: &str, body: &str, done: &[u16]) {
         .await;
 }
 
-/// The ID and address of each store that is not a tombstone.
-pub async fn store_ids(world: &World) -> Option<Vec<(u64, String)>> {
+/// The stores that are not tombstones.
+pub async fn stores(world: &World) -> Option<Vec<Store>> {
     let request = GetAllStoresRequest { header: world.header().await, exclude_tombstone_stores: true };
     let found = world
         .call(PdClient::new(world.likely_leader().channel.clone()).get_all_stores(request))
         .await
         .ok()?;
-    found
-        .header?
-        .error
-        .is_none()
-        .then(|| found.stores.into_iter().map(|store| (store.id, store.address)).collect())
+    found.header?.error.is_none().then_some(found.stores)
 }

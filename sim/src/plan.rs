@@ -10,8 +10,9 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::chance::{millis, percent, scale};
+use crate::chance::{millis, one_of, percent, scale};
 use crate::faults::Fault;
+use crate::invariants::store_keys::KEYS_PER_WRITER;
 use crate::operator::Command;
 use crate::report;
 
@@ -19,6 +20,8 @@ use crate::report;
 pub struct Plan {
     pub members: usize,
     pub stores: usize,
+    /// The stores are in three zones, and each replica of a Region must be in another one.
+    pub has_zones: bool,
     /// How long faults strike.
     pub length: Duration,
     pub faults: Vec<Fault>,
@@ -31,18 +34,27 @@ pub struct Plan {
     pub commands: Vec<Command>,
     /// How many of a hundred calls the clients cancel within milliseconds.
     pub cancelled_percent: u32,
+    /// How many of its keys a client of the stores uses at a time, and for how long.
+    pub hot_keys: usize,
+    pub hot_range_stay: Duration,
 }
 
 impl Plan {
     pub fn draw(has_stores: bool) -> Self {
         let share = rand::random_range(15..80);
+        let mut faults: Vec<_> = Fault::value_variants().iter().copied().filter(|_| percent(share)).collect();
+        if percent(25) {
+            // Otherwise, a restart or an election would soon end whatever is stuck.
+            faults = one_of(faults).into_iter().collect();
+        }
         let commands =
             Command::value_variants().iter().filter(|command| has_stores || !command.needs_stores());
         Self {
             members: if has_stores || percent(60) { 3 } else { rand::random_range(4..=5) },
             stores: if has_stores { rand::random_range(3..=5) } else { 0 },
+            has_zones: has_stores && percent(40),
             length: if has_stores { millis(20_000, 40_000) } else { millis(10_000, 30_000) },
-            faults: Fault::value_variants().iter().copied().filter(|_| percent(share)).collect(),
+            faults,
             fault_interval: millis(200, 3_000),
             spares_majority: percent(35),
             has_many_wrong_clocks: percent(30),
@@ -51,6 +63,8 @@ impl Plan {
                 .filter(|command| percent(if command.needs_stores() { 75 } else { 45 }))
                 .collect(),
             cancelled_percent: if percent(60) { rand::random_range(1..30) } else { 0 },
+            hot_keys: if percent(60) { rand::random_range(1..6) } else { KEYS_PER_WRITER },
+            hot_range_stay: millis(500, 5_000),
         }
     }
 }

@@ -8,6 +8,16 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sim_os::Host;
 
+/// Log messages that show how much rare work the runs reach, and their names in the summary.
+const EVENTS: [(&str, &str); 6] = [
+    ("leader term began", "PD leaders"),
+    ("snapshot installed group=", "snapshots"),
+    ("expired log files", "log purges"),
+    ("membership applied", "membership changes applied"),
+    ("region split", "splits applied"),
+    ("region merged", "merges applied"),
+];
+
 static REPORT: Mutex<Report> = Mutex::new(Report::EMPTY);
 
 #[derive(PartialEq, Serialize, Deserialize)]
@@ -16,6 +26,7 @@ pub struct Report {
     pub violation: Option<String>,
     pub simulated_s: f64,
     pub faults: BTreeMap<String, u64>,
+    pub events: BTreeMap<String, u64>,
     pub checked: BTreeMap<String, u64>,
 }
 
@@ -25,6 +36,7 @@ impl Report {
         violation: None,
         simulated_s: 0.0,
         faults: BTreeMap::new(),
+        events: BTreeMap::new(),
         checked: BTreeMap::new(),
     };
 }
@@ -83,7 +95,11 @@ pub struct Log;
 
 impl Write for Log {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        note(&Host::current().map(Host::name).unwrap_or_default(), String::from_utf8_lossy(line).trim());
+        let text = String::from_utf8_lossy(line);
+        note(&Host::current().map(Host::name).unwrap_or_default(), text.trim());
+        if let Some((_, event)) = EVENTS.iter().find(|(message, _)| text.contains(message)) {
+            *REPORT.lock().events.entry((*event).to_owned()).or_default() += 1;
+        }
         Ok(line.len())
     }
 

@@ -35,7 +35,7 @@ pub fn run_all(arguments: &Arguments) -> Result<bool> {
     let (next, is_stopped) = (AtomicU64::new(0), AtomicBool::new(false));
     let (sender, reports) = mpsc::channel();
     thread::scope(|scope| {
-        for _ in 0..thread::available_parallelism()?.get() {
+        for _ in 0..arguments.jobs.map_or_else(thread::available_parallelism, Ok)?.get() {
             let (sender, next, is_stopped) = (sender.clone(), &next, &is_stopped);
             scope.spawn(move || {
                 let numbers = std::iter::repeat_with(|| next.fetch_add(1, Relaxed));
@@ -118,9 +118,11 @@ impl Totals {
         self.seeds += 1;
         self.sums.simulated_s += report.simulated_s;
         self.violations.extend(report.violation.map(|_| seed));
-        for (sums, counts) in
-            [(&mut self.sums.faults, report.faults), (&mut self.sums.checked, report.checked)]
-        {
+        for (sums, counts) in [
+            (&mut self.sums.faults, report.faults),
+            (&mut self.sums.events, report.events),
+            (&mut self.sums.checked, report.checked),
+        ] {
             counts.into_iter().for_each(|(kind, count)| *sums.entry(kind).or_default() += count);
         }
     }
@@ -134,7 +136,11 @@ impl Totals {
     }
 
     fn print(&self, arguments: &Arguments) {
-        for (title, counts) in [("faults", &self.sums.faults), ("operations checked", &self.sums.checked)] {
+        for (title, counts) in [
+            ("faults", &self.sums.faults),
+            ("events", &self.sums.events),
+            ("operations checked", &self.sums.checked),
+        ] {
             println!("\n{title}: {}", counts.values().sum::<u64>());
             counts.iter().for_each(|(kind, count)| println!("{count:>12}  {kind}"));
         }

@@ -2,9 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
+use pd_kv::keys::{Keys, decode_be};
+use proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::kv_client::KvClient;
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{GetMembersRequest, RequestHeader};
 use raft_core::Role;
@@ -39,6 +44,8 @@ pub struct World {
     pub plan: Plan,
     /// The host of all clients.
     pub clients: Host,
+    /// PD has accepted the rule of [`Plan::has_zones`].
+    pub has_zone_rule: AtomicBool,
     nodes: Mutex<Vec<&'static Node>>,
     phase: watch::Sender<Phase>,
     /// For each pair of hosts, the number of disturbances between them and the end of the last one.
@@ -54,6 +61,7 @@ impl World {
         let world: &'static Self = Box::leak(Box::new(Self {
             plan,
             clients: Host::current().expect("a simulated thread"),
+            has_zone_rule: AtomicBool::new(false),
             nodes: Mutex::default(),
             phase: watch::Sender::new(Phase::Faults),
             disturbances: Mutex::default(),
@@ -63,7 +71,8 @@ impl World {
         let urls: Vec<_> =
             founders.iter().map(|node| format!("{}={}", node.name, peer_url(node.host))).collect();
         for node in founders {
-            spawn_local(node.supervise(world, ["--initial-cluster".into(), urls.join(",")]));
+            let flags = ["--initial-cluster".into(), urls.join(",")];
+            spawn_local(node.supervise(world, move || flags.clone()));
         }
         (0..world.plan.stores).for_each(|_| world.join(world.add(Kind::Store)));
         world
@@ -81,17 +90,19 @@ impl World {
     }
 
     pub fn add_on(&self, name: String, kind: Kind, host: Host) -> &'static Node {
-        let node = Node::new(name, kind, host);
+        let zone = (kind == Kind::Store && self.plan.has_zones).then(|| host.address().octets()[3] % 3);
+        let node = Node::new(name, kind, host, zone);
         self.nodes.lock().push(node);
         node
     }
 
-    /// Starts a new node with the addresses of the current members.
+    /// Starts a new node. Each start gets the addresses of the current members, because all earlier ones may be gone.
     pub fn join(&'static self, node: &'static Node) {
-        let others = self.nodes(Kind::Member).into_iter().filter(|other| other.host != node.host);
-        let urls: Vec<_> = others.map(|other| format!("http://{}", other.address())).collect();
-        let flag = if node.kind == Kind::Member { "--join" } else { "--pd" };
-        spawn_local(node.supervise(self, [flag.into(), urls.join(",")]));
+        spawn_local(node.supervise(self, move || {
+            let others = self.nodes(Kind::Member).into_iter().filter(|other| other.host != node.host);
+            let urls: Vec<_> = others.map(|other| format!("http://{}", other.address())).collect();
+            [if node.kind == Kind::Member { "--join" } else { "--pd" }.into(), urls.join(",")]
+        }));
     }
 
     /// The nodes that are not gone for good.
@@ -103,11 +114,11 @@ impl World {
         one_of(self.nodes(Kind::Member)).expect("the operator keeps some members")
     }
 
-    /// The member that has led in the highest term, with that term. It may be dead or cut off.
+    /// The member that leads in the highest term, with that term. It may be dead or cut off.
     pub fn leader(&self) -> Option<(&'static Node, u64)> {
         let statuses = self.nodes(Kind::Member).into_iter().filter_map(|node| Some((node, node.status()?)));
-        let leaders = statuses.filter(|(_, status)| status.role == Role::Leader);
-        leaders.map(|(node, status)| (node, status.term)).max_by_key(|(_, term)| *term)
+        let (node, newest) = statuses.max_by_key(|(_, status)| (status.term, status.role == Role::Leader))?;
+        (newest.role == Role::Leader).then_some((node, newest.term))
     }
 
     /// The member that a client believes to be the leader.
@@ -221,11 +232,24 @@ impl World {
         })
     }
 
+    /// Reads a number that PD keeps in one of its own keys. It is 0 if the key is missing.
+    pub async fn stored(&self, node: &Node, key: fn(&Keys) -> Bytes) -> Option<u64> {
+        let key = key(&Keys::new(self.header().await?.cluster_id));
+        let mut client = KvClient::new(node.channel.clone());
+        let found = self.call(client.range(RangeRequest { key, ..Default::default() })).await.ok()?;
+        Some(found.kvs.first().and_then(|found| decode_be(&found.value).ok()).unwrap_or(0))
+    }
+
     /// Sends a request such as `POST /leader/resign` to the first version of the HTTP API. Returns the status code.
     pub async fn http(&self, node: &Node, request: &str, body: &str) -> Option<u16> {
-        let (method, path) = request.split_once(' ')?;
-        let head =
-            format!("{method} /pd/api/v1{path} HTTP/1.1\r\nhost: {}\r\nconnection: close", node.address());
+        let (status, text) = self.exchange(node, &request.replacen(" /", " /pd/api/v1/", 1), body).await?;
+        report::note("operator", format_args!("{request} {body} at {}: {status} {text}", node.name));
+        Some(status)
+    }
+
+    /// Sends an HTTP request, and returns the status code and the body.
+    pub async fn exchange(&self, node: &Node, request: &str, body: &str) -> Option<(u16, String)> {
+        let head = format!("{request} HTTP/1.1\r\nhost: {}\r\nconnection: close", node.address());
         let exchange = async {
             let (mut stream, mut response) = (TcpStream::connect(node.address()).await.ok()?, String::new());
             stream
@@ -235,10 +259,10 @@ impl World {
             stream.read_to_string(&mut response).await.ok().map(|_| response)
         };
         let response = self.attempt(exchange).await??;
-        let (status, text) =
-            (response.split(' ').nth(1)?.parse().ok()?, response.split_once("\r\n\r\n")?.1.trim());
-        report::note("operator", format_args!("{request} {body} at {}: {status} {text}", node.name));
-        Some(status)
+        Some((
+            response.split(' ').nth(1)?.parse().ok()?,
+            response.split_once("\r\n\r\n")?.1.trim().to_owned(),
+        ))
     }
 }
 

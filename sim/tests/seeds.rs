@@ -1,30 +1,35 @@
-//! Runs fixed seeds twice, to show that they repeat exactly.
+//! Checks the invariants in a few fixed seeds, and runs some of them twice to show that they repeat exactly.
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 
 use std::path::Path;
 use std::process::Command;
 
-fn repeats(arguments: &str) {
-    let timeline = || {
-        let output =
-            Command::new(env!("CARGO_BIN_EXE_sim")).args(arguments.split(' ')).output().expect("sim runs");
-        String::from_utf8_lossy(&output.stdout).into_owned()
-    };
-    let (first, second) = (timeline(), timeline());
-    assert!(first.contains("leader term began"), "the group has not started:\n{first}");
-    let difference = first.lines().zip(second.lines()).find(|(first, second)| first != second);
-    assert!(first == second, "the runs differ, first in {difference:#?}");
+fn holds(arguments: &str, expected: &[&str]) {
+    let output =
+        Command::new(env!("CARGO_BIN_EXE_sim")).args(arguments.split(' ')).output().expect("sim runs");
+    let (summary, errors) =
+        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "{summary}{errors}");
+    for kind in expected {
+        assert!(summary.contains(&format!("  {kind}\n")), "the seeds had no {kind}:\n{summary}");
+    }
 }
 
 #[test]
-fn members_repeat_their_history() {
-    repeats("--seed 1");
+fn members_keep_their_promises() {
+    holds(
+        "--seeds 8 --repeat-every 5 --jobs 1",
+        &["timestamps", "IDs", "reads and writes", "snapshots", "log purges", "repeated runs"],
+    );
 }
 
 #[test]
-fn stores_repeat_their_history() {
-    repeats("--seed 1 --stores");
+fn stores_keep_their_promises() {
+    holds(
+        "--seeds 1 --repeat-every 1 --jobs 1 --stores",
+        &["store writes", "Region scans", "splits applied", "repeated runs"],
+    );
 }
 
 #[test]

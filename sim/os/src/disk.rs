@@ -22,9 +22,10 @@ pub struct DiskFaults {
     pub slowness: Duration,
     /// The next sync fails.
     pub fails_sync: bool,
-    /// A sync has failed.
     pub has_failed_sync: bool,
+    pub has_lacked_space: bool,
     pub trap: Option<Trap>,
+    pub has_trapped: bool,
 }
 
 /// A crash just before a change or sync.
@@ -82,6 +83,10 @@ impl Storage {
         if self.find(path).is_ok() {
             return Err(libc::EEXIST);
         }
+        if self.room < CAPACITY_BYTES && self.free_bytes() == 0 {
+            self.faults.has_lacked_space = true;
+            return Err(libc::ENOSPC);
+        }
         let ((parent, name), inode) = (self.parent(path)?, self.nodes.len() as Inode);
         let (node, event) = match is_directory {
             true => (Node::Directory(BTreeMap::new()), DiskEvent::NewFolder(inode)),
@@ -124,10 +129,23 @@ impl Storage {
         let free = if self.room == CAPACITY_BYTES { u64::MAX } else { self.free_bytes() };
         let Node::File { allocated, .. } = &mut self.nodes[inode as usize] else { return Err(libc::EISDIR) };
         if end.saturating_sub(*allocated) > free {
+            self.faults.has_lacked_space = true;
             return Err(libc::ENOSPC);
         }
         *allocated = end.max(*allocated);
         Ok(())
+    }
+
+    /// Writes as many bytes as fit, and returns their number.
+    pub fn write(&mut self, inode: Inode, offset: u64, data: &[u8]) -> Result<usize, Errno> {
+        let fitting = match self.node(inode) {
+            Node::File { allocated, .. } if self.room < CAPACITY_BYTES => {
+                (allocated + self.free_bytes()).saturating_sub(offset)
+            }
+            Node::File { .. } | Node::Directory(_) => u64::MAX,
+        };
+        let count = data.len().min(fitting.max(1) as usize);
+        self.change(inode, FileChange::Write(offset, data[..count].to_vec())).map(|()| count)
     }
 
     pub fn change(&mut self, inode: Inode, change: FileChange) -> Result<(), Errno> {

@@ -52,6 +52,7 @@ pub fn change<T>(path: &Path, work: impl FnOnce(&mut Storage) -> T) -> T {
         None
     });
     if let Some(trap) = crash {
+        storage(|storage| storage.faults.has_trapped = true);
         end_own_process(End::Crashed(trap.crash));
     }
     storage(work)
@@ -101,11 +102,11 @@ pub fn read(fd: Fd, buffer: &mut [u8], offset: Option<u64>) -> Result<usize, Err
 pub fn write(fd: Fd, data: &[u8], offset: Option<u64>) -> Result<usize, Errno> {
     let OpenFile { inode, path, position, appends } = file(fd)?;
     let at = offset.or(length(inode).filter(|_| appends)).unwrap_or(position);
-    change(&path, |storage| storage.change(inode, FileChange::Write(at, data.to_vec())))?;
+    let count = change(&path, |storage| storage.write(inode, at, data))?;
     if offset.is_none() {
-        seek(fd, at + data.len() as u64)?;
+        seek(fd, at + count as u64)?;
     }
-    Ok(data.len())
+    Ok(count)
 }
 
 pub fn seek(fd: Fd, position: u64) -> Result<(), Errno> {

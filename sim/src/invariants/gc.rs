@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::pdpb::pd_client::PdClient;
-use proto::pdpb::{BootstrapRequest, UpdateGcSafePointRequest, UpdateServiceGcSafePointRequest};
+use proto::pdpb::{
+    AdvanceTxnSafePointRequest, BootstrapRequest, SetGcBarrierRequest, UpdateGcSafePointRequest,
+    UpdateServiceGcSafePointRequest,
+};
 
-use crate::chance::{millis, scale};
+use crate::chance::{millis, percent, scale};
 use crate::faults::CLOCK_ERROR_MS_MAX;
 use crate::report::{self, check};
 use crate::world::World;
@@ -25,19 +28,14 @@ pub async fn check(world: &'static World) {
         Duration::from_secs(scale(shortest_s.into(), 20.0 * f64::from(shortest_s), rand::random()) as u64);
     // The highest barrier that was requested, the end of the last one that was granted, and the highest safe point.
     let (barrier, held_until, reached) = (Cell::new(0), Cell::new(Duration::ZERO), Cell::new(0));
-    let pd = || PdClient::new(world.likely_leader().channel.clone());
+    let api = if percent(50) { Api::Barriers } else { Api::ServiceSafePoints };
 
     let service = async {
         let pace = millis(300, 3_000);
         while world.think(pace).await {
             barrier.set(barrier.get().max(reached.get()) + rand::random_range(1..1_000));
-            let (header, sent, safe_point) = (world.header().await, sim_os::now(), barrier.get());
-            let (service_id, ttl_s) = ("backup".into(), ttl.as_secs().cast_signed());
-            let request = UpdateServiceGcSafePointRequest { header, service_id, ttl: ttl_s, safe_point };
-            if let Ok(response) = world.call(pd().update_service_gc_safe_point(request)).await
-                && response.header.is_some_and(|header| header.error.is_none())
-                && response.min_safe_point <= safe_point
-            {
+            let sent = sim_os::now();
+            if api.hold(world, barrier.get(), ttl).await == Some(true) {
                 held_until.set(sent + ttl - TTL_TOLERANCE);
             }
         }
@@ -46,23 +44,61 @@ pub async fn check(world: &'static World) {
         let pace = millis(100, 1_000);
         while world.think(pace).await {
             let before = reached.get();
-            let request =
-                UpdateGcSafePointRequest { header: world.header().await, safe_point: before + 2_000 };
-            if let Ok(response) = world.call(pd().update_gc_safe_point(request)).await
-                && response.header.is_some_and(|header| header.error.is_none())
-            {
-                let (new, barrier, until) = (response.new_safe_point, barrier.get(), held_until.get());
-                check!(new >= before, "the GC safe point fell from {before} to {new}");
-                check!(
-                    new <= barrier || sim_os::now() >= until,
-                    "{new} passes the barrier {barrier}, granted until {until:?}"
-                );
-                reached.set(new);
-                report::checked("GC safe points", 1);
-            }
+            let Some(new) = api.advance(world, before + 2_000).await else { continue };
+            let (barrier, until) = (barrier.get(), held_until.get());
+            check!(new >= before, "the GC safe point fell from {before} to {new}");
+            check!(
+                new <= barrier || sim_os::now() >= until,
+                "{new} passes the barrier {barrier}, granted until {until:?}"
+            );
+            reached.set(new);
+            report::checked("GC safe points", 1);
         }
     };
     tokio::join!(Box::pin(service), Box::pin(collector));
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Api {
+    ServiceSafePoints,
+    /// The calls of TiDB 9.
+    Barriers,
+}
+
+impl Api {
+    /// Asks for a barrier, and returns whether it was granted.
+    async fn hold(self, world: &World, at: u64, ttl: Duration) -> Option<bool> {
+        let (header, ttl) = (world.header().await, ttl.as_secs().cast_signed());
+        let mut pd = PdClient::new(world.likely_leader().channel.clone());
+        if self == Self::Barriers {
+            let request = SetGcBarrierRequest {
+                header,
+                barrier_id: "backup".into(),
+                barrier_ts: at,
+                ttl_seconds: ttl,
+                keyspace_scope: None,
+            };
+            return Some(world.call(pd.set_gc_barrier(request)).await.ok()?.header?.error.is_none());
+        }
+        let request =
+            UpdateServiceGcSafePointRequest { header, service_id: "backup".into(), ttl, safe_point: at };
+        let response = world.call(pd.update_service_gc_safe_point(request)).await.ok()?;
+        Some(response.header?.error.is_none() && response.min_safe_point <= at)
+    }
+
+    /// Asks for a higher safe point, and returns the one that was granted.
+    async fn advance(self, world: &World, target: u64) -> Option<u64> {
+        let header = world.header().await;
+        let mut pd = PdClient::new(world.likely_leader().channel.clone());
+        if self == Self::Barriers {
+            let request = AdvanceTxnSafePointRequest { header, target, keyspace_scope: None };
+            let response = world.call(pd.advance_txn_safe_point(request)).await.ok()?;
+            return response.header?.error.is_none().then_some(response.new_txn_safe_point);
+        }
+        let request = UpdateGcSafePointRequest { header, safe_point: target };
+        let response = world.call(pd.update_gc_safe_point(request)).await.ok()?;
+        response.header?.error.is_none().then_some(response.new_safe_point)
+    }
 }
 
 /// Safe points need a cluster, so this registers a store that does not exist.

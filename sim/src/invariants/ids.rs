@@ -1,6 +1,9 @@
-//! IDs never repeat.
+//! IDs never repeat. Each one is reserved before it is given, because otherwise the next leader could give it again.
+
+use std::cell::Cell;
 
 use models::IdChecker;
+use pd_kv::keys::Keys;
 use proto::pdpb::AllocIdRequest;
 use proto::pdpb::pd_client::PdClient;
 
@@ -9,7 +12,7 @@ use crate::report::{self, check};
 use crate::world::World;
 
 pub async fn check(world: &'static World) {
-    let (checker, pace) = (IdChecker::default(), millis(50, 500));
+    let (checker, reserved, pace) = (IdChecker::default(), Cell::new(0), millis(50, 500));
     let client = async || {
         while world.think(pace).await {
             // Large counts use up the IDs that the leader has reserved.
@@ -22,6 +25,17 @@ pub async fn check(world: &'static World) {
             if given.header.is_some_and(|header| header.error.is_none()) {
                 let ids = given.id + 1 - u64::from(given.count.max(1))..=given.id;
                 check!(checker.given(ids.clone()) == 0, "{} gave some of {ids:?} again", node.name);
+                if given.id > reserved.get()
+                    && let Some(end) = world.stored(node, Keys::alloc_id).await
+                {
+                    check!(
+                        given.id <= end,
+                        "{} gave {}, but has reserved IDs only up to {end}",
+                        node.name,
+                        given.id
+                    );
+                    reserved.set(end);
+                }
                 report::checked("IDs", 1);
             }
         }

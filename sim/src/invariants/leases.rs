@@ -29,6 +29,11 @@ pub fn new_id() -> i64 {
     rand::random_range(1 << 32..1 << 62)
 }
 
+/// The true time for which a lease lasts if the leader's clock is fast.
+pub fn shortest_life(ttl_s: i64) -> Duration {
+    Duration::from_secs(ttl_s.cast_unsigned()).mul_f64(1.0 - DRIFT_PPM_MAX as f64 / 1e6)
+}
+
 /// Grants a lease, or finds that an earlier attempt has done so.
 pub async fn grant(world: &World, id: i64, ttl: i64) {
     let granted = world.repeat(async |node| {
@@ -49,7 +54,7 @@ async fn hold_one(world: &World) -> Option<()> {
         .await
         .ok()?;
 
-    let shortest = Duration::from_secs(ttl.cast_unsigned()).mul_f64(1.0 - DRIFT_PPM_MAX as f64 / 1e6);
+    let shortest = shortest_life(ttl);
     let abandoned_at = sim_os::now() + millis(500, 15_000);
     let (key, range_end) = (format!("lease/{id}/").into(), format!("lease/{id}0").into());
     let read = RangeRequest { key, range_end, ..Default::default() };

@@ -1,6 +1,7 @@
 //! A lock has one holder, who loses it only by unlocking or with its lease.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use proto::etcdserverpb::{LeaseRevokeRequest, RangeRequest};
 use proto::v3lockpb::lock_client::LockClient;
@@ -8,7 +9,7 @@ use proto::v3lockpb::{LockRequest, UnlockRequest};
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
-use super::leases::{grant, new_id};
+use super::leases::{grant, new_id, shortest_life};
 use super::linearizable::client_of;
 use crate::chance::{millis, percent};
 use crate::node::Node;
@@ -17,25 +18,50 @@ use crate::world::World;
 
 /// Longer than a run.
 const TTL_S: i64 = 10_000;
+const SHORT_TTL_S: i64 = 2;
+
+/// The lease that holds the lock, and the earliest time at which it may expire.
+type Holder = Cell<Option<(i64, Duration)>>;
 
 pub async fn check(world: &'static World) {
     let (holder, pace) = (Cell::new(None), millis(100, 1_000));
     let client = async || {
         while world.think(pace).await {
-            hold_once(world, &holder).await;
+            if percent(10) {
+                abandon_once(world, &holder).await;
+            } else {
+                hold_once(world, &holder).await;
+            }
         }
     };
     tokio::join!(Box::pin(client()), Box::pin(client()), Box::pin(client()));
 }
 
+fn take_over(holder: &Holder, lease: i64, until: Duration) {
+    let other = holder.replace(Some((lease, until))).filter(|(_, until)| sim_os::now() < *until);
+    check!(other.is_none(), "lease {lease:x} got the lock while {:x} holds it", other.unwrap_or_default().0);
+}
+
+/// Takes the lock like a client that then dies, so that the next holder has to wait for the end of its lease.
+async fn abandon_once(world: &World, holder: &Holder) {
+    let (lease, until) = (new_id(), sim_os::now() + shortest_life(SHORT_TTL_S));
+    grant(world, lease, SHORT_TTL_S).await;
+    let mut locks = LockClient::new(world.any_member().channel.clone());
+    if world.call(locks.lock(LockRequest { name: "lock".into(), lease })).await.is_ok()
+        && sim_os::now() < until
+    {
+        take_over(holder, lease, until);
+        report::checked("abandoned locks", 1);
+    }
+}
+
 /// Each round has its own lease, so that a late request of an earlier one cannot unlock it.
-async fn hold_once(world: &World, holder: &Cell<Option<i64>>) {
+async fn hold_once(world: &World, holder: &Holder) {
     let (lease, locks) = (new_id(), |node: &Node| LockClient::new(node.channel.clone()));
     grant(world, lease, TTL_S).await;
     let request = LockRequest { name: "lock".into(), lease };
     let key = world.repeat(async |node| world.call(locks(node).lock(request.clone())).await.ok()).await.key;
-    let other = holder.replace(Some(lease));
-    check!(other.is_none(), "lease {lease:x} got the lock while {:x} holds it", other.unwrap_or_default());
+    take_over(holder, lease, Duration::MAX);
 
     for _ in 0..rand::random_range(0..6) {
         // A retry or a second thread of the holder, which gives up at some point of the call.

@@ -1,6 +1,8 @@
 //! Only a fault or the operator ends a process. Nothing panics, and every start succeeds unless the disk has no
 //! space at all.
 
+use std::mem::take;
+
 use sim_os::{End, Host};
 
 use crate::node::Node;
@@ -18,13 +20,17 @@ pub fn watch_for_panics() {
 
 /// Judges the end of a process. Returns whether it must not be started again.
 pub fn is_final(node: &Node, end: &End) -> bool {
-    let has_failed_sync = node.host.change_disk(|disk| std::mem::take(&mut disk.has_failed_sync));
+    let (has_failed_sync, has_lacked_space) =
+        node.host.change_disk(|disk| (take(&mut disk.has_failed_sync), take(&mut disk.has_lacked_space)));
     match end {
         End::Crashed(_) => false,
         End::Returned(Ok(())) if node.is_terminated() => false,
         End::Exited | End::Returned(Err(_)) if has_failed_sync => false,
-        End::Returned(Err(error)) if error.contains("No space left") && !node.has_started() => false,
-        End::Returned(_) if node.state.lock().is_leaving => true,
+        // Only a running process can wait for space, and only until it is asked to stop.
+        End::Returned(Err(_)) if has_lacked_space && !node.has_started() => false,
+        End::Exited if has_lacked_space && node.is_terminated() => false,
+        End::Returned(Ok(())) if node.state.lock().is_leaving => true,
+        End::Returned(Err(error)) if node.state.lock().is_leaving && error.contains("removed") => true,
         End::Returned(_) | End::Exited | End::Aborted => violation!("{} ended by itself: {end:?}", node.name),
     }
 }

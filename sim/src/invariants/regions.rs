@@ -2,16 +2,16 @@
 //! follower is at most 1 s behind or refuses to answer.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::metapb::Region;
 use proto::pdpb::ScanRegionsRequest;
 use proto::pdpb::pd_client::PdClient;
+use tokio::time::{sleep, timeout};
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
-use crate::node::Node;
+use crate::node::{Kind, Node};
 use crate::report::{self, check};
 use crate::world::World;
 
@@ -19,15 +19,12 @@ use crate::world::World;
 const LAG_MAX: Duration = Duration::from_millis(1_020);
 const PACE: Duration = Duration::from_millis(400);
 
-/// The version and `conf_ver` of each Region.
-type Epochs = BTreeMap<u64, (u64, u64)>;
-
 /// A scan that some member has answered.
 struct Scan {
     received: Duration,
     /// The leader's term. Routes bypass Raft, so the next leader may know less.
     term: Option<u64>,
-    epochs: Epochs,
+    regions: Vec<Region>,
 }
 
 pub async fn check(world: &'static World) {
@@ -39,10 +36,22 @@ pub async fn check(world: &'static World) {
         (has_ends && regions.windows(2).all(|pair| pair[0].end_key == pair[1].start_key)).then_some(())
     });
     covered.await;
+    for node in world.nodes(Kind::Member) {
+        let serves = async {
+            while scan(world, node).await.is_none() {
+                sleep(PACE).await
+            }
+        };
+        check!(
+            timeout(LAG_MAX, serves).await.is_ok(),
+            "{} rejects lookups long after the last fault",
+            node.name
+        );
+    }
 }
 
 async fn client(world: &World, node: &'static Node, scans: &RefCell<Vec<Scan>>) {
-    let (mut start, mut answered) = (0, Epochs::new());
+    let (mut start, mut answered) = (0, Vec::new());
     let led_term = || world.leader().map(|(_, term)| term);
     while world.think(PACE).await && !node.is_gone() {
         let (sent, term, started) = (sim_os::now(), led_term(), node.state.lock().starts);
@@ -51,12 +60,7 @@ async fn client(world: &World, node: &'static Node, scans: &RefCell<Vec<Scan>>) 
             let (end, next) = (&pair[0].end_key, &pair[1].start_key);
             check!(!end.is_empty() && end <= next, "{} returned overlapping Regions: {pair:?}", node.name);
         }
-        let epoch =
-            |region: &Region| region.region_epoch.map(|epoch| (region.id, (epoch.version, epoch.conf_ver)));
-        let epochs: Epochs = regions.iter().filter_map(epoch).collect();
-        let older_than = |known: &Epochs| {
-            epochs.iter().find(|(id, epoch)| known.get(id).is_some_and(|known| known > epoch))
-        };
+        let older_than = |known: &[Region]| outdated(&regions, known);
 
         // The file of Regions is not synced, so a new process may know less.
         if std::mem::replace(&mut start, node.state.lock().starts) != start || start != started {
@@ -67,14 +71,28 @@ async fn client(world: &World, node: &'static Node, scans: &RefCell<Vec<Scan>>) 
         let by_leader = world.leader().is_some_and(|(leader, _)| std::ptr::eq(leader, node));
         let earlier =
             scans.iter().rfind(|scan| term.is_some() && scan.term == term && scan.received + LAG_MAX < sent);
-        let behind = earlier.and_then(|scan| older_than(&scan.epochs));
+        let behind = earlier.and_then(|scan| older_than(&scan.regions));
         check!(behind.is_none(), "{} is more than {LAG_MAX:?} behind with {behind:?}", node.name);
         if start == started {
-            answered.extend(&epochs);
+            let new: Vec<_> = regions.iter().filter(|region| !answered.contains(*region)).cloned().collect();
+            answered.extend(new);
         }
-        scans.extend(by_leader.then(|| Scan { received: sim_os::now(), term, epochs }));
+        scans.extend(by_leader.then(|| Scan { received: sim_os::now(), term, regions }));
         report::checked("Region scans", 1);
     }
+}
+
+/// A Region that a known one has replaced, by a split, a merge or a change of its peers.
+fn outdated(regions: &[Region], known: &[Region]) -> Option<Region> {
+    let starts_before_end =
+        |one: &Region, other: &Region| other.end_key.is_empty() || one.start_key < other.end_key;
+    let replaces = |new: &Region, old: &Region| {
+        let [new_epoch, old_epoch] = [new, old].map(|region| region.region_epoch.unwrap_or_default());
+        let overlaps = starts_before_end(new, old) && starts_before_end(old, new);
+        (overlaps && new_epoch.version > old_epoch.version)
+            || (new.id == old.id && new_epoch.conf_ver > old_epoch.conf_ver)
+    };
+    regions.iter().find(|region| known.iter().any(|known| replaces(known, region))).cloned()
 }
 
 /// All Regions that a member knows, even if it is a follower.

@@ -40,7 +40,9 @@ pub async fn check(world: &'static World) {
                 excused = sim_os::now();
                 continue;
             };
-            let outage = sim_os::now() - since.max(served.get()).max(excused);
+            // After a change of the membership, members may form a majority that were none before.
+            excused = excused.max(since);
+            let outage = sim_os::now() - excused.max(served.get());
             check!(
                 outage <= OUTAGE_MAX,
                 "{names:?} have been healthy since {since:?}, but nobody served for {outage:?}"

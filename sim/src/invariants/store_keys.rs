@@ -13,24 +13,30 @@ use crate::report::{self, check};
 use crate::world::World;
 
 const WRITERS: usize = 4;
-const KEYS_PER_WRITER: usize = 25;
+pub const KEYS_PER_WRITER: usize = 25;
+/// The distance between two ranges in use. It has no divisor in common with the number of keys.
+const JUMP: usize = 7;
 
 /// The values that a key may have.
 #[derive(Debug, Default)]
 struct Written {
-    /// The last acknowledged one. Empty if there is none.
+    /// The last one that was acknowledged or read. Empty if there is none.
     acknowledged: String,
     /// A write without a response may take effect at any later time.
     unanswered: Vec<String>,
 }
 
-pub fn any_key() -> String {
-    key(rand::random_range(0..WRITERS))
+/// A key of any writer, from the range that is in use now.
+pub fn any_key(world: &World) -> String {
+    key(world, rand::random_range(0..WRITERS))
 }
 
-/// Each writer has its own keys, which lie between those of the others.
-fn key(writer: usize) -> String {
-    format!("k{:03}", rand::random_range(0..KEYS_PER_WRITER) * WRITERS + writer)
+/// Each writer has its own keys, which lie between those of the others. The range in use jumps, so that busy Regions
+/// become idle.
+fn key(world: &World, writer: usize) -> String {
+    let jumps = sim_os::now().div_duration_f64(world.plan.hot_range_stay) as usize;
+    let place = (jumps * JUMP + rand::random_range(0..world.plan.hot_keys)) % KEYS_PER_WRITER;
+    format!("k{:03}", place * WRITERS + writer)
 }
 
 pub async fn check(world: &'static World) {
@@ -39,7 +45,7 @@ pub async fn check(world: &'static World) {
     let writer = async |writer: usize| {
         let mut keys = BTreeMap::<_, Written>::new();
         while world.think(pace).await {
-            let key = key(writer);
+            let key = key(world, writer);
             let written = keys.entry(key.clone()).or_default();
             if percent(30) {
                 read(world, &pd, &key, written).await;
@@ -47,7 +53,7 @@ pub async fn check(world: &'static World) {
                 write(world, &pd, &key, written).await;
             }
         }
-        for (key, written) in &keys {
+        for (key, written) in &mut keys {
             world.repeat(async |_| read(world, &pd, key, written).await).await;
         }
     };
@@ -73,17 +79,17 @@ async fn write(world: &World, pd: &Client, key: &str, written: &mut Written) -> 
     Some(())
 }
 
-async fn read(world: &World, pd: &Client, key: &str, written: &Written) -> Option<()> {
+async fn read(world: &World, pd: &Client, key: &str, written: &mut Written) -> Option<()> {
     let (mut store, context) = world.attempt(locate(world, pd, key)).await??;
     let request = RawGetRequest { context, key: key.to_owned().into(), ..Default::default() };
     let response = world.call(store.raw_get(request)).await.ok();
     let response =
         response.filter(|response| response.region_error.is_none() && response.error.is_empty())?;
     let value = String::from_utf8_lossy(&response.value).trim().to_owned();
-    check!(
-        value == written.acknowledged || written.unanswered.contains(&value),
-        "{key} is {value:?} after {written:?}"
-    );
+    if let Some(late) = written.unanswered.iter().position(|unanswered| *unanswered == value) {
+        written.acknowledged = written.unanswered.swap_remove(late);
+    }
+    check!(value == written.acknowledged, "{key} is {value:?} after {written:?}");
     report::checked("store reads", 1);
     Some(())
 }

@@ -1,10 +1,11 @@
-//! Timestamps strictly increase over any failover, and none is given twice. Each member has a client that keeps asking it,
-//! as one would that has not heard of a new leader.
+//! Timestamps strictly increase over any failover, and none is given twice. They stay below the stored bound, from which
+//! the next leader starts. Each member has a client that keeps asking it, as one would that has not heard of a new leader.
 
 use std::time::Duration;
 
 use models::TimestampChecker;
 use pd_client::{Timestamp, TimestampRange};
+use pd_kv::keys::Keys;
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{TsoRequest, TsoResponse};
 use tokio::sync::mpsc;
@@ -27,7 +28,7 @@ pub async fn check(world: &'static World) {
 }
 
 async fn client(world: &World, node: &Node, checker: &TimestampChecker, pace: Duration) {
-    let mut stream = None;
+    let (mut stream, mut bound_ns) = (None, 0);
     while world.think(if stream.is_some() { pace } else { REJECTED_PAUSE }).await && !node.is_gone() {
         // Large counts exhaust a millisecond, which moves timestamps ahead of the clock and towards their bound.
         let count =
@@ -36,6 +37,13 @@ async fn client(world: &World, node: &Node, checker: &TimestampChecker, pace: Du
         match world.attempt(ask(world, node, &mut stream, count)).await.flatten() {
             Some(range) => {
                 check!(checker.answer(&question, range) == 0, "{} gave {range:?} to {question:?}", node.name);
+                let given_ns = range.last.physical_ms.cast_unsigned() * 1_000_000;
+                if given_ns >= bound_ns
+                    && let Some(stored) = world.stored(node, Keys::timestamp).await
+                {
+                    check!(given_ns < stored, "{} gave {range:?} beyond the bound {stored} ns", node.name);
+                    bound_ns = stored;
+                }
                 report::checked("timestamps", 1);
             }
             None => checker.no_answer(&question),

@@ -1,12 +1,14 @@
 //! Remembers which Region used to have the keys that no Region covers now. After a split, one of the two Regions reports
 //! first, and the other may take up to a minute to report to a new PD leader. Until then, lookups return the former
-//! Region, because its store knows the current Regions and sends them to the client.
+//! Region, because its store knows the current Regions and sends them to the client. It also keeps a late report of an
+//! even older Region out of the hole.
 
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
 use super::page::Page;
+use crate::model::RegionMeta;
 
 /// Regions that are kept. Each one keeps a page of the index in memory, about 20 KB.
 const KEPT_MAX: usize = 256;
@@ -26,6 +28,13 @@ impl Held {
     fn holds(&self, key: &[u8]) -> bool {
         self.page.find(key) == Some(self.at) && !self.page.ends_before(key)
     }
+
+    fn is_newer_than(&self, other: &RegionMeta) -> bool {
+        let ends_after_start = |end: &[u8]| end.is_empty() || other.start_key < end;
+        self.page.entries()[self.at].epoch.version > other.epoch.version
+            && (other.end_key.is_empty() || self.page.compare_start(self.at, &other.end_key).is_lt())
+            && ends_after_start(&self.page.end_key_of(self.at))
+    }
 }
 
 impl Former {
@@ -37,11 +46,15 @@ impl Former {
         self.0.store(Arc::new(all));
     }
 
-    /// Drops all, because every key has a Region again.
     pub fn clear(&self) {
         if !self.0.load().is_empty() {
             self.0.store(Arc::default());
         }
+    }
+
+    /// The Regions that had some keys of this one in a later version.
+    pub(super) fn newer_than(&self, other: &RegionMeta) -> Vec<Held> {
+        self.0.load().iter().filter(|held| held.is_newer_than(other)).cloned().collect()
     }
 
     /// The last Region that contained the key.
@@ -55,7 +68,7 @@ impl Former {
 mod tests {
     use super::KEPT_MAX;
     use crate::index::{Index, fingerprint, report};
-    use crate::model::{RegionReport, Time};
+    use crate::model::{RegionReport, StoreId, Time};
 
     #[test]
     fn a_split_of_which_one_half_is_known_leaves_no_key_without_a_region() {
@@ -82,6 +95,21 @@ mod tests {
             assert_eq!(ids(), halves.map(|half| Some(half.meta.id.0)));
             assert!(reader.shared.former.find(b"a").is_none(), "forgotten");
         }
+    }
+
+    #[test]
+    fn a_hole_accepts_no_older_region_than_it_had_unless_a_recovery_may_have_made_one() {
+        let mut index = Index::new();
+        let put = |index: &mut Index, report: RegionReport| {
+            index.put(&report, fingerprint(&report), Time(1)).is_ok()
+        };
+        assert!(put(&mut index, report(1, "c", "x", (5, 9), &[1, 2, 3])));
+        assert!(put(&mut index, report(2, "c", "f", (5, 10), &[1, 2, 3])));
+        assert!(!put(&mut index, report(1, "m", "x", (5, 7), &[1, 2, 3])));
+        assert!(put(&mut index, report(3, "", "c", (5, 7), &[1, 2, 3])));
+        assert!(put(&mut index, report(4, "x", "", (5, 7), &[1, 2, 3])));
+        index.note_removed_stores([StoreId(9)]);
+        assert!(put(&mut index, report(1, "m", "x", (5, 7), &[1, 2, 3])));
     }
 
     #[test]

@@ -191,6 +191,8 @@ impl Index {
         all.extend(stores);
         if all.len() > known.len() {
             self.shared.removed_stores.store(Arc::new(all));
+            // The unknown Region in a hole may have been on these stores, and a recovery may bring back an older one.
+            self.shared.former.clear();
         }
     }
 
@@ -408,7 +410,7 @@ impl Index {
             self.ids.insert(report.meta.id, slot, |slot| columns.line(slot).id());
         }
         self.list(slot);
-        if self.holes == 0 {
+        if self.holes == 0 || splice::is_recreated(&report.meta) {
             self.shared.former.clear();
         }
         self.shared.len.store(self.ids.len(), Relaxed);

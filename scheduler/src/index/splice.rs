@@ -52,16 +52,19 @@ pub(super) struct Window {
     behind: usize,
 }
 
+/// Unsafe recovery creates Regions with epoch 1/1. So does a bootstrap, but its Region covers the whole key space.
+pub(super) fn is_recreated(meta: &RegionMeta) -> bool {
+    let is_whole_space = meta.start_key.is_empty() && meta.end_key.is_empty();
+    meta.epoch.version == 1 && meta.epoch.conf_ver == 1 && !is_whole_space
+}
+
 impl Index {
     /// Decides whether a report is stale. If not, returns where the Region belongs. The error is `StaleEpoch` or
     /// `StaleTerm`.
     pub(super) fn judge(&self, report: &RegionReport) -> Result<RangePlace, Refusal> {
         let meta = &report.meta;
         let place = self.place_of(report);
-        let is_whole_space = meta.start_key.is_empty() && meta.end_key.is_empty();
-        // Unsafe recovery creates Regions with epoch 1/1. So does a bootstrap, but its Region covers the whole key
-        // space.
-        if meta.epoch.version == 1 && meta.epoch.conf_ver == 1 && !is_whole_space {
+        if is_recreated(meta) {
             return Ok(place);
         }
         let stale = |known_region, known| Refusal::StaleEpoch {
@@ -92,10 +95,16 @@ impl Index {
                 && meta.epoch.version < other.epoch.version
                 && !self.has_lost_majority(other.slot)
         });
-        match newer {
-            Some(other) => Err(stale(other.id, other.epoch)),
-            None => Ok(place),
+        if let Some(other) = newer {
+            return Err(stale(other.id, other.epoch));
         }
+        if matches!(place, RangePlace::Other { .. }) {
+            let mut former = self.shared.former.newer_than(meta).into_iter();
+            if let Some(Held { page, at }) = former.find(|held| !self.is_lost(&held.page, held.at)) {
+                return Err(stale(page.entries()[at].id, page.entries()[at].epoch));
+            }
+        }
+        Ok(place)
     }
 
     /// Where the Region belongs, even if the report is stale.
@@ -116,12 +125,14 @@ impl Index {
     /// Whether most voters of a known Region are on stores that were removed for good. Then only unsafe recovery can
     /// have changed the Region, and its newest replica that was left may be older than what PD knows.
     fn has_lost_majority(&self, slot: Slot) -> bool {
-        let removed = self.shared.removed_stores.load();
-        if removed.is_empty() {
-            return false;
-        }
         let (page, at) = self.page_of(slot);
-        !page.meta(at, &self.store_ids).has_majority(|peer| !removed.contains(&peer.store))
+        self.is_lost(page, at)
+    }
+
+    fn is_lost(&self, page: &Page, at: usize) -> bool {
+        let removed = self.shared.removed_stores.load();
+        !removed.is_empty()
+            && !page.meta(at, &self.store_ids).has_majority(|peer| !removed.contains(&peer.store))
     }
 
     /// The known Regions that this report cuts: those that reach beyond its new range. The rest of their range will

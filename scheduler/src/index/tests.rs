@@ -176,6 +176,8 @@ fn as_report(blow: &Blow) -> RegionReport {
 #[derive(Default)]
 struct Model {
     regions: BTreeMap<u64, RegionReport>,
+    /// All Regions since the last recreated one, including those that were replaced.
+    seen: Vec<RegionMeta>,
 }
 
 impl Model {
@@ -188,10 +190,12 @@ impl Model {
         let recreated = meta.epoch == RegionEpoch { conf_ver: 1, version: 1 }
             && !(meta.start_key.is_empty() && meta.end_key.is_empty());
         if !recreated {
-            for other in self.regions.values().filter(|o| Self::overlaps(&o.meta, meta)) {
-                if meta.epoch.version < other.meta.epoch.version {
-                    return false;
-                }
+            if self
+                .seen
+                .iter()
+                .any(|other| Self::overlaps(other, meta) && meta.epoch.version < other.epoch.version)
+            {
+                return false;
             }
             if let Some(old) = self.regions.get(&meta.id.0)
                 && (meta.epoch.is_older_than(old.meta.epoch) || (report.term > 0 && report.term < old.term))
@@ -214,6 +218,10 @@ impl Model {
         }
         self.regions.retain(|_, o| !Self::overlaps(&o.meta, &report.meta));
         self.regions.insert(meta.id.0, report);
+        self.seen.push(meta.clone());
+        if recreated {
+            self.seen = self.regions.values().map(|region| region.meta.clone()).collect();
+        }
         true
     }
 

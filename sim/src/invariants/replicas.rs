@@ -8,6 +8,7 @@ use std::time::Duration;
 use proto::metapb::{PeerRole, Region, Store};
 
 use super::regions::scan;
+use crate::node::Kind;
 use crate::operator::stores;
 use crate::report::{self, check};
 use crate::world::World;
@@ -29,7 +30,14 @@ pub async fn check(world: &'static World) {
             }
         }
     }
-    let is_complete = |region: &Region| voters(region) == REPLICAS;
+    // The operator may have drained a whole zone before a Region got its replica there.
+    let staying = world.nodes(Kind::Store).into_iter().filter(|store| !store.state.lock().is_leaving);
+    let possible = if world.plan.has_zones {
+        staying.map(|store| store.zone).collect::<BTreeSet<_>>().len()
+    } else {
+        REPLICAS
+    };
+    let is_complete = |region: &Region| (possible..=REPLICAS).contains(&voters(region));
     world
         .repeat(async |node| scan(world, node).await.filter(|regions| regions.iter().all(is_complete)))
         .await;

@@ -102,6 +102,7 @@ impl Watcher {
                 check!(first >= next, "{} returned revision {first} to a watch that is at {next}", node.name);
                 self.request.start_revision = last.kv.as_ref()?.mod_revision + 1;
                 returned.borrow_mut().append(&mut response.events);
+                behind_since = None;
             } else if !response.created {
                 check!(
                     revision >= next - 1,

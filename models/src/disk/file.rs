@@ -66,16 +66,17 @@ impl File {
 
     /// Returns the content of the file after a power cut.
     pub fn after_cut(&self, fate: &mut Fate) -> FileContent {
-        let mut content = self.synced.clone();
         match fate {
-            Fate::Lost => {}
-            Fate::Kept => self.unsynced.iter().for_each(|change| apply(&mut content, change)),
             Fate::Random(random) if !self.unsynced.is_empty() => {
-                content = self.survivors(random.random_range(0..=self.unsynced.len()), random)
+                self.survivors(random.random_range(0..=self.unsynced.len()), random)
             }
-            Fate::Random(_) => {}
+            Fate::Lost | Fate::Random(_) => self.synced.clone(),
+            Fate::Kept => {
+                let mut content = self.synced.clone();
+                self.unsynced.iter().for_each(|change| apply(&mut content, change));
+                content
+            }
         }
-        content
     }
 
     /// Applies a random selection of the unsynced changes, of which the first `journaled` have reached the journal.

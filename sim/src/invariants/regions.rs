@@ -39,7 +39,7 @@ pub async fn check(world: &'static World) {
     for node in world.nodes(Kind::Member) {
         let serves = async {
             while scan(world, node).await.is_none() {
-                sleep(PACE).await
+                sleep(PACE).await;
             }
         };
         check!(

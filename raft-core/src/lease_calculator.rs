@@ -135,6 +135,12 @@ impl LeaseCalculator {
         (now < until).then_some((self.term, until))
     }
 
+    /// Whether the echoes are too old for a lease, in a group whose other voters could form a quorum by themselves.
+    pub fn is_out_of_reach(&self, me: u64, conf: &ConfState, now: BootTime) -> bool {
+        is_quorum(conf, |id| id != me)
+            && self.quorum_echo(me, conf, now).is_none_or(|s| s + self.length <= now)
+    }
+
     /// The largest time `s` for which this member and all members with an echo of at least `s` form a quorum.
     fn quorum_echo(&self, me: u64, conf: &ConfState, now: BootTime) -> Option<BootTime> {
         let mut candidates: Vec<BootTime> = self.echoes.iter().map(|(_, s)| *s).collect();

@@ -9,20 +9,34 @@ use proto::eraftpb::ConfState;
 use crate::lease_calculator::LeaseCalculator;
 use crate::{BootTime, Lease};
 
+/// A leader steps down once its echoes have been too old for this many election timeouts in a row (rule 2). One that
+/// has a lease now and then stays, because it still serves, and an election on slow disks or links may take long.
+const LATE_ELECTION_TIMEOUTS_MAX: usize = 5;
+
 /// The lease that this member holds while it leads.
 pub(super) struct LeaderLease {
     calculator: LeaseCalculator,
     published: Arc<Lease>,
+    /// Ticks in a row at which the echoes were too old for a lease.
+    late_ticks: usize,
+    late_ticks_max: usize,
 }
 
 impl LeaderLease {
     pub fn new(election_tick: usize, tick: Duration, published: Arc<Lease>) -> Self {
-        Self { calculator: LeaseCalculator::new(election_tick, tick), published }
+        let late_ticks_max = LATE_ELECTION_TIMEOUTS_MAX * election_tick;
+        Self {
+            calculator: LeaseCalculator::new(election_tick, tick),
+            published,
+            late_ticks: 0,
+            late_ticks_max,
+        }
     }
 
     /// This member became leader and appended its first entry.
     pub fn begin_term(&mut self, term: u64, first_index: u64, now: BootTime) {
         self.calculator.begin_term(term, first_index, now);
+        self.late_ticks = 0;
     }
 
     /// This member is no longer the leader.
@@ -61,6 +75,13 @@ impl LeaderLease {
     /// Whether an idle leader should append an empty entry now, to show that it can still write.
     pub fn is_probe_due(&self, now: BootTime) -> bool {
         self.calculator.is_probe_due(now)
+    }
+
+    /// Counts a tick of the leader. Returns whether it must step down, because its round trips outlast its lease.
+    pub fn tick(&mut self, me: u64, conf: &ConfState, now: BootTime) -> bool {
+        let is_late = self.calculator.is_out_of_reach(me, conf, now);
+        self.late_ticks = if is_late { self.late_ticks + 1 } else { 0 };
+        self.late_ticks >= self.late_ticks_max
     }
 
     /// Publishes the lease as of now. `leads` says whether this member is the leader.

@@ -76,6 +76,23 @@ impl Group {
         self.raw.raft.become_follower(term, raft::INVALID_ID);
     }
 
+    /// Called on each tick of a leader. raft-rs keeps a leader as long as responses arrive, however old they are, but
+    /// one without a lease serves nothing. A transfer would need the same slow links, so the others elect a leader.
+    pub(super) fn step_down_if_out_of_reach(&mut self, env: &Env) {
+        if self
+            .lease
+            .as_mut()
+            .is_some_and(|lease| lease.tick(self.config.id, self.membership.conf(), env.now))
+        {
+            tracing::warn!(
+                group = self.id,
+                "the other members respond too late for a lease, so this leader steps down. Check the network and \
+                 their disks"
+            );
+            self.step_down();
+        }
+    }
+
     /// Begins a transfer of leadership, or refuses it with a reason.
     pub fn transfer(&mut self, to: u64, done: Done, env: &Env) {
         if self.leads() && to == self.config.id {

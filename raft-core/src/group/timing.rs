@@ -53,6 +53,7 @@ impl Group {
                     self.resign_if_unfit(env);
                     due = true;
                 }
+                self.step_down_if_out_of_reach(env);
             }
             StateRole::Follower => {
                 if self.membership.is_sole_voter() {

@@ -1,6 +1,8 @@
-//! Rule 1: what a follower does not do while its leader may trust the lease that it has granted.
+//! Rule 1: what a follower does not do while its leader may trust the lease that it has granted. Rule 2: what a leader
+//! does that gets no lease.
 
 use proto::eraftpb::{ConfState, Message, MessageType};
+use proto::raftcore::Envelope;
 
 use super::Rig;
 use super::membership::removal;
@@ -64,4 +66,35 @@ fn rule_1_the_only_voter_left_waits_after_a_restart_too_unless_it_voted_for_itse
     assert_eq!(rig.group.role(), Role::Leader);
     rig.restart(&Mark { index: 4, term: 5, conf_state }, GroupConfig::pd(1));
     assert_eq!(rig.group.role(), Role::Leader, "it led before the restart, so it has granted nothing");
+}
+
+/// Member 1 leads a group with a lease. At each tick, member 2 responds to a message that is `age_ms(tick)` old. Returns
+/// the tick at which the leader steps down.
+fn leads_until(voters: &[u64], age_ms: impl Fn(u64) -> u64) -> Option<u64> {
+    let mut rig = Rig::new(voters, GroupConfig::pd(1));
+    while rig.group.role() == Role::Follower {
+        rig.tick();
+    }
+    rig.respond(MessageType::MsgRequestPreVoteResponse, 0);
+    rig.respond(MessageType::MsgRequestVoteResponse, 0);
+    (1..1_000).find(|tick| {
+        let msg_type = MessageType::MsgHeartbeatResponse as i32;
+        let message = Message { msg_type, from: 2, term: 2, ..Message::default() };
+        let echo_ns = rig.env.now.0 - age_ms(*tick) * 1_000_000;
+        rig.receive_envelope(message, Envelope { echo_ns, ..Envelope::default() }, None);
+        rig.tick();
+        rig.group.role() != Role::Leader
+    })
+}
+
+#[test]
+fn rule_2_a_leader_steps_down_if_its_round_trips_outlast_its_lease() {
+    assert_eq!(leads_until(&[1, 2, 3], |_| 250), None);
+    assert_eq!(leads_until(&[1, 2, 3], |_| 400), Some(150));
+    assert_eq!(
+        leads_until(&[1, 2, 3], |tick| if tick % 100 == 0 { 0 } else { 400 }),
+        None,
+        "it still serves"
+    );
+    assert_eq!(leads_until(&[1, 2], |_| 400), None, "member 2 alone is no majority");
 }

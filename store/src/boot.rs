@@ -28,6 +28,9 @@ const FIRST_REGION_WAIT: Duration = Duration::from_secs(90);
 /// Pause before PD is asked again.
 const FIRST_REGION_PAUSE: Duration = Duration::from_millis(200);
 
+/// Pause before a step is repeated that PD did not respond to.
+const PD_PAUSE: Duration = Duration::from_millis(300);
+
 #[derive(Debug, thiserror::Error)]
 pub enum BootError {
     #[error(transparent)]
@@ -42,6 +45,24 @@ pub enum BootError {
     NoFirstRegion(RegionId),
     #[error("store data: {0}")]
     Engine(#[from] io::Error),
+}
+
+/// Repeats a step of the startup for as long as PD does not respond. An exit would not help, because the next start
+/// needs PD too.
+pub async fn until_pd_responds<T, E, F>(step: impl Fn() -> F) -> Result<T, BootError>
+where
+    F: Future<Output = Result<T, E>>,
+    E: Into<BootError>,
+{
+    loop {
+        match step().await.map_err(Into::into) {
+            Err(BootError::Pd(error @ pd_client::Error::Deadline { .. })) => {
+                warn!(%error, "PD cannot be reached yet; retrying");
+            }
+            result => return result,
+        }
+        sleep(PD_PAUSE).await;
+    }
 }
 
 /// Returns the ident of the directory. For a new directory, PD allocates the store ID.
@@ -174,7 +195,9 @@ mod tests {
 
     use super::*;
     use crate::engine::MapEngine;
-    use crate::fake_pd::FakePd;
+    use crate::fake_pd::{FakePd, store_config};
+    use crate::store::Prepared;
+    use crate::{Store, Tuning};
 
     fn engine() -> (TempDir, Arc<dyn Engine>) {
         let folder = tempfile::tempdir().unwrap();
@@ -194,6 +217,17 @@ mod tests {
 
     fn regions(engine: &Arc<dyn Engine>) -> Vec<RegionId> {
         RegionStates::new(engine.clone()).all().unwrap().iter().map(region_id).collect()
+    }
+
+    #[tokio::test]
+    async fn a_store_starts_although_pd_is_away_during_each_step() {
+        let (pd, directory) = (FakePd::start().await, tempfile::tempdir().unwrap());
+        let client = pd.client().await.with_deadline(Duration::from_millis(200));
+        pd.be_away_at_each_first_call(Duration::from_millis(400));
+        let prepared = Prepared::new(store_config(directory.path())).await.unwrap();
+        let store = Store::start(prepared, Tuning::default(), client, tls::Tls::default()).await.unwrap();
+        assert_eq!(store.core().regions.len(), 1);
+        store.stop().await;
     }
 
     #[tokio::test]

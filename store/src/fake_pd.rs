@@ -1,7 +1,10 @@
 //! A fake placement driver and transport for tests of cases that are rare with real ones, such as a request that is accepted
 //! but whose response is lost. The fake PD knows only one member, IDs, one store and the first Region.
 
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use pd_client::Client;
@@ -39,6 +42,15 @@ struct Known {
     store: Option<metapb::Store>,
     asked: Vec<RegionId>,
     refuses: bool,
+    away: Duration,
+    first_calls: BTreeMap<&'static str, Instant>,
+}
+
+impl Known {
+    fn is_there_for(&mut self, call: &'static str) -> Result<(), Status> {
+        let first = self.first_calls.entry(call).or_insert_with(Instant::now);
+        if first.elapsed() < self.away { Err(Status::unavailable("no leader")) } else { Ok(()) }
+    }
 }
 
 struct Service {
@@ -76,10 +88,8 @@ impl FakePd {
     }
 
     /// Starts a node with one store, which connects to this PD.
-    pub async fn start_node(&self, directory: &std::path::Path, tuning: Tuning) -> Node {
-        let (addr, data_dir) = ("127.0.0.1:0".to_owned(), directory.join("store"));
-        let stores =
-            vec![StoreConfig { advertise_addr: addr.clone(), addr, data_dir, ..StoreConfig::default() }];
+    pub async fn start_node(&self, directory: &Path, tuning: Tuning) -> Node {
+        let stores = vec![store_config(directory)];
         let pd_endpoints = vec![self.address().into()];
         Node::start(NodeConfig { pd_endpoints, stores, tuning, tls: tls::Tls::default() }).await.unwrap()
     }
@@ -105,6 +115,11 @@ impl FakePd {
         std::mem::take(&mut self.known.lock().asked)
     }
 
+    /// Each call of a store's startup fails for this long after it is first made.
+    pub fn be_away_at_each_first_call(&self, away: Duration) {
+        self.known.lock().away = away;
+    }
+
     /// Sets whether requests for a Region by ID fail.
     pub fn refuse(&self, refuses: bool) {
         self.known.lock().refuses = refuses;
@@ -115,6 +130,11 @@ impl Drop for FakePd {
     fn drop(&mut self) {
         self.server.abort();
     }
+}
+
+pub fn store_config(directory: &Path) -> StoreConfig {
+    let (addr, data_dir) = ("127.0.0.1:0".to_owned(), directory.join("store"));
+    StoreConfig { advertise_addr: addr.clone(), addr, data_dir, ..StoreConfig::default() }
 }
 
 fn header(error: Option<ErrorType>) -> Option<ResponseHeader> {
@@ -148,6 +168,7 @@ impl Pd for Service {
     ) -> Result<Response<pdpb::AllocIdResponse>, Status> {
         let count = request.into_inner().count;
         let mut known = self.known.lock();
+        known.is_there_for("AllocID")?;
         known.ids += u64::from(count.max(1));
         Ok(Response::new(pdpb::AllocIdResponse { header: header(None), id: known.ids, count }))
     }
@@ -156,6 +177,7 @@ impl Pd for Service {
         &self,
         _: Request<pdpb::IsBootstrappedRequest>,
     ) -> Result<Response<pdpb::IsBootstrappedResponse>, Status> {
+        self.known.lock().is_there_for("IsBootstrapped")?;
         let bootstrapped = self.known.lock().first.is_some();
         Ok(Response::new(pdpb::IsBootstrappedResponse { header: header(None), bootstrapped }))
     }
@@ -216,6 +238,7 @@ impl Pd for Service {
         &self,
         request: Request<pdpb::PutStoreRequest>,
     ) -> Result<Response<pdpb::PutStoreResponse>, Status> {
+        self.known.lock().is_there_for("PutStore")?;
         self.known.lock().store = request.into_inner().store;
         Ok(Response::new(pdpb::PutStoreResponse { header: header(None), ..Default::default() }))
     }
@@ -224,6 +247,7 @@ impl Pd for Service {
         &self,
         _: Request<pdpb::GetAllStoresRequest>,
     ) -> Result<Response<pdpb::GetAllStoresResponse>, Status> {
+        self.known.lock().is_there_for("GetAllStores")?;
         let stores = self.known.lock().store.clone().into_iter().collect();
         Ok(Response::new(pdpb::GetAllStoresResponse { header: header(None), stores }))
     }

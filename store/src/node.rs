@@ -1,23 +1,16 @@
 //! One process with a connection to PD and one or more stores.
 
-use std::time::Duration;
-
 use pd_client::{Client, Options};
-use tls::Tls;
 use tracing::{info, warn};
 
+use crate::boot::until_pd_responds;
 use crate::store::{Prepared, StoreError};
 use crate::{ConfigError, NodeConfig, Store};
-
-/// Pause between two attempts to connect to PD. Like TiKV, a node waits for PD without a time limit.
-const PD_PAUSE: Duration = Duration::from_millis(300);
 
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     #[error(transparent)]
     Config(#[from] ConfigError),
-    #[error(transparent)]
-    Pd(#[from] pd_client::Error),
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -53,7 +46,9 @@ impl Node {
         for store in config.stores {
             prepared.push(Prepared::new(store).await?);
         }
-        let pd = find_pd(&config.pd_endpoints, &config.tls).await?;
+        let connect =
+            || Client::connect_with_tls(&config.pd_endpoints, Options::default(), config.tls.clone());
+        let pd = until_pd_responds(connect).await.map_err(StoreError::from)?;
         let mut node = Self { stores: Vec::with_capacity(prepared.len()) };
         for store in prepared {
             match Store::start(store, config.tuning.clone(), pd.clone(), config.tls.clone()).await {
@@ -86,17 +81,5 @@ impl Node {
     /// Stops all stores at the same time.
     pub async fn stop(self) {
         futures::future::join_all(self.stores.into_iter().map(Store::stop)).await;
-    }
-}
-
-async fn find_pd(endpoints: &[String], tls: &Tls) -> Result<Client, pd_client::Error> {
-    loop {
-        match Client::connect_with_tls(endpoints, Options::default(), tls.clone()).await {
-            Err(error @ pd_client::Error::Deadline { .. }) => {
-                warn!(%error, "PD cannot be reached yet; retrying");
-                tokio::time::sleep(PD_PAUSE).await;
-            }
-            found => return found,
-        }
     }
 }

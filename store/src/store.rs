@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::address::{Addresses, RegionRouter};
-use crate::boot::{self, BootError};
+use crate::boot::{self, BootError, until_pd_responds};
 use crate::debug::DebugService;
 use crate::engine::{Engine, MapEngine};
 use crate::heartbeat::{self, Disk, unix_seconds};
@@ -118,15 +118,15 @@ impl Store {
     /// Starts a store. Returns once its Regions run and it serves requests.
     pub async fn start(prepared: Prepared, tuning: Tuning, pd: Client, tls: Tls) -> Result<Self, StoreError> {
         let Prepared { config, dir, listener, status, address, status_address } = prepared;
-        let ident = boot::ident(&dir, &pd).await?;
+        let ident = until_pd_responds(|| boot::ident(&dir, &pd)).await?;
         let (path, on) = (dir.engine(), dir.space().clone());
         let engine = tokio::task::spawn_blocking(move || MapEngine::open_on(&path, &on)).await??;
         let engine: Arc<dyn Engine> = Arc::new(engine);
         let meta = meta(ident.store(), &config, &address, &status_address);
-        boot::bootstrap(&engine, &pd, &meta).await?;
-        boot::announce(&dir, &pd, meta).await?;
+        until_pd_responds(|| boot::bootstrap(&engine, &pd, &meta)).await?;
+        until_pd_responds(|| boot::announce(&dir, &pd, meta.clone())).await?;
         let addresses = Arc::new(Addresses::default());
-        addresses.replace(pd.get_all_stores(false).await.map_err(BootError::from)?);
+        addresses.replace(until_pd_responds(|| pd.get_all_stores(false)).await?);
 
         let core = StoreCore::new(ident.cluster_id, ident.store(), engine, tuning);
         let handshake: Arc<dyn Handshake> = Arc::new(SameClusterCheck {

@@ -60,9 +60,9 @@ pub async fn work(world: &'static World) {
         sleep(LOOK_INTERVAL).await;
     }
     if world.plan.stores > 0 {
-        let merged_keys = if percent(50) { 6 } else { 0 };
         let config = json!({
-            "max-store-down-time": "10s", "split-merge-interval": "2s", "max-merge-region-keys": merged_keys,
+            "max-store-down-time": "10s", "split-merge-interval": "2s", "max-merge-region-keys": 6,
+            "max-merge-region-size": if percent(50) { 20 } else { 0 },
         });
         insist(world, "POST /config", &config.to_string(), &[200]).await;
         insist(world, "POST /stores/limit", r#"{"rate": 6000}"#, &[200]).await;
@@ -84,10 +84,12 @@ impl Command {
     async fn give(self, world: &'static World) -> Option<()> {
         let (members, stores) = (world.nodes(Kind::Member), world.nodes(Kind::Store));
         let member = if percent(40) { world.likely_leader() } else { world.any_member() };
+        // A store that is cut off while all addresses change could never find PD again.
+        let keeps_address = world.plan.stores > 0 && member.name == "pd1";
         let log = |detail: &str| report::fault(&faults::name(&self), detail);
         match self {
             Self::AddMember if members.len() < MEMBERS_MAX => add(world, world.add(Kind::Member), log).await,
-            Self::RemoveMember if members.len() > MEMBERS_MIN => {
+            Self::RemoveMember if members.len() > MEMBERS_MIN && !keeps_address => {
                 log(&member.name);
                 remove(world, member).await?;
                 // A member that misses its removal runs until somebody stops it.
@@ -99,7 +101,8 @@ impl Command {
                 destroy(member);
                 remove(world, member).await?;
                 member.host.replace_disk();
-                let same = percent(60).then(|| world.add_on(member.name.clone(), Kind::Member, member.host));
+                let same = (keeps_address || percent(60))
+                    .then(|| world.add_on(member.name.clone(), Kind::Member, member.host));
                 add(world, same.unwrap_or_else(|| world.add(Kind::Member)), |_| {}).await;
             }
             Self::TransferLeadership | Self::Resign => {

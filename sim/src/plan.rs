@@ -37,6 +37,8 @@ pub struct Plan {
     /// How many of its keys a client of the stores uses at a time, and for how long.
     pub hot_keys: usize,
     pub hot_range_stay: Duration,
+    /// Larger values make the stores purge their logs more often.
+    pub value_bytes_max: usize,
 }
 
 impl Plan {
@@ -65,6 +67,7 @@ impl Plan {
             cancelled_percent: if percent(60) { rand::random_range(1..30) } else { 0 },
             hot_keys: if percent(60) { rand::random_range(1..6) } else { KEYS_PER_WRITER },
             hot_range_stay: millis(500, 5_000),
+            value_bytes_max: 250 << rand::random_range(0..4),
         }
     }
 }

@@ -43,6 +43,8 @@ const FILE_SIZE: Threshold = Threshold { name: "log file bytes", usual: 32 << 20
 /// With more files than this, the engine copies the entries that are still needed and deletes old files. More files would
 /// only make a restart longer.
 const PURGE_ABOVE_FILES: u64 = 8;
+/// Above this size, the engine also purges the files that hold those copies.
+const COPIES_SIZE: Threshold = Threshold { name: "log bytes of copies", usual: 32 << 20, smallest: 4 << 10 };
 
 /// Gives raft-engine the index of an entry.
 pub(crate) struct Entries;
@@ -87,6 +89,7 @@ impl Log {
             dir: path.into(),
             target_file_size: ReadableSize(FILE_SIZE.get()),
             purge_threshold: ReadableSize(PURGE_ABOVE_FILES * FILE_SIZE.get()),
+            purge_rewrite_threshold: Some(ReadableSize(COPIES_SIZE.get())),
             // Compression does not make small entries smaller, and recycling would fill the disk in advance.
             batch_compression_threshold: ReadableSize(0),
             enable_log_recycle: false,

@@ -62,7 +62,8 @@ pub async fn check(world: &'static World) {
 
 async fn write(world: &World, pd: &Client, key: &str, written: &mut Written) -> Option<()> {
     let (mut store, context) = world.attempt(locate(world, pd, key)).await??;
-    let value = format!("{:?}{}", sim_os::now(), " ".repeat(rand::random_range(0..500)));
+    let value =
+        format!("{:?}{}", sim_os::now(), " ".repeat(rand::random_range(0..world.plan.value_bytes_max)));
     let request = RawPutRequest {
         context,
         key: key.to_owned().into(),

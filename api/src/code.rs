@@ -167,11 +167,11 @@ codes! {
     NoLeader, "NO_LEADER", Down,
         "The PD group has no leader, so it allocates no timestamps or IDs and schedules nothing. Clients keep using their cached routes.",
         "As soon as the responding member knows no leader.",
-        "Start the members that the message names until a majority is running, and check that they can reach each other's peer URLs. `pd-ctl health` works without a leader.";
+        "Start the members that the message names until a majority is running, and check that they can reach each other's peer URLs. If leaders keep stepping down, check the members' network and disk latency. `pd-ctl health` works without a leader.";
     NoTimestamps, "NO_TIMESTAMPS", Down,
         "The leader is not serving timestamps.",
         "While it lacks its lease or its timestamp bound, which is normal for a moment after an election.",
-        "Its log says what it is waiting for, usually its disk or the clocks of a majority. This wait has no timeout, so if it persists, restart the member and another one takes over.";
+        "Its log says what it is waiting for, usually its disk or the clocks of a majority. If the other members respond too slowly, it steps down by itself. Otherwise, if this persists, restart the member so that another one takes over.";
     KeysUnroutable, "KEYS_UNROUTABLE", Down,
         "Parts of the key space are not covered by any known Region.",
         "After 10 s. A new leader first waits up to 90 s for all Regions to report.",

@@ -46,6 +46,7 @@ impl Node {
         for store in config.stores {
             prepared.push(Prepared::new(store).await?);
         }
+        info!(endpoints = config.pd_endpoints.join(","), "connecting to PD");
         let connect =
             || Client::connect_with_tls(&config.pd_endpoints, Options::default(), config.tls.clone());
         let pd = until_pd_responds(connect).await.map_err(StoreError::from)?;

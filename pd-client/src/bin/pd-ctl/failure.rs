@@ -111,6 +111,9 @@ impl Failure {
             FailureKind::Refused(_) if self.says(&["404 page not found"]) => {
                 format!("nothing has that name; see `pd-ctl {command} --help`")
             }
+            FailureKind::Refused(_) if self.says(&["ErrReservedGCBarrierID"]) => {
+                "gc_worker is the transaction safe point, which cannot be deleted".to_owned()
+            }
             FailureKind::Refused(_) if self.says(&["unknown StoreState"]) => {
                 "valid states are up, offline and tombstone".to_owned()
             }
@@ -156,6 +159,8 @@ fn list(command: &str) -> &'static str {
             "`pd-ctl config placement-rules show` lists the rules"
         }
         "config" => "`pd-ctl config show all` lists every setting with its value",
+        "resource-manager" => "`pd-ctl resource-manager config controller show` lists the settings",
+        "service-gc-safepoint" => "`pd-ctl service-gc-safepoint` lists the safe points",
         "status" => "`pd-ctl health` shows which members are healthy",
         _ => "`pd-ctl status` shows the health of the cluster",
     }

@@ -13,6 +13,8 @@ use crate::command::{Args, Command, Flag};
 use crate::failure::Failure;
 use crate::unsupported;
 
+pub use unknown::suggest_subcommand;
+
 /// Address of PD if the user gives none.
 pub const DEFAULT_PD: &str = "http://127.0.0.1:2379";
 

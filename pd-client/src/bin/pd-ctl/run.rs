@@ -94,6 +94,7 @@ pub async fn execute(typed: Typed) -> u8 {
             eprintln!("hint: {said}");
         }
     }
+    let first = typed.args.word(0).map(str::to_owned);
     let done = match form {
         Some(form) => answer(command, typed.args, &typed.path, form).await.map(|answer| (answer, form)),
         None => Err(Failure::typed(format!(
@@ -107,7 +108,9 @@ pub async fn execute(typed: Typed) -> u8 {
             let code = answer.code;
             show(&typed.path, &answer.shown(form), code)
         }
-        Err(failure) => report(&typed.path, &failure),
+        Err(failure) => {
+            report(&typed.path, &parser::suggest_subcommand(&ROOT, &typed.path, first.as_deref(), failure))
+        }
     }
 }
 

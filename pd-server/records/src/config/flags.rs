@@ -14,7 +14,7 @@ use super::Stated;
 /// override the configuration file.
 ///
 /// Exit codes: 0 after a stop signal or after the member is removed from the group; 78 if it can never start with this
-/// data directory; 2 for an invalid flag; 1 for any other failure.
+/// data directory; 2 for an unknown flag or a missing value; 1 for any other failure.
 #[derive(Clone, Debug, Default, Parser)]
 #[command(name = "pd-server", disable_version_flag = true)]
 pub struct Flags {

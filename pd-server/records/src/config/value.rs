@@ -65,6 +65,9 @@ pub struct ServerUrl {
 impl ServerUrl {
     pub fn parse(text: &str) -> Result<Self, String> {
         let wrong = |what: &str| format!("{text:?}: {what}; a URL like http://127.0.0.1:2379 is expected");
+        if !text.contains("://") {
+            return Err(wrong("the scheme is missing"));
+        }
         // An empty host is a wildcard, but the parser does not accept it.
         let url =
             url::Url::parse(&text.replacen("://:", "://0.0.0.0:", 1)).map_err(|e| wrong(&e.to_string()))?;
@@ -288,9 +291,9 @@ mod tests {
         }
         assert!(!url.is_wildcard());
         for (text, reason) in [
-            ("127.0.0.1:2379", "relative URL"),
-            ("localhost:2379", "scheme \"localhost\""),
-            ("", "relative URL"),
+            ("127.0.0.1:2379", "scheme is missing"),
+            ("localhost:2379", "scheme is missing"),
+            ("", "scheme is missing"),
             ("http://127.0.0.1", "port is missing"),
             ("http://127.0.0.1:0", "port is missing"),
             ("http://", "empty host"),

@@ -192,6 +192,9 @@ fn takes(items: &[ConfigItem], name: &str) -> Option<String> {
         );
         return Some(units::plain(&text));
     }
+    if item == "replication.isolation-level" {
+        return Some("use one of replication.location-labels, or an empty value".to_owned());
+    }
     let text = format!("{item} ({}) accepts: {}. Its current value is {value}", origin.r#type, origin.range);
     Some(units::plain(&text))
 }

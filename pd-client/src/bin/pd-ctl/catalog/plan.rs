@@ -68,7 +68,7 @@ pub fn command() -> Command {
 
 async fn with_stores(session: Session, args: Args, change: &'static str) -> Result<Answer, Failure> {
     if args.words.is_empty() {
-        return Err(Failure::usage());
+        return Err(Failure::usage().advise("name at least one store; `pd-ctl store` lists them"));
     }
     let stores = args.words.join(",");
     let named: Vec<u64> = stores.split(',').filter_map(|store| store.trim().parse().ok()).collect();

@@ -2,9 +2,8 @@
 
 use clap::error::{ContextKind, ContextValue};
 
-use super::clap_of;
 use crate::command::Command;
-use crate::failure::{Failure, Shows};
+use crate::failure::{Failure, FailureKind, Shows};
 use crate::unsupported;
 
 /// The text is tikv/pd's. Below the top level, the help of the group is shown, too.
@@ -24,9 +23,30 @@ pub fn command(root: &Command, path: &[&'static str], word: &str) -> Failure {
     Failure { shows, ..Failure::typed(words) }.advise(advice)
 }
 
+/// A command such as `store` has both arguments and subcommands, so it reads a mistyped subcommand as an argument. If it
+/// then rejects its arguments, this suggests the subcommand.
+pub fn suggest_subcommand(
+    root: &Command,
+    path: &[&'static str],
+    first: Option<&str>,
+    failure: Failure,
+) -> Failure {
+    let is_unexplained = failure.kind == FailureKind::Typed && failure.advice.is_none();
+    match first.filter(|_| is_unexplained).and_then(|word| similar(root.at(path), word)) {
+        Some(similar) => {
+            failure.advise(format!("did you mean `{} {} {similar}`?", root.name, path.join(" ")))
+        }
+        None => failure,
+    }
+}
+
 /// The subcommand of `group` that clap finds most similar to the word.
 fn similar(group: &Command, word: &str) -> Option<String> {
-    let error = clap_of(group).try_get_matches_from([group.name, word]).err()?;
+    let children = group.children.iter().map(|child| clap::Command::new(child.name));
+    let error = clap::Command::new(group.name)
+        .subcommands(children)
+        .try_get_matches_from([group.name, word])
+        .err()?;
     let names = match error.get(ContextKind::SuggestedSubcommand)? {
         ContextValue::String(one) => std::slice::from_ref(one),
         ContextValue::Strings(many) => many.as_slice(),

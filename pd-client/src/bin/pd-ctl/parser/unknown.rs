@@ -44,6 +44,7 @@ pub fn suggest_subcommand(
 fn similar(group: &Command, word: &str) -> Option<String> {
     let children = group.children.iter().map(|child| clap::Command::new(child.name));
     let error = clap::Command::new(group.name)
+        .disable_help_subcommand(true)
         .subcommands(children)
         .try_get_matches_from([group.name, word])
         .err()?;

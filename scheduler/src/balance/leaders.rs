@@ -16,8 +16,6 @@ use crate::model::{RegionId, RegionView, StoreHealth, StoreId, StoreState, Time,
 use crate::operator::TargetRole;
 use crate::store_map::StoreMap;
 
-/// Regions of one store that are examined for a chain. The next search starts at other Regions.
-const LOOKED_AT_MAX: usize = 256;
 /// Transfers in one chain.
 const CHAIN_MAX: usize = 16;
 
@@ -207,7 +205,7 @@ impl Search<'_> {
         let rules = &self.cluster.rules;
         let limits_leaders = rules.limit_leaders();
         let mut has_best = false;
-        for slot in lists.role(ListRole::Leader).all(self.cluster.rotation).take(LOOKED_AT_MAX) {
+        for slot in lists.role(ListRole::Leader).sample(self.cluster.rotation) {
             if !self.is_free(slot) {
                 continue;
             }

@@ -11,6 +11,8 @@ use crate::model::RegionId;
 const RUN_SLOTS_MAX: usize = 256;
 /// Slots per run when a list is filled at once. The run has room for more.
 const RUN_SLOTS_FILLED: usize = 192;
+/// Slots in a sample. Rounding can add one for each bucket.
+const SAMPLE_SLOTS: usize = 256;
 
 /// Bucket for a weight. There are four buckets for each doubling of the weight.
 fn bucket_of(weight_kib: u64) -> u8 {
@@ -210,6 +212,24 @@ impl RoleList {
     /// beginning.
     pub fn all(&self, offset: usize) -> impl Iterator<Item = Slot> + '_ {
         self.buckets.values().flat_map(move |b| b.iter_from(offset))
+    }
+
+    /// A limited number of slots of all sizes, the lightest first. Each `turn` gives other slots, or another order if the
+    /// whole list fits.
+    pub fn sample(&self, turn: usize) -> impl Iterator<Item = Slot> + '_ {
+        // Multiples of the golden ratio spread evenly, by whatever step the turn advances.
+        let fraction = u128::from((turn as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15));
+        self.buckets.values().flat_map(move |bucket| {
+            let share = (bucket.len * SAMPLE_SLOTS).div_ceil(self.count as usize);
+            let offset =
+                if share < bucket.len { ((fraction * bucket.len as u128) >> 64) as usize } else { turn };
+            bucket.iter_from(offset).take(share)
+        })
+    }
+
+    /// Whether a sample leaves out some slots.
+    pub fn exceeds_sample(&self) -> bool {
+        self.count > SAMPLE_SLOTS as u64
     }
 }
 

@@ -9,9 +9,6 @@ use crate::model::{RegionView, StoreId, Time};
 use crate::operator::{Cause, OperatorController, OperatorKind, OperatorPlan, Step};
 use crate::refusal::Refusal;
 
-/// Regions of a store that are examined at a time. The next call examines others.
-const LOOKED_AT_MAX: usize = 256;
-
 /// A store that must lose its leaders.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Eviction {
@@ -40,8 +37,9 @@ pub(super) fn evict_leaders(control: &mut OperatorController, now: Time) {
         };
         let Some(lists) = cluster.index.store(eviction.store) else { continue };
         let is_free = |slot: &Slot| !cluster.index.line(*slot).has(flag::OPERATOR);
-        let leaders = lists.role(ListRole::Leader).all(cluster.rotation).filter(is_free);
-        let looked_at: Vec<Slot> = leaders.take(LOOKED_AT_MAX).collect();
+        let leaders = lists.role(ListRole::Leader);
+        let looked_at: Vec<Slot> = leaders.sample(cluster.rotation).filter(is_free).collect();
+        let has_more = leaders.exceeds_sample();
         for slot in &looked_at {
             if !has_place(control, eviction.scheduler) {
                 continue 'stores;
@@ -53,8 +51,8 @@ pub(super) fn evict_leaders(control: &mut OperatorController, now: Time) {
                 control.notes.refused(Subject::Region(view.meta.id), refusal, now);
             }
         }
-        if looked_at.len() == LOOKED_AT_MAX {
-            control.cluster.rotation = control.cluster.rotation.wrapping_add(LOOKED_AT_MAX);
+        if has_more {
+            control.cluster.rotation = control.cluster.rotation.wrapping_add(1);
         }
     }
 }

@@ -9,9 +9,6 @@ use crate::index::{ListRole, Slot, flag};
 use crate::model::Time;
 use crate::operator::{Cause, OperatorController, OperatorKind};
 
-/// Regions of a store that are examined at a time. The next call examines others.
-const LOOKED_AT_MAX: usize = 256;
-
 /// Moves leaders to their stores. `leader-schedule-limit` limits how many move at a time.
 pub(super) fn grant_leaders(control: &mut OperatorController, now: Time) {
     if control.cluster.check_scheduler(SchedulerName::GrantLeader, now).is_err() {
@@ -22,8 +19,9 @@ pub(super) fn grant_leaders(control: &mut OperatorController, now: Time) {
         let takes_leaders = cluster.stores.get(to).is_some_and(|store| may_lead(cluster, store, now).is_ok());
         let Some(lists) = cluster.index.store(to).filter(|_| takes_leaders) else { continue };
         let is_free = |slot: &Slot| !cluster.index.line(*slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS);
-        let followers = lists.role(ListRole::Follower).all(cluster.rotation).filter(is_free);
-        let looked_at: Vec<Slot> = followers.take(LOOKED_AT_MAX).collect();
+        let followers = lists.role(ListRole::Follower);
+        let looked_at: Vec<Slot> = followers.sample(cluster.rotation).filter(is_free).collect();
+        let has_more = followers.exceeds_sample();
         for slot in &looked_at {
             if control.may_start(OperatorKind::Leader).is_err() {
                 return;
@@ -37,8 +35,8 @@ pub(super) fn grant_leaders(control: &mut OperatorController, now: Time) {
                 control.notes.refused(Subject::Region(view.meta.id), refusal, now);
             }
         }
-        if looked_at.len() == LOOKED_AT_MAX {
-            control.cluster.rotation = control.cluster.rotation.wrapping_add(LOOKED_AT_MAX);
+        if has_more {
+            control.cluster.rotation = control.cluster.rotation.wrapping_add(1);
         }
     }
 }

@@ -11,8 +11,6 @@ use crate::model::{LoadKind, StoreId, StoreState, Time};
 use crate::operator::{Cause, OperatorController, OperatorKind, TargetRole};
 use crate::refusal::Refusal;
 
-/// Regions of a store that are examined for a transfer or move.
-const LOOKED_AT_MAX: usize = 256;
 /// Stores that are tried as the target of a move.
 const TARGETS_MAX: usize = 16;
 
@@ -168,6 +166,6 @@ fn free_regions(
     turn: usize,
 ) -> impl Iterator<Item = Slot> + '_ {
     let lists = cluster.index.store(store).into_iter();
-    let all = lists.flat_map(move |lists| lists.role(role).all(turn)).take(LOOKED_AT_MAX);
+    let all = lists.flat_map(move |lists| lists.role(role).sample(turn));
     all.filter(move |slot| !cluster.index.line(*slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS))
 }

@@ -333,3 +333,16 @@ fn the_balance_waits_for_the_routes_and_repairs_do_not() {
     assert!(cluster.planner.is_prepared());
     cluster.run_until(30_000, "leaders within one", SimCluster::leaders_within_one);
 }
+
+/// A new store is filled with the largest Regions first.
+#[test]
+fn a_new_store_gets_leaders_from_stores_with_many_small_regions() {
+    let mut cluster = SimCluster::new(unlimited(), 7, 4);
+    let placement = |n: u64| match n {
+        0..900 => (vec![n % 3 + 1, (n + 1) % 3 + 1, (n + 2) % 3 + 1], 64),
+        _ => (vec![n % 3 + 1, (n + 1) % 3 + 1, 4], 128),
+    };
+    cluster.send(Input::Config(Config { region_schedule_limit: 0, ..unlimited() }));
+    cluster.add_regions(&(0..1_260).map(placement).collect::<Vec<_>>());
+    cluster.run_until(120_000, "leaders within one", SimCluster::leaders_within_one);
+}

@@ -437,3 +437,13 @@ fn a_witness_passes_the_leadership_on_to_a_full_replica() {
     cluster.run_until(10_000, "a full replica leads", |c| !c.region(1).leader.is_witness);
     assert_eq!(cluster.region(1).meta.peers.iter().filter(|peer| peer.is_witness).count(), 1);
 }
+
+#[test]
+fn large_regions_are_evicted_although_many_small_ones_stay() {
+    let mut config = evicting(&[(1, KeyRange { start_key: "k000300".into(), end_key: "".into() })]);
+    config.schedulers.remove(&SchedulerName::BalanceLeader);
+    let mut cluster = SimCluster::new(config, 7, 3);
+    let placements: Vec<_> = (0..310).map(|n| (vec![1, 2, 3], if n < 300 { 64 } else { 128 })).collect();
+    cluster.add_regions(&placements);
+    cluster.run_until(60_000, "the large Regions have left", |c| led_by(c, 1) == 300);
+}

@@ -10,7 +10,7 @@ use super::Targets;
 use super::bins::{Bin, Bins, Scales};
 use super::judge::{SizeChange, beyond_band, is_worth};
 use crate::cluster::{Cluster, check_move, comes_nearer};
-use crate::index::{ListRole, RoleList, Slot, StoreSlot, flag};
+use crate::index::{ListRole, RoleList, Slot, StoreSlot, flag, scattered};
 use crate::model::{RegionId, StoreId, Time};
 use crate::rules::{ResolvedList, ResolvedRule};
 
@@ -114,6 +114,8 @@ fn plan_pool(fill: &mut Fill<'_>, bins: Vec<Bin>, size: PlanSize, continues: boo
     let mut moves = Vec::new();
     let mut is_full = false;
     while !is_full {
+        // Neighbours often have replicas and leaders on the same stores, so a plan that took them in order could move the
+        // Regions of only a few leaders.
         let rotation = scattered(cluster.rotation + moves.len());
         let filled = fill.next_move(&bins, rotation);
         let Some((slot, next)) = filled.or_else(|| fill.polish_move(bins.all(), rotation)) else { break };
@@ -145,13 +147,6 @@ fn plan_pool(fill: &mut Fill<'_>, bins: Vec<Bin>, size: PlanSize, continues: boo
     // so they are worth it.
     let is_part = continues || moves.len() >= PLAN_MOVES_MAX;
     (if is_part || is_worth(&changes, moved_kib) { moves } else { Vec::new() }, is_full)
-}
-
-/// Start offset in the Region lists for the `nth` move. Neighbours often have replicas and leaders on the same stores,
-/// so a plan that took them in order could move the Regions of only a few leaders.
-fn scattered(nth: usize) -> usize {
-    const GOLDEN: u64 = 0x9E37_79B9_7F4A_7C15;
-    ((nth as u64).wrapping_mul(GOLDEN) >> 40) as usize
 }
 
 /// True when the replica to move is the leader of its Region.
@@ -230,6 +225,11 @@ impl Fill<'_> {
         let found = found.or_else(|| best(&mut few.into_iter(), true)).or_else(|| {
             let looked_at = self.unmoved(list, bound, rotation).take(CANDIDATES_MAX);
             best(&mut looked_at.filter(|s| self.fits(*s, bound)), true)
+        });
+        // The heaviest Regions may all be held in place, and hide the others.
+        let found = found.or_else(|| {
+            let sample = list.exceeds_sample().then(|| list.sample(rotation))?;
+            best(&mut sample.filter(|s| !self.is_moved(*s) && self.fits(*s, bound)), true)
         });
         found.map(|(slot, (.., chosen))| (slot, chosen))
     }

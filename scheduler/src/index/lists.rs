@@ -13,6 +13,15 @@ const RUN_SLOTS_MAX: usize = 256;
 const RUN_SLOTS_FILLED: usize = 192;
 /// Slots in a sample. Rounding can add one for each bucket.
 const SAMPLE_SLOTS: usize = 256;
+/// Bits in the result of [`scattered`].
+const SCATTERED_BITS: u32 = 24;
+
+/// A number that is far from those of the turns before. Multiples of the golden ratio spread evenly, by whatever step the turn
+/// advances.
+pub(crate) fn scattered(turn: usize) -> usize {
+    const GOLDEN: u64 = 0x9E37_79B9_7F4A_7C15;
+    ((turn as u64).wrapping_mul(GOLDEN) >> (u64::BITS - SCATTERED_BITS)) as usize
+}
 
 /// Bucket for a weight. There are four buckets for each doubling of the weight.
 fn bucket_of(weight_kib: u64) -> u8 {
@@ -217,12 +226,10 @@ impl RoleList {
     /// A limited number of slots of all sizes, the lightest first. Each `turn` gives other slots, or another order if the
     /// whole list fits.
     pub fn sample(&self, turn: usize) -> impl Iterator<Item = Slot> + '_ {
-        // Multiples of the golden ratio spread evenly, by whatever step the turn advances.
-        let fraction = u128::from((turn as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15));
         self.buckets.values().flat_map(move |bucket| {
             let share = (bucket.len * SAMPLE_SLOTS).div_ceil(self.count as usize);
             let offset =
-                if share < bucket.len { ((fraction * bucket.len as u128) >> 64) as usize } else { turn };
+                if share < bucket.len { (scattered(turn) * bucket.len) >> SCATTERED_BITS } else { turn };
             bucket.iter_from(offset).take(share)
         })
     }

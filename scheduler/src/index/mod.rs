@@ -42,7 +42,7 @@ use smallvec::SmallVec;
 
 pub(crate) use columns::{Line, Lines, Slot, UnhealthyPeers, flag};
 pub(crate) use fingerprint::fingerprint;
-pub(crate) use lists::{RoleList, StoreLists};
+pub(crate) use lists::{RoleList, StoreLists, scattered};
 pub(crate) use load::Loading;
 pub(crate) use page::{Page, PageNo, REGION_PEERS_MAX};
 pub(crate) use peer_edits::PeerEdits;

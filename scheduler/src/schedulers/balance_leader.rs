@@ -60,9 +60,11 @@ impl BalanceLeader {
             let cluster = &mut control.cluster;
             let leaving = if is_moving { regions.leaving_leaders(cluster) } else { BTreeMap::new() };
             let planned = Planned { regions: regions.planned(), leaving: &leaving, is_moving, targets };
-            let Some(chain) = plan_leaders(cluster, &planned, now) else {
+            let chain = plan_leaders(cluster, &planned, now);
+            // The next search examines other Regions. Otherwise, only the unsuitable ones would be left among them.
+            cluster.rotation = cluster.rotation.wrapping_add(1);
+            let Some(chain) = chain else {
                 self.plan_at = now.after_ms(PLAN_IDLE_MS);
-                cluster.rotation = cluster.rotation.wrapping_add(1);
                 return;
             };
             let running = control.count(OperatorKind::Leader);
@@ -81,8 +83,6 @@ impl BalanceLeader {
                 {
                     control.notes.refused(Subject::Region(transfer.region), refusal, now);
                     self.plan_at = now.after_ms(PLAN_IDLE_MS);
-                    // Otherwise, the next search could find the same Region again, for example one with a witness.
-                    control.cluster.rotation = control.cluster.rotation.wrapping_add(1);
                     return;
                 }
             }

@@ -6,7 +6,7 @@ use super::start::{start_move, start_transfer};
 use crate::balance::{Move, Transfer};
 use crate::cluster::{Cluster, SchedulerName, may_give_leader, may_lead};
 use crate::explain::Subject;
-use crate::index::{ListRole, Slot, flag};
+use crate::index::{ListRole, Slot, flag, scattered};
 use crate::model::{LoadKind, StoreId, StoreState, Time};
 use crate::operator::{Cause, OperatorController, OperatorKind, TargetRole};
 use crate::refusal::Refusal;
@@ -158,7 +158,8 @@ fn move_off(
     }
 }
 
-/// Healthy Regions without an operator that have a replica in this role on the store.
+/// Healthy Regions without an operator that have a replica in this role on the store. Any of them may come
+/// first, whatever its size.
 fn free_regions(
     cluster: &Cluster,
     store: StoreId,
@@ -166,6 +167,10 @@ fn free_regions(
     turn: usize,
 ) -> impl Iterator<Item = Slot> + '_ {
     let lists = cluster.index.store(store).into_iter();
-    let all = lists.flat_map(move |lists| lists.role(role).sample(turn));
-    all.filter(move |slot| !cluster.index.line(*slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS))
+    let mut sample: Vec<Slot> = lists.flat_map(|lists| lists.role(role).sample(turn)).collect();
+    let first = scattered(turn).checked_rem(sample.len()).unwrap_or(0);
+    sample.rotate_left(first);
+    sample
+        .into_iter()
+        .filter(move |slot| !cluster.index.line(*slot).has(flag::OPERATOR | flag::UNHEALTHY_PEERS))
 }

@@ -447,3 +447,22 @@ fn large_regions_are_evicted_although_many_small_ones_stay() {
     cluster.add_regions(&placements);
     cluster.run_until(60_000, "the large Regions have left", |c| led_by(c, 1) == 300);
 }
+
+#[test]
+fn small_ranges_are_found_among_thousands_of_regions() {
+    let range = |first: u64| KeyRange {
+        start_key: format!("k{first:06}").into(),
+        end_key: format!("k{:06}", first + 5).into(),
+    };
+    let ranges = vec![range(500), range(1_500)];
+    let evicts = Config { evict_leaders: [(StoreId(1), ranges.clone())].into(), ..evicting(&[]) };
+    let grant_leaders = [(StoreId(2), ranges)].into();
+    let grants =
+        with(SchedulerName::GrantLeader, SchedulerSettings { grant_leaders, ..SchedulerSettings::default() });
+    for mut config in [evicts, grants] {
+        config.schedulers.remove(&SchedulerName::BalanceLeader);
+        let mut cluster = SimCluster::new(config, 7, 3);
+        cluster.add_regions(&vec![(vec![1, 2, 3], 64); 2_000]);
+        cluster.run_until(60_000, "both ranges have left", |c| led_by(c, 1) == 1_990);
+    }
+}

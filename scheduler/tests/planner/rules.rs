@@ -602,3 +602,15 @@ fn the_removal_of_the_last_tiflash_store_waits_for_the_rules_and_names_them() {
     set(&mut cluster, with_default(Vec::new()));
     cluster.run_until(60_000, "store 9 is a tombstone", |c| c.tombstones.contains(&StoreId(9)));
 }
+
+#[test]
+fn many_large_regions_that_must_stay_do_not_hide_the_others_from_the_balance() {
+    let mut cluster = cluster_of(3, 0);
+    let held = KeyRange { start_key: Bytes::new(), end_key: Bytes::from_static(b"k001800") };
+    cluster.send(Input::Labels(labelled("schedule", "deny", held)));
+    let placement =
+        |n: u64| (vec![n % 3 + 1, (n + 1) % 3 + 1, (n + 2) % 3 + 1], if n < 1_800 { 100 } else { 80 });
+    cluster.add_regions(&(0..1_900).map(placement).collect::<Vec<_>>());
+    cluster.add_store(4);
+    cluster.run_until(60_000, "the new store has replicas", |cluster| cluster.holds_any(4));
+}

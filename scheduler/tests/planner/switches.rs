@@ -222,3 +222,23 @@ fn shuffles_keep_a_cluster_in_motion_and_whole() {
     cluster.run(30_000);
     assert_eq!(cluster.operators_created(), before);
 }
+
+#[test]
+fn shuffles_move_regions_of_all_sizes() {
+    for scheduler in [SchedulerName::ShuffleLeader, SchedulerName::ShuffleRegion] {
+        let config = Config { schedulers: [scheduler].into(), max_merge_region_kib: 0, ..unlimited() };
+        let mut cluster = SimCluster::new(config, 7, 4);
+        let placement =
+            |n: u64| (vec![n % 4 + 1, (n + 1) % 4 + 1, (n + 2) % 4 + 1], if n < 200 { 1 } else { 96 });
+        cluster.add_regions(&(0..400).map(placement).collect::<Vec<_>>());
+        cluster.run(30_000);
+        let (small, large): (Vec<_>, Vec<_>) =
+            cluster.operator_log().partition(|event| event.region.0 <= 200);
+        assert!(
+            large.len() * 3 > small.len() && small.len() * 3 > large.len(),
+            "{} and {}",
+            small.len(),
+            large.len()
+        );
+    }
+}

@@ -255,11 +255,15 @@ impl OperatorController {
             self.end(now, running, progress.changes);
             return;
         }
+        // A completed step shows that there is a majority, although a new leader may at first report a healthy peer as down.
+        let has_advanced =
+            progress.changes.iter().any(|change| matches!(change, OperatorChange::StepDone { .. }));
         for change in progress.changes {
             self.log(now, &running.operator, change);
         }
         // Without a majority, no change of a Region ends. Its operator would keep others from starting until it times out.
-        if running.operator.kind() != OperatorKind::Admin && self.cluster.check_majority(view, now).is_err() {
+        let may_wait = has_advanced || running.operator.kind() == OperatorKind::Admin;
+        if !may_wait && self.cluster.check_majority(view, now).is_err() {
             let reason = EndReason::Cancelled("the majority of the replicas is lost");
             self.end(now, running, vec![OperatorChange::Ended(reason)]);
             return;

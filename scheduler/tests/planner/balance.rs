@@ -356,3 +356,15 @@ fn leaders_move_to_a_new_store_without_detours() {
     cluster.run_until(600_000, "leaders within one", SimCluster::leaders_within_one);
     assert_eq!(cluster.operators_created(), 1_200);
 }
+
+#[test]
+fn a_move_survives_the_stale_down_time_that_its_new_leader_reports() {
+    let config = Config { max_replicas: 2, schedulers: [SchedulerName::BalanceRegion].into(), ..unlimited() };
+    let mut cluster = SimCluster::new(config, 7, 3);
+    cluster.reports_stale_down_times = true;
+    // Store 1 has only leaders, so each move from it begins with a transfer.
+    cluster.add_regions(&vec![(vec![1, 2], 64); 12]);
+    cluster.run_until(120_000, "sizes even", |c| c.sizes_even() && c.planner.operators().next().is_none());
+    let ended = cluster.operator_log().find(|event| matches!(event.what, OperatorChange::Ended(_)));
+    assert!(ended.is_none(), "{ended:?}");
+}

@@ -255,7 +255,7 @@ impl OperatorController {
             self.end(now, running, progress.changes);
             return;
         }
-        // A completed step shows that there is a majority, although a new leader may at first report a healthy peer as down.
+        // The heartbeat that completes a transfer comes from a new leader, which may at first report a healthy peer as down.
         let has_advanced =
             progress.changes.iter().any(|change| matches!(change, OperatorChange::StepDone { .. }));
         for change in progress.changes {

@@ -350,8 +350,9 @@ fn a_new_store_gets_leaders_from_stores_with_many_small_regions() {
 #[test]
 fn leaders_move_to_a_new_store_without_detours() {
     let mut cluster = SimCluster::new(Config { region_schedule_limit: 0, ..unlimited() }, 7, 4);
-    let placement =
-        |n: u64| (vec![n % 3 + 1, (n + 1) % 3 + 1, if n % 2 == 0 { 4 } else { (n + 2) % 3 + 1 }], 64);
+    let placement = |n: u64| {
+        (vec![n % 3 + 1, (n + 1) % 3 + 1, if n.is_multiple_of(2) { 4 } else { (n + 2) % 3 + 1 }], 64)
+    };
     cluster.add_regions(&(0..4_800).map(placement).collect::<Vec<_>>());
     cluster.run_until(600_000, "leaders within one", SimCluster::leaders_within_one);
     assert_eq!(cluster.operators_created(), 1_200);

@@ -324,6 +324,12 @@ impl RegionMachine {
         let (mut added, mut removed) = (0, 0);
         let buckets = self.peer.buckets.load();
         for write in writes {
+            // All Regions of a store share one engine, so a stray write would change another Region outside of its log.
+            debug_assert!(
+                KeyRange::of(region).contains(&write.key),
+                "Region {} writes outside its range",
+                region.id
+            );
             let key = keys::data_key(&write.key);
             bytes += write.size() as u64;
             if let Some(buckets) = buckets.as_ref() {

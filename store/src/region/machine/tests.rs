@@ -479,12 +479,12 @@ fn a_snapshot_is_the_state_at_its_label() {
     from.put("x", "late");
     let (mark, file) = snapshot_file(writer).unwrap();
     assert_eq!(mark.index, from.index);
-    from.put("y-is-outside-no-x2", "after the label");
+    from.put("x2", "after the label");
 
     let mut to = newcomer();
     to.machine.install(mark.clone(), &mut Cursor::new(&file)).unwrap();
     let mut want = data(&from.core);
-    want.retain(|(key, _)| key != "y-is-outside-no-x2");
+    want.retain(|(key, _)| key != "x2");
     assert_eq!(data(&to.core), want);
     assert_eq!(to.machine.mark(), mark);
     assert_eq!(to.stored().stage(), StateStage::Normal);

@@ -181,9 +181,11 @@ impl Fault {
                 tokio::join!(endure(&detail), refill);
                 host.fill_disk(None);
             }
+            // It is counted when it ends the process.
             Self::FailedSync => {
                 host.change_disk(|disk| disk.fails_sync = true);
-                endure("").await;
+                report::note("FAULT", format_args!("{}: {} for {length:?}", name(&self), node.name));
+                world.endure(length).await;
                 host.change_disk(|disk| disk.fails_sync = false);
             }
         }

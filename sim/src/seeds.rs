@@ -80,7 +80,8 @@ fn play_and_repeat(seed: u64, arguments: &Arguments) -> Result<Report> {
 }
 
 fn play(seed: u64, arguments: &Arguments) -> Result<Report> {
-    let mut command = Command::new(std::env::current_exe()?);
+    // Unlike the program's path, this still works if a build replaces the file during a long run.
+    let mut command = Command::new("/proc/self/exe");
     command.env_clear().args(["--play", &seed.to_string(), "--log", &arguments.log]);
     command.args(arguments.stores.then_some("--stores")).stdout(Stdio::piped());
     let mut child = command.spawn().context("starting a seed's process")?;
@@ -95,7 +96,10 @@ fn play(seed: u64, arguments: &Arguments) -> Result<Report> {
     }
     let status = child.wait()?;
     let text = match json {
-        Ok(json) if status.success() => return Ok(serde_json::from_slice(&json?)?),
+        Ok(json) if status.success() => match serde_json::from_slice(&json?) {
+            Ok(report) => return Ok(report),
+            Err(error) => format!("the run's report cannot be read: {error}"),
+        },
         Ok(_) => format!("the simulation's own process ended with {status}"),
         Err(_) => format!("the run is stuck after {STUCK_AFTER:?} of real time"),
     };

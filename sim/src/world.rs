@@ -192,7 +192,7 @@ impl World {
         let is_cancelled = self.phase() == Phase::Faults && percent(self.plan.cancelled_percent);
         let response =
             timeout(if is_cancelled { millis(1, 20) } else { millis(500, 3_000) }, call).await.ok();
-        if response.is_none() {
+        if is_cancelled && response.is_none() {
             report::count_fault("cancelled call");
         }
         response
@@ -213,7 +213,9 @@ impl World {
             if let Some(result) = Box::pin(request(self.any_member())).await {
                 return result;
             }
-            report::count_fault("repeated call");
+            if self.phase() == Phase::Faults {
+                report::count_fault("repeated call");
+            }
             sleep(RETRY_PAUSE).await;
         }
     }

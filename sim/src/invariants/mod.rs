@@ -15,6 +15,7 @@ pub mod service;
 pub mod store_keys;
 mod timestamps;
 mod watches;
+mod wrong_input;
 
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
@@ -30,7 +31,7 @@ pub fn start(world: &'static World) -> Vec<(&'static str, JoinHandle<()>)> {
     let sometimes = || percent(if has_stores { 15 } else { 60 });
     let keys = linearizable::Keys::new();
     let has_keys = sometimes();
-    let all: [(_, _, LocalBoxFuture<'static, ()>); 13] = [
+    let all: [(_, _, LocalBoxFuture<'static, ()>); 14] = [
         ("service", true, service::check(world).boxed_local()),
         ("members_agree", true, members_agree::check(world).boxed_local()),
         ("timestamps", true, timestamps::check(world).boxed_local()),
@@ -40,6 +41,7 @@ pub fn start(world: &'static World) -> Vec<(&'static str, JoinHandle<()>)> {
         ("leases", sometimes(), leases::check(world).boxed_local()),
         ("locks", sometimes(), locks::check(world).boxed_local()),
         ("gc", sometimes(), gc::check(world).boxed_local()),
+        ("wrong_input", sometimes(), wrong_input::check(world).boxed_local()),
         ("store_keys", has_stores, store_keys::check(world).boxed_local()),
         ("regions", has_stores, regions::check(world).boxed_local()),
         ("replicas", has_stores, replicas::check(world).boxed_local()),

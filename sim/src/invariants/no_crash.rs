@@ -6,7 +6,7 @@ use std::mem::take;
 use sim_os::{End, Host};
 
 use crate::node::Node;
-use crate::report::violation;
+use crate::report::{self, violation};
 
 pub fn watch_for_panics() {
     std::panic::set_hook(Box::new(|panic| match Host::current() {
@@ -22,6 +22,9 @@ pub fn watch_for_panics() {
 pub fn is_final(node: &Node, end: &End) -> bool {
     let (has_failed_sync, has_lacked_space) =
         node.host.change_disk(|disk| (take(&mut disk.has_failed_sync), take(&mut disk.has_lacked_space)));
+    if has_failed_sync {
+        report::count_fault("failed sync");
+    }
     match end {
         End::Crashed(_) => false,
         End::Returned(Ok(())) if node.is_terminated() => false,

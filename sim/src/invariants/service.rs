@@ -87,9 +87,9 @@ fn healthy_majority(world: &World) -> Option<(Duration, Vec<&'static str>)> {
     let members: Vec<_> =
         world.nodes(Kind::Member).into_iter().filter_map(|node| Some((node, node.status()?))).collect();
     let (_, newest) = members.iter().max_by_key(|(_, status)| status.applied)?;
-    // Clients must reach every member, because nothing moves leadership away from one that they cannot reach.
-    let reachable_since =
-        members.iter().map(|(node, _)| world.link_healthy_since(world.clients, node.host)).max()?;
+    // Clients must also reach the leader, because nothing moves leadership away from one that they cannot reach.
+    let leader_reachable_since =
+        world.leader().map_or(Duration::ZERO, |(node, _)| world.link_healthy_since(world.clients, node.host));
     let majorities = (1..1u32 << members.len()).filter_map(|chosen| {
         let group: Vec<_> = members
             .iter()
@@ -98,14 +98,14 @@ fn healthy_majority(world: &World) -> Option<(Duration, Vec<&'static str>)> {
             .map(|(_, member)| member)
             .collect();
         let ids: Vec<_> = group.iter().map(|(_, status)| status.id).collect();
-        let hosts: Vec<_> = group.iter().map(|(node, _)| node.host).collect();
+        let hosts: Vec<_> = group.iter().map(|(node, _)| node.host).chain([world.clients]).collect();
         let is_majority = group
             .iter()
             .map(|(_, status)| status)
             .chain([newest])
             .all(|status| is_quorum(&ids, &status.conf_state));
         let names = || group.iter().map(|(node, _)| node.name.as_str()).collect();
-        is_majority.then(|| (world.healthy_since(&hosts).max(reachable_since), names()))
+        is_majority.then(|| (world.healthy_since(&hosts).max(leader_reachable_since), names()))
     });
     majorities.min()
 }

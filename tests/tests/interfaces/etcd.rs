@@ -1,6 +1,8 @@
 //! Clients that use PD as an etcd, while the leader is killed: sessions, elections and watches. They know one member only.
 //! Also etcd's own tool, `etcdctl`, from the Debian package etcd-client.
 
+use std::collections::BTreeSet;
+use std::error::Error;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use proto::etcdserverpb::auth_client::AuthClient;
+use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::{
@@ -109,6 +112,39 @@ async fn a_session_survives_the_leader_and_ends_with_its_client() -> Result<()> 
         Ok(())
     })
     .await?;
+    cluster.passed()
+}
+
+/// TiCDC exits if a write fails with an error that it does not know.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_fail_only_with_etcds_own_errors_while_leaders_are_killed() -> Result<()> {
+    const RETRIED: [&str; 3] = [
+        "etcdserver: no leader",
+        "etcdserver: leader changed",
+        "etcdserver: request timed out, possibly due to previous leader failure",
+    ];
+    let mut cluster = Cluster::start(Setup::of_a_test(3, 0)).await?;
+    let errors = Arc::new(Mutex::new(BTreeSet::new()));
+    let mut writers = JoinSet::new();
+    for url in cluster.endpoints() {
+        let (mut client, errors) = (KvClient::connect(url).await?, Arc::clone(&errors));
+        writers.spawn(async move {
+            loop {
+                let written = client.put(PutRequest { key: "/key".into(), ..Default::default() }).await;
+                // An error with a source comes from the connection to the killed member.
+                if let Err(status) = written
+                    && status.source().is_none()
+                {
+                    errors.lock().unwrap_or_else(PoisonError::into_inner).insert(status.message().to_owned());
+                }
+                sleep(RETRY_PAUSE).await;
+            }
+        });
+    }
+    kill_leaders(&mut cluster).await?;
+    drop(writers);
+    let errors = errors.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    ensure!(!errors.is_empty() && errors.iter().all(|text| RETRIED.contains(&text.as_str())), "{errors:?}");
     cluster.passed()
 }
 

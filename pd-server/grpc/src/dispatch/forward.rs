@@ -28,6 +28,7 @@ use super::call::ConnectionState;
 use super::rpcs::{Rpc, Special};
 use super::words::{Bulk, Leader, LeaderOrLocal, Local};
 use super::{header, small_writes};
+use crate::etcd::errors;
 
 /// Metadata that names the member to which a call must be forwarded.
 const FORWARDED_HOST: &str = "pd-forwarded-host";
@@ -159,6 +160,9 @@ impl Forwarder {
         *request.uri_mut() = Uri::from_parts(parts).map_err(|error| Status::internal(error.to_string()))?;
         let unreachable = |error: &dyn Display| {
             debug!(%to, %error, "the call was not forwarded");
+            if errors::apply_to(rpc.path) {
+                return errors::leader_failed();
+            }
             // Clients look for "not leader" and then ask the members for the leader.
             Status::unavailable(format!("not leader: cannot reach the leader at {to}"))
         };

@@ -13,6 +13,7 @@ use tonic::Status;
 
 use super::rpcs::Rpc;
 use super::words::{Local, Never, Normal, Nothing, OpenKeys, Read};
+use crate::etcd::errors;
 
 /// Members call this service at their peer URLs, so a call on the client port is a mistake in the configuration.
 const RAFT_SERVICE: &str = "/raftcore.Raft/";
@@ -28,10 +29,12 @@ struct NotStarted(Waiting);
 impl Api for NotStarted {
     fn route(&self, request: &mut Request<Body>) -> Result<Arc<dyn Endpoint>, Box<Response<Body>>> {
         require_grpc(request)?;
-        // Another waiting member quotes this response in its own. If both contained the text, they would grow without end.
-        let status = match request.uri().path().starts_with(RAFT_SERVICE) {
-            true => Status::unimplemented(WRONG_URL),
-            false => Status::unavailable(format!("server not started: {}", self.0.text())),
+        let status = match request.uri().path() {
+            // Another waiting member quotes this response in its own. If both contained the text, they would grow without
+            // end.
+            path if path.starts_with(RAFT_SERVICE) => Status::unimplemented(WRONG_URL),
+            path if errors::apply_to(path) => Status::unavailable(errors::NO_LEADER),
+            _ => Status::unavailable(format!("server not started: {}", self.0.text())),
         };
         Err(Box::new(status.into_http()))
     }

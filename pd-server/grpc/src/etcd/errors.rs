@@ -20,6 +20,14 @@ pub const COMPACTED: &str = "etcdserver: mvcc: required revision has been compac
 const OTHER_CLUSTER: &str = "etcdserver: a group that has stores cannot get another cluster ID; use a new group, or start \
                              one from a snapshot with `pd-ctl snapshot restore`";
 
+/// Whether a call must fail with one of these errors during a start or a failover. TiCDC exits on any other text. The
+/// calls for members and maintenance are left out, because people read their errors.
+pub fn apply_to(path: &str) -> bool {
+    let starts_with_any = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
+    starts_with_any(&["/etcdserverpb.", "/v3electionpb.", "/v3lockpb."])
+        && !starts_with_any(&["/etcdserverpb.Cluster/", "/etcdserverpb.Maintenance/"])
+}
+
 /// Clients try again, or ask another member.
 pub fn no_leader<E>(_: E) -> Status {
     Status::unavailable(NO_LEADER)
@@ -28,6 +36,15 @@ pub fn no_leader<E>(_: E) -> Status {
 /// This member no longer leads. Whether a write was applied is not known.
 pub fn leader_changed<E>(_: E) -> Status {
     Status::unavailable("etcdserver: leader changed")
+}
+
+/// The leader did not respond. Whether a write was applied is not known.
+pub fn leader_failed() -> Status {
+    Status::unavailable("etcdserver: request timed out, possibly due to previous leader failure")
+}
+
+pub fn stopped() -> Status {
+    Status::unavailable("etcdserver: server stopped")
 }
 
 pub fn empty_key() -> Status {
@@ -52,9 +69,8 @@ pub fn of_state(error: KvError) -> Status {
         KvError::TooManyBytes { .. } => too_large(),
         KvError::EmptyKey => empty_key(),
         KvError::DuplicateKey { .. } => of_txn(TransactionError::DuplicateKey),
-        KvError::Propose(ProposeError::Unknown) => {
-            Status::unavailable("etcdserver: request timed out, possibly due to previous leader failure")
-        }
+        KvError::Propose(ProposeError::Unknown) => leader_failed(),
+        KvError::Propose(ProposeError::NoGroup) => stopped(),
         error if error.is_leadership_lost() => leader_changed(error),
         KvError::Propose(ProposeError::Busy(
             Busy::InboxFull | Busy::ReadsFull | Busy::Unapplied | Busy::Uncommitted,

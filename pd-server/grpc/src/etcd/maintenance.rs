@@ -37,8 +37,7 @@ pub fn register(rpcs: &mut Rpcs) {
 
 async fn status(call: Call, _: Request<StatusRequest>) -> RpcResult<StatusResponse> {
     let pd = call.pd();
-    let not_started = || Status::unavailable("etcdserver: server stopped");
-    let raft = pd.raft.status(PD_GROUP).ok_or_else(not_started)?.borrow().clone();
+    let raft = pd.raft.status(PD_GROUP).ok_or_else(errors::stopped)?.borrow().clone();
     let bytes = pd.kv.off_thread(|kv| kv.bytes_on_disk()).await;
     let bytes = bytes.map_err(|error| Status::unknown(error.to_string()))?;
     let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use hyper::{Method, StatusCode};
+use proto::etcdserverpb::PutRequest;
+use proto::etcdserverpb::kv_client::KvClient;
 use tests::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
 use tests::membership::{EXIT_NO_RESTART, ends, group_is, join, leader, leader_url, roles_at};
 
@@ -42,6 +44,8 @@ async fn a_newcomer_waits_for_a_group_and_begins_none_of_its_own() -> Result<()>
     }
     let refused = roles_at(&own).await.err().context("it answers for a group")?;
     ensure!(format!("{refused:#}").contains("server not started"), "{refused:#}");
+    let written = KvClient::connect(own.clone()).await?.put(PutRequest::default()).await;
+    ensure!(written.as_ref().is_err_and(|status| status.message() == "etcdserver: no leader"), "{written:?}");
     // Without `--join`, this member must not start a group, because it has already asked to join another one.
     cluster.member(second).kill()?;
     let arguments = cluster.member(second).process_mut().start_mut().arguments.clone();

@@ -118,8 +118,9 @@ async fn a_session_survives_the_leader_and_ends_with_its_client() -> Result<()> 
 /// TiCDC exits if a write fails with an error that it does not know.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_fail_only_with_etcds_own_errors_while_leaders_are_killed() -> Result<()> {
-    const RETRIED: [&str; 3] = [
+    const RETRIED: [&str; 4] = [
         "etcdserver: no leader",
+        "etcdserver: server stopped",
         "etcdserver: leader changed",
         "etcdserver: request timed out, possibly due to previous leader failure",
     ];

@@ -168,7 +168,7 @@ async fn a_new_store_gets_replicas_while_the_second_data_centre_is_down() -> Res
     const EAST: &str = "server.labels.dc = 'east'";
     let mut options = Scenario::options(1, 3)?;
     options.tikv_tomls = vec![EAST, EAST, "server.labels.dc = 'west'"];
-    // The balance could give the new store a replica of the Region before the test does.
+    // The balance schedulers could give the new store a replica of the Region before the test does.
     options.setup.pd_toml = "[schedule]\nregion-schedule-limit = 0\nhot-region-schedule-limit = 0".into();
     let mut scenario = Scenario::start_with(options).await?;
     scenario.expect(&["DR_OUT_OF_SYNC"]);

@@ -33,7 +33,8 @@ impl Api for NotStarted {
             // Another waiting member quotes this response in its own. If both contained the text, they would grow without
             // end.
             path if path.starts_with(RAFT_SERVICE) => Status::unimplemented(WRONG_URL),
-            path if errors::apply_to(path) => Status::unavailable(errors::NO_LEADER),
+            // After "no leader", etcd's client would end its watches instead of resuming them.
+            path if errors::apply_to(path) => errors::stopped(),
             _ => Status::unavailable(format!("server not started: {}", self.0.text())),
         };
         Err(Box::new(status.into_http()))

@@ -8,8 +8,10 @@ use anyhow::{Context, Result, bail, ensure};
 use hyper::{Method, StatusCode};
 use proto::etcdserverpb::PutRequest;
 use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::watch_client::WatchClient;
 use tests::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http};
 use tests::membership::{EXIT_NO_RESTART, ends, group_is, join, leader, leader_url, roles_at};
+use tonic::Code;
 
 /// A member that learns that its log is incomplete ends long before this. If it does not learn this, it continues to
 /// run, and the test tries again.
@@ -44,8 +46,16 @@ async fn a_newcomer_waits_for_a_group_and_begins_none_of_its_own() -> Result<()>
     }
     let refused = roles_at(&own).await.err().context("it answers for a group")?;
     ensure!(format!("{refused:#}").contains("server not started"), "{refused:#}");
+    // This is an error after which TiCDC repeats a write, and etcd's client also resumes a watch.
     let written = KvClient::connect(own.clone()).await?.put(PutRequest::default()).await;
-    ensure!(written.as_ref().is_err_and(|status| status.message() == "etcdserver: no leader"), "{written:?}");
+    let watched = WatchClient::connect(own.clone()).await?.watch(tokio_stream::pending()).await;
+    for status in [written.err(), watched.err()] {
+        let status = status.context("it serves etcd's API")?;
+        ensure!(
+            (status.code(), status.message()) == (Code::Unavailable, "etcdserver: server stopped"),
+            "{status}"
+        );
+    }
     // Without `--join`, this member must not start a group, because it has already asked to join another one.
     cluster.member(second).kill()?;
     let arguments = cluster.member(second).process_mut().start_mut().arguments.clone();

@@ -12,6 +12,8 @@ use crate::stores::{QueryStats, StoreHeartbeat};
 /// Counters from this value on come from an underflow in the store, and count as 0.
 const COUNTER_END: u64 = 1 << 50;
 
+// Another crate calls this for every heartbeat.
+#[inline]
 pub fn region_meta(region: metapb::Region) -> RegionMeta {
     RegionMeta {
         id: RegionId(region.id),

@@ -1,6 +1,12 @@
 //! The files of the log engine. The engine leaves three rules to its caller, and these files keep them:
+//!
+//! - Every record is synced before the next one is written, which `tail` relies on. The engine syncs neither the header
+//!   of the first file nor each record that it copies out of old files.
+//! - A write waits for space on a full disk.
+//! - A failed sync ends the process.
 
 use std::io::{self, Seek, SeekFrom, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -28,6 +34,23 @@ pub(crate) struct LogWriter {
     is_copy: bool,
 }
 
+/// Runs a call in which the engine may begin a new file. It then syncs `dir` without asking [`LogFiles`], and unwraps the
+/// result. This turns that panic into the usual exit after a failed sync.
+pub(crate) fn exit_on_failed_sync<T>(dir: &Path, call: impl FnOnce() -> T) -> T {
+    catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
+        match panic.downcast_ref::<String>().and_then(|message| os_error(message)) {
+            Some(error) => end_process(dir, "sync", &error),
+            None => resume_unwind(panic),
+        }
+    })
+}
+
+/// Returns the error of a system call whose result was unwrapped.
+fn os_error(panic_message: &str) -> Option<io::Error> {
+    let (code, _) = panic_message.split_once("Os { code: ")?.1.split_once(',')?;
+    code.parse().ok().map(io::Error::from_raw_os_error)
+}
+
 impl LogFile {
     fn new(file: EngineFile, path: &Path) -> Self {
         Self { file: Arc::new(file), path: path.to_path_buf() }
@@ -42,7 +65,7 @@ impl FileSystem for LogFiles {
     fn create<P: AsRef<Path>>(&self, path: P) -> io::Result<LogFile> {
         let path = path.as_ref();
         let file = self.space.write(path, || DefaultFileSystem.create(path))?;
-        // The engine would do this, too, but a failure would end its thread with a panic.
+        // The engine does this again. Doing it first reports a disk that has already failed without a panic in the log.
         disk::sync_folder(path.parent().unwrap_or(Path::new(".")))?;
         Ok(LogFile::new(file, path))
     }

@@ -29,7 +29,7 @@ use raft::eraftpb::{Entry, HardState};
 use raft_engine::{Command, Config, Engine, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 
 use crate::{Counters, Error, Result};
-use files::LogFiles;
+use files::{LogFiles, exit_on_failed_sync};
 
 pub(crate) use storage::{GroupLog, MadeSnapshot, SnapshotSlot};
 
@@ -180,7 +180,7 @@ impl Log {
             return;
         }
         let began = Instant::now();
-        if let Err(error) = self.engine.write(&mut batch.engine, true) {
+        if let Err(error) = exit_on_failed_sync(&self.dir, || self.engine.write(&mut batch.engine, true)) {
             let error = match error {
                 raft_engine::Error::Io(error) => error,
                 // The engine has tried the write twice, and the disk was full.
@@ -203,7 +203,7 @@ impl Log {
     /// Deletes files that hold nothing needed. Returns the groups whose old entries keep files alive. Their logs should
     /// be cut.
     pub fn purge(&self) -> Vec<u64> {
-        self.engine.purge_expired_files().unwrap_or_else(|error| {
+        exit_on_failed_sync(&self.dir, || self.engine.purge_expired_files()).unwrap_or_else(|error| {
             tracing::warn!(%error, "purging the raft log failed; trying again later");
             Vec::new()
         })

@@ -1,4 +1,5 @@
 use std::collections::BTreeSet;
+use std::process::Command as Process;
 
 use proto::eraftpb::{ConfState, SnapshotMetadata};
 use proto::raftcore::{Envelope, SnapshotDescriptor};
@@ -219,6 +220,37 @@ fn purge_earlier_files(log: &Log) {
         });
     }
     log.purge();
+}
+
+/// The test runs itself under strace, which fails one sync of the directory after the other.
+#[test]
+fn every_failed_sync_of_the_directory_ends_the_process_with_code_1() {
+    const DIR: &str = "LOG_WITH_FAILING_SYNC";
+    if let Some(dir) = std::env::var_os(DIR) {
+        let log = open_with_small_files(Path::new(&dir));
+        write(&log, |batch| {
+            batch.begin(GROUP, at(1, 1), &hard_state(4, 2, 1), None);
+            batch.append(GROUP, &entries(2..10, 4, 8));
+        });
+        return purge_earlier_files(&log);
+    }
+    if Process::new("strace").arg("-V").output().is_err() && std::env::var_os("CI").is_none() {
+        return eprintln!("skipped: strace is missing");
+    }
+    for failing in 1.. {
+        let dir = tempfile::tempdir().unwrap();
+        let mut strace = Process::new("strace");
+        strace.args(["-f", "-e", "trace=fsync", "-e", &format!("inject=fsync:error=EIO:when={failing}")]);
+        strace.arg("-P").arg(dir.path()).env(DIR, dir.path()).arg(std::env::current_exe().unwrap());
+        let output = strace.arg("every_failed_sync_of_the_directory").output().unwrap();
+        let trace = String::from_utf8_lossy(&output.stderr);
+        if !trace.contains("(INJECTED)") {
+            // The first two files take one sync each, and each later one takes two.
+            assert!(output.status.success() && failing > 4, "sync {failing}: {trace}");
+            break;
+        }
+        assert_eq!(output.status.code(), Some(1), "sync {failing}: {trace}");
+    }
 }
 
 /// The engine copies entries 2 to 9 of term 4. Then the group appends `later` and cuts all its entries, and the engine

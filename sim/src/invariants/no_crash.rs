@@ -2,6 +2,7 @@
 //! space at all.
 
 use std::mem::take;
+use std::panic::PanicHookInfo;
 
 use sim_os::{End, Host};
 
@@ -10,12 +11,21 @@ use crate::report::{self, violation};
 
 pub fn watch_for_panics() {
     std::panic::set_hook(Box::new(|panic| match Host::current() {
+        Some(host) if reports_failed_sync(host, panic) => {}
         Some(host) => violation!("{} {panic}", host.name()),
         None => {
             eprintln!("the simulation itself {panic}");
             sim_os::exit(1)
         }
     }));
+}
+
+/// raft-engine reports a failed sync of its directory only by a panic. The process must catch it and exit as after any
+/// failed sync, which `is_final` checks.
+fn reports_failed_sync(host: Host, panic: &PanicHookInfo<'_>) -> bool {
+    panic.location().is_some_and(|place| place.file().ends_with("file_pipe_log/pipe.rs"))
+        && panic.payload_as_str().is_some_and(|message| message.contains("Input/output error"))
+        && host.change_disk(|disk| disk.has_failed_sync)
 }
 
 /// Judges the end of a process. Returns whether it must not be started again.

@@ -22,6 +22,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use disk::{Space, Threshold, end_process, sync_folder};
+use parking_lot::Mutex;
 use prost::Message as _;
 use proto::eraftpb as wire;
 use proto::raftcore::{LogStart, Origin};
@@ -65,6 +66,8 @@ pub(crate) struct Log {
     engine: Arc<LogEngine>,
     dir: PathBuf,
     counters: Arc<Counters>,
+    /// The engine's own lock is free again after a failed sync, and a second purge would retry that before the process exits.
+    purging: Arc<Mutex<()>>,
 }
 
 /// The state of a group in the log, as found when the log is opened.
@@ -102,7 +105,8 @@ impl Log {
         let engine = Engine::open_with_file_system(config, files).map_err(|e| folder(e.to_string()))?;
         // The engine syncs the names of later files, but not that of the first one.
         sync_folder(dir)?;
-        let log = Self { engine: Arc::new(engine), dir: dir.to_path_buf(), counters };
+        let log =
+            Self { engine: Arc::new(engine), dir: dir.to_path_buf(), counters, purging: Arc::default() };
         log.repeat_lost_cuts()?;
         Ok(log)
     }
@@ -203,6 +207,7 @@ impl Log {
     /// Deletes files that hold nothing needed. Returns the groups whose old entries keep files alive. Their logs should
     /// be cut.
     pub fn purge(&self) -> Vec<u64> {
+        let Some(_purging) = self.purging.try_lock() else { return Vec::new() };
         exit_on_failed_sync(&self.dir, || self.engine.purge_expired_files()).unwrap_or_else(|error| {
             tracing::warn!(%error, "purging the raft log failed; trying again later");
             Vec::new()

@@ -201,7 +201,7 @@ fn open_with_small_files(dir: &Path) -> Log {
         ..Config::default()
     };
     let engine = Engine::open_with_file_system(config, Arc::new(LogFiles { space: Arc::default() })).unwrap();
-    Log { engine: Arc::new(engine), dir: dir.into(), counters: Arc::default() }
+    Log { engine: Arc::new(engine), dir: dir.into(), counters: Arc::default(), purging: Arc::default() }
 }
 
 fn write(log: &Log, fill: impl FnOnce(&mut WriteBatch)) {
@@ -230,8 +230,10 @@ fn every_failed_sync_of_the_directory_ends_the_process_with_code_1() {
         let log = open_with_small_files(Path::new(&dir));
         write(&log, |batch| {
             batch.begin(GROUP, at(1, 1), &hard_state(4, 2, 1), None);
-            batch.append(GROUP, &entries(2..10, 4, 8));
+            batch.append(GROUP, &entries(2..10, 4, 8 << 10));
         });
+        // The copies fill a file, so the second purge begins a new one for them.
+        purge_earlier_files(&log);
         return purge_earlier_files(&log);
     }
     if Process::new("strace").arg("-V").output().is_err() && std::env::var_os("CI").is_none() {
@@ -245,8 +247,8 @@ fn every_failed_sync_of_the_directory_ends_the_process_with_code_1() {
         let output = strace.arg("every_failed_sync_of_the_directory").output().unwrap();
         let trace = String::from_utf8_lossy(&output.stderr);
         if !trace.contains("(INJECTED)") {
-            // The first two files take one sync each, and each later one takes two.
-            assert!(output.status.success() && failing > 4, "sync {failing}: {trace}");
+            assert!(output.status.success() && failing > 1, "sync {failing}: {trace}");
+            assert!(dir.path().join("0000000000000002.rewrite").exists(), "no purge began a file");
             break;
         }
         assert_eq!(output.status.code(), Some(1), "sync {failing}: {trace}");

@@ -20,8 +20,8 @@ pub fn watch_for_panics() {
     }));
 }
 
-/// raft-engine reports a failed sync of its directory only by a panic. The process must catch it and exit as after any
-/// failed sync, which `is_final` checks.
+/// raft-engine reports a failed sync of its directory only by a panic. Unless the process catches it, it
+/// aborts, which `is_final` does not allow.
 fn reports_failed_sync(host: Host, panic: &PanicHookInfo<'_>) -> bool {
     panic.location().is_some_and(|place| place.file().ends_with("file_pipe_log/pipe.rs"))
         && panic.payload_as_str().is_some_and(|message| message.contains("Input/output error"))

@@ -13,6 +13,8 @@ use crate::host::Crash;
 use crate::kernel::Errno;
 
 pub const CAPACITY_BYTES: u64 = 1 << 40;
+/// Files get space in whole blocks, so a write that fills the disk ends between two sectors. This is ext4's smallest size.
+const BLOCK_BYTES: u64 = 1024;
 
 #[derive(Clone, Debug, Default)]
 pub struct DiskFaults {
@@ -128,6 +130,7 @@ impl Storage {
     pub fn allocate(&mut self, inode: Inode, end: u64) -> Result<(), Errno> {
         let free = if self.room == CAPACITY_BYTES { u64::MAX } else { self.free_bytes() };
         let Node::File { allocated, .. } = &mut self.nodes[inode as usize] else { return Err(libc::EISDIR) };
+        let end = end.next_multiple_of(BLOCK_BYTES);
         if end.saturating_sub(*allocated) > free {
             self.faults.has_lacked_space = true;
             return Err(libc::ENOSPC);
@@ -159,7 +162,7 @@ impl Storage {
             FileChange::Write(offset, data) => content.write(*offset, data),
             FileChange::SetLength(length) => {
                 content.set_length(*length);
-                *allocated = (*allocated).min(*length);
+                *allocated = (*allocated).min(length.next_multiple_of(BLOCK_BYTES));
             }
         }
         self.record(DiskEvent::File(inode, change));
@@ -193,7 +196,7 @@ impl Storage {
     }
 
     pub fn fill(&mut self, free_bytes: Option<u64>) {
-        self.room = free_bytes.map_or(CAPACITY_BYTES, |free| self.used_bytes() + free);
+        self.room = free_bytes.map_or(CAPACITY_BYTES, |free| self.used_bytes() + free - free % BLOCK_BYTES);
     }
 
     pub fn cut_power(&mut self, random: &mut StdRng) {

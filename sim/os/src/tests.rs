@@ -87,10 +87,12 @@ fn a_kill_keeps_unsynced_data_and_a_power_cut_only_what_was_synced() {
 #[test]
 fn a_full_disk_rejects_writes_and_real_files_are_out_of_reach() {
     run(1, || {
-        Host::current().unwrap().fill_disk(Some(10));
+        Host::current().unwrap().fill_disk(Some(1500));
         fs::create_dir_all("/a/b").and(fs::write("/a/b/small", [1; 10])).unwrap();
         assert_eq!(fs::write("/a/large", [1]).unwrap_err().kind(), ErrorKind::StorageFull);
         fs::remove_dir_all("/a").and(fs::write("/large", [1])).unwrap();
+        assert_eq!(fs::write("/large", [1; 1500]).unwrap_err().kind(), ErrorKind::StorageFull);
+        assert_eq!(fs::read("/large").unwrap().len(), 1024, "a partial write ends with a block");
         assert_eq!(fs::read("/proc/self/status").unwrap_err().kind(), ErrorKind::NotFound);
     });
 }

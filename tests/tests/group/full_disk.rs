@@ -4,21 +4,15 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use http::Method;
-use proto::etcdserverpb::watch_client::WatchClient;
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use proto::metapb::PeerRole;
 use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http as web};
 use tests::disk_image::DiskImage;
-use tests::etcd::EtcdClient;
 use tests::timestamp_clients::TimestampClients;
 use tests::tools;
 use tests::writes::{again, stock_raw_client};
-use tokio::time::timeout;
-use tokio_stream::StreamExt;
 
 /// Size of each disk in bytes. A member and its reserve use 60 MB of it.
-const DISK_BYTES: u64 = 300 << 20;
+pub(crate) const DISK_BYTES: u64 = 300 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_full_disk_gives_up_leadership_and_follows_again_once_there_is_room() -> Result<()> {
@@ -79,45 +73,6 @@ async fn a_leader_with_a_full_disk_gives_up_leadership_and_follows_again_once_th
     clients.further(100).await?;
     clients.judge().await?;
     ensure!(cluster.members().iter().all(|member| member.process().is_running()), "a process has ended");
-    cluster.stop(TIMEOUT).await?;
-    drop(disks);
-    cluster.passed()
-}
-
-/// The Raft thread of the follower waits for room, so the status that it has published still names a leader.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_watch_that_requires_a_leader_ends_on_a_follower_with_a_full_disk() -> Result<()> {
-    if !tools::has(&["sh", "-c", "test $(id -u) = 0 && mkfs.ext4 -V"], "e2fsprogs (and run as root)")? {
-        return Ok(());
-    }
-    let mut cluster = Cluster::prepare(Setup::of_a_test(3, 0))?;
-    let disks = cluster.members().iter().map(|member| DiskImage::mount(member.data(), DISK_BYTES));
-    let disks = disks.collect::<Result<Vec<_>>>()?;
-    cluster.start_members()?;
-    let leader = cluster.wait_for_pd_leader().await?;
-    let full = (leader + 1) % 3;
-    let create =
-        RequestUnion::CreateRequest(WatchCreateRequest { key: "/quiet".into(), ..Default::default() });
-    let requests = tokio_stream::iter([WatchRequest { request_union: Some(create) }]);
-    let mut watch = tonic::Request::new(requests.chain(tokio_stream::pending()));
-    watch.metadata_mut().insert("hasleader", "true".parse()?);
-    let follower = EtcdClient::connect(&cluster.endpoints()[full]).await?;
-    let mut responses = WatchClient::new(follower.channel).watch(watch).await?.into_inner();
-    ensure!(responses.message().await?.is_some_and(|response| response.created));
-
-    // The follower releases its reserve when the disk is full, so the disk is filled again before each write.
-    let (writer, value) = (EtcdClient::connect(&cluster.endpoints()[leader]).await?, "v".repeat(1 << 20));
-    eventually("a write of the follower waits for room", TIMEOUT, async || {
-        disks[full].fill()?;
-        writer.put("/large", &value).await?;
-        let log = cluster.members()[full].process().log_text()?;
-        ensure!(log.contains("the write waits for room"), "the log does not say so");
-        Ok(())
-    })
-    .await?;
-    let ended = timeout(TIMEOUT, responses.message()).await.context("the watch stays open")?;
-    ensure!(ended.as_ref().is_err_and(|status| status.message() == "etcdserver: no leader"), "{ended:?}");
-    disks[full].free()?;
     cluster.stop(TIMEOUT).await?;
     drop(disks);
     cluster.passed()

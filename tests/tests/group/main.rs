@@ -15,3 +15,4 @@ mod region_routes;
 mod snapshot;
 mod tikv_pd_setups;
 mod upgrade;
+mod watches;

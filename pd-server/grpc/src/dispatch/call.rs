@@ -44,12 +44,13 @@ pub struct Services {
 
 impl Services {
     pub(super) fn start(app: &AppState) -> Self {
+        let follower_reads = FollowerReads::start(Arc::clone(&app.pd));
         Self {
             pd: Arc::clone(&app.pd),
             metrics: Arc::clone(&app.metrics),
             access: app.access.clone(),
-            follower_reads: FollowerReads::start(Arc::clone(&app.pd)),
-            leader_contact: LeaderContact::start(app.pd.leadership.clone()),
+            leader_contact: LeaderContact::start(Arc::clone(&app.pd), follower_reads.clone()),
+            follower_reads,
             forwarder: Forwarder::new(Arc::clone(&app.pd)),
             sessions: app.sessions.clone(),
         }

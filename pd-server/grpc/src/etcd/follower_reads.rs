@@ -14,7 +14,8 @@ use pd_member::pd::Pd;
 use proto::memberpb::reads_client::ReadsClient;
 use proto::memberpb::{ReadRevisionRequest, ReadRevisionResponse};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
+use tonic::Code;
 use tonic::transport::Channel;
 use tracing::debug;
 
@@ -33,16 +34,24 @@ const APPLIED_WITHIN: Duration = Duration::from_millis(200);
 #[derive(Clone, Copy)]
 pub struct ReadRevision(pub Revision);
 
+#[derive(Clone)]
 pub struct FollowerReads {
     pd: Arc<Pd>,
     waiting: mpsc::Sender<WaitingRead>,
 }
 
 /// The reply channel of a waiting read. It is dropped if the leader does not respond.
-type WaitingRead = oneshot::Sender<ReadRevisionResponse>;
+type WaitingRead = oneshot::Sender<LeaderResponse>;
+
+#[derive(Clone, Copy)]
+enum LeaderResponse {
+    Revision(ReadRevisionResponse),
+    /// The leader runs an older version.
+    UnknownRequest,
+}
 
 impl FollowerReads {
-    /// Starts the task that asks the leader. It ends when this value is dropped.
+    /// Starts the task that asks the leader. It ends with the last clone.
     pub fn start(pd: Arc<Pd>) -> Self {
         let (waiting, reads) = mpsc::channel(WAITING_MAX);
         tokio::spawn(ReadRevisionClient { pd: Arc::clone(&pd), connected: None }.serve(reads));
@@ -66,20 +75,44 @@ impl FollowerReads {
 
     /// Returns a revision that was the leader's newest one during this call, once this member has applied it.
     pub(super) async fn ask(&self) -> Result<Revision, NotLeader> {
-        let (read, response) = oneshot::channel();
-        self.waiting.try_send(read).map_err(|_| NotLeader)?;
-        let ReadRevisionResponse { revision, compacted } = response.await.map_err(|_| NotLeader)?;
+        let Some(LeaderResponse::Revision(response)) = self.request().await else { return Err(NotLeader) };
+        self.wait_until_applied(response).await
+    }
+
+    /// Whether the leader responds, and this member has its changes. An older leader only needs to respond.
+    pub(super) async fn is_up_to_date(&self) -> bool {
+        match self.request().await {
+            Some(LeaderResponse::Revision(response)) => self.wait_until_applied(response).await.is_ok(),
+            Some(LeaderResponse::UnknownRequest) => true,
+            None => false,
+        }
+    }
+
+    async fn wait_until_applied(&self, response: ReadRevisionResponse) -> Result<Revision, NotLeader> {
+        let ReadRevisionResponse { revision, compacted } = response;
         let has_applied = |state: &Announced| state.revision.0 >= revision && state.compacted.0 >= compacted;
         let mut announced = self.pd.kv.announced();
         let is_applied = matches!(timeout(APPLIED_WITHIN, announced.wait_for(has_applied)).await, Ok(Ok(_)));
         is_applied.then_some(Revision(revision)).ok_or(NotLeader)
     }
+
+    async fn request(&self) -> Option<LeaderResponse> {
+        let (read, response) = oneshot::channel();
+        self.waiting.try_send(read).ok()?;
+        response.await.ok()
+    }
 }
 
 struct ReadRevisionClient {
     pd: Arc<Pd>,
-    /// The peer address of the last leader, and a client for it.
-    connected: Option<(String, ReadsClient<Channel>)>,
+    connected: Option<LeaderConnection>,
+}
+
+struct LeaderConnection {
+    /// The peer address of the last leader.
+    address: String,
+    client: ReadsClient<Channel>,
+    opened_at: Instant,
 }
 
 impl ReadRevisionClient {
@@ -89,8 +122,8 @@ impl ReadRevisionClient {
         while waiting.recv_many(&mut reads, WAITING_MAX).await > 0 {
             let response = timeout(RESPONSE_MAX, self.ask()).await;
             if response.is_err() {
-                // The connection may be broken without notice.
-                self.connected = None;
+                // The connection may be broken without notice. A new one may still be in its handshakes.
+                self.connected.take_if(|connection| connection.opened_at.elapsed() > CONNECT_MAX);
             }
             for read in reads.drain(..) {
                 if let Ok(Some(response)) = response {
@@ -101,21 +134,27 @@ impl ReadRevisionClient {
         }
     }
 
-    async fn ask(&mut self) -> Option<ReadRevisionResponse> {
+    async fn ask(&mut self) -> Option<LeaderResponse> {
         let (pd, directory) = (&self.pd, self.pd.members.directory());
         let address = directory.address(pd.leadership.state().leader?.id.0)?;
-        if self.connected.as_ref().is_none_or(|(to, _)| *to != address) {
+        if self.connected.as_ref().is_none_or(|connection| connection.address != address) {
             let endpoint =
                 directory.tls().endpoint(&address).ok()?.connect_timeout(CONNECT_MAX).tcp_nodelay(true);
-            self.connected = Some((address, ReadsClient::new(directory.tls().lazy_channel(&endpoint))));
+            let client = ReadsClient::new(directory.tls().lazy_channel(&endpoint));
+            self.connected = Some(LeaderConnection { address, client, opened_at: Instant::now() });
         }
-        let (address, client) = self.connected.as_mut()?;
+        let LeaderConnection { address, client, .. } = self.connected.as_mut()?;
         let request = ReadRevisionRequest {
             cluster_id: pd.kv.cluster_id().unwrap_or(0),
             member_id: pd.members.own().id.0,
             revision: pd.kv.revision().0,
         };
-        let response = client.get_read_revision(request).await.map(tonic::Response::into_inner);
-        response.inspect_err(|status| debug!(%address, %status, "the leader sent no read revision")).ok()
+        match client.get_read_revision(request).await {
+            Ok(response) => Some(LeaderResponse::Revision(response.into_inner())),
+            Err(status) => {
+                debug!(%address, %status, "the leader sent no read revision");
+                (status.code() == Code::Unimplemented).then_some(LeaderResponse::UnknownRequest)
+            }
+        }
     }
 }

@@ -208,6 +208,10 @@ codes! {
         "The leader's planner is not responding, so nothing is scheduled and the data about Regions and stores is stale.",
         "After 3 s without a response.",
         "Run `pd-ctl member leader resign` so that another member takes over, or restart the member if it is the only one. Keep the old leader's log.";
+    ShadowOutdated, "SHADOW_OUTDATED", Degraded,
+        "This shadow cannot read its tikv/pd, so it still shows the cluster as it was at the last attempt that succeeded.",
+        "When the data is 30 s old.",
+        "Check that tikv/pd has a leader, and that the shadow can reach the leader's client URL.";
     MemberDiskFull, "MEMBER_DISK_FULL", Degraded,
         "A member's disk is full. It transfers leadership to a member with free space, if there is one. Once it has used its 32 MiB reserve, its writes block and it can neither lead nor follow.",
         "When less than 16 MiB or 16 inodes are free, or a write fails for lack of space.",

@@ -27,6 +27,24 @@ pub struct Forecast {
     pub unplaced: u64,
     /// At most 20 of these Regions.
     pub named: Vec<ForecastRegion>,
+    /// The reasons for the changes, repairs first.
+    #[serde(default)]
+    pub causes: Vec<ForecastCause>,
+}
+
+/// What the operators of one cause do.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ForecastCause {
+    /// The name of the operators, such as `balance-region`.
+    pub cause: String,
+    pub operators: u64,
+    /// Replicas that are copied to another store.
+    pub moves: u64,
+    /// Size of these replicas.
+    pub bytes: u64,
+    /// Replicas that are removed without a replacement.
+    pub removed: u64,
+    pub leader_transfers: u64,
 }
 
 /// A store before and after the change.

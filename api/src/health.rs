@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Code, Mute, if_known, known, words};
+use crate::{Code, Mute, ShadowState, if_known, known, words};
 
 /// Severity of a problem, the worst first.
 #[derive(
@@ -165,6 +165,9 @@ pub struct Health {
     /// All active mutes, including those that hide no check now.
     #[serde(default, deserialize_with = "known")]
     pub muted: Vec<Mute>,
+    /// Present only if this server is a shadow of another PD.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shadow: Option<ShadowState>,
 }
 
 impl Health {

@@ -35,9 +35,10 @@ pub fn render(assets: &Assets, snapshot: &Snapshot, version: &str, gzip: bool) -
     for figure in snapshot.stats.iter().flat_map(|stats| &stats.figures) {
         push_figure(&mut figures, figure);
     }
+    let shadow = health.and_then(|health| health.shadow.as_ref());
     let as_of = match snapshot.revision {
         0 => "nothing is known yet".to_owned(),
-        _ => time_text::moment(now_ms, now_ms),
+        _ => time_text::moment(shadow.map_or(now_ms, |shadow| shadow.read_ms), now_ms),
     };
     let base = format!("assets/{}/", assets.hash);
     let values = [
@@ -92,6 +93,9 @@ fn kind(check: &Check) -> &'static str {
 }
 
 fn leader(health: &Health, now_ms: u64) -> String {
+    if let Some(shadow) = &health.shadow {
+        return format!("shadow of {}", shadow.of);
+    }
     match (&health.leader, health.no_leader_since_ms) {
         (Some(name), _) => name.clone(),
         (None, Some(since)) => format!("none since {}", time_text::moment(since, now_ms)),

@@ -34,6 +34,7 @@ pub(crate) fn health(verdict: Severity) -> Health {
         heard: None,
         checks: Vec::new(),
         muted: Vec::new(),
+        shadow: None,
     }
 }
 

@@ -159,7 +159,7 @@ function bar() {
   // Show the server's text until the first data arrives.
   const written = [...$("facts").querySelectorAll("dd")].map((it) => it.textContent);
   const facts = /** @type {[string, (health: import("./types.d.ts").Health) => string][]} */ ([
-    ["Leader", (health) => health.leader ?? "none"],
+    ["Leader", (health) => (health.shadow ? `shadow of ${health.shadow.of}` : (health.leader ?? "none"))],
     ["Cluster", (health) => health.cluster_id ?? "not assigned yet"],
     [
       "Seen by",
@@ -168,7 +168,7 @@ function bar() {
         return member === name || !name ? member : `${member}, reported by ${name}`;
       },
     ],
-    ["Data as of", (health) => clock(health.as_of_ms)],
+    ["Data as of", (health) => clock(health.shadow?.read_ms ?? health.as_of_ms)],
   ]);
   $("facts").replaceChildren(
     ...facts.map(([term, read], at) =>
@@ -248,6 +248,13 @@ function notices() {
     ) => list.push({ key, severity, content });
     // Show an age that keeps counting, because polling updates the data while the notice is visible.
     const age = () => () => (live.health.value ? since(live.health.value.as_of_ms) : "the server's HTML");
+    if (health?.shadow)
+      add("shadow", "learning", () => [
+        h("strong", null, "Shadow"),
+        ` of ${health.shadow?.of}. This server only watches the cluster. The oldest data was read `,
+        ago(() => live.health.value?.shadow?.read_ms ?? null),
+        ".",
+      ]);
     if (live.paused.value)
       add("paused", "learning", () => [
         h("strong", null, "Paused"),

@@ -34,7 +34,7 @@ export interface CheckCause {
 }
 
 /** The kind of problem that a check found. */
-export type Code = "REGION_NO_QUORUM" | "REGION_LAST_REPLICA" | "NO_LEADER" | "NO_TIMESTAMPS" | "KEYS_UNROUTABLE" | "REGION_SILENT" | "REGION_SHORT" | "STORE_DOWN" | "STORE_DISCONNECTED" | "STORE_UNREACHABLE" | "STORE_DAMAGED" | "PEER_DOWN" | "PLANNER_STUCK" | "MEMBER_DISK_FULL" | "MEMBER_WRONG_URL" | "DRAIN_BLOCKED" | "REPAIR_BLOCKED" | "RULE_UNSATISFIABLE" | "SCHEDULING_HALTED" | "SCHEDULE_DENIED" | "LEADERS_EVICTED" | "DR_OUT_OF_SYNC" | "NOT_BOOTSTRAPPED" | "REGION_PENDING" | "REGION_LEFTOVER" | "REGION_CROWDED" | "STORE_LOW_SPACE" | "STORE_SLOW" | "GC_HELD_BACK" | "MEMBER_UNREACHABLE" | "MEMBER_LAGGING" | "MEMBER_VERSIONS" | "MEMBER_CERTIFICATE" | "PLAIN_TEXT_ALLOWED" | "OPEN_ACCESS" | "MEMBERS_EVEN" | "CLOCK_AHEAD" | "TIMESTAMPS_AHEAD" | "SETTINGS_IGNORED" | "LEARNING" | "ONE_MEMBERS_VIEW" | "UNKNOWN";
+export type Code = "REGION_NO_QUORUM" | "REGION_LAST_REPLICA" | "NO_LEADER" | "NO_TIMESTAMPS" | "KEYS_UNROUTABLE" | "REGION_SILENT" | "REGION_SHORT" | "STORE_DOWN" | "STORE_DISCONNECTED" | "STORE_UNREACHABLE" | "STORE_DAMAGED" | "PEER_DOWN" | "PLANNER_STUCK" | "SHADOW_OUTDATED" | "MEMBER_DISK_FULL" | "MEMBER_WRONG_URL" | "DRAIN_BLOCKED" | "REPAIR_BLOCKED" | "RULE_UNSATISFIABLE" | "SCHEDULING_HALTED" | "SCHEDULE_DENIED" | "LEADERS_EVICTED" | "DR_OUT_OF_SYNC" | "NOT_BOOTSTRAPPED" | "REGION_PENDING" | "REGION_LEFTOVER" | "REGION_CROWDED" | "STORE_LOW_SPACE" | "STORE_SLOW" | "GC_HELD_BACK" | "MEMBER_UNREACHABLE" | "MEMBER_LAGGING" | "MEMBER_VERSIONS" | "MEMBER_CERTIFICATE" | "PLAIN_TEXT_ALLOWED" | "OPEN_ACCESS" | "MEMBERS_EVEN" | "CLOCK_AHEAD" | "TIMESTAMPS_AHEAD" | "SETTINGS_IGNORED" | "LEARNING" | "ONE_MEMBERS_VIEW" | "UNKNOWN";
 
 export interface Figure {
   /** The name for people. */
@@ -74,6 +74,7 @@ export interface Health {
   muted: Mute[];
   /** Since when no leader is ready to serve, in ms since 1970. Null while there is one. */
   no_leader_since_ms: number | null;
+  shadow: ShadowState | null;
   term: number;
   /** The worst severity of all checks that are not muted. */
   verdict: Severity;
@@ -332,6 +333,16 @@ export interface SafePoint {
 
 /** Severity of a problem, the worst first. */
 export type Severity = "at-risk" | "down" | "degraded" | "blocked" | "attention" | "learning" | "ok";
+
+/** The source and the age of a shadow's data. */
+export interface ShadowState {
+  /** Why the last attempt to read failed. Null if it succeeded. */
+  error: string | null;
+  /** The URL in `--shadow`. */
+  of: string;
+  /** When the oldest part of the data was read, in ms since 1970. */
+  read_ms: number;
+}
 
 /** The figures, with their values of the last hour. */
 export interface Stats {

@@ -1,5 +1,6 @@
 //! The life of a member's process: it starts, serves, and stops when it is asked to or has been removed.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +28,17 @@ const SERVE_AFTER_REMOVAL: Duration = Duration::from_secs(3);
 #[error("{0}")]
 pub struct MembershipEnded(String);
 
+/// Removes a shadow's directory when it is dropped.
+struct TemporaryDirectory(PathBuf);
+
+impl Drop for TemporaryDirectory {
+    fn drop(&mut self) {
+        if let Err(error) = std::fs::remove_dir_all(&self.0) {
+            warn!(directory = %self.0.display(), %error, "cannot remove the shadow's temporary directory");
+        }
+    }
+}
+
 /// Runs a member until `asked_to_stop` returns the name of a signal. `started` is called once the member has joined its
 /// group. If the member ends because an operator removed it, the result is the message that says so.
 pub async fn serve(
@@ -37,6 +49,7 @@ pub async fn serve(
     // Bind first, before anything is opened or written, because a busy port is the most common reason for a failed
     // start.
     let listeners = server::Listeners::bind(&config.client_urls, &config.tls).await?;
+    let _temporary = config.shadow.as_ref().map(|_| TemporaryDirectory(config.data_dir.clone()));
     let mut asked_to_stop = std::pin::pin!(asked_to_stop);
     let (waiting, begun) = (Waiting::default(), CancellationToken::new());
     tokio::spawn(server::run_before_start(listeners.clone(), waiting.clone(), begun.clone()));

@@ -39,7 +39,7 @@ impl Listeners {
 /// Starts the member's background work, and serves clients until `stop` is cancelled.
 pub async fn run(pd: Arc<Pd>, listeners: Listeners, stop: CancellationToken) -> io::Result<()> {
     let app = AppState::start(pd, &stop);
-    if app.pd.config.is_open() {
+    if app.pd.config.is_open() && app.pd.shadow.is_none() {
         warn!(
             "anyone who can connect to this member has full access; to restrict it, assign roles in security.roles"
         );

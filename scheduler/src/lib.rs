@@ -54,8 +54,8 @@ pub use effect::{
 pub use event::Input;
 pub use explain::{Noted, RegionExplanation, StoreChoice, StoreExplanation, StoreFit, StoreSummary};
 pub use forecast::{
-    ClusterChange, DurationBasis, Forecast, ForecastDuration, ForecastInput, StoreForecast, StoreLoad,
-    UnplacedRegion,
+    CauseWork, ClusterChange, DurationBasis, Forecast, ForecastDuration, ForecastInput, StoreForecast,
+    StoreLoad, UnplacedRegion,
 };
 pub use heat::HotPeer;
 pub use index::{RegionReader, RegionRef};

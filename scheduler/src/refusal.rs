@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::cluster::{CheckerName, SchedulerName};
 use crate::model::{LimitKind, PeerId, Rate, RegionEpoch, RegionId, StoreHealth, StoreId};
+use crate::operator::Cause;
 use crate::placement::Shortage;
 use crate::rules::RuleName;
 
@@ -41,6 +42,9 @@ pub enum Refusal {
     StaleTerm { region: RegionId, given: u64, known: u64 },
     #[error("scheduling is halted")]
     Halted,
+    /// Nothing else prevents this operator.
+    #[error("PD would start {0} now, but a shadow only watches")]
+    Shadow(Cause),
     /// This setting is off.
     #[error("{0} is off")]
     SwitchedOff(&'static str),
@@ -314,7 +318,7 @@ refusal_kinds! {
     IgnoredTransfer SpecialUse LeadersEvicted StoreSlow NetworkSlow LeadersRejected LeadersGranted Exclusive RuleForbids
     TooFewStores BreaksRules LabelForbids SharesLocation LowSpace Snapshots PendingPeers MovesInFlight StoreLimit
     PeerUnhealthy NotVoter WitnessInterval RecentlyScattered NoTarget NoLeaderTarget TooFewHealthy TimesOut Full
-    BadRequest
+    BadRequest Shadow
 }
 
 impl Refusal {

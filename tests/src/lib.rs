@@ -14,6 +14,7 @@ pub mod playground;
 pub mod power_cut;
 pub mod real;
 pub mod replay;
+pub mod shadow;
 // The tests of the crate `scheduler` use it, too.
 #[path = "../../scheduler/tests/planner/simulated/mod.rs"]
 mod simulated;

@@ -14,15 +14,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, LeaseRevokeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use proto::metapb::{NodeState, Store};
 use proto::mvccpb::KeyValue;
 use proto::pdpb::pd_client::PdClient;
-use proto::pdpb::{GetMembersRequest, Member, TsoRequest};
+use proto::pdpb::{
+    GetAllStoresRequest, GetMembersRequest, GetStoreRequest, Member, ResponseHeader, StoreStats, TsoRequest,
+};
 use tls::Tls;
 use tokio::time::timeout;
 use tonic::transport::Channel;
@@ -52,6 +56,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 const TIMESTAMP_MAX: Duration = Duration::from_secs(1);
 /// Attempts to replace the record of the leader. One fails if the leader changes at this moment.
 const FENCE_TRIES: u32 = 10;
+/// Most stores that are read concurrently.
+const STORES_AT_ONCE: usize = 16;
 /// The first key, and as the end of a range: all keys from the start on.
 const ZERO: Bytes = Bytes::from_static(&[0]);
 
@@ -144,6 +150,13 @@ impl OldGroup {
     /// Reads all records at one revision, in the order of their keys. Records of Regions are left out, because there may
     /// be millions. Fails if the records are too large to be taken over.
     pub async fn records(&self) -> Result<Vec<KeyValue>> {
+        let (records, oversized) = self.records_that_fit().await?;
+        oversized.map_or(Ok(records), |what| Err(too_large(what)))
+    }
+
+    /// Like [`OldGroup::records`], but leaves out single records that are too large, and describes the first of them.
+    pub async fn records_that_fit(&self) -> Result<(Vec<KeyValue>, Option<String>)> {
+        let mut oversized = None;
         let regions = format!("/pd/{}/raft/r/", self.cluster_id).into_bytes();
         let after_regions = Bytes::from(format!("/pd/{}/raft/r0", self.cluster_id));
         let (mut records, mut bytes, mut revision, mut key) = (Vec::new(), 0, 0, ZERO);
@@ -154,7 +167,7 @@ impl OldGroup {
             if revision == 0 {
                 revision = answer.header.as_ref().map_or(0, |header| header.revision);
             }
-            let Some(last) = answer.kvs.last() else { return Ok(records) };
+            let Some(last) = answer.kvs.last() else { return Ok((records, oversized)) };
             key = match last.key.starts_with(&regions) {
                 true => after_regions.clone(),
                 false => Bytes::from([last.key.as_ref(), &[0]].concat()),
@@ -165,19 +178,47 @@ impl OldGroup {
                 if record.key.starts_with(&regions) {
                     continue;
                 }
-                if size > RECORD_BYTES_MAX {
-                    let name = String::from_utf8_lossy(&record.key);
-                    return Err(too_large(format!("{name} has {size} bytes, at most {RECORD_BYTES_MAX}")));
-                }
                 if bytes > RECORDS_BYTES_MAX {
                     return Err(too_large(format!("more than {} MiB of records", RECORDS_BYTES_MAX >> 20)));
                 }
-                records.push(record);
+                if size > RECORD_BYTES_MAX {
+                    let name = String::from_utf8_lossy(&record.key);
+                    oversized.get_or_insert_with(|| {
+                        format!("{name} has {size} bytes, at most {RECORD_BYTES_MAX}")
+                    });
+                } else {
+                    records.push(record);
+                }
             }
             if !answer.more {
-                return Ok(records);
+                return Ok((records, oversized));
             }
         }
+    }
+
+    /// Reads each store that is not removed, with its last heartbeat. Only the leader can respond.
+    pub async fn stores(&self) -> Result<Vec<(Store, StoreStats)>> {
+        let (pd, header) = (PdClient::new(self.channel.clone()), header::request_header(self.cluster_id));
+        let request = GetAllStoresRequest { header: header.clone(), exclude_tombstone_stores: true };
+        let all = ask(&self.address, "GetAllStores", pd.clone().get_all_stores(request)).await?;
+        self.check("GetAllStores", all.header)?;
+        let stores = all.stores.into_iter().filter(|store| store.node_state() != NodeState::Removed);
+        let read = stream::iter(stores).map(|listed| {
+            let (mut pd, request) =
+                (pd.clone(), GetStoreRequest { header: header.clone(), store_id: listed.id });
+            async move {
+                let found = ask(&self.address, "GetStore", pd.get_store(request)).await?;
+                self.check("GetStore", found.header)?;
+                let stats = StoreStats { store_id: listed.id, ..found.stats.unwrap_or_default() };
+                Ok((found.store.unwrap_or(listed), stats))
+            }
+        });
+        read.buffered(STORES_AT_ONCE).try_collect().await
+    }
+
+    fn check(&self, call: &'static str, header: Option<ResponseHeader>) -> Result<()> {
+        let error = header.and_then(|header| header.error).filter(|error| error.r#type != 0);
+        error.map_or(Ok(()), |error| Err(refused(&self.address, call, Code::Unknown, &error.message)))
     }
 
     /// Why the cluster cannot be taken over, judged by its members and its records.

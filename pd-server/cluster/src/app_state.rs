@@ -62,6 +62,10 @@ impl AppState {
         tokio::spawn(access.clone().follow(stop.clone()));
         tokio::spawn(keep_dr_state_file(pd.kv.clone(), pd.config.data_dir.clone(), stop.clone()));
         tokio::spawn(middleware.clone().follow(stop.clone()));
+        if let Some(shadow) = &pd.shadow {
+            let follow = crate::shadow::follow(Arc::clone(shadow), sessions.clone());
+            tokio::spawn(stop.clone().run_until_cancelled_owned(follow));
+        }
         Self(Arc::new(Owners {
             pd,
             sessions,

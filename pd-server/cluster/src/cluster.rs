@@ -81,7 +81,10 @@ impl Cluster {
         let weights = weights.collect();
         let (known, loan) = pd.regions.lend();
         let clock = PlannerClock::start(pd.regions.now(), clock::guarded_ns(&pd.clock));
-        let planner = Planner::with_regions(settings.planner_config(), seed, clock.now(), known);
+        let mut planner = Planner::with_regions(settings.planner_config(), seed, clock.now(), known);
+        if pd.shadow.is_some() {
+            planner.become_shadow();
+        }
         let regions = Routes::new(planner.reader(), first);
         let records = StoreRecords::new(stores, cluster_version.clone());
         let published = Stores { table: Arc::clone(records.table()), cluster_version };
@@ -108,7 +111,7 @@ impl Cluster {
         )?;
         let labels = Arc::new(labels);
         let recovery = Arc::new(UnsafeRecovery::default());
-        let owner = Owner::new(OwnerParts {
+        let mut owner = Owner::new(OwnerParts {
             planner,
             clock,
             wall: Arc::clone(&pd.clock),
@@ -130,14 +133,19 @@ impl Cluster {
             metrics: Arc::clone(metrics),
             load: Arc::clone(&owner_load),
         });
+        if let Some(shadow) = &pd.shadow {
+            owner.copy_heartbeats(shadow.heartbeats());
+        }
         spawn_owner(owner, loan, asked, batches, over.clone())?;
         let following =
             follow_configuration(requests.clone(), Arc::clone(&rules), Arc::clone(&labels), changes);
         tokio::spawn(over.clone().run_until_cancelled_owned(following));
         tokio::spawn(over.clone().run_until_cancelled_owned(Arc::clone(&labels).maintain()));
         let reach = Reachability::default();
-        let followed = reach.clone().follow(Arc::clone(&stores), requests.clone());
-        tokio::spawn(over.clone().run_until_cancelled_owned(followed));
+        if pd.shadow.is_none() {
+            let followed = reach.clone().follow(Arc::clone(&stores), requests.clone());
+            tokio::spawn(over.clone().run_until_cancelled_owned(followed));
+        }
         Ok(Some(Self {
             requests,
             reach,

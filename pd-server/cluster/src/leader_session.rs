@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
@@ -92,6 +92,8 @@ pub struct TermState {
     begun: Instant,
     /// See [`LeaderSessions::expected_cluster_id`]. 0 if there is none.
     expected_cluster_id: AtomicU64,
+    /// Set if `over` was cancelled on purpose, by [`LeaderSession::restart`].
+    restarts: AtomicBool,
     over: CancellationToken,
 }
 
@@ -169,6 +171,7 @@ impl LeaderSession {
             splitting_for: parking_lot::Mutex::default(),
             begun: Instant::now(),
             expected_cluster_id: AtomicU64::new(0),
+            restarts: AtomicBool::new(false),
             over,
         });
         Ok(Self { writer, etcd, resource_groups, state })
@@ -179,7 +182,7 @@ impl LeaderSession {
     fn start_cluster(&self) -> Result<(), KvError> {
         let cluster = Cluster::start(&self.pd, self.term, &self.keys, &self.metrics, &self.over)?;
         let cluster = cluster.map(Arc::new);
-        if let Some(cluster) = &cluster {
+        if let Some(cluster) = cluster.as_ref().filter(|_| self.pd.shadow.is_none()) {
             let dr_leader = DrLeader {
                 cluster: Arc::clone(cluster),
                 // Not `self.writer`, because this task outlives a request that bootstraps the cluster.
@@ -191,6 +194,12 @@ impl LeaderSession {
         }
         self.cluster.store(cluster);
         Ok(())
+    }
+
+    /// Ends this session, so that the next one reads the stored records again.
+    pub(crate) fn restart(&self) {
+        self.restarts.store(true, Relaxed);
+        self.over.cancel();
     }
 
     pub fn cluster(&self) -> Result<Arc<Cluster>, NotBootstrapped> {
@@ -476,18 +485,18 @@ async fn follow(pd: Arc<Pd>, metrics: Arc<Metrics>, sessions: Arc<Published>, st
     let mut changes = pd.leadership.subscribe();
     while !stop.is_cancelled() {
         let state = changes.borrow_and_update().clone();
-        let running = sessions.begun.borrow().as_ref().map(|session| {
+        let running = sessions.begun.borrow().clone();
+        let is_valid = running.as_ref().is_some_and(|session| {
             let is_current = session.term == state.term && session.cluster_id == pd.cluster_id();
-            (session.term, is_current, session.over.clone())
+            state.ready && is_current && !session.over.is_cancelled()
         });
-        let is_valid = running
-            .as_ref()
-            .is_some_and(|(_, is_current, over)| state.ready && *is_current && !over.is_cancelled());
+        let ended = running.filter(|_| !is_valid);
         let mut retry = None;
         if !is_valid {
-            if let Some((term, _, over)) = &running {
-                // If `over` is already cancelled here, the owner's thread has cancelled it.
-                if over.is_cancelled() {
+            if let Some(session) = ended {
+                let term = session.term;
+                // Apart from a restart, only the owner's thread cancels a session before this point.
+                if session.over.is_cancelled() && !session.restarts.load(Relaxed) {
                     metrics.planner_deaths.inc();
                     error!(term = term.0, "the owner thread panicked; a new one starts");
                 }

@@ -16,6 +16,7 @@ pub mod records;
 mod recovery;
 mod regions;
 mod rules;
+mod shadow;
 mod stores;
 mod tool_writes;
 

@@ -118,6 +118,13 @@ pub(crate) fn is_about_config(key: &[u8]) -> bool {
     key == CLUSTER_ID || path(key).is_some_and(|path| known.contains(&path))
 }
 
+/// True for the records of stores, their weights, placement rules, label rules and affinity groups, in any cluster.
+pub fn is_about_placement(key: &[u8]) -> bool {
+    let starts =
+        ["raft/s/", "schedule/store_weight/", "rules/", "rule_group/", "region_label/", "affinity_groups/"];
+    path(key).is_some_and(|path| starts.iter().any(|start| path.starts_with(start.as_bytes())))
+}
+
 /// The part of a key after the root of its cluster.
 fn path(key: &[u8]) -> Option<&[u8]> {
     key.strip_prefix(b"/pd/").and_then(|rest| rest.splitn(2, |byte| *byte == b'/').nth(1))

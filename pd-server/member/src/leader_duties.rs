@@ -29,7 +29,9 @@ const PRIORITY_PAUSE: Duration = Duration::from_secs(5);
 impl Membership {
     /// Runs until it is dropped, which happens when leadership is lost.
     pub(crate) async fn run_duties(&self, term: Term) {
-        tokio::join!(self.check_urls(), self.look_after(term));
+        if !self.members.directory().is_shadow {
+            tokio::join!(self.check_urls(), self.look_after(term));
+        }
     }
 
     async fn look_after(&self, term: Term) {

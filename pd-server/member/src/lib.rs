@@ -29,6 +29,7 @@ pub mod region_sync;
 #[cfg(test)]
 mod released_tests;
 mod service;
+pub mod shadow;
 mod start_error;
 mod startup;
 mod transfer;

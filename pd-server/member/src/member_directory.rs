@@ -48,6 +48,8 @@ pub struct MemberDirectory {
     tls: Tls,
     /// Every client that reaches this member may do everything.
     is_open: bool,
+    /// No client or member ever connects to a shadow's URLs.
+    pub(crate) is_shadow: bool,
     data_dir: Arc<DataDir>,
     view: StateView,
     /// The member records as last read. They are cached because they are needed often, and a read of the state may have
@@ -100,6 +102,7 @@ impl MemberDirectory {
             initial: config.initial_cluster.clone(),
             tls: config.tls.clone(),
             is_open: config.is_open(),
+            is_shadow: config.shadow.is_some(),
             data_dir,
             recorded: ArcSwap::from_pointee(MemberRecords::read(&view)),
             reloading: Mutex::default(),

@@ -35,6 +35,7 @@ use tracing::{debug, info, warn};
 use crate::clock_check::Facts;
 use crate::leadership::{Leadership, lease_holds};
 use crate::region_sync::{Regions, RegionsService, RegionsThread};
+use crate::shadow::Shadow;
 use crate::{
     ClusterService, MemberDirectory, Members, Membership, PeerListeners, RaftDirectory, StartError, Waiting,
     adopt, region_sync,
@@ -66,6 +67,8 @@ pub struct Pd {
     pub raft: raft_core::Handle,
     /// The connections to other members, while this member runs.
     pub peers: Weak<Peers>,
+    /// Set if this member only watches the cluster of a tikv/pd.
+    pub shadow: Option<Arc<Shadow>>,
     running: Mutex<Option<Running>>,
 }
 
@@ -138,7 +141,13 @@ impl Pd {
 
         log_unusual_settings(&config, &directory);
 
-        let origin = origin(&config, &view, &directory, &regions, waiting, &clock).await?;
+        let (shadow, origin) = match &config.shadow {
+            Some(url) => {
+                let (shadow, records) = Shadow::start(url, &config.tls, &regions, waiting).await?;
+                (Some(Arc::new(shadow)), Origin::TakenOver(Arc::new(records)))
+            }
+            None => (None, origin(&config, &view, &directory, &regions, waiting, &clock).await?),
+        };
         // Raft messages must not share the queues of the threads that serve clients.
         let peer_runtime =
             SideRuntime::start(Builder::new_multi_thread().worker_threads(1).thread_name("members"))?;
@@ -246,6 +255,7 @@ impl Pd {
             clock,
             raft,
             peers: Arc::downgrade(&peers),
+            shadow,
             running: Mutex::new(Some(Running {
                 stop,
                 tasks,

@@ -44,6 +44,9 @@ pub enum StartError {
     /// The cluster of a running tikv/pd cannot be taken over.
     #[error("--adopt {url}: {reason}")]
     Adopt { url: String, reason: String },
+    /// The cluster of a running tikv/pd cannot be read.
+    #[error("--shadow {url}: {reason}")]
+    Shadow { url: String, reason: String },
     /// The URLs in `join` belong to different clusters.
     #[error(transparent)]
     OtherClusters(#[from] OtherClusters),
@@ -83,6 +86,7 @@ impl StartError {
             | Self::Refused(_)
             | Self::Takeover { .. }
             | Self::Adopt { .. }
+            | Self::Shadow { .. }
             | Self::Clock(_) => false,
         }
     }

@@ -198,6 +198,7 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::StaleTerm { .. }
         | Refusal::SchedulerRemoved(_)
         | Refusal::SchedulerPaused { .. }
+        | Refusal::Shadow(_)
         | Refusal::NotPrepared { .. }
         | Refusal::IdsLacking { .. }
         | Refusal::TooManySplits { .. }

@@ -9,6 +9,7 @@ mod copy;
 mod duration;
 mod trial;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::cluster::{Cluster, SlowStores, Stores};
@@ -16,6 +17,7 @@ use crate::config::Config;
 use crate::heat::Heat;
 use crate::index::{ListRole, RegionReader, StoreLists};
 use crate::model::{RegionId, StoreId, StoreLabel, Time};
+use crate::operator::Cause;
 use crate::planner::StoreProgress;
 use crate::refusal::Refusal;
 use crate::rules::{PlacementRules, RegionLabels};
@@ -74,6 +76,8 @@ pub struct Forecast {
     /// Replicas that are removed without a new one on another store.
     pub removed: u64,
     pub leader_transfers: u64,
+    /// The reasons for all of that.
+    pub causes: BTreeMap<Cause, CauseWork>,
     /// None if nothing moves, or if nothing limits the speed.
     pub duration: Option<ForecastDuration>,
     /// Regions that do not satisfy their rules in the end, because a replica finds no place or a majority is lost.
@@ -85,6 +89,16 @@ pub struct Forecast {
     /// Regions that the balance moves only after a few minutes, because they were just scattered. The forecast does not
     /// wait for that.
     pub recently_scattered: u64,
+}
+
+/// What the operators of one cause do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CauseWork {
+    pub operators: u64,
+    pub moves: u64,
+    pub moved_bytes: u64,
+    pub removed: u64,
+    pub leader_transfers: u64,
 }
 
 /// A store before and after the change.
@@ -168,10 +182,11 @@ impl ForecastInput {
         Ok(Forecast {
             is_complete,
             stores: stores.map(|((id, before), after)| StoreForecast { store: *id, before, after }).collect(),
-            moves: trial.moves,
-            moved_bytes: trial.moved_bytes,
-            removed: trial.removed,
-            leader_transfers: trial.leader_transfers,
+            moves: trial.sum(|work| work.moves),
+            moved_bytes: trial.sum(|work| work.moved_bytes),
+            removed: trial.sum(|work| work.removed),
+            leader_transfers: trial.sum(|work| work.leader_transfers),
+            causes: trial.causes.clone(),
             duration: duration::of(trial.cluster(), &trial.work, measured),
             unplaced: trial.cluster().unhealthy.len() as u64,
             without_majority: trial.without_majority(),

@@ -1,19 +1,19 @@
 //! Runs a copy of the planner until it has nothing left to do.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::UnplacedRegion;
 use super::copy::report_of;
 use super::duration::StoreWork;
+use super::{CauseWork, UnplacedRegion};
 use crate::balance::Move;
 use crate::cluster::{Cluster, Density};
 use crate::config::Config;
 use crate::effect::{Effect, OperatorChange, OperatorEvent};
 use crate::index::{PeerEdits, Slot};
 use crate::model::{Peer, PeerId, RegionId, RegionReport, RegionView, StoreId, Time};
-use crate::operator::{OperatorKind, OperatorView, Step, outcome};
+use crate::operator::{Cause, OperatorKind, OperatorView, Step, outcome};
 use crate::planner::Planner;
 use crate::refusal::Refusal;
 use crate::schedulers::{MoveOutcome, move_outcome};
@@ -30,11 +30,7 @@ pub(super) struct Trial {
     density: Density,
     /// Operators that were started and are not carried out yet.
     started: VecDeque<OperatorView>,
-    pub moves: u64,
-    pub moved_bytes: u64,
-    /// Replicas that are removed without a new one on another store.
-    pub removed: u64,
-    pub leader_transfers: u64,
+    pub causes: BTreeMap<Cause, CauseWork>,
     pub work: StoreMap<StoreWork>,
 }
 
@@ -47,10 +43,7 @@ impl Trial {
             now,
             density,
             started: VecDeque::new(),
-            moves: 0,
-            moved_bytes: 0,
-            removed: 0,
-            leader_transfers: 0,
+            causes: BTreeMap::new(),
             work: StoreMap::default(),
         };
         trial.pass(AGE_MS.max(config.max_store_down_time_ms));
@@ -65,6 +58,10 @@ impl Trial {
 
     pub fn cluster(&self) -> &Cluster {
         &self.planner.control.cluster
+    }
+
+    pub fn sum(&self, part: impl Fn(&CauseWork) -> u64) -> u64 {
+        self.causes.values().map(part).sum()
     }
 
     pub fn restore_config(&mut self, config: &Config) {
@@ -87,11 +84,11 @@ impl Trial {
             }
             self.pass(self.planner.next_wakeup().ms_since(self.now));
             self.planner.tick(self.now);
-            let moves = self.moves;
+            let moves = self.sum(|work| work.moves);
             if !self.carry_out_plan(may_go_on) {
                 return false;
             }
-            quiet_ticks = if self.moves > moves { 0 } else { quiet_ticks + 1 };
+            quiet_ticks = if self.sum(|work| work.moves) > moves { 0 } else { quiet_ticks + 1 };
             while let Some(operator) = self.next_started() {
                 if !may_go_on() {
                     return false;
@@ -182,8 +179,7 @@ impl Trial {
         let Some(id) = self.planner.control.ids.take() else { return };
         new.id = PeerId(id);
         self.count_units(&[Step::AddLearner(*new), Step::RemovePeer(*old)], wanted.weight_kib);
-        self.count_moves(&before, &peers, wanted.weight_kib);
-        self.leader_transfers += u64::from(leader != before.leader.store);
+        self.count(Cause::BalanceSize, &before, (&peers, leader), wanted.weight_kib);
         let leader = peers.iter().find(|peer| peer.store == leader).unwrap_or(&before.leader).id;
         self.planner.control.cluster.index.replace_peers(edits, slot, &peers, leader);
     }
@@ -197,13 +193,13 @@ impl Trial {
         let (view, weight_kib) = (cluster.index.view(slot), cluster.weight_kib(slot));
         self.count_units(&operator.steps, weight_kib);
         if let Some(Step::SplitRegion { keys, .. }) = operator.steps.first() {
+            self.causes.entry(operator.cause).or_default().operators += 1;
             self.split(view, keys);
             return true;
         }
         let (peers, leader) = outcome(&view, &operator.steps);
-        self.count_moves(&view, &peers, weight_kib);
         let leader = peers.iter().find(|peer| peer.id == leader).copied().unwrap_or(view.leader);
-        self.leader_transfers += u64::from(leader.store != view.leader.store);
+        self.count(operator.cause, &view, (&peers, leader.store), weight_kib);
         let mut report = RegionReport { leader, ..report_of(view) };
         report.down.retain(|down| peers.iter().any(|peer| peer.id == down.peer));
         report.meta.peers = peers;
@@ -221,19 +217,28 @@ impl Trial {
         }
     }
 
-    /// Counts the replicas that come and go, and the space that they take on the disks.
-    fn count_moves(&mut self, before: &RegionView, after: &[Peer], weight_kib: u64) {
+    /// Counts one operator: the replicas that come and go, the space that they take on the disks, and a change of the leader.
+    fn count(
+        &mut self,
+        cause: Cause,
+        before: &RegionView,
+        (after, leader): (&[Peer], StoreId),
+        weight_kib: u64,
+    ) {
+        let done = self.causes.entry(cause).or_default();
+        done.operators += 1;
+        done.leader_transfers += u64::from(leader != before.leader.store);
         let disk_bytes = self.density.disk_bytes(weight_kib);
         // A moved replica counts once before and once after.
-        self.removed += before.meta.peers.len().saturating_sub(after.len()) as u64;
+        done.removed += before.meta.peers.len().saturating_sub(after.len()) as u64;
         let Cluster { stores, config, .. } = &mut self.planner.control.cluster;
         let has_data =
             |peers: &[Peer], store| peers.iter().any(|p| p.store == store && !config.is_witness(p));
         let is_only_in =
             |these: &[Peer], those: &[Peer], store| has_data(these, store) && !has_data(those, store);
         for peer in after.iter().filter(|peer| is_only_in(after, &before.meta.peers, peer.store)) {
-            self.moves += 1;
-            self.moved_bytes += before.size_bytes;
+            done.moves += 1;
+            done.moved_bytes += before.size_bytes;
             self.work.get_or_insert_with(peer.store, StoreWork::default).received_bytes += before.size_bytes;
             if let Some(store) = stores.get_mut(peer.store) {
                 store.stats.used_bytes = store.stats.used_bytes.saturating_add(disk_bytes);

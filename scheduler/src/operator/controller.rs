@@ -29,6 +29,8 @@ pub(crate) struct OperatorController {
     pub cluster: Cluster,
     pub notes: Notes,
     pub ids: IdPool,
+    /// Another PD schedules this cluster, so no operator starts.
+    pub is_shadow: bool,
     running: OperatorTable,
     last_id: u64,
     /// True when an operator has ended, so that others can start.
@@ -57,6 +59,7 @@ impl OperatorController {
             cluster,
             notes: Notes::default(),
             ids: IdPool::default(),
+            is_shadow: false,
             running: OperatorTable::default(),
             last_id: 0,
             has_ended: false,
@@ -150,7 +153,7 @@ impl OperatorController {
     /// [`OperatorController::may_start`].
     ///
     /// # Errors
-    /// `BreaksRules`, `LabelForbids`, `StoreLimit`, `MovesInFlight` or `IdsLacking`. Then nothing has changed. For operators
+    /// `BreaksRules`, `LabelForbids`, `StoreLimit`, `MovesInFlight`, `Shadow` or `IdsLacking`. Then nothing has changed. For operators
     /// that users request, only the number of replicas is checked, and no store limit applies.
     pub fn start(
         &mut self,
@@ -168,6 +171,9 @@ impl OperatorController {
         // A store with damaged data fails unless all affected replicas are gone within an hour.
         if cause.kind() != OperatorKind::Admin && !cause.discards_replica() {
             self.cluster.check_limits(view, &steps, weight_kib, now)?;
+        }
+        if self.is_shadow {
+            return Err(Refusal::Shadow(cause));
         }
         let steps = self.ids.name_new_peers(steps)?;
         if let Some(replaced) = self.running.remove(view.meta.id) {

@@ -71,6 +71,17 @@ impl Planner {
         }
     }
 
+    /// Makes this planner watch a cluster that another PD schedules. It explains and forecasts as usual, but starts no
+    /// operator and removes no store.
+    pub fn become_shadow(&mut self) {
+        self.control.is_shadow = true;
+    }
+
+    #[must_use]
+    pub fn is_shadow(&self) -> bool {
+        self.control.is_shadow
+    }
+
     /// Ends the planner and returns its Regions for the next one.
     #[must_use]
     pub fn into_regions(self) -> RegionIndex {

@@ -235,7 +235,7 @@ impl Planner {
             cluster.queue_store(store);
             cluster.hanging.forget(store);
         }
-        if now >= self.tombstone_at {
+        if now >= self.tombstone_at && !self.control.is_shadow {
             let empty: Vec<StoreId> = empty_stores(cluster, now).collect();
             for store in empty {
                 self.control.send(Effect::Store(StoreEvent::TombstoneDue(store)));

@@ -21,6 +21,7 @@ fn example(kind: RefusalKind) -> Refusal {
         }
         RefusalKind::StaleTerm => Refusal::StaleTerm { region, given: 5, known: 6 },
         RefusalKind::Halted => Refusal::Halted,
+        RefusalKind::Shadow => Refusal::Shadow(Cause::BalanceSize),
         RefusalKind::SwitchedOff => Refusal::SwitchedOff("enable-make-up-replica"),
         RefusalKind::SchedulerRemoved => Refusal::SchedulerRemoved(SchedulerName::BalanceLeader),
         RefusalKind::SchedulerPaused => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::simulated::{SimCluster, SimLoad};
 use scheduler::{
-    ClusterChange, Config, DurationBasis, Forecast, ForecastDuration, Input, NodeState, PlacementRule,
+    Cause, ClusterChange, Config, DurationBasis, Forecast, ForecastDuration, Input, NodeState, PlacementRule,
     PlacementRules, Rate, Refusal, RegionId, RuleGroup, SchedulerName, StoreId, StoreLimit, TargetRole,
 };
 
@@ -50,6 +50,24 @@ fn a_drain_moves_what_its_forecast_says() {
     cluster.run_until(600_000, "store 4 is a tombstone", |c| c.tombstones.contains(&StoreId(4)));
     cluster.run(10_000);
     assert_eq!(cluster.moved_bytes, forecast.moved_bytes);
+}
+
+#[test]
+fn a_shadow_forecasts_a_drain_with_its_cause_but_neither_moves_nor_removes_anything() {
+    let mut cluster = cluster_of(unlimited(), 4, 60);
+    cluster.planner.become_shadow();
+    cluster.add_store(5);
+    cluster.set_state(4, NodeState::Removing);
+    cluster.set_state(5, NodeState::Removing);
+    cluster.run(120_000);
+    assert_eq!(
+        (cluster.moved_bytes, cluster.planner.operators().count(), cluster.tombstones.len()),
+        (0, 0, 0)
+    );
+
+    let forecast = forecast(&cluster, &ClusterChange::default());
+    let drain = forecast.causes[&Cause::ReplaceOfflinePeer];
+    assert_eq!((drain.operators, drain.moves, drain.removed, forecast.moves), (45, 45, 0, 45));
 }
 
 #[test]

@@ -12,6 +12,7 @@ mod playground;
 mod power_cuts;
 mod recover;
 mod region_routes;
+mod shadow;
 mod snapshot;
 mod tikv_pd_setups;
 mod upgrade;

@@ -8,6 +8,7 @@ mod recovery;
 mod regions;
 mod scaling;
 mod security;
+mod shadow;
 mod statements;
 mod store_faults;
 mod tools;

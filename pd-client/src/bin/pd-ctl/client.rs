@@ -1,5 +1,6 @@
 //! HTTP requests to the members. The endpoints are tried in order until one answers.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -43,13 +44,15 @@ pub const LOOK_FIRST: &str = "the request may or may not have taken effect, so c
 const KINDS: [&str; 3] = ["application/json", "application/octet-stream", "text/plain"];
 
 /// The members that can be asked.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Http {
     endpoints: Vec<String>,
     /// Longest wait for the head of a response.
     head_timeout: Duration,
     tls: Tls,
     credentials: Credentials,
+    /// How the first response of a shadow described it.
+    shadow: Arc<OnceLock<String>>,
 }
 
 #[derive(Debug, Clone)]
@@ -108,7 +111,8 @@ pub fn nobody(reasons: &[String]) -> Failure {
 impl Http {
     /// Takes addresses as the function [`endpoints`] returns them.
     pub fn new(endpoints: Vec<String>) -> Http {
-        Http { endpoints, head_timeout: SILENCE, tls: Tls::default(), credentials: Credentials::default() }
+        let (tls, credentials, shadow) = Default::default();
+        Http { endpoints, head_timeout: SILENCE, tls, credentials, shadow }
     }
 
     /// The same members, asked as a user or with a token.
@@ -140,9 +144,12 @@ impl Http {
 
     /// The same members, for a request that takes longer than others.
     pub fn with_timeout(&self, head_timeout: Duration) -> Http {
-        let (endpoints, tls, credentials) =
-            (self.endpoints.clone(), self.tls.clone(), self.credentials.clone());
-        Http { endpoints, head_timeout, tls, credentials }
+        Http { head_timeout, ..self.clone() }
+    }
+
+    /// The source and age of the data, if a response came from a shadow.
+    pub fn shadow(&self) -> Option<&String> {
+        self.shadow.get()
     }
 
     pub fn endpoints(&self) -> &[String] {
@@ -224,6 +231,9 @@ impl Http {
         let header = |name: &str| answer.headers().get(name).and_then(|value| value.to_str().ok());
         let kind = header(header::CONTENT_TYPE.as_str()).unwrap_or("no content type");
         let kind = kind.split(';').next().unwrap_or_default().trim().to_owned();
+        if let Some(text) = header(api::SHADOW_HEADER) {
+            self.shadow.get_or_init(|| text.to_owned());
+        }
         let is_undone = header(NOT_LEADER).is_some();
         let is_empty = header(header::CONTENT_LENGTH.as_str()) == Some("0")
             && answer.headers().get(header::CONTENT_TYPE).is_none();

@@ -17,7 +17,7 @@ use crate::command::{Args, Command, Work};
 use crate::failure::{FAILED, Failure, Shows};
 use crate::parser::{self, DEFAULT_PD, Typed};
 use crate::session::Session;
-use crate::units::plain_lines;
+use crate::units::{plain, plain_lines};
 use crate::{help, shell, standard_input};
 
 /// Runs one command, the commands on standard input, or the shell. Returns the exit code.
@@ -115,12 +115,23 @@ pub async fn execute(typed: Typed) -> u8 {
 }
 
 async fn answer(command: &Command, args: Args, path: &[&'static str], form: Form) -> Result<Answer, Failure> {
-    match command.work {
-        Work::Group => Ok(Answer::words(help::of(&ROOT, path))),
-        Work::Local(work) => work(&args),
-        Work::Ask(work) => work(&args)?.send(&session(&args, form)?).await,
-        Work::Flow(work) => work(session(&args, form)?, args).await,
+    let (done, session) = match command.work {
+        Work::Group => return Ok(Answer::words(help::of(&ROOT, path))),
+        Work::Local(work) => return work(&args),
+        Work::Ask(work) => {
+            let (request, session) = (work(&args)?, session(&args, form)?);
+            (request.send(&session).await, session)
+        }
+        Work::Flow(work) => {
+            let session = session(&args, form)?;
+            (work(session.clone(), args).await, session)
+        }
+    };
+    if let Some(shadow) = session.http.shadow() {
+        // If standard error is closed, the note cannot be shown anywhere.
+        let _ = writeln!(std::io::stderr(), "note: this is {}", plain(shadow));
     }
+    done
 }
 
 pub fn session(args: &Args, form: Form) -> Result<Session, Failure> {

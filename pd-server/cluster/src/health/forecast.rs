@@ -1,8 +1,10 @@
 //! Converts a forecast of the planner for the API, and sums it up in one sentence.
 
-use api::{ForecastLoad, ForecastRegion, ForecastStore};
+use api::{ForecastCause, ForecastLoad, ForecastRegion, ForecastStore};
 use input::number_text::{bytes, count, duration};
-use scheduler::{DurationBasis, Forecast, ForecastDuration, StoreForecast, StoreLoad, UnplacedRegion};
+use scheduler::{
+    Cause, CauseWork, DurationBasis, Forecast, ForecastDuration, StoreForecast, StoreLoad, UnplacedRegion,
+};
 
 /// Converts the planner's forecast and adds a sentence.
 pub fn to_api(forecast: &Forecast) -> api::Forecast {
@@ -21,6 +23,19 @@ pub fn to_api(forecast: &Forecast) -> api::Forecast {
         stores: forecast.stores.iter().map(store).collect(),
         unplaced: forecast.unplaced,
         named: forecast.named.iter().map(region).collect(),
+        causes: forecast.causes.iter().map(cause).collect(),
+    }
+}
+
+fn cause((cause, work): (&Cause, &CauseWork)) -> ForecastCause {
+    let CauseWork { operators, moves, moved_bytes, removed, leader_transfers } = *work;
+    ForecastCause {
+        cause: cause.to_string(),
+        operators,
+        moves,
+        bytes: moved_bytes,
+        removed,
+        leader_transfers,
     }
 }
 
@@ -95,6 +110,7 @@ mod tests {
             moved_bytes: 0,
             removed: 0,
             leader_transfers: 0,
+            causes: std::collections::BTreeMap::new(),
             duration: None,
             unplaced: 0,
             without_majority: 0,

@@ -96,6 +96,7 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         timestamps_ahead_ms: newest_ms.saturating_sub(as_of_ms),
         unapplied: pd.replicated_config.now().unapplied(),
         gc_need,
+        shadow: pd.shadow.as_ref().map(|shadow| shadow.state()),
     }
 }
 

@@ -50,6 +50,7 @@ fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
         | Refusal::BadReport { .. }
         | Refusal::StaleEpoch { .. }
         | Refusal::Halted
+        | Refusal::Shadow(_)
         | Refusal::SwitchedOff(_)
         | Refusal::SchedulerRemoved(_)
         | Refusal::SchedulerPaused { .. }
@@ -136,6 +137,7 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::RecentlyScattered { region, .. }
         | Refusal::TimesOut { region, .. } => (None, Some(*region)),
         Refusal::Halted
+        | Refusal::Shadow(_)
         | Refusal::SwitchedOff(_)
         | Refusal::SchedulerRemoved(_)
         | Refusal::SchedulerPaused { .. }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use api::{Check, Code, Health, ReportProgress, Severity, Subject};
+use api::{Check, Code, Health, ReportProgress, Severity, ShadowState, Subject};
 use input::number_text::{bytes, count, duration};
 use pd_member::{MemberState, WrongUrl};
 use pd_records::config::Unapplied;
@@ -40,6 +40,9 @@ const SETTINGS_NAMED_MAX: usize = 5;
 const CLOCK_MS_MIN: u64 = 1;
 /// A leader without timestamps for this time is not just new, and a restart is suggested.
 const NO_TIMESTAMPS_MS_MAX: u64 = 30_000;
+
+/// A shadow that cannot read tikv/pd is reported once its data has this age. A change of tikv/pd's leader takes less.
+const SHADOW_AGE_MS_MAX: u64 = 30_000;
 
 /// The leader's data about the cluster, with the wall time for the planner's times.
 #[derive(Clone, Debug)]
@@ -106,6 +109,7 @@ pub struct MemberPart {
     pub gc_need: Option<garbage::GcNeed>,
     /// Set if this member leads and announces a URL that does not work.
     pub wrong_url: Option<WrongUrl>,
+    pub shadow: Option<ShadowState>,
 }
 
 /// Computes the health status. `cluster` is set on a leader that may answer, once the cluster is bootstrapped.
@@ -140,6 +144,7 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
     found.extend(wrong_urls(member));
     found.extend(security::checks(&member.security));
     found.extend(clock(member));
+    found.extend(outdated_shadow(member));
     found.sort_by_key(|check| (check.severity, check.code));
     Health {
         verdict: found.first().map_or(Severity::Ok, |check| check.severity),
@@ -158,7 +163,18 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         }),
         checks: found,
         muted: Vec::new(),
+        shadow: member.shadow.clone(),
     }
+}
+
+fn outdated_shadow(member: &MemberPart) -> Option<Check> {
+    let ShadowState { of, read_ms, error } = member.shadow.as_ref()?;
+    let age_ms = member.as_of_ms.saturating_sub(*read_ms);
+    let error = error.as_ref().filter(|_| age_ms >= SHADOW_AGE_MS_MAX)?;
+    let summary =
+        format!("this shadow's data is {} old, because it cannot read tikv/pd: {error}", duration(age_ms));
+    let check = single(Code::ShadowOutdated, summary, format!("pd-ctl -u {of} health"));
+    Some(Check { since_ms: Some(*read_ms), oldest_ms: Some(age_ms), ..check })
 }
 
 /// One check for several stores. `since_ms` is the time of the first problem.
@@ -514,7 +530,10 @@ fn settings(member: &MemberPart) -> Option<Check> {
     let summary = format!("{number} {verb} not applied by this version: {reported}{more}");
     let mut next: Vec<String> =
         unapplied.iter().flat_map(|one| &one.undo).take(SETTINGS_NAMED_MAX).cloned().collect();
-    if next.is_empty() {
+    if member.shadow.is_some() {
+        // The settings still have their effect in tikv/pd, so nobody should reset them there.
+        next = vec!["pd-ctl shadow report".to_owned()];
+    } else if next.is_empty() {
         next.push(format!("pd-ctl mute {} --for 7d", Code::SettingsIgnored));
     }
     Some(Check { count: unapplied.len() as u64, next, ..bare(Code::SettingsIgnored, summary) })

@@ -189,7 +189,7 @@ impl Owner {
                 _ = requests.recv_many(&mut asked, ROUND_REQUESTS) => {}
                 _ = heartbeats.recv_many(&mut batches, ROUND_BATCHES), if !is_paused => {}
                 () = tokio::time::sleep_until(wake.into()) => {}
-                _ = housekeeping.tick() => {
+                _ = housekeeping.tick(), if !self.planner.is_shadow() => {
                     self.keep_min_resolved();
                     self.keep_records();
                     self.judge_node_states();
@@ -237,6 +237,7 @@ impl Owner {
             Request::StoreHeartbeat { stats, reply } => {
                 let _ = reply.send(self.store_heartbeat(now, *stats));
             }
+            Request::CopiedHeartbeats(heartbeats) => self.copy_heartbeats(heartbeats),
             Request::MinResolvedTs { store, ts, reply } => {
                 let known = self.records.get(store).map(|_| ()).map_err(CallError::from);
                 if known.is_ok() {
@@ -354,6 +355,17 @@ impl Owner {
         let hanging_stores =
             self.planner.take_hanging_stores(now, reported.store).iter().map(|id| id.0).collect();
         Ok(StoreAnswer { cluster_version: self.records.cluster_version().to_string(), state, hanging_stores })
+    }
+
+    pub(crate) fn copy_heartbeats(&mut self, heartbeats: Vec<(i64, StoreHeartbeat)>) {
+        for (at_ns, stats) in heartbeats {
+            let (at, reported) = (self.clock.time(at_ns).min(self.now()), records::store_stats(&stats));
+            // The record of a new store may be copied after its heartbeat.
+            if self.records.heartbeat(at_ns, stats).is_ok() {
+                let _ = self.planner.handle_store_heartbeat(at, reported);
+            }
+        }
+        self.publish();
     }
 
     fn store_written(&mut self, result: Result<bool, pd_kv::state::KvError>) {

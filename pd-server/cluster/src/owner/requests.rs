@@ -69,6 +69,8 @@ pub enum Request {
         stats: Box<StoreHeartbeat>,
         reply: ReplySender<StoreAnswer>,
     },
+    /// Heartbeats that a shadow has read from tikv/pd, each with its time in nanoseconds since 1970.
+    CopiedHeartbeats(Vec<(i64, StoreHeartbeat)>),
     /// A store reports its smallest resolved timestamp.
     MinResolvedTs {
         store: u64,

@@ -43,6 +43,9 @@ pub use self::unserved::api_before_start;
 
 /// The gRPC services of a running member.
 pub fn api(app: &AppState) -> Arc<dyn Api> {
+    if app.pd.shadow.is_some() {
+        return Arc::new(unserved::ShadowApi);
+    }
     let services = Arc::new(Services::start(app));
     let endpoint = |(path, rpc): (_, Rpc)| {
         let counts = Arc::new(MethodCounts::new(&rpc));

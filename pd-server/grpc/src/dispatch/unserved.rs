@@ -41,6 +41,18 @@ impl Api for NotStarted {
     }
 }
 
+/// Rejects every call to a shadow, so that no store or client can take it for the PD of its cluster.
+pub(super) struct ShadowApi;
+
+impl Api for ShadowApi {
+    fn route(&self, request: &mut Request<Body>) -> Result<Arc<dyn Endpoint>, Box<Response<Body>>> {
+        require_grpc(request)?;
+        let text =
+            "this server is only a shadow, which serves no stores or clients; use the URL of the real PD";
+        Err(Box::new(Status::failed_precondition(text).into_http()))
+    }
+}
+
 /// As in tikv/pd, HTTP/2 serves only gRPC. The limits for all other requests work only with HTTP/1.
 pub fn require_grpc(request: &Request<Body>) -> Result<(), Box<Response<Body>>> {
     if request

@@ -77,7 +77,9 @@ impl Viewer {
         };
         let rates = meter.rates(app);
         let (health, timestamps) = tokio::join!(app.health_monitor.health(), timestamps(app, rates));
-        let figures = figures(rates, &snapshot);
+        let mut figures = figures(rates, &snapshot);
+        // A shadow serves nothing, and does not know what tikv/pd does.
+        figures.retain(|figure| app.pd.shadow.is_none() || OF_A_SHADOW.contains(&figure.name.as_str()));
         let is_deep = depth == Depth::Rows;
         let view = View {
             as_of_ms: now_ms(),
@@ -141,6 +143,8 @@ async fn timestamps(app: &AppState, rates: Rates) -> TimestampState {
         offset_ms: Some(last_ms - wall_ms).filter(|offset| *offset > -TIMESTAMP_FRESH_MS),
     }
 }
+
+const OF_A_SHADOW: [&str; 3] = ["regions", "stores_up", "used"];
 
 /// The six figures of the Overview page.
 fn figures(rates: Rates, snapshot: &ClusterSnapshot) -> Vec<Figure> {

@@ -12,12 +12,12 @@ use pd_cluster::app_state::AppState;
 use pd_front::{Api, Audit, Cost, Endpoint, Need, Policy, Rejection, RequestContext, Responder};
 
 use super::table::{Match, with_path};
-use super::{Lane, Route, RouteTable, body_limit, long_responses, other_sites, proxy, rejection};
+use super::{Lane, Route, RouteTable, body_limit, long_responses, other_sites, proxy, rejection, shadow};
 use crate::etcd_gateway::{self, Gateway};
 
 pub struct HttpApi {
     shared: Arc<Shared>,
-    /// `None` if the configuration turns it off.
+    /// `None` in a shadow, or if the configuration turns it off.
     gateway: Option<Gateway>,
 }
 
@@ -31,7 +31,8 @@ pub struct Shared {
 
 impl HttpApi {
     pub fn new(app: &AppState, table: RouteTable, dashboard: Arc<Dashboard>, grpc: Arc<dyn Api>) -> Self {
-        let gateway = app.pd.config.has_etcd_gateway().then(|| Gateway::new(Arc::clone(&grpc)));
+        let has_gateway = app.pd.config.has_etcd_gateway() && app.pd.shadow.is_none();
+        let gateway = has_gateway.then(|| Gateway::new(Arc::clone(&grpc)));
         Self { shared: Arc::new(Shared { app: app.clone(), table, dashboard, grpc }), gateway }
     }
 }
@@ -113,6 +114,11 @@ impl RouteEndpoint {
         if let Some(rejected) = other_sites::reject_writes(&request) {
             return rejected;
         }
+        let shadow = self.api.app.pd.shadow.as_deref();
+        if let Some(rejected) = shadow.and_then(|shadow| shadow::reject_change(shadow, &request, self.policy))
+        {
+            return rejected;
+        }
         // The web page reads no body, and a stalled one would hold one of its few permits.
         let request = if self.route.lane == Lane::Page { request.map(|_| Body::empty()) } else { request };
         let limits = context.limits();
@@ -127,7 +133,10 @@ impl RouteEndpoint {
         }
         request.extensions_mut().insert(context.clone());
         request.extensions_mut().insert(Arc::clone(&self));
-        let response = proxy::respond(&self.api.app, &self.route, &request, &context).await;
+        let mut response = proxy::respond(&self.api.app, &self.route, &request, &context).await;
+        if let Some(shadow) = shadow {
+            shadow::mark(shadow, &mut response);
+        }
         match self.route.lane {
             Lane::V1 => long_responses::admit(&limits.v1_responses, response),
             Lane::V2 => long_responses::admit(&limits.v2_responses, response),

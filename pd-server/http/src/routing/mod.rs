@@ -10,6 +10,7 @@ mod proxy;
 pub mod rejection;
 mod route;
 mod session;
+mod shadow;
 mod table;
 
 pub use self::endpoint::{HttpApi, RouteEndpoint};

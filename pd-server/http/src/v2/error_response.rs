@@ -48,6 +48,11 @@ impl ErrorResponse {
         Self::of(StatusCode::NOT_FOUND, ApiError { field: Some("code".to_owned()), next, ..error })
     }
 
+    pub fn no_shadow() -> Self {
+        let text = "this server is not a shadow; start one with `pd-server --shadow URL`, and ask that";
+        Self::of(StatusCode::NOT_FOUND, ApiError::new("NOT_FOUND", text.to_owned()))
+    }
+
     pub fn full(text: String) -> Self {
         Self::of(StatusCode::CONFLICT, ApiError::new("FULL", text))
     }

@@ -22,7 +22,7 @@ use super::parameters::Parameters;
 use crate::routing::{Route, Session};
 
 /// The longest time for a response. The planning ends earlier, but the copy of many Regions takes time, too.
-const FORECAST_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const FORECAST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Most stores that can join.
 const JOINED_MAX: usize = 1_000;
 /// Highest store limit, in replicas per minute.
@@ -57,16 +57,23 @@ async fn forecast(session: Session, RawQuery(query): RawQuery) -> V2Result {
         Parameters::parse(query.as_deref(), &["drain", "lose", "join", "labels", "limit", "set"])?;
     let forecast = admitted(&session, FORECAST_TIMEOUT, async |cluster| {
         let change = change(&parameters, &session, &cluster).await?;
-        let planned =
-            cluster.forecast(change, &session.limits().forecasts).await.map_err(|error| match error {
-                ForecastError::Call(_) => ErrorResponse::NotLeader,
-                ForecastError::Busy | ForecastError::Refused(_) | ForecastError::Failed(_) => {
-                    ErrorResponse::busy(error.to_string())
-                }
-            });
-        Ok(to_api(&planned?))
+        Ok(to_api(&plan(&session, &cluster, change).await?))
     });
     Ok(response::json(&forecast.await?))
+}
+
+pub(super) async fn plan(
+    session: &Session,
+    cluster: &Cluster,
+    change: ClusterChange,
+) -> Result<scheduler::Forecast, ErrorResponse> {
+    match cluster.forecast(change, &session.limits().forecasts).await {
+        Ok(planned) => Ok(planned),
+        Err(ForecastError::Call(_)) => Err(ErrorResponse::NotLeader),
+        Err(error @ (ForecastError::Busy | ForecastError::Refused(_) | ForecastError::Failed(_))) => {
+            Err(ErrorResponse::busy(error.to_string()))
+        }
+    }
 }
 
 async fn change(

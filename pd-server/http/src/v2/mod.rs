@@ -12,6 +12,7 @@ mod map;
 mod mute;
 pub mod parameters;
 mod planner;
+mod shadow;
 mod why;
 
 #[cfg(test)]
@@ -40,6 +41,7 @@ pub fn routes() -> Vec<Route> {
         map::routes(),
         mute::routes(),
         planner::routes(),
+        shadow::routes(),
         why::routes(),
     ]
     .concat()

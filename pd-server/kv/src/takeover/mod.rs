@@ -109,21 +109,26 @@ impl Inheritance {
 
     /// The writes for all records, in parts that each fit into one transaction.
     pub fn parts(&self) -> Vec<Vec<Op>> {
-        let (mut parts, mut bytes) = (vec![Vec::new()], 0);
-        for (key, value) in &self.records {
-            let size = key.len() + value.len();
-            let is_full = parts.last().is_some_and(|part| part.len() >= TXN_OPERATIONS_MAX / 2);
-            if is_full || bytes > 0 && bytes + size > TXN_BYTES_MAX / 2 {
-                parts.push(Vec::new());
-                bytes = 0;
-            }
-            bytes += size;
-            if let Some(part) = parts.last_mut() {
-                part.push(Op::put(key.clone(), value.clone()));
+        in_parts(self.records.iter().map(|(key, value)| (key, Some(value))))
+    }
+}
+
+/// Turns changes into writes, in parts that each fit into one transaction. A key without a value is deleted.
+pub fn in_parts<'a>(changes: impl Iterator<Item = (&'a Bytes, Option<&'a Bytes>)>) -> Vec<Vec<Op>> {
+    let (mut parts, mut bytes) = (Vec::<Vec<Op>>::new(), 0);
+    for (key, value) in changes {
+        let size = key.len() + value.map_or(0, Bytes::len);
+        let op = value.map_or_else(|| Op::delete(key.clone()), |value| Op::put(key.clone(), value.clone()));
+        bytes += size;
+        match parts.last_mut() {
+            Some(part) if part.len() < TXN_OPERATIONS_MAX / 2 && bytes <= TXN_BYTES_MAX / 2 => part.push(op),
+            Some(_) | None => {
+                parts.push(vec![op]);
+                bytes = size;
             }
         }
-        parts
     }
+    parts
 }
 
 /// The newest version of each record.

@@ -10,16 +10,17 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use pd_kv::redaction;
-use pd_records::config::ServerUrl;
-use scheduler::{Peer, PeerId, PeerRole, RegionEpoch, RegionId, RegionMeta, RegionReport, StoreId};
+use scheduler::{DownPeer, Peer, PeerId, PeerRole, RegionEpoch, RegionId, RegionMeta, RegionReport, StoreId};
 use serde::Deserialize;
 use tls::{Protocol, Tls};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::region_sync::Regions;
 
 /// Longest wait for a response. A member that does not lead forwards the request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Longest pause between two pages, so that one stalled response does not stop a pass for minutes.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
 const REGIONS: &str = "/pd/api/v1/regions/key";
 /// Regions in one response. tikv/pd allows 10,240.
 const PAGE: usize = 4_096;
@@ -42,9 +43,18 @@ struct OldRegion {
     epoch: OldEpoch,
     peers: Vec<OldPeer>,
     leader: OldPeer,
+    down_peers: Vec<OldDownPeer>,
+    pending_peers: Vec<OldPeer>,
     /// In MiB.
     approximate_size: u64,
     approximate_keys: u64,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct OldDownPeer {
+    peer: OldPeer,
+    down_seconds: u64,
 }
 
 #[derive(Default, Deserialize)]
@@ -68,38 +78,69 @@ pub(super) async fn resign(tls: &Tls, url: &str) -> Result<(), String> {
     ask(tls, url, Method::POST, "/pd/api/v1/leader/resign").await.map(drop)
 }
 
-/// Reads all Regions that the old leader knows, and adds them to `regions`. Returns their number.
-pub(super) async fn regions(tls: &Tls, url: &ServerUrl, regions: &Arc<Regions>) -> Result<usize, String> {
-    let (mut count, mut key) = (0, Vec::new());
-    loop {
-        let start: String = url::form_urlencoded::byte_serialize(&key).collect();
-        let path = format!("{REGIONS}?key={start}&limit={PAGE}");
-        let failed = |reason: &dyn Display| {
-            format!("GET {REGIONS} from the key {:?} on: {reason}", redaction::key(&key))
-        };
-        let page: PageOfRegions = serde_json::from_slice(&ask(tls, url, Method::GET, &path).await?)
-            .map_err(|error| failed(&error))?;
-        let reports: Result<Vec<_>, _> = page.regions.unwrap_or_default().into_iter().map(report).collect();
-        let reports = reports.map_err(|error| failed(&error))?;
-        let Some(last) = reports.last() else { return Ok(count) };
-        let next = last.meta.end_key.to_vec();
+/// Reads all Regions that the old leader knows, and adds them to `regions` after `adjust`. Returns their number.
+pub(crate) async fn regions(
+    mut pages: RegionPages,
+    regions: &Arc<Regions>,
+    adjust: fn(&mut RegionReport),
+) -> Result<usize, String> {
+    let mut count = 0;
+    while let Some(mut reports) = pages.next().await? {
         count += reports.len();
+        for report in &mut reports {
+            adjust(report);
+            // Only a running planner can keep these up to date.
+            (report.down, report.pending) = Default::default();
+        }
         let regions = Arc::clone(regions);
         // This may wait until the file of an earlier start has been read.
         let added = tokio::task::spawn_blocking(move || regions.add(&reports));
         added.await.map_err(|error| error.to_string())?;
-        if next.is_empty() {
-            return Ok(count);
-        }
-        if next <= key {
+    }
+    Ok(count)
+}
+
+/// One pass over the Regions of the old group, in the order of their keys. A single list of all could exhaust its memory.
+pub struct RegionPages {
+    tls: Tls,
+    url: String,
+    /// The start of the next page. `None` after the last one.
+    key: Option<Vec<u8>>,
+    /// After each response, the next request waits this many times as long as the response took.
+    rest: u32,
+    pause: Duration,
+}
+
+impl RegionPages {
+    pub(crate) fn new(tls: &Tls, url: impl Display, rest: u32) -> Self {
+        Self { tls: tls.clone(), url: url.to_string(), key: Some(Vec::new()), rest, pause: Duration::ZERO }
+    }
+
+    pub async fn next(&mut self) -> Result<Option<Vec<RegionReport>>, String> {
+        sleep(std::mem::take(&mut self.pause)).await;
+        let Some(key) = self.key.take() else { return Ok(None) };
+        let start: String = url::form_urlencoded::byte_serialize(&key).collect();
+        let failed = |reason: &dyn Display| {
+            format!("GET {REGIONS} from the key {:?} on: {reason}", redaction::key(&key))
+        };
+        let began = Instant::now();
+        let body =
+            ask(&self.tls, &self.url, Method::GET, &format!("{REGIONS}?key={start}&limit={PAGE}")).await?;
+        self.pause = (began.elapsed() * self.rest).min(PAUSE_MAX);
+        let page: PageOfRegions = serde_json::from_slice(&body).map_err(|error| failed(&error))?;
+        let reports: Result<Vec<_>, _> = page.regions.unwrap_or_default().into_iter().map(report).collect();
+        let reports = reports.map_err(|error| failed(&error))?;
+        self.key = reports.last().map(|last| last.meta.end_key.to_vec()).filter(|next| !next.is_empty());
+        if self.key.as_ref().is_some_and(|next| *next <= key) {
             return Err(failed(&"the Regions are not in the order of their keys"));
         }
-        key = next;
+        Ok(Some(reports))
     }
 }
 
 fn report(region: OldRegion) -> Result<RegionReport, hex::FromHexError> {
     let key = |text: &str| hex::decode(text).map(Bytes::from);
+    let down = |down: &OldDownPeer| DownPeer { peer: PeerId(down.peer.id), seconds: down.down_seconds };
     Ok(RegionReport {
         meta: RegionMeta {
             id: RegionId(region.id),
@@ -109,6 +150,8 @@ fn report(region: OldRegion) -> Result<RegionReport, hex::FromHexError> {
             peers: region.peers.iter().map(peer).collect(),
         },
         leader: peer(&region.leader),
+        down: region.down_peers.iter().map(down).collect(),
+        pending: region.pending_peers.iter().map(|peer| PeerId(peer.id)).collect(),
         size_bytes: region.approximate_size.saturating_mul(1 << 20),
         keys: region.approximate_keys,
         ..RegionReport::default()

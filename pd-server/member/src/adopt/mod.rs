@@ -4,7 +4,7 @@
 //! [`pd_client::old_group`]. Each step can be repeated, so a start that was interrupted is continued by the next one. The
 //! fence names this member, so no other new group can take over the same cluster.
 
-mod http;
+pub(crate) mod http;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +61,8 @@ pub(crate) async fn adopt(
         check_group(&old).await.map_err(failed)?;
         waiting.set("reading the Regions of the old group", std::iter::empty());
         // Only a leader of the old group knows the Regions, and there is no leader after the fence.
-        let known = http::regions(tls, url, regions).await.map_err(failed)?;
+        let known =
+            http::regions(http::RegionPages::new(tls, url, 0), regions, |_| {}).await.map_err(failed)?;
         regions.written().await;
         info!(regions = known, "Regions of the old group read");
     }

@@ -190,7 +190,7 @@ impl LeaderTerm {
                     self.writer.txn(part).await?;
                 }
                 let (cluster_id, records) = (inheritance.cluster_id, inheritance.records.len());
-                info!(cluster_id, records, "taking over the cluster of a tikv/pd");
+                info!(cluster_id, records, "the records of tikv/pd are copied");
                 cluster_id
             }
         };

@@ -89,6 +89,11 @@ pub struct Flags {
     #[arg(long, value_name = "URL")]
     pub adopt: Option<String>,
 
+    /// Only watch the cluster of the tikv/pd running at this client URL, and show how this PD would see it. A shadow changes
+    /// nothing there, serves no stores or timestamps, and keeps no data
+    #[arg(long, value_name = "URL")]
+    pub shadow: Option<String>,
+
     /// A flag of tikv/pd that is always rejected
     #[arg(long, hide = true)]
     pub force_new_cluster: bool,

@@ -35,6 +35,7 @@ pub mod schedulers;
 mod security;
 mod setting;
 mod settings;
+mod shadow;
 mod shown;
 mod temporary_limits;
 mod unapplied;
@@ -105,6 +106,8 @@ pub struct Config {
     pub take_over: Option<PathBuf>,
     /// Client URL of a running tikv/pd whose cluster is taken over at the first start.
     pub adopt: Option<ServerUrl>,
+    /// Client URL of the tikv/pd that this server only watches. `data_dir` is then temporary, and `peer_urls` is empty.
+    pub shadow: Option<ServerUrl>,
     pub log: LogConfig,
     pub dashboard: DashboardConfig,
     /// How this member protects its connections.
@@ -172,7 +175,9 @@ impl Config {
         let redaction = security::redaction(&own.security.redact_info_log)?;
         let folder = flags.data_dir.clone().or_else(|| own.data_dir.as_ref().map(PathBuf::from));
         let folder = folder.filter(|folder| *folder != Path::new(""));
-        let given_name = own.name.clone();
+        let shadow = shadow::source(flags, &own, folder.is_some())?;
+        let folder = folder.or_else(|| shadow.as_ref().map(|_| shadow::temporary_directory()));
+        let given_name = own.name.clone().or_else(|| shadow.as_ref().map(|_| shadow::NAME.to_owned()));
         // The host name can change, but the member in the directory keeps its name.
         let kept_name = folder.as_deref().filter(|_| given_name.is_none()).and_then(data_dir::name_in);
         let is_kept_name = kept_name.is_some();
@@ -275,6 +280,8 @@ impl Config {
         let adopt = adopt.map_err(|reason| wrong("--adopt", reason))?;
         let is_own = "this member's own URL; use a client URL of the running tikv/pd";
         apart("--adopt", adopt.as_slice(), &known, is_own)?;
+        let is_taken = "also the shadow's own URL; give it another one with --client-urls";
+        apart("--shadow", shadow.as_slice(), &for_clients, is_taken)?;
         if adopt.is_some() && flags.take_over.is_some() {
             return Err(wrong("--adopt", "--take-over names another source; use only one of the two flags"));
         }
@@ -301,6 +308,7 @@ impl Config {
         security::check_https(&tls, "initial-cluster", first_members)?;
         security::check_https(&tls, "join", &join)?;
         security::check_https(&tls, "--adopt", &adopt)?;
+        security::check_https(&tls, "--shadow", &shadow)?;
         // Nobody connects to the peer URLs of a group of one.
         let is_alone = initial_cluster.len() == 1 && join.is_empty();
         let used_peer_urls: &[ServerUrl] = if is_alone { &[] } else { &advertise_peer_urls };
@@ -334,13 +342,14 @@ impl Config {
             name,
             data_dir,
             client_urls: advertised::to_bind(&client_urls),
-            peer_urls: advertised::to_bind(&peer_urls),
+            peer_urls: if shadow.is_some() { Vec::new() } else { advertised::to_bind(&peer_urls) },
             advertise_client_urls,
             advertise_peer_urls,
             initial_cluster,
             join,
             take_over: flags.take_over.clone(),
             adopt,
+            shadow,
             log,
             dashboard,
             tls,

@@ -268,6 +268,13 @@ fn errors_name_the_setting_and_the_expected_value() {
         ("--adopt http://a:1 --join http://a:9", "", "--adopt: one member takes the cluster over"),
         ("--adopt http://a:1 --take-over old", "", "--adopt: --take-over names another source"),
         ("--adopt http://127.0.0.1:2379", "", "--adopt: http://127.0.0.1:2379 is this member's own"),
+        ("--shadow 10.0.0.1:2379", "", "--shadow: \"10.0.0.1:2379\""),
+        ("--shadow https://a:1", "", "--shadow: https://a:1 needs TLS"),
+        ("--shadow http://localhost:2379", "", "give it another one with --client-urls"),
+        ("--shadow http://a:1", "data-dir = 'd'", "data-dir: a shadow keeps no data"),
+        ("--shadow http://a:1 --join http://a:9", "", "join: a shadow keeps no data"),
+        ("--shadow http://a:1 --initial-cluster a=http://a:9", "", "initial-cluster: a shadow keeps no data"),
+        ("--shadow http://a:1 --adopt http://a:1", "", "--adopt: a shadow keeps no data"),
         ("--adopt 10.0.0.1:2379", "", "--adopt: \"10.0.0.1:2379\""),
         (
             "",

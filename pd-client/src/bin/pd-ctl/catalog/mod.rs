@@ -26,6 +26,7 @@ mod region_key;
 mod region_label;
 mod resource_manager;
 mod scheduler;
+mod shadow;
 mod snapshot;
 mod status;
 mod store;
@@ -75,6 +76,7 @@ pub static ROOT: LazyLock<Command> = LazyLock::new(|| {
             resource_manager::command(),
             scheduler::command(),
             gc::service_safe_points(),
+            shadow::command(),
             snapshot::command(),
             status::command(),
             store::command(),

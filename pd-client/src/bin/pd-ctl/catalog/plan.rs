@@ -13,7 +13,7 @@ use crate::session::Session;
 use crate::{table, units, why};
 
 /// PD may plan for 10 s, after it has copied all Regions.
-const TIMEOUT: Duration = Duration::from_secs(40);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(40);
 const LIMIT: Flag = Flag::text("limit", None, "assume this store limit, in replicas per minute");
 
 pub fn command() -> Command {
@@ -114,7 +114,7 @@ async fn show(session: &Session, request: ApiRequest, named: &[u64]) -> Result<A
 }
 
 /// The table has the stores that change, and those that the user has named.
-fn text(forecast: &Forecast, named: &[u64]) -> String {
+pub(super) fn text(forecast: &Forecast, named: &[u64]) -> String {
     let mut text = units::plain(&forecast.summary) + "\n";
     let is_shown = |it: &&ForecastStore| it.before != it.after || named.contains(&it.store);
     let rows: Vec<Vec<String>> = forecast.stores.iter().filter(is_shown).map(row).collect();

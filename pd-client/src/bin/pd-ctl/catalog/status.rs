@@ -76,6 +76,13 @@ fn who(health: &Health, now_ms: u64) -> String {
         .cluster_id
         .as_deref()
         .map_or_else(|| "no cluster id yet".to_owned(), |id| format!("cluster {id}"));
+    if let Some(shadow) = &health.shadow {
+        return units::plain(&format!(
+            "{cluster}, a shadow of {}, as of {} UTC",
+            shadow.of,
+            units::clock(shadow.read_ms)
+        ));
+    }
     let leader = match (&health.leader, health.no_leader_since_ms) {
         (Some(leader), _) => format!("leader {leader} (term {})", health.term),
         (None, Some(since)) => format!("no leader for {}", units::duration(now_ms.saturating_sub(since))),

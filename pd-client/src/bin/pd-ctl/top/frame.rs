@@ -111,7 +111,10 @@ fn first_line(cluster_data: &ClusterData, screen: &Screen, theme: Theme, now_ms:
     let mut facts =
         vec![if is_old { format!("{pulse}, {} old", units::duration(age)) } else { pulse.to_owned() }];
     facts.push(match (&health.leader, health.no_leader_since_ms) {
-        (Some(leader), _) => format!("leader {leader} term {}", health.term),
+        (Some(leader), _) => match &health.shadow {
+            Some(shadow) => format!("shadow of {} as of {}", shadow.of, units::clock(shadow.read_ms)),
+            None => format!("leader {leader} term {}", health.term),
+        },
         (None, Some(since)) => format!("no leader since {}", units::clock(since)),
         (None, None) => "no leader known".to_owned(),
     });

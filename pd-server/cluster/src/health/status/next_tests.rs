@@ -112,6 +112,7 @@ fn statuses() -> [Health; 7] {
             free: disk::Free { bytes: 0, files: 64 },
             needed: disk::Free { bytes: 64 << 20, files: 64 },
         }),
+        shadow: Some(ShadowState { of: "http://10.0.0.2:2379".into(), read_ms: 0, error: Some("no".into()) }),
         ..one_of_two.clone()
     };
     let empty = MemberPart { bootstrapped: Some(false), address, ..leader() };

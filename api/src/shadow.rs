@@ -1,0 +1,34 @@
+//! A shadow: a server that only reads the cluster of a running tikv/pd, to show how this PD would see it.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::Forecast;
+
+/// Marks every response of a shadow. Its value is a sentence for people.
+pub const SHADOW_HEADER: &str = "pd-shadow";
+
+/// The source and the age of a shadow's data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ShadowState {
+    /// The URL in `--shadow`.
+    pub of: String,
+    /// When the oldest part of the data was read, in ms since 1970.
+    pub read_ms: u64,
+    /// Why the last attempt to read failed. Null if it succeeded.
+    pub error: Option<String>,
+}
+
+/// What a switch from tikv/pd to this server would do.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ShadowReport {
+    pub shadow: ShadowState,
+    /// Everything that would prevent the switch.
+    pub obstacles: Vec<String>,
+    /// Settings that would have no effect, each as `name = value`.
+    pub settings_without_effect: Vec<String>,
+    /// Regions that have no quorum now. A switch does not change that, so `forecast` does not count them.
+    pub without_quorum: u64,
+    /// What this PD would move afterwards.
+    pub forecast: Forecast,
+}

@@ -89,5 +89,5 @@ pub use schedulers::MergeObstacle;
 pub use survey::{
     By, Cell, CellTrouble, ClusterHealth, Drain, Finding, FindingKind, FindingSubject, KeyMap, MapRequest,
     REGION_SILENT_MS, RegionCause, RegionTrouble, RepairStop, ReportProgress, StoreLoss, Survey, SurveyInput,
-    SurveyStore, leaderless_ms,
+    SurveyStore, Unconfirmed, leaderless_ms,
 };

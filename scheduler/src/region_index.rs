@@ -1,6 +1,6 @@
 //! The Regions that a member knows, as leader or follower.
 
-use crate::index::{Index, Loading, REGION_PEERS_MAX, RegionReader, fingerprint};
+use crate::index::{HEARTBEAT_UNIT_MS, Index, Loading, REGION_PEERS_MAX, RegionReader, fingerprint};
 use crate::model::{RegionReport, StoreId, Time};
 use crate::refusal::Refusal;
 
@@ -23,6 +23,13 @@ impl RegionIndex {
     #[must_use]
     pub fn reader(&self) -> RegionReader {
         self.0.reader()
+    }
+
+    /// The time at which a planner that takes these Regions `now` should start its clock. Times of heartbeats are rounded, so
+    /// only then can it tell which Regions have reported to it.
+    #[must_use]
+    pub fn planner_start(now: Time) -> Time {
+        Time((now.0 + 1).next_multiple_of(HEARTBEAT_UNIT_MS))
     }
 
     /// Adds or updates a Region that another member reports, unless a newer version is known. On error, nothing has

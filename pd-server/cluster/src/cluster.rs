@@ -14,7 +14,9 @@ use pd_records::config::ReplicatedConfig;
 use pd_records::tso::WallClock;
 use prost::Message;
 use proto::metapb;
-use scheduler::{Placement, Planner, RegionEpoch, RegionId, SplitGrant, StoreId, StoreSummary, Time};
+use scheduler::{
+    Placement, Planner, RegionEpoch, RegionId, RegionIndex, SplitGrant, StoreId, StoreSummary, Time,
+};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{error, info};
@@ -80,7 +82,8 @@ impl Cluster {
         let weights = stores.iter().map(|meta| (StoreId(meta.id), weights::load(&pd.kv, keys, meta.id)));
         let weights = weights.collect();
         let (known, loan) = pd.regions.lend();
-        let clock = PlannerClock::start(pd.regions.now(), clock::guarded_ns(&pd.clock));
+        let clock =
+            PlannerClock::start(RegionIndex::planner_start(pd.regions.now()), clock::guarded_ns(&pd.clock));
         let mut planner = Planner::with_regions(settings.planner_config(), seed, clock.now(), known);
         if pd.shadow.is_some() {
             planner.become_shadow();

@@ -63,6 +63,7 @@ use crate::placement::{
 use crate::refusal::Refusal;
 use crate::rules::{ConfiguredRule, PlacementRules, RegionLabels, ResolvedList, ResolvedRule, ResolvedRules};
 use crate::store_map::StoreMap;
+use crate::survey::Unconfirmed;
 use damage::Damage;
 use hanging_stores::HangingStores;
 use limits::{Limits, mib};
@@ -285,14 +286,17 @@ impl Cluster {
         self.missed.report(report.meta.id, &missed, self.config.max_store_down_time_ms, now)
     }
 
-    /// The replicas that a running store counts while a new planner may still have outdated Regions. Afterwards this is 0,
-    /// because TiKV also counts removed replicas that have not heard of their removal, for up to 20 min.
-    pub fn unconfirmed_replicas(&self, store: &Store, now: Time) -> u64 {
-        let is_new = now.ms_since(self.began) < REGIONS_REPORT_MS;
-        if is_new && store.health(now, &self.config).sends_heartbeats() {
-            store.stats.region_count
-        } else {
-            0
+    /// Why a store without known replicas may still have some. Unless the store itself confirms that it is empty, this can
+    /// read all Regions. Its own count matters only at first, because TiKV also counts removed replicas that have not heard of
+    /// their removal, for up to 20 min.
+    pub fn unconfirmed(&self, store: &Store, now: Time) -> Option<Unconfirmed> {
+        // A TiKV that hangs sends heartbeats that are marked as busy, with a count that may be too low.
+        let has_counted = store.health(now, &self.config).sends_heartbeats() && !store.stats.is_busy;
+        match has_counted.then_some(store.stats.region_count) {
+            Some(0) => None,
+            Some(count) if now.ms_since(self.began) < REGIONS_REPORT_MS => Some(Unconfirmed::Counts(count)),
+            // After a power cut, the Regions that the planner started with may come from an old file.
+            Some(_) | None => self.index.unheard_since(self.began).map(Unconfirmed::Inherited),
         }
     }
 

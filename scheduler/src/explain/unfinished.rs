@@ -70,7 +70,8 @@ fn drain(control: &OperatorController, now: Time, store: StoreId, checks: usize)
     let for_long = waiting.iter().position(|(_, refusal)| lasts(refusal)).unwrap_or(0);
     let waits = waiting.into_iter().nth(for_long);
     let cluster = &control.cluster;
-    let unconfirmed = cluster.stores.get(store).map_or(0, |known| cluster.unconfirmed_replicas(known, now));
+    let unconfirmed =
+        cluster.stores.get(store).filter(|_| left == 0).and_then(|known| cluster.unconfirmed(known, now));
     Drain {
         store,
         left,

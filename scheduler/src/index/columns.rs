@@ -47,7 +47,7 @@ pub(crate) mod flag {
 /// Highest CPU use that a line can store, in percent of one core. A Region cannot use more.
 const CPU_PERCENT_MAX: u16 = flag::QUERIES - 1;
 /// Resolution of heartbeat times in ms. With it, 32 bits last for 17 years.
-const HEARTBEAT_UNIT_MS: u64 = 128;
+pub(crate) const HEARTBEAT_UNIT_MS: u64 = 128;
 
 /// The counters of one Region, in one cache line. Each field is consistent by itself. A reader that needs all fields
 /// from the same Region checks `id` after reading.
@@ -111,6 +111,10 @@ impl Line {
     /// Time of the last heartbeat, rounded down to a multiple of `HEARTBEAT_UNIT_MS`.
     pub fn last_heartbeat(&self) -> Time {
         Time(u64::from(self.last_heartbeat.load(Relaxed)) * HEARTBEAT_UNIT_MS)
+    }
+
+    pub fn was_heard_before(&self, time: Time) -> bool {
+        self.last_heartbeat().after_ms(HEARTBEAT_UNIT_MS) <= time
     }
 
     /// True when at least one of the flags is set.

@@ -40,7 +40,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use arc_swap::ArcSwap;
 use smallvec::SmallVec;
 
-pub(crate) use columns::{Line, Lines, Slot, UnhealthyPeers, flag};
+pub(crate) use columns::{HEARTBEAT_UNIT_MS, Line, Lines, Slot, UnhealthyPeers, flag};
 pub(crate) use fingerprint::fingerprint;
 pub(crate) use lists::{RoleList, StoreLists, scattered};
 pub(crate) use load::Loading;
@@ -303,6 +303,12 @@ impl Index {
         let slots = page.entries()[from..].iter().filter(|e| !e.is_hole()).map(|e| e.slot).collect();
         let end = page.end_key();
         (slots, (!end.is_empty()).then(|| bytes::Bytes::copy_from_slice(end)))
+    }
+
+    /// A Region whose last heartbeat came before this time.
+    pub fn unheard_since(&self, time: Time) -> Option<RegionId> {
+        let mut regions = self.pages().flat_map(Page::entries).filter(|entry| !entry.is_hole());
+        regions.find(|entry| self.line(entry.slot).was_heard_before(time)).map(|entry| entry.id)
     }
 
     /// True when a heartbeat with this fingerprint and term changes only counters.

@@ -12,7 +12,7 @@ pub use drain_progress::StoreProgress;
 pub use requests::{SplitGrant, SplitIds};
 
 use crate::checker::{Sweep, repair_next};
-use crate::cluster::{Cluster, REGIONS_REPORT_MS};
+use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::effect::Effect;
 use crate::index::RegionReader;
@@ -42,8 +42,6 @@ pub struct Planner {
     periodic_work_at: Time,
     /// When empty stores are reported again.
     tombstone_at: Time,
-    /// Until then, the Regions that this planner began with may be outdated.
-    inherited_until: Time,
 }
 
 impl Planner {
@@ -59,9 +57,7 @@ impl Planner {
     #[must_use]
     pub fn with_regions(config: Config, seed: u64, now: Time, regions: RegionIndex) -> Planner {
         let mut sweep = Sweep::default();
-        let mut inherited_until = now;
         if regions.0.len() > 0 {
-            inherited_until = now.after_ms(REGIONS_REPORT_MS);
             // Check each of these Regions once, to find those that need a repair.
             sweep.restart_fast();
         }
@@ -72,7 +68,6 @@ impl Planner {
             drains: DrainProgress::default(),
             periodic_work_at: now,
             tombstone_at: now,
-            inherited_until,
         }
     }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::Planner;
 use crate::checker::check_region;
-use crate::cluster::{Cluster, SchedulerName, Store, Stream};
+use crate::cluster::{Cluster, SchedulerName, Stream};
 use crate::config::KeyRange;
 use crate::effect::{Effect, StoreEvent};
 use crate::index::StoreLists;
@@ -236,7 +236,7 @@ impl Planner {
             cluster.hanging.forget(store);
         }
         if now >= self.tombstone_at && !self.control.is_shadow {
-            let empty: Vec<StoreId> = empty_stores(cluster, now, now < self.inherited_until).collect();
+            let empty: Vec<StoreId> = empty_stores(cluster, now).collect();
             for store in empty {
                 self.control.send(Effect::Store(StoreEvent::TombstoneDue(store)));
                 self.tombstone_at = now.after_ms(TOMBSTONE_AGAIN_MS);
@@ -260,19 +260,15 @@ impl Planner {
 }
 
 /// Stores that are being removed and have no replicas left. This is certain only when every key has a Region, because
-/// an unknown Region may have a replica there. The Regions that a new leader knows may be outdated, so at first a store
-/// that counts replicas itself is left out. While `may_be_outdated`, so is a store that has not told this planner its count.
-fn empty_stores(cluster: &Cluster, now: Time, may_be_outdated: bool) -> impl Iterator<Item = StoreId> + '_ {
+/// an unknown Region may have a replica there.
+fn empty_stores(cluster: &Cluster, now: Time) -> impl Iterator<Item = StoreId> + '_ {
     let index = &cluster.index;
     let is_empty = |id: &StoreId| {
         index.store(*id).map_or(0, StoreLists::count) == 0 && cluster.influence_on(*id).incoming == 0
     };
     let leaving = cluster.stores.iter().filter(|s| s.state() == StoreState::Offline);
-    let reports_none = move |s: &&Store| {
-        let has_told_count = s.health(now, &cluster.config).sends_heartbeats();
-        (has_told_count || !may_be_outdated) && cluster.unconfirmed_replicas(s, now) == 0
-    };
-    leaving.filter(reports_none).map(|s| s.meta.id).filter(move |id| index.is_complete() && is_empty(id))
+    let empty = leaving.filter(move |s| index.is_complete() && is_empty(&s.meta.id));
+    empty.filter(move |s| cluster.unconfirmed(s, now).is_none()).map(|s| s.meta.id)
 }
 
 #[cfg(test)]
@@ -280,18 +276,21 @@ mod tests {
     use super::*;
     use crate::config::Config;
     use crate::index::report;
+    use crate::model::RegionId;
     use crate::region_index::RegionIndex;
+    use crate::survey::Unconfirmed;
 
     /// A power cut can leave a member with an old file of Regions, in which a draining store has no replicas yet.
     #[test]
     fn a_new_leader_with_old_regions_does_not_remove_a_store_that_it_has_not_heard_from() {
         let mut regions = RegionIndex::default();
         regions.put(Time(0), &report(1, "", "", (1, 1), &[1])).unwrap();
-        let mut planner = Planner::with_regions(Config::default(), 0, Time(0), regions);
+        let began = RegionIndex::planner_start(Time(0));
+        let mut planner = Planner::with_regions(Config::default(), 0, began, regions);
         for (id, node_state) in [(1, NodeState::Serving), (2, NodeState::Removing), (3, NodeState::Removing)]
         {
             planner
-                .handle_store_meta(Time(0), StoreMeta { id: StoreId(id), node_state, labels: Vec::new() })
+                .handle_store_meta(began, StoreMeta { id: StoreId(id), node_state, labels: Vec::new() })
                 .unwrap();
         }
         let due_at = |planner: &mut Planner, ms| {
@@ -301,12 +300,17 @@ mod tests {
             };
             std::iter::from_fn(|| planner.poll_effect()).filter_map(due).collect::<Vec<_>>()
         };
-        assert!(due_at(&mut planner, 0).is_empty());
-        planner
-            .handle_store_heartbeat(Time(1_000), StoreStats { store: StoreId(3), ..StoreStats::default() })
-            .unwrap();
-        assert_eq!(due_at(&mut planner, 1_000), [3], "it counts no replicas");
-        assert!(due_at(&mut planner, 89_000).is_empty());
-        assert_eq!(due_at(&mut planner, 90_000), [2, 3], "every Region has had time to report");
+        assert!(due_at(&mut planner, began.0).is_empty());
+        let mut stats = StoreStats { store: StoreId(3), is_busy: true, ..StoreStats::default() };
+        planner.handle_store_heartbeat(Time(1_000), stats).unwrap();
+        assert!(due_at(&mut planner, 1_000).is_empty(), "a store that hangs cannot count");
+        stats.is_busy = false;
+        planner.handle_store_heartbeat(Time(2_000), stats).unwrap();
+        assert_eq!(due_at(&mut planner, 2_000), [3], "it counts no replicas");
+        assert!(due_at(&mut planner, 3_600_000).is_empty(), "time alone proves nothing");
+        let unconfirmed = planner.survey_input(Time(3_600_000)).drains[0].unconfirmed;
+        assert_eq!(unconfirmed, Some(Unconfirmed::Inherited(RegionId(1))));
+        planner.handle_region_heartbeat(Time(3_601_000), &report(1, "", "", (1, 1), &[1])).unwrap();
+        assert_eq!(due_at(&mut planner, 3_601_000), [2, 3], "every Region has reported");
     }
 }

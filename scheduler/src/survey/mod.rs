@@ -33,7 +33,7 @@ pub use loss::StoreLoss;
 pub use progress::ReportProgress;
 pub use silent::{REGION_SILENT_MS, leaderless_ms};
 pub(crate) use survey_input::OPERATORS_MAX;
-pub use survey_input::{Drain, RepairStop, SurveyInput, SurveyStore};
+pub use survey_input::{Drain, RepairStop, SurveyInput, SurveyStore, Unconfirmed};
 
 use crate::cluster::REGIONS_REPORT_MS;
 use crate::index::{Page, PageNo, RegionReader, UnhealthyPeers};

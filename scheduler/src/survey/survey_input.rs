@@ -36,14 +36,23 @@ pub struct Drain {
     pub left: u64,
     /// Size of these replicas.
     pub left_bytes: u64,
-    /// Replicas that the store counts itself. They delay the tombstone only while a new planner learns the Regions.
-    pub unconfirmed: u64,
+    /// What delays the tombstone although no replica is left.
+    pub unconfirmed: Option<Unconfirmed>,
     /// True when the planner has learned enough to know what stops the drain.
     pub is_judged: bool,
     /// Why the drain has stopped. None while it continues.
     pub stopped: Option<RepairStop>,
     /// An examined Region that makes no progress, with the reason. Preferably one whose reason lasts.
     pub waits: Option<(RegionId, Refusal)>,
+}
+
+/// Why a store may have replicas that the planner does not know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unconfirmed {
+    /// The store counts this many replicas itself.
+    Counts(u64),
+    /// The planner started with this Region and has not heard from it since, so its replicas may be elsewhere.
+    Inherited(RegionId),
 }
 
 /// Repairs that the planner refuses for the same kind of reason.

@@ -88,6 +88,9 @@ fn a_drained_store_that_counts_a_removed_replica_becomes_a_tombstone() {
         !cluster.holds_any(3) && cluster.tombstones.is_empty(),
         "a new planner may have outdated Regions"
     );
-    assert_eq!(cluster.planner.survey_input(cluster.now).drains[0].unconfirmed, 1);
+    assert_eq!(
+        cluster.planner.survey_input(cluster.now).drains[0].unconfirmed,
+        Some(scheduler::Unconfirmed::Counts(1))
+    );
     cluster.run_until(40_000, "a tombstone", |c| c.tombstones.contains(&StoreId(3)));
 }

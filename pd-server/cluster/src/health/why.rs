@@ -3,7 +3,7 @@ use input::number_text::{bytes, count, duration};
 use scheduler::{
     Drain, LimitState, MergeObstacle, NodeState, OperatorView, PeerFit, PeerRole, PeerState, Planner,
     REGION_SILENT_MS, Refusal, RegionExplanation, RegionFit, RegionId, RegionView, StoreExplanation,
-    StoreHealth, StoreId, StoreStatus, StoreTrouble, SurveyStore, Time, Voters, leaderless_ms,
+    StoreHealth, StoreId, StoreStatus, StoreTrouble, SurveyStore, Time, Unconfirmed, Voters, leaderless_ms,
 };
 
 use super::failed_tombstones::FailedTombstone;
@@ -426,7 +426,7 @@ fn store_summary(
             without_tombstone.reported()
         );
     }
-    if drain.is_some_and(|drain| drain.left == 0 && drain.unconfirmed > 0) {
+    if drain.is_some_and(|drain| drain.unconfirmed.is_some()) {
         return format!("no known region has a replica on store {id}, but it is not a tombstone yet");
     }
     if drain.is_some_and(|drain| drain.left == 0) {
@@ -463,11 +463,20 @@ fn store_summary(
 /// Explains the progress of a drain in one line. The summary says how much is left.
 fn drain_line(drain: &Drain) -> Reason {
     let own = |text| Reason { text, subject: Some(Subject::Store(drain.store.0)), ..Reason::default() };
-    if drain.left == 0 && drain.unconfirmed > 0 {
-        return own(format!(
-            "the store itself still reports {}, so the new leader first waits up to 90 s for all regions to report",
-            count(drain.unconfirmed, "replica")
-        ));
+    match drain.unconfirmed {
+        Some(Unconfirmed::Counts(replicas)) => {
+            return own(format!(
+                "the store itself still reports {}, so the new leader first waits 90 s for all regions to report",
+                count(replicas, "replica")
+            ));
+        }
+        Some(Unconfirmed::Inherited(region)) => {
+            return own(format!(
+                "the store has not confirmed that it is empty, so the new leader first waits for all regions to report; \
+                 region {region} has not"
+            ));
+        }
+        None => {}
     }
     if drain.left == 0 {
         return own(format!("it is empty and becomes a tombstone {WITHOUT_TOMBSTONE}"));

@@ -44,6 +44,12 @@ impl ClusterKeys {
         self.under("config")
     }
 
+    /// Only in the snapshot of a group that has stopped for good: JSON [`crate::HandedBack`].
+    #[must_use]
+    pub fn stopped(&self) -> String {
+        self.under("switch/stopped")
+    }
+
     /// The key with this path below the root.
     #[must_use]
     pub fn under(&self, path: &str) -> String {

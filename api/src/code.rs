@@ -168,6 +168,10 @@ codes! {
         "The PD group has no leader, so it allocates no timestamps or IDs and schedules nothing. Clients keep using their cached routes.",
         "As soon as the responding member knows no leader.",
         "Start the members that the message names until a majority is running, and check that they can reach each other's peer URLs. If leaders keep stepping down, check the members' network and disk latency. `pd-ctl health` works without a leader.";
+    HandedBack, "HANDED_BACK", Down,
+        "This group has stopped for good, so that a tikv/pd can have its cluster.",
+        "Immediately.",
+        "If `pd-ctl hand-back` has not reported success, run it again. Afterwards, stop these members.";
     NoTimestamps, "NO_TIMESTAMPS", Down,
         "The leader is not serving timestamps.",
         "While it lacks its lease or its timestamp bound, which is normal for a moment after an election.",
@@ -208,6 +212,10 @@ codes! {
         "The leader's planner is not responding, so nothing is scheduled and the data about Regions and stores is stale.",
         "After 3 s without a response.",
         "Run `pd-ctl member leader resign` so that another member takes over, or restart the member if it is the only one. Keep the old leader's log.";
+    SwitchUnfinished, "SWITCH_UNFINISHED", Degraded,
+        "This group has taken the cluster over in place, but most members still run tikv/pd, whose etcd keeps serving TiDB and its tools.",
+        "Immediately.",
+        "Replace the next members. If their machines are lost, let members with their names join elsewhere, with peer URLs in `--join`.";
     ShadowOutdated, "SHADOW_OUTDATED", Degraded,
         "This shadow cannot read its tikv/pd, so it still shows the cluster as it was at the last attempt that succeeded.",
         "When the data is 30 s old.",

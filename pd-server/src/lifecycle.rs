@@ -51,7 +51,7 @@ pub async fn serve(
     let listeners = server::Listeners::bind(&config.client_urls, &config.tls).await?;
     let _temporary = config.shadow.as_ref().map(|_| TemporaryDirectory(config.data_dir.clone()));
     let mut asked_to_stop = std::pin::pin!(asked_to_stop);
-    let (waiting, begun) = (Waiting::default(), CancellationToken::new());
+    let (waiting, begun) = (Waiting::on(&config.data_dir), CancellationToken::new());
     tokio::spawn(server::run_before_start(listeners.clone(), waiting.clone(), begun.clone()));
     let pd = tokio::select! {
         pd = Box::pin(Pd::start_reporting(config, WallClock::default(), &waiting)) => Arc::new(pd?),

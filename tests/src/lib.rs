@@ -20,6 +20,7 @@ pub mod shadow;
 mod simulated;
 pub mod simulation;
 pub mod stalled_client;
+pub mod switch;
 pub mod tikv_pd;
 pub mod timestamp_clients;
 pub mod tools;

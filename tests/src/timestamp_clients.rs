@@ -34,6 +34,8 @@ struct ClientState {
     answered: AtomicU64,
     /// The highest timestamp that any client has received.
     highest: AtomicU64,
+    /// The longest wait for a timestamp and an ID, in ms.
+    longest_ms: AtomicU64,
 }
 
 impl TimestampClients {
@@ -44,12 +46,24 @@ impl TimestampClients {
 
     /// Starts `count` clients that know these endpoints.
     pub async fn start_at(endpoints: &[String], count: usize) -> Result<TimestampClients> {
+        Self::start_each(endpoints, (0..count).map(|number| number % 2 == 0)).await
+    }
+
+    /// Starts two clients that request single IDs, because tikv/pd v8.5 has no blocks.
+    pub async fn start_for_tikv_pd(endpoints: &[String]) -> Result<TimestampClients> {
+        Self::start_each(endpoints, [false; 2].into_iter()).await
+    }
+
+    async fn start_each(
+        endpoints: &[String],
+        in_blocks: impl Iterator<Item = bool>,
+    ) -> Result<TimestampClients> {
         let shared = Arc::new(ClientState::default());
         let mut clients = JoinSet::new();
-        for number in 0..count {
+        for in_blocks in in_blocks {
             let options = Options { call_timeout: TIMEOUT, ..Options::default() };
             let client = Client::connect_with(endpoints, options).await?;
-            clients.spawn(take(client, number % 2 == 0, shared.clone()));
+            clients.spawn(take(client, in_blocks, shared.clone()));
         }
         Ok(TimestampClients { shared, clients })
     }
@@ -67,6 +81,11 @@ impl TimestampClients {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         Ok(())
+    }
+
+    /// The longest wait of a client since the last call.
+    pub fn take_longest_wait(&self) -> Duration {
+        Duration::from_millis(self.shared.longest_ms.swap(0, Ordering::Relaxed))
     }
 
     /// Stops the clients and checks everything that they received.
@@ -90,6 +109,7 @@ async fn take(client: Client, in_blocks: bool, shared: Arc<ClientState>) -> Resu
     let mut taken = ReceivedNumbers::default();
     while !shared.stop.load(Ordering::Relaxed) {
         let floor = shared.highest.load(Ordering::SeqCst);
+        let asked = Instant::now();
         let range = client.get_timestamps(if in_blocks { BLOCK } else { 1 }).await?;
         let versions: Vec<u64> = range.iter().map(Timestamp::version).collect();
         let (first, last) = (versions[0], versions[versions.len() - 1]);
@@ -99,8 +119,13 @@ async fn take(client: Client, in_blocks: bool, shared: Arc<ClientState>) -> Resu
         if in_blocks {
             taken.ids.extend(client.alloc_ids(BLOCK).await?);
         } else {
-            taken.ids.push(client.alloc_id().await?);
+            match client.alloc_id().await {
+                // tikv/pd fails like this if it loses its leadership while it reserves IDs.
+                Err(error) if error.to_string().contains("[PD:etcd:") => {}
+                id => taken.ids.push(id?),
+            }
         }
+        shared.longest_ms.fetch_max(asked.elapsed().as_millis() as u64, Ordering::Relaxed);
         shared.answered.fetch_add(1, Ordering::Relaxed);
     }
     Ok(taken)

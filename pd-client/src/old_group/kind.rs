@@ -16,7 +16,11 @@ pub struct Kind {
 /// All kinds. The first one that fits a key counts.
 pub static KINDS: [Kind; 15] = [
     left("records with a lease", "Their owners write them again.", &[]),
-    left("members and leader", "The new group has its own.", &["{}leader", "{}member/", "{}dc-location/"]),
+    left(
+        "members and leader",
+        "The new group has its own.",
+        &["{}leader", "{}member/", "{}dc-location/", "{}switch/"],
+    ),
     left("Regions in etcd", "The leader of the old group knows them better.", &["{}raft/r/"]),
     taken("cluster ID, bounds of IDs and timestamps", &["/pd/cluster_id", "{}alloc_id", "{}timestamp"]),
     taken("stores", &["{}raft/s/", "{}schedule/store_weight/"]),

@@ -6,7 +6,9 @@
 //! then on, the old leader reserves no IDs. Newer versions reserve no timestamps either, and older ones go on until their
 //! lease is over.
 
+mod hand_back;
 mod kind;
+mod permit;
 
 use std::future::Future;
 use std::io::ErrorKind;
@@ -21,7 +23,7 @@ use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, LeaseRevokeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
-use proto::metapb::{NodeState, Store};
+use proto::metapb::Store;
 use proto::mvccpb::KeyValue;
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{
@@ -36,7 +38,9 @@ use crate::endpoint::Address;
 use crate::retry::says_not_leader;
 use crate::{Error, Result, header};
 
+pub use hand_back::Recipient;
 pub use kind::{KINDS, Kind};
+pub use permit::Permit;
 
 /// Most bytes of one record, which must fit into a transaction of the new group. The label rule of a table with 8,192
 /// partitions has about 810 KiB.
@@ -117,6 +121,14 @@ impl OldGroup {
         Ok(OldGroup { tls, address, channel, cluster_id, members: answer.members, leader_url })
     }
 
+    /// The group at one of its members, which is not asked for anything yet and may have lost its quorum. `None` if no client
+    /// URL of the member is valid.
+    pub fn at(member: &Member, cluster_id: u64, tls: &Tls) -> Option<OldGroup> {
+        let address = member.client_urls.iter().find_map(|url| Address::parse(url, tls).ok())?;
+        let (channel, members) = (dial(&address, tls), vec![member.clone()]);
+        Some(OldGroup { tls: tls.clone(), address, channel, cluster_id, members, leader_url: None })
+    }
+
     /// The same group, whose records are read and written at the member with this index, modulo their number.
     #[must_use]
     pub fn at_member(&self, index: usize) -> OldGroup {
@@ -154,20 +166,37 @@ impl OldGroup {
         oversized.map_or(Ok(records), |what| Err(too_large(what)))
     }
 
+    /// Like [`OldGroup::records_that_fit`], but reads what this one member has applied, which needs no quorum. Returns the
+    /// revision with the records.
+    pub async fn last_records(&self) -> Result<(i64, Vec<KeyValue>)> {
+        self.read_all(true).await.map(|(revision, records, _)| (revision, records))
+    }
+
     /// Like [`OldGroup::records`], but leaves out single records that are too large, and describes the first of them.
     pub async fn records_that_fit(&self) -> Result<(Vec<KeyValue>, Option<String>)> {
+        self.read_all(false).await.map(|(_, records, oversized)| (records, oversized))
+    }
+
+    async fn read_all(&self, serializable: bool) -> Result<(i64, Vec<KeyValue>, Option<String>)> {
         let mut oversized = None;
         let regions = format!("/pd/{}/raft/r/", self.cluster_id).into_bytes();
         let after_regions = Bytes::from(format!("/pd/{}/raft/r0", self.cluster_id));
         let (mut records, mut bytes, mut revision, mut key) = (Vec::new(), 0, 0, ZERO);
         loop {
-            let request = RangeRequest { key, range_end: ZERO, limit: PAGE, revision, ..Default::default() };
+            let request = RangeRequest {
+                key,
+                range_end: ZERO,
+                limit: PAGE,
+                revision,
+                serializable,
+                ..Default::default()
+            };
             let answer = self.range(request).await?;
             // All later pages are read at the revision of the first one. Their own headers have etcd's newest revision.
             if revision == 0 {
                 revision = answer.header.as_ref().map_or(0, |header| header.revision);
             }
-            let Some(last) = answer.kvs.last() else { return Ok((records, oversized)) };
+            let Some(last) = answer.kvs.last() else { return Ok((revision, records, oversized)) };
             key = match last.key.starts_with(&regions) {
                 true => after_regions.clone(),
                 false => Bytes::from([last.key.as_ref(), &[0]].concat()),
@@ -191,7 +220,7 @@ impl OldGroup {
                 }
             }
             if !answer.more {
-                return Ok((records, oversized));
+                return Ok((revision, records, oversized));
             }
         }
     }
@@ -202,8 +231,7 @@ impl OldGroup {
         let request = GetAllStoresRequest { header: header.clone(), exclude_tombstone_stores: true };
         let all = ask(&self.address, "GetAllStores", pd.clone().get_all_stores(request)).await?;
         self.check("GetAllStores", all.header)?;
-        let stores = all.stores.into_iter().filter(|store| store.node_state() != NodeState::Removed);
-        let read = stream::iter(stores).map(|listed| {
+        let read = stream::iter(all.stores).map(|listed| {
             let (mut pd, request) =
                 (pd.clone(), GetStoreRequest { header: header.clone(), store_id: listed.id });
             async move {
@@ -280,23 +308,10 @@ impl OldGroup {
                     Err(error) => return Err(error),
                 }
             }
-            let is_free = Compare {
-                result: CompareResult::Equal.into(),
-                // The condition: the old group has not elected another leader.
-                target: CompareTarget::Mod.into(),
-                key: key.clone(),
-                target_union: Some(TargetUnion::ModRevision(0)),
-                ..Default::default()
-            };
-            let value = Bytes::from(owner.encode_to_vec());
-            let put = Request::RequestPut(PutRequest { key, value, ..Default::default() });
-            let txn = TxnRequest {
-                compare: vec![is_free],
-                success: vec![RequestOp { request: Some(put) }],
-                ..Default::default()
-            };
+            // The condition: the old group has not elected another leader.
+            let (is_free, put) = (unchanged(key.clone(), 0), put(key, owner.encode_to_vec()));
             // The next round reads the result.
-            ask(&self.address, "Txn", self.kv().txn(txn)).await?;
+            self.txn(is_free, vec![put]).await?;
         }
         Err(refused(&self.address, "Txn", Code::Aborted, "the leader changes again and again"))
     }
@@ -323,6 +338,8 @@ impl OldGroup {
             return match timeout(TIMESTAMP_MAX, self.timestamp_at(&address)).await {
                 Ok(Ok(())) => Timestamps::Given(member.name.clone()),
                 Ok(Err(status)) if says_not_leader(status.message()) => Timestamps::Refused,
+                // A member that has replaced an old one in place responds like this, too.
+                Ok(Err(status)) if status.message().contains("server not started") => Timestamps::Refused,
                 Ok(Err(status)) => Timestamps::Unknown(format!("{}: {}", member.name, status.message())),
                 Err(_) => Timestamps::Unknown(format!("{} does not respond", member.name)),
             };
@@ -343,8 +360,18 @@ impl OldGroup {
     }
 
     async fn leader(&self) -> Result<Option<KeyValue>> {
-        let request = RangeRequest { key: self.leader_key().into(), ..Default::default() };
+        self.get(self.leader_key()).await
+    }
+
+    async fn get(&self, key: impl Into<Bytes>) -> Result<Option<KeyValue>> {
+        let request = RangeRequest { key: key.into(), ..Default::default() };
         Ok(self.range(request).await?.kvs.into_iter().next())
+    }
+
+    /// Returns whether the condition held.
+    async fn txn(&self, condition: Compare, success: Vec<RequestOp>) -> Result<bool> {
+        let txn = TxnRequest { compare: vec![condition], success, ..Default::default() };
+        Ok(ask(&self.address, "Txn", self.kv().txn(txn)).await?.succeeded)
     }
 
     async fn range(&self, request: RangeRequest) -> Result<proto::etcdserverpb::RangeResponse> {
@@ -368,6 +395,22 @@ fn holder(leader: Option<&KeyValue>) -> Holder {
         }
         Some(_) | None => Holder::Elected,
     }
+}
+
+/// The condition that a key was last written at this revision. 0 means that it does not exist.
+fn unchanged(key: impl Into<Bytes>, revision: i64) -> Compare {
+    Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Mod.into(),
+        key: key.into(),
+        target_union: Some(TargetUnion::ModRevision(revision)),
+        ..Default::default()
+    }
+}
+
+fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> RequestOp {
+    let put = PutRequest { key: key.into(), value: value.into(), ..Default::default() };
+    RequestOp { request: Some(Request::RequestPut(put)) }
 }
 
 fn dial(address: &Address, tls: &Tls) -> Channel {

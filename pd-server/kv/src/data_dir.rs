@@ -54,7 +54,8 @@ pub enum DataDirError {
          empty --data-dir", path.display())]
     Foreign { path: PathBuf, found: String },
     #[error(
-        "data directory {} belongs to tikv/pd and was left unchanged. To take over its cluster, stop all tikv/pd \
+        "data directory {} belongs to tikv/pd and was left unchanged. To replace its members one at a time, start \
+         tikv/pd on it again and run `pd-ctl adopt --allow URL` first. If that group cannot run any more, stop all its \
          members, start this member with an empty --data-dir and --take-over {}, and let the other members join \
          it. An empty --data-dir alone would create a new cluster, which the existing stores reject",
         .0.display(),
@@ -294,10 +295,14 @@ impl DataDir {
     }
 }
 
-/// The name of the member whose directory this is, or `None` if its record cannot be read.
-pub fn name_in(path: &Path) -> Option<String> {
+/// The record of the member whose directory this is, or `None` if it cannot be read.
+pub fn record_in(path: &Path) -> Option<MemberRecord> {
     let record = path.join(RECORD);
-    parse(&record, &fs::read(&record).ok()?).ok().map(|record| record.name)
+    parse(&record, &fs::read(&record).ok()?).ok()
+}
+
+pub fn name_in(path: &Path) -> Option<String> {
+    record_in(path).map(|record| record.name)
 }
 
 fn lock(path: &Path) -> Result<File, DataDirError> {

@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use api::ClusterKeys;
 use bytes::Bytes;
+use pd_client::old_group::Permit;
 
 /// The cluster ID: 8 bytes big-endian. This is the only key of PD outside `/pd/{cluster id}`.
 pub const CLUSTER_ID: &[u8] = b"/pd/cluster_id";
@@ -26,6 +27,9 @@ pub const RESOURCE_GROUP_CONTROLLER: &[u8] = b"resource_group/controller";
 /// Start of the names of staged writes, below the root of a cluster. It sorts after the records that are staged, so a restore
 /// from a snapshot file does not give these a later revision than the commit of their change.
 pub(crate) const STAGED: &str = "staged/";
+
+const OLD_ETCD: &str = "switch/old_etcd";
+const HANDED_BACK: &str = "switch/handed_back";
 
 /// The keys that are reserved for PD itself, in order. Each end is exclusive.
 const OWN: [Range<&[u8]>; 2] = [b"/pd/"..b"/pd0", b"resource_group/"..b"resource_group0"];
@@ -116,6 +120,11 @@ pub(crate) fn is_about_members(key: &[u8]) -> bool {
 pub(crate) fn is_about_config(key: &[u8]) -> bool {
     let known: [&[u8]; 4] = [b"config", b"config/record", b"service_middleware", b"users"];
     key == CLUSTER_ID || path(key).is_some_and(|path| known.contains(&path))
+}
+
+/// True for the records that decide the [`crate::state::Phase`], in any cluster.
+pub(crate) fn is_about_phase(key: &[u8]) -> bool {
+    path(key).is_some_and(|path| path == OLD_ETCD.as_bytes() || path == HANDED_BACK.as_bytes())
 }
 
 /// True for the records of stores, their weights, placement rules, label rules and affinity groups, in any cluster.
@@ -276,6 +285,22 @@ impl Keys {
         self.under("gc/safe_point")
     }
 
+    /// The permit by which this group has replaced the members of a tikv/pd: protobuf [`Permit`]. tikv/pd does not have the
+    /// keys below `switch/`.
+    pub fn switch_permit(&self) -> Bytes {
+        self.under(Permit::PATH)
+    }
+
+    /// Exists while the etcd of the replaced tikv/pd still serves clients. It has the revision of the fence there: decimal text.
+    pub fn old_etcd(&self) -> Bytes {
+        self.under(OLD_ETCD)
+    }
+
+    /// Exists once this group has stopped for good: JSON [`api::HandedBack`].
+    pub fn handed_back(&self) -> Bytes {
+        self.under(HANDED_BACK)
+    }
+
     /// Prefix of the records of clients' leases. tikv/pd does not have these keys, because etcd keeps its leases
     /// elsewhere.
     pub fn leases(&self) -> Bytes {
@@ -426,7 +451,13 @@ impl Keys {
     /// Whether a record holds only for this group of members, such as the members themselves and the leases of clients.
     /// A new group that takes over the cluster must not copy it.
     pub fn is_of_this_group(&self, key: &[u8]) -> bool {
-        let roots = [self.members(), self.member_name(""), self.removed_members(), self.leases()];
+        let roots = [
+            self.members(),
+            self.member_name(""),
+            self.removed_members(),
+            self.leases(),
+            self.under("switch/"),
+        ];
         key == CLUSTER_ID || key == self.leader() || roots.iter().any(|root| key.starts_with(root))
     }
 

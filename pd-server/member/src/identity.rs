@@ -68,6 +68,9 @@ pub struct MemberIdentity {
     /// As a new leader, the sender finishes staged writes before it reads the rules. The first releases do not.
     #[prost(bool, tag = "20")]
     pub has_staged_writes: bool,
+    /// The sender stops serving when its group hands the cluster back. The first releases would go on.
+    #[prost(bool, tag = "21")]
+    pub knows_hand_back: bool,
 }
 
 /// Identifies one of the members that have agreed to begin the group.

@@ -10,6 +10,7 @@ mod clock_check;
 mod discovery;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
+pub mod hand_back;
 mod identity;
 mod joining;
 mod leader_duties;

@@ -48,7 +48,7 @@ pub struct MemberDirectory {
     tls: Tls,
     /// Every client that reaches this member may do everything.
     is_open: bool,
-    /// No client or member ever connects to a shadow's URLs.
+    /// A shadow has no other members and serves no stores, so its URLs need no checks.
     pub(crate) is_shadow: bool,
     data_dir: Arc<DataDir>,
     view: StateView,
@@ -180,6 +180,7 @@ impl MemberDirectory {
             open_access: self.is_open,
             removed_ids: self.recorded.load().removed.keys().take(REMOVED_IDS_MAX).map(|id| id.0).collect(),
             has_staged_writes: true,
+            knows_hand_back: true,
         }
     }
 

@@ -12,7 +12,7 @@ use pd_kv::PD_GROUP;
 use pd_kv::data_dir::DataDir;
 use pd_kv::keys::{self, Keys};
 use pd_kv::restore::RestoredSnapshot;
-use pd_kv::state::{Kv, Machine, Revision, StateView};
+use pd_kv::state::{Kv, Machine, Phase, Revision, StateView};
 use pd_kv::takeover::{Inheritance, Origin};
 use pd_kv::term::Term;
 use pd_limits::{Limits, SideRuntime};
@@ -32,6 +32,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tracing::{debug, info, warn};
 
+use crate::adopt::in_place::{self, Replaced};
+use crate::adopt::old_etcd;
 use crate::clock_check::Facts;
 use crate::leadership::{Leadership, lease_holds};
 use crate::region_sync::{Regions, RegionsService, RegionsThread};
@@ -110,7 +112,21 @@ impl Pd {
         Self::assemble(config, clock, waiting).boxed()
     }
 
-    async fn assemble(config: Config, clock: WallClock, waiting: &Waiting) -> Result<Self, StartError> {
+    async fn assemble(mut config: Config, clock: WallClock, waiting: &Waiting) -> Result<Self, StartError> {
+        let replaced = in_place::prepare(&mut config, waiting).await?;
+        let pd = Self::assemble_parts(config, replaced.as_ref(), clock, waiting).await?;
+        if replaced.is_some() {
+            old_etcd::wait_for_copy(&pd.kv, &pd.members, waiting).await.map_err(io::Error::other)?;
+        }
+        Ok(pd)
+    }
+
+    async fn assemble_parts(
+        config: Config,
+        replaced: Option<&Replaced>,
+        clock: WallClock,
+        waiting: &Waiting,
+    ) -> Result<Self, StartError> {
         if !config.join.is_empty() && DataDir::is_new(&config.data_dir) {
             crate::look_before_joining(&config.tls, &config.join, waiting).await?;
         }
@@ -146,7 +162,7 @@ impl Pd {
                 let (shadow, records) = Shadow::start(url, &config.tls, &regions, waiting).await?;
                 (Some(Arc::new(shadow)), Origin::TakenOver(Arc::new(records)))
             }
-            None => (None, origin(&config, &view, &directory, &regions, waiting, &clock).await?),
+            None => (None, origin(&config, replaced, &view, &directory, &regions, waiting, &clock).await?),
         };
         // Raft messages must not share the queues of the threads that serve clients.
         let peer_runtime =
@@ -322,12 +338,19 @@ async fn check_origin(config: &Config, clock: &WallClock) -> Result<(), StartErr
 /// may have been interrupted.
 async fn origin(
     config: &Config,
+    replaced: Option<&Replaced>,
     view: &StateView,
     directory: &MemberDirectory,
     regions: &Arc<Regions>,
     waiting: &Waiting,
     clock: &WallClock,
 ) -> Result<Origin, StartError> {
+    // After a power cut, the log can have a cluster that the state lacks.
+    let has_begun = directory.agreement().is_some_and(|agreement| agreement.started);
+    let is_unfinished = view.cluster_id().is_none() || view.phase() == Phase::OldEtcdServes;
+    if let Some(replaced) = replaced.filter(|_| has_begun && is_unfinished) {
+        replaced.check_fence(directory.tls()).await?;
+    }
     if view.cluster_id().is_some() {
         RestoredSnapshot::remove_from(&config.data_dir);
         return Ok(Origin::Own);
@@ -335,17 +358,16 @@ async fn origin(
     if let Some(snapshot) = restored(config, clock).await? {
         return Ok(Origin::Snapshot(snapshot));
     }
-    let read = match (&config.adopt, &config.take_over) {
-        (Some(url), _) => adopt::adopt(url, directory, regions, waiting).await,
-        (None, Some(path)) => read_data_dir(path).await,
-        (None, None) => return Ok(Origin::Own),
+    let first = replaced.filter(|_| config.join.is_empty() && !directory.joins());
+    let read = match (first, &config.adopt, &config.take_over) {
+        (Some(replaced), ..) => replaced.adopt(directory, regions, waiting).await,
+        (None, Some(url), _) => adopt::adopt(url, directory, regions, waiting).await,
+        (None, None, Some(path)) => read_data_dir(path).await,
+        (None, None, None) => return Ok(Origin::Own),
     };
     match read {
         Ok(inheritance) => Ok(Origin::TakenOver(Arc::new(inheritance))),
-        // After a power cut, the log can have a cluster ID that is not applied yet.
-        Err(error) if directory.agreement().is_some_and(|agreement| agreement.started) => {
-            Ok(Origin::Unreadable(error.to_string()))
-        }
+        Err(error) if has_begun => Ok(Origin::Unreadable(error.to_string())),
         Err(error) => Err(error),
     }
 }

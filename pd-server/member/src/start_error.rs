@@ -44,6 +44,9 @@ pub enum StartError {
     /// The cluster of a running tikv/pd cannot be taken over.
     #[error("--adopt {url}: {reason}")]
     Adopt { url: String, reason: String },
+    /// The member of tikv/pd whose data directory this is cannot be replaced.
+    #[error("data directory {} belongs to tikv/pd: {reason}", path.display())]
+    InPlace { path: PathBuf, reason: String },
     /// The cluster of a running tikv/pd cannot be read.
     #[error("--shadow {url}: {reason}")]
     Shadow { url: String, reason: String },
@@ -86,6 +89,7 @@ impl StartError {
             | Self::Refused(_)
             | Self::Takeover { .. }
             | Self::Adopt { .. }
+            | Self::InPlace { .. }
             | Self::Shadow { .. }
             | Self::Clock(_) => false,
         }

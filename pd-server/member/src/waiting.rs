@@ -1,20 +1,31 @@
 //! The reason why a member is not in its group yet, as text for health probes and for people.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use pd_kv::takeover::is_of_tikv_pd;
 
 /// The text of what the member waits for. Cheap to clone. It grows only with the members named on the command line.
 #[derive(Clone)]
-pub struct Waiting(Arc<Mutex<String>>);
+pub struct Waiting {
+    text: Arc<Mutex<String>>,
+    /// The member starts in the place of one of tikv/pd. Deployment tools must not stop the next member before it serves.
+    pub replaces_tikv_pd: bool,
+}
 
 impl Default for Waiting {
     fn default() -> Self {
-        Self(Arc::new(Mutex::new("starting".into())))
+        Self { text: Arc::new(Mutex::new("starting".into())), replaces_tikv_pd: false }
     }
 }
 
 impl Waiting {
+    /// For a member that starts on this data directory.
+    pub fn on(data_dir: &Path) -> Self {
+        Self { replaces_tikv_pd: is_of_tikv_pd(data_dir), ..Self::default() }
+    }
+
     /// Sets the text: what the member waits for, and the last failure with each other member.
     pub fn set(&self, what: &str, reasons: impl Iterator<Item = String>) {
         let mut text = what.to_owned();
@@ -22,10 +33,10 @@ impl Waiting {
             text.push_str(if n == 0 { ": " } else { "; " });
             text.push_str(&reason);
         }
-        *self.0.lock() = text;
+        *self.text.lock() = text;
     }
 
     pub fn text(&self) -> String {
-        self.0.lock().replace(['\n', '\r'], " ")
+        self.text.lock().replace(['\n', '\r'], " ")
     }
 }

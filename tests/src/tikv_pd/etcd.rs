@@ -20,6 +20,8 @@ use super::{LEADER_LEASE, LEASE_LEFT, Shared};
 
 /// Older states that can still be read.
 const PAST_MAX: usize = 64;
+/// The default of etcd.
+const OPERATIONS_MAX: usize = 128;
 
 type Records = BTreeMap<Bytes, KeyValue>;
 
@@ -132,6 +134,9 @@ impl Kv for Shared {
             state.failing_reads -= 1;
             return Err(Status::unavailable("etcdserver: leader changed"));
         }
+        if state.lacks_quorum && !request.serializable {
+            return Err(no_leader());
+        }
         let records = state.etcd.at(request.revision)?;
         let found: Vec<KeyValue> = match request.range_end.is_empty() {
             true => records.get(&request.key).cloned().into_iter().collect(),
@@ -154,16 +159,32 @@ impl Kv for Shared {
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let request = request.into_inner();
         let mut state = self.state();
+        if state.lacks_quorum {
+            return Err(no_leader());
+        }
+        if request.success.len() > OPERATIONS_MAX {
+            return Err(Status::invalid_argument("etcdserver: too many operations in txn request"));
+        }
         for compare in &request.compare {
             if !state.etcd.holds(compare)? {
                 return Ok(Response::new(TxnResponse { header: state.etcd.header(), ..Default::default() }));
             }
         }
-        let puts = request.success.into_iter().map(|operation| match operation.request {
-            Some(Operation::RequestPut(put)) => Ok(put),
-            _ => Err(Status::unimplemented("only puts are carried out here")),
-        });
-        state.etcd.put_all(puts.collect::<Result<_, _>>()?);
+        let (mut puts, mut is_unfenced) = (Vec::new(), false);
+        for operation in request.success {
+            match operation.request {
+                Some(Operation::RequestPut(put)) => puts.push(put),
+                Some(Operation::RequestDeleteRange(delete)) if delete.range_end.is_empty() => {
+                    is_unfenced |= delete.key == self.key("leader");
+                    state.etcd.delete(&delete.key);
+                }
+                _ => return Err(Status::unimplemented("only single keys are written here")),
+            }
+        }
+        state.etcd.put_all(puts);
+        if is_unfenced {
+            self.campaign(&mut state);
+        }
         Ok(Response::new(TxnResponse { header: state.etcd.header(), succeeded: true, ..Default::default() }))
     }
 }
@@ -213,6 +234,10 @@ impl Lease for Shared {
     ) -> Result<Response<wire::LeaseLeasesResponse>, Status> {
         Err(unserved())
     }
+}
+
+fn no_leader() -> Status {
+    Status::unavailable("etcdserver: no leader")
 }
 
 fn unserved() -> Status {

@@ -1,19 +1,21 @@
-//! A small tikv/pd with one member, for tests that take its cluster over. It is not the original program. Its first records
+//! A small tikv/pd, for tests that take its cluster over. It is not the original program. Its first records
 //! are those of the recorded tikv/pd, and it follows tikv/pd in what matters for a takeover:
 //!
 //! - It reserves IDs by transactions that compare the record of the leader with its own. Like version 8.5, it does not do so
 //!   for timestamps.
 //! - When its lease was revoked, it leads until the lease would have ended.
-//! - As the only member, it does nothing when it is asked to resign.
+//! - It does nothing when it is asked to resign.
+//! - Without a majority of its members, its etcd serves only serializable reads. Otherwise all members act as one.
 //!
 //! It gives each Region three replicas, and never balances.
 
+mod data_dir;
 mod etcd;
 mod http;
 mod pd;
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -32,6 +34,7 @@ use tonic::service::Routes;
 use self::etcd::Etcd;
 use crate::cluster::ports;
 use crate::replay::record;
+use crate::writes::without_scheme;
 
 /// IDs that are reserved at once.
 const ID_WINDOW: u64 = 1_000;
@@ -44,7 +47,8 @@ const TIMESTAMP_WINDOW_MS: u64 = 3_000;
 pub struct TikvPd {
     pub url: String,
     shared: Shared,
-    runtime: Option<Runtime>,
+    /// One for each member, while it runs.
+    runtimes: Vec<Option<Runtime>>,
 }
 
 /// The state that the services share.
@@ -52,6 +56,7 @@ pub struct TikvPd {
 struct Shared {
     cluster_id: u64,
     own: pdpb::Member,
+    others: Vec<pdpb::Member>,
     state: Arc<Mutex<PdState>>,
 }
 
@@ -59,6 +64,7 @@ struct Shared {
 struct PdState {
     etcd: Etcd,
     leads: bool,
+    lacks_quorum: bool,
     /// When the leader stops, because its lease was revoked.
     stops: Option<Instant>,
     /// The last ID given out, and the last one reserved.
@@ -81,32 +87,64 @@ struct PdState {
 impl TikvPd {
     /// Starts with a cluster that no store has bootstrapped yet.
     pub fn start() -> Result<TikvPd> {
-        let port = ports::free()?;
-        let url = format!("http://127.0.0.1:{port}");
-        let own = pdpb::Member {
-            name: "old-pd".into(),
-            member_id: 4_711,
-            client_urls: vec![url.clone()],
-            peer_urls: vec!["http://127.0.0.1:1".into()],
-            binary_version: "v8.5.0".into(),
-            ..Default::default()
-        };
-        let cluster_id = record::RECORDED_CLUSTER_ID;
+        let url = format!("http://127.0.0.1:{}", ports::free()?);
+        let mut old = Self::prepare(&[("old-pd", url, "http://127.0.0.1:1".to_owned())])?;
+        old.start_member(0)?;
+        Ok(old)
+    }
+
+    /// A group whose members do not run yet. Each has a name, a client URL and a peer URL.
+    pub fn prepare(members: &[(&str, String, String)]) -> Result<TikvPd> {
+        let runtimes = members.iter().map(|_| None).collect();
+        let mut members =
+            members.iter().zip(4_711..).map(|((name, client_url, peer_url), member_id)| pdpb::Member {
+                name: (*name).to_owned(),
+                member_id,
+                client_urls: vec![client_url.clone()],
+                peer_urls: vec![peer_url.clone()],
+                binary_version: "v8.5.0".into(),
+                ..Default::default()
+            });
+        let (own, cluster_id) = (members.next().context("no members")?, record::RECORDED_CLUSTER_ID);
         let state = PdState { etcd: first_records(cluster_id, &own)?, leads: true, ..PdState::default() };
-        let shared = Shared { cluster_id, own, state: Arc::new(Mutex::new(state)) };
+        let url = own.client_urls[0].clone();
+        Ok(TikvPd {
+            url,
+            shared: Shared { cluster_id, own, others: members.collect(), state: Arc::new(Mutex::new(state)) },
+            runtimes,
+        })
+    }
+
+    pub fn start_member(&mut self, index: usize) -> Result<()> {
+        let shared = &self.shared;
         let services = Routes::new(PdServer::new(shared.clone()))
             .add_service(KvServer::new(shared.clone()))
             .add_service(LeaseServer::new(shared.clone()));
         let router = services.into_axum_router().merge(http::routes(shared.clone()));
         // All its connections end with its own runtime.
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let listener = std::net::TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))?;
+        let member = index.checked_sub(1).map_or(&shared.own, |other| &shared.others[other]);
+        let listener = std::net::TcpListener::bind(without_scheme(&member.client_urls[0]))?;
         listener.set_nonblocking(true)?;
         runtime.spawn(async move {
             let listener = tokio::net::TcpListener::from_std(listener)?;
             axum::serve(listener, router).await
         });
-        Ok(TikvPd { url, shared, runtime: Some(runtime) })
+        self.runtimes[index] = Some(runtime);
+        self.count_quorum();
+        Ok(())
+    }
+
+    /// Stops a member, which leaves the records in its data directory.
+    pub async fn stop_member(&mut self, index: usize, data: &Path) -> Result<()> {
+        let runtime = self.runtimes[index].take();
+        self.count_quorum();
+        tokio::task::spawn_blocking(move || drop(runtime)).await?;
+        data_dir::write(data, self.shared.state().etcd.range(&Bytes::new(), &Bytes::from_static(&[0])))
+    }
+
+    fn count_quorum(&self) {
+        self.shared.state().lacks_quorum = self.runtimes.iter().flatten().count() <= self.runtimes.len() / 2;
     }
 
     pub fn cluster_id(&self) -> u64 {
@@ -156,20 +194,7 @@ impl TikvPd {
 
     /// Campaigns again, as tikv/pd does when the record of the leader is gone.
     pub fn campaign(&self) -> bool {
-        let mut state = self.shared.state();
-        let key = self.shared.key("leader");
-        if state.etcd.get(&key).is_none() {
-            state.etcd.put(key, self.shared.own.encode_to_vec().into(), LEADER_LEASE);
-            (state.leads, state.stops) = (true, None);
-            // A new leader starts above everything that was reserved.
-            let reserved =
-                |name: &str| state.etcd.get(&self.shared.key(name)).map_or(0, |record| number(&record.value));
-            let (ids, bound_ms) = (reserved("alloc_id"), reserved("timestamp") / 1_000_000);
-            state.ids = (ids, ids);
-            state.timestamp = (bound_ms, 0);
-            state.reserved_ms = 0;
-        }
-        state.leads
+        self.shared.campaign(&mut self.shared.state())
     }
 
     /// The number of Regions that it knows.
@@ -224,9 +249,7 @@ impl TikvPd {
 
 impl Drop for TikvPd {
     fn drop(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
-        }
+        self.runtimes.drain(..).flatten().for_each(Runtime::shutdown_background);
     }
 }
 
@@ -280,6 +303,22 @@ impl Shared {
         let state = self.state();
         let stores = state.etcd.range(&start, &end);
         stores.filter_map(|record| metapb::Store::decode(record.value.clone()).ok()).collect()
+    }
+
+    fn campaign(&self, state: &mut PdState) -> bool {
+        let key = self.key("leader");
+        if state.etcd.get(&key).is_none() {
+            state.etcd.put(key, self.own.encode_to_vec().into(), LEADER_LEASE);
+            (state.leads, state.stops) = (true, None);
+            // A new leader starts above everything that was reserved.
+            let reserved =
+                |name: &str| state.etcd.get(&self.key(name)).map_or(0, |record| number(&record.value));
+            let (ids, bound_ms) = (reserved("alloc_id"), reserved("timestamp") / 1_000_000);
+            state.ids = (ids, ids);
+            state.timestamp = (bound_ms, 0);
+            state.reserved_ms = 0;
+        }
+        state.leads
     }
 
     /// Whether this member still has the record of the leader.

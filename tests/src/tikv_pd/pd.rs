@@ -99,7 +99,7 @@ impl Pd for Shared {
         let leader = state.leads.then(|| own.clone());
         Ok(Response::new(pdpb::GetMembersResponse {
             header: self.header(),
-            members: vec![own],
+            members: [own].into_iter().chain(self.others.clone()).collect(),
             leader,
             etcd_leader: Some(self.own.clone()),
             ..Default::default()

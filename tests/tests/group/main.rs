@@ -14,6 +14,7 @@ mod recover;
 mod region_routes;
 mod shadow;
 mod snapshot;
+mod switch;
 mod tikv_pd_setups;
 mod upgrade;
 mod watches;

@@ -11,4 +11,5 @@ mod security;
 mod shadow;
 mod statements;
 mod store_faults;
+mod switch;
 mod tools;

@@ -97,6 +97,7 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         unapplied: pd.replicated_config.now().unapplied(),
         gc_need,
         shadow: pd.shadow.as_ref().map(|shadow| shadow.state()),
+        phase: pd.kv.phase(),
     }
 }
 

@@ -6,8 +6,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use api::{Check, Code, Health, ReportProgress, Severity, ShadowState, Subject};
+use api::{Check, Code, HandedBack, Health, ReportProgress, Severity, ShadowState, Subject};
 use input::number_text::{bytes, count, duration};
+use pd_kv::state::Phase;
 use pd_member::{MemberState, WrongUrl};
 use pd_records::config::Unapplied;
 use scheduler::{ClusterHealth, Time};
@@ -110,6 +111,7 @@ pub struct MemberPart {
     /// Set if this member leads and announces a URL that does not work.
     pub wrong_url: Option<WrongUrl>,
     pub shadow: Option<ShadowState>,
+    pub phase: Phase,
 }
 
 /// Computes the health status. `cluster` is set on a leader that may answer, once the cluster is bootstrapped.
@@ -145,6 +147,15 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
     found.extend(security::checks(&member.security));
     found.extend(clock(member));
     found.extend(outdated_shadow(member));
+    match &member.phase {
+        Phase::Serving => {}
+        Phase::OldEtcdServes => {
+            let summary = "most members still run tikv/pd; replace the next one".to_owned();
+            found.push(single(Code::SwitchUnfinished, summary, "pd-ctl member"));
+        }
+        // The other checks would advise repairs of a group that must not serve again.
+        Phase::HandedBack(record) => found = vec![handed_back(record)],
+    }
     found.sort_by_key(|check| (check.severity, check.code));
     Health {
         verdict: found.first().map_or(Severity::Ok, |check| check.severity),
@@ -165,6 +176,16 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         muted: Vec::new(),
         shadow: member.shadow.clone(),
     }
+}
+
+fn handed_back(record: &HandedBack) -> Check {
+    let url = record.to.first().and_then(|member| member.client_urls.first());
+    let summary = "this group has stopped for good, to hand its cluster back to tikv/pd".to_owned();
+    single(
+        Code::HandedBack,
+        summary,
+        format!("pd-ctl hand-back {}", url.map_or("--in-place", String::as_str)),
+    )
 }
 
 fn outdated_shadow(member: &MemberPart) -> Option<Check> {

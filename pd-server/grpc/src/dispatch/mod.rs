@@ -118,6 +118,7 @@ async fn dispatch(
     call: &Call,
     mut request: Request<Body>,
 ) -> Result<Response<tonic::body::Body>, Status> {
+    unserved::check_phase(call.pd(), rpc.path)?;
     let Services { follower_reads, forwarder, .. } = call.services();
     if rpc.policy.responder == Responder::LeaderOrLocal
         && let Some(revision) = follower_reads.revision_for(call).await

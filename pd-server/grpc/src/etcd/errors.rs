@@ -47,6 +47,11 @@ pub fn stopped() -> Status {
     Status::unavailable("etcdserver: server stopped")
 }
 
+/// The only error after which etcd's client also repeats a write at another member.
+pub fn ask_another_member() -> Status {
+    Status::unavailable("etcdserver: rpc not supported for learner")
+}
+
 pub fn empty_key() -> Status {
     Status::invalid_argument("etcdserver: key is not provided")
 }

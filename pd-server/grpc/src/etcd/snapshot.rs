@@ -1,9 +1,9 @@
 //! The stream of `Maintenance/Snapshot`: the newest version of each key, for a new group. `api::SnapshotEncoder` describes
 //! the format.
 
-use api::{SnapshotEncoder, SnapshotHead};
+use api::{ClusterKeys, SnapshotEncoder, SnapshotHead};
 use pd_kv::keys::Keys;
-use pd_kv::state::{KeyRange, PageLimit, Revision};
+use pd_kv::state::{KeyRange, PageLimit, Phase, Revision};
 use pd_limits::Permit;
 use proto::etcdserverpb::SnapshotResponse;
 use tonic::Status;
@@ -38,12 +38,19 @@ impl SnapshotStream {
             |_| Status::resource_exhausted("etcdserver: another snapshot is being sent: try again later");
         let permit = call.limits().snapshots.try_take(1).map_err(busy)?;
         let cluster_id = pd.kv.cluster_id().ok_or_else(|| errors::no_leader(()))?;
-        let revision = pd.kv.revision();
+        let (phase, revision) = (pd.kv.phase(), pd.kv.revision());
+        let mut encoder = SnapshotEncoder::new(SnapshotHead { cluster_id, revision: revision.0 });
+        if let Phase::HandedBack(record) = phase {
+            let added = serde_json::to_vec(&*record)
+                .map_err(std::io::Error::other)
+                .and_then(|record| encoder.add(ClusterKeys::new(cluster_id).stopped().as_bytes(), &record));
+            added.map_err(|error| Status::internal(error.to_string()))?;
+        }
         Ok(Self {
             keys: Keys::new(cluster_id),
             revision,
             rest: all,
-            encoder: Some(SnapshotEncoder::new(SnapshotHead { cluster_id, revision: revision.0 })),
+            encoder: Some(encoder),
             header: header(pd, revision),
             _permit: permit,
             call,

@@ -1,7 +1,9 @@
 //! The calls that every member serves itself. Clients use the first two to find the leader.
 
+use api::NamedMember;
 use pd_front::Policy;
 use pd_kv::keys::Keys;
+use pd_kv::state::Phase;
 use pd_member::Member;
 use pd_member::pd::Pd;
 use pd_records::markers::Marker;
@@ -25,9 +27,17 @@ pub fn register(rpcs: &mut Rpcs) {
 /// would waste them on an outdated leader.
 async fn get_members(call: Call, _: Request<pdpb::GetMembersRequest>) -> RpcResult<pdpb::GetMembersResponse> {
     let pd = call.pd();
-    let leader = pd.leadership.wait_for_leader().await;
-    let leader = leader.as_ref().map(member_to_wire);
-    let members = pd.members.list().iter().map(member_to_wire).collect();
+    let (leader, members) = match pd.kv.phase() {
+        // Clients ignore a list without a leader. If this one is wrong, they ask the members in the list.
+        Phase::HandedBack(record) if !record.to.is_empty() => {
+            let members: Vec<_> = record.to.iter().map(successor_to_wire).collect();
+            (members.first().cloned(), members)
+        }
+        Phase::HandedBack(_) | Phase::Serving | Phase::OldEtcdServes => {
+            let leader = pd.leadership.wait_for_leader().await;
+            (leader.as_ref().map(member_to_wire), pd.members.list().iter().map(member_to_wire).collect())
+        }
+    };
     respond(
         &call,
         Ok(pdpb::GetMembersResponse {
@@ -87,4 +97,9 @@ fn member_to_wire(member: &Member) -> pdpb::Member {
         client_urls: member.client_urls.clone(),
         ..Default::default()
     }
+}
+
+fn successor_to_wire(member: &NamedMember) -> pdpb::Member {
+    let NamedMember { name, id, client_urls } = member.clone();
+    pdpb::Member { name, member_id: id.parse().unwrap_or(0), client_urls, ..Default::default() }
 }

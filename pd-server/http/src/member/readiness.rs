@@ -32,7 +32,7 @@ impl Api for BeforeStart {
             (true, "/pd/api/v2/livez" | "/livez") => {
                 passed(&Query::parse(request.uri().query().unwrap_or_default()), ALIVE)
             }
-            (true, "/pd/api/v1/ping" | "/pd/ping") => json::empty(),
+            (true, "/pd/api/v1/ping" | "/pd/ping") if !self.0.replaces_tikv_pd => json::empty(),
             (true, "/pd/api/v2/ready" | "/pd/api/v2/readyz" | "/readyz") => not_ready(&reason),
             (true, "/health") => unhealthy(&reason),
             // tikv/pd sends this text while it starts.

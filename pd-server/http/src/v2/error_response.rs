@@ -53,6 +53,11 @@ impl ErrorResponse {
         Self::of(StatusCode::NOT_FOUND, ApiError::new("NOT_FOUND", text.to_owned()))
     }
 
+    /// Status 409: the state of the group does not allow the request.
+    pub fn not_possible(text: String) -> Self {
+        Self::of(StatusCode::CONFLICT, ApiError::new("NOT_POSSIBLE", text))
+    }
+
     pub fn full(text: String) -> Self {
         Self::of(StatusCode::CONFLICT, ApiError::new("FULL", text))
     }

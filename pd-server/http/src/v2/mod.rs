@@ -6,6 +6,7 @@ mod config;
 mod document;
 mod error_response;
 mod forecast;
+mod hand_back;
 mod health;
 mod loss;
 mod map;
@@ -36,6 +37,7 @@ pub fn routes() -> Vec<Route> {
         config::routes(),
         document::routes(),
         forecast::routes(),
+        hand_back::routes(),
         health::routes(),
         loss::routes(),
         map::routes(),

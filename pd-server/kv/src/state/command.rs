@@ -34,7 +34,7 @@ pub(crate) enum StateAction {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CommandResult {
-    /// The entry was committed in another term than its proposer's. Nothing was changed.
+    /// The entry was committed in another term than its proposer's, or after a hand-back. Nothing was changed.
     Fenced {
         asked: u64,
         /// The term in which the entry was committed.

@@ -80,7 +80,7 @@ impl Machine {
         let tables = Arc::new(Tables::open(&generations.path(generation), space)?);
         let mark = tables.mark()?;
         let shared = Arc::new(SharedTables::new(Arc::clone(&tables)));
-        shared.learn_cluster_id().map_err(storage)?;
+        shared.learn_cluster().map_err(storage)?;
         let view = StateView::new(Arc::clone(&shared));
         let space = space.clone();
         Ok((
@@ -116,11 +116,16 @@ impl Machine {
         self.mark.term = term;
         self.mark_pending = true;
         let Some(command) = command else { return Ok(Outcome::default()) };
-        let response = if command.term == term {
+        let earlier = self.unwritten.writes.len();
+        let response = if command.term == term && !self.shared.is_handed_back() {
             self.act(command.action, term)?
         } else {
             CommandResult::Fenced { asked: command.term, term }
         };
+        // The next entry depends on the phase, wherever a round of applying ends.
+        if self.unwritten.writes.iter().skip(earlier).any(|write| keys::is_about_phase(&write.key)) {
+            self.write()?;
+        }
         Ok(Outcome { output: response.encode(), refused: false })
     }
 
@@ -204,7 +209,8 @@ impl Machine {
         let mut batch = Batch::default();
         let about_members = writes.iter().any(|write| keys::is_about_members(&write.key));
         let about_config = writes.iter().any(|write| keys::is_about_config(&write.key));
-        let has_cluster_id = writes.iter().any(|write| write.key == keys::CLUSTER_ID);
+        let about_cluster =
+            writes.iter().any(|write| write.key == keys::CLUSTER_ID || keys::is_about_phase(&write.key));
         self.unswept_writes += writes.len();
         for write in &writes {
             self.tables.attachments.change(&write.key, write.lease_before, write.version.lease);
@@ -222,8 +228,8 @@ impl Machine {
             let keys: Vec<_> = writes.iter().map(|write| write.key.clone()).collect();
             self.shared.wake_watches(writes[0].at.revision, &keys);
         }
-        if has_cluster_id {
-            self.shared.learn_cluster_id().map_err(storage)?;
+        if about_cluster {
+            self.shared.learn_cluster().map_err(storage)?;
         }
         if about_members {
             self.shared.notify_members_changed();
@@ -363,7 +369,7 @@ impl StateMachine for Machine {
         self.mark = mark;
         self.mark_pending = false;
         self.shared.replace(Arc::clone(&self.tables));
-        self.shared.learn_cluster_id().map_err(storage)?;
+        self.shared.learn_cluster().map_err(storage)?;
         self.shared.notify_members_changed();
         self.shared.notify_config_changed();
         self.shared.announce();

@@ -14,7 +14,9 @@ use raft_core::ProposeError;
 use tracing::error;
 
 use super::wire::WireTxn;
-use super::{KeyRange, KeyValue, KvError, Op, PageLimit, Revision, TXN_BYTES_MAX, Txn, TxnResult, Writer};
+use super::{
+    Compare, KeyRange, KeyValue, KvError, Op, PageLimit, Revision, TXN_BYTES_MAX, Txn, TxnResult, Writer,
+};
 
 /// Size of a part in bytes of keys and values. The leader proposes one part at a time, so Raft heartbeats and the bound of
 /// timestamps never wait for more than this.
@@ -98,6 +100,11 @@ impl StagedWrites {
                 result => return result,
             }
         }
+    }
+
+    /// The condition that no committed change still waits to be applied.
+    pub fn is_not_half_applied(&self) -> Compare {
+        Compare::absent(self.commit_key())
     }
 
     fn commit_key(&self) -> Bytes {

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use api::HandedBack;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use pd_limits::REVISION_BYTES_MAX;
@@ -30,6 +31,19 @@ pub(super) struct SharedTables {
     config_changed: watch::Sender<u64>,
     /// Set by the machine. 0 until the state has the ID. Threads that must not read from disk need it often.
     cluster_id: AtomicU64,
+    /// Set by the machine.
+    phase: watch::Sender<Phase>,
+}
+
+/// How far a switch from or to tikv/pd has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Phase {
+    #[default]
+    Serving,
+    /// This group serves as PD, but clients of etcd must still use the tikv/pd that it replaces.
+    OldEtcdServes,
+    /// This group has stopped for good, and its state no longer changes.
+    HandedBack(Arc<HandedBack>),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,6 +79,7 @@ impl SharedTables {
             members_changed: watch::Sender::default(),
             config_changed: watch::Sender::default(),
             cluster_id: AtomicU64::new(0),
+            phase: watch::Sender::default(),
         };
         shared.announce();
         shared
@@ -92,15 +107,27 @@ impl SharedTables {
         self.config_changed.send_modify(|count| *count += 1);
     }
 
-    /// Caches the cluster ID if the published state has it.
-    pub(super) fn learn_cluster_id(&self) -> Result<(), KvError> {
+    /// Caches the cluster ID and the phase, if the published state has a cluster.
+    pub(super) fn learn_cluster(&self) -> Result<(), KvError> {
         let tables = self.tables.load();
         let Some(kv) = tables.get_at(&Bytes::from_static(keys::CLUSTER_ID), tables.revision())? else {
             return Ok(());
         };
         let id = keys::decode_be(&kv.value).map_err(|error| KvError::Storage(error.to_string()))?;
+        let (keys, get) = (keys::Keys::new(id), |key| tables.get_at(&key, tables.revision()));
+        let phase = match get(keys.handed_back())? {
+            // The key alone stops the group, even if its value is damaged.
+            Some(kv) => Phase::HandedBack(Arc::new(serde_json::from_slice(&kv.value).unwrap_or_default())),
+            None if get(keys.old_etcd())?.is_some() => Phase::OldEtcdServes,
+            None => Phase::Serving,
+        };
+        self.phase.send_if_modified(|known| std::mem::replace(known, phase) != *known);
         self.cluster_id.store(id, Ordering::Release);
         Ok(())
+    }
+
+    pub(super) fn is_handed_back(&self) -> bool {
+        matches!(*self.phase.borrow(), Phase::HandedBack(_))
     }
 
     pub(super) fn announce(&self) {
@@ -131,6 +158,14 @@ impl StateView {
     /// Changes with each newly published state.
     pub fn announced(&self) -> watch::Receiver<Announced> {
         self.shared.changed.subscribe()
+    }
+
+    pub fn phase(&self) -> Phase {
+        self.shared.phase.borrow().clone()
+    }
+
+    pub fn phases(&self) -> watch::Receiver<Phase> {
+        self.shared.phase.subscribe()
     }
 
     /// Changes with each change of member records.

@@ -48,6 +48,45 @@ fn copy_settings(keys: &Keys, records: &BTreeMap<Bytes, Bytes>, entry: &mut Valu
     }
 }
 
+/// The opposite of [`copy_settings`]: tikv/pd drops each scheduler whose `args` it cannot parse, even if it has its settings.
+/// Returns the configuration with these, and the kinds of schedulers for which there are none.
+pub fn with_scheduler_args(config: &[u8]) -> serde_json::Result<(Bytes, Vec<&'static str>)> {
+    let (mut config, mut lost) = (serde_json::from_slice::<Value>(config)?, Vec::new());
+    let entries = config.pointer_mut("/schedule/schedulers-v2").and_then(Value::as_array_mut);
+    for entry in
+        entries.into_iter().flatten().filter(|entry| entry["args"].is_null() && entry["disable"] != true)
+    {
+        let Some(scheduler) = entry["type"].as_str().and_then(SchedulerName::of_kind) else { continue };
+        let settings: Value =
+            serde_json::from_str(entry["args-payload"].as_str().unwrap_or_default()).unwrap_or_default();
+        let args = if [SchedulerName::EvictLeader, SchedulerName::GrantLeader].contains(&scheduler) {
+            settings["store-id-ranges"]
+                .as_object()
+                .and_then(|stores| stores.keys().next())
+                .map(|store| json!([store]))
+        } else if scheduler == SchedulerName::GrantHotRegion {
+            let stores = settings["store-id"]
+                .as_array()
+                .map(|ids| ids.iter().map(Value::to_string).collect::<Vec<_>>());
+            stores.map(|stores| json!([settings["store-leader-id"].to_string(), stores.join(",")]))
+        } else if scheduler == SchedulerName::ScatterRange {
+            let text = |field: &str| String::from_utf8(hex::decode(settings[field].as_str()?).ok()?).ok();
+            text("start-key")
+                .zip(text("end-key"))
+                .map(|(start, end)| json!([start, end, settings["range-name"]]))
+        } else if scheduler == SchedulerName::BalanceRange {
+            None
+        } else {
+            continue;
+        };
+        match args {
+            Some(args) => entry["args"] = args,
+            None => lost.push(scheduler.kind()),
+        }
+    }
+    Ok((config.to_string().into(), lost))
+}
+
 /// Moves each placement rule under a wrong key to the right one, as tikv/pd does when it starts. A rule that is already
 /// there stays.
 fn move_rules(keys: &Keys, records: &mut BTreeMap<Bytes, Bytes>) {
@@ -134,6 +173,33 @@ mod tests {
         let adapted = adapted(&[(keys.config(), config), (record, settings)]);
         let entry = &adapted["schedule"]["schedulers-v2"][0];
         assert_eq!((&entry["args"], &entry["args-payload"]), (&Value::Null, &Value::from(settings)));
+    }
+
+    #[test]
+    fn schedulers_get_the_args_that_tikv_pd_needs() {
+        let entry =
+            |kind, settings: Value| json!({"type": kind, "args": null, "args-payload": settings.to_string()});
+        let range = |start| json!({"range-name": "r", "start-key": start, "end-key": "7A"});
+        let entries = [
+            entry("evict-leader", json!({"store-id-ranges": {"3": []}})),
+            entry("grant-hot-region", json!({"store-id": [1, 2], "store-leader-id": 2})),
+            entry("scatter-range", range("61")),
+            entry("scatter-range", range("FF")),
+            entry("balance-leader", json!({"batch": 4})),
+        ];
+        let config = json!({"schedule": {"schedulers-v2": entries}}).to_string();
+        let (config, lost) = with_scheduler_args(config.as_bytes()).unwrap();
+        let config: Value = serde_json::from_slice(&config).unwrap();
+        let args: Value = config["schedule"]["schedulers-v2"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| it["args"].clone())
+            .collect();
+        assert_eq!(
+            (args, lost),
+            (json!([["3"], ["2", "1,2"], ["a", "z", "r"], null, null]), vec!["scatter-range"])
+        );
     }
 
     #[test]

@@ -4,6 +4,7 @@
 
 mod adapt;
 mod bolt;
+mod in_place;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -18,7 +19,9 @@ use prost::Message;
 use proto::mvccpb::KeyValue;
 use rustix::fs::FlockOperation;
 
+pub use self::adapt::with_scheduler_args;
 use self::bolt::Database;
+pub use self::in_place::{late_changes, read_permit};
 use crate::keys::{self, Keys};
 use crate::redaction::user_data;
 use crate::restore::{RestoredSnapshot, bound_ns, skip_ids};
@@ -52,31 +55,37 @@ pub struct Inheritance {
     pub cluster_id: u64,
     /// The newest revision of a record.
     pub revision: Revision,
+    /// The revision at which the leader's record was last written. After a fence, that is the fence.
+    pub fenced: Revision,
     /// The bound of timestamps, in nanoseconds of wall time.
     pub bound_ns: u64,
     /// All records, except for members, Regions, and records with a lease.
     pub records: BTreeMap<Bytes, Bytes>,
 }
 
-pub(crate) fn is_of_tikv_pd(data_dir: &Path) -> bool {
+pub fn is_of_tikv_pd(data_dir: &Path) -> bool {
     data_dir.join(DATABASE).is_file()
+}
+
+fn open_database(data_dir: &Path) -> io::Result<Database> {
+    let file = File::open(data_dir.join(DATABASE))?;
+    if rustix::fs::flock(&file, FlockOperation::NonBlockingLockShared).is_err() {
+        return Err(io::Error::new(
+            io::ErrorKind::ResourceBusy,
+            "tikv/pd is still running on it; stop it first",
+        ));
+    }
+    Database::open(file)
 }
 
 impl Inheritance {
     /// Reads the data directory of a stopped tikv/pd member. Fails if there is none, if tikv/pd still runs, or if the file
     /// is damaged.
     pub fn read(data_dir: &Path) -> io::Result<Self> {
-        let file = File::open(data_dir.join(DATABASE))?;
-        if rustix::fs::flock(&file, FlockOperation::NonBlockingLockShared).is_err() {
-            return Err(io::Error::new(
-                io::ErrorKind::ResourceBusy,
-                "tikv/pd is still running on it; stop it first",
-            ));
-        }
         let mut records = BTreeMap::new();
         let mut bytes = 0;
         let mut wrong = None;
-        Database::open(file)?.each(BUCKET, &mut |revision, record| {
+        open_database(data_dir)?.each(BUCKET, &mut |revision, record| {
             let taken = take(&mut records, &mut bytes, revision, record);
             wrong = taken.err();
             if wrong.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -99,12 +108,14 @@ impl Inheritance {
         let cluster_id = records.remove(keys::CLUSTER_ID).ok_or("it contains no tikv/pd cluster")?;
         let cluster_id = keys::decode_be(&cluster_id.value).map_err(|error| error.to_string())?;
         let revision = records.values().map(|record| record.mod_revision.unsigned_abs()).max().unwrap_or(0);
+        let keys = Keys::new(cluster_id);
+        let fenced =
+            Revision(records.get(&keys.leader()).map_or(0, |record| record.mod_revision.unsigned_abs()));
         records.retain(|_, record| Kind::of(cluster_id, record).left_out.is_none());
         let mut records = records.into_iter().map(|(key, record)| (key, record.value)).collect();
-        let keys = Keys::new(cluster_id);
         adapt::adapt(&keys, &mut records);
         let bound_ns = bound_ns(&keys, &records).map_err(|error| error.to_string())?;
-        Ok(Self { cluster_id, revision: Revision(revision), bound_ns, records })
+        Ok(Self { cluster_id, revision: Revision(revision), fenced, bound_ns, records })
     }
 
     /// The writes for all records, in parts that each fit into one transaction.

@@ -5,6 +5,8 @@
 //! fence names this member, so no other new group can take over the same cluster.
 
 pub(crate) mod http;
+pub(crate) mod in_place;
+pub(crate) mod old_etcd;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,6 +60,12 @@ pub(crate) async fn adopt(
     let own = to_record(directory.own());
     let holder = old.holder().await.map_err(|error| failed(error.to_string()))?;
     if !matches!(&holder, Holder::NewGroup(holder) if holder.member_id == own.member_id) {
+        // The log of a group that has begun may have the cluster, and even its hand-back, before the state has.
+        if directory.agreement().is_some_and(|agreement| agreement.started) {
+            return Err(failed(
+                "it is no longer fenced for this member; take it over with an empty --data-dir".to_owned(),
+            ));
+        }
         check_group(&old).await.map_err(failed)?;
         waiting.set("reading the Regions of the old group", std::iter::empty());
         // Only a leader of the old group knows the Regions, and there is no leader after the fence.

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
 use super::Leadership;
+use crate::adopt::old_etcd;
 use crate::{Members, Membership, member_records};
 
 /// Interval at which the timestamp bound is raised. The bound is three times as far ahead of the clock, so that one or
@@ -109,7 +110,8 @@ impl LeaderTerm {
             self.keep_bound(keys, window),
             self.keep_records(keys),
             self.membership.run_duties(self.term),
-            self.keep_history()
+            self.keep_history(),
+            old_etcd::succeed(&self.writer, &self.members, keys)
         );
     }
 

@@ -17,7 +17,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pd_kv::PD_GROUP;
-use pd_kv::state::{Announced, Kv, Revision};
+use pd_kv::state::{Announced, Kv, Phase, Revision};
 use pd_kv::takeover::Origin;
 use pd_kv::term::Term;
 use pd_records::tso::{TsoHandle, TsoState, WallClock};
@@ -67,6 +67,8 @@ pub struct LeadershipState {
     pub leading: bool,
     /// This member leads, and its first timestamp bound of this term is applied. Its lease must still be checked.
     pub ready: bool,
+    /// The group has handed its cluster back, and this member has stopped serving for good.
+    pub has_retired: bool,
 }
 
 /// Rejects a request that only the leader can serve. Clients look for this text, so it is part of the protocol.
@@ -216,7 +218,11 @@ impl Leadership {
             let ready = self.announced.borrow().bound_term == term;
             ready && self.has_fresh_heartbeat()
         };
-        if leader == 0 || !serves { None } else { self.members.get(MemberId(leader)) }
+        if leader == 0 || !serves || self.state.borrow().has_retired {
+            None
+        } else {
+            self.members.get(MemberId(leader))
+        }
     }
 
     /// Transfers leadership to the most suitable voter, and waits for a limited time until that member can serve. Does
@@ -326,13 +332,19 @@ impl Leadership {
         clock: Arc<WallClock>,
         stop: CancellationToken,
     ) {
-        let mut status = self.status.clone();
+        let (mut status, mut phases) = (self.status.clone(), kv.phases());
         // Dropping the set ends the task.
         let mut leader_term: Option<(Term, JoinSet<()>)> = None;
         loop {
+            // After a hand-back, Raft still has a leader, but PD has none.
+            let retires = matches!(*phases.borrow_and_update(), Phase::HandedBack(_));
             let (term, leading, leader) = {
                 let status = status.borrow_and_update();
-                (Term(status.term), status.role == Role::Leader, status.leader)
+                (
+                    Term(status.term),
+                    status.role == Role::Leader && !retires,
+                    if retires { 0 } else { status.leader },
+                )
             };
             let goes_on = leader_term.as_ref().is_some_and(|(of, _)| leading && *of == term);
             if !goes_on && let Some((of, task)) = leader_term.take() {
@@ -343,6 +355,8 @@ impl Leadership {
                 info!(term = of.0, "leadership lost");
             }
             self.publish(term, leader, leading, goes_on);
+            self.state
+                .send_if_modified(|state| std::mem::replace(&mut state.has_retired, retires) != retires);
             if leading && leader_term.is_none() {
                 let duties = LeaderTerm {
                     term,
@@ -358,6 +372,7 @@ impl Leadership {
             let changed = tokio::select! {
                 () = stop.cancelled() => break,
                 changed = status.changed() => changed,
+                changed = phases.changed() => changed,
             };
             if changed.is_err() {
                 break;

@@ -1,4 +1,5 @@
-//! `adopt`: shows which data `pd-server --adopt` would copy from the cluster of a running tikv/pd. Changes nothing.
+//! `adopt`: shows which data `pd-server --adopt` would copy from the cluster of a running tikv/pd. It can also allow the members of
+//! that tikv/pd to be replaced in place.
 
 use http::Method;
 use pd_client::old_group::{Holder, KINDS, Kind, OldGroup};
@@ -13,11 +14,16 @@ use crate::session::Session;
 pub fn command() -> Command {
     Command::new(
         "adopt",
-        "--check <url>",
-        "show what pd-server --adopt would migrate from a running tikv/pd",
+        "--check|--allow <url>",
+        "show what a takeover would migrate from a running tikv/pd, or allow one in place",
         Work::Flow(|session, args| Box::pin(check(session, args))),
     )
     .flag(Flag::switch("check", None, "client URL of the running tikv/pd, which is only read"))
+    .flag(Flag::switch(
+        "allow",
+        None,
+        "after the check, let this PD start on the data directories of that tikv/pd",
+    ))
 }
 
 /// Records of one kind, or the Regions.
@@ -29,10 +35,11 @@ struct Row {
 
 async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
     let [url] = args.exactly()?;
-    if !args.is_set("check") {
+    let allows = args.is_set("allow") && !args.is_set("check");
+    if !args.is_set("check") && !allows {
         return Err(Failure::typed("pd-ctl can check a takeover, but not perform it\n").advise(format!(
             "`pd-ctl adopt --check {url}` shows what would be migrated. To take over, start a new member \
-             with `pd-server --adopt {url}`"
+             with `pd-server --adopt {url}`, or run `pd-ctl adopt --allow {url}` and replace the members one at a time"
         )));
     }
     let tls = session.http.tls();
@@ -53,6 +60,10 @@ async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
             obstacle => obstacle,
         },
     };
+    let obstacle = match obstacle {
+        None if args.is_set("allow") => old.obstacle_in_place().await,
+        obstacle => obstacle,
+    };
     let mut rows = vec![Row { name: "Regions", count: regions(&http).await?, left_out: None }];
     rows.extend(KINDS.iter().map(|kind| {
         let of_kind = records.iter().filter(|record| *Kind::of(old.cluster_id(), record) == *kind);
@@ -61,7 +72,11 @@ async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
     rows.retain(|row| row.count > 0);
     let members = old.members().iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
     let warnings = tls.warnings();
-    let text = text(old.cluster_id(), &members, obstacle.as_deref(), &warnings, &rows);
+    let mut text = text(old.cluster_id(), &members, obstacle.as_deref(), &warnings, &rows);
+    if allows && obstacle.is_none() {
+        old.allow_replacement().await.map_err(failed)?;
+        text += "\nThe switch is allowed. Replace the program of one member at a time; the first one takes the cluster over.\n";
+    }
     let row = |row: &Row| match row.left_out {
         None => json!({"kind": row.name, "count": row.count}),
         Some(reason) => json!({"kind": row.name, "count": row.count, "reason": reason}),

@@ -9,6 +9,7 @@ mod cluster;
 pub mod config;
 mod draft;
 mod gc;
+mod hand_back;
 mod hot;
 mod keyspace;
 mod keyspace_range;
@@ -61,6 +62,7 @@ pub static ROOT: LazyLock<Command> = LazyLock::new(|| {
             config::command(),
             exit(),
             gc::states(),
+            hand_back::command(),
             help_of(),
             hot::command(),
             keyspace::command(),

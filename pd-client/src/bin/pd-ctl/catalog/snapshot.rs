@@ -122,6 +122,19 @@ async fn dump(session: Session, args: Args) -> Result<Answer, Failure> {
     )))
 }
 
+/// Saves the snapshot of one member, in the place of an older file.
+pub(super) async fn save_from(http: &Http, endpoint: &str, path: &Path) -> Result<(), Failure> {
+    let there = |why| nobody(&[format!("{endpoint}: {why}")]);
+    // An interrupted attempt may have left it.
+    let _ = fs::remove_file(Draft::path(path)?);
+    let mut draft = Draft::new(path)?;
+    match Source::connect(http, endpoint).await.map_err(there)?.receive(&mut draft.file).await {
+        Ok(()) => describe(&draft.path).and_then(|_| draft.keep(path)).map_err(|error| failed(path, &error)),
+        Err(Interrupted::Here(error)) => Err(failed(path, &error)),
+        Err(Interrupted::There(why)) => Err(there(why)),
+    }
+}
+
 /// A member that can send a snapshot.
 struct Source {
     endpoint: String,

@@ -55,7 +55,7 @@ fn is_unknown(word: &str) -> bool {
 }
 
 /// Health statuses that together have all codes.
-fn statuses() -> [Health; 7] {
+fn statuses() -> [Health; 8] {
     let address = "10.0.0.1:2379".to_owned();
     let cluster = ClusterPart {
         health: ClusterHealth { learning: true, findings: findings(), ..ClusterHealth::default() },
@@ -113,8 +113,10 @@ fn statuses() -> [Health; 7] {
             needed: disk::Free { bytes: 64 << 20, files: 64 },
         }),
         shadow: Some(ShadowState { of: "http://10.0.0.2:2379".into(), read_ms: 0, error: Some("no".into()) }),
+        phase: Phase::OldEtcdServes,
         ..one_of_two.clone()
     };
+    let retired = MemberPart { phase: Phase::HandedBack(Default::default()), ..leader() };
     let empty = MemberPart { bootstrapped: Some(false), address, ..leader() };
     let lapsed = MemberPart { serves: false, no_leader_since_ms: Some(0), ..leader() };
     let follower = MemberPart { leading: false, serves: false, ..leader() };
@@ -123,6 +125,7 @@ fn statuses() -> [Health; 7] {
         health_status(Some(&cluster), &one_of_two),
         health_status(Some(&recovering), &leader()),
         health_status(None, &alone),
+        health_status(None, &retired),
         health_status(None, &empty),
         health_status(None, &lapsed),
         health_status(None, &follower),

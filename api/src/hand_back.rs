@@ -1,0 +1,49 @@
+//! Handing the cluster back to a tikv/pd.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// A member of this group or of a tikv/pd.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NamedMember {
+    pub name: String,
+    pub id: String,
+    pub client_urls: Vec<String>,
+}
+
+/// Stops this group for good.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct HandBackRequest {
+    /// The ID of the cluster, as a guard against a request that reaches the wrong group.
+    pub cluster_id: String,
+    /// The members of the tikv/pd, to which clients are sent from now on. Empty if it will run at this group's addresses.
+    pub to: Vec<NamedMember>,
+}
+
+/// The record of a group that has stopped for good.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HandedBack {
+    /// The last member that served as leader.
+    pub leader: NamedMember,
+    /// As in the request.
+    pub to: Vec<NamedMember>,
+    /// Clients have used the etcd of tikv/pd all the time, so their keys there are the current ones.
+    pub keeps_etcd: bool,
+}
+
+/// Whether this group can hand its cluster back, or has done so, as far as one member knows.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HandBack {
+    pub cluster_id: String,
+    /// The member that responds.
+    pub member: NamedMember,
+    /// This group has replaced a tikv/pd in place, and still has the machines and the old data that its quorum needs.
+    pub has_old_group: bool,
+    /// Everything that prevents a hand-back now.
+    pub obstacles: Vec<String>,
+    /// What would be lost, because tikv/pd does not have it.
+    pub warnings: Vec<String>,
+    /// Set once this member serves no more, and its snapshot has the last records.
+    pub handed_back: Option<HandedBack>,
+}

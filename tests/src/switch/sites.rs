@@ -1,0 +1,111 @@
+//! The machines of a PD group, each of which runs either tikv/pd or our server with the same flags and directory.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+
+use crate::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually, http};
+use crate::tikv_pd::TikvPd;
+
+pub struct Sites {
+    pub cluster: Cluster,
+    old: Old,
+}
+
+enum Old {
+    Real(PathBuf),
+    Mock(Box<TikvPd>),
+}
+
+impl Sites {
+    /// Starts tikv/pd on all of them, and the stores. Without a program, that is the one of [`crate::tikv_pd`].
+    pub async fn start(members: usize, stores: usize, program: Option<PathBuf>) -> Result<Sites> {
+        let cluster = Cluster::prepare(Setup::of_a_test(members, stores))?;
+        let listed: Vec<_> =
+            cluster.members().iter().map(|it| (it.name(), it.client_url(), it.peer_url())).collect();
+        let old = program.map_or_else(
+            || TikvPd::prepare(&listed).map(Box::new).map(Old::Mock),
+            |program| Ok(Old::Real(program)),
+        )?;
+        let mut sites = Sites { cluster, old };
+        (0..members).try_for_each(|index| sites.start_old(index))?;
+        sites.cluster.wait_for_pd_leader().await?;
+        for index in 0..stores {
+            // tikv/pd rejects a concurrent bootstrap with an error that our store does not retry.
+            sites.cluster.store(index).start()?;
+            sites.cluster.wait_for_stores_up(index + 1).await?;
+        }
+        Ok(sites)
+    }
+
+    pub fn is_real(&self) -> bool {
+        matches!(self.old, Old::Real(_))
+    }
+
+    pub fn url(&self, index: usize) -> String {
+        self.cluster.members()[index].client_url()
+    }
+
+    pub fn process(&mut self, index: usize) -> &mut Process {
+        self.cluster.member(index).process_mut()
+    }
+
+    pub fn start_old(&mut self, index: usize) -> Result<()> {
+        match &mut self.old {
+            Old::Mock(old) => old.start_member(index),
+            Old::Real(program) => {
+                self.cluster.member(index).process_mut().start_mut().program = program.clone();
+                self.process(index).start()
+            }
+        }
+    }
+
+    pub async fn stop_old(&mut self, index: usize) -> Result<()> {
+        match &mut self.old {
+            Old::Mock(old) => old.stop_member(index, self.cluster.members()[index].data()).await,
+            Old::Real(_) => self.stop(index),
+        }
+    }
+
+    pub fn start_ours(&mut self, index: usize) -> Result<()> {
+        self.process(index).start_mut().program = binaries::pd_server()?;
+        self.process(index).start()
+    }
+
+    pub fn stop(&mut self, index: usize) -> Result<()> {
+        self.process(index).request_stop()?;
+        self.process(index).wait_end(TIMEOUT).map(drop)
+    }
+
+    /// Replaces a member as tiup does. The new process is killed and started again as soon as it logs each of the `steps`.
+    pub async fn replace(&mut self, index: usize, steps: &[&str]) -> Result<()> {
+        self.stop_old(index).await?;
+        let earlier = self.process(index).log_text().unwrap_or_default().len();
+        self.start_ours(index)?;
+        for step in steps {
+            let (process, began) = (self.process(index), Instant::now());
+            while !process.log_text()?[earlier..].contains(step) {
+                ensure!(
+                    began.elapsed() < TIMEOUT && process.is_running(),
+                    "waiting for {step:?}: {}",
+                    process.log_tail()
+                );
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            process.kill()?;
+            process.start()?;
+        }
+        self.wait_for_ping(index).await
+    }
+
+    /// The two checks of tiup after a restart.
+    pub async fn wait_for_ping(&self, index: usize) -> Result<()> {
+        for route in ["pd/ping", "pd/api/v2/ready"] {
+            let url = format!("{}/{route}", self.url(index));
+            let passed = eventually(route, TIMEOUT, async || http::get(&url).await).await;
+            passed.map_err(|error| error.context(self.cluster.members()[index].process().log_tail()))?;
+        }
+        Ok(())
+    }
+}

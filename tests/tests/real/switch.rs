@@ -1,0 +1,28 @@
+//! Switches from a real tikv/pd and back. The stores are our own, so this needs no other real program.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use tests::real::{Program, Scenario};
+
+fn tikv_pd() -> Result<PathBuf> {
+    Scenario::options(3, 0)?.programs.path(Program::TikvPd)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs real programs"]
+async fn tikv_pd_is_replaced_in_place_and_gets_its_cluster_back_twice() -> Result<()> {
+    tests::switch::there_and_back_in_place(Some(tikv_pd()?)).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs real programs"]
+async fn a_fenced_tikv_pd_gets_its_cluster_back() -> Result<()> {
+    tests::switch::back_to_the_fenced_group(Some(tikv_pd()?)).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs real programs"]
+async fn a_new_tikv_pd_gets_a_cluster_that_never_had_one() -> Result<()> {
+    tests::switch::to_a_new_group(tikv_pd()?).await
+}

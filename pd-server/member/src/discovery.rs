@@ -284,7 +284,7 @@ fn others(directory: &MemberDirectory) -> Vec<(String, String)> {
 
 async fn handshake_at(directory: &MemberDirectory, name: &str, url: &str) -> Result<(), HandshakeFailure> {
     let address = tls::without_scheme(url);
-    let sent = BootTime::now();
+    let (sent, began) = (BootTime::now(), Instant::now());
     let greeted = greet_over(directory.tls(), address, directory.identity().to_bytes(), HANDSHAKE_TIMEOUT);
     let response = match greeted.await {
         Ok(response) => response,
@@ -305,6 +305,7 @@ async fn handshake_at(directory: &MemberDirectory, name: &str, url: &str) -> Res
     if theirs.name != name {
         return Err(HandshakeFailure::NotYet(format!("{address} is member {}", theirs.name)));
     }
+    directory.note_round_trip(name, began.elapsed());
     let at = BootTime(sent.0.midpoint(received.0));
     directory
         .handle_handshake(&response, Some(ClockReading { wall_ms: theirs.wall_ms, at }))

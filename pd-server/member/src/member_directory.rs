@@ -16,7 +16,7 @@ use pd_kv::state::StateView;
 use pd_records::config::{Config, InitialMember, MEMBERS_MAX};
 use pd_records::tso::{ClockReading, WallClock};
 use pd_records::{COMPATIBLE_VERSION, program_version};
-use raft_core::{BootTime, GroupStatus};
+use raft_core::{BootTime, Durations, GroupStatus, Tally};
 use tls::Tls;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -61,6 +61,8 @@ pub struct MemberDirectory {
     /// The last handshake of each other member, by name. Besides the members in the records, it has up to
     /// [`MEMBERS_MAX`] that have joined since. Their handshakes are the only source of their addresses.
     handshakes: Mutex<BTreeMap<String, HandshakeRecord>>,
+    /// How long the handshakes that this member has sent took, by the name of each present member.
+    round_trips: Mutex<BTreeMap<String, Durations>>,
     /// Counts handshakes and changes of the records that brought something new.
     changed: watch::Sender<u64>,
     addresses: ArcSwap<BTreeMap<u64, String>>,
@@ -109,6 +111,7 @@ impl MemberDirectory {
             view,
             clock,
             handshakes: Mutex::default(),
+            round_trips: Mutex::default(),
             changed: watch::Sender::default(),
             addresses: ArcSwap::default(),
             status: OnceLock::new(),
@@ -410,6 +413,17 @@ impl MemberDirectory {
 
     pub fn handshakes(&self) -> BTreeMap<String, HandshakeRecord> {
         self.handshakes.lock().clone()
+    }
+
+    pub(crate) fn note_round_trip(&self, name: &str, took: Duration) {
+        let others = self.others();
+        let mut round_trips = self.round_trips.lock();
+        round_trips.entry(name.to_owned()).or_default().record_time(took, 1);
+        round_trips.retain(|name, _| others.values().any(|other| other.name == *name));
+    }
+
+    pub fn round_trips(&self) -> Vec<(String, Tally)> {
+        self.round_trips.lock().iter().map(|(name, took)| (name.clone(), took.tally())).collect()
     }
 
     /// Changes with each handshake or change of the records that brought something new.

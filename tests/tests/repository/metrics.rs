@@ -28,6 +28,9 @@ async fn generated_page_alerts_and_board_name_what_a_live_member_shows() -> Resu
     cluster.client().await?.get_timestamp().await?;
     let url = format!("{}/metrics", cluster.member(leader).client_url());
     let table = Table::read()?;
+    nothing_is_wrong_anywhere(&cluster).await?;
+    cluster.wait_for_voters(3).await?;
+    begin_a_drain_that_cannot_end(&cluster.endpoints()[0]).await?;
     // Once the first Region has its replicas, every part of PD has done some work.
     let mut text = String::new();
     let shown = eventually("an operator that is counted as finished", TIMEOUT, async || {
@@ -38,6 +41,7 @@ async fn generated_page_alerts_and_board_name_what_a_live_member_shows() -> Resu
             finished.is_some_and(|all| all.iter().any(|labels| labels.contains("event=\"finish\"")));
         ensure!(finished, "no operator has finished");
         calls_ended_well(&text)?;
+        stock_alerts_and_panels_have_data(&text)?;
         // While the disk or the planner is slow, their metrics are missing on the page.
         queues_are_shown_with_their_bounds(&text)?;
         table.agrees_with(&shown)?;
@@ -49,7 +53,6 @@ async fn generated_page_alerts_and_board_name_what_a_live_member_shows() -> Resu
     table.differs_with_a_reason_only(&shown)?;
     ensure_page_is_current("docs/metrics.md", &table.docs(&shown)?)?;
 
-    nothing_is_wrong_anywhere(&cluster).await?;
     for file in ["deploy/prometheus/alerts.yml", "deploy/grafana/board.json"] {
         let text = std::fs::read_to_string(root().join(file))?;
         let named = named(&text);
@@ -70,6 +73,45 @@ async fn generated_page_alerts_and_board_name_what_a_live_member_shows() -> Resu
     );
     check_with_promtool(text)?;
     cluster.passed()
+}
+
+/// Drains one of three stores, whose replica then has nowhere to go.
+async fn begin_a_drain_that_cannot_end(url: &str) -> Result<()> {
+    let stores = http::get_json(&format!("{url}/pd/api/v1/stores")).await?;
+    let config = format!("{url}/pd/api/v1/config");
+    http::expect("POST", &config, r#"{"replica-schedule-limit": 0}"#, 200, "").await?;
+    http::expect("POST", &config, r#"{"max-replicas": 2, "location-labels": "zone"}"#, 200, "").await?;
+    http::expect(
+        "DELETE",
+        &format!("{url}/pd/api/v1/store/{}", stores["stores"][0]["store"]["id"]),
+        "",
+        200,
+        "",
+    )
+    .await?;
+    http::expect("POST", &config, r#"{"max-replicas": 3, "replica-schedule-limit": 4}"#, 200, "").await
+}
+
+/// Checks the label values that the alerts and the board of tikv/pd select.
+fn stock_alerts_and_panels_have_data(text: &str) -> Result<()> {
+    for (name, label, is_positive) in [
+        ("pd_tso_events", "type=\"save\"", true),
+        ("pd_tso_events", "type=\"system_time_slow\"", false),
+        ("pd_checker_event_count", "name=\"no_target_store\"", true),
+        ("etcd_network_peer_round_trip_time_seconds_count", "To=", true),
+        ("pd_service_memory_quota_bytes", "", true),
+        ("pd_cluster_progress", "action=\"removing\"", false),
+        ("pd_cluster_eta", "action=\"removing\"", true),
+        ("pd_cluster_placement_status", "name=\"zone:unknown\"", true),
+        ("pd_rule_manager_status", "type=\"rule_count\"", true),
+    ] {
+        let line = text.lines().find(|line| line.starts_with(name) && line.contains(label));
+        ensure!(
+            line.is_some_and(|line| line.ends_with(" 0") != is_positive),
+            "{name} with {label}: {line:?}"
+        );
+    }
+    Ok(())
 }
 
 /// Checks the metrics of the queues that refuse, drop or delay requests when they are full.
@@ -337,6 +379,7 @@ tables below list all differences. Those dashboards also select a few label valu
 | metric | missing label values | reason |
 |---|---|---|
 | `pd_scheduler_store_status` | `store_regions_write_rate_bytes`, `store_regions_write_rate_keys` | PD measures only the rates of whole stores |
+| `pd_checker_event_count` | all but `no_target_store` | see `pd_planner_refusals_total` |
 | `pd_schedule_operators_count` | event `check` | PD has no such event |
 | `pd_scheduler_region_heartbeat` | type `push` | PD has no such event |
 

@@ -36,6 +36,7 @@ pub fn write(
 ) {
     write_states(out, cluster, planned);
     write_limits(out, replicated_config, cluster);
+    write_placement(out, replicated_config, cluster);
     write_dr_auto_sync(out, cluster);
     let load = cluster.load();
     let help = "Working time of the planner since this member became leader.";
@@ -44,6 +45,35 @@ pub fn write(
     out.counter("pd_planner_rounds_total", help, load.rounds as f64);
     let help = "Known Regions.";
     out.gauge("pd_regions", help, cluster.regions().len() as f64);
+}
+
+fn write_placement(out: &mut Families, replicated_config: &ReplicatedConfig, cluster: &Cluster) {
+    let settings = replicated_config.now();
+    let mut family =
+        out.gauges("pd_cluster_placement_status", "1 for the value of each location label of a store.");
+    for store in cluster
+        .stores()
+        .table
+        .values()
+        .map(|record| &record.meta)
+        .filter(|store| store.node_state() != NodeState::Removed)
+    {
+        for key in &settings.replication.location_labels.0 {
+            let value = store
+                .labels
+                .iter()
+                .find(|label| label.key.eq_ignore_ascii_case(key))
+                .map_or("unknown", |label| &label.value);
+            family.put(
+                &[("type", "label"), ("name", &format!("{key}:{value}")), ("store", &store.id.to_string())],
+                1.0,
+            );
+        }
+    }
+    let (rules, groups) = cluster.placement_rules().counts();
+    let mut family = out.gauges("pd_rule_manager_status", "Number of placement rules and of their groups.");
+    family.put(&[("type", "rule_count")], rules as f64);
+    family.put(&[("type", "group_count")], groups as f64);
 }
 
 /// Writes the state of DR Auto-Sync. All numbers are 0 in the mode `majority`.

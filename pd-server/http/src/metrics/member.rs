@@ -65,6 +65,12 @@ fn write_raft(out: &mut Families, pd: &Pd) {
     let help = "Entries that are committed and not yet applied.";
     let lag = status.committed.saturating_sub(status.applied);
     out.gauge("pd_raft_apply_lag_entries", help, lag as f64);
+    let help =
+        "Duration of a handshake with another member, including its connection. There is one every 10 s.";
+    let mut round_trips = out.histograms("etcd_network_peer_round_trip_time_seconds", help);
+    for (name, took) in pd.members.directory().round_trips() {
+        round_trips.tally(&[("To", &name)], &took, 1e-9);
+    }
     // Only the leader has a view of the others.
     let help = "On the leader: entries that a member lacks.";
     let mut behind = out.gauges("pd_member_lag_entries", help);
@@ -105,7 +111,7 @@ fn write_timestamps(out: &mut Families, counters: &tso::TimestampCounters) {
     out.histogram("pd_server_handle_tso_duration_seconds", help, &counters.latency.tally(), 1e-9);
     let help = "Number of timestamps in requests of a stream that were handled together.";
     out.histogram("pd_server_handle_tso_batch_size", help, &counters.batches.tally(), 1.0);
-    let help = "Served requests, allocated timestamps, allocation rounds and rejected streams.";
+    let help = "Served requests, allocated timestamps, allocation rounds, rejected streams, saved bounds and setbacks of the clock.";
     let mut events = out.counters("pd_tso_events", help);
     for (name, value) in [
         ("requests", &counters.requests),
@@ -113,6 +119,8 @@ fn write_timestamps(out: &mut Families, counters: &tso::TimestampCounters) {
         ("rounds", &counters.rounds),
         ("not_leader", &counters.refused_not_leading),
         ("bound_reached", &counters.refused_bound),
+        ("save", &counters.bounds_saved),
+        ("system_time_slow", &counters.clock_setbacks),
     ] {
         events.put(&[("type", name), ("group", "0")], value.load(Relaxed) as f64);
     }
@@ -210,13 +218,37 @@ fn write_process(out: &mut Families, started: SystemTime) {
     let help = "Start of this process, in seconds since the epoch.";
     let since = started.duration_since(UNIX_EPOCH).unwrap_or_default();
     out.gauge("process_start_time_seconds", help, since.as_secs_f64());
-    // Only Linux has this file.
-    if let Ok(status) = std::fs::read_to_string("/proc/self/status")
-        && let Some(line) = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))
-        && let Some(kib) = line.split_whitespace().next().and_then(|kib| kib.parse::<u64>().ok())
-    {
-        out.gauge("process_resident_memory_bytes", "Resident memory.", (kib * 1_024) as f64);
+    // Only Linux has these files.
+    if let Some(bytes) = bytes_in("/proc/self/status", "VmRSS:") {
+        out.gauge("process_resident_memory_bytes", "Resident memory.", bytes as f64);
     }
+    if let Some(bytes) = bytes_in("/proc/meminfo", "MemTotal:").into_iter().chain(cgroup_limits()).min() {
+        out.gauge(
+            "pd_service_memory_quota_bytes",
+            "Memory of the machine, or the limit of this process's cgroup.",
+            bytes as f64,
+        );
+    }
+}
+
+/// Reads a line such as `VmRSS: 1024 kB`.
+fn bytes_in(file: &str, name: &str) -> Option<u64> {
+    let text = std::fs::read_to_string(file).ok()?;
+    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
+    line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1_024)
+}
+
+/// The memory limits of this process's cgroup and of those above it, in both versions of cgroups.
+fn cgroup_limits() -> Vec<u64> {
+    let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let own = groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
+    let files = Path::new(own).ancestors().map(|group| group.join("memory.max"));
+    let files = files.chain(["memory/memory.limit_in_bytes".into()]);
+    files
+        .filter_map(|file| {
+            std::fs::read_to_string(Path::new("/sys/fs/cgroup").join(file)).ok()?.trim().parse().ok()
+        })
+        .collect()
 }
 
 /// The size of the files in a directory and in its subdirectories. The state has no deeper ones.

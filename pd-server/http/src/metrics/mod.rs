@@ -89,6 +89,7 @@ async fn of_leader(
         shared.region_kinds.write(&mut out, session, &cluster, placement, &limits.region_passes).await;
         if let Some(planned) = planned {
             stores::write(&mut out, &cluster, &planned.stores);
+            stores::write_progress(&mut out, &cluster.stores().table, &planned);
             planned.hot_regions.write(&mut out, &cluster.stores().table);
             planned.write(&mut out, replicated_config, cluster.is_recovering());
         }

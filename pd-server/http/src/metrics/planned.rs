@@ -7,7 +7,9 @@ use std::time::Duration;
 use pd_cluster::metrics::Families;
 use pd_cluster::{Cluster, KnownStore, PlannerQueries};
 use pd_records::config::ReplicatedConfig;
-use scheduler::{OperatorKind, Pause, Placement, Planner, RefusalKind, SchedulerName, SchedulerState, Time};
+use scheduler::{
+    OperatorKind, Pause, Placement, Planner, RefusalKind, SchedulerName, SchedulerState, StoreProgress, Time,
+};
 
 use super::hot_regions::HotRegionSums;
 
@@ -19,6 +21,8 @@ pub struct PlannerMetrics {
     pub stores: BTreeMap<u64, KnownStore>,
     /// The rules and stores by which it checks Regions.
     pub placement: Arc<Placement>,
+    /// The stores that are being drained or filled.
+    pub progress: Vec<StoreProgress>,
     refusals: Vec<(RefusalKind, u64)>,
     /// The hot Regions of each store.
     pub hot_regions: HotRegionSums,
@@ -51,6 +55,7 @@ impl PlannerMetrics {
             hot_regions: HotRegionSums::of(planner, &ids),
             stores: KnownStore::all(planner, now, ids),
             placement: Arc::new(planner.placement(now)),
+            progress: planner.store_progress(now).collect(),
             refusals: planner.refusal_counts().collect(),
             running: kinds.map(|kind| (kind, planner.operator_count(kind))),
             schedulers: planner.schedulers(now).collect(),
@@ -66,6 +71,15 @@ impl PlannerMetrics {
         for (kind, count) in &self.refusals {
             family.put(&[("reason", &reason(*kind))], *count as f64);
         }
+        let no_target = self
+            .refusals
+            .iter()
+            .find(|(kind, _)| *kind == RefusalKind::NoTarget)
+            .map_or(0, |(_, count)| *count);
+        let help =
+            "How often no store could take a replica. pd_planner_refusals_total has all other reasons.";
+        out.counters("pd_checker_event_count", help)
+            .put(&[("type", "replica_checker"), ("name", "no_target_store")], no_target as f64);
         let mut family = out.gauges("pd_planner_operators", "Running operators by kind.");
         for (kind, count) in self.running {
             let kind = match kind {

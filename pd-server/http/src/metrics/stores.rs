@@ -10,6 +10,9 @@ use proto::metapb::NodeState;
 use raft_core::Durations;
 use scheduler::StoreSummary;
 
+use super::planned::PlannerMetrics;
+use crate::store::progress::{self, ProgressView};
+
 /// A value of the label `type`, and its number.
 type TypedNumber = (&'static str, f64);
 
@@ -37,6 +40,28 @@ pub fn write(out: &mut Families, cluster: &Cluster, planned: &BTreeMap<u64, Know
             family.put(&[("store", &store), ("type", limit.kind.name())], limit.refused as f64);
         }
     }
+}
+
+/// Writes the progress of the stores that are being drained or filled.
+pub fn write_progress(out: &mut Families, table: &StoreTable, planned: &PlannerMetrics) {
+    let views = progress::views(&planned.progress, planned.stores.values().map(|known| &known.summary));
+    let mut gauges = |name: &str, help: &str, value: fn(&ProgressView) -> f64| {
+        let mut family = out.gauges(name, help);
+        for view in &views {
+            let Some(store) = view.store_id.and_then(|id| table.get(&id)).map(|record| &record.meta) else {
+                continue;
+            };
+            family.put(
+                &[("address", &store.address), ("store", &store.id.to_string()), ("action", &view.action)],
+                value(view),
+            );
+        }
+    };
+    gauges("pd_cluster_progress", "Part of a store's drain or filling that is done.", |view| view.progress);
+    gauges("pd_cluster_speed", "Speed of a store's drain or filling, in MiB/s.", |view| view.current_speed);
+    gauges("pd_cluster_eta", "Seconds that a store's drain or filling still needs.", |view| {
+        view.left_seconds
+    });
 }
 
 /// Writes what this process has counted for each store of the table.

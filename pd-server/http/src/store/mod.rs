@@ -1,7 +1,7 @@
 //! Stores: their state, labels and limits, and the recovery after their loss.
 
 mod labels;
-mod progress;
+pub mod progress;
 mod recovery;
 pub mod store_limits;
 pub mod store_view;

@@ -4,7 +4,7 @@ use http::StatusCode;
 use pd_cluster::prepared_bytes;
 use pd_front::Need::Read;
 use pd_front::Responder::Leader;
-use scheduler::{NodeState, StoreProgress, StoreState};
+use scheduler::{NodeState, StoreProgress, StoreState, StoreSummary};
 use serde::Serialize;
 
 use crate::HttpResult;
@@ -17,16 +17,16 @@ pub fn routes() -> Vec<Route> {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
-struct ProgressView {
-    action: String,
+pub struct ProgressView {
+    pub action: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    store_id: Option<u64>,
+    pub store_id: Option<u64>,
     /// From 0 to 1.
-    progress: f64,
+    pub progress: f64,
     /// In MiB/s.
-    current_speed: f64,
+    pub current_speed: f64,
     /// The largest number while nothing moves.
-    left_seconds: f64,
+    pub left_seconds: f64,
 }
 
 /// The progress of one store (`id`), or the mean of all stores that are `removing` or `preparing` (`action`).
@@ -40,9 +40,7 @@ async fn progress(session: Session, query: Query) -> HttpResult {
     let asked = cluster.plan(|planner, now| planner.store_progress(now).collect::<Vec<StoreProgress>>());
     let all = asked.await.map_err(|_| not_leader())?;
     let stores = cluster.summaries().await.map_err(|_| not_leader())?;
-    let up = stores.iter().filter(|store| store.node_state.store_state() == StoreState::Up);
-    let needed = prepared_bytes(up.map(|store| store.region_size_bytes));
-    let views = all.iter().map(|store| view(store, needed));
+    let views = views(&all, &stores).into_iter();
     let found = match id {
         Some(id) => views.clone().find(|view| view.store_id == Some(id)),
         None => mean(views.filter(|view| input::same(&view.action, &action)).collect()),
@@ -52,6 +50,15 @@ async fn progress(session: Session, query: Query) -> HttpResult {
         let text = format!("[PD:progress:ErrProgressNotFound]no progress found for {of}");
         json::error(StatusCode::NOT_FOUND, &text)
     })
+}
+
+pub fn views<'a>(
+    all: &[StoreProgress],
+    stores: impl IntoIterator<Item = &'a StoreSummary>,
+) -> Vec<ProgressView> {
+    let up = stores.into_iter().filter(|store| store.node_state.store_state() == StoreState::Up);
+    let needed = prepared_bytes(up.map(|store| store.region_size_bytes));
+    all.iter().map(|store| view(store, needed)).collect()
 }
 
 /// `needed` is the number of bytes that a store must hold to go into service.

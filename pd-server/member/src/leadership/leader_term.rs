@@ -1,6 +1,7 @@
 //! The tasks of a leader in its term. The leader first becomes ready to serve, and then runs its periodic tasks.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +25,9 @@ use crate::{Members, Membership, member_records};
 /// Interval at which the timestamp bound is raised. The bound is three times as far ahead of the clock, so that one or
 /// two slow writes do no harm.
 const BOUND_PAUSE: Duration = Duration::from_secs(1);
+
+/// The system clock counts as set back if it loses more than this between two bounds, in ms. NTP slews it by far less.
+const SETBACK_MS_MIN: i128 = 150;
 
 /// Pause before a failed write is tried again. If leadership is lost, the whole task is dropped.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -251,12 +255,19 @@ impl LeaderTerm {
 
     /// Raises the bound ahead of the allocated timestamps, every second and whenever the window is used up.
     async fn keep_bound(&self, keys: &Keys, first: TimestampWindow) {
-        let mut pause = BOUND_PAUSE;
+        let (mut pause, counters) = (BOUND_PAUSE, self.tso.counters());
+        let mut last = (Instant::now(), self.clock.unguarded_ms());
         loop {
+            let now = (Instant::now(), self.clock.unguarded_ms());
+            if (now.0 - last.0).as_millis().cast_signed() - i128::from(now.1 - last.1) > SETBACK_MS_MIN {
+                counters.clock_setbacks.fetch_add(1, Relaxed);
+            }
+            last = now;
             // Wait for whichever comes first.
             let _ = timeout(pause, self.tso.bound_wanted()).await;
             pause = match self.writer.raise_bound(keys.timestamp(), self.clock.now_ns()).await {
                 Ok(bound) => {
+                    counters.bounds_saved.fetch_add(1, Relaxed);
                     let bound_ms = TimestampWindow::new(self.term.0, bound).bound_ms;
                     self.tso.set_state(self.term.0, TsoState::Serving(TimestampWindow { bound_ms, ..first }));
                     BOUND_PAUSE

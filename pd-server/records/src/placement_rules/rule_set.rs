@@ -46,6 +46,14 @@ impl RuleSet {
         !self.rules.is_empty()
     }
 
+    /// The numbers of rules and of groups. Without a rule, the default rule and its group count.
+    #[must_use]
+    pub fn counts(&self) -> (usize, usize) {
+        let of_rules = self.rules.keys().map(|name| &name.group_id);
+        let groups: BTreeSet<&String> = of_rules.chain(self.groups.keys()).collect();
+        (self.rules.len().max(1), groups.len().max(1))
+    }
+
     /// The same set, with the default rule if there is no rule.
     #[must_use]
     pub fn with_default(&self, config: &ClusterConfig) -> RuleSet {

@@ -85,6 +85,10 @@ pub struct TimestampCounters {
     pub refused_not_leading: AtomicU64,
     /// Number of calls that were rejected because the bound could not be raised in time.
     pub refused_bound: AtomicU64,
+    /// Number of times that this member has raised the bound.
+    pub bounds_saved: AtomicU64,
+    /// Number of times that the system clock went back while this member led.
+    pub clock_setbacks: AtomicU64,
 }
 
 impl Issuer {

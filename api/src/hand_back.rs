@@ -19,6 +19,8 @@ pub struct HandBackRequest {
     pub cluster_id: String,
     /// The members of the tikv/pd, to which clients are sent from now on. Empty if it will run at this group's addresses.
     pub to: Vec<NamedMember>,
+    /// The URLs of the tikv/pd as the operator gave them. A repetition must use the same ones.
+    pub urls: Vec<String>,
 }
 
 /// The record of a group that has stopped for good.
@@ -28,8 +30,18 @@ pub struct HandedBack {
     pub leader: NamedMember,
     /// As in the request.
     pub to: Vec<NamedMember>,
+    /// As in the request.
+    pub urls: Vec<String>,
     /// Clients have used the etcd of tikv/pd all the time, so their keys there are the current ones.
     pub keeps_etcd: bool,
+}
+
+impl HandedBack {
+    /// The argument of `pd-ctl hand-back` that completes the hand-back.
+    #[must_use]
+    pub fn target(&self) -> String {
+        if self.urls.is_empty() { "--in-place".to_owned() } else { self.urls.join(",") }
+    }
 }
 
 /// Whether this group can hand its cluster back, or has done so, as far as one member knows.
@@ -38,7 +50,9 @@ pub struct HandBack {
     pub cluster_id: String,
     /// The member that responds.
     pub member: NamedMember,
-    /// This group has replaced a tikv/pd in place, and still has the machines and the old data that its quorum needs.
+    /// The other members.
+    pub others: Vec<NamedMember>,
+    /// This group has replaced a tikv/pd in place, most of whose members it still has, and this member has not lost its old data.
     pub has_old_group: bool,
     /// Everything that prevents a hand-back now.
     pub obstacles: Vec<String>,

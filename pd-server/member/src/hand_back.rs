@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use api::{HandBack, HandedBack, NamedMember};
+use api::{HandBack, HandBackRequest, HandedBack, NamedMember};
 use bytes::Bytes;
 use pd_client::old_group::Permit;
 use pd_kv::keys::Keys;
@@ -32,6 +32,7 @@ pub async fn state(pd: &Arc<Pd>) -> Result<Option<HandBack>, KvError> {
         Ok(Some(HandBack {
             cluster_id: cluster_id.to_string(),
             member: named(own.members.own()),
+            others: own.members.list().iter().filter(|it| it.id != own.members.own().id).map(named).collect(),
             has_old_group: has_old_group(&own, &keys)?,
             obstacles: obstacles(&own, &keys)?,
             warnings: warnings(kv, &keys)?,
@@ -60,7 +61,7 @@ fn obstacles(pd: &Pd, keys: &Keys) -> Result<Vec<String>, KvError> {
     {
         if !handshakes.get(&name).is_some_and(|met| met.identity.knows_hand_back) {
             obstacles.push(format!(
-                "member {name} is down or too old to stop with the others; start, upgrade or delete it"
+                "member {name} may be too old to stop with the others; start, upgrade or delete it"
             ));
         }
     }
@@ -105,7 +106,7 @@ fn storage(error: serde_json::Error) -> KvError {
 }
 
 /// Stops this group for good. Returns false and changes nothing that matters if keyspaces, rules or settings are being changed.
-pub async fn retire(pd: &Pd, writer: &Writer, to: Vec<NamedMember>) -> Result<bool, KvError> {
+pub async fn retire(pd: &Pd, writer: &Writer, request: HandBackRequest) -> Result<bool, KvError> {
     let keys = Keys::new(pd.cluster_id());
     let mode = KeyMode::of_key_type(&pd.replicated_config.now().pd_server.key_type);
     let read = writer.off_thread({
@@ -120,7 +121,8 @@ pub async fn retire(pd: &Pd, writer: &Writer, to: Vec<NamedMember>) -> Result<bo
         writer.run(part).await?;
     }
     let keeps_etcd = writer.phase() == Phase::OldEtcdServes;
-    let record = HandedBack { leader: named(pd.members.own()), to, keeps_etcd };
+    let record =
+        HandedBack { leader: named(pd.members.own()), to: request.to, urls: request.urls, keeps_etcd };
     let mut txn = Txn::of(vec![Op::put(keys.handed_back(), to_json(&record)?)]);
     txn = txn.when(Compare::unchanged(keys.keyspace_alloc_id(), last_keyspace));
     txn = txn.when(if keeps_etcd {

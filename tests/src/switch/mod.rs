@@ -82,6 +82,12 @@ pub async fn there_and_back_in_place(program: Option<PathBuf>) -> Result<()> {
     }
     numbers.judge().await?;
     writers.stop().await?.check_through_client(&urls).await?;
+    // The permit has ended with the hand-back.
+    eventually("its end at each member", TIMEOUT, async || read(&urls[2], "/").await).await?;
+    sites.stop_old(2).await?;
+    sites.start_ours(2)?;
+    let (refused, log) = (sites.process(2).wait_end(TIMEOUT)?, sites.process(2).log_tail());
+    ensure!(!refused.success() && log.contains("it has no permit"), "{refused}: {log}");
     sites.cluster.passed()
 }
 
@@ -102,6 +108,7 @@ async fn abort(sites: &mut Sites) -> Result<()> {
     command.start()?;
     finished(&mut command)?;
     ensure!(read(&old, "/meanwhile").await?.is_some(), "a write to the old etcd is lost");
+    ensure!(OldGroup::connect(&ours).await?.leader_url().is_none(), "clients could stay with a wrong leader");
     sites.stop(2)?;
     sites.start_old(2)
 }
@@ -136,7 +143,9 @@ async fn switch(sites: &mut Sites, round: usize) -> Result<()> {
         rejected.as_ref().is_err_and(|error| format!("{error:#}").contains("not supported for learner")),
         "{rejected:?}"
     );
-    ctl(&sites.url(first), &["status"], 1, "SWITCH_UNFINISHED")?;
+    // The status is worse while new Regions still lack replicas.
+    eventually("the status", TIMEOUT, async || ctl(&sites.url(first), &["status"], 1, "SWITCH_UNFINISHED"))
+        .await?;
     ctl(&sites.url(first), &["hand-back", "--in-place"], 1, "pass the URL of a running tikv/pd")?;
     write(&sites.url(last), &late, Some("1")).await?;
     write(&sites.url(last), &gone, None).await?;
@@ -162,6 +171,10 @@ async fn go_back(sites: &mut Sites, kills: bool) -> Result<()> {
         ctl(&urls, &["hand-back", "--in-place", "--check"], 0, "can be handed back")
     })
     .await?;
+    let (old_data, moved) = (sites.cluster.members()[2].data().join("member"), folder.join("moved"));
+    std::fs::rename(&old_data, &moved)?;
+    ctl(&urls, &["hand-back", "--in-place"], 1, "pd-3 does not respond, or has lost its old data")?;
+    std::fs::rename(&moved, &old_data)?;
     let mut command = hand_back(&folder, &urls, "--in-place")?;
     let has_asked = |command: &mut Process| Ok(command.log_text()?.contains("Now restart all members"));
     run_until(&mut command, kills, has_asked).await?;
@@ -219,6 +232,14 @@ pub async fn back_to_the_fenced_group(program: Option<PathBuf>) -> Result<()> {
     numbers.further(50).await?;
     eprintln!("the longest wait on the way back was {:?}", numbers.take_longest_wait());
     check_changes(&old_url, 0, old.is_real()).await?;
+
+    ctl(
+        &url,
+        &["hand-back", "--in-place"],
+        1,
+        &format!("already stopped, for `pd-ctl hand-back {old_url}`"),
+    )?;
+    ctl(&url, &["hand-back", "http://127.0.0.1:1"], 1, "already stopped")?;
 
     // A repetition does not undo what has happened since, and a restart does not revive our group.
     write(&old_url, "/late/0", Some("2")).await?;

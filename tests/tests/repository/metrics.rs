@@ -383,6 +383,8 @@ tables below list all differences. Those dashboards also select a few label valu
 | `pd_schedule_operators_count` | event `check` | PD has no such event |
 | `pd_scheduler_region_heartbeat` | type `push` | PD has no such event |
 
+The stock alert `PD_miss_peer_region_count` cannot fire, here or with tikv/pd v8.5, because its label has underscores instead of dashes.
+
 `make generate` writes this page from a running cluster and `tests/data/metrics-judged.tsv`.
 ";
 

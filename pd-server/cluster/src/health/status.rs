@@ -179,13 +179,8 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
 }
 
 fn handed_back(record: &HandedBack) -> Check {
-    let url = record.to.first().and_then(|member| member.client_urls.first());
     let summary = "this group has stopped for good, to hand its cluster back to tikv/pd".to_owned();
-    single(
-        Code::HandedBack,
-        summary,
-        format!("pd-ctl hand-back {}", url.map_or("--in-place", String::as_str)),
-    )
+    single(Code::HandedBack, summary, format!("pd-ctl hand-back {}", record.target()))
 }
 
 fn outdated_shadow(member: &MemberPart) -> Option<Check> {

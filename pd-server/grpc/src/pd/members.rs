@@ -27,9 +27,12 @@ pub fn register(rpcs: &mut Rpcs) {
 /// would waste them on an outdated leader.
 async fn get_members(call: Call, _: Request<pdpb::GetMembersRequest>) -> RpcResult<pdpb::GetMembersResponse> {
     let pd = call.pd();
+    let has_own_url =
+        |it: &NamedMember| it.client_urls.iter().any(|url| pd.members.own().client_urls.contains(url));
     let (leader, members) = match pd.kv.phase() {
-        // Clients ignore a list without a leader. If this one is wrong, they ask the members in the list.
-        Phase::HandedBack(record) if !record.to.is_empty() => {
+        // Clients ignore a list without a leader. If this one is wrong, they ask the members in the list, so this member must not
+        // be among them.
+        Phase::HandedBack(record) if !record.to.is_empty() && !record.to.iter().any(has_own_url) => {
             let members: Vec<_> = record.to.iter().map(successor_to_wire).collect();
             (members.first().cloned(), members)
         }

@@ -80,10 +80,13 @@ async fn retire(
     for url in request.to.iter().flat_map(|member| &member.client_urls) {
         ServerUrl::parse(url).map_err(|reason| ErrorResponse::parameter("to", reason))?;
     }
+    for url in &request.urls {
+        ServerUrl::parse(url).map_err(|reason| ErrorResponse::parameter("urls", reason))?;
+    }
     if let Some(obstacle) = read(&pd).await?.obstacles.into_iter().next() {
         return Err(ErrorResponse::not_possible(obstacle));
     }
-    match hand_back::retire(&pd, &session.writer, request.to).await {
+    match hand_back::retire(&pd, &session.writer, request).await {
         Ok(true) => Ok(json::empty()),
         Ok(false) => {
             Err(ErrorResponse::busy("keyspaces, rules or settings are being changed; try again".to_owned()))

@@ -83,14 +83,23 @@ pub(crate) async fn prepare(config: &mut Config, waiting: &Waiting) -> Result<Op
 /// This member's subdirectory, and the permit unless the old data was deleted.
 fn find_subdirectory(path: &Path) -> io::Result<Option<(PathBuf, Option<Permit>)>> {
     let named = |given_ms: u64| path.join(format!("{SUBDIRECTORY}{given_ms}"));
-    if is_of_tikv_pd(path) {
-        return Ok(read_permit(path)?.map(|permit| (named(permit.given_ms), Some(permit))));
-    }
     // A directory that cannot be read is reported when it is opened.
     let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
     let times =
         entries.filter_map(|entry| entry.file_name().to_str()?.strip_prefix(SUBDIRECTORY)?.parse().ok());
-    Ok(times.max().map(named).filter(|newest| !DataDir::is_new(newest)).map(|newest| (newest, None)))
+    let newest = times.max().map(named).filter(|newest| !DataDir::is_new(newest));
+    if !is_of_tikv_pd(path) {
+        return Ok(newest.map(|newest| (newest, None)));
+    }
+    match (read_permit(path)?, newest) {
+        (Some(permit), _) => Ok(Some((named(permit.given_ms), Some(permit)))),
+        (None, None) => Ok(None),
+        (None, Some(newest)) => Err(io::Error::other(format!(
+            "it has no permit. If tikv/pd has the cluster, {ALLOW_AGAIN}. If tikv/pd was only started here by mistake, move its \
+             directory `member` away, and this member continues from {}",
+            newest.display()
+        ))),
+    }
 }
 
 impl Replaced {

@@ -31,6 +31,7 @@ use crate::{units, why};
 const ROUTE: &str = "/pd/api/v2/hand-back";
 const PAUSE: Duration = Duration::from_millis(50);
 const RESTART_PAUSE: Duration = Duration::from_millis(250);
+const REPORT_PAUSE: Duration = Duration::from_secs(10);
 /// Longest wait for the last leader to confirm that it has stopped. It has timestamps for only 3 s, and gets no more.
 const LEADER_MAX: Duration = Duration::from_secs(10);
 /// Longest wait for a step that needs no person.
@@ -72,7 +73,10 @@ async fn run(session: Session, args: Args) -> Result<Answer, Failure> {
     }
     let targets = urls.as_deref().unwrap_or(http.endpoints());
     let saved = match state {
-        Ok(state) if state.handed_back.is_some() => save(http, file).await,
+        Ok(HandBack { handed_back: Some(stopped), .. }) => {
+            check_target(&stopped, urls.as_deref())?;
+            save(http, file).await
+        }
         Ok(state) => {
             let checked = check(http, &state, urls.as_deref()).await?;
             if checked.code != 0 {
@@ -100,17 +104,30 @@ async fn run(session: Session, args: Args) -> Result<Answer, Failure> {
         saved.map_err(|failure| failure.advise(AGAIN))?;
     }
     let last = LastRecords::read(file).map_err(|error| failed(file, &error))?;
+    check_target(&last.stopped, urls.as_deref())?;
     if urls.is_none() {
         eprint!("This group has stopped. {RESTART_IN_PLACE}");
     }
-    deliver(http, targets, last, file).await.map_err(|failure| failure.advise(AGAIN))
+    let again = |failure: Failure| if failure.advice.is_some() { failure } else { failure.advise(AGAIN) };
+    deliver(http, targets, last, file).await.map_err(again)
+}
+
+/// Two tikv/pds with the same records would give out the same IDs, so a group that has stopped keeps its target.
+fn check_target(stopped: &HandedBack, urls: Option<&[String]>) -> Result<(), Failure> {
+    if urls.unwrap_or_default() == stopped.urls {
+        return Ok(());
+    }
+    let target = units::plain(&stopped.target());
+    Err(Failure::typed(format!("this group has already stopped, for `pd-ctl hand-back {target}`\n")).advise(
+        "repeat that command. If that tikv/pd is lost for good, start a new group with `pd-ctl snapshot save` and `restore`",
+    ))
 }
 
 /// The content of the file.
 struct LastRecords {
     head: SnapshotHead,
     records: BTreeMap<Bytes, Bytes>,
-    keeps_etcd: bool,
+    stopped: HandedBack,
 }
 
 impl LastRecords {
@@ -123,15 +140,28 @@ impl LastRecords {
         let stopped = records.get(ClusterKeys::new(head.cluster_id).stopped().as_bytes());
         let stopped = stopped
             .ok_or_else(|| io::Error::other("its group was still serving, so it is not from a hand-back"))?;
-        let keeps_etcd = serde_json::from_slice::<HandedBack>(stopped)?.keeps_etcd;
-        Ok(LastRecords { head, records, keeps_etcd })
+        let stopped = serde_json::from_slice(stopped)?;
+        Ok(LastRecords { head, records, stopped })
     }
 }
 
 async fn check(http: &Http, state: &HandBack, urls: Option<&[String]>) -> Result<Answer, Failure> {
     let (mut obstacles, mut text) = (state.obstacles.clone(), String::new());
+    if state.handed_back.is_some() {
+        obstacles.push(
+            "this group has already stopped; `pd-ctl status` shows the command that completes the hand-back"
+                .to_owned(),
+        );
+    }
     match urls {
         None if state.has_old_group => {
+            // The first replaced member's old data has no fence, so with the vote of an empty member it could lead.
+            for member in &state.others {
+                if !state_at(http, &member.client_urls).await.is_some_and(|(_, state)| state.has_old_group) {
+                    obstacles
+                        .push(format!("member {} does not respond, or has lost its old data", member.name));
+                }
+            }
             text += "All members must be restarted as tikv/pd on the way, and timestamps pause meanwhile.\n";
         }
         None => obstacles.push(NO_OLD_GROUP.to_owned()),
@@ -187,7 +217,7 @@ async fn retire(
     }
     let _ = fs::remove_file(Draft::path(file)?);
     drop(Draft::new(file)?);
-    let mut to = Vec::new();
+    let (mut to, mut given) = (Vec::new(), Vec::new());
     if let Some(urls) = urls {
         let named = |it: &Member| NamedMember {
             name: it.name.clone(),
@@ -195,8 +225,9 @@ async fn retire(
             client_urls: it.client_urls.clone(),
         };
         to = fence(&session.http, state, urls).await?.members().iter().map(named).collect();
+        given = urls.to_vec();
     }
-    let request = json!(HandBackRequest { cluster_id: state.cluster_id.clone(), to });
+    let request = json!(HandBackRequest { cluster_id: state.cluster_id.clone(), to, urls: given });
     ApiRequest::post(ROUTE, request).send(session).await.map(drop).map_err(|failure| {
         failure.advise("this group may have stopped nevertheless, which `pd-ctl status` shows; if so, run the same command again")
     })
@@ -204,7 +235,7 @@ async fn retire(
 
 /// Gives a new tikv/pd the ID of the cluster and a fence, and waits for its restart. This group still serves meanwhile.
 async fn fence(http: &Http, state: &HandBack, urls: &[String]) -> Result<OldGroup, Failure> {
-    let (cluster_id, mut is_announced) = (cluster_id(state)?, false);
+    let (cluster_id, mut is_announced, mut reported) = (cluster_id(state)?, false, Instant::now());
     loop {
         match recipient(http, urls, cluster_id).await {
             Ok((old, Recipient::Fenced)) => return Ok(old),
@@ -219,7 +250,8 @@ async fn fence(http: &Http, state: &HandBack, urls: &[String]) -> Result<OldGrou
                     "The new tikv/pd has the ID of the cluster. Now restart its members, and the hand-back continues."
                 );
             }
-            Ok((_, Recipient::NeedsRestart)) | Err(_) => {}
+            Ok((_, Recipient::NeedsRestart)) => {}
+            Err(reason) => report_wait(&mut reported, &reason),
             Ok((_, Recipient::Serving { .. } | Recipient::Taken)) => {
                 return Err(Failure::local("that tikv/pd has begun to serve a cluster\n")
                     .advise("nothing was changed in this group"));
@@ -240,20 +272,39 @@ async fn save(http: &Http, file: &Path) -> Result<(), Failure> {
 
 async fn first_to_stop(http: &Http, endpoints: &[String]) -> (String, HandedBack) {
     loop {
-        for endpoint in endpoints {
-            let reply = http.ask(endpoint, &Method::GET, ROUTE, None, true).await.ok();
-            let state = reply.and_then(|reply| serde_json::from_str::<HandBack>(&reply.body).ok());
-            if let Some(record) = state.and_then(|state| state.handed_back) {
-                return (endpoint.clone(), record);
+        for endpoint in endpoints.chunks(1) {
+            if let Some((endpoint, HandBack { handed_back: Some(record), .. })) =
+                state_at(http, endpoint).await
+            {
+                return (endpoint, record);
             }
         }
         sleep(PAUSE).await;
     }
 }
 
+/// The first of these endpoints that responds, with its response.
+async fn state_at(http: &Http, endpoints: &[String]) -> Option<(String, HandBack)> {
+    for endpoint in endpoints {
+        let reply = http.ask(endpoint, &Method::GET, ROUTE, None, true).await.ok();
+        if let Some(state) = reply.and_then(|reply| serde_json::from_str(&reply.body).ok()) {
+            return Some((endpoint.clone(), state));
+        }
+    }
+    None
+}
+
+/// Says why a wait goes on, but not too often.
+fn report_wait(reported: &mut Instant, reason: &str) {
+    if reported.elapsed() >= REPORT_PAUSE {
+        eprintln!("Waiting for tikv/pd: {}", units::plain(reason));
+        *reported = Instant::now();
+    }
+}
+
 /// Waits for the tikv/pd, gives it the records of the file, and waits until it serves.
 async fn deliver(http: &Http, urls: &[String], last: LastRecords, file: &Path) -> Result<Answer, Failure> {
-    let LastRecords { head, records, keeps_etcd } = last;
+    let LastRecords { head, records, stopped: HandedBack { keeps_etcd, .. } } = last;
     let (mut reported, mut changed) = (Instant::now(), None);
     let old = loop {
         let reason = match recipient(http, urls, head.cluster_id).await {
@@ -263,10 +314,10 @@ async fn deliver(http: &Http, urls: &[String], last: LastRecords, file: &Path) -
             }
             Ok((old, Recipient::Serving { returned })) if returned == Some(head.revision) => break old,
             Ok((_, Recipient::Serving { .. } | Recipient::Taken)) => {
-                return Err(Failure::local(format!(
-                    "that tikv/pd serves a cluster, but not from {}\n",
-                    file.display()
-                )));
+                let text = format!("that tikv/pd serves a cluster, but not from {}\n", file.display());
+                return Err(Failure::local(text).advise(
+                    "if it is this cluster, stop that tikv/pd immediately, because it repeats IDs. Empty its data directories, start it, and run the same command again",
+                ));
             }
             Ok((old, Recipient::Empty)) => {
                 let owner = Member {
@@ -283,10 +334,7 @@ async fn deliver(http: &Http, urls: &[String], last: LastRecords, file: &Path) -
             }
             Err(error) => error.to_string(),
         };
-        if reported.elapsed() >= LEADER_MAX {
-            eprintln!("Waiting for tikv/pd: {}", units::plain(&reason));
-            reported = Instant::now();
-        }
+        report_wait(&mut reported, &reason);
         sleep(RESTART_PAUSE).await;
     };
     let serves = async {
@@ -300,10 +348,8 @@ async fn deliver(http: &Http, urls: &[String], last: LastRecords, file: &Path) -
     let mut text = format!("tikv/pd serves cluster {}", head.cluster_id);
     text += &changed
         .map_or(".\n".to_owned(), |changed| format!(", and {changed} of its records were updated.\n"));
-    if !keeps_etcd {
-        text += RESTARTS;
-    }
-    if urls != http.endpoints() {
+    text += if keeps_etcd { "Restart the replaced members as tikv/pd now.\n" } else { RESTARTS };
+    if !keeps_etcd && urls != http.endpoints() {
         text += "This group sends stores and clients to tikv/pd. Once all have its addresses in their configuration, stop it.\n";
     }
     if let Err(error) = fs::remove_file(file) {

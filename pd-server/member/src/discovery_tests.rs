@@ -227,7 +227,9 @@ fn only_a_voters_clock_holds_back_and_not_for_ever() {
         let conf_state = ConfState { voters: voters.to_vec(), learners: vec![2], ..ConfState::default() };
         group.send_replace(GroupStatus { conf_state, ..GroupStatus::default() });
         here.directory.handle_handshake(&identity_of(&here.other).to_bytes(), Some(reading)).unwrap();
-        here.clock.now_ms() < here.clock.unguarded_ms()
+        // In this order, a millisecond that passes between the two reads does not look like a clock that is held back.
+        let unguarded_ms = here.clock.unguarded_ms();
+        here.clock.now_ms() < unguarded_ms
     };
     // A clock that is one hour behind.
     let slow = ClockReading { wall_ms: here.clock.unguarded_ms() - 3_600_000, at: BootTime::now() };

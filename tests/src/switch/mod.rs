@@ -218,6 +218,15 @@ pub async fn back_to_the_fenced_group(program: Option<PathBuf>) -> Result<()> {
     ctl(&url, &["hand-back", "--in-place"], 1, "must have replaced a tikv/pd in place")?;
     ctl(&url, &["hand-back", &url], 1, "belongs to this group")?;
     ctl(&url, &["hand-back", &old_url, "--check"], 0, "can be handed back")?;
+    let id = OldGroup::connect(&url).await?.cluster_id().to_string();
+    for (body, field) in [
+        (json!({"cluster_id": "1", "to": [], "urls": []}), "cluster_id"),
+        (json!({"cluster_id": id, "to": [], "urls": ["a b"]}), "urls"),
+        (json!({"cluster_id": id}), "body"),
+    ] {
+        let named = format!("\"field\":\"{field}\"");
+        http::expect("POST", &format!("{url}/pd/api/v2/hand-back"), &body.to_string(), 400, &named).await?;
+    }
     // An ordinary backup does not show that our group has stopped.
     let backup = ours.folder().join("backup").display().to_string();
     ctl(&url, &["snapshot", "save", &backup], 0, "")?;

@@ -21,6 +21,8 @@ const EXAMPLES: &str = "20";
 const NOT_ASKED: &str = "positive_data_acceptance";
 /// This route never ends its response, so schemathesis cannot test it. `dashboard.rs` does.
 const ENDLESS: &str = "/pd/api/v2/stream";
+/// This request stops the server for good. `tests::switch` tests it.
+const FINAL: &str = "POST /pd/api/v2/hand-back";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_v2_api_does_what_its_document_says() -> Result<()> {
@@ -39,7 +41,7 @@ async fn the_v2_api_does_what_its_document_says() -> Result<()> {
     let ask_all = move || {
         let output = Command::new(environment.join("bin/schemathesis"))
             .args(["run", &document, "--seed", SEED, "--max-examples", &examples])
-            .args(["--exclude-checks", NOT_ASKED, "--exclude-path", ENDLESS])
+            .args(["--exclude-checks", NOT_ASKED, "--exclude-path", ENDLESS, "--exclude-name", FINAL])
             .args(["--continue-on-failure", "--no-color", "--request-timeout", "60"])
             .current_dir(&environment)
             .env("PYTHONDONTWRITEBYTECODE", "1")

@@ -50,7 +50,7 @@ pub struct HandBack {
     pub cluster_id: String,
     /// The member that responds.
     pub member: NamedMember,
-    /// The other members.
+    /// The members besides the one that responds.
     pub others: Vec<NamedMember>,
     /// This group has replaced a tikv/pd in place, most of whose members it still has, and this member has not lost its old data.
     pub has_old_group: bool,

@@ -184,6 +184,11 @@ async fn go_back(sites: &mut Sites, kills: bool) -> Result<()> {
         })
         .await?;
     }
+    // While our group responds, a file that cannot be replaced must not stand in for its records.
+    let older = folder.join("older").display().to_string();
+    std::fs::write(&older, "")?;
+    std::fs::create_dir(format!("{older}.part"))?;
+    ctl(&urls, &["hand-back", "--in-place", "--file", &older], 1, "older.part")?;
     if kills {
         command.kill()?;
     }

@@ -67,7 +67,7 @@ pub struct LeadershipState {
     pub leading: bool,
     /// This member leads, and its first timestamp bound of this term is applied. Its lease must still be checked.
     pub ready: bool,
-    /// The group has handed its cluster back, and this member has stopped serving for good.
+    /// This member gives out no more timestamps after a hand-back. It follows a moment after [`Phase::HandedBack`].
     pub has_retired: bool,
 }
 

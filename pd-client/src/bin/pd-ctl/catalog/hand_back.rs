@@ -72,10 +72,10 @@ async fn run(session: Session, args: Args) -> Result<Answer, Failure> {
         return check(http, &state?, urls.as_deref()).await;
     }
     let targets = urls.as_deref().unwrap_or(http.endpoints());
-    let saved = match state {
+    match state {
         Ok(HandBack { handed_back: Some(stopped), .. }) => {
             check_target(&stopped, urls.as_deref())?;
-            save(http, file).await
+            save(http, file).await.map_err(|failure| failure.advise(AGAIN))?;
         }
         Ok(state) => {
             let checked = check(http, &state, urls.as_deref()).await?;
@@ -84,7 +84,7 @@ async fn run(session: Session, args: Args) -> Result<Answer, Failure> {
             }
             state.warnings.iter().for_each(|warning| eprintln!("Warning: {}.", units::plain(warning)));
             retire(&session, &state, urls.as_deref(), file).await?;
-            save(http, file).await
+            save(http, file).await.map_err(|failure| failure.advise(AGAIN))?;
         }
         Err(failure)
             if matches!(
@@ -97,11 +97,8 @@ async fn run(session: Session, args: Args) -> Result<Answer, Failure> {
         Err(failure) if !file.exists() => {
             return without_records(http, targets, file).await.unwrap_or(Err(failure));
         }
-        Err(failure) => Err(failure),
-    };
-    // The members of this group may have been stopped since an earlier run saved the file.
-    if !file.exists() {
-        saved.map_err(|failure| failure.advise(AGAIN))?;
+        // The members of this group have been stopped since an earlier run saved the file.
+        Err(_) => {}
     }
     let last = LastRecords::read(file).map_err(|error| failed(file, &error))?;
     check_target(&last.stopped, urls.as_deref())?;

@@ -74,7 +74,7 @@ pub use placement::{
     PeerFit, PeerHealth, PeerState, Place, Placement, RegionFit, RuleFit, Shortage, StoreStatus, Surplus,
     TroubleKinds, Voters,
 };
-pub use planner::{Planner, SplitGrant, SplitIds, StoreProgress};
+pub use planner::{Isolation, Planner, SplitGrant, SplitIds, StoreProgress, StoreRefusals};
 pub use recovery::{
     Demotion, ForceLeaders, LogPosition, Recovery, RecoveryError, RecoveryRequest, RecoveryStage,
     ReplicaReport, StageRecord, StorePlan,

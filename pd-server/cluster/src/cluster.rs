@@ -52,6 +52,7 @@ pub struct Cluster {
     pub(crate) dr_auto_sync: DrAutoSync,
     /// The budget for the leader's own scans of all Regions.
     pub(crate) region_passes: Budget,
+    pub(crate) metrics: Arc<Metrics>,
     _over: DropGuard,
 }
 
@@ -163,6 +164,7 @@ impl Cluster {
             replicated_config: pd.replicated_config.clone(),
             owner_load,
             wall: Arc::clone(&pd.clock),
+            metrics: Arc::clone(metrics),
             _over: over.clone().drop_guard(),
         }))
     }

@@ -30,7 +30,7 @@ use pd_front::Api;
 use pd_member::Waiting;
 use tokio_util::sync::CancellationToken;
 
-use self::routing::{HttpApi, Route, RouteTable};
+use self::routing::{CountsByRoute, HttpApi, Route, RouteTable};
 
 /// Starts the HTTP API and the web page, which runs until `stop` is cancelled. Requests to etcd's JSON gateway continue
 /// in `grpc`.
@@ -51,7 +51,6 @@ fn routes() -> Vec<Route> {
         control::routes(),
         dashboard_source::routes(),
         member::routes(),
-        metrics::routes(),
         placement::routes(),
         region::routes(),
         scheduling::routes(),
@@ -59,7 +58,9 @@ fn routes() -> Vec<Route> {
         tenant::routes(),
         v2::routes(),
     ];
-    groups.concat()
+    let mut routes = groups.concat();
+    routes.push(metrics::route(CountsByRoute::of(&routes)));
+    routes
 }
 
 /// The result of a handler. The error is a response too, so that handlers can return it with `?`.

@@ -75,7 +75,7 @@ async fn clients_share_the_tokens_of_their_group() {
     assert!(limited < 1e6, "{limited}");
 
     let (_, metrics) = server.http("GET", "/metrics").await;
-    let spent = "resource_manager_resource_unit_read_request_unit_sum{resource_group=\"batch\",type=\"tp\",keyspace_id=\"\"} 28";
+    let spent = "resource_manager_resource_unit_read_request_unit_sum{name=\"batch\",resource_group=\"batch\",type=\"tp\",keyspace_id=\"\"} 28";
     assert!(metrics.contains(spent), "{metrics}");
 
     // Groups survive a restart. Tokens do not: a new leader starts with full buckets.

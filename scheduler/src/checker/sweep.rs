@@ -28,6 +28,9 @@ pub(crate) struct Sweep {
     is_fast: bool,
     /// Ranges that are checked first, because their rules have changed or somebody waits for them.
     changed: VecDeque<KeyRange>,
+    began: Time,
+    /// How long the last complete sweep took.
+    pub last_ms: u64,
 }
 
 impl Sweep {
@@ -38,7 +41,7 @@ impl Sweep {
 
     /// Starts a fast sweep, because a change affects all Regions.
     pub fn restart_fast(&mut self) {
-        *self = Sweep { is_fast: true, ..Sweep::default() };
+        *self = Sweep { is_fast: true, last_ms: self.last_ms, ..Sweep::default() };
     }
 
     /// Checks these ranges first. With too many of them, it starts a fast sweep over all Regions.
@@ -57,6 +60,9 @@ impl Sweep {
         self.check_changed(cluster, &keeps_voters, now);
         let slow = (cluster.index.len() / SWEEP_CALLS).max(SWEEP_MIN);
         let part = if self.is_fast { SWEEP_FAST } else { slow };
+        if self.next_key.is_empty() {
+            self.began = now;
+        }
         let mut checked = 0;
         while checked < part {
             let (slots, next) = cluster.index.page_from(&self.next_key);
@@ -64,6 +70,7 @@ impl Sweep {
             recheck_all(&slots, cluster, &keeps_voters, now, !self.is_fast);
             let Some(next) = next else {
                 (self.next_key, self.is_fast) = (Bytes::new(), false);
+                self.last_ms = now.ms_since(self.began);
                 return;
             };
             self.next_key = next;

@@ -23,11 +23,15 @@ pub(crate) struct Disposition {
 impl Disposition {
     /// The disposition towards a replica without weight, which needs no part of a store limit.
     pub fn of(cluster: &Cluster, store: &Store, now: Time) -> Disposition {
+        Disposition::with_weight(cluster, store, 0, now)
+    }
+
+    pub fn with_weight(cluster: &Cluster, store: &Store, weight_kib: u64, now: Time) -> Disposition {
         Disposition {
             receives_leaders: may_lead(cluster, store, now),
-            receives_replicas: may_take(cluster, store, 0, now),
+            receives_replicas: may_take(cluster, store, weight_kib, now),
             gives_leaders: may_give_leader(cluster, store),
-            gives_replicas: may_give_replica(cluster, store, 0, now),
+            gives_replicas: may_give_replica(cluster, store, weight_kib, now),
         }
     }
 }

@@ -96,6 +96,12 @@ impl<'a> RegionRef<'a> {
         self.line(Line::flow)
     }
 
+    /// The time that the last heartbeat covers.
+    #[must_use]
+    pub fn interval_s(&self) -> u64 {
+        self.line(Line::interval_s)
+    }
+
     /// Queries in the last heartbeat.
     #[must_use]
     pub fn queries(&self) -> Queries {

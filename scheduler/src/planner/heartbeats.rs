@@ -73,6 +73,7 @@ impl Planner {
         self.check_report(report)?;
         let cluster = &mut self.control.cluster;
         let put = cluster.index.put(report, print, now)?;
+        self.region_changes += 1;
         if put.range_changed {
             for region in cluster.index.take_dropped() {
                 cluster.unhealthy.remove(region);

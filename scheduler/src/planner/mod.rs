@@ -3,12 +3,14 @@
 
 mod drain_progress;
 mod heartbeats;
+mod monitoring;
 mod queries;
 mod requests;
 mod rules;
 mod stores;
 
 pub use drain_progress::StoreProgress;
+pub use monitoring::{Isolation, StoreRefusals};
 pub use requests::{SplitGrant, SplitIds};
 
 use crate::checker::{Sweep, repair_next};
@@ -42,6 +44,8 @@ pub struct Planner {
     periodic_work_at: Time,
     /// When empty stores are reported again.
     tombstone_at: Time,
+    /// Accepted heartbeats that changed more than counters.
+    region_changes: u64,
 }
 
 impl Planner {
@@ -68,6 +72,7 @@ impl Planner {
             drains: DrainProgress::default(),
             periodic_work_at: now,
             tombstone_at: now,
+            region_changes: 0,
         }
     }
 

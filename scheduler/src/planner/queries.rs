@@ -12,7 +12,7 @@ use crate::heat::HotPeer;
 use crate::model::{Load, LoadKind, RegionId, RegionView, StoreId, Time};
 use crate::operator::{OperatorKind, OperatorView};
 use crate::placement::{Placement, RegionFit, Shortage};
-use crate::refusal::{Refusal, RefusalKind};
+use crate::refusal::Refusal;
 use crate::rules::Location;
 use crate::schedulers::{MergeObstacle, evictions_by_own_state};
 use crate::survey::{Drain, SurveyInput, SurveyStore};
@@ -39,11 +39,6 @@ impl Planner {
     #[must_use]
     pub fn is_checking_regions(&self) -> bool {
         self.sweep.has_urgent_work()
-    }
-
-    /// The number of refusals by kind.
-    pub fn refusal_counts(&self) -> impl Iterator<Item = (RefusalKind, u64)> + '_ {
-        self.control.notes.counts()
     }
 
     /// All running operators, ordered by Region ID.

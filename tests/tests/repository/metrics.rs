@@ -14,11 +14,35 @@ use tests::tools;
 
 use crate::{ensure_page_is_current, root};
 
-/// Counters that a healthy group may not have incremented yet, with their help texts. A scrape leaves out a metric
-/// without samples.
-const MAY_BE_EMPTY: [(&str, &str); 2] = [
-    ("pd_planner_refusals_total", "Refusals of the planner by reason, since this member became leader."),
-    ("pd_scheduler_balance_direction", "Replicas or leaders that the balance moves to a store or off it."),
+/// Metrics that have no sample until something happens, with their kinds and help texts. A scrape leaves them out.
+const MAY_BE_EMPTY: [(&str, &str, &str); 7] = [
+    (
+        "pd_planner_refusals_total",
+        "counter",
+        "Refusals of the planner by reason, since this member became leader.",
+    ),
+    (
+        "pd_scheduler_balance_direction",
+        "counter",
+        "Replicas or leaders that the balance moves to a store or off it.",
+    ),
+    (
+        "pd_scheduler_hot_region_direction",
+        "counter",
+        "Hot replicas or leaders that move to a store or off it.",
+    ),
+    ("pd_schedule_scatter_distribution", "counter", "Voters or leaders that scattering moves to a store."),
+    (
+        "pd_schedule_source_filter",
+        "counter",
+        "Seconds in which a store could not give up leaders or replicas, by reason.",
+    ),
+    (
+        "pd_scheduler_evicted_slow_store_status",
+        "gauge",
+        "1 for a store that evict-slow-store-scheduler keeps leaders away from.",
+    ),
+    ("pd_server_bucket_report_interval_seconds", "histogram", "Time that a report of Region buckets covers."),
 ];
 
 #[tokio::test]
@@ -36,9 +60,7 @@ async fn generated_page_alerts_and_board_name_what_a_live_member_shows() -> Resu
     let shown = eventually("an operator that is counted as finished", TIMEOUT, async || {
         text = String::from_utf8(http::get(&url).await?.to_vec())?;
         let shown = Shown::parse(&text)?;
-        let finished = shown.samples.get("pd_schedule_operators_count");
-        let finished =
-            finished.is_some_and(|all| all.iter().any(|labels| labels.contains("event=\"finish\"")));
+        let finished = text.lines().any(|line| line.contains("event=\"finish\"") && !line.ends_with(" 0"));
         ensure!(finished, "no operator has finished");
         calls_ended_well(&text)?;
         stock_alerts_and_panels_have_data(&text)?;
@@ -104,6 +126,15 @@ fn stock_alerts_and_panels_have_data(text: &str) -> Result<()> {
         ("pd_cluster_eta", "action=\"removing\"", true),
         ("pd_cluster_placement_status", "name=\"zone:unknown\"", true),
         ("pd_rule_manager_status", "type=\"rule_count\"", true),
+        ("pd_checker_event_count", "type=\"rule_checker\"", true),
+        ("pd_cluster_region_event", "event=\"update_cache\"", true),
+        ("pd_regions_label_level", "type=\"none\"", true),
+        ("pd_schedule_target_filter", "type=\"store-leaves\"", true),
+        ("pd_scheduler_store_status", "type=\"witness_count\"", false),
+        ("pd_server_api_concurrency", "api=\"RegionHeartbeat\"", true),
+        ("pd_server_api_concurrency", "api=\"POST /pd/api/v1/config\"", false),
+        ("pd_service_audit_handling_seconds_count", "service=\"POST /pd/api/v1/config\"", true),
+        ("grpc_server_msg_received_total", "grpc_method=\"Tso\"", true),
     ] {
         let line = text.lines().find(|line| line.starts_with(name) && line.contains(label));
         ensure!(
@@ -195,9 +226,9 @@ impl Shown {
                 shown.samples.entry(family).or_default().push(labels.to_owned());
             }
         }
-        for (name, help) in MAY_BE_EMPTY {
+        for (name, kind, help) in MAY_BE_EMPTY {
             shown.help.entry(name.to_owned()).or_insert_with(|| help.to_owned());
-            shown.kinds.entry(name.to_owned()).or_insert_with(|| "counter".to_owned());
+            shown.kinds.entry(name.to_owned()).or_insert_with(|| kind.to_owned());
         }
         Ok(shown)
     }
@@ -278,7 +309,7 @@ impl Table {
         for (name, labels) in &self.here {
             ensure!(shown.has(name), "{name} is said to be here, and a live member does not show it");
             let samples = shown.samples.get(name).map_or(&[][..], Vec::as_slice);
-            let may_be_empty = MAY_BE_EMPTY.iter().any(|(empty, _)| empty == name);
+            let may_be_empty = MAY_BE_EMPTY.iter().any(|(empty, ..)| empty == name);
             ensure!(!samples.is_empty() || may_be_empty, "{name} has no sample");
             for sample in samples {
                 let found: BTreeSet<String> = label_names(sample).filter(|label| label != "le").collect();
@@ -373,17 +404,8 @@ To monitor a cluster, let Prometheus scrape `GET /metrics` on the client port of
 itself, but only the leader exports those about stores, Regions and scheduling, so a sum over all members counts nothing twice. The
 counters of the planner and of store limits restart at 0 whenever the leader changes.
 
-Metrics have the same names and labels as in tikv/pd wherever possible, so its Grafana dashboards and alert rules keep working. The
-tables below list all differences. Those dashboards also select a few label values that PD never reports:
-
-| metric | missing label values | reason |
-|---|---|---|
-| `pd_scheduler_store_status` | `store_regions_write_rate_bytes`, `store_regions_write_rate_keys` | PD measures only the rates of whole stores |
-| `pd_checker_event_count` | all but `no_target_store` | see `pd_planner_refusals_total` |
-| `pd_schedule_operators_count` | event `check` | PD has no such event |
-| `pd_scheduler_region_heartbeat` | type `push` | PD has no such event |
-
-The stock alert `PD_miss_peer_region_count` cannot fire, here or with tikv/pd v8.5, because its label has underscores instead of dashes.
+Metrics have the same names and labels as in tikv/pd wherever possible, so [its dashboard and alerts](dashboards.md) keep working. The
+tables below list all differences.
 
 `make generate` writes this page from a running cluster and `tests/data/metrics-judged.tsv`.
 ";

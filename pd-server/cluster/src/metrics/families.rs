@@ -12,7 +12,7 @@ use raft_core::Tally;
 pub struct Families(pub(super) Vec<MetricFamily>);
 
 impl Families {
-    /// Begins a family of gauges. Each name may begin only once.
+    /// Begins a family of gauges, or continues the one with this name.
     pub fn gauges(&mut self, name: &str, help: &str) -> Family<'_> {
         self.family(name, help, MetricType::GAUGE)
     }
@@ -52,11 +52,15 @@ impl Families {
     }
 
     fn family(&mut self, name: &str, help: &str, kind: MetricType) -> Family<'_> {
-        let mut family = MetricFamily::default();
-        family.set_name(name.to_owned());
-        family.set_help(help.to_owned());
-        family.set_field_type(kind);
-        Family(self.0.push_mut(family).mut_metric())
+        let at = self.0.iter().position(|family| family.name() == name).unwrap_or_else(|| {
+            let mut family = MetricFamily::default();
+            family.set_name(name.to_owned());
+            family.set_help(help.to_owned());
+            family.set_field_type(kind);
+            self.0.push(family);
+            self.0.len() - 1
+        });
+        Family(self.0[at].mut_metric())
     }
 }
 

@@ -4,6 +4,7 @@
 //! Hot paths count without a lock and never look up a label.
 
 mod families;
+mod obstacles;
 mod operators;
 mod store_counts;
 
@@ -11,13 +12,18 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use prometheus::core::Collector;
-use prometheus::{IntCounter, IntGauge, Opts, Registry};
-use raft_core::Durations;
+use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry};
+use raft_core::{Durations, Sizes};
 
 use self::families::CounterReader;
 pub use self::families::{Families, Family};
+use self::obstacles::Obstacles;
+pub use self::obstacles::{OPERATOR_KINDS, reason};
 pub use self::operators::Operators;
 pub use self::store_counts::{CountsByStore, StoreCounts};
+
+/// Name and help text of a family to which both gRPC and HTTP contribute.
+pub const CONCURRENCY: (&str, &str) = ("pd_server_api_concurrency", "Calls and requests in progress.");
 
 /// All counters of this process.
 pub struct Metrics {
@@ -25,11 +31,15 @@ pub struct Metrics {
     /// Region heartbeats that the planner accepted, of all stores. The web page shows their rate.
     pub region_heartbeats: AtomicU64,
     pub store_heartbeats: IntCounter,
+    /// The seconds that store heartbeats cover.
+    pub store_intervals: Sizes,
     /// Stores with an open heartbeat stream.
     pub heartbeat_streams: IntGauge,
     /// Cluster owners that panicked.
     pub planner_deaths: IntCounter,
     pub token_requests: IntCounter,
+    /// Decisions about the state of DR Auto-Sync.
+    pub(crate) dr_ticks: IntCounter,
     /// Time for each message of batched Region lookups.
     pub query_region: Arc<Durations>,
     /// Keys and ids in those messages.
@@ -37,6 +47,7 @@ pub struct Metrics {
     /// Counts of each store. Only the leader exports them.
     pub stores: CountsByStore,
     pub operators: Operators,
+    pub(crate) obstacles: Obstacles,
 }
 
 impl Default for Metrics {
@@ -47,6 +58,7 @@ impl Default for Metrics {
         let metrics = Self {
             region_heartbeats: AtomicU64::default(),
             store_heartbeats: counter("pd_scheduler_store_heartbeat_total", "Store heartbeats."),
+            store_intervals: Sizes::default(),
             heartbeat_streams: registered(
                 &registry,
                 IntGauge::new("pd_hbstream_stores", "Stores with an open heartbeat stream."),
@@ -56,10 +68,12 @@ impl Default for Metrics {
                 "Number of times that the planner panicked and was restarted.",
             ),
             token_requests: counter("pd_resource_manager_token_requests_total", "Requests for tokens."),
+            dr_ticks: counter("pd_replication_dr_tick_total", "Checks of the state of DR Auto-Sync."),
             query_region: Arc::default(),
             looked_up: registered(&registry, IntCounter::with_opts(looked_up.const_label("type", "all"))),
             stores: CountsByStore::default(),
             operators: Operators::new(&registry),
+            obstacles: Obstacles::new(&registry),
             registry,
         };
         let query_region = Arc::clone(&metrics.query_region);
@@ -86,6 +100,7 @@ impl Metrics {
     /// A leader's term is over. Its operators and heartbeat streams ended with it.
     pub(crate) fn session_over(&self) {
         self.operators.forget_running();
+        self.obstacles.reset();
         self.heartbeat_streams.set(0);
     }
 }
@@ -96,4 +111,8 @@ const NAMED: &str = "each metric has a valid name and is registered once";
 fn registered<M: Collector + Clone + 'static>(registry: &Registry, metric: prometheus::Result<M>) -> M {
     let metric = metric.and_then(|metric| registry.register(Box::new(metric.clone())).map(|()| metric));
     metric.expect(NAMED)
+}
+
+fn counters(registry: &Registry, name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
+    registered(registry, IntCounterVec::new(Opts::new(name, help), labels))
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use raft_core::Durations;
+use raft_core::{Durations, Sizes};
 
 /// Counts by store id. The counts of a removed store stay: a cluster has few stores.
 #[derive(Default)]
@@ -29,6 +29,8 @@ pub struct StoreCounts {
     pub buckets_taken: AtomicU64,
     /// Reports of buckets that were rejected.
     pub buckets_refused: AtomicU64,
+    /// The seconds that reports of buckets cover.
+    pub bucket_intervals: Sizes,
     /// Time in the planner for a Region heartbeat.
     pub region_heartbeats_took: Durations,
     /// Time in the cluster's owner for a store heartbeat.

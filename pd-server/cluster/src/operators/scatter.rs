@@ -65,11 +65,14 @@ impl Cluster {
             for region in left {
                 let request = OperatorRequest::Scatter { region, group: group.to_owned(), skips_limits };
                 request.check()?;
-                match self.add_operator(request).await {
-                    Ok(_) | Err(CallError::Planner(Refusal::NothingToDo(_))) => {}
-                    Err(CallError::Planner(refusal)) => failed.push((region, refusal)),
+                let refusal = match self.add_operator(request).await {
+                    Ok(_) => None,
+                    Err(CallError::Planner(refusal)) => Some(refusal),
                     Err(error) => return Err(error),
-                }
+                };
+                self.metrics.operators.scattered(refusal.as_ref());
+                let refusal = refusal.filter(|refusal| !matches!(refusal, Refusal::NothingToDo(_)));
+                failed.extend(refusal.map(|refusal| (region, refusal)));
             }
             if failed.is_empty() || retries == 0 {
                 return Ok(Scattered { requested, failed });

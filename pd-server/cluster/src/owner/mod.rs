@@ -193,6 +193,7 @@ impl Owner {
                     self.keep_min_resolved();
                     self.keep_records();
                     self.judge_node_states();
+                    self.metrics.obstacles.count_second(&self.planner, self.now());
                 }
             }
             // Handles waiting heartbeats after every event, so that a flood of requests cannot starve them.
@@ -351,6 +352,7 @@ impl Owner {
         }
         self.publish();
         self.metrics.store_heartbeats.inc();
+        self.metrics.store_intervals.record(traffic.interval_s, 1);
         self.metrics.stores.of(id).store_heartbeats_took.record_time(began.elapsed(), 1);
         let hanging_stores =
             self.planner.take_hanging_stores(now, reported.store).iter().map(|id| id.0).collect();

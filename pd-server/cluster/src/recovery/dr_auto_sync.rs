@@ -179,6 +179,7 @@ impl DrLeader {
             }
             return Ok(());
         }
+        self.cluster.metrics.dr_ticks.inc();
         let key = self.keys.dr_auto_sync();
         let text = self.writer.off_thread(move |kv| kv.get(&key)).await?.map(|found| found.value);
         let stored = text.as_deref().and_then(StoredState::read);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pd_limits::Budget;
-use scheduler::{PeerRole, Placement, TroubleKinds};
+use scheduler::{PeerRole, Placement, RegionRef, TroubleKinds};
 use semver::Version;
 
 use crate::{Cluster, RegionFilter, RegionScan};
@@ -49,10 +49,12 @@ const KINDS: [(&str, RegionKind); 9] = [
 ];
 
 /// Counts the Regions of each kind, in one pass over all Regions.
+/// `visit` sees each Region on the way.
 pub async fn count_kinds(
     cluster: &Cluster,
     placement: &Arc<Placement>,
     passes: &Budget,
+    mut visit: impl FnMut(&RegionRef<'_>),
 ) -> Vec<(&'static str, u64)> {
     let mut counts = KINDS.map(|(name, kind)| (name, kind.select(cluster, placement), 0));
     let mut pass = RegionScan::new(&[], &[]);
@@ -60,6 +62,7 @@ pub async fn count_kinds(
         for (_, select, count) in &mut counts {
             *count += u64::from(select(region));
         }
+        visit(region);
         true
     })
     .await;

@@ -12,7 +12,7 @@ use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use http::{HeaderMap, Response};
 use hyper::body::{Frame, SizeHint};
-use pd_cluster::metrics::Families;
+use pd_cluster::metrics::{CONCURRENCY, Families};
 use raft_core::Durations;
 use tonic::Status;
 
@@ -42,12 +42,15 @@ const OK: usize = 0;
 const CANCELED: usize = 1;
 const UNKNOWN: usize = 2;
 
-/// The finished calls of one method.
+/// The calls of one method.
 pub struct MethodCounts {
     /// The kind, service and name of the method.
     labels: [(&'static str, &'static str); 3],
     is_region_lookup: bool,
+    started: AtomicU64,
     handled: [AtomicU64; CODES.len()],
+    /// Messages from clients, without those that this member forwards.
+    pub received: Arc<AtomicU64>,
     /// `None` for streams, which last as long as their client wants.
     durations: Option<Durations>,
 }
@@ -58,9 +61,15 @@ impl MethodCounts {
         Self {
             labels: [("grpc_type", rpc.kind), ("grpc_service", service), ("grpc_method", name)],
             is_region_lookup: matches!(rpc.special, Some(Special::RegionLookup)),
+            started: AtomicU64::default(),
             handled: Default::default(),
+            received: Arc::default(),
             durations: (rpc.kind == "unary").then(Durations::default),
         }
+    }
+
+    fn finished(&self) -> u64 {
+        self.handled.iter().map(|count| count.load(Relaxed)).sum()
     }
 }
 
@@ -86,10 +95,21 @@ pub fn export(methods: &[Arc<MethodCounts>], out: &mut Families) {
     let mut lookups = out.counters("pd_server_region_request_cnt", "Calls that look up Regions.");
     for method in methods.iter().filter(|method| method.is_region_lookup) {
         let [.., (_, name)] = method.labels;
-        let all: u64 = method.handled.iter().map(|count| count.load(Relaxed)).sum();
-        let good = method.handled[OK].load(Relaxed);
+        let (all, good) = (method.finished(), method.handled[OK].load(Relaxed));
         lookups.put(&[("request", name), ("event", "success")], good as f64);
         lookups.put(&[("request", name), ("event", "failed")], all.saturating_sub(good) as f64);
+    }
+    let used = || methods.iter().filter(|method| method.started.load(Relaxed) > 0);
+    let mut received = out.counters("grpc_server_msg_received_total", "Received messages by method.");
+    for method in used() {
+        received.put(&method.labels, method.received.load(Relaxed) as f64);
+    }
+    let mut running = out.gauges(CONCURRENCY.0, CONCURRENCY.1);
+    for method in used() {
+        let [.., (_, service), (_, name)] = method.labels;
+        let api = if service == "pdpb.PD" { name.to_owned() } else { format!("{service}/{name}") };
+        let count = method.started.load(Relaxed).saturating_sub(method.finished());
+        running.put(&[("kind", "grpc"), ("api", &api)], count as f64);
     }
 }
 
@@ -108,6 +128,7 @@ pub struct CallTimer {
 
 impl CallTimer {
     pub fn start(method: Arc<MethodCounts>) -> Self {
+        method.started.fetch_add(1, Relaxed);
         Self { method, began: Instant::now(), counted: false }
     }
 
@@ -184,11 +205,13 @@ mod tests {
         CallTimer::start(Arc::clone(&method)).end(OK);
         let counts: Vec<u64> = method.handled.iter().map(|count| count.load(Relaxed)).collect();
         assert_eq!(counts[..3], [1, 1, 0]);
+        let _running = CallTimer::start(Arc::clone(&method));
         let mut out = Families::default();
         export(&[method], &mut out);
         let text = out.into_text();
         let line = "grpc_server_handled_total{grpc_type=\"bidi_stream\",grpc_service=\"pdpb.PD\",grpc_method=\"Tso\",\
                     grpc_code=\"Canceled\"} 1";
         assert!(text.contains(line), "{text}");
+        assert!(text.contains("pd_server_api_concurrency{kind=\"grpc\",api=\"Tso\"} 1"), "{text}");
     }
 }

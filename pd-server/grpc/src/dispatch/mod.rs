@@ -99,7 +99,7 @@ impl Endpoint for ServedRpc {
         let timer = CallTimer::start(Arc::clone(&self.counts));
         let call = Call::new(Arc::clone(&self.services), context);
         Box::pin(async move {
-            let response = dispatch(&self.rpc, &call, request).await;
+            let response = dispatch(&self, &call, request).await;
             timer.until_end_of(response.unwrap_or_else(Status::into_http))
         })
     }
@@ -114,7 +114,7 @@ fn reject(rejection: &Rejection) -> Response<Body> {
 
 /// The rare steps are boxed, so that other calls need no memory for them.
 async fn dispatch(
-    rpc: &Rpc,
+    ServedRpc { rpc, counts, .. }: &ServedRpc,
     call: &Call,
     mut request: Request<Body>,
 ) -> Result<Response<tonic::body::Body>, Status> {
@@ -129,7 +129,9 @@ async fn dispatch(
     }
     let has_report = matches!(rpc.special, Some(Special::RecoveryReport)) && call.leader().is_recovering();
     let bytes_max = if has_report { REPORT_BYTES_MAX } else { MESSAGE_BYTES_MAX };
-    let request = request.map(|body| RequestBody::new(body, RequestContext::clone(call), bytes_max));
+    let received = Arc::clone(&counts.received);
+    let request =
+        request.map(|body| RequestBody::new(body, RequestContext::clone(call), bytes_max, received));
     let response = (rpc.handler)(call.clone(), request).await;
     // The write that enables users is readable a moment before calls are checked against it, and it contains the key
     // that signs tokens.

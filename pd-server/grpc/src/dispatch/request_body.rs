@@ -3,6 +3,8 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -24,18 +26,26 @@ pub struct RequestBody {
     within: Duration,
     position: FramePosition,
     held: Option<IncompleteMessage>,
+    /// The messages of all calls of the method.
+    received: Arc<AtomicU64>,
 }
 
 impl RequestBody {
-    pub fn new(body: axum::body::Body, context: RequestContext, bytes_max: usize) -> Self {
+    pub fn new(
+        body: axum::body::Body,
+        context: RequestContext,
+        bytes_max: usize,
+        received: Arc<AtomicU64>,
+    ) -> Self {
         let within = pd_limits::RECEIVED_WITHIN;
-        Self { body, context, bytes_max, within, position: FramePosition::default(), held: None }
+        Self { body, context, bytes_max, within, position: FramePosition::default(), held: None, received }
     }
 
     fn pass(&mut self, data: &[u8]) -> Result<(), Status> {
         if self.position.pass(data) {
             self.held = None;
         }
+        self.received.fetch_add(std::mem::take(&mut self.position.begun), Relaxed);
         let FramePosition { left, length, .. } = self.position;
         if left > 0 && length > pd_limits::LARGE_MESSAGE_BYTES && self.held.is_none() {
             self.held = Some(self.hold(length)?);
@@ -85,6 +95,8 @@ struct FramePosition {
     length: usize,
     /// Bytes of the current message that are still missing.
     left: usize,
+    /// Messages that have begun and are not counted yet.
+    begun: u64,
 }
 
 impl FramePosition {
@@ -108,6 +120,7 @@ impl FramePosition {
                 let [_, length @ ..] = self.prefix;
                 self.length = u32::from_be_bytes(length) as usize;
                 (self.left, self.prefix_read) = (self.length, 0);
+                self.begun += 1;
             }
         }
         has_ended
@@ -167,7 +180,12 @@ mod tests {
     /// A body that never ends.
     fn body(context: &RequestContext, parts: Vec<Vec<u8>>) -> RequestBody {
         let parts = stream::iter(parts).map(Ok::<_, Status>).chain(stream::pending());
-        RequestBody::new(axum::body::Body::from_stream(parts), context.clone(), MESSAGE_BYTES_MAX)
+        RequestBody::new(
+            axum::body::Body::from_stream(parts),
+            context.clone(),
+            MESSAGE_BYTES_MAX,
+            Arc::default(),
+        )
     }
 
     #[test]
@@ -179,8 +197,8 @@ mod tests {
                 position.pass(part);
             }
             assert_eq!(
-                (position.left, position.prefix_read, position.length),
-                (0, 0, 1),
+                (position.left, position.prefix_read, position.length, position.begun),
+                (0, 0, 1, 5),
                 "in parts of {size}"
             );
         }

@@ -50,6 +50,7 @@ async fn read(
             let region = buckets.region_id;
             let leader = cluster.regions().get_by_id(RegionId(region)).map_or(0, |view| view.leader.store.0);
             let counts = call.services().metrics.stores.of(leader);
+            counts.bucket_intervals.record(buckets.period_in_ms / 1_000, 1);
             match session.buckets.report(cluster.regions(), buckets) {
                 BucketReportResult::Kept | BucketReportResult::Stale => {
                     counts.buckets_taken.fetch_add(1, Relaxed);

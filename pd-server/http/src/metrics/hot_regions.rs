@@ -51,6 +51,15 @@ impl HotRegionSums {
                 }
             }
         }
+        let mut family = out.gauges("pd_hotcache_status", "Hot replicas on a store.");
+        for record in stores.values().filter(|record| record.meta.node_state() != NodeState::Removed) {
+            let store = format!("store-{}", record.meta.id);
+            for (kind, _, sums) in
+                self.0.get(&record.meta.id).into_iter().flatten().filter(|(_, role, _)| *role == "peer")
+            {
+                family.put(&[("name", "total_length"), ("store", &store), ("type", kind)], sums.regions);
+            }
+        }
     }
 }
 

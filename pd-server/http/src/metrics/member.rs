@@ -126,7 +126,7 @@ fn write_timestamps(out: &mut Families, counters: &tso::TimestampCounters) {
     }
     let help = "Physical part of the last timestamp that this member allocated, in milliseconds. 0 before the first.";
     let last = counters.physical_ms.load(Relaxed) as f64;
-    out.gauges("pd_cluster_tso", help).put(&[("type", "tso"), ("group", "0")], last);
+    out.gauges("pd_cluster_tso", help).put(&[("type", "tso"), ("group", "0"), ("dc", "global")], last);
 }
 
 fn write_txns(out: &mut Families, kv: &Kv) {
@@ -136,6 +136,8 @@ fn write_txns(out: &mut Families, kv: &Kv) {
     let mut writes = out.histograms("pd_txn_handle_txns_duration_seconds", help);
     writes.tally(&[("result", "success")], &applied, 1e-9);
     writes.tally(&[("result", "failed")], &failed, 1e-9);
+    let help = "Duration of a sync of the replicated state, which happens only now and then.";
+    out.histogram("etcd_disk_backend_commit_duration_seconds", help, &kv.flush_times(), 1e-9);
 }
 
 async fn write_state(out: &mut Families, pd: &Pd) {

@@ -3,11 +3,12 @@
 //! Each scrape reads the current state. It asks the planner two short questions: one for the health status, and one for
 //! numbers that only the planner has. Only the leader exports stores and Regions.
 
+mod census;
 mod cluster;
+mod heartbeats;
 mod hot_regions;
 mod member;
 mod planned;
-mod region_kinds;
 mod resource_groups;
 mod stores;
 
@@ -26,9 +27,9 @@ use pd_limits::Limits;
 use pd_member::leadership::{Confirmed, NotLeader};
 use pd_member::pd::Pd;
 
-use self::region_kinds::RegionKinds;
+use self::census::Census;
 use crate::codec::json;
-use crate::routing::{Lane, Route};
+use crate::routing::{CountsByRoute, Lane, Route};
 
 pub use self::member::register;
 
@@ -36,19 +37,20 @@ pub use self::member::register;
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
 
 /// Data that all scrapes share.
-#[derive(Default)]
 struct ScrapeState {
     /// Scrapes ask the planner one after the other.
     asking: PlannerQueries,
-    region_kinds: RegionKinds,
+    census: Census,
+    routes: CountsByRoute,
 }
 
-pub fn routes() -> Vec<Route> {
-    let shared = Arc::new(ScrapeState::default());
+pub fn route(routes: CountsByRoute) -> Route {
+    let shared =
+        Arc::new(ScrapeState { asking: PlannerQueries::default(), census: Census::default(), routes });
     let handler = move |metrics, pd, sessions, monitor, context| {
         scrape(metrics, pd, sessions, monitor, context, shared)
     };
-    vec![Route::get("/metrics", Read, Local, handler).lane(Lane::Metrics)]
+    Route::get("/metrics", Read, Local, handler).lane(Lane::Metrics)
 }
 
 async fn scrape(
@@ -60,6 +62,7 @@ async fn scrape(
     shared: Arc<ScrapeState>,
 ) -> Response<Body> {
     let mut out = metrics.gather();
+    shared.routes.write(&mut out);
     member::write(&mut out, &pd, &sessions).await;
     cluster::write_health(&mut out, &monitor).await;
     if let Some(session) = sessions.current()
@@ -84,14 +87,14 @@ async fn of_leader(
     if let Ok(cluster) = session.cluster() {
         let planned = planned::ask(&shared.asking, &cluster).await;
         cluster::write(&mut out, replicated_config, &cluster, planned.as_ref());
-        stores::write_counts(&mut out, &metrics.stores, &cluster.stores().table);
-        let placement = planned.as_ref().map(|planned| &planned.placement);
-        shared.region_kinds.write(&mut out, session, &cluster, placement, &limits.region_passes).await;
+        stores::write_counts(&mut out, metrics, &cluster.stores().table);
+        let counts = shared.census.counts(session, &cluster, planned.as_ref(), &limits.region_passes).await;
+        shared.census.write(&mut out, counts.as_deref());
         if let Some(planned) = planned {
-            stores::write(&mut out, &cluster, &planned.stores);
+            stores::write(&mut out, &cluster, &planned.stores, counts.as_deref());
             stores::write_progress(&mut out, &cluster.stores().table, &planned);
             planned.hot_regions.write(&mut out, &cluster.stores().table);
-            planned.write(&mut out, replicated_config, cluster.is_recovering());
+            planned.write(&mut out, metrics, replicated_config, cluster.is_recovering());
         }
     }
     session.confirm_now(out)

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pd_cluster::metrics::Families;
+use pd_cluster::metrics::{Families, Metrics, OPERATOR_KINDS, reason};
 use pd_cluster::{Cluster, KnownStore, PlannerQueries};
 use pd_records::config::ReplicatedConfig;
 use scheduler::{
-    OperatorKind, Pause, Placement, Planner, RefusalKind, SchedulerName, SchedulerState, StoreProgress, Time,
+    Isolation, Pause, Placement, Planner, RefusalKind, SchedulerName, SchedulerState, StoreId, StoreProgress,
+    Time,
 };
 
 use super::hot_regions::HotRegionSums;
@@ -21,12 +22,17 @@ pub struct PlannerMetrics {
     pub stores: BTreeMap<u64, KnownStore>,
     /// The rules and stores by which it checks Regions.
     pub placement: Arc<Placement>,
+    pub isolation: Isolation,
     /// The stores that are being drained or filled.
     pub progress: Vec<StoreProgress>,
     refusals: Vec<(RefusalKind, u64)>,
     /// The hot Regions of each store.
     pub hot_regions: HotRegionSums,
-    running: [(OperatorKind, usize); 9],
+    running: [(&'static str, usize); OPERATOR_KINDS.len()],
+    /// The stores that `evict-slow-store-scheduler` has found, with what is slow.
+    slow: Vec<(StoreId, &'static str)>,
+    last_sweep_ms: u64,
+    region_changes: u64,
     schedulers: Vec<(SchedulerName, SchedulerState)>,
     checkers: Vec<(&'static str, Option<Pause>)>,
     prepared: bool,
@@ -40,32 +46,37 @@ pub async fn ask(asking: &PlannerQueries, cluster: &Cluster) -> Option<PlannerMe
 
 impl PlannerMetrics {
     fn of(planner: &Planner, now: Time, ids: Vec<u64>) -> Self {
-        let kinds = [
-            OperatorKind::Admin,
-            OperatorKind::Replica,
-            OperatorKind::Region,
-            OperatorKind::Leader,
-            OperatorKind::Merge,
-            OperatorKind::HotRegion,
-            OperatorKind::Affinity,
-            OperatorKind::Witness,
-            OperatorKind::Split,
-        ];
+        let evicted = planner.evicted_stores().filter(|(by, _)| *by == SchedulerName::EvictSlowStore);
+        let mut slow: Vec<_> = evicted.map(|(_, store)| (store, "disk")).collect();
+        if let Some(network) = planner.network_slow_store() {
+            slow.push((network.store, "network"));
+            slow.extend(network.is_evicted().then_some((network.store, "network-evicted")));
+        }
         Self {
             hot_regions: HotRegionSums::of(planner, &ids),
             stores: KnownStore::all(planner, now, ids),
             placement: Arc::new(planner.placement(now)),
+            isolation: planner.isolation(),
             progress: planner.store_progress(now).collect(),
             refusals: planner.refusal_counts().collect(),
-            running: kinds.map(|kind| (kind, planner.operator_count(kind))),
+            running: OPERATOR_KINDS.map(|(kind, name)| (name, planner.operator_count(kind))),
+            slow,
+            last_sweep_ms: planner.last_sweep_ms(),
+            region_changes: planner.region_changes(),
             schedulers: planner.schedulers(now).collect(),
             checkers: planner.checkers(now).map(|(checker, pause)| (checker.name(), pause)).collect(),
             prepared: planner.is_prepared(),
         }
     }
 
-    /// Writes everything that does not belong to a single store.
-    pub fn write(&self, out: &mut Families, replicated_config: &ReplicatedConfig, is_recovering: bool) {
+    /// Writes the state of the planner and its schedulers.
+    pub fn write(
+        &self,
+        out: &mut Families,
+        metrics: &Metrics,
+        replicated_config: &ReplicatedConfig,
+        is_recovering: bool,
+    ) {
         let help = "Refusals of the planner by reason, since this member became leader.";
         let mut family = out.counters("pd_planner_refusals_total", help);
         for (kind, count) in &self.refusals {
@@ -76,23 +87,25 @@ impl PlannerMetrics {
             .iter()
             .find(|(kind, _)| *kind == RefusalKind::NoTarget)
             .map_or(0, |(_, count)| *count);
+        let help = "Started repairs and merges, and how often no store could take a replica.";
+        let mut family = out.counters("pd_checker_event_count", help);
+        family.put(&[("type", "replica_checker"), ("name", "no_target_store")], no_target as f64);
+        for (labels, count) in metrics.operators.by_checker() {
+            family.put(&labels, count as f64);
+        }
         let help =
-            "How often no store could take a replica. pd_planner_refusals_total has all other reasons.";
-        out.counters("pd_checker_event_count", help)
-            .put(&[("type", "replica_checker"), ("name", "no_target_store")], no_target as f64);
+            "Seconds that the last check of all Regions took. It is spread over up to 10 minutes on purpose.";
+        out.gauge("pd_checker_patrol_regions_time", help, self.last_sweep_ms as f64 / 1e3);
+        let help = "Region heartbeats that changed a route, since this member became leader.";
+        out.counters("pd_cluster_region_event", help)
+            .put(&[("event", "update_cache")], self.region_changes as f64);
+        let help = "1 for a store that evict-slow-store-scheduler keeps leaders away from.";
+        let mut family = out.gauges("pd_scheduler_evicted_slow_store_status", help);
+        for (store, what) in &self.slow {
+            family.put(&[("store", &store.0.to_string()), ("slow_type", what)], 1.0);
+        }
         let mut family = out.gauges("pd_planner_operators", "Running operators by kind.");
         for (kind, count) in self.running {
-            let kind = match kind {
-                OperatorKind::Admin => "admin",
-                OperatorKind::Replica => "replica",
-                OperatorKind::Region => "region",
-                OperatorKind::Leader => "leader",
-                OperatorKind::Merge => "merge",
-                OperatorKind::HotRegion => "hot-region",
-                OperatorKind::Affinity => "affinity",
-                OperatorKind::Witness => "witness",
-                OperatorKind::Split => "split",
-            };
             family.put(&[("kind", kind)], count as f64);
         }
         let help = "1 for a running scheduler or checker, 0 for one that is paused or removed.";
@@ -116,31 +129,5 @@ impl PlannerMetrics {
         }
         let help = "1 when the planner knows enough Regions for the balance.";
         out.gauge("pd_planner_prepared", help, if self.prepared { 1.0 } else { 0.0 });
-    }
-}
-
-/// A reason as a label: words with dashes.
-fn reason(kind: RefusalKind) -> String {
-    let mut words = String::new();
-    for c in kind.to_string().chars() {
-        if c.is_ascii_uppercase() && !words.is_empty() {
-            words.push('-');
-        }
-        words.push(c.to_ascii_lowercase());
-    }
-    words
-}
-
-#[cfg(test)]
-mod tests {
-    use scheduler::RefusalKind;
-
-    use super::reason;
-
-    #[test]
-    fn reasons_are_words() {
-        assert_eq!(reason(RefusalKind::HoldsNoReplica), "holds-no-replica");
-        assert_eq!(reason(RefusalKind::Full), "full");
-        assert_eq!(reason(RefusalKind::PeerUnhealthy), "ailing");
     }
 }

@@ -1,6 +1,6 @@
 //! Metrics of the consumption and the limits of resource groups. The names are those of tikv/pd.
 
-use pd_cluster::metrics::Families;
+use pd_cluster::metrics::{Families, Family};
 use pd_records::resource_control::{GroupId, GroupView, Work};
 use proto::resource_manager::Consumption;
 
@@ -29,11 +29,7 @@ pub fn write(out: &mut Families, groups: &[(GroupId, GroupView)]) {
             for work in Work::ALL {
                 let spent = cost(group.consumed.of(work)).max(0.0);
                 if spent > 0.0 || work == Work::Transactions {
-                    let keyspace = keyspace(id);
-                    family.put(
-                        &[("resource_group", &id.name), ("type", work.word()), ("keyspace_id", &keyspace)],
-                        spent,
-                    );
+                    put(&mut family, id, work.word(), spent);
                 }
             }
         }
@@ -41,9 +37,9 @@ pub fn write(out: &mut Families, groups: &[(GroupId, GroupView)]) {
     let help = "Requests to stores, by reading and writing.";
     let mut family = out.counters("resource_manager_resource_request_count", help);
     for (id, group) in groups {
-        let (total, keyspace) = (group.consumed.in_this_term(), keyspace(id));
+        let total = group.consumed.in_this_term();
         for (kind, count) in [("read", total.kv_read_rpc_count), ("write", total.kv_write_rpc_count)] {
-            family.put(&[("resource_group", &id.name), ("type", kind), ("keyspace_id", &keyspace)], count);
+            put(&mut family, id, kind, count);
         }
     }
     let help = "Settings of resource groups.";
@@ -51,18 +47,21 @@ pub fn write(out: &mut Families, groups: &[(GroupId, GroupView)]) {
     for (id, group) in groups {
         let bucket = group.settings.r_u_settings.as_ref().and_then(|settings| settings.r_u.as_ref());
         let limits = bucket.and_then(|bucket| bucket.settings).unwrap_or_default();
-        let keyspace = keyspace(id);
         for (kind, value) in [
             ("ru_per_sec", limits.fill_rate as f64),
             ("ru_capacity", limits.burst_limit as f64),
             ("priority", f64::from(group.settings.priority)),
         ] {
-            family.put(&[("resource_group", &id.name), ("type", kind), ("keyspace_id", &keyspace)], value);
+            put(&mut family, id, kind, value);
         }
     }
 }
 
-/// Empty for groups of clients without a keyspace.
-fn keyspace(id: &GroupId) -> String {
-    id.keyspace().map_or(String::new(), |id| id.to_string())
+fn put(family: &mut Family<'_>, id: &GroupId, kind: &str, value: f64) {
+    // Empty for groups of clients without a keyspace.
+    let keyspace = id.keyspace().map_or(String::new(), |id| id.to_string());
+    // TiDB Dashboard uses the older label `name`.
+    let name = id.name.as_str();
+    family
+        .put(&[("name", name), ("resource_group", name), ("type", kind), ("keyspace_id", &keyspace)], value);
 }

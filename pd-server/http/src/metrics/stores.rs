@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use pd_cluster::metrics::{CountsByStore, Families, StoreCounts};
+use pd_cluster::metrics::{Families, Metrics, StoreCounts};
 use pd_cluster::{Cluster, KnownStore, Scores, StoreHeartbeat, StoreTable, records};
 use proto::metapb::NodeState;
 use raft_core::Durations;
 use scheduler::StoreSummary;
 
+use super::census::Counts;
 use super::planned::PlannerMetrics;
 use crate::store::progress::{self, ProgressView};
 
@@ -17,7 +18,12 @@ use crate::store::progress::{self, ProgressView};
 type TypedNumber = (&'static str, f64);
 
 /// Writes the stores that are not removed.
-pub fn write(out: &mut Families, cluster: &Cluster, planned: &BTreeMap<u64, KnownStore>) {
+pub fn write(
+    out: &mut Families,
+    cluster: &Cluster,
+    planned: &BTreeMap<u64, KnownStore>,
+    census: Option<&Counts>,
+) {
     let stores = cluster.stores();
     let present = || {
         let present = stores.table.values().filter(|record| record.meta.node_state() != NodeState::Removed);
@@ -28,7 +34,11 @@ pub fn write(out: &mut Families, cluster: &Cluster, planned: &BTreeMap<u64, Know
     for (record, known) in present() {
         let id = record.meta.id.to_string();
         let stats = record.stats.clone().unwrap_or_default();
-        for (kind, value) in counted(&stats, &known.summary).into_iter().chain(reported(&stats)) {
+        let witnesses = census.map(|census| census.witnesses.get(&record.meta.id).copied().unwrap_or(0));
+        let witnesses = witnesses.map(|count| ("witness_count", count as f64));
+        for (kind, value) in
+            counted(&stats, &known.summary).into_iter().chain(reported(&stats)).chain(witnesses)
+        {
             family.put(&[("address", &record.meta.address), ("store", &id), ("type", kind)], value);
         }
     }
@@ -65,11 +75,11 @@ pub fn write_progress(out: &mut Families, table: &StoreTable, planned: &PlannerM
 }
 
 /// Writes what this process has counted for each store of the table.
-pub fn write_counts(out: &mut Families, counts: &CountsByStore, table: &StoreTable) {
+pub fn write_counts(out: &mut Families, metrics: &Metrics, table: &StoreTable) {
     type Statuses<'a> = &'a [(&'a str, fn(&StoreCounts) -> &AtomicU64)];
     let stores: Vec<_> = table
         .iter()
-        .map(|(id, record)| (id.to_string(), record.meta.address.as_str(), counts.of(*id)))
+        .map(|(id, record)| (id.to_string(), record.meta.address.as_str(), metrics.stores.of(*id)))
         .collect();
     let mut counters = |name: &str, help: &str, kind: &str, statuses: Statuses<'_>| {
         let mut family = out.counters(name, help);
@@ -114,6 +124,17 @@ pub fn write_counts(out: &mut Families, counts: &CountsByStore, table: &StoreTab
         "Time that the owner thread needs for a store heartbeat.",
         |counts| &counts.store_heartbeats_took,
     );
+    let help = "Time that a report of Region buckets covers.";
+    let mut family = out.histograms("pd_server_bucket_report_interval_seconds", help);
+    for (store, address, counts) in &stores {
+        let intervals = counts.bucket_intervals.tally();
+        // Most clusters have no buckets.
+        if intervals.count > 0 {
+            family.tally(&[("address", address), ("store", store)], &intervals, 1.0);
+        }
+    }
+    let help = "Seconds that a store heartbeat covers.";
+    out.histogram("pd_scheduler_store_heartbeat_interval_hist", help, &metrics.store_intervals.tally(), 1.0);
 }
 
 fn counted(stats: &StoreHeartbeat, summary: &StoreSummary) -> Vec<TypedNumber> {

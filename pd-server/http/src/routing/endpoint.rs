@@ -111,6 +111,7 @@ impl RouteEndpoint {
     }
 
     async fn respond(self: Arc<Self>, request: Request<Body>, context: RequestContext) -> Response<Body> {
+        let _timer = self.route.counts.start();
         if let Some(rejected) = other_sites::reject_writes(&request) {
             return rejected;
         }

@@ -2,6 +2,7 @@
 //! the proxy runs the handler on this member or forwards the request to the leader.
 
 pub mod body_limit;
+mod counts;
 mod endpoint;
 mod leader_connection;
 mod long_responses;
@@ -13,6 +14,7 @@ mod session;
 mod shadow;
 mod table;
 
+pub use self::counts::CountsByRoute;
 pub use self::endpoint::{HttpApi, RouteEndpoint};
 pub use self::leader_connection::mark_nothing_done;
 pub use self::rejection::not_found;

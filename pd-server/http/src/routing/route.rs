@@ -11,6 +11,7 @@ use pd_cluster::app_state::AppState;
 use pd_front::{Audit, Cost, Need, Policy, Responder};
 use utoipa::openapi::OpenApi;
 
+use super::counts::RouteCounts;
 use super::rejection::is_v2;
 
 /// Marks a dry run if it is the first parameter of the query. Handlers read the first parameter of a name, so a real
@@ -34,6 +35,7 @@ pub struct Route {
     pub(super) has_dry_run: bool,
     pub(super) has_large_body: bool,
     pub(super) moves_leadership: bool,
+    pub(super) counts: Arc<RouteCounts>,
     pub document: Option<fn() -> OpenApi>,
 }
 
@@ -86,6 +88,7 @@ impl Route {
             has_dry_run: false,
             has_large_body: false,
             moves_leadership: false,
+            counts: Arc::default(),
             document: None,
         }
     }

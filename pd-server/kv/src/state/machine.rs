@@ -350,7 +350,9 @@ impl StateMachine for Machine {
 
     fn flush(&mut self) -> io::Result<()> {
         self.synced = Instant::now();
-        self.tables.sync()
+        self.tables.sync()?;
+        self.shared.flushes.record_time(self.synced.elapsed(), 1);
+        Ok(())
     }
 
     fn snapshot(&mut self) -> io::Result<SnapshotWriter> {

@@ -9,6 +9,7 @@ use api::HandedBack;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use pd_limits::REVISION_BYTES_MAX;
+use raft_core::{Durations, Tally};
 use tokio::sync::watch;
 
 use super::hash::{self, StateHash};
@@ -33,6 +34,7 @@ pub(super) struct SharedTables {
     cluster_id: AtomicU64,
     /// Set by the machine.
     phase: watch::Sender<Phase>,
+    pub(super) flushes: Durations,
 }
 
 /// How far a switch from or to tikv/pd has come.
@@ -80,6 +82,7 @@ impl SharedTables {
             config_changed: watch::Sender::default(),
             cluster_id: AtomicU64::new(0),
             phase: watch::Sender::default(),
+            flushes: Durations::default(),
         };
         shared.announce();
         shared
@@ -144,6 +147,11 @@ impl SharedTables {
 impl StateView {
     pub(super) fn new(shared: Arc<SharedTables>) -> Self {
         Self { shared }
+    }
+
+    /// How long it took to make the state durable.
+    pub fn flush_times(&self) -> Tally {
+        self.shared.flushes.tally()
     }
 
     pub fn revision(&self) -> Revision {

@@ -12,6 +12,10 @@ pub enum Program {
     Br,
     Lightning,
     Cdc,
+    /// tikv/pd's dashboard for Grafana.
+    Board,
+    /// tikv/pd's alert rules for Prometheus.
+    Alerts,
 }
 
 impl Program {
@@ -24,6 +28,8 @@ impl Program {
             Program::Br => ("br", "br"),
             Program::Lightning => ("tidb-lightning", "tidb-lightning"),
             Program::Cdc => ("cdc", "cdc"),
+            Program::Board => ("grafana", "pd.json"),
+            Program::Alerts => ("prometheus", "prometheus/pd.rules.yml"),
         }
     }
 }

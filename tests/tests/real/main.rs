@@ -4,6 +4,7 @@
 mod comparison;
 mod failover;
 mod hot_regions;
+mod monitoring;
 mod recovery;
 mod regions;
 mod scaling;

@@ -187,7 +187,7 @@ async fn go_back(sites: &mut Sites, kills: bool) -> Result<()> {
     // While our group responds, a file that cannot be replaced must not stand in for its records.
     let older = folder.join("older").display().to_string();
     std::fs::write(&older, "")?;
-    std::fs::create_dir(format!("{older}.part"))?;
+    std::fs::create_dir_all(format!("{older}.part"))?;
     ctl(&urls, &["hand-back", "--in-place", "--file", &older], 1, "older.part")?;
     if kills {
         command.kill()?;

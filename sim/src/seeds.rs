@@ -153,10 +153,10 @@ impl Totals {
         }
         println!("\n{}", self.progress(arguments.seeds));
         if let Some(seed) = self.violations.first() {
-            println!(
-                "To see what happened, run: make sim SEED={seed}{}",
-                if arguments.stores { " STORES=1" } else { "" }
-            );
+            // Another build would give the seed another history.
+            let program = std::env::args().next().unwrap_or_default();
+            let stores = if arguments.stores { " --stores" } else { "" };
+            println!("To see what happened, run: {program} --seed {seed}{stores}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The functions of the C library that this crate replaces. The linker prefers these definitions to the library's.
 //!
 //! They only translate between C and the simulation, and their callers must keep the contracts in the manual pages. A
-//! function that is missing here fails, because the real system knows no simulated descriptor.
+//! function that is missing here reaches the real system. It fails on a simulated descriptor, but not on a path.
 
 mod descriptors;
 mod files;

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use proto::etcdserverpb::{LeaseRevokeRequest, RangeRequest};
+use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, RangeRequest};
 use proto::v3lockpb::lock_client::LockClient;
 use proto::v3lockpb::{LockRequest, UnlockRequest};
 use tokio::time::{sleep, timeout};
@@ -57,8 +57,11 @@ async fn abandon_once(world: &World, holder: &Holder) {
 
 /// Each round has its own lease, so that a late request of an earlier one cannot unlock it.
 async fn hold_once(world: &World, holder: &Holder) {
-    let (lease, locks) = (new_id(), |node: &Node| LockClient::new(node.channel.clone()));
-    grant(world, lease, TTL_S).await;
+    let locks = |node: &Node| LockClient::new(node.channel.clone());
+    // PD chooses the ID. Otherwise, a late grant could revive the revoked lease, and a late call could lock with it for ever.
+    let asked = LeaseGrantRequest { id: 0, ttl: TTL_S };
+    let lease =
+        world.repeat(async |node| world.call(client_of(node).lease().lease_grant(asked)).await.ok()).await.id;
     let request = LockRequest { name: "lock".into(), lease };
     let key = world.repeat(async |node| world.call(locks(node).lock(request.clone())).await.ok()).await.key;
     take_over(holder, lease, Duration::MAX);

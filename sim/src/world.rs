@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use raft_core::Role;
 use sim_os::Host;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{sleep, timeout};
 use tonic::{Response, Status};
@@ -50,7 +51,7 @@ pub struct World {
     phase: watch::Sender<Phase>,
     /// For each pair of hosts, the number of disturbances between them and the end of the last one.
     disturbances: Mutex<BTreeMap<(Host, Host), (u32, Duration)>>,
-    cluster_id: OnceCell<u64>,
+    cluster_id: OnceLock<u64>,
 }
 
 /// A host or a link counts as unhealthy until this is dropped.
@@ -65,7 +66,7 @@ impl World {
             nodes: Mutex::default(),
             phase: watch::Sender::new(Phase::Faults),
             disturbances: Mutex::default(),
-            cluster_id: OnceCell::new(),
+            cluster_id: OnceLock::new(),
         }));
         let founders: Vec<_> = (0..world.plan.members).map(|_| world.add(Kind::Member)).collect();
         let urls: Vec<_> =
@@ -222,16 +223,21 @@ impl World {
 
     /// The header of PD's calls. It waits until the cluster has an ID.
     pub async fn header(&self) -> Option<RequestHeader> {
-        let find = self.repeat(async |node| {
-            let members = self
-                .call(PdClient::new(node.channel.clone()).get_members(GetMembersRequest::default()))
-                .await;
-            members.ok()?.header.map(|header| header.cluster_id).filter(|id| *id != 0)
-        });
-        Some(RequestHeader {
-            cluster_id: *self.cluster_id.get_or_init(|| find).await,
-            ..RequestHeader::default()
-        })
+        match self.cluster_id.get() {
+            Some(id) => Some(header_with(*id)),
+            None => Some(self.repeat(async |node| self.header_from(node).await).await),
+        }
+    }
+
+    /// Like [`World::header`], but asks only this member for the ID, so that no other member can delay the call.
+    pub async fn header_from(&self, node: &Node) -> Option<RequestHeader> {
+        if let Some(id) = self.cluster_id.get() {
+            return Some(header_with(*id));
+        }
+        let mut client = PdClient::new(node.channel.clone());
+        let members = self.call(client.get_members(GetMembersRequest::default())).await.ok()?;
+        let id = members.header.map(|header| header.cluster_id).filter(|id| *id != 0)?;
+        Some(header_with(*self.cluster_id.get_or_init(|| id)))
     }
 
     /// Reads a number that PD keeps in one of its own keys. It is 0 if the key is missing.
@@ -274,4 +280,8 @@ impl Drop for Disturbance {
             (*active, *ended) = (*active - 1, sim_os::now());
         }
     }
+}
+
+fn header_with(cluster_id: u64) -> RequestHeader {
+    RequestHeader { cluster_id, ..RequestHeader::default() }
 }

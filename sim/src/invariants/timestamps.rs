@@ -58,7 +58,7 @@ pub async fn ask(
     stream: &mut Option<Stream>,
     count: u32,
 ) -> Option<TimestampRange> {
-    let request = TsoRequest { header: world.header().await, count, ..TsoRequest::default() };
+    let request = TsoRequest { header: Some(world.header_from(node).await?), count, ..TsoRequest::default() };
     let (requests, mut responses) = match stream.take() {
         Some(open) => open.0.send(request).ok().map(|()| open)?,
         None => {

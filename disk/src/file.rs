@@ -138,23 +138,30 @@ mod tests {
         assert!(make_private(&path.join("none")).is_err());
     }
 
+    fn bytes_read_from_disks() -> Option<u64> {
+        let counters = fs::read_to_string("/proc/thread-self/io").ok()?;
+        counters.lines().find_map(|line| line.strip_prefix("read_bytes: "))?.parse().ok()
+    }
+
     #[test]
     fn a_file_outside_the_page_cache_is_read_from_the_disk() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         fs::write(&path, [7; 64 << 10]).unwrap();
         let file = File::open(&path).unwrap();
-        // Reads only what is in the page cache.
-        let cached = || {
+        let read_without_waiting = || {
             let mut part = [0; 4 << 10];
             preadv2(&file, &mut [IoSliceMut::new(&mut part)], 0, ReadWriteFlags::NOWAIT)
         };
-        if cached() == Err(Errno::OPNOTSUPP) {
+        if read_without_waiting() == Err(Errno::OPNOTSUPP) {
             return;
         }
-        assert_eq!(cached(), Ok(4 << 10));
+        assert_eq!(read_without_waiting(), Ok(4 << 10));
         drop_page_cache(&file, &path);
-        assert_eq!(cached(), Err(Errno::AGAIN));
+        // The call also starts to read from the disk, and succeeds if the disk responds before the call ends.
+        let before = bytes_read_from_disks();
+        let result = read_without_waiting();
+        assert!(result == Err(Errno::AGAIN) || bytes_read_from_disks() > before, "{result:?}");
         assert_eq!(fs::read(&path).unwrap(), [7; 64 << 10]);
     }
 

@@ -133,10 +133,6 @@ impl OldGroup {
         }
         Ok(changed)
     }
-
-    fn under(&self, path: &str) -> String {
-        format!("/pd/{}/{path}", self.cluster_id)
-    }
 }
 
 fn number(value: &[u8]) -> Option<u64> {

@@ -156,7 +156,11 @@ impl OldGroup {
 
     /// The key with the record of the leader.
     pub fn leader_key(&self) -> String {
-        format!("/pd/{}/leader", self.cluster_id)
+        self.under("leader")
+    }
+
+    fn under(&self, path: &str) -> String {
+        format!("/pd/{}/{path}", self.cluster_id)
     }
 
     /// Reads all records at one revision, in the order of their keys. Records of Regions are left out, because there may
@@ -257,12 +261,17 @@ impl OldGroup {
         if !records.iter().any(is_own) {
             return Some("its etcd does not have the cluster ID that its members name".to_owned());
         }
-        let newer = self.members.iter().find(|member| version(&member.binary_version) > NEWEST_VERSION);
-        if let Some(Member { name, binary_version, .. }) = newer {
-            let (major, minor) = NEWEST_VERSION;
-            return Some(format!(
-                "member {name} runs version {binary_version}, whose records are not known; at most {major}.{minor} is"
-            ));
+        // `GetMembers` does not tell the versions.
+        for Member { name, member_id, .. } in &self.members {
+            let key = self.under(&format!("member/{member_id}/binary_version"));
+            let Some(record) = records.iter().find(|record| record.key == key) else { continue };
+            let found = String::from_utf8_lossy(&record.value);
+            if version(&found) > NEWEST_VERSION {
+                let (major, minor) = NEWEST_VERSION;
+                return Some(format!(
+                    "member {name} runs version {found}, whose records are not known; at most {major}.{minor} is"
+                ));
+            }
         }
         let services = format!("/ms/{}/", self.cluster_id);
         records.iter().any(|record| record.key.starts_with(services.as_bytes())).then(|| {

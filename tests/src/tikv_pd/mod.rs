@@ -102,7 +102,6 @@ impl TikvPd {
                 member_id,
                 client_urls: vec![client_url.clone()],
                 peer_urls: vec![peer_url.clone()],
-                binary_version: "v8.5.0".into(),
                 ..Default::default()
             });
         let (own, cluster_id) = (members.next().context("no members")?, record::RECORDED_CLUSTER_ID);

@@ -286,6 +286,11 @@ async fn before_the_fence_nothing_changes_and_after_it_one_can_go_back() -> Resu
     let (report, is_good) = check(&old)?;
     ensure!(!is_good && report["obstacle"].as_str().is_some_and(|why| said.contains(why)), "{report}");
     old.delete(&service);
+    let version = format!("/pd/{}/member/4711/binary_version", old.cluster_id());
+    old.put(&version, "v10.0.0", 0);
+    let said = refusal(cluster.member(0).process_mut())?;
+    ensure!(said.contains("old-pd runs version v10.0.0") && !old.is_fenced(), "{said}");
+    old.put(&version, "v8.5.0", 0);
     old.put("/tidb/large", &"x".repeat(5 << 18), 0);
     let said = refusal(cluster.member(0).process_mut())?;
     ensure!(said.contains("/tidb/large has 1310731 bytes") && !old.is_fenced(), "{said}");

@@ -108,7 +108,13 @@ async fn abort(sites: &mut Sites) -> Result<()> {
     command.start()?;
     finished(&mut command)?;
     ensure!(read(&old, "/meanwhile").await?.is_some(), "a write to the old etcd is lost");
-    ensure!(OldGroup::connect(&ours).await?.leader_url().is_none(), "clients could stay with a wrong leader");
+    // Clients that know only our member must get to the old ones, and not back to ours.
+    let named = OldGroup::connect(&ours).await?;
+    let urls: Vec<&String> = named.members().iter().flat_map(|member| &member.client_urls).collect();
+    ensure!(named.leader_url().is_some() && urls.len() == 2 && !urls.contains(&&ours), "{named:?}");
+    let mut numbers = TimestampClients::start_for_tikv_pd(&[ours]).await?;
+    numbers.further(10).await?;
+    numbers.judge().await?;
     sites.stop(2)?;
     sites.start_old(2)
 }

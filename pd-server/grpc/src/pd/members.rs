@@ -27,19 +27,13 @@ pub fn register(rpcs: &mut Rpcs) {
 /// would waste them on an outdated leader.
 async fn get_members(call: Call, _: Request<pdpb::GetMembersRequest>) -> RpcResult<pdpb::GetMembersResponse> {
     let pd = call.pd();
-    let has_own_url =
-        |it: &NamedMember| it.client_urls.iter().any(|url| pd.members.own().client_urls.contains(url));
-    let (leader, members) = match pd.kv.phase() {
-        // Clients ignore a list without a leader. If this one is wrong, they ask the members in the list, so this member must not
-        // be among them.
-        Phase::HandedBack(record) if !record.to.is_empty() && !record.to.iter().any(has_own_url) => {
-            let members: Vec<_> = record.to.iter().map(successor_to_wire).collect();
-            (members.first().cloned(), members)
-        }
-        Phase::HandedBack(_) | Phase::Serving | Phase::OldEtcdServes => {
-            let leader = pd.leadership.wait_for_leader().await;
-            (leader.as_ref().map(member_to_wire), pd.members.list().iter().map(member_to_wire).collect())
-        }
+    let successors = successors(pd);
+    let (leader, members) = if successors.is_empty() {
+        let leader = pd.leadership.wait_for_leader().await;
+        (leader.as_ref().map(member_to_wire), pd.members.list().iter().map(member_to_wire).collect())
+    } else {
+        // Clients ignore a list without a leader. If this one is wrong, they ask the members in the list.
+        (successors.first().cloned(), successors)
     };
     respond(
         &call,
@@ -51,6 +45,15 @@ async fn get_members(call: Call, _: Request<pdpb::GetMembersRequest>) -> RpcResu
             ..Default::default()
         }),
     )
+}
+
+/// The members of the tikv/pd that has got the cluster back. Those that this group has replaced in place are left out, because
+/// clients would only get this response from them again.
+fn successors(pd: &Pd) -> Vec<pdpb::Member> {
+    let Phase::HandedBack(record) = pd.kv.phase() else { return Vec::new() };
+    let own: Vec<String> = pd.members.list().into_iter().flat_map(|member| member.client_urls).collect();
+    let is_replaced = |member: &NamedMember| member.client_urls.iter().any(|url| own.contains(url));
+    record.to.iter().filter(|member| !is_replaced(member)).map(successor_to_wire).collect()
 }
 
 /// Reports that this is one complete PD, which also serves timestamps.

@@ -37,7 +37,7 @@ const LEADER_MAX: Duration = Duration::from_secs(10);
 /// Longest wait for a step that needs no person.
 const STEP_MAX: Duration = Duration::from_secs(60);
 const AGAIN: &str = "the cluster has no PD until the hand-back is complete, so run the same command again";
-const RESTARTS: &str = "Restart every TiDB, TiProxy and TiCDC now, and TiKV if a log backup runs: etcd's revisions have fallen, so their \
+const RESTARTS: &str = "Restart every TiDB, TiProxy and TiCDC now, and then one TiKV at a time: etcd's revisions have fallen, so their \
                         watches would miss changes.\n";
 const RESTART_IN_PLACE: &str = "Now restart all members together as tikv/pd, with their old data directories.\n  \
     tiup: cluster stop -R pd, cluster patch --offline -R pd, cluster start -R pd\n  \
@@ -313,7 +313,8 @@ async fn deliver(http: &Http, urls: &[String], last: LastRecords, file: &Path) -
             Ok((_, Recipient::Serving { .. } | Recipient::Taken)) => {
                 let text = format!("that tikv/pd serves a cluster, but not from {}\n", file.display());
                 return Err(Failure::local(text).advise(
-                    "if it is this cluster, stop that tikv/pd immediately, because it repeats IDs. Empty its data directories, start it, and run the same command again",
+                    "if it is this cluster, stop that tikv/pd immediately, because it repeats IDs. Stop TiKV too, which would crash at another \
+                     cluster ID. Then empty the data directories of that tikv/pd, start it, and run the same command again",
                 ));
             }
             Ok((old, Recipient::Empty)) => {

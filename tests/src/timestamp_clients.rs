@@ -36,6 +36,7 @@ struct ClientState {
     highest: AtomicU64,
     /// The longest wait for a timestamp and an ID, in ms.
     longest_ms: AtomicU64,
+    pause_ms: AtomicU64,
 }
 
 impl TimestampClients {
@@ -83,6 +84,11 @@ impl TimestampClients {
         Ok(())
     }
 
+    /// Makes each client pause after each response, which leaves the machine to other programs.
+    pub fn slow_down(&self, pause: Duration) {
+        self.shared.pause_ms.store(pause.as_millis() as u64, Ordering::Relaxed);
+    }
+
     /// The longest wait of a client since the last call.
     pub fn take_longest_wait(&self) -> Duration {
         Duration::from_millis(self.shared.longest_ms.swap(0, Ordering::Relaxed))
@@ -127,6 +133,9 @@ async fn take(client: Client, in_blocks: bool, shared: Arc<ClientState>) -> Resu
         }
         shared.longest_ms.fetch_max(asked.elapsed().as_millis() as u64, Ordering::Relaxed);
         shared.answered.fetch_add(1, Ordering::Relaxed);
+        if let pause_ms @ 1.. = shared.pause_ms.load(Ordering::Relaxed) {
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        }
     }
     Ok(taken)
 }

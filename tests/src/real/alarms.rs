@@ -53,7 +53,7 @@ impl Check {
 impl Alarms {
     /// Takes the samples with this `pd-ctl` from now on.
     pub fn watch(&mut self, pd: PdCtl) {
-        self.task.abort_all();
+        self.pause();
         let state = self.state.clone();
         self.task.spawn(async move {
             loop {
@@ -73,6 +73,10 @@ impl Alarms {
                 tokio::time::sleep(SAMPLE_PAUSE).await;
             }
         });
+    }
+
+    pub fn pause(&mut self) {
+        self.task.abort_all();
     }
 
     pub fn expect(&self, codes: &[&'static str]) {

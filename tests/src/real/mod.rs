@@ -24,7 +24,7 @@ pub use server::Server;
 pub use sql::Sql;
 pub use transfers::{Tally, Transfers};
 
-use crate::cluster::{Cluster, Process, Setup, eventually, ports};
+use crate::cluster::{Cluster, Process, Setup, binaries, eventually, ports};
 
 /// The deadline of every wait. It allows for programs that were built without optimisation.
 const DEADLINE: Duration = Duration::from_secs(600);
@@ -94,10 +94,31 @@ impl RealCluster {
     fn adapt_member(&mut self, index: usize) -> Result<()> {
         let process = self.group.member(index).process_mut();
         process.set_scheme(if self.options.tls.is_some() { "https" } else { "http" });
-        if self.options.tikv_pd {
-            process.start_mut().program = self.options.programs.path(Program::TikvPd)?;
-        }
+        process.start_mut().program = if self.options.tikv_pd {
+            self.options.programs.path(Program::TikvPd)?
+        } else {
+            binaries::pd_server()?
+        };
         Ok(())
+    }
+
+    /// Stops a member with SIGTERM.
+    pub fn stop_member(&mut self, index: usize) -> Result<()> {
+        let process = self.group.member(index).process_mut();
+        process.request_stop()?;
+        process.wait_end(DEADLINE).map(drop)
+    }
+
+    /// Starts a member that was stopped, as the program that the options ask for now.
+    pub fn start_member(&mut self, index: usize) -> Result<()> {
+        self.adapt_member(index)?;
+        self.group.member(index).start()
+    }
+
+    /// The client URL of a member, with `https` if it serves TLS.
+    pub fn member_url(&self, index: usize) -> String {
+        let url = self.group.members()[index].client_url();
+        if self.options.tls.is_some() { url.replace("http://", "https://") } else { url }
     }
 
     /// Starts the members, TiKV and one TiDB, and waits until all of them serve.

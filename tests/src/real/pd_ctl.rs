@@ -54,6 +54,12 @@ impl Region {
 }
 
 impl PdCtl {
+    /// A `pd-ctl` that knows only this member.
+    #[must_use]
+    pub fn at(&self, url: &str) -> PdCtl {
+        PdCtl { url: url.to_owned(), ..self.clone() }
+    }
+
     /// Runs the words of `line` as a command, whatever its exit code is.
     pub(super) async fn output(&self, line: &str) -> Result<Output> {
         let mut command = Command::new(binaries::pd_ctl()?);

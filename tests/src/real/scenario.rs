@@ -75,13 +75,18 @@ impl Scenario {
         Ok(())
     }
 
+    /// Notes that tikv/pd is about to replace our server, and stops sampling the health status.
+    pub fn handed_back(&mut self) {
+        self.options.tikv_pd = true;
+        self.alarms.pause();
+    }
+
     /// Lets a new member join, and returns its index. From then on, `pd-ctl` uses only this member.
     pub async fn join_member(&mut self, name: &str) -> Result<usize> {
         let urls = self.group.endpoints();
         let index = self.group.prepare_joining_member(name, &urls)?;
-        self.cluster.adapt_member(index)?;
-        self.group.member(index).start()?;
-        self.cluster.pd.url = self.group.members()[index].client_url();
+        self.start_member(index)?;
+        self.cluster.pd.url = self.member_url(index);
         self.pd_leader().await?;
         self.watch();
         Ok(index)

@@ -7,6 +7,7 @@ mod hot_regions;
 mod monitoring;
 mod recovery;
 mod regions;
+mod round_trip;
 mod scaling;
 mod security;
 mod shadow;

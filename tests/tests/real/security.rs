@@ -1,8 +1,10 @@
 //! TLS, with the roles that `docs/security.md` gives to TiKV and TiDB.
 
+use std::path::Path;
+
 use anyhow::Result;
 use tests::certificates::{Authority, VALID, sections};
-use tests::real::Scenario;
+use tests::real::{Options, Scenario};
 
 const ROLES: &str =
     "[security.roles]\nmember = ['pd']\nstore = ['tikv']\noperate = ['tidb']\nadmin = ['ops']";
@@ -11,17 +13,9 @@ const ROLES: &str =
 #[ignore = "needs real programs"]
 async fn tikv_and_tidb_work_with_tls_and_the_documented_roles() -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let authority = Authority::new(directory.path(), "cluster")?;
-    let issue = |name| authority.issue(name, name, VALID);
     let mut options = Scenario::options(3, 3)?;
-    [options.setup.pd_toml, _] = sections(&issue("pd")?, if options.tikv_pd { "" } else { ROLES });
-    [_, options.setup.store_toml] = sections(&issue("tikv")?, "");
-    let tidb = issue("tidb")?;
-    let (ca, cert, key) = (tidb.ca.display(), tidb.cert.display(), tidb.key.display());
-    options.tidb_toml = format!(
-        "[security]\ncluster-ssl-ca = '{ca}'\ncluster-ssl-cert = '{cert}'\ncluster-ssl-key = '{key}'"
-    );
-    options.tls = Some(issue("ops")?);
+    let roles = if options.tikv_pd { "" } else { ROLES };
+    use_tls(&mut options, directory.path(), roles)?;
 
     let mut scenario = Scenario::start_with(options).await?;
     let statements = "CREATE PLACEMENT POLICY three FOLLOWERS = 2; ALTER TABLE accounts PLACEMENT POLICY = three; \
@@ -30,4 +24,19 @@ async fn tikv_and_tidb_work_with_tls_and_the_documented_roles() -> Result<()> {
     scenario.sql().run(statements).await?;
     scenario.fail_over().await?;
     scenario.finish().await
+}
+
+/// Gives each program its own certificate, whose files are in `directory`.
+pub fn use_tls(options: &mut Options, directory: &Path, roles: &str) -> Result<()> {
+    let authority = Authority::new(directory, "cluster")?;
+    let issue = |name| authority.issue(name, name, VALID);
+    [options.setup.pd_toml, _] = sections(&issue("pd")?, roles);
+    [_, options.setup.store_toml] = sections(&issue("tikv")?, "");
+    let tidb = issue("tidb")?;
+    let (ca, cert, key) = (tidb.ca.display(), tidb.cert.display(), tidb.key.display());
+    options.tidb_toml = format!(
+        "[security]\ncluster-ssl-ca = '{ca}'\ncluster-ssl-cert = '{cert}'\ncluster-ssl-key = '{key}'"
+    );
+    options.tls = Some(issue("ops")?);
+    Ok(())
 }

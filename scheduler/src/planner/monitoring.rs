@@ -9,7 +9,7 @@ use crate::operator::OperatorKind;
 use crate::refusal::{Refusal, RefusalKind};
 use crate::rules::Location;
 
-/// A replica of this size needs a whole place in a store limit.
+/// A replica of this size takes a whole permit of a store limit.
 const FULL_REGION_KIB: u64 = 96 << 10;
 
 /// Why a store cannot receive or give up leaders and replicas now. `None` where it can.

@@ -36,7 +36,7 @@ pub struct Counts {
     /// Regions by the widest label at which their replicas are apart.
     isolated: BTreeMap<String, u64>,
     heartbeats: Heartbeats,
-    /// Witnesses by store.
+    /// The number of witness peers, by store ID.
     pub witnesses: BTreeMap<u64, u64>,
 }
 

@@ -7,9 +7,9 @@ use pd_cluster::metrics::Families;
 use raft_core::{Doubling, Sizes, Tally};
 use scheduler::RegionRef;
 
-/// Reaches 2 GiB.
+/// The last bucket ends at 2 GiB per heartbeat.
 type ByteCounts = Doubling<{ 16 << 10 }>;
-/// Reaches 2 million.
+/// The last bucket ends at about 2 million keys per heartbeat.
 type KeyCounts = Doubling<16>;
 
 /// The last heartbeat of each Region.
@@ -34,7 +34,7 @@ impl Heartbeats {
     }
 }
 
-/// The exported histograms.
+/// The sums of [`Heartbeats`] over all seconds, which only grow, as Prometheus expects of a histogram.
 #[derive(Default)]
 pub struct RegionSeconds {
     counted_until: Option<Instant>,

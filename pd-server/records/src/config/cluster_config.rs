@@ -154,7 +154,7 @@ sections! {
         key_type: String = "table".into(), AtOnce,
             "key format, which determines the Regions of new keyspaces and which Regions may be merged", range: "table|raw|txn";
         runtime_services: StringList = StringList(Vec::new()), Unneeded, "additional services that run inside PD";
-        metric_storage: String = String::new(), Unneeded, "address of the Prometheus server that stores the metrics";
+        metric_storage: String = String::new(), Unneeded, "address of Prometheus, which PD only stores for TiDB Dashboard";
         dashboard_address: String = "auto".into(), NotYet, "which member serves the dashboard", range: "auto|none|URL";
         flow_round_by_digit: i64 = 3, Unneeded, "number of trailing digits that are rounded off in Region traffic", range: "0..";
         min_resolved_ts_persistence_interval: ReadableDuration = seconds(1), Unneeded,

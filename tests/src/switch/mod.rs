@@ -103,7 +103,7 @@ async fn abort(sites: &mut Sites) -> Result<()> {
     let (old, ours) = (sites.url(0), sites.url(2));
     allow(&old).await?;
     sites.replace(2, &[]).await?;
-    write(&old, "/meanwhile", Some("1")).await?;
+    write_after_fence(&old, "/meanwhile", Some("1")).await?;
     let mut command = hand_back(sites.cluster.folder(), &ours, &old)?;
     command.start()?;
     finished(&mut command)?;
@@ -153,8 +153,8 @@ async fn switch(sites: &mut Sites, round: usize) -> Result<()> {
     eventually("the status", TIMEOUT, async || ctl(&sites.url(first), &["status"], 1, "SWITCH_UNFINISHED"))
         .await?;
     ctl(&sites.url(first), &["hand-back", "--in-place"], 1, "pass the URL of a running tikv/pd")?;
-    write(&sites.url(last), &late, Some("1")).await?;
-    write(&sites.url(last), &gone, None).await?;
+    write_after_fence(&sites.url(last), &late, Some("1")).await?;
+    write_after_fence(&sites.url(last), &gone, None).await?;
     sites.replace(second, if round == 1 { &JOIN } else { &[] }).await?;
     sites.replace(last, &[]).await?;
     let found = (read(&sites.url(first), &late).await?, read(&sites.url(first), &gone).await?);
@@ -453,6 +453,11 @@ async fn write(url: &str, key: &str, value: Option<&str>) -> Result<()> {
     });
     let txn = TxnRequest { success: vec![RequestOp { request }], ..Default::default() };
     Ok(KvClient::connect(url.to_owned()).await?.txn(txn).await.map(drop)?)
+}
+
+/// A fenced leader may try to pass etcd's leadership to the member that is gone, and drops writes until it gives up.
+async fn write_after_fence(url: &str, key: &str, value: Option<&str>) -> Result<()> {
+    eventually("a write to the old etcd", TIMEOUT, async || write(url, key, value).await).await
 }
 
 async fn read(url: &str, key: &str) -> Result<Option<String>> {

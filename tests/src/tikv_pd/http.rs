@@ -17,6 +17,7 @@ pub fn routes(shared: Shared) -> Router {
         .route("/pd/api/v1/regions/key", get(regions))
         .route("/pd/api/v1/regions/count", get(count))
         .route("/pd/api/v1/leader/resign", post(resign))
+        .route("/pd/api/v1/leader/transfer/{name}", post(resign))
         .with_state(shared)
 }
 

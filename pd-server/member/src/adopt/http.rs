@@ -10,6 +10,7 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use pd_kv::redaction;
+use proto::pdpb::Member;
 use scheduler::{DownPeer, Peer, PeerId, PeerRole, RegionEpoch, RegionId, RegionMeta, RegionReport, StoreId};
 use serde::Deserialize;
 use tls::{Protocol, Tls};
@@ -73,9 +74,20 @@ struct OldPeer {
     is_witness: bool,
 }
 
-/// Asks the leader of the old group, which has this client URL, to resign.
-pub(super) async fn resign(tls: &Tls, url: &str) -> Result<(), String> {
-    ask(tls, url, Method::POST, "/pd/api/v1/leader/resign").await.map(drop)
+/// Asks the leader of the old group, which has the client URL `leader`, to resign.
+pub(super) async fn resign(tls: &Tls, leader: &str, members: &[Member], own: &Member) -> Result<(), String> {
+    ask(tls, leader, Method::POST, &resign_route(leader, members, own)).await.map(drop)
+}
+
+/// Left to itself, the leader could pass etcd's leadership to the member that this one has replaced. etcd would then drop
+/// writes until it gives up.
+fn resign_route(leader: &str, members: &[Member], own: &Member) -> String {
+    let may_lead = |member: &&Member| {
+        !member.client_urls.iter().any(|url| url == leader || own.client_urls.contains(url))
+    };
+    let Some(next) = members.iter().find(may_lead) else { return "/pd/api/v1/leader/resign".to_owned() };
+    let name: String = url::form_urlencoded::byte_serialize(next.name.as_bytes()).collect();
+    format!("/pd/api/v1/leader/transfer/{}", name.replace('+', "%20"))
 }
 
 /// Reads all Regions that the old leader knows, and adds them to `regions` after `adjust`. Returns their number.
@@ -193,6 +205,18 @@ async fn ask(tls: &Tls, url: impl Display, method: Method, path: &str) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_old_leadership_does_not_go_to_the_replaced_member() {
+        let members =
+            [("pd-1", "http://a"), ("pd-2", "http://b"), ("pd 3", "http://c")].map(|(name, url)| Member {
+                name: name.into(),
+                client_urls: vec![url.into()],
+                ..Member::default()
+            });
+        assert_eq!(resign_route("http://b", &members, &members[0]), "/pd/api/v1/leader/transfer/pd%203");
+        assert_eq!(resign_route("http://a", &members[..1], &members[2]), "/pd/api/v1/leader/resign");
+    }
 
     #[test]
     fn a_recorded_region_is_read() {

@@ -149,7 +149,7 @@ async fn stop_and_read(
     info!(go_back, "the old group is fenced: it reserves no more IDs and timestamps, and elects no leader");
     // Other members would forward the request to the owner of the fence.
     if let Some(leader) = old.leader_url()
-        && let Ok(Err(reason)) = timeout(RESIGN_MAX, http::resign(tls, leader)).await
+        && let Ok(Err(reason)) = timeout(RESIGN_MAX, http::resign(tls, leader, old.members(), &own)).await
     {
         // The old leader stops anyway once it has used up its reserved timestamps.
         info!(reason, "the old leader was not asked to resign");

@@ -66,6 +66,8 @@ pub struct RealCluster {
     pub options: Options,
     pub tikv: Vec<Server>,
     pub tidb: Vec<Server>,
+    /// Tools that must keep running, such as TiCDC.
+    pub tools: Vec<Process>,
     pub pd: PdCtl,
     /// The PD members. It owns the directory, so it is dropped last.
     pub group: Cluster,
@@ -85,7 +87,8 @@ impl RealCluster {
             }
         }
         let pd = PdCtl { url, tls_flags, directory: std::path::absolute(group.folder())? };
-        let mut cluster = RealCluster { options, tikv: Vec::new(), tidb: Vec::new(), pd, group };
+        let mut cluster =
+            RealCluster { options, tikv: Vec::new(), tidb: Vec::new(), tools: Vec::new(), pd, group };
         (0..cluster.options.setup.members).try_for_each(|index| cluster.adapt_member(index))?;
         Ok(cluster)
     }
@@ -305,7 +308,7 @@ impl RealCluster {
 
     fn processes(&self) -> impl Iterator<Item = &Process> {
         let servers = self.tikv.iter().chain(&self.tidb).map(|server| &server.process);
-        self.group.members().iter().map(crate::cluster::Member::process).chain(servers)
+        self.group.members().iter().map(crate::cluster::Member::process).chain(servers).chain(&self.tools)
     }
 
     /// Fails if a server has exited by itself.
@@ -316,7 +319,7 @@ impl RealCluster {
     /// Fails if a server has crashed. Otherwise it stops the cluster, and removes its files unless they are to be kept.
     pub fn passed(self) -> Result<()> {
         self.ensure_no_crash()?;
-        drop((self.tidb, self.tikv));
+        drop((self.tools, self.tidb, self.tikv));
         self.group.passed()
     }
 }

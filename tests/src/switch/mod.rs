@@ -455,12 +455,13 @@ async fn write(url: &str, key: &str, value: Option<&str>) -> Result<()> {
     Ok(KvClient::connect(url.to_owned()).await?.txn(txn).await.map(drop)?)
 }
 
-/// A fenced leader may try to pass etcd's leadership to the member that is gone, and drops writes until it gives up.
+/// The old etcd drops writes while the fenced leader passes its leadership on.
 async fn write_after_fence(url: &str, key: &str, value: Option<&str>) -> Result<()> {
     eventually("a write to the old etcd", TIMEOUT, async || write(url, key, value).await).await
 }
 
-async fn read(url: &str, key: &str) -> Result<Option<String>> {
+/// Reads a key from the etcd at this URL.
+pub async fn read(url: &str, key: &str) -> Result<Option<String>> {
     let request = RangeRequest { key: key.to_owned().into(), ..Default::default() };
     let found = KvClient::connect(url.to_owned()).await?.range(request).await?.into_inner().kvs;
     Ok(found.first().map(|record| String::from_utf8_lossy(&record.value).into_owned()))

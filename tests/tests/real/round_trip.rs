@@ -6,11 +6,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
-use tests::cluster::{Process, TIMEOUT, http, ports};
+use tests::cluster::{TIMEOUT, http, ports};
 use tests::real::{Program, Scenario};
+use tests::switch::read;
 use tests::timestamp_clients::TimestampClients;
 
 use crate::security::use_tls;
+
+const CHECKPOINT: &str = "/tidb/cdc/default/default/changefeed/status/feed";
+/// The guide asks for this pause between the last replaced member and the next DDL statement.
+const DDL_PAUSE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs real programs"]
@@ -19,7 +24,7 @@ async fn a_cluster_with_sql_and_a_changefeed_is_switched_and_handed_back_twice()
     options.programs.path(Program::Cdc)?;
     options.tikv_pd = true;
     let mut scenario = Scenario::start_with(options).await?;
-    let mut feed = Changefeed::start(&scenario).await?;
+    let feed = Changefeed::start(&mut scenario).await?;
     let mut numbers = TimestampClients::start_for_tikv_pd(&scenario.group.endpoints()).await?;
     numbers.slow_down(Duration::from_millis(20));
     for round in 0..2 {
@@ -30,9 +35,13 @@ async fn a_cluster_with_sql_and_a_changefeed_is_switched_and_handed_back_twice()
         feed.catch_up(&scenario).await?;
         add_records(&mut scenario, round).await?;
 
-        feed.capture.kill()?;
+        scenario.tools[0].kill()?;
+        // TiCDC could also resume from the older checkpoint that the old etcd still has.
+        let checkpoint = read(&scenario.member_url(0), CHECKPOINT).await?.context("no checkpoint")?;
         hand_back(&mut scenario).await?;
-        feed.capture.start()?;
+        let returned = read(&scenario.member_url(0), CHECKPOINT).await?;
+        ensure!(returned.as_ref() == Some(&checkpoint), "tikv/pd has {returned:?} instead of {checkpoint}");
+        scenario.tools[0].start()?;
         numbers.further(50).await?;
         eprintln!("round {round}: the longest wait on the way back was {:?}", numbers.take_longest_wait());
         feed.catch_up(&scenario).await?;
@@ -75,23 +84,33 @@ async fn switch(scenario: &mut Scenario) -> Result<()> {
         scenario.until("the replaced member", async || member.run("ping").await).await?;
         scenario.progress().await?;
     }
-    scenario.adopted().await
+    scenario.adopted().await?;
+    tokio::time::sleep(DDL_PAUSE).await;
+    Ok(())
 }
 
 async fn hand_back(scenario: &mut Scenario) -> Result<()> {
     scenario.until("the check", async || scenario.pd.run("hand-back --in-place --check").await).await?;
+    let stores = scenario.store_ids().await?;
     scenario.handed_back();
     let pd = scenario.pd.clone();
     let command = tokio::spawn(async move { pd.run("hand-back --in-place").await });
     let records = scenario.directory().join("hand-back.snapshot");
-    scenario.until("the last records", async || Ok(records.metadata()?)).await?;
+    let has_paused =
+        async || (records.exists() || command.is_finished()).then_some(()).context("no file yet");
+    scenario.until("the last records", has_paused).await?;
+    ensure!(!command.is_finished(), "hand-back has ended early: {:?}", command.await?);
     let members = 0..scenario.options.setup.members;
     members.clone().try_for_each(|index| scenario.stop_member(index))?;
     members.clone().try_for_each(|index| scenario.start_member(index))?;
     let output = command.await??;
     ensure!(output.contains("Restart every TiDB"), "{output}");
+    // A restart would register a lost store again.
+    let returned = scenario.until("the stores", async || scenario.store_ids().await).await?;
+    ensure!(returned == stores, "tikv/pd has the stores {returned:?} instead of {stores:?}");
     scenario.tidb[0].process.kill()?;
     scenario.tidb[0].process.start()?;
+    scenario.until("TiDB to serve", async || scenario.sql().run("SELECT 1").await).await?;
     scenario.progress().await?;
     for index in 0..scenario.tikv.len() {
         scenario.restart_tikv(index).await?;
@@ -133,9 +152,8 @@ async fn check_records(scenario: &Scenario, round: usize) -> Result<()> {
     Ok(())
 }
 
-/// One TiCDC that writes all changes into CSV files.
+/// One TiCDC, the first tool of the cluster, that writes all changes into CSV files.
 struct Changefeed {
-    capture: Process,
     url: String,
     sink: PathBuf,
     /// The number of transfers of each account when the changefeed began.
@@ -145,11 +163,12 @@ struct Changefeed {
 impl Changefeed {
     const TRANSFERS: &str = "SELECT id, b FROM accounts";
 
-    async fn start(scenario: &Scenario) -> Result<Changefeed> {
+    async fn start(scenario: &mut Scenario) -> Result<Changefeed> {
         let (pd, port) = (scenario.group.endpoints().join(","), ports::free()?);
         let line = format!("server --pd {pd} --addr 127.0.0.1:{port} --data-dir data");
         let mut capture = scenario.tool(Program::Cdc, "cdc", &line)?;
         capture.start()?;
+        scenario.tools.push(capture);
         let (sql, sink) = (scenario.sql(), scenario.directory().join("sink"));
         let start = sql.timestamp().await?;
         let earlier = sql.rows(&format!("SET tidb_snapshot = '{start}'; {}", Self::TRANSFERS)).await?;
@@ -157,14 +176,13 @@ impl Changefeed {
         let body = json!({"changefeed_id": "feed", "sink_uri": uri, "start_ts": start}).to_string();
         let url = format!("http://127.0.0.1:{port}/api/v2/changefeeds");
         scenario.until("the changefeed", async || http::expect("POST", &url, &body, 200, "").await).await?;
-        Ok(Changefeed { capture, url: format!("{url}/feed"), sink, earlier: earlier.into_iter().collect() })
+        Ok(Changefeed { url: format!("{url}/feed"), sink, earlier: earlier.into_iter().collect() })
     }
 
     /// Waits until the files have every change that is committed by now.
     async fn catch_up(&self, scenario: &Scenario) -> Result<()> {
         let now = scenario.sql().timestamp().await?;
         let reached = async || {
-            ensure!(self.capture.is_running(), "TiCDC has exited: {}", self.capture.log_tail());
             let feed = tokio::time::timeout(TIMEOUT, http::get_json(&self.url)).await??;
             ensure!(feed["checkpoint_ts"].as_u64() > Some(now), "{feed}");
             Ok(())

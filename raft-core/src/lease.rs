@@ -12,6 +12,8 @@ pub struct Lease {
     // to that term. So a reader that sees the same term before and after has a matching pair.
     term: AtomicU64,
     until_ns: AtomicU64,
+    /// The commit index in the leader's last messages.
+    sent_commit: AtomicU64,
     /// When the end was last moved. Only for display, like `lapses`.
     renewed_ns: AtomicU64,
     /// How often the lease ended while its holder stayed leader.
@@ -27,6 +29,12 @@ impl Lease {
         (term != 0 && now.0 < until && self.term.load(Ordering::Acquire) == term).then_some(term)
     }
 
+    /// The last index that this leader has allowed others to apply. They can be faster than its own state machine, and
+    /// may show their state to clients. So a linearizable read waits until this index is applied (rule 1, item 11).
+    pub fn read_index(&self) -> u64 {
+        self.sent_commit.load(Ordering::Acquire)
+    }
+
     /// How long the lease still lasts at `now` if nothing renews it, and how long ago it was last renewed. `None`
     /// without a lease. Only for display: decisions need [`Lease::check`].
     pub fn age(&self, now: BootTime) -> Option<(Duration, Duration)> {
@@ -39,6 +47,11 @@ impl Lease {
     /// How often the lease ended while its holder stayed leader, since the process began.
     pub fn lapses(&self) -> u64 {
         self.lapses.load(Ordering::Relaxed)
+    }
+
+    /// Call it before any message carries this commit.
+    pub(crate) fn set_sent_commit(&self, index: u64) {
+        self.sent_commit.store(index, Ordering::Release);
     }
 
     /// Grants the lease to `term` until the given time. A lease of another term ends first.

@@ -9,6 +9,7 @@ use pd_cluster::LeaderSession;
 use pd_front::Policy;
 use pd_kv::etcd::{Operation, Put, Transaction, TransactionError};
 use pd_kv::state::{Event, EventKind, KeyRange, KeyValue, KvError, OpResult, Revision, WatchBatch};
+use pd_member::leadership::NotLeader;
 use proto::meta_storagepb as wire;
 use proto::methods::metastorage as method;
 use tonic::codegen::BoxStream;
@@ -48,6 +49,7 @@ async fn get(call: Call, request: Request<wire::GetRequest>) -> RpcResult<wire::
             revision: ranges::revision(asked.revision),
             keys_only: false,
         };
+        session.kv().catch_up().await.map_err(|_| NotLeader)?;
         match session.during(ranges::read::<wire::GetResponse>(call, wanted)).await? {
             Ok(found) => {
                 let head = wire::GetResponse {

@@ -17,7 +17,6 @@ use proto::etcdserverpb::{
 use proto::memberpb::reads_server::{Reads, ReadsServer};
 use proto::memberpb::{ReadRevisionRequest, ReadRevisionResponse};
 use tls::Tls;
-use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
@@ -25,7 +24,7 @@ use tonic::{Code, Request, Response, Status};
 use super::change_error::MemberChangeError;
 use super::changes::Membership;
 use super::{Member, MemberId, MemberRole};
-use crate::leadership::{HOLD_MAX, NotLeader};
+use crate::leadership::NotLeader;
 
 /// Metadata key with the handshake of the new member.
 const NEWCOMER: &str = "pd-member-bin";
@@ -152,12 +151,7 @@ impl Reads for ClusterService {
             return Err(Status::failed_precondition("not a member of this group"));
         }
         let term = leadership.check()?;
-        // A follower can apply an entry before the leader. A client may have seen its event there already.
-        let mut announced = kv.announced();
-        let applied = announced.wait_for(|state| state.revision.0 >= asked.revision);
-        if timeout(HOLD_MAX, applied).await.is_err() {
-            return Err(NotLeader.into());
-        }
+        kv.catch_up().await.map_err(|_| NotLeader)?;
         let response = ReadRevisionResponse { revision: kv.revision().0, compacted: kv.compacted().0 };
         Ok(Response::new(leadership.confirm_now(term, response)?.into_inner()))
     }

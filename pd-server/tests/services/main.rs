@@ -18,6 +18,7 @@ mod heartbeats;
 mod json_requests;
 mod keyspaces;
 mod large_requests;
+mod leader_reads;
 mod leases;
 mod locks;
 mod members;

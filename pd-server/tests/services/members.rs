@@ -37,13 +37,13 @@ use crate::skewed_group::{first_members, free_url, start_member};
 /// Error of a wrong clock.
 const HOUR_MS: i64 = 3_600_000;
 
-struct TestGroup {
+pub struct TestGroup {
     dir: TempDir,
     configs: Vec<Flags>,
 }
 
 impl TestGroup {
-    fn new(size: usize) -> Self {
+    pub fn new(size: usize) -> Self {
         let dir = tempfile::tempdir().unwrap();
         Self { configs: first_members(dir.path(), size), dir }
     }
@@ -52,7 +52,7 @@ impl TestGroup {
         start_member(&self.configs[i], 0).await
     }
 
-    async fn start_all(&self) -> Vec<Pd> {
+    pub async fn start_all(&self) -> Vec<Pd> {
         let members = futures::future::join_all((0..self.configs.len()).map(|i| self.start(i))).await;
         members.into_iter().map(Result::unwrap).collect()
     }
@@ -113,7 +113,7 @@ async fn write_to_all(members: &[Pd], key: &'static str) {
 }
 
 /// Waits until one of the members can serve. Returns its index and term.
-async fn leader(members: &[impl Borrow<Pd>]) -> (usize, Term) {
+pub async fn leader(members: &[impl Borrow<Pd>]) -> (usize, Term) {
     let deadline = Deadline::start();
     loop {
         for (i, member) in members.iter().enumerate() {

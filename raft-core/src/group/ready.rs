@@ -185,6 +185,10 @@ impl Group {
                 lease.revoke();
             }
         }
+        // Rule 1, item 11. The status is published too late for that, at the end of the round.
+        if let Some(lease) = self.published.lease.as_ref().filter(|_| self.leads()) {
+            lease.set_sent_commit(self.raw.raft.raft_log.committed);
+        }
         // Rule 1, item 2: the leader's clock, read before sending.
         let now = BootTime::now();
         for message in messages {

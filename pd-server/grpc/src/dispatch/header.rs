@@ -101,7 +101,7 @@ impl From<KvError> for PdError {
         match &error {
             // Leadership was lost during the write. Whether the write was applied can be uncertain, and the next leader
             // knows.
-            KvError::Fenced { .. } => Self::not_leader(),
+            KvError::Fenced { .. } | KvError::Behind => Self::not_leader(),
             KvError::Propose(ProposeError::Busy(_)) => Self::Status(Status::unavailable(error.to_string())),
             KvError::Propose(_) => Self::not_leader(),
             KvError::Compacted { .. }

@@ -83,6 +83,7 @@ async fn leader(call: Call, request: Request<LeaderRequest>) -> RpcResult<Leader
     let queue = Queue::named(&request.into_inner().name);
     check_read(&call, &queue.keys())?;
     let leader = |session: Arc<LeaderSession>| async move {
+        session.kv().catch_up().await.map_err(errors::of_state)?;
         let head = queue.head(session.kv()).await.map_err(errors::of_state)?;
         let head = head.ok_or_else(|| Status::unknown("election: no leader"))?;
         Ok(Response::new(LeaderResponse { header: newest_header(&session), kv: Some(range::to_wire(head)) }))

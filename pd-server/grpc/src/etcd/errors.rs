@@ -80,7 +80,9 @@ pub fn of_state(error: KvError) -> Status {
         KvError::Propose(ProposeError::Busy(
             Busy::InboxFull | Busy::ReadsFull | Busy::Unapplied | Busy::Uncommitted,
         )) => Status::resource_exhausted("etcdserver: too many requests"),
-        KvError::Propose(_) | KvError::Fenced { .. } => Status::unavailable(format!("etcdserver: {error}")),
+        KvError::Propose(_) | KvError::Fenced { .. } | KvError::Behind => {
+            Status::unavailable(format!("etcdserver: {error}"))
+        }
         KvError::Storage(text) => Status::unknown(format!("etcdserver: {text}")),
     }
 }

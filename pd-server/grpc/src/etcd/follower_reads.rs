@@ -1,6 +1,6 @@
 //! Lets a follower serve linearizable reads from its own state. After a read has arrived, the follower asks the leader for
 //! its newest revision, waits until it has applied it, and reads at exactly that revision. It must not show a later one,
-//! because the leader may not have applied that yet, and would then serve the next read with older data.
+//! because a leader of an older version may not have applied that yet, and would serve the next read with older data.
 //!
 //! All reads that wait share one request to the leader. If anything fails, the read is forwarded like other calls. This
 //! includes a leader of an older version, which does not know the request.

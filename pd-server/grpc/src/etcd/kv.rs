@@ -51,6 +51,7 @@ async fn range(call: Call, request: Request<RangeRequest>) -> RpcResult<RangeRes
         return read_applied(call, asked).await;
     }
     let read = |session: Arc<LeaderSession>| async move {
+        session.kv().catch_up().await.map_err(errors::of_state)?;
         let read = session.during(read_applied(call, asked)).await;
         read.map_err(errors::leader_changed)?
     };
@@ -155,6 +156,7 @@ async fn compact_history(
     asked: CompactionRequest,
 ) -> RpcResult<CompactionResponse> {
     let kv = session.kv();
+    kv.catch_up().await.map_err(errors::of_state)?;
     let revision = Revision(u64::try_from(asked.revision).unwrap_or_default());
     let (compacted, newest) = (kv.compacted(), kv.revision());
     if revision <= compacted {

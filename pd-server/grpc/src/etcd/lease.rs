@@ -67,6 +67,7 @@ async fn lease_time_to_live(
 ) -> RpcResult<LeaseTimeToLiveResponse> {
     let (call, asked) = (&call, request.into_inner());
     let look = |session: Arc<LeaderSession>| async move {
+        session.kv().catch_up().await.map_err(errors::of_state)?;
         let header = newest_header(&session);
         let keys = if asked.keys { session.etcd.attached(asked.id) } else { Vec::new() };
         check_lease(call, &keys, KeyAccess::Read)?;
@@ -87,6 +88,7 @@ async fn lease_time_to_live(
 
 async fn lease_leases(call: Call, _: Request<LeaseLeasesRequest>) -> RpcResult<LeaseLeasesResponse> {
     let list = |session: Arc<LeaderSession>| async move {
+        session.kv().catch_up().await.map_err(errors::of_state)?;
         let header = newest_header(&session);
         let leases = session.etcd.leases().into_iter().map(|id| LeaseStatus { id }).collect();
         Ok(Response::new(LeaseLeasesResponse { header, leases }))

@@ -8,6 +8,7 @@ use pd_front::{Policy, ResponseGuards};
 use pd_kv::keys::{GLOBAL_CONFIG, RESOURCE_GROUPS};
 use pd_kv::redaction::user_data;
 use pd_kv::state::{Event, EventKind, KeyRange, KeyValue, KvError, Op, Revision, Txn, WatchBatch};
+use pd_member::leadership::NotLeader;
 use proto::methods::pd as method;
 use proto::pdpb as wire;
 use proto::pdpb::{ErrorType, EventType};
@@ -75,6 +76,7 @@ async fn load(
     let (call, request) = (&call, request.into_inner());
     let read = |session: Arc<LeaderSession>| async move {
         let path = path(&request.config_path, &[GLOBAL_CONFIG, RESOURCE_GROUPS])?;
+        session.kv().catch_up().await.map_err(|_| NotLeader)?;
         let response = session.during(async {
             if request.names.is_empty() {
                 load_all(call, path).await

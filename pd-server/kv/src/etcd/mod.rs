@@ -163,6 +163,7 @@ impl Etcd {
     /// Decides which operations of a transaction are executed, and executes them. If one of them writes, the caller must
     /// exclude other writes.
     async fn resolve(&self, txn: Transaction) -> Result<TransactionResult, TransactionError> {
+        self.writer.catch_up().await?;
         let (etcd, at) = (self.clone(), self.writer.revision());
         let resolve = move |kv: &Kv| {
             Ok(transaction::resolve(kv, at, &txn, &|lease, key: &Bytes| etcd.check_lease(lease, key)))

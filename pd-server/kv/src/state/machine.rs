@@ -340,10 +340,10 @@ impl StateMachine for Machine {
             });
         }
         self.write()?;
+        self.shared.announce(self.mark.index);
         if self.synced.elapsed() >= SYNC_INTERVAL {
             self.flush()?;
         }
-        self.shared.announce();
         self.sweep().map_err(storage)?;
         Ok(outcomes)
     }
@@ -374,7 +374,7 @@ impl StateMachine for Machine {
         self.shared.learn_cluster().map_err(storage)?;
         self.shared.notify_members_changed();
         self.shared.notify_config_changed();
-        self.shared.announce();
+        self.shared.announce(self.mark.index);
         info!(index = self.mark.index, revision = self.tables.revision().0, "snapshot installed");
         // Readers may still have the old map open. Its files can be removed nevertheless.
         if let Err(error) = self.generations.remove(former) {

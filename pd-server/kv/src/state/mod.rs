@@ -2,8 +2,8 @@
 //!
 //! Writes go through Raft as transactions and carry the proposer's term. A write of a former leader that is applied in
 //! a later term is rejected. Reads return what this member has applied and published. A reader that needs up-to-date
-//! data must check leadership first. A watch is a position in the history, so a slow
-//! watcher costs no memory here.
+//! data must check leadership and call [`Kv::catch_up`] first. A watch is a position in the history, so a slow watcher
+//! costs no memory here.
 
 mod attachments;
 mod audited;
@@ -49,6 +49,7 @@ pub use view::{Announced, Phase, StateView, Watch};
 pub use watchers::WatchPosition;
 pub use writer::{Writer, run_to_completion};
 
+use crate::PD_GROUP;
 use crate::redaction::user_data;
 
 /// Most events per call of [`Watch::next`], unless a single revision has more.
@@ -57,6 +58,9 @@ pub(crate) const WATCH_EVENTS_MAX: usize = 1_000;
 /// Most bytes of keys and values per call of [`Watch::next`], unless a single revision has more. One value may have
 /// [`TXN_BYTES_MAX`] bytes, and a batch stays in memory until its reader has taken it.
 pub const WATCH_BYTES_MAX: usize = 2 << 20;
+
+/// Longest wait of a read for committed entries. A leader that needs longer is stalled, and is about to be replaced.
+const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 
 /// Read access to the key-value machine, and the source of [`Writer`]s. Dereferences to [`StateView`]. Cheap to clone, and usable from any thread.
 #[derive(Clone)]
@@ -90,6 +94,9 @@ pub enum KvError {
     /// The write was applied in a later term than its proposer's, and therefore rejected.
     #[error("refused: proposed in term {asked}, applied in term {term}")]
     Fenced { asked: u64, term: u64 },
+    /// This leader's disk is slow or hangs, so a read could miss changes that its followers show.
+    #[error("the leader has not applied its committed changes in time; try again")]
+    Behind,
     /// The history before `compacted` was removed, or a watch with previous values cannot return all of it.
     #[error("revision {} is compacted, history starts at {}", asked.0, compacted.0)]
     Compacted {
@@ -115,13 +122,14 @@ pub enum KvError {
 }
 
 impl KvError {
-    /// Leadership was lost, or is being transferred, before anything was written. The caller can send the same request
-    /// to the new leader.
+    /// Leadership was lost, or is about to move, before anything was written. The caller can send the same request to the
+    /// new leader.
     pub fn is_leadership_lost(&self) -> bool {
         use ProposeError::{NotLeader, StaleTerm};
         matches!(
             self,
             Self::Fenced { .. }
+                | Self::Behind
                 | Self::Propose(NotLeader { .. } | StaleTerm { .. } | ProposeError::Busy(Busy::Transferring))
         )
     }
@@ -135,6 +143,7 @@ impl KvError {
             | Self::DuplicateKey { .. } => true,
             Self::Propose(_)
             | Self::Fenced { .. }
+            | Self::Behind
             | Self::Compacted { .. }
             | Self::Future { .. }
             | Self::Storage(_) => false,
@@ -153,6 +162,19 @@ impl Deref for Kv {
 impl Kv {
     pub fn new(view: StateView, raft: raft_core::Handle) -> Self {
         Self { view, raft, times: Arc::default(), display_reads: Arc::new(Semaphore::new(DISPLAY_READS_MAX)) }
+    }
+
+    /// Waits until this leader has applied every entry that a follower can have applied by now (rule 1, item 11).
+    ///
+    /// # Errors
+    /// [`KvError::Behind`] if that takes too long.
+    pub async fn catch_up(&self) -> Result<(), KvError> {
+        let index = self.raft.lease(PD_GROUP).map_or(0, |lease| lease.read_index());
+        let mut announced = self.announced();
+        match timeout(CATCH_UP_MAX, announced.wait_for(|applied| applied.index >= index)).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(_)) | Err(_) => Err(KvError::Behind),
+        }
     }
 
     /// Runs a read on a thread that may block. A read can wait for the disk, and the caller's async threads also serve

@@ -50,6 +50,8 @@ pub enum Phase {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Announced {
+    /// Index of the last entry of the log that this member applied since its start, or 0.
+    pub index: u64,
     pub revision: Revision,
     /// The first revision that is still readable.
     pub compacted: Revision,
@@ -84,7 +86,7 @@ impl SharedTables {
             phase: watch::Sender::default(),
             flushes: Durations::default(),
         };
-        shared.announce();
+        shared.announce(0);
         shared
     }
 
@@ -133,9 +135,10 @@ impl SharedTables {
         matches!(*self.phase.borrow(), Phase::HandedBack(_))
     }
 
-    pub(super) fn announce(&self) {
+    pub(super) fn announce(&self, index: u64) {
         let tables = self.tables.load();
         let now = Announced {
+            index,
             revision: tables.revision(),
             compacted: tables.compacted(),
             bound_term: tables.bound_term(),

@@ -314,7 +314,8 @@ async fn deliver(http: &Http, urls: &[String], last: LastRecords, file: &Path) -
                 let text = format!("that tikv/pd serves a cluster, but not from {}\n", file.display());
                 return Err(Failure::local(text).advise(
                     "if it is this cluster, stop that tikv/pd immediately, because it repeats IDs. Stop TiKV too, which would crash at another \
-                     cluster ID. Then empty the data directories of that tikv/pd, start it, and run the same command again",
+                     cluster ID. Then empty the data directories of that tikv/pd, start it, and run the same command again. \
+                     Start TiKV once the command has succeeded",
                 ));
             }
             Ok((old, Recipient::Empty)) => {

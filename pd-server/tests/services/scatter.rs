@@ -106,6 +106,17 @@ async fn regions_that_cannot_be_scattered_are_named() {
     assert_eq!((status, body.as_str()), (200, "{\n  \"processed-percentage\": 100\n}\n"));
 }
 
+#[tokio::test]
+async fn a_scatter_operator_of_an_administrator_is_counted() {
+    let server = Server::start();
+    let mut pd = server.connect().await;
+    let _heartbeats = table(&server, &mut pd).await;
+    server.post("operators", json!({"name": "scatter-region", "region_id": 10})).await;
+    let metrics = server.http("GET", "/metrics").await.1;
+    let counted = r#"pd_schedule_scatter_operators_count{event="",type="unnecessary"} 1"#;
+    assert!(metrics.contains(counted), "{metrics}");
+}
+
 /// With this limit, repetitions would take 20 minutes.
 #[tokio::test]
 async fn requests_that_can_never_succeed_are_rejected_immediately() {

@@ -105,7 +105,14 @@ impl OperatorRecord {
 impl Cluster {
     /// Starts an operator that a person requested. Returns once it has started.
     pub async fn add_operator(&self, request: OperatorRequest) -> Result<OperatorId, CallError> {
-        self.call(|reply| Request::AddOperator(AddOperatorCall { request, reply })).await
+        let scatters = matches!(request, OperatorRequest::Scatter { .. });
+        let added = self.call(|reply| Request::AddOperator(AddOperatorCall { request, reply })).await;
+        match &added {
+            Ok(_) if scatters => self.metrics.operators.scattered(None),
+            Err(CallError::Planner(refusal)) if scatters => self.metrics.operators.scattered(Some(refusal)),
+            Ok(_) | Err(_) => {}
+        }
+        added
     }
 
     pub async fn operators(&self) -> Result<Vec<OperatorRecord>, CallError> {

@@ -70,7 +70,6 @@ impl Cluster {
                     Err(CallError::Planner(refusal)) => Some(refusal),
                     Err(error) => return Err(error),
                 };
-                self.metrics.operators.scattered(refusal.as_ref());
                 let refusal = refusal.filter(|refusal| !matches!(refusal, Refusal::NothingToDo(_)));
                 failed.extend(refusal.map(|refusal| (region, refusal)));
             }

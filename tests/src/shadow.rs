@@ -96,8 +96,7 @@ pub async fn watch_a_group_of(program: &Path) -> Result<()> {
 
     let directory = directory_of(&shadow)?;
     ensure!(directory.exists(), "{} is missing", directory.display());
-    shadow.request_stop()?;
-    ensure!(shadow.wait_end(TIMEOUT)?.success() && !directory.exists(), "{}", shadow.log_tail());
+    ensure!(shadow.stop(TIMEOUT)?.success() && !directory.exists(), "{}", shadow.log_tail());
     shadow.ensure_no_panic()?;
     cluster.passed()
 }

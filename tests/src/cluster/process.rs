@@ -141,6 +141,12 @@ impl Process {
         if self.child.is_some() { self.signal(Signal::TERM) } else { Ok(()) }
     }
 
+    /// Sends SIGTERM and waits until the process has ended.
+    pub fn stop(&mut self, limit: Duration) -> Result<ExitStatus> {
+        self.request_stop()?;
+        self.wait_end(limit)
+    }
+
     pub fn has_stopped(&mut self) -> Result<bool> {
         if let Some(child) = self.child.as_mut()
             && child.try_wait()?.is_some()

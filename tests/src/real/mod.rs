@@ -107,9 +107,7 @@ impl RealCluster {
 
     /// Stops a member with SIGTERM.
     pub fn stop_member(&mut self, index: usize) -> Result<()> {
-        let process = self.group.member(index).process_mut();
-        process.request_stop()?;
-        process.wait_end(DEADLINE).map(drop)
+        self.group.member(index).process_mut().stop(DEADLINE).map(drop)
     }
 
     /// Starts a member that was stopped, as the program that the options ask for now.

@@ -82,8 +82,7 @@ impl Server {
 
     /// Stops `pd1` in an orderly way and starts it again with another configuration, on the same data and ports.
     pub async fn restart(&mut self, toml: &str) -> Result<()> {
-        self.process.request_stop()?;
-        let ended = self.process.wait_end(STOP_WITHIN)?;
+        let ended = self.process.stop(STOP_WITHIN)?;
         ensure!(ended.success(), "pd1 ended with {ended} after SIGTERM:\n{}", self.process.log_tail());
         self.run(toml).await
     }

@@ -74,8 +74,7 @@ impl Sites {
     }
 
     pub fn stop(&mut self, index: usize) -> Result<()> {
-        self.process(index).request_stop()?;
-        self.process(index).wait_end(TIMEOUT).map(drop)
+        self.process(index).stop(TIMEOUT).map(drop)
     }
 
     /// Replaces a member as tiup does. The new process is killed and started again as soon as it logs each of the `steps`.

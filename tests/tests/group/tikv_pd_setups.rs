@@ -58,8 +58,7 @@ impl Pd {
     }
 
     fn stop(&mut self) -> Result<()> {
-        self.process.request_stop()?;
-        let ended = self.process.wait_end(TIMEOUT)?;
+        let ended = self.process.stop(TIMEOUT)?;
         ensure!(ended.success(), "{ended}: {}", self.process.log_tail());
         Ok(())
     }

@@ -64,8 +64,7 @@ fn join_released(cluster: &mut Cluster, name: &str) -> Result<usize> {
 
 /// Stops a process with SIGTERM, as a service manager does, and starts it again with another program.
 fn restart_with(process: &mut Process, program: PathBuf) -> Result<()> {
-    process.request_stop()?;
-    let status = process.wait_end(TIMEOUT)?;
+    let status = process.stop(TIMEOUT)?;
     ensure!(status.success(), "{} exited with {status}: {}", process.name(), process.log_tail());
     process.start_mut().program = program;
     process.start()

@@ -1,16 +1,13 @@
 //! Takes a cluster with TiKV, TiDB and TiCDC from tikv/pd to this server and back, as `docs/take-over.md` says.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::json;
-use tests::cluster::{TIMEOUT, http, ports};
 use tests::real::{Program, Scenario};
 use tests::switch::read;
 use tests::timestamp_clients::TimestampClients;
 
+use crate::changefeed::Changefeed;
 use crate::security::use_tls;
 
 const CHECKPOINT: &str = "/tidb/cdc/default/default/changefeed/status/feed";
@@ -24,7 +21,7 @@ async fn a_cluster_with_sql_and_a_changefeed_is_switched_and_handed_back_twice()
     options.programs.path(Program::Cdc)?;
     options.tikv_pd = true;
     let mut scenario = Scenario::start_with(options).await?;
-    let feed = Changefeed::start(&mut scenario).await?;
+    let feed = Changefeed::start(&mut scenario, 1).await?;
     let mut numbers = TimestampClients::start_for_tikv_pd(&scenario.group.endpoints()).await?;
     numbers.slow_down(Duration::from_millis(20));
     for round in 0..2 {
@@ -149,76 +146,5 @@ async fn check_records(scenario: &Scenario, round: usize) -> Result<()> {
         })
         .await?;
     ensure!(sql.one::<u64>(&format!("SELECT COUNT(*) FROM orders{round}")).await? == 1, "a row is lost");
-    Ok(())
-}
-
-/// One TiCDC, the first tool of the cluster, that writes all changes into CSV files.
-struct Changefeed {
-    url: String,
-    sink: PathBuf,
-    /// The number of transfers of each account when the changefeed began.
-    earlier: BTreeMap<u64, u64>,
-}
-
-impl Changefeed {
-    const TRANSFERS: &str = "SELECT id, b FROM accounts";
-
-    async fn start(scenario: &mut Scenario) -> Result<Changefeed> {
-        let (pd, port) = (scenario.group.endpoints().join(","), ports::free()?);
-        let line = format!("server --pd {pd} --addr 127.0.0.1:{port} --data-dir data");
-        let mut capture = scenario.tool(Program::Cdc, "cdc", &line)?;
-        capture.start()?;
-        scenario.tools.push(capture);
-        let (sql, sink) = (scenario.sql(), scenario.directory().join("sink"));
-        let start = sql.timestamp().await?;
-        let earlier = sql.rows(&format!("SET tidb_snapshot = '{start}'; {}", Self::TRANSFERS)).await?;
-        let uri = format!("file://{}?protocol=csv&flush-interval=2s", sink.display());
-        let body = json!({"changefeed_id": "feed", "sink_uri": uri, "start_ts": start}).to_string();
-        let url = format!("http://127.0.0.1:{port}/api/v2/changefeeds");
-        scenario.until("the changefeed", async || http::expect("POST", &url, &body, 200, "").await).await?;
-        Ok(Changefeed { url: format!("{url}/feed"), sink, earlier: earlier.into_iter().collect() })
-    }
-
-    /// Waits until the files have every change that is committed by now.
-    async fn catch_up(&self, scenario: &Scenario) -> Result<()> {
-        let now = scenario.sql().timestamp().await?;
-        let reached = async || {
-            let feed = tokio::time::timeout(TIMEOUT, http::get_json(&self.url)).await??;
-            ensure!(feed["checkpoint_ts"].as_u64() > Some(now), "{feed}");
-            Ok(())
-        };
-        scenario.until("the checkpoint of the changefeed", reached).await
-    }
-
-    /// Fails unless the files have each version of each account. TiCDC may deliver a change twice.
-    async fn finish(self, scenario: &Scenario) -> Result<()> {
-        let last: Vec<(u64, u64)> = scenario.sql().rows(Self::TRANSFERS).await?;
-        self.catch_up(scenario).await?;
-        let mut delivered = BTreeSet::new();
-        read_versions(&self.sink.join("test/accounts"), &mut delivered)?;
-        let versions = |(id, last): &(u64, u64)| {
-            let id = *id;
-            (self.earlier[&id] + 1..=*last).map(move |transfers| (id, transfers))
-        };
-        let expected: BTreeSet<(u64, u64)> = last.iter().flat_map(versions).collect();
-        let missing: Vec<_> = expected.difference(&delivered).collect();
-        ensure!(!expected.is_empty() && missing.is_empty(), "the changefeed lacks {missing:?}");
-        eprintln!("the changefeed delivered all {} changes of rows", expected.len());
-        Ok(())
-    }
-}
-
-/// Collects the columns `id` and `b` from all CSV files below `path`.
-fn read_versions(path: &Path, versions: &mut BTreeSet<(u64, u64)>) -> Result<()> {
-    if path.is_dir() {
-        return path.read_dir()?.try_for_each(|entry| read_versions(&entry?.path(), versions));
-    }
-    if path.extension().is_some_and(|extension| extension == "csv") {
-        for line in std::fs::read_to_string(path)?.lines() {
-            let columns: Vec<&str> = line.split(',').collect();
-            let [id, _, transfers] = columns.last_chunk().with_context(|| line.to_owned())?;
-            versions.insert((id.parse()?, transfers.parse()?));
-        }
-    }
     Ok(())
 }

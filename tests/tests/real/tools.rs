@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tests::cluster::{http, ports};
 use tests::real::{Program, RealCluster, Scenario};
+
+use crate::changefeed::Changefeed;
 
 const TOOL_TIMEOUT: Duration = Duration::from_secs(900);
 const TOTALS: &str = "SELECT SUM(ABS(a)), SUM(b) FROM accounts";
@@ -90,35 +91,11 @@ async fn lightning_passes_its_checks_and_imports_physically() -> Result<()> {
 #[ignore = "needs real programs"]
 async fn a_changefeed_with_two_captures_continues_after_a_failover() -> Result<()> {
     let mut scenario = start(Program::Cdc, 3, "").await?;
-    let (pd, ports) = (scenario.group.endpoints().join(","), [ports::free()?, ports::free()?]);
-    let mut captures = Vec::new();
-    for port in ports {
-        let line = format!("server --pd {pd} --addr 127.0.0.1:{port} --data-dir data");
-        let mut capture = scenario.tool(Program::Cdc, &format!("cdc-{port}"), &line)?;
-        capture.start()?;
-        captures.push(capture);
-    }
-    let server = format!("http://127.0.0.1:{}", ports[0]);
-    scenario
-        .until("two captures", async || {
-            let listed = http::get_json(&format!("{server}/api/v2/captures")).await?;
-            ensure!(listed["total"] == 2, "{listed}");
-            Ok(())
-        })
-        .await?;
-    let create =
-        format!("cli changefeed create --server {server} --changefeed-id feed --sink-uri blackhole://");
-    run(&scenario, Program::Cdc, "cdc-cli", &create).await?;
+    let feed = Changefeed::start(&mut scenario, 2).await?;
     scenario.fail_over().await?;
-    let now = scenario.sql().timestamp().await?;
-    scenario
-        .until("the checkpoint of the changefeed", async || {
-            let feed = http::get_json(&format!("{server}/api/v2/changefeeds/feed")).await?;
-            ensure!(feed["checkpoint_ts"].as_u64() > Some(now), "{feed}");
-            Ok(())
-        })
-        .await?;
-    drop(captures);
+    scenario.progress().await?;
+    scenario.stop_load().await?;
+    feed.finish(&scenario).await?;
     scenario.finish().await
 }
 

@@ -44,8 +44,7 @@ async fn tiup_restarts_all_members_and_stores() -> Result<()> {
         let wanted = json!({"name": EVICT, "store_id": id});
         expect(Method::POST, &format!("{api}/schedulers"), &wanted, StatusCode::OK).await?;
         leads_nothing(&api, &address).await?;
-        cluster.store(index).process().request_stop()?;
-        cluster.store(index).process_mut().wait_end(LONG)?;
+        cluster.store(index).process_mut().stop(LONG)?;
         cluster.store(index).start()?;
         cluster.wait_for_stores_up(3).await?;
         ensure!(store_at(&api, &address).await? == (id, 0), "a leader came back too early");
@@ -145,8 +144,7 @@ async fn a_store_that_is_taken_out_shows_how_far_it_is() -> Result<()> {
 
 /// Stops and starts a member, and waits until it reports all members as healthy.
 async fn restart_member(cluster: &mut Cluster, member: usize) -> Result<()> {
-    cluster.member(member).process().request_stop()?;
-    cluster.member(member).process_mut().wait_end(LONG)?;
+    cluster.member(member).process_mut().stop(LONG)?;
     cluster.member(member).start()?;
     let health = format!("{}/pd/api/v1/health", cluster.members()[member].client_url());
     eventually("all members are healthy", LONG, async || {

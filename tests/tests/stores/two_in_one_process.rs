@@ -53,8 +53,7 @@ async fn two_stores_of_a_process_are_two_stores() -> Result<()> {
     book.check_on_stores(cluster.stores(), TIMEOUT).await?;
 
     // SIGTERM stops the process and both of its stores in an orderly way.
-    cluster.store(FIRST).process().request_stop()?;
-    let ended = cluster.store(FIRST).process_mut().wait_end(TIMEOUT)?;
+    let ended = cluster.store(FIRST).process_mut().stop(TIMEOUT)?;
     ensure!(ended.success(), "the process ends with {ended}");
     cluster.passed()
 }

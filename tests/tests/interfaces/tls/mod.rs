@@ -469,8 +469,7 @@ async fn change_all(
 
 /// Stops a process, changes its configuration file and its URLs, and starts it again.
 fn restart(process: &mut Process, scheme: &str, toml: &str) -> Result<()> {
-    process.request_stop()?;
-    process.wait_end(TIMEOUT)?;
+    process.stop(TIMEOUT)?;
     process.set_scheme(scheme);
     let arguments = &process.start_mut().arguments;
     let at = arguments.iter().position(|argument| argument == "--config").context("--config")?;

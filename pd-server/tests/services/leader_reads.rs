@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use pd_kv::etcd::{Etcd, Transaction};
 use pd_kv::keys::Keys;
+use pd_kv::state::KvError;
 use pd_member::pd::Pd;
 
 use crate::members::{TestGroup, leader};
@@ -46,16 +47,17 @@ async fn the_leader_does_not_read_before_a_revision_that_a_follower_shows() {
         write_until_shown(record, pd).await;
         write_until_shown("/key".into(), follower).await;
         let shown = follower.kv.revision();
+        let has_timed_out = pd.kv.catch_up().await == Err(KvError::Behind);
         let release = async {
             tokio::time::sleep(Duration::from_millis(100)).await;
             drop(hangs);
         };
         let (read, ()) = tokio::join!(etcd.txn(Transaction::of(Vec::new())), release);
-        if let Some(read) = read.ok().filter(|_| !is_over()) {
+        if let Some(read) = read.ok().filter(|_| has_timed_out && !is_over()) {
             assert!(read.revision >= shown, "read at {:?} after {shown:?}", read.revision);
             break;
         }
-        deadline.pause("no read succeeded").await;
+        deadline.pause("a read must time out during the hang, and succeed after it").await;
     }
     futures::future::join_all(members.iter().map(Pd::stop)).await;
 }

@@ -99,8 +99,7 @@ impl From<CallError> for PdError {
 impl From<KvError> for PdError {
     fn from(error: KvError) -> Self {
         match &error {
-            // Leadership was lost during the write. Whether the write was applied can be uncertain, and the next leader
-            // knows.
+            // Leadership was lost or is about to move. The next leader knows whether a write was applied.
             KvError::Fenced { .. } | KvError::Behind => Self::not_leader(),
             KvError::Propose(ProposeError::Busy(_)) => Self::Status(Status::unavailable(error.to_string())),
             KvError::Propose(_) => Self::not_leader(),

@@ -96,6 +96,7 @@ async fn observe(call: Call, request: Request<LeaderRequest>) -> RpcResult<BoxSt
     let queue = Queue::named(&request.into_inner().name);
     check_read(&call, &queue.keys())?;
     let session = call.etcd_leader().open_stream().await?;
+    session.kv().catch_up().await.map_err(errors::of_state)?;
     let state = (queue.observe(session.kv().clone()), call, session);
     let responses = stream::try_unfold(state, |(mut observer, call, session)| async move {
         let next = async {

@@ -12,7 +12,8 @@ use tests::real::{Program, Scenario};
 use tests::writes::{WritePlan, Writers, without_scheme};
 
 /// Panels of events that this test does not cause. Unit tests check the labels of those about hot Regions.
-const NOT_CAUSED: [&str; 4] = [
+const NOT_CAUSED: [&str; 5] = [
+    "gRPC Error rate",
     "Direction of hotspot transfer leader",
     "Direction of hotspot move peer",
     "Slow Store Scheduler",

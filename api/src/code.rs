@@ -272,6 +272,14 @@ codes! {
         "A Region has several replicas in one zone, although another zone has room. The first of the `location-labels` defines the zones.",
         "After 10 min.",
         "PD moves the replicas apart unless `enable-location-replacement` is off. If the number does not fall, `pd-ctl why region ID` shows what it is waiting for.";
+    ZonesIgnored, "ZONES_IGNORED", Attention,
+        "The stores have at least three values of the label `zone`, but `location-labels` is empty, so PD has placed the majority of some Regions in one zone.",
+        "Immediately.",
+        "Preview the moves with `pd-ctl plan set location-labels zone`, then run `pd-ctl config set location-labels zone`.";
+    StoreFilling, "STORE_FILLING", Attention,
+        "A store's disk will be full within 6 h if it keeps growing as in the last hour. Replicas that PD has moved do not count.",
+        "When it has grown for 15 min.",
+        "Add stores or disk space, or stop what fills the disk. `pd-ctl heat` shows the tables with the most writes.";
     StoreLowSpace, "STORE_LOW_SPACE", Attention,
         "A store's disk is too full to accept new replicas.",
         "When its reported usage reaches `low-space-ratio` (80 % by default), unless it holds less than 8 GiB of data and has more than 8 GiB free.",

@@ -63,6 +63,9 @@ pub struct ForecastLoad {
     pub leaders: u64,
     /// Size of all replicas.
     pub bytes: u64,
+    /// Used part of its disk, in per cent. Null if the store has not reported its disk.
+    #[serde(default)]
+    pub disk_percent: Option<u64>,
 }
 
 /// A Region that does not satisfy its placement rules in the end.

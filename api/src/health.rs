@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Code, Mute, ShadowState, if_known, known, words};
+use crate::{Code, Hold, Mute, ShadowState, if_known, known, words};
 
 /// Severity of a problem, the worst first.
 #[derive(
@@ -67,6 +67,8 @@ pub enum Subject {
     Member(String),
     /// A key range as `start..end` in upper-case hex. An empty end is the end of the key space.
     Range(String),
+    /// Several stores, by a selector such as `zone=z1`.
+    Stores(String),
 }
 
 impl fmt::Display for Subject {
@@ -76,6 +78,7 @@ impl fmt::Display for Subject {
             Subject::Store(id) => write!(f, "store {id}"),
             Subject::Rule(name) => write!(f, "rule {name}"),
             Subject::Member(name) => write!(f, "member {name}"),
+            Subject::Stores(selector) => write!(f, "stores {selector}"),
             Subject::Range(range) => write!(f, "range {range}"),
         }
     }
@@ -109,6 +112,9 @@ pub struct Check {
     pub bytes: Option<u64>,
     /// Start of the problem, in ms since 1970. Null if this member does not know it.
     pub since_ms: Option<u64>,
+    /// Set if the problem began at some time between `since_ms` and this one, because PD's leader changed meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since_latest_ms: Option<u64>,
     /// Age of the oldest case, in ms.
     pub oldest_ms: Option<u64>,
     /// The problem in one sentence.
@@ -120,10 +126,48 @@ pub struct Check {
     pub subjects: Vec<Subject>,
     /// Number of affected objects that `subjects` leaves out.
     pub more: u64,
+    /// The stores that have or cause the problem.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stores: Vec<u64>,
+    /// The selector of the zone, rack or host in which they have failed together.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<String>,
+    /// The tables of the Regions in `subjects`, at most five.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tables: Vec<String>,
     /// Suggested next steps: commands, or actions in words.
     pub next: Vec<String>,
     /// End of the mute, in ms since 1970.
     pub muted_until_ms: Option<u64>,
+}
+
+impl Check {
+    /// The affected tables for a sentence. They come from only some of the Regions.
+    #[must_use]
+    pub fn table_names(&self) -> Option<String> {
+        let others =
+            if self.more > 0 || self.tables.len() >= Self::TABLES_MAX { " and possibly others" } else { "" };
+        (!self.tables.is_empty()).then(|| self.tables.join(", ") + others)
+    }
+
+    pub const TABLES_MAX: usize = 5;
+}
+
+/// All drains, all joins or all repairs that are in progress.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Work {
+    /// `drain`, `join` or `repair`.
+    pub kind: String,
+    /// The progress, the time left and the limit in one sentence.
+    pub summary: String,
+    /// The stores that are being drained or filled.
+    pub stores: Vec<u64>,
+    /// The part that is done since the work or this leader began, in permille.
+    pub done_permille: u16,
+    /// Time left at the speed of the last 10 min, in ms. Null while nothing has moved.
+    pub left_ms: Option<u64>,
+    /// What keeps it from going faster.
+    pub limit: Option<String>,
 }
 
 /// How many reports this leader has received since it became leader.
@@ -165,6 +209,13 @@ pub struct Health {
     /// All active mutes, including those that hide no check now.
     #[serde(default, deserialize_with = "known")]
     pub muted: Vec<Mute>,
+    /// What all Regions would keep their quorum through, such as `the loss of any one zone`. Null unless all replicas work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub survives: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub work: Vec<Work>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub holds: Vec<Hold>,
     /// Present only if this server is a shadow of another PD.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shadow: Option<ShadowState>,

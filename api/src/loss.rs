@@ -12,7 +12,11 @@ pub struct StoreLoss {
     pub as_of_ms: u64,
     /// Regions that the leader has received reports of, in permille. The other numbers cover only these.
     pub heard_permille: u16,
+    /// The first of `stores`.
     pub store: u64,
+    /// All selected stores.
+    #[serde(default)]
+    pub stores: Vec<u64>,
     /// Regions with a replica on this store.
     pub regions: u64,
     /// Regions that would have no healthy replica.

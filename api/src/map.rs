@@ -44,7 +44,7 @@ pub struct Trouble {
     pub pending: u64,
     /// Regions with a replica on a store that is being removed.
     pub offline: u64,
-    /// Regions with a learner, a surplus voter or an unfinished membership change.
+    /// Regions with a learner, a surplus or misplaced voter, or an unfinished membership change.
     pub unplaced: u64,
     /// Key ranges without a Region.
     pub holes: u64,
@@ -65,6 +65,9 @@ pub struct KeyMap {
     /// Borders of the cells in upper-case hex, one more than there are cells. An empty last border is the end of the
     /// key space.
     pub keys: Vec<String>,
+    /// The same borders, decoded for people.
+    #[serde(default)]
+    pub key_texts: Vec<String>,
     /// Number of Regions that start in each cell.
     pub regions: Vec<u64>,
     /// Size in bytes of the Regions that start in each cell.

@@ -90,8 +90,8 @@ pub struct StoreRow {
     pub available_bytes: Option<u64>,
     /// Size of its disk, in bytes.
     pub capacity_bytes: Option<u64>,
-    /// Seconds until its disk is full, at the rate of the last hour. Needs data of at least 5 min. Null if the disk
-    /// does not fill up, or if the time is unknown.
+    /// Seconds until its disk is full, at the rate of the last hour and without the replicas that PD moved. Needs data of at
+    /// least 5 min. Null if the disk does not fill up, or if the time is unknown.
     pub full_in_s: Option<u64>,
     /// Number of its replicas, including leaders.
     pub regions: Option<u64>,

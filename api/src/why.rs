@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Severity, Subject, if_known};
+use crate::{Event, Severity, Subject, if_known};
 
 const fn yes() -> bool {
     true
@@ -58,6 +58,12 @@ pub struct WhyRegion {
     pub start_hex: String,
     /// The first key after the Region, in upper-case hex. Empty at the end of the key space.
     pub end_hex: String,
+    /// Its keys, decoded for people.
+    #[serde(default)]
+    pub keys_text: String,
+    /// Its load at the last heartbeat.
+    #[serde(default)]
+    pub load: Option<WhyLoad>,
     /// Rises with each change of peers.
     pub conf_ver: u64,
     /// Rises with each split or merge.
@@ -80,6 +86,14 @@ pub struct WhyRegion {
     pub keys: u64,
     /// Time of its last heartbeat, in ms since 1970.
     pub heard_ms: u64,
+}
+
+/// A load per second.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct WhyLoad {
+    pub written_bytes: u64,
+    pub read_bytes: u64,
+    pub queries: u64,
 }
 
 /// A store limit.
@@ -121,6 +135,9 @@ pub struct WhyStore {
     pub last_heartbeat_ms: Option<u64>,
     /// How many replicas per minute may move to and from the store.
     pub limits: Vec<WhyLimit>,
+    /// Its mean load. Null if it has not reported any.
+    #[serde(default)]
+    pub load: Option<WhyLoad>,
 }
 
 /// A running operator.
@@ -156,6 +173,9 @@ pub struct Why {
     pub lines: Vec<Reason>,
     /// Earlier refusals and finished operators, oldest first.
     pub kept: Vec<Reason>,
+    /// The newest events of the stores from the last 7 days, oldest first.
+    #[serde(default)]
+    pub events: Vec<Event>,
     /// Suggested next commands.
     pub next: Vec<String>,
     /// The Region, if the request is about one that is known.

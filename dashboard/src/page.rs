@@ -17,6 +17,8 @@ const LINES_MAX: usize = 50;
 /// Most addresses of members that the page may contact. A group usually has up to five members with one or two
 /// addresses each.
 const ORIGINS_MAX: usize = 16;
+/// The word for Regions without a majority, which are more than at risk.
+const UNAVAILABLE: &str = "unavailable";
 
 pub fn render(assets: &Assets, snapshot: &Snapshot, version: &str, gzip: bool) -> Response<Body> {
     if assets.shell.is_empty() {
@@ -26,7 +28,7 @@ pub fn render(assets: &Assets, snapshot: &Snapshot, version: &str, gzip: bool) -
     }
     let now_ms = snapshot.as_of_ms;
     let health = snapshot.health.as_ref();
-    let verdict = health.map_or("unknown", |health| health.verdict.word());
+    let verdict = health.map_or("unknown", verdict);
     let mut lines = String::new();
     for check in health.iter().flat_map(|health| &health.checks).take(LINES_MAX) {
         push_line(&mut lines, check, now_ms);
@@ -87,9 +89,15 @@ fn origin(url: &str) -> Option<String> {
 /// The kind of a check, which selects its word, shape and color. The script does the same.
 fn kind(check: &Check) -> &'static str {
     match check.code {
-        Code::RegionNoQuorum => "unavailable",
+        Code::RegionNoQuorum => UNAVAILABLE,
         _ => check.severity.word(),
     }
+}
+
+/// The health status in the same word as its worst check. The script does the same.
+fn verdict(health: &Health) -> &'static str {
+    let counted = health.checks.iter().filter(|check| check.muted_until_ms.is_none());
+    counted.map(kind).find(|kind| *kind == UNAVAILABLE).unwrap_or(health.verdict.word())
 }
 
 fn leader(health: &Health, now_ms: u64) -> String {
@@ -105,11 +113,14 @@ fn leader(health: &Health, now_ms: u64) -> String {
 
 fn push_line(out: &mut String, check: &Check, now_ms: u64) {
     let mut meta = vec![time_text::count(check.count), check.code.to_string()];
-    meta.extend(check.since_ms.map(|since| format!("since {}", time_text::moment(since, now_ms))));
+    let moment = |ms| time_text::moment(ms, now_ms);
+    meta.extend(check.since_ms.map(|since| match check.since_latest_ms {
+        Some(latest) => format!("began between {} and {}", moment(since), moment(latest)),
+        None => format!("since {}", moment(since)),
+    }));
+    meta.extend(check.table_names().map(|tables| format!("affects {tables}")));
     meta.extend(check.cause.as_ref().map(ToString::to_string));
-    meta.extend(
-        check.muted_until_ms.map(|until| format!("muted until {}", time_text::moment(until, now_ms))),
-    );
+    meta.extend(check.muted_until_ms.map(|until| format!("muted until {}", moment(until))));
     out.push_str("<li class=\"line\" data-severity=\"");
     html::push_text(out, kind(check));
     // The same markup as the script creates.

@@ -22,6 +22,9 @@ use crate::{Dashboard, Depth, Options, Source, SourceView, check_prefix};
 
 pub(crate) fn health(verdict: Severity) -> Health {
     Health {
+        survives: None,
+        work: Vec::new(),
+        holds: Vec::new(),
         verdict,
         as_of_ms: 1_795_521_787_000,
         member: "pd-1".into(),
@@ -258,6 +261,10 @@ async fn every_response_has_the_headers_and_only_get_is_served() {
 async fn the_page_has_the_health_status_in_it_and_markup_is_text() {
     let bed = Bed::with_stores(vec![]);
     let check = Check {
+        since_latest_ms: None,
+        stores: Vec::new(),
+        location: None,
+        tables: vec!["<b>.t".into()],
         code: Code::StoreDown,
         severity: Severity::Degraded,
         count: 4_000,
@@ -279,7 +286,10 @@ async fn the_page_has_the_health_status_in_it_and_markup_is_text() {
     let (status, page) = bed.get("/dashboard/").await;
     assert_eq!(status, StatusCode::OK);
     assert!(page.contains("degraded"), "{page}");
-    assert!(page.contains("4,000 · STORE_DOWN · since 12:01:40 UTC · STORE_DOWN store 4"), "{page}");
+    assert!(
+        page.contains("4,000 · STORE_DOWN · since 12:01:40 UTC · affects &lt;b&gt;.t · STORE_DOWN store 4"),
+        "{page}"
+    );
     let marked = r#"aria-hidden="true" data-severity="degraded"></span><span class="word">degraded"#;
     assert!(page.contains(marked), "{page}");
     assert!(page.contains("&lt;script&gt;alert(1)&lt;/script&gt;{{member}} is down"), "{page}");

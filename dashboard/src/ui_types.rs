@@ -4,10 +4,11 @@
 use std::path::Path;
 
 use api::{
-    Check, CheckCause, Code, Figure, Health, Heat, HeatLane, KeyMap, LeaderChange, LimitRow, Liveness,
-    MemberList, MemberRole, MemberRow, Mute, NodeState, OperatorGain, OperatorRate, OperatorRow,
-    OperatorState, Reason, ReportProgress, SafePoint, Severity, Stats, StoreLoss, StoreRow, StoreState,
-    Subject, TimestampState, Trouble, Why, WhyLimit, WhyOperator, WhyPeer, WhyRegion, WhyStore,
+    Check, CheckCause, Code, Event, EventKind, EventList, Figure, Health, Heat, HeatLane, HeatMap, Hold,
+    HotRegion, KeyMap, LeaderChange, LimitRow, Liveness, MemberList, MemberRole, MemberRow, Mute, NodeState,
+    OperatorGain, OperatorRate, OperatorRow, OperatorState, Reason, ReportProgress, RuleList, RuleRow,
+    SafePoint, Severity, Stats, StoreLoss, StoreRow, StoreState, Subject, TableRange, TimestampState,
+    Trouble, Why, WhyLimit, WhyLoad, WhyOperator, WhyPeer, WhyRegion, WhyStore, Work,
 };
 use serde_json::{Map, Value};
 use utoipa::OpenApi;
@@ -15,7 +16,21 @@ use utoipa::OpenApi;
 const HEAD: &str = "// The answers of the v2 API as the page reads them, made from the server's types: `make generate`.\n// `null` is \"not known\", which is never the same as 0.\n";
 
 /// Fields that are missing if they have no value. All other fields are always there, and may be `null`.
-const LEFT_OUT: [(&str, &str); 1] = [("CheckCause", "subject")];
+const LEFT_OUT: [(&str, &str); 13] = [
+    ("CheckCause", "subject"),
+    ("Check", "since_latest_ms"),
+    ("Check", "stores"),
+    ("Check", "location"),
+    ("Check", "tables"),
+    ("Health", "survives"),
+    ("Health", "work"),
+    ("Health", "holds"),
+    ("Event", "code"),
+    ("Event", "partial"),
+    ("Event", "severity"),
+    ("Event", "since_ms"),
+    ("Event", "stores"),
+];
 
 /// All types that the page reads.
 #[derive(OpenApi)]
@@ -23,10 +38,16 @@ const LEFT_OUT: [(&str, &str); 1] = [("CheckCause", "subject")];
     Check,
     CheckCause,
     Code,
+    Event,
+    EventKind,
+    EventList,
     Figure,
     Health,
     Heat,
     HeatLane,
+    HeatMap,
+    Hold,
+    HotRegion,
     KeyMap,
     LeaderChange,
     LimitRow,
@@ -42,6 +63,8 @@ const LEFT_OUT: [(&str, &str); 1] = [("CheckCause", "subject")];
     OperatorState,
     Reason,
     ReportProgress,
+    RuleList,
+    RuleRow,
     SafePoint,
     Severity,
     Stats,
@@ -49,14 +72,17 @@ const LEFT_OUT: [(&str, &str); 1] = [("CheckCause", "subject")];
     StoreRow,
     StoreState,
     Subject,
+    TableRange,
     TimestampState,
     Trouble,
     Why,
     WhyLimit,
+    WhyLoad,
     WhyOperator,
     WhyPeer,
     WhyRegion,
     WhyStore,
+    Work,
 )))]
 struct PageTypes;
 

@@ -1,4 +1,4 @@
-// Keyboard shortcuts, the search for IDs, addresses and keys, and the help that lists the shortcuts.
+// Keyboard shortcuts, the search for IDs, addresses, labels, tables and keys, and the help that lists the shortcuts.
 
 import { h } from "./lib/dom.js";
 import { keyHex } from "./keytext.js";
@@ -7,14 +7,16 @@ import * as live from "./live.js";
 /** The second key after `g`, with its page. */
 const PAGES = /** @type {Record<string, [string, string]>} */ ({
   o: ["overview", "Overview"],
+  e: ["events", "Events"],
   s: ["stores", "Stores"],
   k: ["keys", "Key space"],
+  r: ["rules", "Rules"],
   p: ["operators", "Operators"],
   m: ["members", "Members"],
 });
 const HELP = [
-  ["/", "search: store, region, address, key in hex or text"],
-  ["g then o s k p m", "Overview, Stores, Key space, Operators, Members"],
+  ["/", "search: store, region, address, label, table, key in hex or text"],
+  [`g then ${Object.keys(PAGES).join(" ")}`, Object.values(PAGES).map(([, name]) => name).join(", ")],
   ["j k", "next and previous row"],
   ["Enter", "open the row"],
   ["w", "why: the planner's reasons for the row or this page"],
@@ -23,6 +25,10 @@ const HELP = [
   ["?", "this help"],
   ["Esc", "close, or leave the search"],
 ];
+/** Labels or several store IDs, such as `zone=z1` or `4,7`. */
+const SELECTOR = /^(?=.*[=,])(\d+|[\w./-]+=[\w./-]+)(,(\d+|[\w./-]+=[\w./-]+))*$/;
+/** A table of TiDB, such as `shop.orders`, `t_118`, `table 118` or `keyspace 1, table 118`. */
+const TABLE = /^(keyspace \d+, *)?((t_|table )\d+|(?!\d+\.)[^.:]+\.[^.:]+)$/;
 /** Key in the browser's storage. It exists if the user has turned off single-key shortcuts. */
 const OFF = "shortcuts-off";
 
@@ -188,8 +194,8 @@ export function find() {
       type: "search",
       autocomplete: "off",
       spellcheck: "false",
-      "aria-label": "Store, region, address or key",
-      placeholder: "7 · 10.0.0.1:20160 · 7480.. · user01",
+      "aria-label": "Store, region, address, label, table or key",
+      placeholder: "7 · 10.0.0.1:20160 · zone=z1 · shop.orders · user01",
       oninput: () => show(),
     })
   );
@@ -231,6 +237,9 @@ export function candidates(text) {
     if (found.length < 8 && store.address.includes(text) && !number)
       found.push([`#/store/${store.id}`, `store ${store.id} at ${store.address}`]);
   }
+  const selector = text.replaceAll(" ", "");
+  if (SELECTOR.test(selector)) found.push([`#/store/${encodeURIComponent(selector)}`, `stores ${selector}`]);
+  else if (TABLE.test(text)) found.push([`#/keys?${new URLSearchParams({ table: text })}`, `the table ${text.replace(/^table /, "")}`]);
   found.push([`#/keys?key=${keyHex(text)}`, `the key ${text}`]);
   return found;
 }

@@ -1,12 +1,12 @@
-// Converts keys between hex and text.
+// Converts keys between hex and text. Only the server decodes the keys of TiDB.
 
 import { UNKNOWN } from "./lib/format.js";
 
-/** Longest key that is shown in full, in characters. */
-const KEY_SHOWN = 24;
+/** Longest key that is shown in full, in characters. The key of a row of TiDB fits. */
+const KEY_SHOWN = 64;
 
 /**
- * Formats a key for people: as text if it is printable, otherwise as hex. Leaves out the middle of a long key.
+ * Formats a key that the server has not decoded: as text if it is printable, otherwise as hex. Leaves out the middle of a long key.
  * @param {string | null | undefined} hex @param {"start" | "end"} [side] what an empty key means
  */
 export function key(hex, side = "start") {
@@ -16,6 +16,9 @@ export function key(hex, side = "start") {
   if (text !== null) return `“${shorten(text)}”`;
   return shorten(hex.toUpperCase());
 }
+
+/** A border of the key map for people. @param {import("./types.d.ts").KeyMap} map @param {number} at */
+export const border = (map, at) => map.key_texts?.[at] ?? key(map.keys[at], at ? "end" : "start");
 
 /** @param {string} text */
 export function shorten(text, shown = KEY_SHOWN) {

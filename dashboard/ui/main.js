@@ -5,7 +5,7 @@ import { each, effect, h, scope, signal } from "./lib/dom.js";
 import { clock, share, some } from "./lib/format.js";
 import { parse } from "./lib/router.js";
 import * as live from "./live.js";
-import { ago, mark, panel, since, trouble } from "./parts.js";
+import { ago, kind, mark, panel, since, trouble } from "./parts.js";
 
 /** @typedef {import("./lib/router.js").Place} Place */
 /** @typedef {{title: (place: Place) => string, topics: string[], page: (place: Place, wrong: (text: string) => void) => Node[]}} Page */
@@ -13,9 +13,11 @@ import { ago, mark, panel, since, trouble } from "./parts.js";
 /** @type {Record<string, () => Promise<Page>>} */
 const PAGES = {
   overview: () => import("./pages/overview.js"),
+  events: () => import("./pages/events.js"),
   stores: () => import("./pages/stores.js"),
   store: () => import("./pages/store.js"),
   keys: () => import("./pages/keys.js"),
+  rules: () => import("./pages/rules.js"),
   operators: () => import("./pages/operators.js"),
   region: () => import("./pages/region.js"),
   members: () => import("./pages/members.js"),
@@ -39,6 +41,7 @@ const ICON_OF = /** @type {Record<string, string>} */ ({
   degraded: "warn",
   down: "risk",
   "at-risk": "risk",
+  unavailable: "risk",
 });
 
 const $ = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id));
@@ -145,7 +148,11 @@ const WRITTEN = $("verdict").dataset.severity ?? "unknown";
 /** The current health status in one word, or the reason why it is unknown. */
 const status = () => {
   if (live.paused.value) return "paused";
-  return live.current.value ? (live.health.value?.verdict ?? WRITTEN) : "unknown";
+  if (!live.current.value) return "unknown";
+  const health = live.health.value;
+  if (!health) return WRITTEN;
+  // Use the same word as the worst check.
+  return health.checks.some((it) => !it.muted_until_ms && kind(it) === "unavailable") ? "unavailable" : health.verdict;
 };
 /** Time of the last data. */
 const dataOf = () => clock(live.health.value?.as_of_ms ?? Number(document.documentElement.dataset.asOf));

@@ -11,22 +11,19 @@ const COPIED_MS = 1_500;
 /** Severity of the words for states of stores, operators and members. */
 const SEVERITY = /** @type {Record<string, string>} */ ({
   Connected: "ok",
-  Up: "ok",
-  Serving: "ok",
   leader: "ok",
   follower: "ok",
   finished: "ok",
   success: "ok",
   healthy: "ok",
   Disconnected: "attention",
-  Offline: "attention",
-  Preparing: "attention",
-  Removing: "attention",
+  Joining: "attention",
+  Draining: "attention",
   learner: "attention",
   timeout: "attention",
   Unhealthy: "attention",
   disconnected: "attention",
-  offline: "attention",
+  draining: "attention",
   cancelled: "attention",
   replaced: "attention",
   waiting: "learning",
@@ -36,10 +33,9 @@ const SEVERITY = /** @type {Record<string, string>} */ ({
   failed: "at-risk",
   unavailable: "unavailable",
   Tombstone: "learning",
-  Removed: "learning",
   running: "ok",
 });
-const ORDER = ["at-risk", "down", "degraded", "blocked", "attention", "learning", "ok"];
+const ORDER = ["unavailable", "at-risk", "down", "degraded", "blocked", "attention", "learning", "ok"];
 
 /** The position of a severity word, the worst first. Unknown words rank like "learning". @param {string} word */
 export function rank(word) {
@@ -58,9 +54,9 @@ export function mark(severity) {
 /**
  * The kind of a check, which selects its word, shape and color. Regions without a majority are already unavailable,
  * which is worse than at risk.
- * @param {import("./types.d.ts").Check} check
+ * @param {{code?: string | null, severity?: string | null}} check or the event of one
  */
-export const kind = ({ code, severity }) => (code === "REGION_NO_QUORUM" ? "unavailable" : severity);
+export const kind = ({ code, severity }) => (code === "REGION_NO_QUORUM" ? "unavailable" : (severity ?? "learning"));
 
 /**
  * A state as shape and word. An unknown word is shown as it is.
@@ -79,6 +75,8 @@ export const regionLink = (id) => h("a", { href: `#/region/${id}`, class: "id" }
 export function subjectPlace(subject) {
   if (subject?.region !== undefined && subject.region !== null) return `#/region/${subject.region}`;
   if (subject?.store !== undefined && subject.store !== null) return `#/store/${subject.store}`;
+  if (subject?.stores) return `#/store/${encodeURIComponent(subject.stores)}`;
+  if (subject?.rule) return `#/rules?${new URLSearchParams({ name: subject.rule })}`;
   if (subject?.member) return "#/members";
   if (subject?.range) return `#/keys?start=${subject.range.split("..")[0]}&end=${subject.range.split("..")[1] ?? ""}`;
   return null;
@@ -136,20 +134,27 @@ export function naming(text, subject) {
   return [text.slice(0, at), subjectLink(subject), text.slice(at + name.length)];
 }
 
+/** The store as a subject if there is exactly one. @param {number[] | undefined} ids */
+export const onlyStore = (ids) => (ids?.length === 1 ? { store: ids[0] } : null);
+
 /**
  * The text that was copied last, and the result. A line that is rendered again therefore still shows it.
  * @type {import("./lib/dom.js").Signal<{text: string, word: string} | null>}
  */
 const copied = signal(/** @type {{text: string, word: string} | null} */ (null));
 
-/** A command line with a button that copies it. @param {string} text */
+/** A command line with a button that copies it. A `why` command also links to the page with its output. @param {string} text */
 export function command(text) {
   const button = h(
     "button",
     { type: "button", class: "copy", "aria-label": `Copy: ${text}`, onclick: () => copy(text, button) },
     () => (copied.value?.text === text ? copied.value.word : "copy"),
   );
-  return h("span", { class: "command" }, h("code", null, text), button);
+  const [, page, argument] = /^pd-ctl why (store|region) ([\w=,./-]+)$/.exec(text) ?? [];
+  const place = page && `#/${page}/${encodeURIComponent(argument)}`;
+  const code = h("code", null, text);
+  const isElsewhere = place && place !== location.hash.split("?")[0];
+  return h("span", { class: "command" }, isElsewhere ? h("a", { href: `${place}?why=1` }, code) : code, button);
 }
 
 /**
@@ -183,9 +188,9 @@ export function ago(at, word = "ago") {
 }
 
 /** A time and its age, such as "12:03:07 UTC (4 m)". @param {number | null | undefined} at */
-export function since(at) {
+export function since(at, beforeAge = "") {
   return h("time", { class: "age", title: moment(at) }, () =>
-    at === null || at === undefined ? "unknown" : `${clock(at)} (${span(Math.max(0, now.value - at))})`,
+    at === null || at === undefined ? "unknown" : `${clock(at)} (${beforeAge}${span(Math.max(0, now.value - at))})`,
   );
 }
 
@@ -203,6 +208,27 @@ export function fact(term, ...value) {
 
 /** The number of items, for a heading. @param {() => number} read */
 export const counted = (read) => h("span", { class: "counted" }, () => (read() ? ` ${count(read())}` : ""));
+
+/**
+ * Links that choose one of `values`.
+ * @param {string} name @param {readonly string[]} values @param {string} present @param {(value: string) => string} place
+ */
+export function chips(name, values, present, place) {
+  const chip = (/** @type {string} */ value) =>
+    h("a", { class: "chip", href: () => place(value), "aria-current": value === present ? "true" : null }, value);
+  return h("span", { class: "choices" }, `${name} `, ...values.map(chip));
+}
+
+/**
+ * A table whose caption is only for screen readers.
+ * @param {string} name its class @param {string} caption @param {string[]} heads @param {HTMLElement} body
+ * @param {number[]} [numbers] the columns that hold numbers
+ */
+export function rowsTable(name, caption, heads, body, numbers = []) {
+  const cells = heads.map((text, at) => h("th", { scope: "col", class: numbers.includes(at) ? "number" : null }, text));
+  const head = h("thead", null, h("tr", null, ...cells));
+  return h("table", { class: `rows ${name}` }, h("caption", { class: "spoken" }, caption), head, body);
+}
 
 let titles = 0;
 

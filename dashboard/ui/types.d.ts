@@ -9,6 +9,8 @@ export interface Check {
   code: Code;
   /** Number of affected Regions, stores or members, depending on the code. */
   count: number;
+  /** The selector of the zone, rack or host in which they have failed together. */
+  location?: string | null;
   /** Number of affected objects that `subjects` leaves out. */
   more: number;
   /** End of the mute, in ms since 1970. */
@@ -18,12 +20,18 @@ export interface Check {
   /** Age of the oldest case, in ms. */
   oldest_ms: number | null;
   severity: Severity;
+  /** Set if the problem began at some time between `since_ms` and this one, because PD's leader changed meanwhile. */
+  since_latest_ms?: number | null;
   /** Start of the problem, in ms since 1970. Null if this member does not know it. */
   since_ms: number | null;
+  /** The stores that have or cause the problem. */
+  stores?: number[];
   /** Some of the affected objects, at most 50. */
   subjects: Subject[];
   /** The problem in one sentence. */
   summary: string;
+  /** The tables of the Regions in `subjects`, at most five. */
+  tables?: string[];
 }
 
 /** The most likely cause of a problem. */
@@ -34,7 +42,37 @@ export interface CheckCause {
 }
 
 /** The kind of problem that a check found. */
-export type Code = "REGION_NO_QUORUM" | "REGION_LAST_REPLICA" | "NO_LEADER" | "HANDED_BACK" | "NO_TIMESTAMPS" | "KEYS_UNROUTABLE" | "REGION_SILENT" | "REGION_SHORT" | "STORE_DOWN" | "STORE_DISCONNECTED" | "STORE_UNREACHABLE" | "STORE_DAMAGED" | "PEER_DOWN" | "PLANNER_STUCK" | "SWITCH_UNFINISHED" | "SHADOW_OUTDATED" | "MEMBER_DISK_FULL" | "MEMBER_WRONG_URL" | "DRAIN_BLOCKED" | "REPAIR_BLOCKED" | "RULE_UNSATISFIABLE" | "SCHEDULING_HALTED" | "SCHEDULE_DENIED" | "LEADERS_EVICTED" | "DR_OUT_OF_SYNC" | "NOT_BOOTSTRAPPED" | "REGION_PENDING" | "REGION_LEFTOVER" | "REGION_CROWDED" | "STORE_LOW_SPACE" | "STORE_SLOW" | "GC_HELD_BACK" | "MEMBER_UNREACHABLE" | "MEMBER_LAGGING" | "MEMBER_VERSIONS" | "MEMBER_CERTIFICATE" | "PLAIN_TEXT_ALLOWED" | "OPEN_ACCESS" | "MEMBERS_EVEN" | "CLOCK_AHEAD" | "TIMESTAMPS_AHEAD" | "SETTINGS_IGNORED" | "LEARNING" | "ONE_MEMBERS_VIEW" | "UNKNOWN";
+export type Code = "REGION_NO_QUORUM" | "REGION_LAST_REPLICA" | "NO_LEADER" | "HANDED_BACK" | "NO_TIMESTAMPS" | "KEYS_UNROUTABLE" | "REGION_SILENT" | "REGION_SHORT" | "STORE_DOWN" | "STORE_DISCONNECTED" | "STORE_UNREACHABLE" | "STORE_DAMAGED" | "PEER_DOWN" | "PLANNER_STUCK" | "SWITCH_UNFINISHED" | "SHADOW_OUTDATED" | "MEMBER_DISK_FULL" | "MEMBER_WRONG_URL" | "DRAIN_BLOCKED" | "REPAIR_BLOCKED" | "RULE_UNSATISFIABLE" | "SCHEDULING_HALTED" | "SCHEDULE_DENIED" | "LEADERS_EVICTED" | "DR_OUT_OF_SYNC" | "NOT_BOOTSTRAPPED" | "REGION_PENDING" | "REGION_LEFTOVER" | "REGION_CROWDED" | "ZONES_IGNORED" | "STORE_FILLING" | "STORE_LOW_SPACE" | "STORE_SLOW" | "GC_HELD_BACK" | "MEMBER_UNREACHABLE" | "MEMBER_LAGGING" | "MEMBER_VERSIONS" | "MEMBER_CERTIFICATE" | "PLAIN_TEXT_ALLOWED" | "OPEN_ACCESS" | "MEMBERS_EVEN" | "CLOCK_AHEAD" | "TIMESTAMPS_AHEAD" | "SETTINGS_IGNORED" | "LEARNING" | "ONE_MEMBERS_VIEW" | "UNKNOWN";
+
+/** Something that happened in the cluster. */
+export interface Event {
+  /** When the leader recorded it, in ms since 1970. */
+  at_ms: number;
+  code?: Code | null;
+  kind: EventKind;
+  /** True if a check has ended only for some of the stores, members or rules with which it began. */
+  partial?: boolean;
+  severity?: Severity | null;
+  /** When the problem, the time without a leader or the minute of the operators started, in ms since 1970. */
+  since_ms?: number | null;
+  /** The stores that it is about. */
+  stores?: number[];
+  /** The event in one sentence. */
+  text: string;
+}
+
+export type EventKind = "began" | "ended" | "leader" | "member" | "store" | "config" | "operators" | "other";
+
+export interface EventList {
+  /** Time of the response, in ms since 1970. */
+  as_of_ms: number;
+  /** The oldest comes first. */
+  events: Event[];
+  /** The member that has read its copy of the events. */
+  from: string;
+  /** True if older events were left out because of the limit. */
+  more: boolean;
+}
 
 export interface Figure {
   /** The name for people. */
@@ -66,6 +104,7 @@ export interface Health {
   /** The cluster ID in decimal. Null before the first leader has chosen it. */
   cluster_id: string | null;
   heard: ReportProgress | null;
+  holds?: Hold[];
   /** The leader's name. Null if there is no leader. */
   leader: string | null;
   /** The member that created it. */
@@ -75,9 +114,12 @@ export interface Health {
   /** Since when no leader is ready to serve, in ms since 1970. Null while there is one. */
   no_leader_since_ms: number | null;
   shadow: ShadowState | null;
+  /** What all Regions would keep their quorum through, such as `the loss of any one zone`. Null unless all replicas work. */
+  survives?: string | null;
   term: number;
   /** The worst severity of all checks that are not muted. */
   verdict: Severity;
+  work?: Work[];
 }
 
 /** The traffic of the cells. */
@@ -100,6 +142,59 @@ export interface HeatLane {
   v: string;
 }
 
+/** A grid with a row for each range of keys and a column for each span of time. */
+export interface HeatMap {
+  /** Time of the response, in ms since 1970. */
+  as_of_ms: number;
+  /** The load per Region in each cell, row after row: that of one of the hottest Regions, or else the mean of a range. */
+  cells: HeatLane;
+  columns: number;
+  /** The ten Regions with the highest load, the hottest first. */
+  hottest: HotRegion[];
+  /** The same borders, decoded for people. */
+  key_texts: string[];
+  /** Borders of the rows in upper-case hex, one more than there are rows. An empty last border is the end of the key space. */
+  keys: string[];
+  /** `write`, `read` or `queries`. */
+  measure: string;
+  /** Start of the first column, in ms since 1970. */
+  start_ms: number;
+  /** Duration of a column, in ms. */
+  step_ms: number;
+  /** The table in which each row starts, or null. */
+  tables: (string | null)[];
+}
+
+/** Stores that are reserved for a stop. They lose their leaders and get no replicas, and their replicas are not replaced. */
+export interface Hold {
+  /** Who requested it, as given in the request. */
+  by: string;
+  /** The selector of the request. Stores that have matched it only later are not on hold. */
+  selector: string;
+  /** In ms since 1970. */
+  since_ms: number;
+  stores: number[];
+  /** In ms since 1970. */
+  until_ms: number;
+}
+
+/** A Region at the time of its highest load. */
+export interface HotRegion {
+  /** In ms since 1970. */
+  at_ms: number;
+  /** Its keys, decoded for people. */
+  keys_text: string;
+  /** Its load, in the unit of the cells. */
+  rate: number;
+  region: number;
+  /** Its first key in upper-case hex. */
+  start_hex: string;
+  /** The store of its leader. */
+  store: number;
+  /** Its table, such as `shop.orders`, or `shop.orders or later tables` if it reaches beyond that. */
+  table: string | null;
+}
+
 /** The key space, divided into cells. */
 export interface KeyMap {
   /** Time of the map, in ms since 1970. */
@@ -109,6 +204,8 @@ export interface KeyMap {
   /** Regions that were reported to this leader, in permille. */
   heard_permille: number;
   heat: Heat;
+  /** The same borders, decoded for people. */
+  key_texts: string[];
   /** Borders of the cells in upper-case hex, one more than there are cells. An empty last border is the end of the key space. */
   keys: string[];
   /** The store that leads all Regions of the cell, or 0 if several stores do. */
@@ -321,6 +418,34 @@ export interface ReportProgress {
   stores_expected: number;
 }
 
+export interface RuleList {
+  /** Time of the data, in ms since 1970. */
+  as_of_ms: number;
+  /** The requested rules. Those that are not met come first. */
+  rows: RuleRow[];
+  /** Number of all rules. */
+  total: number;
+  /** Number of all rules that are not met. */
+  unmet: number;
+}
+
+export interface RuleRow {
+  /** The tables or keys that it covers, for people. */
+  covers: string;
+  /** The first key after its range in upper-case hex. Empty at the end of the key space. */
+  end_hex: string;
+  /** `group/id`. */
+  name: string;
+  /** Why it is not met. Null if it is. */
+  problem: string | null;
+  /** A Region that does not follow it. */
+  region: number | null;
+  /** What it requires, such as `3 voters with zone in (z1, z2), each in its own zone`. */
+  requires: string;
+  /** The first key in upper-case hex. */
+  start_hex: string;
+}
+
 /** A safe point that delays garbage collection. */
 export interface SafePoint {
   /** Age of the timestamp, in milliseconds. */
@@ -368,7 +493,10 @@ export interface StoreLoss {
   on_one_replica: number;
   /** Regions with a replica on this store. */
   regions: number;
+  /** The first of `stores`. */
   store: number;
+  /** All selected stores. */
+  stores: number[];
   /** The result in one sentence. */
   summary: string;
   /** Regions that would have no majority. They could neither be read nor written until other stores come back. */
@@ -383,7 +511,7 @@ export interface StoreRow {
   available_bytes: number | null;
   /** Size of its disk, in bytes. */
   capacity_bytes: number | null;
-  /** Seconds until its disk is full, at the rate of the last hour. Needs data of at least 5 min. Null if the disk does not fill up, or if the time is unknown. */
+  /** Seconds until its disk is full, at the rate of the last hour and without the replicas that PD moved. Needs data of at least 5 min. Null if the disk does not fill up, or if the time is unknown. */
   full_in_s: number | null;
   id: number;
   labels: Record<string, string>;
@@ -440,6 +568,18 @@ export interface Subject {
   member?: string;
   /** A key range as `start..end` in upper-case hex. An empty end is the end of the key space. */
   range?: string;
+  /** Several stores, by a selector such as `zone=z1`. */
+  stores?: string;
+}
+
+/** The keys of a table. Those of a partitioned table reach from its first to its last partition. */
+export interface TableRange {
+  /** The first key after the table in upper-case hex. */
+  end_hex: string;
+  /** Such as `shop.orders`, or `table 118` if no TiDB knows the name. */
+  name: string;
+  /** The first key in upper-case hex. */
+  start_hex: string;
 }
 
 /** The state of timestamps. */
@@ -470,7 +610,7 @@ export interface Trouble {
   regions: number;
   /** Regions without a majority of their voters. They can neither be read nor written. */
   unavailable: number;
-  /** Regions with a learner, a surplus voter or an unfinished membership change. */
+  /** Regions with a learner, a surplus or misplaced voter, or an unfinished membership change. */
   unplaced: number;
 }
 
@@ -478,6 +618,8 @@ export interface Trouble {
 export interface Why {
   /** Time of the response, in ms since 1970. */
   as_of_ms: number;
+  /** The newest events of the stores from the last 7 days, oldest first. */
+  events: Event[];
   /** True if there is nothing to do. */
   healthy: boolean;
   /** Earlier refusals and finished operators, oldest first. */
@@ -507,6 +649,13 @@ export interface WhyLimit {
   rate: string;
   /** How often operators waited for this limit in the last hour, or since this leader took over if that is later. */
   refused_1h: number;
+}
+
+/** A load per second. */
+export interface WhyLoad {
+  queries: number;
+  read_bytes: number;
+  written_bytes: number;
 }
 
 /** A running operator. */
@@ -556,8 +705,11 @@ export interface WhyRegion {
   id: number;
   /** Estimated number of keys. */
   keys: number;
+  /** Its keys, decoded for people. */
+  keys_text: string;
   /** The store of its leader. Null if unknown. */
   leader: number | null;
+  load: WhyLoad | null;
   /** Number of missing voters for which no learner has been added yet. */
   open: number;
   /** Its replicas. */
@@ -585,6 +737,7 @@ export interface WhyStore {
   limits: WhyLimit[];
   /** `Connected`, `Disconnected` or `Down`, as in the health status. `Unknown` if a new leader has not received a heartbeat yet and has not waited for long, or if no heartbeat is expected any more. */
   liveness: string;
+  load: WhyLoad | null;
   /** `Preparing`, `Serving`, `Removing` or `Removed`. */
   node_state: string;
   /** Number of its replicas that are pending. */
@@ -593,4 +746,20 @@ export interface WhyStore {
   regions: number;
   /** The size that balancing aims for, in bytes. Null if balancing excludes the store. */
   target_bytes: number | null;
+}
+
+/** All drains, all joins or all repairs that are in progress. */
+export interface Work {
+  /** The part that is done since the work or this leader began, in permille. */
+  done_permille: number;
+  /** `drain`, `join` or `repair`. */
+  kind: string;
+  /** Time left at the speed of the last 10 min, in ms. Null while nothing has moved. */
+  left_ms: number | null;
+  /** What keeps it from going faster. */
+  limit: string | null;
+  /** The stores that are being drained or filled. */
+  stores: number[];
+  /** The progress, the time left and the limit in one sentence. */
+  summary: string;
 }

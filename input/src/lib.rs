@@ -1,11 +1,12 @@
 //! Reads what people type and save: text in the encodings that editors write, TOML with characters that chat programs
 //! insert, and words of fixed lists in any letter case.
 //!
-//! For output, it formats numbers for people, generates man pages and shell completions, and keeps line breaks in untrusted
+//! For output, it formats numbers and keys for people, generates man pages and shell completions, and keeps line breaks in untrusted
 //! text out of logs. It works only on values, so callers open the files themselves.
 
 mod generate;
 mod invisible;
+pub mod key_text;
 pub mod number_text;
 mod one_line;
 mod text;

@@ -37,6 +37,7 @@ mod refusal;
 mod region_index;
 mod rules;
 mod schedulers;
+mod stops;
 mod store_map;
 mod survey;
 
@@ -86,8 +87,9 @@ pub use rules::{
     RegionLabel, RegionLabels, RuleError, RuleGroup, RuleName,
 };
 pub use schedulers::MergeObstacle;
+pub use stops::{Absence, StopInput, StopVerdict};
 pub use survey::{
-    By, Cell, CellTrouble, ClusterHealth, Drain, Finding, FindingKind, FindingSubject, KeyMap, MapRequest,
-    REGION_SILENT_MS, RegionCause, RegionTrouble, RepairStop, ReportProgress, StoreLoss, Survey, SurveyInput,
-    SurveyStore, Unconfirmed, leaderless_ms,
+    By, Cell, CellTrouble, ClusterHealth, Drain, Finding, FindingKind, FindingSubject, HeatBand, HeatMeasure,
+    KeyMap, MapRequest, Outage, REGION_SILENT_MS, RegionCause, RegionTrouble, RepairStop, ReportProgress,
+    RuleState, StoreLoss, Survey, SurveyInput, SurveyStore, Survives, Unconfirmed, heat_bands, leaderless_ms,
 };

@@ -107,6 +107,9 @@ pub enum Refusal {
     StoreBusy(StoreId),
     #[error("store {0} is about to stop and gets no leaders")]
     StoreStopping(StoreId),
+    /// A user has reserved the store for a stop.
+    #[error("store {0} is on hold, so it gets neither leaders nor replicas")]
+    StoreHeld(StoreId),
     /// The store reports damaged replicas, or has not had time to delete their data.
     #[error("store {0} has damaged data, and gets no replicas until it has deleted that data")]
     StoreDamaged(StoreId),
@@ -206,7 +209,7 @@ pub enum Refusal {
     },
     /// The store limit is used up for now.
     #[error(
-        "store {store}: the {kind} limit is {rate} per minute: {available} units are available, {needed} are needed"
+        "store {store}: the {kind} limit is {rate} per minute, and only {available} of the {needed} units that this replica costs have accrued"
     )]
     StoreLimit {
         store: StoreId,
@@ -318,7 +321,7 @@ refusal_kinds! {
     IgnoredTransfer SpecialUse LeadersEvicted StoreSlow NetworkSlow LeadersRejected LeadersGranted Exclusive RuleForbids
     TooFewStores BreaksRules LabelForbids SharesLocation LowSpace Snapshots PendingPeers MovesInFlight StoreLimit
     PeerUnhealthy NotVoter WitnessInterval RecentlyScattered NoTarget NoLeaderTarget TooFewHealthy TimesOut Full
-    BadRequest Shadow
+    BadRequest Shadow StoreHeld
 }
 
 impl Refusal {

@@ -6,6 +6,7 @@ import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { extname, join, normalize } from "node:path";
 import { fileURLToPath } from "node:url";
+import { ORDERS, events, heat, rules } from "./past.mjs";
 import { SCENES, cut, loss, why } from "./scenes.mjs";
 
 const UI = fileURLToPath(new URL("../../dashboard/ui/", import.meta.url));
@@ -20,11 +21,12 @@ const CLIENT_URL = /http:\/\/10\.0\.1\.(\d):2379/g;
  * - `scene`: the name of the scene.
  * - `members`: the origins of the members. At first, each is this server.
  * - `repeats`: streams send all their topics every second. Otherwise they repeat only the health status.
+ * - `asked`: the paths of all API requests so far.
  * - `hangs`: the server answers nothing, and keeps its connections open, as if its machine had vanished.
  * @param {keyof typeof SCENES} scene
  */
 export async function fixture(scene) {
-  const state = { scene, hash: "fixture", streams: new Set(), members: [], repeats: false, hangs: false };
+  const state = { scene, hash: "fixture", streams: new Set(), members: [], asked: [], repeats: false, hangs: false };
   const server = createServer((request, response) => {
     if (state.hangs) return;
     const { origin } = request.headers;
@@ -87,12 +89,18 @@ async function answer(state, url, response) {
 /** An answer as JSON, with the client URLs of the fixtures. */
 const text = (state, value) => JSON.stringify(value).replaceAll(CLIENT_URL, (_, member) => state.members[(member - 1) % state.members.length]);
 
+/** A response as a member of an older version sends it. */
+const withoutNewFields = (value) =>
+  JSON.parse(JSON.stringify(value, (field, it) => (["key_texts", "keys_text", "load", "events"].includes(field) ? undefined : it)));
+
 function api(state, path, url, response, headers) {
+  state.asked.push(path);
   const answers = SCENES[state.scene]();
+  const { name = (it) => it, older = false } = answers;
   const json = (status, body) =>
     response
       .writeHead(status, { ...headers, "content-type": "application/json", "x-request-id": "7" })
-      .end(text(state, body));
+      .end(text(state, older ? withoutNewFields(body) : body));
   if (answers.shed && path === "stream")
     return json(503, { code: "TOO_MANY_STREAMS", message: "64 streams are open", retry_after_ms: 10_000 });
   if (path === "stream") return stream(state, url, response, headers);
@@ -100,9 +108,16 @@ function api(state, path, url, response, headers) {
     const [, kind, id] = path.split("/");
     return id === "404"
       ? json(404, { code: "NO_SUCH_REGION", message: `no ${kind} ${id} is known` })
-      : json(200, why(kind, Number(id), url.searchParams.get("store")));
+      : json(200, why(kind, Number(id) || decodeURIComponent(id), url.searchParams.get("store"), name));
   }
-  if (path.startsWith("loss/store/")) return json(200, loss(Number(path.split("/")[2])));
+  if (path.startsWith("loss/store/")) return json(200, loss(decodeURIComponent(path.split("/")[2])));
+  const past = { events, heat, rules }[path];
+  if (past && !older) return json(200, past(url.searchParams, name, answers.recent));
+  if (path === "table" && !older) {
+    const asked = url.searchParams.get("name");
+    const isKnown = [ORDERS.name, "t_118", "118"].includes(asked);
+    return isKnown ? json(200, ORDERS) : json(404, { code: "NOT_FOUND", message: `TiDB has no table "${asked}"` });
+  }
   if (answers.refused?.[path]) return json(...answers.refused[path]);
   if (path === "map" && answers.map) return json(200, cut(answers.map, url.searchParams));
   const body = answers[path];

@@ -6,6 +6,8 @@ import { TIMEOUT_MS, caught, go, hide, open, hasNoErrors, still, stretch, strip,
 
 /** Interval at which an open page polls. */
 const NEXT_LOOK_MS = 5_000;
+/** Longest interval at which any page polls. */
+const SLOWEST_LOOK_MS = 60_000;
 /** Longer than a button shows the result of a click, and than the page waits after a gesture before it requests the map. */
 const MOMENT_MS = 2_000;
 
@@ -48,7 +50,7 @@ async function held(context, server) {
     ["overview", ".cause .copy"],
     ["overview", ".cause .subjects a"],
     ["members", "td .address a"],
-    ["keys", ".choices.stores a"],
+    ["keys", ".hottest a"],
     ["store/4", ".reasons a", /why\/store/],
     ["region/77", "tbody [data-row]", /why\/region/],
     ["region/77", ".terms a", /why\/region/],
@@ -116,10 +118,9 @@ async function typed(page) {
   assert.equal(await page.getByLabel("Filter").inputValue(), "10.0.0.2:");
 }
 
-/** A map of one row of cells, all equally hot. @param {string[]} keys @param {object} trouble */
-function hot(keys, trouble) {
+/** A map of small cells, without decoded keys. @param {string[]} keys @param {object} trouble */
+function plain(keys, trouble) {
   const column = (value) => keys.slice(1).map(() => value);
-  const heat = (byte) => ({ unit: "bytes", min: 10, max: 10, v: Buffer.from(column(byte)).toString("base64") });
   return {
     as_of_ms: Date.now(),
     heard_permille: 1_000,
@@ -127,8 +128,6 @@ function hot(keys, trouble) {
     regions: column(1),
     bytes: column(1 << 20),
     leader: column(1),
-    leader_permille: column(1_000),
-    heat: { write: heat(254), read: heat(0) },
     rule: column(0),
     rules: ["pd/default"],
     trouble,
@@ -139,28 +138,30 @@ function hot(keys, trouble) {
 /** The Regions of a cell, in the format of tikv/pd. */
 const REGIONS = { count: 1, regions: [{ id: 55, start_key: "A0", end_key: "B0", leader: { store_id: 1 } }] };
 
-/** Cells split, and a store dies. The page still shows the same keys, and now shows their problems instead of their heat. */
+/** Cells split, and a store dies. The page still shows the same keys, and now shows their problems. */
 async function cells(context, server) {
   const { page } = await open(context, server.url);
-  let map = hot(["", "90", "A0", "B0", ""], {});
+  let map = plain(["", "90", "A0", "B0", ""], {});
   await page.route(/v2\/map/, (route) => route.fulfill({ json: map }));
   await page.route(/v1\/regions\/key/, (route) => route.fulfill({ json: REGIONS }));
   await go(page, "keys?key=A0");
-  await waitForText(page, "#cell-text", /^Cell 3 of 4: keys A0 to B0/);
-  await waitForText(page, "main tbody", /−∞ to \+∞/);
+  await waitForText(page, "#cell-text", /^Cell 3 of 4: A0 to B0/);
+  await waitForText(page, "main .empty", /No Region in this range has a problem/);
   await page.locator("#cell-open").click();
   await page.locator('main [data-row="region 55"]').waitFor();
   const down = { missing: 1, down: 1, pending: 0, offline: 0, unplaced: 0, holes: 0, regions: 1, example: 77 };
-  // Trouble in the first four cells, which were one hot range before.
-  map = hot(["", "88", "90", "A0", "B0", ""], Object.fromEntries([0, 1, 2, 3].map((at) => [at, down])));
-  await waitForText(page, "#cell-text", /^Cell 4 of 5: keys A0 to B0/);
+  map = plain(["", "88", "90", "A0", "B0", ""], Object.fromEntries([0, 1, 2, 3].map((at) => [at, down])));
+  await waitForText(page, "#cell-text", /^Cell 4 of 5: A0 to B0/);
   assert.equal(await page.locator('main [data-row="region 55"]').count(), 1, "the list of the cell is still there");
   await waitForText(page, "main tbody td", /4 missing, 4 down/);
-  await page.locator('main tbody [data-why="#/region/77?why=1"]').waitFor();
+  await page.locator('main .problems [data-why="#/region/77?why=1"]').waitFor();
   // The cell itself splits, so its list would be that of another cell.
-  map = hot(["", "88", "90", "A0", "A8", "B0", ""], {});
-  await waitForText(page, "#cell-text", /^Cell 4 of 6: keys A0 to A8/);
+  map = plain(["", "88", "90", "A0", "A8", "B0", ""], {});
+  await waitForText(page, "#cell-text", /^Cell 4 of 6: A0 to A8/);
   assert.equal(await page.locator('main [data-row="region 55"]').count(), 0, "the list of a cell that no longer exists");
+  map = { ...map, key_texts: map.keys.map((it) => `row ${it}`) };
+  await page.locator("#cell-open").click();
+  await waitForText(page, 'main [data-row="region 55"]', /row A0row B0/);
 }
 
 /** Late answers to requests that the page no longer needs change nothing. */
@@ -256,10 +257,10 @@ async function brokenOff(context, server) {
   const before = await picture();
   await touch("touchStart", 100);
   for (const at of [150, 200, 250, 300]) await touch("touchMove", at);
-  const drawn = await until(page, (it) => document.querySelector("canvas").toDataURL() !== it, before);
+  const drawn = await until(page, (it) => document.querySelector(".strip canvas").toDataURL() !== it, before);
   await drawn.dispose();
   await touch("touchCancel", null);
-  await until(page, (it) => document.querySelector("canvas").toDataURL() === it, before);
+  await until(page, (it) => document.querySelector(".strip canvas").toDataURL() === it, before);
 }
 
 /**
@@ -269,18 +270,21 @@ async function brokenOff(context, server) {
 async function paused(context, server) {
   const { page } = await open(context, server.url);
   await waitForText(page, "#verdict", /degraded/);
+  await page.locator("main .timeline").waitFor();
   await page.clock.install();
   const asked = [];
-  page.on("request", (it) => /v2\/(why|loss|map)/.test(it.url()) && asked.push(it.url()));
+  page.on("request", (it) => /v2\/(why|loss|map|heat|rules|events)/.test(it.url()) && asked.push(it.url()));
   await page.keyboard.press(" ");
   await waitForText(page, "#notices", /Paused/);
   await until(page, () => document.body.classList.contains("old"));
   const deadline = Date.now() + TIMEOUT_MS;
   while (server.state.streams.size > 0 && Date.now() < deadline) await page.waitForTimeout(50);
   assert.equal(server.state.streams.size, 0, "the stream is closed");
-  for (const place of ["region/77", "keys"]) {
+  for (const place of ["region/77", "events", "rules", "keys"]) {
     await page.evaluate((it) => (location.hash = `#/${it}`), place);
+    await until(page, (it) => document.body.dataset.page === it, place.split("/")[0]);
     await waitForText(page, "main .skeleton", /Paused before the data arrived/);
+    await page.clock.fastForward(SLOWEST_LOOK_MS);
   }
   await page.evaluate(() => {
     dispatchEvent(new PageTransitionEvent("pagehide", { persisted: true }));
@@ -292,7 +296,7 @@ async function paused(context, server) {
   await page.keyboard.press(" ");
   await until(page, () => !document.body.classList.contains("old") && !document.querySelector('[data-notice="paused"]'));
   await waitForText(page, "#cell-text", /Point at the map/);
-  await until(page, () => document.querySelector("canvas")?.width > 300);
+  await until(page, () => document.querySelector(".strip canvas")?.width > 300);
   // A page that already has its data stops updating, too.
   await page.evaluate(() => (location.hash = "#/store/4"));
   await waitForText(page, "#why-summary", /store 4 lacks a replica/);

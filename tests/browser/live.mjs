@@ -24,7 +24,7 @@ export async function pages(browser, url) {
   for (const { width, height, colorScheme } of SCREENS) {
     await page.setViewportSize({ width, height });
     await page.emulateMedia({ colorScheme });
-    for (const place of ["overview", "stores", `store/${store}`, "keys", "operators", `region/${region}`, "members"]) {
+    for (const place of ["overview", "events", "stores", `store/${store}`, "keys", "rules", "operators", `region/${region}`, "members"]) {
       await go(page, place);
       await full(page, place);
       await fits(page, `${place} at ${width}`);
@@ -55,7 +55,9 @@ async function full(page, place) {
     overview: ".figure",
     stores: "tbody tr",
     store: ".terms dd",
-    keys: "canvas",
+    keys: ".strip canvas",
+    events: ".events li",
+    rules: "tbody tr",
     operators: ".panel",
     region: "tbody tr",
     members: "tbody tr",
@@ -92,21 +94,22 @@ export async function budget(browser, url) {
   const page = await context.newPage();
   const session = await context.newCDPSession(page);
   await session.send("Network.enable");
-  const sizes = new Map();
+  const [paths, sizes] = [new Map(), new Map()];
+  session.on("Network.requestWillBeSent", (event) => paths.set(event.requestId, new URL(event.request.url).pathname));
   session.on("Network.loadingFinished", (event) => sizes.set(event.requestId, event.encodedDataLength));
   await page.goto(url, { waitUntil: "load" });
-  await page.locator("main .figure").first().waitFor();
-  await until(page, () =>
-    performance.getEntriesByType("resource").some((it) => it.name.endsWith("keyboard.js")),
-  );
-  const names = await page.evaluate(() =>
-    performance.getEntriesByType("resource").map((it) => it.name.split("/").slice(-2).join("/")),
-  );
-  const bytes = [...sizes.values()].reduce((sum, it) => sum + it, 0);
-  console.log(`first view: ${names.length} requests besides the page, ${bytes} bytes with headers: ${names.join(" ")}`);
+  await page.locator('body[data-page="overview"] main .figure').first().waitFor();
+  // The checks wait neither for the modules for shortcuts, sparklines, other members, events and stores, nor for their
+  // requests. These may or may not have arrived by now, so they never count.
+  const later = /\/(keyboard|keytext|spark|endpoints|overview-\w+|event-list|timeline|polled|store-state)\.js$|\/pd\/api\//;
+  const first = [...paths].filter(([, path]) => !later.test(path));
+  for (const deadline = Date.now() + TIMEOUT_MS; first.some(([id]) => !sizes.has(id)); await page.waitForTimeout(50))
+    assert.ok(Date.now() < deadline, "a file of the first view has not arrived");
+  const names = first.map(([, path]) => path.split("/").slice(-2).join("/"));
+  const bytes = first.reduce((sum, [id]) => sum + sizes.get(id), 0);
+  console.log(`first view: ${names.length} requests, ${bytes} bytes with headers: ${names.join(" ")}`);
   assert.ok(bytes > 0 && bytes <= 60 * 1_024, `${bytes} bytes`);
-  // The modules for shortcuts, sparklines and other members are loaded after the first view.
-  const modules = names.filter((name) => name.endsWith(".js") && !/keyboard|keytext|spark|endpoints/.test(name));
+  const modules = names.filter((name) => name.endsWith(".js"));
   assert.ok(modules.length <= 8, `${modules.length} modules: ${modules.join(" ")}`);
   await context.close();
 }
@@ -154,8 +157,8 @@ export async function belowPrefix(browser, url, prefix) {
     const { origin, pathname } = new URL(request.url());
     if (origin === new URL(url).origin && !pathname.startsWith(`${prefix}/`)) outside.push(request.url());
   });
-  await until(page, () => document.querySelector("canvas")?.width > 300);
-  await page.locator("canvas").focus();
+  await until(page, () => document.querySelector(".strip canvas")?.width > 300);
+  await page.locator(".strip canvas").focus();
   const region = page.locator('main tbody [data-row^="region "]').first();
   for (const deadline = Date.now() + TIMEOUT_MS; ;) {
     await page.keyboard.press("End");

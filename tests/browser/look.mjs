@@ -1,7 +1,10 @@
-// Takes screenshots of the page with canned answers, for developers: node tests/browser/look.mjs [folder] [scene]
+// Takes screenshots of the page with canned answers, for developers: node tests/browser/look.mjs [folder] [scene] [view...]
 import { mkdirSync } from "node:fs";
 import { fixture } from "./fixture.mjs";
 import { launch } from "./chromium.mjs";
+import { go } from "./watch.mjs";
+
+const VIEWS = ["overview", "events", "stores", "store/4", "operators", "region/77", "keys", "rules", "members"];
 
 const folder = process.argv[2] ?? "target/look";
 mkdirSync(folder, { recursive: true });
@@ -18,10 +21,10 @@ for (const [width, scheme] of [
   page.on("console", (message) => console.log(message.type(), message.text()));
   page.on("pageerror", (error) => console.log("error", error.stack));
   await page.goto(server.url);
-  for (const place of ["overview", "stores", "store/4", "operators", "region/77", "keys", "members"]) {
-    await page.evaluate((it) => (location.hash = `#/${it}`), place);
-    await page.waitForTimeout(600);
-    await page.screenshot({ path: `${folder}/${place.replace("/", "-")}-${width}-${scheme}.png`, fullPage: true });
+  for (const place of process.argv.length > 4 ? process.argv.slice(4) : VIEWS) {
+    await go(page, place);
+    await page.waitForTimeout(300);
+    await page.screenshot({ path: `${folder}/${place.replace(/\W+/g, "-")}-${width}-${scheme}.png`, fullPage: true });
   }
   await context.close();
 }

@@ -6,13 +6,14 @@ import { launch } from "./chromium.mjs";
 import { leaderDies, markupInAddress, membersDie, storeDies } from "./faults.mjs";
 import { belowPrefix, budget, documents, manyTabs, pages, withoutScript } from "./live.mjs";
 import { INTERACTION } from "./interaction.mjs";
+import { ON_CALL } from "./on_call.mjs";
 import { canned, runAll } from "./parts.mjs";
 import { SILENT_MEMBERS } from "./silent_members.mjs";
 import { UNUSUAL } from "./unusual.mjs";
 
 const urls = (process.env.PAGES ?? "").split(",").filter(Boolean);
 const wanted = [...process.argv.slice(2), ...(process.env.PARTS ?? "").split(",").filter(Boolean)];
-const CANNED = Object.fromEntries([...INTERACTION, ...SILENT_MEMBERS, ...UNUSUAL].map(canned));
+const CANNED = Object.fromEntries([...INTERACTION, ...SILENT_MEMBERS, ...UNUSUAL, ...ON_CALL].map(canned));
 /** These only read from the group, so two run at a time. The longest come first. */
 const READING = {
   pages: (browser) => pages(browser, urls[0]),

@@ -1,5 +1,7 @@
 // Canned answers of the v2 API, one set per scene.
 
+import { events, hex, keyText } from "./past.mjs";
+
 /** A store's address that contains markup. */
 export const MARKUP = `<img src=x onerror="document.title='broken out'"><b>10.0.0.9</b>:20160`;
 
@@ -176,28 +178,16 @@ const trouble = (example) => ({
 });
 
 /** @param {number} cells */
-function map(cells) {
+function map(cells, name = (text) => text) {
   const range = Array.from({ length: cells }, (_, at) => at);
-  const hex = (at) => `7480${(at * 4_000).toString(16).padStart(12, "0").toUpperCase()}`;
   return {
     as_of_ms: now(),
     heard_permille: 998,
     keys: [...range.map((at) => (at ? hex(at) : "")), ""],
+    key_texts: [...range, cells].map((at) => name(keyText(at))),
     regions: range.map(() => 700),
     bytes: range.map((at) => 700 * 96 * 2 ** 20 + at),
     leader: range.map((at) => (at % 11 === 3 ? 0 : 1 + ((at >> 4) % 5))),
-    leader_permille: range.map((at) => 300 + ((at * 7) % 700)),
-    heat: {
-      write: {
-        unit: "bytes",
-        min: 1_024,
-        max: 4e7,
-        v: Buffer.from(
-          range.map((at) => (at % 97 === 0 ? 255 : Math.max(0, Math.round(127 + 127 * Math.sin(at / 60))))),
-        ).toString("base64"),
-      },
-      read: { unit: "bytes", min: 0, max: 0, v: Buffer.alloc(cells).toString("base64") },
-    },
     rule: range.map((at) => (at > cells / 2 ? 1 : 0)),
     rules: ["pd/default", "pd/late"],
     trouble: {
@@ -207,6 +197,18 @@ function map(cells) {
     ops: { 41: 2 },
   };
 }
+
+const withMarkup = (text) => `${text} ${MARKUP}`;
+const hold = (more) => ({ selector: "host=h5", stores: [5], since_ms: SILENT_MS, until_ms: SILENT_MS + 7_200_000, by: "alice", ...more });
+const DRAIN = {
+  kind: "drain",
+  summary: "drain of store 200: 42 % done, 28 GiB left, about 12 m; waiting because store 200 has reached its remove-peer limit",
+  stores: [200],
+  done_permille: 420,
+  left_ms: 720_000,
+  limit: "store 200 has reached its remove-peer limit",
+};
+const LOAD = { written_bytes: 30 * 2 ** 20, read_bytes: 2_048, queries: 1_200 };
 
 export const SCENES = {
   /** One of five stores is down. */
@@ -306,8 +308,12 @@ export const SCENES = {
   },
   /** Texts that contain markup, and values of a later version. */
   markup: () => ({
+    name: withMarkup,
     health: health({
       verdict: "frozen-over",
+      survives: MARKUP,
+      work: [{ ...DRAIN, kind: MARKUP, summary: MARKUP }],
+      holds: [hold({ selector: MARKUP, by: MARKUP })],
       checks: [
         check({
           code: "FROM_THE_FUTURE",
@@ -316,6 +322,8 @@ export const SCENES = {
           subjects: [{ moon: 3 }],
           cause: { code: "X", subject: { rule: MARKUP } },
           since_ms: 1e300,
+          tables: [MARKUP],
+          location: MARKUP,
         }),
       ],
     }),
@@ -349,7 +357,44 @@ export const SCENES = {
         },
       ],
     },
-    map: map(1_500),
+    map: map(1_500, withMarkup),
+  }),
+  /** Three healthy stores. */
+  small: () => ({
+    ...SCENES.degraded(),
+    health: health({ survives: "the loss of any one zone" }),
+    stores: { as_of_ms: now(), rows: [1, 2, 3].map((id) => store(id)) },
+    map: { ...map(1_500), trouble: {} },
+  }),
+  /** One zone of 300 stores is lost, while one other store is draining and one is on hold. */
+  zone: () => {
+    const all = Array.from({ length: 300 }, (_, at) => at + 1);
+    const lost = check({
+      summary: "4,000 regions have too few healthy replicas because all 100 stores in zone z1 are disconnected",
+      cause: { code: "STORE_DISCONNECTED" },
+      since_ms: SILENT_MS - 252_000,
+      since_latest_ms: SILENT_MS - 60_000,
+      stores: all.filter((id) => id % 3 === 1),
+      location: "zone=z1",
+      tables: ["shop.orders", "shop.items", "shop.customers", "shop.payments", "table 131"],
+      next: ["pd-ctl why store zone=z1", "pd-ctl hold zone=z1 --for 2h"],
+    });
+    const { code, severity, since_ms, stores, summary } = lost;
+    const state = (id) =>
+      id % 3 === 1 ? { liveness: "Disconnected", leaders: 0 } : id === 200 ? { state: "Offline", node_state: "Removing" } : {};
+    return {
+      ...SCENES.degraded(),
+      health: health({ verdict: "degraded", checks: [lost], work: [DRAIN], holds: [hold()] }),
+      stores: { as_of_ms: now(), rows: all.map((id) => store(id, state(id))) },
+      recent: [{ at_ms: SILENT_MS - 40_000, kind: "began", code, severity, since_ms, stores, text: summary }],
+    };
+  },
+  /** A member of an older version, which lacks some routes and fields. */
+  older: () => ({ ...SCENES.degraded(), older: true }),
+  /** A server that only watches another PD. */
+  shadow: () => ({
+    ...SCENES.degraded(),
+    health: health({ shadow: { of: "the old PD", read_ms: now() - 4_000, error: null } }),
   }),
   /** Three hundred stores. */
   many: () => ({
@@ -441,27 +486,25 @@ export function cut(whole, asked) {
         return at === undefined ? [] : [[to, column[at]]];
       }),
     );
-  const lane = (it) => ({ ...it, v: Buffer.from(first(Buffer.from(it.v, "base64"))).toString("base64") });
   return {
     ...whole,
     keys: [...cells.map(([at], to) => (to ? whole.keys[at] : start)), end],
+    key_texts: [...first(whole.key_texts), whole.key_texts[mine.at(-1) + 1]],
     regions: sum(whole.regions),
     bytes: sum(whole.bytes),
     leader: first(whole.leader),
-    leader_permille: first(whole.leader_permille),
-    heat: { write: lane(whole.heat.write), read: lane(whole.heat.read) },
     rule: first(whole.rule),
     trouble: some(whole.trouble),
     ops: some(whole.ops),
   };
 }
 
-/** The effect of losing a store. @param {number} id */
+/** The effect of losing stores. @param {string} id or a selector */
 export function loss(id) {
   return {
     as_of_ms: Date.now() - 3_000,
     heard_permille: 1_000,
-    store: id,
+    store: Number(id) || 1,
     regions: 1_204,
     lost: 0,
     on_one_replica: 1_203,
@@ -482,8 +525,9 @@ const ENDED = {
   times: null,
 };
 
-/** The answer to "why". With `store`, it also says why this store gets no replica. @param {"region" | "store"} kind @param {number} id @param {string | null} store */
-export function why(kind, id, store = null) {
+/** The answer to "why". With `store`, it also says why this store gets no replica. @param {"region" | "store"} kind @param {number | string} id or a selector @param {string | null} store */
+export function why(kind, id, store, name) {
+  const subject = typeof id === "string" ? "stores" : kind;
   const reason = {
     text: "store 4 has 9 % of its disk free, less than 20 %",
     kind: "LowSpace",
@@ -499,10 +543,10 @@ export function why(kind, id, store = null) {
   const surplus = { place: "surplus", fit: "surplus: a learner, while 3 of 3 voters exist" };
   return {
     as_of_ms: Date.now(),
-    subject: { [kind]: id },
+    subject: { [subject]: id },
     summary:
       store === null
-        ? `${kind} ${id} lacks a replica because store 4 is down`
+        ? `${subject} ${id} lacks a replica because store 4 is down`
         : `store ${store} gets no replica of ${kind} ${id}: ${reason.text}`,
     healthy: false,
     may_take: store === null ? null : false,
@@ -524,6 +568,7 @@ export function why(kind, id, store = null) {
       reason,
       ...[600_000, 300_000].map((ago) => ({ ...ENDED, at_ms: SILENT_MS - ago })),
     ],
+    events: kind === "store" ? events(new URLSearchParams({ store: "1" }), name).events : [],
     next: [`pd-ctl why ${kind} ${id}`],
     region:
       kind === "region"
@@ -531,6 +576,8 @@ export function why(kind, id, store = null) {
             id: id,
             start_hex: "7480000000000000FF5F",
             end_hex: "",
+            keys_text: name("shop.orders, row 870000 to the end"),
+            load: LOAD,
             conf_ver: 5,
             version: 31,
             leader: 1,
@@ -548,7 +595,7 @@ export function why(kind, id, store = null) {
             ],
           }
         : null,
-    store: null,
+    store: subject === "store" ? { id, load: LOAD } : null,
     operator: {
       cause: "replace-down-peer",
       kind: "replica",

@@ -87,7 +87,7 @@ async function overviews(context, server) {
   }
 }
 
-/** Each check has a line of its own, even if the codes are equal. The table of cells shows how many it omits. Numbers keep their column names on narrow screens. */
+/** Each check has a line of its own, even if the codes are equal. Neighboring cells with the same problem share a row. Numbers keep their column names on narrow screens. */
 async function alike(page) {
   await waitForText(page, "#verdict", /blocked/);
   await until(page, () => document.querySelectorAll(".cause").length === 4);
@@ -105,7 +105,7 @@ async function alike(page) {
   ]);
   await accessible(page, "alike");
   await go(page, "keys");
-  await waitForText(page, "main caption", /^Problems in 50 cells, and the hottest ranges/);
+  await waitForText(page, ".problems tbody", /^the start to shop\.customers, row 300000.*50 missing/);
   await go(page, "members");
   await waitForText(page, "main", /pd-1 leads term 7 since \d\d:\d\d:\d\d UTC \(10 m/);
   for (const [place, head] of [
@@ -138,6 +138,7 @@ async function unavailableIn(page, theme) {
   const word = (code) => page.locator(`[data-code="${code}"] .word`);
   const look = (code) => word(code).evaluate((it) => getComputedStyle(it).backgroundColor);
   await waitForText(page, '[data-code="REGION_NO_QUORUM"] .word', /^unavailable$/);
+  await waitForText(page, "#verdict", /^unavailable$/);
   assert.equal(await word("REGION_LAST_REPLICA").textContent(), "at-risk");
   assert.notEqual(await look("REGION_NO_QUORUM"), await look("REGION_LAST_REPLICA"));
   await accessible(page, "unavailable");
@@ -147,7 +148,7 @@ async function unavailableIn(page, theme) {
   await go(page, "keys?key=7480000000249F00");
   const canvas = await strip(page);
   await waitForText(page, "main tbody td", /^2 unavailable, 2 down/);
-  assert.match(await page.locator("main tbody tr").first().textContent(), /2 unavailable/, "the worst comes first");
+  assert.match(await page.locator(".problems tbody tr").first().textContent(), /2 unavailable/, "the worst comes first");
   await waitForText(page, ".legend", /unavailable: no majority of replicas/);
   await waitForText(page, "#cell-text", /trouble: 2 unavailable, 2 down/);
   const [, cell, cells] = /Cell ([\d,]+) of ([\d,]+):/.exec(await page.locator("#cell-text").textContent()) ?? [];
@@ -159,7 +160,7 @@ async function unavailableIn(page, theme) {
     const ratio = it.width / it.clientWidth;
     const column = it.getContext("2d").getImageData(Math.round(part * it.width), 0, 1, it.height).data;
     // Pixels above the gap of the broken bar, in the gap, and below it.
-    return [122, 131, 140].map((y) => [...column].slice(4 * Math.round(y * ratio)).slice(0, 3).join());
+    return [26, 35, 44].map((y) => [...column].slice(4 * Math.round(y * ratio)).slice(0, 3).join());
   }, place);
   const [bar, ground] = theme === "dark" ? ["255,255,255", "34,39,45"] : ["0,0,0", "238,240,242"];
   assert.deepEqual(colours, [bar, ground, bar], "a broken bar in a colour of its own");
@@ -272,10 +273,10 @@ async function twice(page) {
 
 /** The address keeps unknown parameters. A notice names wrong ones. */
 async function addresses(page) {
-  await go(page, "keys?metric=cpu&future=1");
-  await waitForText(page, "#notices", /metric=cpu is not one of write, read/);
+  await go(page, "keys?measure=cpu&future=1");
+  await waitForText(page, "#notices", /measure=cpu is not one of write, read/);
   await page.getByRole("link", { name: "read", exact: true }).click();
-  await until(page, () => location.hash.includes("metric=read"));
+  await until(page, () => location.hash.includes("measure=read"));
   assert.match(page.url(), /future=1/);
 }
 
@@ -336,7 +337,7 @@ async function map(context, server) {
   const ratio = width / (await canvas.evaluate((it) => it.clientWidth));
   // Cell 40 has missing replicas, so its whole lane has the colour of problems, including the lower half.
   const at = Math.round((40.5 / 1_500) * width);
-  assert.deepEqual(await pixel(at, Math.round(125 * ratio)), [0xa3, 0x12, 0x3a], "trouble is drawn");
+  assert.deepEqual(await pixel(at, Math.round(40 * ratio)), [0xa3, 0x12, 0x3a], "trouble is drawn");
   await canvas.focus();
   await canvas.press("ArrowRight");
   await waitForText(page, "#cell-text", /Cell 1 of 1,500/);
@@ -379,7 +380,7 @@ async function map(context, server) {
   });
   await until(page, () => /end=/.test(location.hash));
   await page.evaluate(async () => {
-    document.querySelector("canvas").dispatchEvent(new KeyboardEvent("keydown", { key: "+" }));
+    document.querySelector(".strip canvas").dispatchEvent(new KeyboardEvent("keydown", { key: "+" }));
     [...document.querySelectorAll("button")].find((it) => it.textContent === "whole key space").click();
     await new Promise((done) => setTimeout(done, 500));
   });

@@ -124,11 +124,10 @@ export async function caught(target, pattern) {
 
 /** Waits until the map of the key space is drawn and does not move any more. */
 export async function strip(page) {
-  await until(
-    page,
-    () => document.querySelector("canvas")?.width > 300 && document.querySelector(".choices.stores a"),
-  );
-  return page.locator("canvas");
+  await until(page, () => document.querySelector(".strip canvas")?.width > 300 && !document.querySelector("main .skeleton"));
+  const canvas = page.locator(".strip canvas");
+  await canvas.evaluate((it) => it.scrollIntoView({ block: "center" }));
+  return canvas;
 }
 
 /** Waits until the map shows the part that the address names, and returns this part. */

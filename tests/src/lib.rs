@@ -8,6 +8,7 @@ pub mod disk_image;
 pub mod etcd;
 pub mod format_1;
 pub mod membership;
+pub mod mock_stores;
 pub mod pages;
 pub mod pattern;
 pub mod playground;

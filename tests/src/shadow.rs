@@ -20,8 +20,8 @@ const LOAD: WritePlan = WritePlan { writers: 2, keys_each: 400, value_size: 512 
 const STILL: &str =
     "[schedule]\nleader-schedule-limit = 0\nregion-schedule-limit = 0\nmerge-schedule-limit = 0\n";
 /// Parts of the keys that a PD rewrites by itself. A busy machine may also elect another leader.
-const RESTLESS: [&str; 5] =
-    ["/timestamp", "/leader", "/raft/min_resolved_ts", "resource_group/states", "dashboard"];
+const RESTLESS: [&str; 6] =
+    ["/health/", "/timestamp", "/leader", "/raft/min_resolved_ts", "resource_group/states", "dashboard"];
 
 /// Runs the test against a group of this program.
 pub async fn watch_a_group_of(program: &Path) -> Result<()> {

@@ -30,6 +30,9 @@ export function bytes(value) {
   return `${value < 0 ? "-" : ""}${text} ${BYTE_UNITS[unit]}`;
 }
 
+/** A load per second. @param {number | null | undefined} value @param {string} unit `bytes/s` or `queries/s` */
+export const rate = (value, unit) => (unit.startsWith("bytes") ? `${bytes(value)}/s` : `${count(value)} ${unit}`);
+
 /** A duration in its two largest units: 3,720,000 -> "1 h 2 m". @param {number | null | undefined} ms */
 export function span(ms) {
   if (!known(ms)) return UNKNOWN;
@@ -53,6 +56,11 @@ export function share(permille) {
 export function clock(ms) {
   if (!known(ms) || Math.abs(ms) > 8.64e15) return UNKNOWN;
   return `${new Date(ms).toISOString().slice(11, 19)} UTC`;
+}
+
+/** Day and time in UTC, such as "04 May 02:30:07 UTC". @param {number | null | undefined} ms */
+export function stamp(ms) {
+  return clock(ms) === UNKNOWN ? UNKNOWN : `${new Date(Number(ms)).toUTCString().slice(5, 11)} ${clock(ms)}`;
 }
 
 /** Date and time, in UTC and in the local time zone, for tooltips. @param {number | null | undefined} ms */

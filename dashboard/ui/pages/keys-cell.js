@@ -1,14 +1,12 @@
 // Describes the selected cell of the key map in words, and lists its Regions on request.
 
 import { effect, h, signal } from "../lib/dom.js";
-import { bytes, count, share, some } from "../lib/format.js";
-import { key } from "../keytext.js";
+import { bytes, count, some } from "../lib/format.js";
+import { border, key } from "../keytext.js";
 import { ask } from "../lib/stream.js";
 import { command, regionLink, storeLink, trouble } from "../parts.js";
-import { heatValue } from "../draw/strip.js";
 
 /** @typedef {import("../types.d.ts").KeyMap} KeyMap */
-/** @typedef {import("./keys.js").Shown} Shown */
 
 /** The path of tikv/pd's API, relative to ours. Both are below the path of the page, so a proxy needs only one rule. */
 const V1 = "../v1/";
@@ -17,16 +15,15 @@ const REGIONS_SHOWN = 50;
 
 /**
  * The panel about the selected cell.
- * @param {import("../lib/dom.js").Signal<Shown | null>} shown @param {import("../lib/dom.js").Signal<number>} cursor
- * @param {"write" | "read"} metric
+ * @param {import("../lib/dom.js").Signal<KeyMap | null>} shown @param {import("../lib/dom.js").Signal<number>} cursor
  */
-export function cell(shown, cursor, metric) {
+export function cell(shown, cursor) {
   const regions = signal(/** @type {{cell: string, list: HTMLElement} | null} */ (null));
   /**
    * Identifies a cell by its keys, because its number changes when Regions before it split.
-   * @param {Shown | null} now @param {number} at
+   * @param {KeyMap | null} now @param {number} at
    */
-  const name = (now, at) => (now && at >= 0 ? `${now.map.keys[at]} ${now.map.keys[at + 1]}` : "");
+  const name = (now, at) => (now && at >= 0 ? `${now.keys[at]} ${now.keys[at + 1]}` : "");
   effect(() => {
     // Remove the list if it belongs to another cell.
     if (regions.peek()?.cell !== name(shown.value, cursor.value)) regions.value = null;
@@ -34,18 +31,18 @@ export function cell(shown, cursor, metric) {
   const text = () => {
     const now = shown.value;
     const at = cursor.value;
-    if (!now || at < 0 || at >= now.map.regions.length) return "Point at the map, touch it, or focus it with the keyboard.";
-    return words(now, at, metric);
+    if (!now || at < 0 || at >= now.regions.length) return "Point at the map, touch it, or focus it with the keyboard.";
+    return words(now, at);
   };
   const open = async () => {
     const now = shown.peek();
     const at = cursor.peek();
     if (!now || at < 0) return;
-    const list = await inRange(now.map.keys[at], now.map.keys[at + 1]).catch((error) => trouble(error, open));
+    const list = await inRange(now.keys[at], now.keys[at + 1]).catch((error) => trouble(error, open));
     // The user may have selected another cell while the answer was on its way.
     if (name(now, at) === name(shown.peek(), cursor.peek())) regions.value = { cell: name(now, at), list };
   };
-  const example = () => shown.value?.map.trouble[cursor.value]?.example;
+  const example = () => shown.value?.trouble[cursor.value]?.example;
   const chosen = () => shown.value !== null && cursor.value >= 0;
   return h(
     "div",
@@ -56,7 +53,7 @@ export function cell(shown, cursor, metric) {
       { class: "next", hidden: () => !chosen() },
       h("button", { type: "button", id: "cell-open", onclick: open }, "its regions"),
       () => regionLinkOf(example()),
-      () => (chosen() && shown.value ? listing(shown.value.map, cursor.value) : ""),
+      () => (chosen() && shown.value ? listing(shown.value, cursor.value) : ""),
     ),
     () => regions.value?.list,
   );
@@ -70,18 +67,13 @@ function listing({ keys }, at) {
   return command(`pd-ctl region keys --format=hex ${keys[at] || '""'} ${keys[at + 1]}`.trim());
 }
 
-/** @param {Shown} shown @param {number} at @param {"write" | "read"} metric */
-function words({ map, heat }, at, metric) {
-  const lane = map.heat?.[metric] ?? { unit: "", min: 0, max: 0 };
+/** @param {KeyMap} map @param {number} at */
+function words(map, at) {
   const trouble = troubles([map.trouble[at]]);
-  const leader = map.leader[at]
-    ? `led by store ${map.leader[at]}`
-    : `led by several stores, the first of them ${share(map.leader_permille[at])}`;
   return [
-    `Cell ${count(at + 1)} of ${count(map.regions.length)}: keys ${key(map.keys[at])} to ${key(map.keys[at + 1], "end")}`,
+    `Cell ${count(at + 1)} of ${count(map.regions.length)}: ${border(map, at)} to ${border(map, at + 1)}`,
     `${some(map.regions[at], "region")}, ${bytes(map.bytes[at])}`,
-    leader,
-    `${metric} ${number(heatValue(heat[at], lane), lane.unit)}`,
+    ...(map.leader[at] ? [`led by store ${map.leader[at]}`] : []),
     `rule ${map.rules[map.rule[at]] ?? "not known"}`,
     trouble ? `trouble: ${trouble}` : "no trouble",
     map.ops[at] ? some(map.ops[at], "operator") : "no operator",
@@ -93,17 +85,19 @@ async function inRange(start, end) {
   const query = new URLSearchParams({ key: start, end_key: end, format: "hex", limit: String(REGIONS_SHOWN) });
   /** @type {{regions: {id: number, start_key: string, end_key: string, leader?: {store_id?: number}}[] | null}} */
   const answer = await ask(`${V1}regions/key?${query}`);
-  const rows = (answer.regions ?? []).map(({ id, start_key, end_key, leader }) =>
+  const regions = answer.regions ?? [];
+  const texts = await decoded(regions[0]?.start_key ?? start, regions.at(-1)?.end_key ?? end);
+  const rows = regions.map(({ id, start_key, end_key, leader }) =>
     h(
       "tr",
       { tabindex: "-1", "data-row": `region ${id}`, "data-open": `#/region/${id}`, "data-why": `#/region/${id}?why=1` },
       h("th", { scope: "row" }, regionLink(id)),
-      h("td", null, key(start_key)),
-      h("td", null, key(end_key, "end")),
+      h("td", null, (start_key && texts.get(start_key)) || key(start_key)),
+      h("td", null, (end_key && texts.get(end_key)) || key(end_key, "end")),
       h("td", null, leader?.store_id ? storeLink(leader.store_id) : "no leader known"),
     ),
   );
-  const heads = ["Region", "From", "To before", "Leader"].map((text) => h("th", { scope: "col" }, text));
+  const heads = ["Region", "From", "To", "Leader"].map((text) => h("th", { scope: "col" }, text));
   return h(
     "table",
     { class: "rows" },
@@ -115,6 +109,17 @@ async function inRange(start, end) {
     h("thead", null, h("tr", null, ...heads)),
     h("tbody", null, ...rows),
   );
+}
+
+/**
+ * The borders of the Regions in a short range for people, by their hex. The API of tikv/pd does not decode keys, but a map
+ * with a cell for each Region does.
+ * @param {string} start @param {string} end
+ */
+async function decoded(start, end) {
+  /** @type {KeyMap | null} */
+  const map = await ask(`map?${new URLSearchParams({ start, end, cells: String(2 * REGIONS_SHOWN) })}`).catch(() => null);
+  return new Map(map?.keys.map((hex, at) => [hex, border(map, at)]));
 }
 
 /** @typedef {KeyMap["trouble"][string] | undefined} Trouble */
@@ -129,9 +134,6 @@ export const troubleKinds = (trouble) =>
 export function troubles(cells) {
   const sum = (/** @type {string} */ name) =>
     cells.reduce((all, it) => all + (/** @type {Record<string, number>} */ (/** @type {unknown} */ (it ?? {}))[name] ?? 0), 0);
-  return [...new Set(cells.flatMap(troubleKinds))].map((name) => `${count(sum(name))} ${name}`).join(", ");
+  const word = (/** @type {string} */ name) => (name === "offline" ? "on a draining store" : name);
+  return [...new Set(cells.flatMap(troubleKinds))].map((name) => `${count(sum(name))} ${word(name)}`).join(", ");
 }
-
-/** Formats a heat value with its unit. @param {number | null} value @param {string} unit */
-export const number = (value, unit) =>
-  value === null ? "not known" : /^b/i.test(unit) ? `${bytes(value)}/s` : `${count(value)} ${unit}`;

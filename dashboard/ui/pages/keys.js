@@ -1,21 +1,23 @@
-// The page "Key space": the key map, the selected cell in words, and a table of hot ranges and problems.
+// The page "Key space": the map of rules and problems, which also selects a key range, and the load of that range over time.
 
 import { effect, h, onEnd, signal } from "../lib/dom.js";
 import { share } from "../lib/format.js";
-import { key, keyHex } from "../keytext.js";
+import { border, keyHex } from "../keytext.js";
 import { choice, format, parse, withParameters } from "../lib/router.js";
 import { ask } from "../lib/stream.js";
-import { endpoint, health, looking, paused, stores } from "../live.js";
-import { ago, empty, panel, skeleton, trouble } from "../parts.js";
-import { HEIGHT, LANES, decodeHeat, draw, heatColour, storeColour } from "../draw/strip.js";
+import { endpoint, health, looking, paused } from "../live.js";
+import { ago, chips, empty, panel, skeleton, trouble } from "../parts.js";
+import { keepPainted } from "../draw/canvas.js";
+import { HEIGHT, LANES, draw } from "../draw/strip.js";
 import { gestures } from "../draw/gestures.js";
-import { cell, number } from "./keys-cell.js";
-import { twin } from "./keys-table.js";
+import { cell } from "./keys-cell.js";
+import { findTable } from "./keys-find.js";
+import { heat } from "./keys-heat.js";
+import { problems } from "./keys-table.js";
 import { carried, holding, remembered, stretch, within } from "./keys-view.js";
 
 /** @typedef {import("../types.d.ts").KeyMap} KeyMap */
 /** @typedef {import("../lib/router.js").Place} Place */
-/** @typedef {{map: KeyMap, heat: Uint8Array}} Shown */
 
 /** How often an open page loads the map again. */
 const AGAIN_MS = 5_000;
@@ -23,7 +25,10 @@ const AGAIN_MS = 5_000;
 const REST_MS = 250;
 /** Number of cells on a narrow screen and on a wide one. */
 const CELLS = /** @type {const} */ ([250, 1_500]);
-const LANE_NAMES = { leader: "Leader", heat: "Heat now", rule: "Rule", trouble: "Trouble" };
+const LANE_NAMES = { rule: "Rule", trouble: "Trouble" };
+const MEASURES = ["write", "read", "queries"];
+const WIDTHS = ["regions", "bytes", "keys"];
+const SPANS_MS = { "1h": 3_600_000, "6h": 21_600_000, "24h": 86_400_000 };
 
 /**
  * The last map. It is shown when the user returns to this page and no new map is available. The page shows its age.
@@ -33,18 +38,21 @@ let kept = null;
 /** The keys of maps that extend beyond the last one, for zooming out. @type {string[][]} */
 let wider = [];
 
-export const topics = ["stores"];
+/** @type {string[]} */
+export const topics = [];
 export const title = () => "Key space";
 
 /** @param {Place} place @param {(text: string) => void} wrong */
 export function page(place, wrong) {
-  const metric = choice(place, "metric", ["write", "read"], wrong);
-  const by = choice(place, "by", ["regions", "bytes", "keys"], wrong);
-  const picked = picks(place, wrong);
+  const table = place.parameters.get("table");
+  if (table) return [findTable(place, table)];
+  // Older links call the measure `metric`.
+  const measure = choice(place, place.parameters.has("measure") ? "measure" : "metric", MEASURES, wrong);
+  const span = choice(place, "span", ["24h", "1h", "6h"], wrong);
+  const by = choice(place, "by", WIDTHS, wrong);
   for (const name of ["start", "end"])
     if (!/^([0-9a-f]{2})*$/i.test(place.parameters.get(name) ?? "")) wrong(`${name} is not hexadecimal`);
-  /** @type {import("../lib/dom.js").Signal<Shown | null>} */
-  const shown = signal(/** @type {Shown | null} */ (null));
+  const shown = signal(/** @type {KeyMap | null} */ (null));
   /** @type {import("../lib/dom.js").Signal<any>} */
   const error = signal(/** @type {any} */ (null));
   const view = signal({ from: 0, to: 1 });
@@ -53,12 +61,12 @@ export function page(place, wrong) {
 
   /** @param {KeyMap} map */
   const show = (map) => {
-    const old = shown.peek()?.map ?? null;
+    const old = shown.peek();
     const named = place.parameters.get("key");
     // Cells move when Regions split. Keep the selection at the same keys.
     const at = old && cursor.peek() >= 0 ? old.keys[cursor.peek()] : named === null ? null : keyHex(named);
     wider = remembered(wider, old, map);
-    shown.value = { map, heat: decodeHeat(map.heat?.[metric]?.v, map.regions.length) };
+    shown.value = map;
     view.value = carried(view.peek(), old, map);
     cursor.value = holding(map, at);
   };
@@ -110,14 +118,14 @@ export function page(place, wrong) {
    * @param {number} from @param {number} to
    */
   const look = (from, to) => {
-    const map = shown.peek()?.map;
+    const map = shown.peek();
     if (!map?.regions.length) return;
     view.value = within(map, { from, to });
     clearTimeout(resting);
     resting = window.setTimeout(settle, REST_MS);
   };
   const settle = () => {
-    const map = shown.peek()?.map;
+    const map = shown.peek();
     if (!map) return;
     const { start, end } = stretch(map, wider, view.peek());
     if (start !== map.keys[0] || end !== map.keys.at(-1)) go(start, end);
@@ -132,39 +140,51 @@ export function page(place, wrong) {
   };
 
   const whole = () => {
-    view.value = { from: 0, to: Math.max(1, shown.peek()?.map.regions.length ?? 1) };
+    view.value = { from: 0, to: Math.max(1, shown.peek()?.regions.length ?? 1) };
     go("", "");
   };
 
   const none = () =>
-    shown.value ? total(shown.value.map) === 0 : !error.value && health.value?.bootstrapped === false;
-  const strip = lanes(shown, view, cursor, picked, look, metric);
+    shown.value ? total(shown.value) === 0 : !error.value && health.value?.bootstrapped === false;
+  const all = () => !range.value.start && !range.value.end;
+  // The address with the current key range, which changes without a new visit.
+  const here = (/** @type {Record<string, string>} */ changes) => format(withParameters(place, { ...range.value, ...changes }));
+  const button = (/** @type {string} */ text, /** @type {() => void} */ onclick, disabled = () => false) =>
+    h("button", { type: "button", onclick, disabled }, text);
+  const strip = lanes(shown, view, cursor, look);
+  const select = (/** @type {number} */ at) => {
+    cursor.value = at;
+    strip.querySelector("canvas")?.focus();
+  };
+  const heatControls = h(
+    "div",
+    { class: "controls" },
+    chips("Load", MEASURES, measure, (measure) => here({ measure, metric: "" })),
+    chips("Last", Object.keys(SPANS_MS), span, (span) => here({ span })),
+  );
   return [
-    controls(
-      place,
-      metric,
-      by,
-      range,
-      whole,
-      (factor) => zoom(view, cursor, look, factor),
-    ),
+    // The map comes first, because it must not move under the pointer when a zoom changes the other panels.
     panel(
-      "Map",
+      "Regions now",
+      h(
+        "div",
+        { class: "controls" },
+        chips("Width by", WIDTHS, by, (by) => here({ by })),
+        h(
+          "span",
+          { class: "choices" },
+          button("zoom in", () => zoom(view, cursor, look, 0.5)),
+          button("zoom out", () => zoom(view, cursor, look, 2), all),
+          button("whole key space", whole, all),
+        ),
+      ),
       () => (error.value ? trouble(error.value, load) : shown.value || none() ? "" : skeleton()),
       () => (none() ? empty("There are no Regions yet. The first store creates one when it starts.") : ""),
       strip,
-      h("p", { class: "quiet" }, () =>
-        shown.value
-          ? [
-              "made ",
-              ago(() => shown.value?.map.as_of_ms),
-              ` · ${share(shown.value.map.heard_permille)} of regions known`,
-            ]
-          : "",
-      ),
+      cell(shown, cursor),
     ),
-    panel("Cell", cell(shown, cursor, metric)),
-    twin(shown, cursor, metric),
+    heat(measure, SPANS_MS[span], range, heatControls, go),
+    problems(shown, select),
   ];
 }
 
@@ -174,15 +194,6 @@ const hex = (place, name) =>
 /** @param {KeyMap} map */
 const total = (map) => map.regions.reduce((sum, it) => sum + it, 0);
 
-/** @param {Place} place @param {(text: string) => void} wrong @returns {number | null} */
-function picks(place, wrong) {
-  const text = place.parameters.get("store");
-  if (text === null) return null;
-  if (/^\d+$/.test(text)) return Number(text);
-  wrong(`store=${text} is not a number`);
-  return null;
-}
-
 /** @param {import("../lib/dom.js").Signal<{from: number, to: number}>} view @param {import("../lib/dom.js").Signal<number>} cursor @param {(from: number, to: number) => void} look @param {number} factor */
 function zoom(view, cursor, look, factor) {
   const { from, to } = view.peek();
@@ -190,100 +201,35 @@ function zoom(view, cursor, look, factor) {
   look(middle - (middle - from) * factor, middle + (to - middle) * factor);
 }
 
-/** @param {Place} place @param {string} metric @param {string} by @param {import("../lib/dom.js").Signal<{start: string, end: string}>} range @param {() => void} whole @param {(factor: number) => void} closer */
-function controls(place, metric, by, range, whole, closer) {
-  // The address with the current key range, which changes without a new visit.
-  const here = (/** @type {Record<string, string | null>} */ changes) => () =>
-    format(withParameters(place, { ...range.value, ...changes }));
-
-  const chips = (/** @type {string} */ name, /** @type {string[]} */ values, /** @type {string} */ present) =>
-    values.map((value) =>
-      h(
-        "a",
-        {
-          class: "chip",
-          href: here({ [name]: value }),
-          "aria-current": value === present ? "true" : null,
-        },
-        value,
-      ),
-    );
-  const all = () => !range.value.start && !range.value.end;
-  const storeChips = () =>
-    [...(stores.value?.rows.values() ?? [])]
-      .filter((it) => it.state !== "Tombstone")
-      .slice(0, 32)
-      .map((it) =>
-        h(
-          "a",
-          {
-            class: "chip",
-            href: here({ store: place.parameters.get("store") === String(it.id) ? null : String(it.id) }),
-            "aria-current": place.parameters.get("store") === String(it.id) ? "true" : null,
-          },
-          swatch(storeColour(it.id, dark())),
-          `store ${it.id}`,
-        ),
-      );
-  return h(
-    "div",
-    { class: "controls" },
-    h("span", { class: "choices" }, "Heat ", ...chips("metric", ["write", "read"], metric)),
-    h("span", { class: "choices" }, "Width by ", ...chips("by", ["regions", "bytes", "keys"], by)),
-    h(
-      "span",
-      { class: "choices" },
-      h("button", { type: "button", onclick: () => closer(0.5) }, "zoom in"),
-      h("button", { type: "button", onclick: () => closer(2), disabled: all }, "zoom out"),
-      h(
-        "button",
-        { type: "button", onclick: whole, disabled: all },
-        "whole key space",
-      ),
-    ),
-    h("span", { class: "choices stores" }, "Leader ", storeChips),
-  );
-}
-
 /** @param {string} colour */
 const swatch = (colour) => h("span", { class: "swatch", "aria-hidden": "true", style: { background: colour } });
-const dark = () => matchMedia("(prefers-color-scheme: dark)").matches;
 
-/** @param {import("../lib/dom.js").Signal<Shown | null>} shown @param {import("../lib/dom.js").Signal<{from: number, to: number}>} view @param {import("../lib/dom.js").Signal<number>} cursor @param {number | null} picked @param {(from: number, to: number) => void} look @param {"write" | "read"} metric */
-function lanes(shown, view, cursor, picked, look, metric) {
+/** @param {import("../lib/dom.js").Signal<KeyMap | null>} shown @param {import("../lib/dom.js").Signal<{from: number, to: number}>} view @param {import("../lib/dom.js").Signal<number>} cursor @param {(from: number, to: number) => void} look */
+function lanes(shown, view, cursor, look) {
   const canvas = /** @type {HTMLCanvasElement} */ (
     h("canvas", {
       tabindex: "0",
       role: "application",
       "aria-label":
-        "Key space from left to right: arrows move the cell cursor, Enter opens, plus and minus zoom. The table below has the same data.",
+        "Key space from left to right: arrows move the cell cursor, Enter opens, plus and minus zoom. The last table lists its problems.",
       "aria-describedby": "cell-text",
       style: { height: `${HEIGHT}px` },
     })
   );
   const band = signal(/** @type {{from: number, to: number} | null} */ (null));
-  const paint = () => {
+  keepPainted(canvas, (dark) => {
     // Read all signals before the check of the width. An effect runs again only for signals that it has read.
-    const scene = { view: view.value, cursor: cursor.value, band: band.value, picked, dark: dark() };
-    if (shown.value && canvas.clientWidth) draw(canvas, { ...shown.value, ...scene });
-  };
-  effect(paint);
-  const size = new ResizeObserver(() => paint());
-  size.observe(canvas);
-  const theme = matchMedia("(prefers-color-scheme: dark)");
-  theme.addEventListener("change", paint);
-  onEnd(() => {
-    size.disconnect();
-    theme.removeEventListener("change", paint);
+    const scene = { view: view.value, cursor: cursor.value, band: band.value, dark };
+    if (shown.value && canvas.clientWidth) draw(canvas, { map: shown.value, ...scene });
   });
   gestures(canvas, {
     view: () => view.peek(),
     look,
     band: (next) => (band.value = next),
     point: (place) =>
-      (cursor.value = Math.max(0, Math.min((shown.peek()?.map.regions.length ?? 1) - 1, Math.floor(place)))),
+      (cursor.value = Math.max(0, Math.min((shown.peek()?.regions.length ?? 1) - 1, Math.floor(place)))),
     move: (by) => {
-      const cells = shown.peek()?.map.regions.length ?? 0;
+      const cells = shown.peek()?.regions.length ?? 0;
       if (cells)
         cursor.value = Math.max(
           0,
@@ -300,12 +246,12 @@ function lanes(shown, view, cursor, picked, look, metric) {
   );
   const axis = () => {
     if (!shown.value) return "";
-    const { keys } = shown.value.map;
+    const { keys } = shown.value;
     const { from, to } = view.value;
-    const [start, end] = [keys[Math.max(0, Math.floor(from))], keys[Math.min(keys.length - 1, Math.ceil(to))]];
+    const [start, end] = [Math.max(0, Math.floor(from)), Math.min(keys.length - 1, Math.ceil(to))];
     return [
-      h("span", { title: start }, from < 0 ? "… " : "", key(start)),
-      h("span", { title: end }, key(end, "end"), to > keys.length - 1 ? " …" : ""),
+      h("span", { title: keys[start] }, from < 0 ? "… " : "", border(shown.value, start)),
+      h("span", { title: keys[end] }, border(shown.value, end), to > keys.length - 1 ? " …" : ""),
     ];
   };
   return h(
@@ -314,40 +260,14 @@ function lanes(shown, view, cursor, picked, look, metric) {
     names,
     canvas,
     h("div", { class: "axis" }, axis),
-    h("div", { class: "legend" }, () => legend(shown.value?.map ?? null, metric)),
-  );
-}
-
-/** @param {KeyMap | null} map @param {"write" | "read"} metric */
-function legend(map, metric) {
-  if (!map) return [];
-  const lane = map.heat?.[metric];
-  const ramp = h(
-    "span",
-    { class: "ramp", "aria-hidden": "true" },
-    ...[1, 43, 85, 127, 169, 211, 254].map((byte) => swatch(heatColour(byte, dark()))),
-  );
-  return [
     h(
-      "span",
-      null,
-      `${metric} `,
-      lane && lane.max > 0
-        ? [number(lane.min, lane.unit), " ", ramp, " ", number(lane.max, lane.unit), ", logarithmic"]
-        : "nothing",
+      "div",
+      { class: "legend" },
+      h("span", null, h("span", { class: "swatch unavailable", "aria-hidden": "true" }), "unavailable: no majority of replicas"),
+      h("span", null, swatch("var(--risk)"), "missing, down or without a Region"),
+      h("span", null, swatch("var(--warn)"), "minor problems"),
+      h("span", null, swatch("var(--good)"), "operators"),
+      h("span", null, "updated ", ago(() => shown.value?.as_of_ms), () => ` · ${share(shown.value?.heard_permille)} of regions known`),
     ),
-    h("span", null, "leader: short bars where several stores lead"),
-    h(
-      "span",
-      null,
-      h("span", { class: "swatch unavailable", "aria-hidden": "true" }),
-      "unavailable: no majority of replicas ",
-      swatch("var(--risk)"),
-      "missing, down or without a Region ",
-      swatch("var(--warn)"),
-      "minor problems ",
-      swatch("var(--good)"),
-      "operators",
-    ),
-  ];
+  );
 }

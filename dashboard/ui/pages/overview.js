@@ -1,24 +1,25 @@
-// The page "Overview": first the health status with its causes, then figures, the share of known data, and the stores
-// in brief.
+// The page "Overview": first the health status with its causes, then the work in progress, the last 24 hours, figures, and
+// the stores in brief.
 
-import { each, effect, h } from "../lib/dom.js";
-import { bytes, count, share, span } from "../lib/format.js";
-import { current, health, now, stats, stores } from "../live.js";
+import { each, effect, h, signal } from "../lib/dom.js";
+import { bytes, clock, count, share, span } from "../lib/format.js";
+import { current, health, now, stats } from "../live.js";
 import {
   bar,
   command,
   empty,
   kind,
   mark,
+  naming,
+  onlyStore,
   panel,
   since,
   skeleton,
-  state,
   subjectPlace,
   subjectFlag,
   subjectText,
   subjects,
-  taken,
+  trouble,
   until,
 } from "../parts.js";
 
@@ -28,18 +29,29 @@ import {
 /** @typedef {Check & {row: string}} Line */
 /** @typedef {import("../lib/dom.js").Signal<Line>} CheckSignal */
 
-/** Most subjects that a check shows directly. */
-const SUBJECTS_SHOWN = 6;
+/** Most subjects that a check shows directly, and the same if they share their line with tables. */
+const SUBJECTS_SHOWN = /** @type {const} */ ([6, 1]);
 /** Two ages that differ by less than this count as equal, because they are measured at slightly different times. */
 const SAME_AGE_MS = 5_000;
-/** Most stores on this page. The page "Stores" has all of them. */
-const STORES_SHOWN = 24;
 
 export const topics = ["stats", "stores"];
 export const title = () => "Overview";
 
 export function page() {
-  return [causes(), figures(), glance()];
+  return [causes(), work(), later(import("./overview-events.js")), figures(), later(import("./overview-stores.js"))];
+}
+
+/**
+ * A section with a module of its own, so that the checks do not wait for it.
+ * @param {Promise<{section: () => HTMLElement}>} module
+ */
+function later(module) {
+  const build = signal(/** @type {() => HTMLElement} */ (skeleton));
+  module.then(
+    (it) => (build.value = it.section),
+    (error) => (build.value = () => trouble(error, () => location.reload())),
+  );
+  return h("div", null, () => build.value());
 }
 
 function causes() {
@@ -58,7 +70,47 @@ function causes() {
     if (!current.value) return empty("All checks passed at that time, but the current state is unknown.");
     return h("p", { class: "well" }, mark("ok"), "All checks pass.");
   };
-  return panel("Checks", list, quiet, mutes());
+  const survives = () =>
+    current.value && health.value?.survives ? h("p", { class: "survives" }, h("b", null, "Survives:"), ` ${health.value.survives}`) : "";
+  return panel("Checks", list, quiet, survives, mutes());
+}
+
+/** Drains, joins, repairs and holds. */
+function work() {
+  const jobs = h("ul", { class: "plain work" });
+  each(
+    jobs,
+    () => health.value?.work ?? [],
+    (it) => it.kind,
+    (item) =>
+      h(
+        "li",
+        { "data-work": item.peek().kind },
+        bar(() => item.value.done_permille, () => 1_000, `progress of the ${item.peek().kind}`),
+        // The summary has the time left and the limit.
+        h("span", null, () => naming(item.value.summary, onlyStore(item.value.stores))),
+      ),
+  );
+  const holds = h("ul", { class: "plain" });
+  each(
+    holds,
+    () => health.value?.holds ?? [],
+    (it) => `${it.selector} ${it.since_ms}`,
+    (item) => {
+      const { selector } = item.peek();
+      return h(
+        "li",
+        { "data-hold": selector },
+        () => `${item.value.by} put `,
+        h("a", { href: subjectPlace({ stores: selector }) }, `${/^\d+$/.test(selector) ? "store" : "stores"} ${selector}`),
+        " on hold until ",
+        () => until(item.value.until_ms),
+      );
+    },
+  );
+  const box = panel("In progress", jobs, holds);
+  effect(() => (box.hidden = !health.value?.work?.length && !health.value?.holds?.length));
+  return box;
 }
 
 /** All mutes, whether or not a check matches them now. So the user always sees what is muted. */
@@ -94,7 +146,7 @@ function mutes() {
  * @param {Check[]} checks @returns {Line[]}
  */
 export function lines(checks) {
-  const plain = (/** @type {Check} */ it) => `${it.code} ${subjectText(it.cause?.subject)}`.trim();
+  const plain = (/** @type {Check} */ it) => `${it.code} ${it.location ?? subjectText(it.cause?.subject)}`.trim();
   const alike = (/** @type {Check} */ it) => checks.filter((other) => plain(other) === plain(it)).length;
   /** @type {Map<string, number>} */
   const taken = new Map();
@@ -109,24 +161,34 @@ export function lines(checks) {
 /** One problem: summary, number of cases, start, cause and suggested commands. @param {CheckSignal} check */
 function cause(check) {
   const first = check.peek();
-  const place = () => subjectPlace(check.value.cause?.subject) ?? subjectPlace(check.value.subjects[0]);
+  const place = () => {
+    const { location, cause, subjects } = check.value;
+    return subjectPlace(location ? { stores: location } : cause?.subject) ?? subjectPlace(subjects[0]);
+  };
+  const shown = () => SUBJECTS_SHOWN[check.value.tables?.length ? 1 : 0];
   const meta = () => {
     const it = check.value;
     // Leave out the age of the oldest case if it is the same as that of the problem.
     const older = it.oldest_ms && (!it.since_ms || Math.abs(now.peek() - it.since_ms - it.oldest_ms) > SAME_AGE_MS);
-    const parts = [
-      it.since_ms ? ["since ", since(it.since_ms)] : [],
-      older ? [`oldest ${span(it.oldest_ms)}`] : [],
+    // Phones hide these, together with their separators.
+    const minor = (/** @type {Node | string} */ fact) => h("span", { class: "minor" }, fact, " · ");
+    const start = began(it);
+    const lead = [
+      ...(start.length ? [...start, " · "] : []),
+      older ? minor(`oldest ${span(it.oldest_ms)}`) : "",
       // The summary already covers a single case.
-      (it.count ?? 0) > 1 ? [h("b", { class: "count" }, count(it.count))] : [],
+      (it.count ?? 0) > 1 ? minor(h("b", { class: "count" }, count(it.count))) : "",
+    ];
+    const parts = [
       it.bytes ? [h("span", { class: "whole" }, bytes(it.bytes))] : [],
       [h("code", null, it.code)],
+      it.location ? [h("a", { href: `#/stores?${new URLSearchParams({ filter: it.location })}` }, `stores ${it.location}`)] : [],
       it.muted_until_ms ? [h("b", { class: "muted" }, "muted until ", until(it.muted_until_ms))] : [],
     ];
-    return parts.filter((part) => part.length).flatMap((part, at) => (at ? [" · ", ...part] : part));
+    return [...lead, ...parts.filter((part) => part.length).flatMap((part, at) => (at ? [" · ", ...part] : part))];
   };
   const more = () => {
-    const left = check.value.more + Math.max(0, check.value.subjects.length - SUBJECTS_SHOWN);
+    const left = check.value.more + Math.max(0, check.value.subjects.length - shown());
     return left > 0 ? `and ${count(left)} more` : "";
   };
   /** Hides the subjects if there is only one and the summary already links to it. */
@@ -156,12 +218,19 @@ function cause(check) {
     h("p", { class: "meta" }, meta),
     h(
       "p",
-      { class: "subjects", hidden: alone },
-      subjects(() => check.value.subjects.slice(0, SUBJECTS_SHOWN)),
-      more,
+      { class: "subjects", hidden: () => alone() && !check.value.tables?.length },
+      h("span", { class: "affects" }, () => (check.value.tables?.length ? `affects ${check.value.tables.join(", ")}${check.value.more > 0 || check.value.tables.length >= 5 ? " and possibly others" : ""}${alone() ? "" : " · "}` : "")),
+      h("span", { hidden: alone }, subjects(() => check.value.subjects.slice(0, shown())), more),
     ),
     h("div", { class: "next" }, () => check.value.next.map(command)),
   );
+}
+
+/** When a problem began. After a change of PD's leader, only a period may be known. @param {Check} check */
+function began({ since_ms, since_latest_ms }) {
+  if (!since_ms) return [];
+  if (!since_latest_ms) return ["since ", since(since_ms)];
+  return [`began between ${clock(since_ms).replace(" UTC", "")} and `, since(since_latest_ms, "at least ")];
 }
 
 function figures() {
@@ -217,65 +286,4 @@ function figure(item) {
     h("dd", { class: "note" }, () => item.value.note ?? ""),
     line,
   );
-}
-
-function glance() {
-  const rows = h("tbody", null);
-  each(
-    rows,
-    () => [...(stores.value?.rows.values() ?? [])].filter((it) => it.state !== "Tombstone").slice(0, STORES_SHOWN),
-    (it) => it.id,
-    (item) => {
-      const store = item.peek();
-      return h(
-        "tr",
-        {
-          tabindex: "-1",
-          "data-row": `store ${store.id}`,
-          "data-open": `#/store/${store.id}`,
-          "data-why": `#/store/${store.id}?why=1`,
-        },
-        h("th", { scope: "row" }, h("a", { href: `#/store/${store.id}`, class: "id" }, `store ${store.id}`)),
-        h(
-          "td",
-          null,
-          state(() => item.value.liveness),
-        ),
-        h(
-          "td",
-          { class: "wide" },
-          bar(
-            () => taken(item.value),
-            () => item.value.capacity_bytes,
-            `disk of store ${store.id} used`,
-          ),
-        ),
-        h("td", { class: "number" }, () => `${bytes(taken(item.value))} of ${bytes(item.value.capacity_bytes)}`),
-        h("td", { class: "number", "data-head": "Regions" }, () => count(item.value.regions)),
-        h("td", { class: "number", "data-head": "Leaders" }, () => count(item.value.leaders)),
-      );
-    },
-  );
-  const heads = ["Store", "Liveness", "Disk", "Used", "Regions", "Leaders"].map((text, at) =>
-    h("th", { scope: "col", class: at > 2 ? "number" : null }, text),
-  );
-  const table = h(
-    "table",
-    {
-      class: "rows glance",
-      hidden: () => !stores.value || ![...stores.value.rows.values()].some((it) => it.state !== "Tombstone"),
-    },
-    h("caption", { class: "spoken" }, "Stores at a glance"),
-    h("thead", null, h("tr", null, ...heads)),
-    rows,
-  );
-  const rest = () => {
-    const all = [...(stores.value?.rows.values() ?? [])].filter((it) => it.state !== "Tombstone").length;
-    if (!stores.value) return skeleton();
-    if (all === 0) return empty("No store yet.");
-    return all > STORES_SHOWN
-      ? h("p", null, h("a", { href: "#/stores" }, `and ${count(all - STORES_SHOWN)} more stores`))
-      : "";
-  };
-  return panel("Stores", table, rest);
 }

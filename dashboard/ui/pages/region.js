@@ -4,9 +4,10 @@ import { each, effect, h } from "../lib/dom.js";
 import { bytes, count, some, span } from "../lib/format.js";
 import { format, withParameters } from "../lib/router.js";
 import { key } from "../keytext.js";
-import { ago, command, empty, fact, mark, panel, skeleton, state, storeLink, trouble } from "../parts.js";
+import { ago, command, empty, fact, mark, panel, state, storeLink } from "../parts.js";
+import { pending } from "../polled.js";
 import { steps } from "./operators.js";
-import { asked, reasons, whyPanel } from "./why.js";
+import { asked, loadText, reasons, whyPanel } from "./why.js";
 
 /** @typedef {import("../lib/router.js").Place} Place */
 /** @typedef {NonNullable<import("../types.d.ts").Why["region"]>} WhyRegion */
@@ -62,8 +63,8 @@ function facts({ answer }) {
   const list = h(
     "dl",
     { class: "terms", hidden: () => !answer.value?.region },
-    fact("Start key", h("code", { title: of((it) => it.start_hex) }, of((it) => key(it.start_hex)))),
-    fact("End key", h("code", { title: of((it) => it.end_hex) }, of((it) => key(it.end_hex, "end")))),
+    fact("Keys", of((it) => it.keys_text || `${key(it.start_hex)} to ${key(it.end_hex, "end")}`)),
+    fact("Load", of((it) => loadText(it.load))),
     fact("Epoch", of((it) => `version ${it.version} · conf_ver ${it.conf_ver}`)),
     fact(
       "Majority",
@@ -76,6 +77,8 @@ function facts({ answer }) {
     fact("Size", of((it) => `${bytes(it.bytes)} · ${count(it.keys)} keys`)),
     fact("Last seen", ago(() => answer.value?.region?.heard_ms)),
     fact("On the map", h("a", { href: map }, "show its key range")),
+    fact("Start key", h("code", null, of((it) => it.start_hex || key("")))),
+    fact("End key", h("code", null, of((it) => it.end_hex || key("", "end")))),
   );
   const none = () =>
     answer.value?.region
@@ -109,7 +112,7 @@ function replicas({ answer }) {
         h(
           "td",
           null,
-          state(() => item.value.state),
+          state(() => (item.value.state === "offline" ? "draining" : item.value.state)),
           () => (item.value.down_s ? ` for ${span(item.value.down_s * 1_000)}` : ""),
         ),
         h(
@@ -169,9 +172,10 @@ function whyNot(place, wrong) {
 }
 
 /** @param {ReturnType<typeof asked>} question @param {Place} place @param {string} store */
-function notThere({ answer, error, again }, place, store) {
+function notThere(question, place, store) {
+  const { answer } = question;
   return [
-    h("div", null, () => (error.value ? trouble(error.value, again) : answer.value ? "" : skeleton())),
+    h("div", null, pending(question)),
     h("p", { class: "summary", id: "why-not-summary", role: "status" }, () => answer.value?.summary ?? ""),
     reasons(() => answer.value?.lines ?? []),
     h("div", { class: "next" }, command(`pd-ctl why region ${place.argument} --store ${store}`)),

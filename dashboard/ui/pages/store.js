@@ -1,11 +1,15 @@
-// The page of one store: the planner's reasons, its data, and its operators.
+// The page of one store: the planner's reasons, its data, its events and its operators. For a selector such as `zone=z1`,
+// it explains these stores together.
 
-import { each, h } from "../lib/dom.js";
+import { each, effect, h } from "../lib/dom.js";
 import { bytes, count, some, span } from "../lib/format.js";
 import { operators, stores } from "../live.js";
-import { ago, bar, command, empty, fact, panel, regionLink, since, skeleton, state, subjects, taken, trouble } from "../parts.js";
+import { ago, bar, command, empty, fact, panel, regionLink, since, skeleton, subjects, taken } from "../parts.js";
+import { eventList } from "../event-list.js";
+import { pending, polled } from "../polled.js";
+import { storeState } from "../store-state.js";
 import { steps } from "./operators.js";
-import { asked, kept, whyPanel } from "./why.js";
+import { asked, loadText, whyPanel } from "./why.js";
 
 /** @typedef {import("../types.d.ts").StoreRow} StoreRow */
 /** @typedef {import("../types.d.ts").StoreLoss} StoreLoss */
@@ -18,25 +22,50 @@ const LOSS_AGAIN_MS = 30_000;
 
 export const topics = ["stores", "operators"];
 /** @param {Place} place */
-export const title = (place) => `Store ${place.argument || "?"}`;
+export const title = (place) => `${isSelector(place.argument) ? "Stores" : "Store"} ${place.argument || "?"}`;
+
+/** @param {string} text */
+const isSelector = (text) => /[=,]/.test(text);
 
 /** @param {Place} place */
 export function page(place) {
-  if (!/^\d{1,19}$/.test(place.argument)) return [empty(`“${place.argument}” is not a store ID, because IDs are numbers.`)];
+  if (isSelector(place.argument)) return several(place);
+  if (!/^\d{1,19}$/.test(place.argument)) return [empty(`“${place.argument}” is neither a store ID nor a selector such as zone=z1.`)];
   const id = Number(place.argument);
   const row = () => stores.value?.rows.get(id) ?? null;
+  const question = asked("store", place.argument);
   return [
-    whyPanel(asked("store", place.argument), place.parameters.has("why")),
-    facts(id, row),
-    loss(id),
+    whyPanel(question, place.parameters.has("why")),
+    facts(id, row, question),
+    events(question, `#/events?span=7d&store=${id}`),
+    loss("If this store fails now", place.argument),
     limits(row),
     moves(id),
     commands(id, row),
   ];
 }
 
-/** @param {number} id @param {() => StoreRow | null} row */
-function facts(id, row) {
+/** @param {Place} place */
+function several({ argument: selector, parameters }) {
+  const question = asked("store", selector);
+  return [
+    h("p", { class: "quiet" }, h("a", { href: `#/stores?${new URLSearchParams({ filter: selector })}` }, "list these stores")),
+    whyPanel(question, parameters.has("why")),
+    events(question, "#/events?span=7d"),
+    loss("If these stores fail now", selector),
+  ];
+}
+
+/** @param {ReturnType<typeof asked>} question @param {string} all the address with more events */
+function events({ answer }, all) {
+  const read = () => answer.value?.events ?? [];
+  const box = panel("Recent events", eventList(read), h("p", null, h("a", { href: all }, "all events of the last 7 days")));
+  effect(() => (box.hidden = read().length === 0));
+  return box;
+}
+
+/** @param {number} id @param {() => StoreRow | null} row @param {ReturnType<typeof asked>} question */
+function facts(id, row, { answer }) {
   const of =
     (/** @type {(it: StoreRow) => import("../lib/dom.js").Content | import("../lib/dom.js").Content[]} */ read) =>
     () => {
@@ -46,14 +75,8 @@ function facts(id, row) {
   const list = h(
     "dl",
     { class: "terms", hidden: () => row() === null },
-    fact(
-      "Liveness",
-      state(() => row()?.liveness ?? "?"),
-    ),
-    fact(
-      "State",
-      of((it) => `${it.state} · ${it.node_state}`),
-    ),
+    fact("State", storeState(row)),
+    fact("Load", () => loadText(answer.value?.store?.load)),
     fact(
       "Address",
       of((it) => it.address),
@@ -128,20 +151,20 @@ function facts(id, row) {
   );
 }
 
-/** The effects of losing this store. @param {number} id */
-function loss(id) {
-  const { answer, error, again } = /** @type {import("./why.js").Asked<StoreLoss>} */ (
-    kept(`loss/store/${id}`, LOSS_AGAIN_MS)
-  );
+/** The effects of losing stores. @param {string} title @param {string} selector */
+function loss(title, selector) {
+  /** @type {import("../polled.js").Polled<StoreLoss>} */
+  const data = polled(() => `loss/store/${encodeURIComponent(selector)}`, LOSS_AGAIN_MS);
+  const { answer } = data;
   const number = (/** @type {"regions" | "lost" | "on_one_replica" | "without_majority"} */ name) => () =>
     count(answer.value?.[name]);
   return panel(
-    "If this store fails now",
-    () => (error.value ? trouble(error.value, again) : answer.value ? "" : skeleton()),
+    title,
+    pending(data),
     h("p", { class: "summary" }, () => answer.value?.summary ?? ""),
     h(
       "dl",
-      { class: "terms", hidden: () => answer.value === null, "data-loss": id },
+      { class: "terms", hidden: () => answer.value === null, "data-loss": selector },
       fact("Lost", number("lost")),
       fact("On one replica", number("on_one_replica")),
       fact("Without a majority", number("without_majority")),

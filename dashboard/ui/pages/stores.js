@@ -4,7 +4,8 @@ import { each, h, signal } from "../lib/dom.js";
 import { bytes, count, some, span } from "../lib/format.js";
 import { choice, format, withParameters } from "../lib/router.js";
 import { now, stores } from "../live.js";
-import { ago, bar, counted, empty, panel, skeleton, state, storeLink, taken } from "../parts.js";
+import { ago, bar, counted, empty, panel, skeleton, storeLink, taken } from "../parts.js";
+import { selects, stateWords, storeState } from "../store-state.js";
 
 /** @typedef {import("../types.d.ts").StoreRow} StoreRow */
 /** @typedef {import("../lib/dom.js").Signal<StoreRow>} Item */
@@ -25,15 +26,8 @@ const COLUMNS = [
   {
     name: "liveness",
     head: "State",
-    order: (row) => row.liveness,
-    cell: (item) => [
-      state(() => item.value.liveness),
-      // Being in service is normal, so it is not shown.
-      h("span", { class: "quiet" }, () => {
-        const { state, node_state } = item.value;
-        return state !== "Up" ? ` ${state}` : node_state === "Serving" ? "" : ` ${node_state}`;
-      }),
-    ],
+    order: (row) => stateWords(row).join(),
+    cell: (item) => storeState(() => item.value),
   },
   {
     name: "address",
@@ -137,12 +131,7 @@ export function page(place, wrong) {
   /** @type {Here} */
   const here = (changes) => () => format(withParameters(place, { filter: text.value, ...changes }));
   const column = COLUMNS.find((it) => it.name === sort) ?? COLUMNS[0];
-  const rows = () =>
-    sorted(
-      [...(stores.value?.rows.values() ?? [])].filter((row) => contains(row, text.value)),
-      column,
-      direction,
-    );
+  const rows = () => sorted(filtered([...(stores.value?.rows.values() ?? [])], text.value), column, direction);
   const present = () => rows().filter((row) => row.state !== "Tombstone");
   const gone = () => rows().filter((row) => row.state === "Tombstone");
   const head = controls(here, text, label);
@@ -334,10 +323,19 @@ export function sorted(rows, column, direction) {
   });
 }
 
+/**
+ * A selector matches exactly, so that `zone=z1` leaves out `zone=z10`. Other text can be any part of a row.
+ * @param {StoreRow[]} rows @param {string} text
+ */
+function filtered(rows, text) {
+  const selected = /[=,]/.test(text) ? rows.filter((row) => selects(text, row)) : [];
+  return selected.length ? selected : rows.filter((row) => contains(row, text));
+}
+
 /** @param {StoreRow} row @param {string} text */
 function contains(row, text) {
   if (text === "") return true;
-  const all = [`store ${row.id}`, row.address, row.state, row.node_state, row.liveness, labels(row)]
+  const all = [`store ${row.id}`, row.address, row.state, row.node_state, row.liveness, ...stateWords(row), labels(row)]
     .join(" ")
     .toLowerCase();
   return all.includes(text.toLowerCase());

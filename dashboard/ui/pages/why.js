@@ -1,10 +1,9 @@
 // The planner's reasons for a Region or a store. They are updated while the page is open.
 
-import { each, effect, h, onEnd, signal } from "../lib/dom.js";
-import { count, some } from "../lib/format.js";
-import { ask } from "../lib/stream.js";
-import { endpoint, looking, paused } from "../live.js";
-import { ago, command, empty, mark, naming, panel, since, skeleton, subjectText, trouble } from "../parts.js";
+import { each, h } from "../lib/dom.js";
+import { count, rate, some } from "../lib/format.js";
+import { ago, command, empty, mark, naming, panel, since, subjectText } from "../parts.js";
+import { pending, polled } from "../polled.js";
 
 /** @typedef {import("../types.d.ts").Why} Why */
 /** @typedef {import("../types.d.ts").Reason} Reason */
@@ -15,54 +14,21 @@ const AGAIN_MS = 5_000;
 /**
  * The answer to "why", which is updated while the page is open. With `store`, the answer says why that store gets no
  * replica of the Region.
- * @param {"region" | "store"} kind @param {string} id
+ * @param {"region" | "store"} kind @param {string} id or a selector of stores
+ * @returns {import("../polled.js").Polled<Why>}
  */
 export const asked = (kind, id, store = "") =>
-  /** @type {Asked<Why>} */ (kept(`why/${kind}/${encodeURIComponent(id)}${store && `?store=${store}`}`, AGAIN_MS));
+  polled(() => `why/${kind}/${encodeURIComponent(id)}${store && `?store=${store}`}`, AGAIN_MS);
 
-/**
- * @template T
- * @typedef {{answer: import("../lib/dom.js").Signal<T | null>, error: import("../lib/dom.js").Signal<any>, again: () => Promise<void>}} Asked
- */
-
-/**
- * The answer to a request that is repeated while the page is open, visible and not paused.
- * @param {string} path @param {number} pause @returns {Asked<any>}
- */
-export function kept(path, pause) {
-  const answer = signal(/** @type {any} */ (null));
-  /** @type {import("../lib/dom.js").Signal<any>} */
-  const error = signal(/** @type {any} */ (null));
-  /**
-   * @type {AbortController | null} The running request. A newer one aborts it, so that its answer cannot arrive late.
-   */
-  let flight = null;
-  const again = async () => {
-    flight?.abort();
-    const mine = (flight = new AbortController());
-    try {
-      const reply = await ask(path, mine.signal);
-      if (mine.signal.aborted) return;
-      answer.value = reply;
-      error.value = null;
-    } catch (failure) {
-      if (!mine.signal.aborted) error.value = failure;
-    } finally {
-      if (flight === mine) flight = null;
-    }
-  };
-  // Ask at once, also after a pause or a switch to another member.
-  effect(() => void (endpoint.value, paused.value || again()));
-  const timer = setInterval(() => looking() && !flight && again(), pause);
-  onEnd(() => {
-    clearInterval(timer);
-    flight?.abort();
-  });
-  return { answer, error, again };
-}
+/** The load of a Region or a store. @param {import("../types.d.ts").WhyLoad | null | undefined} load */
+export const loadText = (load) =>
+  load
+    ? `writes ${rate(load.written_bytes, "bytes/s")} · reads ${rate(load.read_bytes, "bytes/s")} · ${rate(load.queries, "queries/s")}`
+    : "not known";
 
 /** @param {ReturnType<typeof asked>} question @param {boolean} focus whether the address asks for it */
-export function whyPanel({ answer, error, again }, focus) {
+export function whyPanel(question, focus) {
+  const { answer } = question;
   const heading = h(
     "p",
     { class: "summary", id: "why-summary", tabindex: "-1", "data-why-here": "#why-summary" },
@@ -71,7 +37,7 @@ export function whyPanel({ answer, error, again }, focus) {
   if (focus) queueMicrotask(() => setTimeout(() => heading.focus()));
   return panel(
     "Why",
-    () => (error.value ? trouble(error.value, again) : answer.value ? "" : skeleton()),
+    pending(question),
     heading,
     reasons(() => answer.value?.lines ?? []),
     () =>

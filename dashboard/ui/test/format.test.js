@@ -48,7 +48,8 @@ test("keys are text where they can be, hex elsewhere, and bounded", () => {
   assert.equal(key("75736572"), "“user”");
   assert.equal(key("7480ff"), "7480FF");
   assert.equal(key("3C623E"), "“<b>”");
-  assert.ok(key("FF".repeat(4_096)).length < 30);
+  assert.ok(key("FF".repeat(4_096)).length < 70);
+  assert.doesNotMatch(key("7480000000000000FF765F728000000000FF0F42400000000000FA"), /…/, "table and row stay visible");
   assert.ok(shorten("x".repeat(100)).includes("…"));
   assert.equal(keyHex("user"), "75736572");
   assert.equal(keyHex("74AB"), "74AB");

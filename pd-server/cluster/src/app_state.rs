@@ -15,11 +15,14 @@ use pd_records::logging::AuditLog;
 use pd_records::service_middleware::ServiceMiddleware;
 use tokio_util::sync::CancellationToken;
 
-use crate::LeaderSessions;
 use crate::health::HealthMonitor;
+use crate::leader_changes::Leaders;
 use crate::metrics::Metrics;
 use crate::recovery::dr_state_file::keep_dr_state_file;
 use crate::regions::hot_history::{self, HotHistory};
+use crate::stores::growth;
+use crate::tables::TableNames;
+use crate::{LeaderSessions, events, heat};
 
 /// One pointer, because axum clones it several times for each request.
 #[derive(Clone)]
@@ -32,6 +35,8 @@ pub struct Owners {
     /// The counters of this process.
     pub metrics: Arc<Metrics>,
     pub health_monitor: Arc<HealthMonitor>,
+    pub leaders: Arc<Leaders>,
+    pub tables: TableNames,
     /// Checks the permissions of callers.
     pub access: AccessControl,
     pub audit: AuditLog,
@@ -50,7 +55,9 @@ impl AppState {
         let audit = AuditLog::open(&pd.config.data_dir, &pd.config.name);
         let hot_history = HotHistory::open(&pd.config.data_dir);
         let middleware = ServiceMiddleware::new(pd.kv.clone(), audit.clone());
-        let health_monitor = Arc::new(HealthMonitor::new(Arc::clone(&pd), sessions.clone()));
+        let (leaders, tables) =
+            (Leaders::follow(&pd, stop.clone()), TableNames::new(pd.kv.clone(), &pd.config.tls));
+        let health_monitor = Arc::new(HealthMonitor::new(Arc::clone(&pd), sessions.clone(), tables.clone()));
         tokio::spawn(Arc::clone(&health_monitor).watch(stop.clone()));
         tokio::spawn(hot_history::follow(
             hot_history.clone(),
@@ -65,12 +72,23 @@ impl AppState {
         if let Some(shadow) = &pd.shadow {
             let follow = crate::shadow::follow(Arc::clone(shadow), sessions.clone());
             tokio::spawn(stop.clone().run_until_cancelled_owned(follow));
+        } else {
+            let (monitor, leaders) = (Arc::clone(&health_monitor), Arc::clone(&leaders));
+            let record = sessions.clone().in_each_term(move |session| {
+                let events = events::record(Arc::clone(&session), Arc::clone(&monitor), Arc::clone(&leaders));
+                async move {
+                    tokio::join!(events, heat::record(&session), growth::record(&session));
+                }
+            });
+            tokio::spawn(stop.clone().run_until_cancelled_owned(record));
         }
         Self(Arc::new(Owners {
             pd,
             sessions,
             metrics,
             health_monitor,
+            leaders,
+            tables,
             access,
             audit,
             hot_history,
@@ -112,4 +130,5 @@ parts! {
     Membership = pd.membership;
     ReplicatedConfig = pd.replicated_config;
     ServiceMiddleware = middleware;
+    TableNames = tables;
 }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{KeyRange, Kv, KvError, Revision};
 use pd_kv::term::Term;
@@ -22,6 +23,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{error, info};
 
 use crate::metrics::Metrics;
+use crate::operators::tally::OperatorTally;
 use crate::owner::clock::{self, PlannerClock};
 use crate::owner::load::OwnerLoad;
 use crate::owner::requests::{self, AskSplit, CallError, HeartbeatBatch, ReplySender, Request, StoreAnswer};
@@ -32,6 +34,8 @@ use crate::regions::routes::{self, Routes};
 use crate::rules::labels::RegionLabelOwner;
 use crate::rules::placement::PlacementRuleOwner;
 use crate::rules::writer::RuleWriter;
+use crate::stores::growth::Growth;
+use crate::stores::holds::Holds;
 use crate::stores::min_resolved::MinResolved;
 use crate::stores::{StoreHeartbeat, StoreRecords, changes, weights};
 use crate::{OperatorLogView, Reachability, Stores};
@@ -50,6 +54,9 @@ pub struct Cluster {
     pub(crate) labels: Arc<RegionLabelOwner>,
     pub(crate) recovery: Arc<UnsafeRecovery>,
     pub(crate) dr_auto_sync: DrAutoSync,
+    pub(crate) holds: Holds,
+    pub(crate) growth: Mutex<Growth>,
+    pub(crate) tally: Arc<Mutex<OperatorTally>>,
     /// The budget for the leader's own scans of all Regions.
     pub(crate) region_passes: Budget,
     pub(crate) metrics: Arc<Metrics>,
@@ -115,7 +122,11 @@ impl Cluster {
         )?;
         let labels = Arc::new(labels);
         let recovery = Arc::new(UnsafeRecovery::default());
+        let (holds, growth) = (Holds::load(&pd.kv, keys)?, Growth::load(&pd.kv, keys)?);
+        let tally = Arc::default();
         let mut owner = Owner::new(OwnerParts {
+            holds: holds.in_force(),
+            tally: Arc::clone(&tally),
             planner,
             clock,
             wall: Arc::clone(&pd.clock),
@@ -157,6 +168,9 @@ impl Cluster {
             labels,
             recovery,
             dr_auto_sync: DrAutoSync::default(),
+            holds,
+            growth: Mutex::new(growth),
+            tally,
             region_passes: pd.limits.region_passes.clone(),
             heartbeats,
             regions,

@@ -423,6 +423,22 @@ impl LeaderSessions {
         self.current.borrow().clone()
     }
 
+    /// Runs `work` in each term in which this member leads, until that term is over.
+    pub(crate) async fn in_each_term<F: Future<Output = ()>>(
+        mut self,
+        work: impl Fn(Arc<LeaderSession>) -> F,
+    ) {
+        loop {
+            let session = self.current.borrow_and_update().clone();
+            if let Some(session) = session {
+                session.over().run_until_cancelled_owned(work(session)).await;
+            }
+            if self.current.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
     pub fn other_leader(&self) -> Option<Member> {
         self.pd.leadership.state().leader.filter(|leader| leader.id != self.pd.members.own().id)
     }

@@ -7,7 +7,10 @@
 pub mod app_state;
 mod bootstrap;
 mod cluster;
+pub mod events;
 pub mod health;
+pub mod heat;
+pub mod leader_changes;
 mod leader_session;
 pub mod metrics;
 pub mod operators;
@@ -18,6 +21,7 @@ mod regions;
 mod rules;
 mod shadow;
 mod stores;
+pub mod tables;
 mod tool_writes;
 
 pub use bootstrap::BadBootstrap;
@@ -48,6 +52,7 @@ pub use rules::affinity_groups::{GroupPhase, GroupState};
 pub use rules::labels::PresentLabels;
 pub use rules::placement::RuleChangeError;
 
+pub use stores::holds::HoldError;
 pub use stores::labels::{LABELS_MAX, LabelChange};
 pub use stores::min_resolved::MinResolvedView;
 pub use stores::node_states::prepared_bytes;
@@ -55,6 +60,7 @@ pub use stores::published::Stores;
 pub use stores::reachability::{Reachability, UnreachedStore};
 pub use stores::refusal::StoreRefusal;
 pub use stores::scores::Scores;
+pub use stores::selector::store_names;
 pub use stores::weights::WeightChange;
 pub use stores::{StoreHeartbeat, StoreRecord, StoreTable, TombstoneFailure, text};
 pub use tool_writes::ClientTxnError;

@@ -243,9 +243,14 @@ impl Keys {
         self.under(&format!("maintenance/{kind}"))
     }
 
-    /// Mutes of health checks: JSON. tikv/pd does not have this key. It does not exist while nothing is muted.
+    /// A record of the leader about the health of the cluster, or the prefix of several. tikv/pd does not have these keys.
+    pub fn health(&self, name: &str) -> Bytes {
+        self.under(&format!("health/{name}"))
+    }
+
+    /// Mutes of health checks: JSON. It does not exist while nothing is muted.
     pub fn health_mutes(&self) -> Bytes {
-        self.under("health/mutes")
+        self.health("mutes")
     }
 
     /// Users with the hashes of their passwords, and roles with their permissions: JSON. tikv/pd does not have this key,

@@ -69,6 +69,7 @@ pub(crate) fn check_has_leaders(cluster: &Cluster, store: &Store) -> Result<(), 
     if cluster.config.evict_leaders.contains_key(&id) {
         return Err(Refusal::LeadersEvicted(id));
     }
+    store.check_not_held()?;
     cluster.slow.check(id)?;
     match cluster.config.scheduler_settings.reject_leaders.iter().find(|l| store.meta.labels.contains(l)) {
         Some(label) => {
@@ -99,9 +100,10 @@ pub(crate) fn may_give_replica(
 type Filter = fn(&Cluster, &Store, u64, Time) -> Result<(), Refusal>;
 
 /// A store must pass all these filters to get a replica. The first filter that refuses gives the reason.
-const FILTERS: [Filter; 10] = [
+const FILTERS: [Filter; 11] = [
     |cluster, store, _, _| cluster.check_rules(store, &TargetRole::ALL),
     |cluster, store, _, now| store.check_connected(now, &cluster.config),
+    |_, store, _, _| store.check_not_held(),
     |_, store, _, _| store.check_general_use(),
     |cluster, store, _, now| cluster.damage.check(store.meta.id, now),
     |_, store, _, _| store.check_idle(),

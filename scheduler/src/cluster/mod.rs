@@ -439,6 +439,7 @@ impl Cluster {
             is_on_record: store.is_some_and(|s| s.last_heartbeat.or(s.recorded_heartbeat).is_some()),
             restarted_at: store.and_then(|s| s.restarted_at),
             is_offline: store.is_some_and(|s| s.state() != StoreState::Up),
+            is_held: store.is_some_and(|s| s.held_until.is_some()),
             is_exclusive: store.is_some_and(|s| s.exclusive_label().is_some()),
             load: store.map_or(0, |s| s.weights.region.scale(self.virtual_weight_kib(id))),
         }

@@ -69,6 +69,8 @@ pub(crate) struct Store {
     pub ignored_transfer_at: Option<Time>,
     /// True from the log line about a slow store to the one about its recovery.
     pub is_logged_as_slow: bool,
+    /// Set while a user has reserved the store for a stop. It then gets nothing, and does not count as down.
+    pub held_until: Option<Time>,
 }
 
 impl Store {
@@ -91,7 +93,7 @@ impl Store {
             return StoreHealth::Removed;
         }
         let silent_ms = self.silent_ms(now);
-        let is_long = silent_ms >= config.max_store_down_time_ms;
+        let is_long = silent_ms >= config.max_store_down_time_ms && self.held_until.is_none();
         let is_new = self.last_heartbeat.is_none();
         // If the whole cluster was stopped overnight, the record shows every store as silent. Each store gets time to
         // send its first heartbeat to this planner before its replicas are replaced.
@@ -168,10 +170,15 @@ impl Store {
         }
     }
 
-    /// Checks that the store is Up, connected, reachable and not busy.
+    /// Checks that the store is Up, connected, reachable, not on hold and not busy.
     pub fn check_serves(&self, now: Time, config: &Config) -> Result<(), Refusal> {
         self.check_connected(now, config)?;
+        self.check_not_held()?;
         self.check_idle()
+    }
+
+    pub fn check_not_held(&self) -> Result<(), Refusal> {
+        if self.held_until.is_some() { Err(Refusal::StoreHeld(self.meta.id)) } else { Ok(()) }
     }
 
     pub fn check_idle(&self) -> Result<(), Refusal> {
@@ -337,6 +344,7 @@ impl Stores {
                     is_unreached: false,
                     ignored_transfer_at: None,
                     is_logged_as_slow: false,
+                    held_until: None,
                     meta,
                 };
                 self.by_id.get_or_insert_with(store.meta.id, || store);

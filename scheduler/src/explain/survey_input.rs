@@ -1,19 +1,21 @@
 //! Creates the copy of the planner's state that a survey needs. It takes as long as a few heartbeats.
 
-use super::unfinished::{all_drains, stopped_repairs};
+use super::unfinished::{all_drains, repairs};
 use crate::cluster::{CheckerName, Cluster, Store};
 use crate::config::Config;
 use crate::index::StoreLists;
 use crate::model::{StoreId, StoreState, Time};
 use crate::operator::{OperatorController, TargetRole};
 use crate::refusal::Refusal;
-use crate::survey::{OPERATORS_MAX, SurveyInput, SurveyStore};
+use crate::survey::{Domains, OPERATORS_MAX, SurveyInput, SurveyStore};
 
 /// The state of stores, drains and repairs for a survey.
 pub(crate) fn survey_input(control: &OperatorController, now: Time) -> SurveyInput {
     let cluster = &control.cluster;
+    let (repairs, repairs_left, repairs_wait) = repairs(control, now);
     SurveyInput {
         at: now,
+        domains: Domains::of(cluster),
         began: cluster.began,
         placement: cluster.placement(now),
         halted: cluster.config.halt_scheduling,
@@ -25,7 +27,9 @@ pub(crate) fn survey_input(control: &OperatorController, now: Time) -> SurveyInp
         all_evicted: all_evicted(cluster, now),
         stores: cluster.stores.iter().map(|store| survey_store(cluster, now, store)).collect(),
         drains: all_drains(control, now),
-        repairs: stopped_repairs(control, now),
+        repairs,
+        repairs_left,
+        repairs_wait,
         operators: control.operators().map(|operator| operator.region).take(OPERATORS_MAX).collect(),
     }
 }

@@ -83,9 +83,9 @@ fn drain(control: &OperatorController, now: Time, store: StoreId, checks: usize)
     }
 }
 
-/// Regions that wait for a repair and are refused for a lasting reason. Regions on drained stores are left out, because
-/// the drain reports them.
-pub(super) fn stopped_repairs(control: &OperatorController, now: Time) -> Vec<RepairStop> {
+/// Returns the repairs that are refused for a lasting reason, the number of all repairs, and why one of them waits. Regions on
+/// drained stores are left out, because the drain reports them.
+pub(super) fn repairs(control: &OperatorController, now: Time) -> (Vec<RepairStop>, u64, Option<Refusal>) {
     let cluster = &control.cluster;
     let drained = |region: &RegionId| {
         cluster.index.find(*region).is_some_and(|slot| {
@@ -102,7 +102,10 @@ pub(super) fn stopped_repairs(control: &OperatorController, now: Time) -> Vec<Re
     let checked = &own[..own.len().min(REPAIR_CHECKS)];
     let refused = |region: &RegionId| Some((*region, refused(control, now, *region)?));
     let waiting: Vec<_> = checked.iter().filter_map(refused).collect();
-    stops(&waiting, checked.len(), (own.len() + beyond) as u64)
+    // Those beyond the scan are assumed to be like the others.
+    let left = own.len() + beyond * own.len() / REPAIR_SCAN;
+    let stopped = stops(&waiting, checked.len(), (own.len() + beyond) as u64);
+    (stopped, left as u64, waiting.into_iter().next().map(|(_, refusal)| refusal))
 }
 
 /// The refusal that decides about a Region without an operator.
@@ -211,6 +214,7 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::HoldsNoReplica(_)
         | Refusal::StoreBusy(_)
         | Refusal::StoreStopping(_)
+        | Refusal::StoreHeld(_)
         | Refusal::StoreDamaged(_)
         | Refusal::IgnoredTransfer { .. }
         | Refusal::LeadersEvicted(_)

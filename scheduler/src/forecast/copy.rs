@@ -79,6 +79,7 @@ fn stores_after(input: &ForecastInput, change: &ClusterChange) -> Result<Stores,
         // These conditions end within minutes, so the forecast ignores them.
         store.stats.is_busy = false;
         store.stats.is_stopping = false;
+        store.held_until = None;
         store.stats.sending_snapshots = 0;
         store.stats.receiving_snapshots = 0;
         store.stats.applying_snapshots = 0;

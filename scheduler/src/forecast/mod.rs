@@ -84,6 +84,8 @@ pub struct Forecast {
     pub unplaced: u64,
     /// Those of them that have no majority. They can be neither read nor written.
     pub without_majority: u64,
+    /// The widest location label, and the number of Regions that end with their majority in one such domain.
+    pub fragile: Option<(String, u64)>,
     /// Some of them, at most 20.
     pub named: Vec<UnplacedRegion>,
     /// Regions that the balance moves only after a few minutes, because they were just scattered. The forecast does not
@@ -190,6 +192,7 @@ impl ForecastInput {
             duration: duration::of(trial.cluster(), &trial.work, measured),
             unplaced: trial.cluster().unhealthy.len() as u64,
             without_majority: trial.without_majority(),
+            fragile: trial.fragile(),
             named: trial.unplaced(NAMED_MAX),
             // A store that joins ends the hold.
             recently_scattered: if change.joined.is_empty() { self.recently_scattered } else { 0 },

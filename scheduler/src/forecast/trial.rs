@@ -117,6 +117,10 @@ impl Trial {
         cluster.unhealthy.turn().filter(has_none).count() as u64
     }
 
+    pub fn fragile(&self) -> Option<(String, u64)> {
+        crate::survey::Domains::of(self.cluster()).fragile_regions(&self.planner.reader())
+    }
+
     fn why_unplaced(&self, region: RegionId) -> Option<Refusal> {
         let index = &self.cluster().index;
         let view = index.view(index.find(region)?);

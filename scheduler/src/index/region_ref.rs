@@ -108,6 +108,10 @@ impl<'a> RegionRef<'a> {
         self.reader.shared.columns.queries(self.entry().slot, self.id())
     }
 
+    pub(crate) fn last_heartbeat(&self) -> crate::model::Time {
+        self.line(Line::last_heartbeat)
+    }
+
     /// CPU use between the last two heartbeats, in percent of one core.
     #[must_use]
     pub fn cpu_percent(&self) -> u64 {

@@ -164,6 +164,10 @@ impl OperatorController {
     ) -> Result<OperatorId, Refusal> {
         let OperatorPlan { cause, steps, gain } = plan;
         check_outcome(cause, &steps, view, &self.cluster, now)?;
+        steps
+            .iter()
+            .take(1)
+            .try_for_each(|step| super::guard::check_holds(step, view, &self.cluster, now))?;
         if cause.is_balance() {
             self.cluster.check_balance(slot)?;
         }

@@ -3,11 +3,13 @@
 
 use super::{Cause, Step, StepBlock, merge};
 use crate::cluster::{Cluster, check_has_leaders};
-use crate::model::{Peer, PeerId, PeerRole, RegionId, RegionView, StoreHealth, StoreState, Time};
+use crate::model::{
+    Peer, PeerId, PeerRole, RegionId, RegionView, StoreHealth, StoreState, Time, has_majority,
+};
 use crate::placement::{PeerFit, RegionFit};
 use crate::refusal::Refusal;
 
-/// Checks the stores that a step relies on. They must be Up, and connected or perhaps restarting. The store of a new
+/// Checks the stores that a step relies on. They must be Up, not on hold, and connected or perhaps restarting. The store of a new
 /// leader must be connected, but may be leaving. If the transfer comes directly after a snapshot, that store was chosen long
 /// ago. It must then still be fit for leaders.
 ///
@@ -29,12 +31,13 @@ pub(super) fn check_stores(
                         && check_has_leaders(cluster, store).is_ok()
                 };
                 store.health(now, &cluster.config).sends_heartbeats()
+                    && store.held_until.is_none()
                     && (!matches!(
                         before,
                         [Step::AddLearner(_)] | [Step::TransferLeader { .. }, Step::AddLearner(_)]
                     ) || is_fit())
             } else {
-                store.state() == StoreState::Up && store.may_be_restarting(now)
+                store.state() == StoreState::Up && store.may_be_restarting(now) && store.held_until.is_none()
             }
         })
     };
@@ -83,6 +86,7 @@ pub(super) fn may_go(
     now: Time,
 ) -> Result<(), Refusal> {
     let works = |peer: &Peer| check_works(peer, region, cluster, now);
+    check_holds(step, region, cluster, now)?;
     match step {
         Step::PromoteLearner(peer) => works(peer),
         Step::EnterJoint { promote, demote } => {
@@ -111,6 +115,39 @@ pub(super) fn may_go(
             merge::check_ready(region, *target, cluster)
         }
         Step::MergeRegion { .. } => Ok(()),
+    }
+}
+
+/// Checks that a Region that survives the stop of all held stores still does so after the step: with the peers that work now,
+/// and also once all others are back.
+pub(super) fn check_holds(
+    step: &Step,
+    region: &RegionView,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<(), Refusal> {
+    let is_held =
+        |peer: &Peer| cluster.stores.get(peer.store).is_some_and(|store| store.held_until.is_some());
+    let Some(held) = region.meta.peers.iter().find(|peer| is_held(peer)) else { return Ok(()) };
+    let fit = cluster.fit(region, &[], now);
+    // Other checks wait for the new voters, so only a hold counts against them here.
+    let works = |peer: &Peer| {
+        let is_new = step.relies_on().iter().any(|new| new.id == peer.id) && peer.role != PeerRole::Voter;
+        fit.peer(peer.id).is_some_and(|p| p.health.stays_up()) || is_new && !is_held(peer)
+    };
+    let mut after = region.meta.peers.to_vec();
+    step.change_roles(&mut after);
+    let is_no_worse = |counts: &dyn Fn(&Peer) -> bool| {
+        let has_data = |peer: &Peer| peer.role != PeerRole::Learner && !peer.is_witness && counts(peer);
+        let survives = |peers: &[Peer]| {
+            has_majority(peers.iter().map(|peer| (peer.role, counts(peer)))) && peers.iter().any(has_data)
+        };
+        survives(&after) || !survives(&region.meta.peers)
+    };
+    if is_no_worse(&works) && is_no_worse(&|peer| !is_held(peer)) {
+        Ok(())
+    } else {
+        Err(Refusal::StoreHeld(held.store))
     }
 }
 

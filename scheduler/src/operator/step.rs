@@ -291,6 +291,40 @@ impl Step {
             | Step::MergeRegion { .. } => &[],
         }
     }
+
+    /// Gives the peers the roles that they have after this step. A removed peer stays in the list as a learner, and a
+    /// step that is already done changes nothing.
+    pub(crate) fn change_roles(&self, peers: &mut Vec<Peer>) {
+        let mut set = |changed: &[Peer], role: PeerRole| {
+            for peer in changed {
+                peers.retain(|known| known.id != peer.id);
+                peers.push(Peer { role, ..*peer });
+            }
+        };
+        match self {
+            Step::PromoteLearner(peer) => set(slice::from_ref(peer), PeerRole::Voter),
+            Step::RemovePeer(peer) => set(slice::from_ref(peer), PeerRole::Learner),
+            Step::EnterJoint { promote, demote } => {
+                set(promote, PeerRole::IncomingVoter);
+                set(demote, PeerRole::DemotingVoter);
+            }
+            Step::LeaveJoint { promote, demote } => {
+                set(promote, PeerRole::Voter);
+                set(demote, PeerRole::Learner);
+            }
+            Step::SwitchWitness(peer) => {
+                // A witness that becomes a full replica has no data yet.
+                peers
+                    .iter_mut()
+                    .filter(|known| known.id == peer.id)
+                    .for_each(|known| known.is_witness = true);
+            }
+            Step::AddLearner(_)
+            | Step::TransferLeader { .. }
+            | Step::SplitRegion { .. }
+            | Step::MergeRegion { .. } => {}
+        }
+    }
 }
 
 impl fmt::Display for Step {

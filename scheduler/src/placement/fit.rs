@@ -88,7 +88,7 @@ pub enum Surplus {
     ExtraVoter,
     /// A learner without a vacant place.
     NoPlace,
-    /// A learner whose store sends no heartbeats. A new learner is ready sooner.
+    /// A learner whose store sends no heartbeats or is on hold. A new learner is ready sooner.
     Silent,
     /// A learner that is far behind and belongs to no operator. A new learner replaces it.
     Behind,
@@ -209,6 +209,11 @@ impl RegionFit {
         Voters { count, living, healthy, has_majority }
     }
 
+    /// True when a voter only stays until there is a store that its rule allows.
+    pub(crate) fn has_misplaced_peer(&self) -> bool {
+        self.peers.iter().any(|p| p.place == Place::ToReplace(Cause::ReplaceMisplacedPeer))
+    }
+
     /// The ways in which the Region does not satisfy its rules.
     #[must_use]
     pub fn kinds(&self) -> TroubleKinds {
@@ -227,7 +232,7 @@ impl RegionFit {
         kinds.add_if(any(|p| p.health.is_pending), TroubleKinds::PENDING);
         kinds.add_if(any(moves_away), TroubleKinds::OFFLINE);
         let is_unplaced = self.is_joint() || voters.count > self.wanted || any(is_unplaced_learner);
-        kinds.add_if(is_unplaced, TroubleKinds::UNPLACED);
+        kinds.add_if(is_unplaced || self.has_misplaced_peer(), TroubleKinds::UNPLACED);
         kinds.add_if(!voters.has_majority, TroubleKinds::UNAVAILABLE);
         kinds.add_if(placed < self.replicas, TroubleKinds::MISS_PEER);
         kinds.add_if(placed > self.replicas, TroubleKinds::EXTRA_PEER);

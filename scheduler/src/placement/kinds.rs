@@ -13,7 +13,7 @@ impl TroubleKinds {
     pub const PENDING: TroubleKinds = TroubleKinds(4);
     /// The store of a peer is being removed.
     pub const OFFLINE: TroubleKinds = TroubleKinds(8);
-    /// There is a learner, a surplus voter or a joint state.
+    /// There is a learner, a surplus or misplaced voter, or a joint state.
     pub const UNPLACED: TroubleKinds = TroubleKinds(16);
     /// The majority of the voters is lost, so the Region can be neither read nor written.
     pub const UNAVAILABLE: TroubleKinds = TroubleKinds(32);

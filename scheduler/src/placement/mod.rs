@@ -140,14 +140,12 @@ impl Placement {
         self.rules.written()
     }
 
-    /// The placement after this store is removed.
-    pub(crate) fn without(&self, slot: StoreSlot) -> Placement {
+    /// The placement after these stores are removed.
+    pub(crate) fn without(&self, slots: impl Iterator<Item = StoreSlot>) -> Placement {
         let mut left = self.clone();
-        if let Some(keeps_voters) = left.keeps_voters.get_mut(usize::from(slot.0)) {
-            *keeps_voters = false;
-        }
-        if let Some(gone) = left.stores.get_mut(usize::from(slot.0)) {
-            gone.health = StoreHealth::Removed;
+        for slot in slots.map(|slot| usize::from(slot.0)).filter(|slot| *slot < self.stores.len()) {
+            left.keeps_voters[slot] = false;
+            left.stores[slot].health = StoreHealth::Removed;
         }
         left
     }

@@ -21,6 +21,8 @@ pub struct StoreStatus {
     pub restarted_at: Option<Time>,
     /// The store is being removed, and its replicas are moved away.
     pub is_offline: bool,
+    /// A user has reserved the store for a stop, so its replicas are not replaced however long it is silent.
+    pub is_held: bool,
     /// A label reserves the store for placement rules that name this label. Learners belong there, and voters do not.
     pub is_exclusive: bool,
     /// Size of the store's replicas after all running operators are done, divided by its weight. Among several surplus
@@ -35,6 +37,7 @@ pub(super) const NOT_YET_KNOWN: StoreStatus = StoreStatus {
     is_on_record: false,
     restarted_at: None,
     is_offline: false,
+    is_held: false,
     is_exclusive: false,
     load: 0,
 };
@@ -179,6 +182,11 @@ impl PeerHealth {
         }
     }
 
+    /// True when the peer works, and nobody has announced that its store will stop.
+    pub(crate) fn stays_up(&self) -> bool {
+        self.store.health == StoreHealth::Connected && !self.store.is_held && !self.is_unhealthy()
+    }
+
     pub(crate) fn is_unhealthy(&self) -> bool {
         self.down_s.is_some() || self.is_pending
     }
@@ -194,7 +202,7 @@ impl PeerHealth {
         let is_confirmed =
             self.is_confirmed_down || self.store.health.trouble_of_missed() == Some(StoreTrouble::Down);
         let is_long = |down_s: u64| down_s.saturating_mul(1_000) >= times.max_store_down_time_ms;
-        let is_missed = is_confirmed && self.down_s.is_some_and(is_long);
+        let is_missed = is_confirmed && self.down_s.is_some_and(is_long) && !self.store.is_held;
         // A leader has just reported its Region, so it is alive even if its store sends no heartbeats.
         if is_missed || self.store.health == StoreHealth::Down && !self.leads {
             Some(Cause::ReplaceDownPeer)

@@ -135,6 +135,8 @@ impl RuleMatcher<'_> {
             if works { Place::Joining } else { Place::CatchingUp }
         } else if !is_needed {
             Place::Surplus(Surplus::NoPlace)
+        } else if health.store.is_held {
+            Place::Surplus(Surplus::Silent)
         } else if works {
             Place::Joining
         } else if may_catch_up() {

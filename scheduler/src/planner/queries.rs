@@ -18,6 +18,27 @@ use crate::schedulers::{MergeObstacle, evictions_by_own_state};
 use crate::survey::{Drain, SurveyInput, SurveyStore};
 
 impl Planner {
+    /// A copy of what decides whether stores may stop.
+    #[must_use]
+    pub fn stop_input(&self, now: Time) -> crate::StopInput {
+        let cluster = &self.control.cluster;
+        let status = |id| (id, cluster.store_status(id, now));
+        let step = |view: OperatorView| Some((view.region, view.steps.into_iter().nth(view.current)?));
+        crate::StopInput {
+            now,
+            began: cluster.began,
+            reader: self.reader(),
+            stores: cluster.stores.iter().map(|store| status(store.meta.id)).collect(),
+            unfit: cluster
+                .stores
+                .iter()
+                .filter(|it| it.stats.is_stopping || it.stats.is_busy || cluster.damage.count(it.meta.id) > 0)
+                .map(|it| it.meta.id)
+                .collect(),
+            steps: self.operators().filter_map(step).collect(),
+        }
+    }
+
     #[must_use]
     pub fn config(&self) -> &Config {
         &self.control.cluster.config

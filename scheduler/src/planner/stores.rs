@@ -1,5 +1,7 @@
 //! Events about stores.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::Planner;
@@ -92,6 +94,15 @@ impl Planner {
             self.replan(now);
         }
         Ok(())
+    }
+
+    /// Replaces the holds. Until the given time, a store loses its leaders, gets no replicas, and keeps those that it has
+    /// even if it is silent. No operator then makes a Region depend on it for its majority.
+    pub fn handle_holds(&mut self, now: Time, holds: &BTreeMap<StoreId, Time>) {
+        for store in self.control.cluster.stores.iter_mut() {
+            store.held_until = holds.get(&store.meta.id).copied().filter(|until| now < *until);
+        }
+        self.replan(now);
     }
 
     /// Handles one store heartbeat. The error is `Refusal::UnknownStore`, or `Refusal::StoreLeaves` for a removed
@@ -220,8 +231,12 @@ impl Planner {
         }
     }
 
-    /// Queues the Regions of stores that are down now, and reports empty stores that can become tombstones.
+    /// Ends expired holds, queues the Regions of stores that are down now, and reports empty stores that can become tombstones.
     pub(super) fn watch_stores(&mut self, now: Time) {
+        let stores = self.control.cluster.stores.iter_mut();
+        if stores.filter_map(|store| store.held_until.take_if(|until| *until <= now)).count() > 0 {
+            self.replan(now);
+        }
         let cluster = &mut self.control.cluster;
         let mut lost = Vec::new();
         for store in cluster.stores.iter_mut() {

@@ -48,6 +48,7 @@ fn example(kind: RefusalKind) -> Refusal {
         }
         RefusalKind::StoreUnreached => Refusal::StoreUnreached(store),
         RefusalKind::StoreBusy => Refusal::StoreBusy(store),
+        RefusalKind::StoreHeld => Refusal::StoreHeld(store),
         RefusalKind::StoreStopping => Refusal::StoreStopping(store),
         RefusalKind::StoreDamaged => Refusal::StoreDamaged(store),
         RefusalKind::AlmostFull => Refusal::AlmostFull(store),

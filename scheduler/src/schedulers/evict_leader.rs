@@ -1,5 +1,5 @@
 //! Moves leaders off stores that must not have any: those that users name, those with a label that rejects leaders, those
-//! that are slow, and those that are about to stop.
+//! that are slow, and those that are on hold or about to stop.
 
 use crate::cluster::{Cluster, NetworkSlowStore, SchedulerName, choose_leader};
 use crate::config::KeyRange;
@@ -22,12 +22,13 @@ pub(crate) struct Eviction {
 pub(super) fn evict_leaders(control: &mut OperatorController, now: Time) {
     'stores: for eviction in evictions(&control.cluster) {
         let cluster = &control.cluster;
-        if cluster.check_scheduler(eviction.scheduler, now).is_err()
-            || !has_place(control, eviction.scheduler)
-        {
+        // A hold works without any scheduler.
+        let is_held = cluster.stores.get(eviction.store).is_some_and(|store| store.held_until.is_some());
+        let is_on = is_held || cluster.check_scheduler(eviction.scheduler, now).is_ok();
+        if !is_on || !has_place(control, eviction.scheduler) {
             continue;
         }
-        let ranges = if eviction.scheduler == SchedulerName::EvictLeader {
+        let ranges = if eviction.scheduler == SchedulerName::EvictLeader && !is_held {
             cluster.config.evict_leaders.get(&eviction.store).cloned().unwrap_or_default()
         } else {
             // A store that has stopped receives no commands. Its Regions elect new leaders by themselves.
@@ -100,10 +101,15 @@ pub(super) fn evictions(cluster: &Cluster) -> Vec<Eviction> {
         scheduler: SchedulerName::EvictSlowStore,
         cause: Cause::EvictSlowStore,
     }));
+    all.extend(cluster.stores.iter().filter(|store| store.held_until.is_some()).map(|store| Eviction {
+        store: store.meta.id,
+        scheduler: SchedulerName::EvictLeader,
+        cause: Cause::EvictLeader,
+    }));
     all
 }
 
-/// Like [`evictions`], without a store that only has a slow network.
+/// Like [`evictions`], without stores that only have a slow network or a hold.
 pub(crate) fn evictions_by_own_state(cluster: &Cluster) -> Vec<Eviction> {
     let named = cluster.config.evict_leaders.keys().map(|store| Eviction {
         store: *store,

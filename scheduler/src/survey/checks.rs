@@ -13,7 +13,7 @@ use super::judge::RegionTrouble;
 use super::progress::heard;
 use super::survey_input::{SurveyInput, SurveyStore};
 use super::unhealthy_regions::RegionProblem;
-use super::{RepairStop, Survey};
+use super::{Outage, RepairStop, Survey, outages};
 use crate::model::{RegionId, StoreId, StoreTrouble, Time};
 use crate::refusal::{Refusal, RefusalKind};
 
@@ -61,6 +61,8 @@ pub enum FindingKind {
     Slow,
     /// Regions with several voters in one zone, although another zone has room.
     Crowded,
+    /// Regions with a majority in one zone, because `location-labels` does not name the zones of the stores.
+    ZonesIgnored,
 }
 
 impl Finding {
@@ -72,6 +74,7 @@ impl Finding {
         let one = self.count == 1;
         let (is, has, s) = if one { ("is", "has", "s") } else { ("are", "have", "") };
         let reason = self.reason.as_ref().map_or(String::new(), |reason| format!(": {reason}"));
+        let outage = self.outage.as_ref().map(Outage::words);
         let mut next = Vec::new();
         let (code, summary) = match self.kind {
             FindingKind::Region(RegionTrouble::NoQuorum) => {
@@ -103,10 +106,12 @@ impl Finding {
                 format!("{regions} {has} not been reported by a leader and may be unavailable"),
             ),
             FindingKind::StoreSilent(StoreTrouble::Disconnected) => {
-                ("STORE_DISCONNECTED", format!("{stores} {is} disconnected"))
+                ("STORE_DISCONNECTED", outage.unwrap_or_else(|| format!("{stores} {is} disconnected")))
             }
             // No heartbeats are expected from a removed or unknown store, so this one is down.
-            FindingKind::StoreSilent(_) => ("STORE_DOWN", format!("{stores} {is} down")),
+            FindingKind::StoreSilent(_) => {
+                ("STORE_DOWN", outage.unwrap_or_else(|| format!("{stores} {is} down")))
+            }
             FindingKind::Damaged { replicas } => (
                 "STORE_DAMAGED",
                 format!("{stores} report{s} damaged data in {}", count(replicas, "replica")),
@@ -172,6 +177,12 @@ impl Finding {
                     "{regions} {has} several replicas in one zone, although another zone has room{reason}"
                 ),
             ),
+            FindingKind::ZonesIgnored => {
+                next.extend(["plan", "config"].map(|verb| format!("pd-ctl {verb} set location-labels zone")));
+                let ignored =
+                    "because location-labels is empty and PD therefore ignores the zones of the stores";
+                ("ZONES_IGNORED", format!("{regions} would lose quorum if one zone failed, {ignored}"))
+            }
         };
         (code, summary, next)
     }
@@ -181,7 +192,9 @@ impl Finding {
 pub(super) fn health(survey: &Survey) -> ClusterHealth {
     let input = &survey.input;
     let learning = survey.is_learning();
-    let mut findings = regions(survey);
+    let findings = regions(survey);
+    let outages = outages::find(input, &findings);
+    let mut findings = outages::join(findings, &outages);
     let oldest_hole = survey.first_seen.holes.values().min().copied();
     if oldest_hole.is_some_and(|since| input.at.ms_since(since) >= HOLE_STAYS_MS) && !learning {
         let range = |(start, end): &(Bytes, Bytes)| FindingSubject::Range(start.clone(), end.clone());
@@ -196,7 +209,12 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
     let causes = |f: &Finding| f.cause.and_then(RegionCause::store).into_iter().chain(f.also.clone());
     let blamed: Vec<StoreId> = findings.iter().flat_map(causes).collect();
     let all_are_silent = findings.iter().any(|f| matches!(f.cause, Some(RegionCause::AllStores(_))));
-    findings.extend(silent_stores(input, &blamed).filter(|_| !all_are_silent));
+    if !all_are_silent {
+        let is_unnamed = |outage: &&Outage| !outage.stores.iter().any(|store| blamed.contains(store));
+        findings.extend(outages.iter().filter(is_unnamed).map(|outage| outages::of_stores(input, outage)));
+        let named = outages.iter().flat_map(|outage| &outage.stores).chain(&blamed);
+        findings.extend(silent_stores(input, &named.copied().collect::<Vec<_>>()));
+    }
     findings.extend(blocked_drains(survey));
     let is_reported = |findings: &[Finding], cause| findings.iter().any(|f| f.cause == Some(cause));
     let few_reported = is_reported(&findings, RegionCause::TooFewStores);
@@ -249,8 +267,11 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
     findings.extend(damaged_stores(survey));
     findings.extend(slow_stores(survey));
     findings.extend(crowded_regions(survey));
+    findings.extend(ignored_zones(survey));
     findings.sort_by_key(|f| f.kind);
-    ClusterHealth { at: input.at, learning, began: input.began, heard: heard(survey), findings }
+    let survives =
+        input.domains.survives(survey.pages.iter().map(|page| page.survives).max().unwrap_or(usize::MAX));
+    ClusterHealth { at: input.at, learning, began: input.began, heard: heard(survey), findings, survives }
 }
 
 /// For findings without a start time: when the survey first saw them.
@@ -483,6 +504,13 @@ fn crowded_regions(survey: &Survey) -> Option<Finding> {
         subjects: survey.crowded.iter().copied().map(FindingSubject::Region).collect(),
         ..Finding::of(FindingKind::Crowded)
     })
+}
+
+fn ignored_zones(survey: &Survey) -> Option<Finding> {
+    let count = survey.pages.iter().map(|page| u64::from(page.fragile)).sum();
+    let ignores_zones =
+        || survey.input.domains.ignores_zones(&survey.input.expected().map(|s| s.store).collect());
+    (count > 0 && ignores_zones()).then(|| Finding { count, ..Finding::of(FindingKind::ZonesIgnored) })
 }
 
 /// Drains that cannot continue, one finding per reason. It lists the stores first, then Regions on them.

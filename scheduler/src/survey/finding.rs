@@ -4,6 +4,7 @@ use bytes::Bytes;
 use input::number_text::count;
 
 use super::checks::FindingKind;
+use super::domains::{Outage, Survives};
 use super::progress::ReportProgress;
 use crate::model::{RegionId, StoreId, StoreTrouble, Time};
 use crate::placement::Shortage;
@@ -49,6 +50,8 @@ pub struct Finding {
     pub cause: Option<RegionCause>,
     /// Other stores that contribute to the problem. It also helps if one of them comes back. At most [`SUBJECTS_MAX`].
     pub also: Vec<StoreId>,
+    /// Set if the store in `cause` has failed together with others. The finding then covers all of them.
+    pub outage: Option<Outage>,
     /// The planner's reason.
     pub reason: Option<Refusal>,
     /// Number of Regions, stores or holes.
@@ -74,6 +77,8 @@ pub struct ClusterHealth {
     /// How much the planner has learned.
     pub heard: ReportProgress,
     pub findings: Vec<Finding>,
+    /// What the Regions would survive if all their replicas were healthy.
+    pub survives: Survives,
 }
 
 impl Finding {
@@ -84,6 +89,7 @@ impl Finding {
             kind,
             cause: None,
             also: Vec::new(),
+            outage: None,
             reason: None,
             count: 0,
             bytes: None,
@@ -134,7 +140,10 @@ impl Finding {
     pub(super) fn because(&self) -> String {
         let cause = match self.cause {
             None => String::new(),
-            Some(RegionCause::Store(store, trouble)) => format!(" because store {store} {}", trouble.words()),
+            Some(RegionCause::Store(store, trouble)) => match &self.outage {
+                Some(outage) => format!(" because {}", outage.words()),
+                None => format!(" because store {store} {}", trouble.words()),
+            },
             Some(RegionCause::PeerDown(store)) => {
                 format!(" because leaders get no response from their peers on store {store}")
             }

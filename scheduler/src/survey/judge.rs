@@ -22,7 +22,7 @@ pub enum RegionTrouble {
 /// A Region that does not satisfy its rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Judged {
-    /// None when the Region only waits for a drain.
+    /// None when the Region only waits for a drain, or for a store that its rule allows.
     pub trouble: Option<RegionTrouble>,
     pub kinds: TroubleKinds,
     pub cause: Option<RegionCause>,
@@ -74,7 +74,8 @@ pub(super) fn judge(fit: &RegionFit, conf_ver: u64, lacks_stores: impl Fn() -> b
         (Some(RegionTrouble::Short), first, too_few(first))
     } else if kinds.has(TroubleKinds::PENDING) {
         (Some(RegionTrouble::Pending), None, None)
-    } else if kinds.has(TroubleKinds::UNPLACED) || kinds.has(TroubleKinds::DOWN) {
+    } else if kinds.has(TroubleKinds::UNPLACED) && !fit.has_misplaced_peer() || kinds.has(TroubleKinds::DOWN)
+    {
         (Some(RegionTrouble::Leftover), first, None)
     } else {
         (None, None, None)

@@ -19,8 +19,7 @@ const NAMED_MAX: usize = 20;
 pub struct StoreLoss {
     /// Time of the last refresh.
     pub at: Time,
-    pub store: StoreId,
-    /// Regions with a replica on the store.
+    /// Regions with a replica on the stores.
     pub regions: u64,
     /// Regions that would have no healthy replica. Their newest data would be lost.
     pub lost: u64,
@@ -33,21 +32,22 @@ pub struct StoreLoss {
 }
 
 impl Survey {
-    /// What the loss of `store` would mean. It uses the known Regions, and the state of the stores at the last refresh.
+    /// What the loss of `stores` would mean. It uses the known Regions, and the state of the stores at the last refresh.
     #[must_use]
-    pub fn loss_of(&self, store: StoreId) -> StoreLoss {
-        let mut loss = StoreLoss { at: self.input.at, store, ..StoreLoss::default() };
+    pub fn loss_of(&self, stores: &[StoreId]) -> StoreLoss {
+        let mut loss = StoreLoss { at: self.input.at, ..StoreLoss::default() };
         let names = self.reader.store_names();
-        let Some(slot) = names.iter().position(|name| *name == store) else { return loss };
-        let Ok(slot) = u16::try_from(slot).map(StoreSlot) else { return loss };
-        let without = self.input.placement.without(slot);
+        let is_lost: Vec<bool> = names.iter().map(|name| stores.contains(name)).collect();
+        let is_lost = |slot: &StoreSlot| is_lost.get(usize::from(slot.0)) == Some(&true);
+        let without =
+            self.input.placement.without((0..=u16::MAX).map(StoreSlot).take(names.len()).filter(is_lost));
         let unhealthy_peers: UnhealthyByPage = self.unhealthy_by_page();
         let (mut lost, mut others) = (Vec::new(), Vec::new());
         self.reader.walk(b"", b"", |walked| {
             let unhealthy = unhealthy_peers.get(&walked.no).map_or(&[][..], Vec::as_slice);
             let page: &Page = &walked.page;
             for (at, entry) in page.entries().iter().enumerate().skip(walked.from) {
-                if entry.is_hole() || !page.stores(at).contains(&slot) {
+                if entry.is_hole() || !page.stores(at).iter().any(is_lost) {
                     continue;
                 }
                 loss.regions += 1;

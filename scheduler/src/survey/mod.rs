@@ -6,12 +6,16 @@
 //! problems.
 
 mod checks;
+mod domains;
 mod finding;
+mod heat_bands;
 mod judge;
 mod key_map;
 mod loss;
+mod outages;
 mod progress;
 mod rule_names;
+mod rule_states;
 mod silent;
 mod sums;
 mod survey_input;
@@ -26,11 +30,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use checks::FindingKind;
+pub(crate) use domains::Domains;
+pub use domains::{Outage, Survives};
 pub use finding::{ClusterHealth, Finding, FindingSubject, RegionCause};
+pub use heat_bands::{HeatBand, HeatMeasure, heat_bands};
 pub use judge::RegionTrouble;
 pub use key_map::{By, Cell, CellTrouble, KeyMap, MapRequest};
 pub use loss::StoreLoss;
 pub use progress::ReportProgress;
+pub use rule_states::RuleState;
 pub use silent::{REGION_SILENT_MS, leaderless_ms};
 pub(crate) use survey_input::OPERATORS_MAX;
 pub use survey_input::{Drain, RepairStop, SurveyInput, SurveyStore, Unconfirmed};
@@ -102,7 +110,7 @@ impl Survey {
 
     /// Updates the survey. `input` is the planner's current state.
     pub fn refresh(&mut self, input: SurveyInput) {
-        let judges_all_pages = input.placement != self.input.placement;
+        let judges_all_pages = input.placement != self.input.placement || input.domains != self.input.domains;
         self.input = input;
         let names = self.reader.store_names();
         let mut unhealthy_peers = self.unhealthy_by_page();

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
+use super::domains::DomainNumbers;
 use super::judge::judge;
 use super::silent::Silent;
 use super::survey_input::SurveyInput;
@@ -52,6 +53,10 @@ pub(super) struct PageSum {
     pub holes: u16,
     /// Regions with several voters in one zone, although another zone has room.
     pub crowded: u16,
+    /// The first level of domains at which all Regions survive the loss of any one.
+    pub survives: usize,
+    /// Regions that would survive the loss of a store, but not that of its widest domain.
+    pub fragile: u16,
     /// How many Regions of the page each store leads.
     pub leaders: Box<[(StoreSlot, u16)]>,
     pub totals: Totals,
@@ -67,6 +72,7 @@ pub(super) struct Judging<'a> {
     reader: &'a RegionReader,
     /// From `Placement::short_lists`.
     short_lists: Vec<bool>,
+    domains: DomainNumbers,
     now: Time,
     leaders: Vec<u16>,
     leading: Vec<StoreSlot>,
@@ -84,6 +90,7 @@ impl<'a> Judging<'a> {
             input,
             reader,
             short_lists: input.placement.short_lists(),
+            domains: input.domains.numbers(),
             now: input.at,
             leaders: vec![0; names.len()],
             leading: Vec::new(),
@@ -102,6 +109,7 @@ impl<'a> Judging<'a> {
         before: Option<&PageSum>,
     ) -> PageSum {
         let (mut regions, mut holes, mut crowded, mut ids_print) = (0, 0, 0, 0_u64);
+        let (mut survives, mut fragile) = (0, 0);
         self.trouble.clear();
         self.undated.clear();
         self.still = 0;
@@ -115,6 +123,9 @@ impl<'a> Judging<'a> {
             ids_print = (ids_print ^ entry.id.0).wrapping_mul(PRINT_FACTOR).rotate_left(23);
             self.count_leader(page.leader_slot(at));
             crowded += u16::from(self.input.placement.is_crowded(page, at));
+            let level = self.domains.widest_survived(page, at, self.names);
+            survives = level.max(survives);
+            fragile += u16::from(self.domains.is_fragile(level));
             let unhealthy_peers = unhealthy_peers_of(unhealthy, entry.id);
             let fit =
                 self.input.placement.fit_if_unhealthy(self.reader, (page, at), self.names, unhealthy_peers);
@@ -142,6 +153,8 @@ impl<'a> Judging<'a> {
             regions,
             holes,
             crowded,
+            survives,
+            fragile,
             leaders: self.take_leaders(),
             totals: Totals::default(),
             trouble: self.trouble.exact(),

@@ -1,5 +1,6 @@
 //! The data that a survey gets from the planner.
 
+use super::Domains;
 use crate::cluster::Pause;
 use crate::model::{NodeState, OnRecord, RegionId, StoreHealth, StoreId, StoreState, Time};
 use crate::placement::{Placement, StoreStatus};
@@ -77,6 +78,7 @@ pub struct SurveyInput {
     pub began: Time,
     /// The rule, and the stores by their numbers in the index.
     pub placement: Placement,
+    pub(crate) domains: Domains,
     /// True when scheduling is halted.
     pub halted: bool,
     /// True when the planner moves replicas of one location apart (`enable-location-replacement`).
@@ -93,6 +95,10 @@ pub struct SurveyInput {
     pub drains: Vec<Drain>,
     /// Repairs that cannot continue, one entry per kind of refusal.
     pub repairs: Vec<RepairStop>,
+    /// Number of Regions that need a repair, apart from those on stores that are being removed.
+    pub repairs_left: u64,
+    /// Why one of them has no operator.
+    pub repairs_wait: Option<Refusal>,
     /// Regions with an operator, at most [`OPERATORS_MAX`].
     pub operators: Vec<RegionId>,
 }

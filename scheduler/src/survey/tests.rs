@@ -1,5 +1,7 @@
 //! Creates each kind of problem on purpose, and checks the findings and the map. Each submodule has one topic.
 
+mod domains;
+mod heat;
 mod keeping;
 mod loss;
 mod map;

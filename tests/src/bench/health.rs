@@ -20,12 +20,18 @@ const QUESTIONS: u64 = 200;
 /// Number of requests for the health status. The server computes it anew after one second.
 const HEALTH_REQUESTS: u32 = 15;
 const HEALTH_PAUSE: Duration = Duration::from_millis(1_100);
+/// The leader records the load of all Regions once in this time.
+const IDLE: Duration = Duration::from_secs(60);
 
 pub async fn figures(server: &BenchedServer, cluster: ClusterSize) -> Result<Vec<Figure>> {
     let url = |path: &str| format!("http://{}/pd/api/v2/{path}", server.address);
     let health = http::get_json(&url("health")).await?;
     let heard = health["heard"]["regions_permille"].as_u64();
     println!("verdict: {} with {heard:?} per mille of the Regions heard", health["verdict"]);
+
+    let before = cpu_s(server.pid);
+    tokio::time::sleep(IDLE).await;
+    let idle_percent = (cpu_s(server.pid) - before) * 100.0 / IDLE.as_secs_f64();
 
     let before = cpu_s(server.pid);
     for _ in 0..HEALTH_REQUESTS {
@@ -62,6 +68,12 @@ pub async fn figures(server: &BenchedServer, cluster: ClusterSize) -> Result<Vec
     let why_ms = took[took.len() * 99 / 100];
     let most = |ms: f64| Goal::AtMost(ms * cluster.scale());
     Ok(vec![
+        Figure {
+            name: "idle_cpu",
+            value: idle_percent,
+            unit: "% of a core without requests",
+            target: most(2.0),
+        },
         Figure { name: "verdict_cpu_ms", value: health_ms, unit: "ms of CPU a verdict", target: most(20.0) },
         Figure { name: "map_cpu_ms", value: map_ms, unit: "ms of CPU a map", target: most(20.0) },
         Figure { name: "loss_cpu_ms", value: loss_ms, unit: "ms of CPU", target: most(50.0) },

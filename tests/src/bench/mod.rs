@@ -49,7 +49,7 @@ const OF_HEARTBEATS: &[&str] = &[
 ];
 const OF_READS: &[&str] =
     &["list_1m_seconds", "list_1m_extra_mb", "get_region", "query_region", "http_store_per_s"];
-const OF_HEALTH: &[&str] = &["verdict_cpu_ms", "map_cpu_ms", "loss_cpu_ms", "why_ms"];
+const OF_HEALTH: &[&str] = &["idle_cpu", "verdict_cpu_ms", "map_cpu_ms", "loss_cpu_ms", "why_ms"];
 
 #[derive(Clone, Debug)]
 pub struct BenchPlan {

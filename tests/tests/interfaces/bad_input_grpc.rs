@@ -100,11 +100,14 @@ async fn everything(connection: &Connection, id: u64) -> Result<Vec<Value>> {
             let clock = |kv: &Value| kv["key"].as_str().is_some_and(|key| key.contains("dGltZXN0YW1w"));
             // Leases end, and take their keys along. The list of the served calls came from one request to each, which left
             // some leases.
-            let leases = format!("/pd/{id}/lease/");
-            // Three bytes at a time have their own base64 digits.
-            let leases = base64(&leases.as_bytes()[..leases.len() / 3 * 3]);
+            // The leader records events, load and the growth of stores by itself.
+            let prefixes = ["lease/", "health/event", "health/heat/", "health/growth"].map(|name| {
+                // Three bytes at a time have their own base64 digits.
+                let prefix = format!("/pd/{id}/{name}");
+                base64(&prefix.as_bytes()[..prefix.len() / 3 * 3])
+            });
             let passes = |kv: &Value| {
-                kv["key"].as_str().is_some_and(|key| key.starts_with(&leases))
+                kv["key"].as_str().is_some_and(|key| prefixes.iter().any(|prefix| key.starts_with(prefix)))
                     || kv["lease"].as_str().is_some_and(|lease| lease != "0")
             };
             kvs.retain(|kv| !clock(kv) && !passes(kv));
@@ -349,7 +352,8 @@ fn bytes_that_are_no_message_are_refused_by_every_call() -> Result<()> {
             ensure!(refused == "13" || refused == "3", "{name}, a message that is none: {refused:?}");
         }
     }
-    ensure!(runtime.block_on(everything(&connection, id))? == before, "bytes changed something");
+    let after = runtime.block_on(everything(&connection, id))?;
+    ensure!(after == before, "bytes changed something:\n{}\n{}", json!(before), json!(after));
     server.passed()
 }
 

@@ -14,6 +14,7 @@ use hyper::Method;
 use pd_client::Client;
 use proto::metapb;
 use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
+use tests::mock_stores::{self, MockStores};
 use tests::tools;
 use tests::writes::{WritePlan, Writers, without_scheme};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -66,6 +67,29 @@ async fn the_page_in_a_browser() -> Result<()> {
         println!("screenshots: target/browser");
     }
     writers.stop().await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_zone_of_100_stores_takes_five_lines_on_the_page() -> Result<()> {
+    let Some(directory) = ready().await? else { return Ok(()) };
+    let pd_toml = mock_stores::PD_TOML.to_owned();
+    let mut cluster = Cluster::prepare(Setup { pd_toml, ..Setup::of_a_test(1, 0) })?;
+    cluster.start_members()?;
+    cluster.wait_for_pd_leader().await?;
+    let stores = MockStores::start(&cluster.endpoints(), 300, 600).await?;
+    let url = format!("{}/pd/api/v2/health", cluster.endpoints()[0]);
+    eventually("all stores and Regions", 3 * TIMEOUT, async || {
+        let health = http::get_json(&url).await?;
+        ensure!(health["survives"] == "the loss of any one zone", "{health}");
+        Ok(())
+    })
+    .await?;
+
+    stores.stop_zone(1);
+    let mut node = script(&directory, "lost_zone.mjs");
+    node.arg(page(&cluster.endpoints()[0]));
+    run(node).await?;
     cluster.passed()
 }
 

@@ -181,7 +181,7 @@ fn wrong_commands_end_with_an_error_status() -> Result<()> {
         (&["stor"][..], "did you mean `pd-ctl store`?"),
         (&["placement-rules"], "did you mean `pd-ctl config placement-rules`?"),
         (&["store", "delet", "1"], "did you mean `pd-ctl store delete`?"),
-        (&["plan", "drain"], "name at least one store"),
+        (&["plan", "drain"], "name stores by ID or label"),
         (&["hot", "history"], "Usage:"),
         (&["region", "check"], "Usage:"),
         (&["store", "--no-such-flag"], "unknown flag: --no-such-flag"),

@@ -40,6 +40,22 @@ async fn the_balance_of_hot_regions_comes_to_rest_under_a_steady_load() -> Resul
     scenario.finish().await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs real programs"]
+async fn a_hot_table_is_named_even_after_its_load_has_ended() -> Result<()> {
+    let mut scenario = Scenario::start_with(Scenario::options(1, 3)?).await?;
+    let is_named = async |scenario: &Scenario, line| {
+        let heat = scenario.pd.run(line).await?;
+        ensure!(heat.contains("test.accounts"), "{heat}");
+        Ok(())
+    };
+    scenario.until("the name of the table", async || is_named(&scenario, "heat queries").await).await?;
+    scenario.stop_load().await?;
+    sleep(Duration::from_secs(150)).await;
+    is_named(&scenario, "heat queries --table test.accounts").await?;
+    scenario.finish().await
+}
+
 /// Starts the load, and waits until the first store has given away a third of its leaders.
 async fn spread() -> Result<(Scenario, JoinSet<Result<()>>)> {
     let mut options = Scenario::options(1, 3)?;

@@ -15,7 +15,12 @@ use tests::tools;
 use crate::{ensure_page_is_current, root};
 
 /// Metrics that have no sample until something happens, with their kinds and help texts. A scrape leaves them out.
-const MAY_BE_EMPTY: [(&str, &str, &str); 7] = [
+const MAY_BE_EMPTY: [(&str, &str, &str); 8] = [
+    (
+        "pd_store_full_in_seconds",
+        "gauge",
+        "Seconds until a store's disk is full, for the stores that grow steadily apart from moved replicas.",
+    ),
     (
         "pd_planner_refusals_total",
         "counter",

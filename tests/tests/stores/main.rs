@@ -3,6 +3,7 @@
 mod changes;
 mod come_and_go;
 mod garbage_collection;
+mod on_call;
 mod operators;
 mod placement_rules;
 mod rolling_restart;

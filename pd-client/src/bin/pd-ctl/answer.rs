@@ -65,6 +65,11 @@ impl Answer {
         Answer { text, data: Some(Data { json: Some(json), columns: None }), code: 0 }
     }
 
+    /// Like [`Self::with_json`], for a text that is already a table.
+    pub fn listing(form: Form, text: String, json: String) -> Answer {
+        if form == Form::Table { Answer::words(text) } else { Answer::with_json(text, json) }
+    }
+
     pub fn shown(self, form: Form) -> String {
         let Answer { text, data, .. } = self;
         match (form, data) {

@@ -1,14 +1,20 @@
 //! Formats answers as tables.
 
+use input::key_text::Style;
 use serde_json::Value;
 
 #[derive(Debug)]
 pub struct Columns {
-    /// JSON pointer to the list in the answer. If there is no list, the answer itself is one row.
+    /// JSON pointer to the list in the answer. If there is no list, the answer itself is one row. `*` stands for all
+    /// fields of an object.
     pub list: &'static str,
     /// Header of each column, and JSON pointer to the value in a row. `*` stands for all items of a list.
     pub columns: &'static [(&'static str, &'static str)],
 }
+
+/// In place of a pointer: the labels of a store, and the decoded keys of a Region.
+const LABELS: &str = "labels";
+const COVERS: &str = "covers";
 
 pub const STORES: Columns = Columns {
     list: "/stores",
@@ -22,6 +28,7 @@ pub const STORES: Columns = Columns {
         ("REGIONS", "/status/region_count"),
         ("VERSION", "/store/version"),
         ("LAST HEARTBEAT", "/status/last_heartbeat_ts"),
+        ("LABELS", LABELS),
     ],
 };
 
@@ -35,6 +42,36 @@ pub const REGIONS: Columns = Columns {
         ("STORES", "/peers/*/store_id"),
         ("SIZE MiB", "/approximate_size"),
         ("KEYS", "/approximate_keys"),
+        ("COVERS", COVERS),
+    ],
+};
+
+/// The load is that between the last two heartbeats.
+pub const REGION_LOADS: Columns = Columns {
+    list: "/regions",
+    columns: &[
+        ("ID", "/id"),
+        ("START", "/start_key"),
+        ("END", "/end_key"),
+        ("LEADER", "/leader/store_id"),
+        ("STORES", "/peers/*/store_id"),
+        ("SIZE MiB", "/approximate_size"),
+        ("KEYS", "/approximate_keys"),
+        ("WRITTEN BYTES", "/written_bytes"),
+        ("READ BYTES", "/read_bytes"),
+        ("COVERS", COVERS),
+    ],
+};
+
+pub const HOT_REGIONS: Columns = Columns {
+    list: "/as_leader/*/statistics",
+    columns: &[
+        ("REGION", "/region_id"),
+        ("LEADER", "/store_id"),
+        ("BYTES/s", "/flow_bytes"),
+        ("KEYS/s", "/flow_keys"),
+        ("QUERIES/s", "/flow_query"),
+        ("HOT DEGREE", "/hot_degree"),
     ],
 };
 
@@ -67,9 +104,14 @@ pub fn of(value: &Value, columns: Option<&Columns>) -> String {
     if let Some(columns) = columns {
         let header = columns.columns.iter().map(|(name, _)| (*name).to_owned()).collect();
         let row = |item: &Value| columns.columns.iter().map(|(_, path)| cell(item, path)).collect();
-        let rows = match value.pointer(columns.list) {
-            Some(Value::Array(items)) => items.iter().map(row).collect(),
-            _ => vec![row(value)],
+        let rows = match (columns.list.split_once("/*"), value.pointer(columns.list)) {
+            (Some((object, list)), _) => {
+                let fields =
+                    value.pointer(object).and_then(Value::as_object).into_iter().flat_map(|it| it.values());
+                fields.filter_map(|field| field.pointer(list)?.as_array()).flatten().map(row).collect()
+            }
+            (None, Some(Value::Array(items))) => items.iter().map(row).collect(),
+            (None, _) => vec![row(value)],
         };
         return lines(header, rows);
     }
@@ -118,6 +160,20 @@ pub fn lines(header: Vec<String>, rows: Vec<Vec<String>>) -> String {
 
 fn cell(item: &Value, path: &str) -> String {
     match path.split_once("/*") {
+        None if path == LABELS => {
+            let labels = item["store"]["labels"].as_array().into_iter().flatten();
+            labels
+                .map(|label| format!("{}={}", plain(&label["key"]), plain(&label["value"])))
+                .collect::<Vec<_>>()
+                .join(",")
+        }
+        None if path == COVERS => {
+            let key = |name: &str| hex::decode(item[name].as_str()?).ok();
+            key("start_key")
+                .zip(key("end_key"))
+                .map(|(start, end)| Style::default().range(&start, &end))
+                .unwrap_or_default()
+        }
         Some((list, rest)) => {
             let items = item.pointer(list).and_then(Value::as_array).into_iter().flatten();
             items.map(|item| cell(item, rest)).collect::<Vec<_>>().join(",")
@@ -155,7 +211,7 @@ mod tests {
     fn known_lists_have_their_columns() {
         let regions = json!({"count": 1, "regions": [{"id": 7, "start_key": "", "end_key": "74",
             "peers": [{"store_id": 1}, {"store_id": 20}], "leader": {"store_id": 1}, "approximate_size": 3}]});
-        let expected = "ID  START  END  LEADER  STORES  SIZE MiB  KEYS\n7          74   1       1,20    3\n";
+        let expected = "ID  START  END  LEADER  STORES  SIZE MiB  KEYS  COVERS\n7          74   1       1,20    3               the start to \"t\"\n";
         assert_eq!(of(&regions, Some(&REGIONS)), expected);
         assert_eq!(of(&regions["regions"][0], Some(&REGIONS)), expected, "a single one, too");
     }

@@ -1,6 +1,6 @@
 //! The response of `GET /pd/api/v2/why/..`, and its text for a terminal.
 
-use api::{Reason, Why, WhyLimit, WhyOperator, WhyRegion, WhyStore};
+use api::{Reason, Why, WhyLimit, WhyLoad, WhyOperator, WhyRegion, WhyStore};
 use serde::de::DeserializeOwned;
 
 use crate::failure::Failure;
@@ -49,6 +49,12 @@ pub fn lines(why: &Why, now_ms: u64) -> Vec<String> {
         lines.push("earlier reasons".to_owned());
         lines.extend(why.kept.iter().map(|reason| earlier(reason, now_ms)));
     }
+    if !why.events.is_empty() {
+        lines.push("events".to_owned());
+        lines.extend(
+            why.events.iter().map(|event| format!("  {}  {}", units::moment(event.at_ms), event.text)),
+        );
+    }
     lines.extend(why.next.iter().map(|next| format!("next: {next}")));
     lines.iter().map(|line| units::plain(line)).collect()
 }
@@ -81,6 +87,8 @@ fn of_region(region: &WhyRegion, now_ms: u64) -> Vec<String> {
             units::duration(now_ms.saturating_sub(region.heard_ms))
         ),
     ];
+    lines.extend((!region.keys_text.is_empty()).then(|| format!("  covers {}", region.keys_text)));
+    lines.extend(region.load.and_then(of_load));
     lines.extend(region.peers.iter().map(|peer| {
         let down = peer.down_s.map(|s| format!(" for {}", units::duration(s * 1000))).unwrap_or_default();
         let fit = if peer.fit.is_empty() { String::new() } else { format!("; {}", peer.fit) };
@@ -109,8 +117,16 @@ fn of_store(store: &WhyStore, now_ms: u64) -> Vec<String> {
         units::count(store.regions, "region"),
         units::bytes(store.bytes),
     )];
+    lines.extend(store.load.and_then(of_load));
     lines.extend(store.limits.iter().map(of_limit));
     lines
+}
+
+fn of_load(load: WhyLoad) -> Option<String> {
+    let (written, read) = (units::bytes(load.written_bytes), units::bytes(load.read_bytes));
+    (load != WhyLoad::default()).then(|| {
+        format!("  load: writes {written}/s, reads {read}/s, {} queries/s", units::grouped(load.queries))
+    })
 }
 
 fn of_limit(limit: &WhyLimit) -> String {
@@ -162,6 +178,7 @@ mod tests {
             may_take: None,
             lines: Vec::new(),
             kept: Vec::new(),
+            events: Vec::new(),
             next: Vec::new(),
             region: None,
             store: None,

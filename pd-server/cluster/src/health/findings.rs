@@ -2,7 +2,9 @@
 //! times, the cause, and the commands that follow from cause, subjects and reason.
 
 use api::{Check, CheckCause, Code, Subject};
-use scheduler::{Finding, FindingKind, FindingSubject, RegionCause, StoreTrouble};
+use scheduler::{
+    Finding, FindingKind, FindingSubject, Outage, RECORD_MS_MAX, RegionCause, RegionTrouble, StoreTrouble,
+};
 
 use super::reason::{RESUME_SCHEDULING, during_recovery, remedies};
 use super::status::{ClusterPart, bare};
@@ -32,6 +34,9 @@ fn check(finding: &Finding, part: &ClusterPart) -> Check {
         count: finding.count,
         bytes: finding.bytes,
         since_ms,
+        since_latest_ms: latest_start(finding, part),
+        stores: stores(finding),
+        location: finding.outage.as_ref().and_then(Outage::selector),
         oldest_ms: since_ms.map(|since| part.wall_ms_at.saturating_sub(since)),
         cause: cause(finding),
         subjects: finding.subjects.iter().map(subject).collect(),
@@ -41,6 +46,23 @@ fn check(finding: &Finding, part: &ClusterPart) -> Check {
     }
 }
 
+/// If a store fell silent before this leader began, its last heartbeat on record may not have been its last one.
+fn latest_start(finding: &Finding, part: &ClusterPart) -> Option<u64> {
+    let is_of_stores = matches!(finding.kind, FindingKind::Region(_) | FindingKind::StoreSilent(_));
+    let since = finding.since.filter(|since| is_of_stores && *since < part.health.began)?;
+    Some(part.wall_ms(since.after_ms(RECORD_MS_MAX).min(part.health.began)))
+}
+
+fn stores(finding: &Finding) -> Vec<u64> {
+    let named = finding
+        .subjects
+        .iter()
+        .filter_map(|it| if let FindingSubject::Store(store) = it { Some(*store) } else { None });
+    let failed = finding.outage.iter().flat_map(|outage| &outage.stores).chain(&finding.also).copied();
+    let all = named.chain(failed).chain(finding.cause.and_then(RegionCause::store));
+    all.map(|store| store.0).collect::<std::collections::BTreeSet<_>>().into_iter().collect()
+}
+
 fn is_halted(finding: &Finding) -> bool {
     finding.kind == FindingKind::Halted || finding.cause == Some(RegionCause::Halted)
 }
@@ -48,7 +70,7 @@ fn is_halted(finding: &Finding) -> bool {
 /// `None` if the cause is not a problem by itself.
 fn cause(finding: &Finding) -> Option<CheckCause> {
     let cause = finding.cause?;
-    let store = cause.store().map(|store| Subject::Store(store.0));
+    let store = cause.store().filter(|_| finding.outage.is_none()).map(|store| Subject::Store(store.0));
     let (code, subject) = match cause {
         RegionCause::Store(_, StoreTrouble::Disconnected) | RegionCause::AllStores(_) => {
             (Code::StoreDisconnected, store)
@@ -77,6 +99,20 @@ fn subject(subject: &FindingSubject) -> Subject {
 /// The commands that investigate the cause and the first subject, followed by those that fix the problem.
 fn next_commands(finding: &Finding, own: Vec<String>) -> Vec<String> {
     let why_store = |store| format!("pd-ctl why store {store}");
+    if let Some((outage, selector)) =
+        finding.outage.as_ref().and_then(|outage| Some((outage, outage.selector()?)))
+    {
+        let mut commands = vec![format!("pd-ctl why store {selector}")];
+        commands.extend(finding.also.first().copied().map(why_store));
+        // Otherwise PD would soon copy a whole zone that may only be restarting.
+        let may_wait = finding.kind == FindingKind::Region(RegionTrouble::Short)
+            && outage.trouble == StoreTrouble::Disconnected;
+        commands.extend(
+            (may_wait && outage.stores.len() == outage.of)
+                .then(|| format!("pd-ctl hold {selector} --for 2h")),
+        );
+        return commands;
+    }
     let mut commands = Vec::new();
     commands.extend(match finding.cause {
         // `why` cannot explain a store that PD does not know.
@@ -113,7 +149,7 @@ fn next_commands(finding: &Finding, own: Vec<String>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use api::Severity;
-    use scheduler::{ClusterHealth, Refusal, RegionId, RegionTrouble, RuleName, Shortage, StoreId, Time};
+    use scheduler::{ClusterHealth, Refusal, RegionId, RuleName, Shortage, StoreId, Time};
 
     use super::*;
 
@@ -134,11 +170,8 @@ mod tests {
             health,
             at: Time(13_000),
             wall_ms_at: 1_000_000,
-            without_tombstone: Vec::new(),
-            unreached: Vec::new(),
-            schedule_denied: Vec::new(),
-            dr_status: None,
             is_recovering,
+            ..ClusterPart::default()
         };
         let check = checks(&part).next();
         check.unwrap()

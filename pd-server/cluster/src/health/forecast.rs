@@ -6,8 +6,10 @@ use scheduler::{
     Cause, CauseWork, DurationBasis, Forecast, ForecastDuration, StoreForecast, StoreLoad, UnplacedRegion,
 };
 
+use crate::StoreTable;
+
 /// Converts the planner's forecast and adds a sentence.
-pub fn to_api(forecast: &Forecast) -> api::Forecast {
+pub fn to_api(forecast: &Forecast, stores: &StoreTable) -> api::Forecast {
     let basis = forecast.duration.map(|duration| match duration.basis {
         DurationBasis::Measured => "measured",
         DurationBasis::StoreLimits => "store-limits",
@@ -20,7 +22,7 @@ pub fn to_api(forecast: &Forecast) -> api::Forecast {
         leader_transfers: forecast.leader_transfers,
         takes_ms: forecast.duration.map(|duration| duration.ms),
         basis: basis.map(str::to_owned),
-        stores: forecast.stores.iter().map(store).collect(),
+        stores: forecast.stores.iter().map(|it| store(it, stores)).collect(),
         unplaced: forecast.unplaced,
         named: forecast.named.iter().map(region).collect(),
         causes: forecast.causes.iter().map(cause).collect(),
@@ -39,12 +41,27 @@ fn cause((cause, work): (&Cause, &CauseWork)) -> ForecastCause {
     }
 }
 
-fn store(store: &StoreForecast) -> ForecastStore {
+fn store(store: &StoreForecast, stores: &StoreTable) -> ForecastStore {
+    let stats = stores
+        .get(&store.store.0)
+        .and_then(|record| record.stats.as_ref())
+        .filter(|stats| stats.capacity > 0);
+    let disk_percent = |load: StoreLoad| {
+        let stats = stats?;
+        // Further replicas are assumed to compress like those that the store has.
+        let density =
+            if store.before.bytes == 0 { 1.0 } else { stats.used_size as f64 / store.before.bytes as f64 };
+        let used = stats.capacity.saturating_sub(stats.available) as f64
+            + (load.bytes as f64 - store.before.bytes as f64) * density;
+        Some((100.0 * used / stats.capacity as f64) as u64)
+    };
+    let load = |it: StoreLoad| ForecastLoad {
+        replicas: it.replicas,
+        leaders: it.leaders,
+        bytes: it.bytes,
+        disk_percent: disk_percent(it),
+    };
     ForecastStore { store: store.store.0, before: load(store.before), after: load(store.after) }
-}
-
-fn load(load: StoreLoad) -> ForecastLoad {
-    ForecastLoad { replicas: load.replicas, leaders: load.leaders, bytes: load.bytes }
 }
 
 fn region(unplaced: &UnplacedRegion) -> ForecastRegion {
@@ -87,6 +104,10 @@ fn summary(forecast: &Forecast) -> String {
     if !forecast.is_complete {
         return text + "; the planning took too long, so this is only the first part";
     }
+    if let Some((label, regions)) = &forecast.fragile {
+        text +=
+            &format!("; afterwards, {} would lose quorum if one {label} failed", count(*regions, "region"));
+    }
     match (forecast.unplaced.saturating_sub(forecast.without_majority), forecast.without_majority) {
         (0, _) => text,
         (unplaced, 0) => format!("{text}; {} cannot satisfy the placement rules", count(unplaced, "region")),
@@ -102,6 +123,10 @@ mod tests {
 
     use super::*;
 
+    fn to_api(forecast: &Forecast) -> api::Forecast {
+        super::to_api(forecast, &StoreTable::default())
+    }
+
     fn forecast() -> Forecast {
         Forecast {
             is_complete: true,
@@ -114,6 +139,7 @@ mod tests {
             duration: None,
             unplaced: 0,
             without_majority: 0,
+            fragile: None,
             named: Vec::new(),
             recently_scattered: 0,
         }
@@ -161,7 +187,10 @@ mod tests {
         let why = Some(Refusal::Halted);
         let named = vec![UnplacedRegion { region: RegionId(7), why }];
         let reported = to_api(&Forecast { stores, named, ..forecast() });
-        assert_eq!(reported.stores[0].before, ForecastLoad { replicas: 5, leaders: 2, bytes: 9 });
+        assert_eq!(
+            reported.stores[0].before,
+            ForecastLoad { replicas: 5, leaders: 2, bytes: 9, disk_percent: None }
+        );
         assert_eq!(reported.named[0].why, "scheduling is halted");
     }
 }

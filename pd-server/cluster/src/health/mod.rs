@@ -5,6 +5,7 @@
 
 mod dr_auto_sync;
 pub mod failed_tombstones;
+mod filling_stores;
 mod findings;
 pub mod forecast;
 mod garbage;
@@ -12,31 +13,37 @@ mod loss;
 mod member;
 pub mod mutes;
 mod reason;
+mod rule_list;
 mod schedule_denied;
 mod security;
 pub mod status;
 mod unreached_stores;
 pub mod why;
+mod work;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
-use api::{Code, Health, Mute, Severity};
+use api::{Check, Code, Health, Mute, Severity, Subject};
 use failed_tombstones::FailedTombstone;
+use input::key_text::Table;
 use parking_lot::Mutex;
 use pd_kv::keys::Keys;
 use pd_kv::term::Term;
 use pd_kv::wall_clock::now_ms;
 use pd_member::pd::Pd;
-use scheduler::{KeyMap, MapRequest, Survey, Time};
+use scheduler::{KeyMap, MapRequest, RegionId, Survey, Time};
 use status::{ClusterPart, MemberPart};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
+use work::{Repairs, WorkFacts};
 
+use crate::tables::TableNames;
 use crate::{LeaderSession, LeaderSessions};
 
 /// Longest age of a survey that several callers share.
@@ -61,6 +68,7 @@ const MAPS_MAX: usize = 8;
 pub struct HealthMonitor {
     pd: Arc<Pd>,
     sessions: LeaderSessions,
+    tables: TableNames,
     /// When the group lost its leader, in ms since 1970. 0 while there is one.
     no_leader_since_ms: AtomicU64,
     /// True once this member has seen that the cluster is bootstrapped.
@@ -79,6 +87,7 @@ struct Surveyed {
     term: Term,
     survey: Arc<Mutex<Survey>>,
     part: ClusterPart,
+    repairs: Repairs,
     made: Instant,
     took: Duration,
     maps: Vec<(MapRequest, Arc<KeyMap>)>,
@@ -120,8 +129,9 @@ pub fn counts(health: &Health) -> impl Iterator<Item = (Code, Severity, u64)> + 
 }
 
 impl HealthMonitor {
-    pub fn new(pd: Arc<Pd>, sessions: LeaderSessions) -> Self {
+    pub fn new(pd: Arc<Pd>, sessions: LeaderSessions, tables: TableNames) -> Self {
         Self {
+            tables,
             pd,
             sessions,
             no_leader_since_ms: AtomicU64::default(),
@@ -134,21 +144,65 @@ impl HealthMonitor {
     }
 
     /// Computes the health status. The leader includes all that it knows about Regions and stores. Other members report
-    /// only their own view. This takes at most about [`WAIT_MAX`], even if the planner or the disk hangs.
+    /// only their own view. This takes less than a second, even if the planner or the disk hangs.
     pub async fn health(self: &Arc<Self>) -> Health {
+        self.health_within(FRESH).await
+    }
+
+    /// Like [`Self::health`], but it causes no survey beyond the regular ones.
+    pub(crate) async fn recent_health(self: &Arc<Self>) -> Health {
+        self.health_within(PAUSE).await
+    }
+
+    async fn health_within(self: &Arc<Self>, age: Duration) -> Health {
         let cluster = async {
             match timeout(WAIT_MAX, self.leading()).await.ok().flatten() {
-                Some(session) => (self.cluster(&session).await, self.stuck_ms()),
-                None => (None, None),
+                Some(session) => (self.cluster(&session, age).await, self.stuck_ms(), session.cluster().ok()),
+                None => (None, None, None),
             }
         };
-        let muted = self.mutes();
-        let ((cluster, planner_stuck_ms), member, muted) =
-            tokio::join!(cluster, member::collect(self), muted);
-        mutes::apply(
-            status::health_status(cluster.as_ref(), &MemberPart { planner_stuck_ms, ..member }),
-            &muted,
-        )
+        let ((part, planner_stuck_ms, cluster), member, muted) =
+            tokio::join!(cluster, member::collect(self), self.mutes());
+        let mut health = status::health_status(part.as_ref(), &MemberPart { planner_stuck_ms, ..member });
+        if let Some(cluster) = cluster {
+            self.name_tables(&cluster, &mut health.checks).await;
+            health.holds = cluster.holds.in_force();
+            health.survives.take_if(|_| !health.holds.is_empty());
+        }
+        mutes::apply(health, &muted)
+    }
+
+    async fn name_tables(&self, cluster: &crate::Cluster, checks: &mut [Check]) {
+        let tables_of = |check: &Check| {
+            let table = |subject: &Subject| match subject {
+                Subject::Region(id) => Table::of(&cluster.regions().get_by_id(RegionId(*id))?.meta.start_key),
+                _ => None,
+            };
+            let tables: BTreeSet<Table> = check.subjects.iter().filter_map(table).collect();
+            // The oldest tables are TiDB's own, which say least.
+            tables.into_iter().rev().take(Check::TABLES_MAX).map(Table::start_key).collect::<Vec<_>>()
+        };
+        let keys: Vec<_> = checks.iter().map(tables_of).collect();
+        let names = self.tables.of_keys(keys.concat()).await;
+        for (check, keys) in checks.iter_mut().zip(keys) {
+            check.tables = keys.iter().filter_map(|key| names.table(key)).collect();
+        }
+    }
+
+    /// Runs `read` on the newest survey, on a thread that may block. `None` if this leader term has none yet.
+    async fn read_survey<T: Send + 'static>(
+        self: &Arc<Self>,
+        session: &Arc<LeaderSession>,
+        read: impl FnOnce(&Survey) -> T + Send + 'static,
+    ) -> Option<(T, ClusterPart)> {
+        self.wait_for_survey(session, FRESH).await;
+        let (survey, part) = {
+            let surveyed = self.surveyed.lock();
+            let surveyed = surveyed.as_ref().filter(|s| s.term == session.term)?;
+            (Arc::clone(&surveyed.survey), surveyed.part.clone())
+        };
+        let found = tokio::task::spawn_blocking(move || read(&survey.lock())).await;
+        Some((found.map_err(|error| warn!(%error, "cannot read the survey of the cluster")).ok()?, part))
     }
 
     /// The leader term, if this member may answer as the leader now. Does not wait for that.
@@ -212,10 +266,10 @@ impl HealthMonitor {
         self.mutes.lock().clone()
     }
 
-    /// The leader's survey of the cluster, usually at most [`FRESH`] old. `None` before bootstrap, before the first
+    /// The leader's survey of the cluster, usually at most `age` old. `None` before bootstrap, before the first
     /// survey of a term, or if the leader term ends meanwhile.
-    async fn cluster(self: &Arc<Self>, session: &Arc<LeaderSession>) -> Option<ClusterPart> {
-        self.wait_for_survey(session).await;
+    async fn cluster(self: &Arc<Self>, session: &Arc<LeaderSession>, age: Duration) -> Option<ClusterPart> {
+        self.wait_for_survey(session, age).await;
         self.surveyed.lock().as_ref().filter(|s| s.term == session.term).map(|s| s.part.clone())
     }
 
@@ -225,7 +279,7 @@ impl HealthMonitor {
         session: &Arc<LeaderSession>,
         request: MapRequest,
     ) -> Option<KeyMapAnswer> {
-        self.wait_for_survey(session).await;
+        self.wait_for_survey(session, FRESH).await;
         let (survey, made, mapped) = {
             let surveyed = self.surveyed.lock();
             let surveyed = surveyed.as_ref().filter(|s| s.term == session.term)?;
@@ -254,8 +308,8 @@ impl HealthMonitor {
     }
 
     /// Waits up to [`WAIT_MAX`] for a recent survey.
-    async fn wait_for_survey(self: &Arc<Self>, session: &Arc<LeaderSession>) {
-        let made = match self.begin(session, FRESH) {
+    async fn wait_for_survey(self: &Arc<Self>, session: &Arc<LeaderSession>, age: Duration) {
+        let made = match self.begin(session, age) {
             Some(task) => timeout(WAIT_MAX, task).await.map(drop),
             // Another task makes a survey, or none is needed.
             None => timeout(WAIT_MAX, self.turn.lock()).await.map(drop),
@@ -289,16 +343,22 @@ impl HealthMonitor {
         };
         let owed = PendingAnswer::since_now(&self.asked);
         let input = tokio::select! {
-            input = cluster.plan(|planner, now| planner.survey_input(now)) => input,
+            input = cluster.plan(|planner, now| (planner.survey_input(now), WorkFacts::ask(planner, now))) => input,
             // If the planner hangs until its leader term is over, it does not delay a later term.
             () = session.ended() => return,
         };
         drop(owed);
-        let Ok(input) = input else { return };
-        let kept =
-            self.surveyed.lock().as_ref().filter(|s| s.term == session.term).map(|s| Arc::clone(&s.survey));
-        let survey =
-            kept.unwrap_or_else(|| Arc::new(Mutex::new(Survey::new(cluster.regions().reported().clone()))));
+        let Ok((input, facts)) = input else { return };
+        let kept = self
+            .surveyed
+            .lock()
+            .as_ref()
+            .filter(|s| s.term == session.term)
+            .map(|s| (Arc::clone(&s.survey), s.repairs.clone()));
+        let new =
+            || (Arc::new(Mutex::new(Survey::new(cluster.regions().reported().clone()))), Repairs::default());
+        let (survey, mut repairs) = kept.unwrap_or_else(new);
+        let work = facts.work(&input, &mut repairs);
         let (at, wall_ms_at) = (input.at, now_ms());
         let worked = Arc::clone(&survey);
         let looked = tokio::task::spawn_blocking(move || {
@@ -332,10 +392,20 @@ impl HealthMonitor {
                     schedule_denied,
                     dr_status: cluster.dr_status(),
                     is_recovering: cluster.is_recovering(),
+                    filling: filling_stores::find(&cluster),
+                    // A shadow moves nothing itself.
+                    work: if self.pd.shadow.is_some() { Vec::new() } else { work },
                 };
                 let made = Instant::now();
-                *self.surveyed.lock() =
-                    Some(Surveyed { term: session.term, survey, part, made, took, maps: Vec::new() });
+                *self.surveyed.lock() = Some(Surveyed {
+                    term: session.term,
+                    survey,
+                    part,
+                    repairs,
+                    made,
+                    took,
+                    maps: Vec::new(),
+                });
             }
             Err(error) => {
                 warn!(%error, "the survey of the cluster failed");

@@ -65,6 +65,20 @@ pub fn without(mutes: &[Mute], code: Code, subject: Option<&Subject>, now_ms: u6
     left
 }
 
+/// Checks the fields that holds have, too.
+pub fn check_time_and_author(for_s: u64, by: &str) -> Result<(), Unmutable> {
+    if !(1..=FOR_S_MAX).contains(&for_s) {
+        let text = format!("for_s is {for_s}, but must be between 1 and {FOR_S_MAX} seconds (7 days)");
+        return Err(Unmutable::Field("for_s", text));
+    }
+    let letters = by.chars().count();
+    if letters == 0 || letters > BY_MAX || by.chars().any(char::is_control) {
+        let text = format!("by must name who asks for this, in 1 to {BY_MAX} printable characters");
+        return Err(Unmutable::Field("by", text));
+    }
+    Ok(())
+}
+
 fn check_request(request: &MuteRequest) -> Result<(), Unmutable> {
     if NEVER.contains(&request.code) {
         let text = format!(
@@ -73,16 +87,7 @@ fn check_request(request: &MuteRequest) -> Result<(), Unmutable> {
         );
         return Err(Unmutable::Field("code", text));
     }
-    if !(1..=FOR_S_MAX).contains(&request.for_s) {
-        let text =
-            format!("for_s is {}, but must be between 1 and {FOR_S_MAX} seconds (7 days)", request.for_s);
-        return Err(Unmutable::Field("for_s", text));
-    }
-    let letters = request.by.chars().count();
-    if letters == 0 || letters > BY_MAX || request.by.chars().any(char::is_control) {
-        let text = format!("by must name who mutes the check, in 1 to {BY_MAX} printable characters");
-        return Err(Unmutable::Field("by", text));
-    }
+    check_time_and_author(request.for_s, &request.by)?;
     let is_hex = |key: &str| {
         key.len().is_multiple_of(2) && key.bytes().all(|b| b.is_ascii_digit() || (b'A'..=b'F').contains(&b))
     };
@@ -96,6 +101,7 @@ fn check_request(request: &MuteRequest) -> Result<(), Unmutable> {
                 "a range is START..END in upper-case hex, with END after START, as `pd-ctl status -o json` prints it",
             )
         }
+        Some(Subject::Stores(_)) => Some("a mute is about one store, or about all"),
         Some(Subject::Rule(rule)) if rule.split('/').filter(|part| !part.is_empty()).count() != 2 => {
             Some("a rule is GROUP/ID, such as pd/default")
         }
@@ -106,7 +112,7 @@ fn check_request(request: &MuteRequest) -> Result<(), Unmutable> {
     }
     let long = match &request.subject {
         Some(Subject::Rule(name) | Subject::Member(name) | Subject::Range(name)) => name.len(),
-        Some(Subject::Region(_) | Subject::Store(_)) | None => 0,
+        Some(Subject::Region(_) | Subject::Store(_) | Subject::Stores(_)) | None => 0,
     };
     if long > SUBJECT_BYTES_MAX {
         let text = format!("subject has {long} bytes, which exceeds the limit of {SUBJECT_BYTES_MAX}");
@@ -122,6 +128,17 @@ fn check_request(request: &MuteRequest) -> Result<(), Unmutable> {
 /// - a mute of its cause, unless the check is more severe
 /// - a mute of its code for each of its subjects, so that the mute of one store does not hide a check about two stores
 fn until(check: &Check, mutes: &[Mute]) -> Option<u64> {
+    // Stores that have failed together share a check, which is muted if it would be for each of them.
+    if let Some(CheckCause { code, subject: None }) = check.cause
+        && !check.stores.is_empty()
+        && !mutes.is_empty()
+    {
+        let of_store = |store: &u64| {
+            let cause = Some(CheckCause { code, subject: Some(Subject::Store(*store)) });
+            until(&Check { cause, ..check.clone() }, mutes)
+        };
+        return check.stores.iter().map(of_store).min().flatten();
+    }
     let by = |subject: Option<&Subject>| {
         let fits = |mute: &&Mute| mute.code == check.code && mute.subject.as_ref() == subject;
         mutes.iter().filter(fits).map(|mute| mute.until_ms).max()

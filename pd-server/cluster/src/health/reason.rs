@@ -66,6 +66,7 @@ fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
         | Refusal::StoreUnreached(_)
         | Refusal::StoreBusy(_)
         | Refusal::StoreStopping(_)
+        | Refusal::StoreHeld(_)
         | Refusal::StoreDamaged(_)
         | Refusal::AlmostFull(_)
         | Refusal::IgnoredTransfer { .. }
@@ -100,6 +101,7 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::StoreUnreached(store)
         | Refusal::StoreBusy(store)
         | Refusal::StoreStopping(store)
+        | Refusal::StoreHeld(store)
         | Refusal::StoreDamaged(store)
         | Refusal::AlmostFull(store)
         | Refusal::IgnoredTransfer { store, .. }
@@ -165,6 +167,7 @@ pub fn remedies(refusals: &[Refusal]) -> Vec<String> {
         Refusal::LeadersEvicted(store) => {
             Some(format!("pd-ctl scheduler config evict-leader-scheduler delete-store {store}"))
         }
+        Refusal::StoreHeld(store) => Some(format!("pd-ctl unhold {store}")),
         Refusal::LeadersGranted(store) => {
             Some(format!("pd-ctl scheduler config grant-leader-scheduler delete-store {store}"))
         }

@@ -11,11 +11,11 @@ use input::number_text::{bytes, count, duration};
 use pd_kv::state::Phase;
 use pd_member::{MemberState, WrongUrl};
 use pd_records::config::Unapplied;
-use scheduler::{ClusterHealth, Time};
+use scheduler::{ClusterHealth, FindingKind, Survives, Time};
 
 use super::failed_tombstones::{self, FailedTombstone};
 use super::security::{self, MemberSecurity};
-use super::{dr_auto_sync, findings, garbage, schedule_denied, unreached_stores};
+use super::{dr_auto_sync, filling_stores, findings, garbage, schedule_denied, unreached_stores};
 use crate::{DrStatus, UnreachedStore};
 
 #[cfg(test)]
@@ -46,7 +46,7 @@ const NO_TIMESTAMPS_MS_MAX: u64 = 30_000;
 const SHADOW_AGE_MS_MAX: u64 = 30_000;
 
 /// The leader's data about the cluster, with the wall time for the planner's times.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ClusterPart {
     /// The findings of the survey.
     pub health: ClusterHealth,
@@ -64,6 +64,9 @@ pub struct ClusterPart {
     pub dr_status: Option<Arc<DrStatus>>,
     /// Whether an unsafe recovery runs. It halts scheduling.
     pub is_recovering: bool,
+    /// Stores whose disks will soon be full, with the seconds left.
+    pub filling: Vec<(u64, u64)>,
+    pub work: Vec<api::Work>,
 }
 
 /// The state of this member, and its view of the other members.
@@ -121,9 +124,15 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
     found.extend(stuck(cluster, member));
     if let Some(cluster) = cluster {
         found.extend(learning(cluster));
-        found.extend(findings::checks(cluster));
+        // A shadow copies the exact time of each heartbeat, even of those before its start.
+        let exact = |check: Check| Check {
+            since_latest_ms: check.since_latest_ms.filter(|_| member.shadow.is_none()),
+            ..check
+        };
+        found.extend(findings::checks(cluster).map(exact));
         found.extend(failed_tombstones::check(&cluster.without_tombstone, member.as_of_ms));
         found.extend(unreached_stores::check(&cluster.unreached, member.as_of_ms));
+        found.extend(filling_stores::check(&cluster.filling));
         found.extend(schedule_denied::check(&cluster.schedule_denied));
         found.extend(cluster.dr_status.as_deref().and_then(dr_auto_sync::check));
     } else if member.serves && member.bootstrapped != Some(false) {
@@ -172,10 +181,24 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
             stores: part.health.heard.stores,
             stores_expected: part.health.heard.stores_expected,
         }),
+        survives: cluster.and_then(survives),
+        work: cluster.map(|part| part.work.clone()).unwrap_or_default(),
+        holds: Vec::new(),
         checks: found,
         muted: Vec::new(),
         shadow: member.shadow.clone(),
     }
+}
+
+/// The survey assumes that all replicas work, so its result only holds while no Region or store has a problem.
+fn survives(cluster: &ClusterPart) -> Option<String> {
+    let ClusterHealth { learning, findings, survives, .. } = &cluster.health;
+    let has_failed = |it: &scheduler::Finding| it.kind < FindingKind::DrainBlocked;
+    (!learning && !findings.iter().any(has_failed)).then(|| match survives {
+        Survives::Domain(label) => format!("the loss of any one {label}"),
+        Survives::Store => "the loss of any one store".to_owned(),
+        Survives::Nothing => "not even the loss of one store".to_owned(),
+    })
 }
 
 fn handed_back(record: &HandedBack) -> Check {
@@ -201,6 +224,7 @@ pub(super) fn of_stores(code: Code, summary: String, stores: &[u64], since_ms: u
         oldest_ms: Some(now_ms.saturating_sub(since_ms)),
         subjects: stores.iter().take(SUBJECTS_MAX).copied().map(Subject::Store).collect(),
         more: stores.len().saturating_sub(SUBJECTS_MAX) as u64,
+        stores: stores.to_vec(),
         ..bare(code, summary)
     }
 }
@@ -224,20 +248,7 @@ pub(super) fn single(code: Code, summary: String, next: impl Into<String>) -> Ch
 
 /// A check with only a code and a sentence.
 pub(super) fn bare(code: Code, summary: String) -> Check {
-    Check {
-        code,
-        severity: code.severity(),
-        count: 0,
-        bytes: None,
-        since_ms: None,
-        oldest_ms: None,
-        summary,
-        cause: None,
-        subjects: Vec::new(),
-        more: 0,
-        next: Vec::new(),
-        muted_until_ms: None,
-    }
+    Check { code, severity: code.severity(), summary, ..Check::default() }
 }
 
 fn lead(member: &MemberPart) -> Vec<Check> {

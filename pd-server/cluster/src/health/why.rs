@@ -1,4 +1,4 @@
-use api::{Check, Code, Health, Reason, Subject, Why, WhyLimit, WhyOperator, WhyRegion, WhyStore};
+use api::{Check, Code, Health, Reason, Subject, Why, WhyLimit, WhyLoad, WhyOperator, WhyRegion, WhyStore};
 use input::number_text::{bytes, count, duration};
 use scheduler::{
     Drain, LimitState, MergeObstacle, NodeState, OperatorView, PeerFit, PeerRole, PeerState, Planner,
@@ -9,9 +9,11 @@ use scheduler::{
 use super::failed_tombstones::FailedTombstone;
 use super::reason::{reason, remedies};
 
+pub mod load;
 pub mod not_store;
 mod peer;
 mod place;
+pub mod stores;
 #[cfg(test)]
 mod tests;
 
@@ -32,6 +34,7 @@ pub struct StoreFacts {
     explanation: StoreExplanation,
     surveyed: SurveyStore,
     drain: Option<Drain>,
+    load: Option<WhyLoad>,
     max_store_down_ms: u64,
 }
 
@@ -57,6 +60,7 @@ impl StoreFacts {
             explanation: planner.explain_store(now, store)?,
             surveyed: planner.survey_store(now, store)?,
             drain: planner.drain_of(now, store),
+            load: load::of_store(planner, store),
             max_store_down_ms: planner.config().max_store_down_time_ms,
         })
     }
@@ -89,7 +93,12 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
     let replaced = replaced(lost.as_ref(), max_store_down_ms);
     lines.extend(fit.peers().iter().filter_map(|p| peer::line(p, now, &replaced)));
     // Without a majority the planner's reasons do not matter.
-    lines.extend(explanation.now.iter().filter(|_| lost.is_none()).map(reason));
+    let is_about_the_rule =
+        |refusal: &&Refusal| matches!(refusal, Refusal::TooFewStores(it) if it.isolation_level.is_some());
+    // If the locations that a rule allows are too few, a line for each store adds nothing.
+    let refusals =
+        explanation.now.iter().find(is_about_the_rule).map_or(&explanation.now[..], std::slice::from_ref);
+    lines.extend(refusals.iter().filter(|_| lost.is_none()).map(reason));
     let healthy = explanation.is_healthy && silent_ms.is_none() && !fit.peers().iter().any(|p| unhealthy(&p));
     let voters = view.meta.peers.iter().filter(|p| p.role == PeerRole::Voter).count();
     let mut next: Vec<String> =
@@ -115,11 +124,14 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
         may_take: None,
         lines,
         kept: kept(&explanation, clock),
+        events: Vec::new(),
         next: unique(next),
         region: Some(WhyRegion {
             id: id.0,
             start_hex: hex::encode_upper(&view.meta.start_key),
             end_hex: hex::encode_upper(&view.meta.end_key),
+            keys_text: String::new(),
+            load: None,
             conf_ver: view.meta.epoch.conf_ver,
             version: view.meta.epoch.version,
             leader: Some(view.leader.store.0).filter(|store| *store != 0),
@@ -260,7 +272,8 @@ pub fn caused_by(health: Health, store: u64) -> Vec<Check> {
     let is_caused = |check: &Check| {
         let cause = check.cause.as_ref().and_then(|cause| cause.subject.as_ref());
         // `why` has more details about checks of the store itself.
-        !check.subjects.contains(&subject) && (cause == Some(&subject) || check.next.contains(&command))
+        !check.subjects.contains(&subject)
+            && (cause == Some(&subject) || check.stores.contains(&store) || check.next.contains(&command))
     };
     health.checks.into_iter().filter(is_caused).collect()
 }
@@ -273,7 +286,7 @@ pub fn store(
     caused: &[Check],
     wall_ms: u64,
 ) -> Why {
-    let StoreFacts { now, explanation, surveyed, drain, max_store_down_ms } = facts;
+    let StoreFacts { now, explanation, surveyed, drain, load, max_store_down_ms } = facts;
     let clock = Clock { now, wall_ms };
     let summary = explanation.summary;
     let id = summary.store;
@@ -282,6 +295,9 @@ pub fn store(
     let trouble = surveyed.status.health.trouble();
     if let Some(trouble) = trouble {
         let rule = match trouble {
+            StoreTrouble::Disconnected if surveyed.status.is_held => {
+                "; its replicas are kept until its hold ends".to_owned()
+            }
             StoreTrouble::Disconnected if !surveyed.status.is_offline => {
                 let after = duration(max_store_down_ms);
                 format!("; regions that still have a quorum get a new replica elsewhere after {after}")
@@ -375,6 +391,7 @@ pub fn store(
         may_take: None,
         lines,
         kept: explanation.kept.iter().map(|noted| noted_reason(noted, clock)).collect(),
+        events: Vec::new(),
         next: unique(next),
         region: None,
         store: Some(WhyStore {
@@ -389,6 +406,7 @@ pub fn store(
             target_bytes: explanation.target_size_bytes,
             last_heartbeat_ms: surveyed.status.is_on_record.then(|| clock.ms(surveyed.status.silent_since)),
             limits: explanation.limits.iter().map(limit).collect(),
+            load,
         }),
         operator: None,
     }

@@ -3,11 +3,14 @@
 //! end. The log also counts the operators of the last hour.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use scheduler::{LastHour, OperatorChange, OperatorEvent, OperatorKind, OperatorView, RegionId, Step, Time};
 use tracing::{debug, info};
 
+use crate::operators::tally::OperatorTally;
 use crate::operators::{ClockOrigin, OperatorRecord, OperatorStatus};
 
 /// Most lines in memory. An operator has about 8 lines, so this covers some hundred operators.
@@ -33,6 +36,7 @@ pub struct OperatorLog {
     bytes: usize,
     /// Operators in the last hour: started, finished, and ended early.
     hour: BTreeMap<OperatorKind, [LastHour; 3]>,
+    tally: Arc<Mutex<OperatorTally>>,
 }
 
 #[derive(Debug)]
@@ -55,8 +59,9 @@ pub struct OperatorCounts {
 
 impl OperatorLog {
     /// `origin` relates times of the planner to wall time.
-    pub fn new(origin: ClockOrigin) -> Self {
+    pub fn new(origin: ClockOrigin, tally: Arc<Mutex<OperatorTally>>) -> Self {
         Self {
+            tally,
             origin,
             kept: VecDeque::new(),
             running: BTreeMap::new(),
@@ -76,6 +81,7 @@ impl OperatorLog {
     pub fn write(&mut self, event: OperatorEvent) {
         let (region, operator, kind) = (event.region.0, event.operator.0, event.kind);
         self.count(&event);
+        self.tally.lock().add(&event.what, self.running.get(&event.region));
         match &event.what {
             OperatorChange::Created(view) => {
                 debug!(region, operator, ?kind, reason = %view.cause, steps = %Steps(view), "operator created");
@@ -231,7 +237,7 @@ mod tests {
 
     #[test]
     fn records_with_large_keys_make_room_for_each_other() {
-        let mut log = OperatorLog::new(ClockOrigin { wall_ns: 5, began: Time(0) });
+        let mut log = OperatorLog::new(ClockOrigin { wall_ns: 5, began: Time(0) }, Arc::default());
         let mut end = |region: u64, at: u64, megabytes: usize| {
             let mut event = created(region, at);
             if let OperatorChange::Created(view) = &mut event.what {
@@ -255,7 +261,7 @@ mod tests {
 
     #[test]
     fn the_last_operator_of_a_region_is_known_for_ten_minutes() {
-        let mut log = OperatorLog::new(ClockOrigin { wall_ns: 5, began: Time(0) });
+        let mut log = OperatorLog::new(ClockOrigin { wall_ns: 5, began: Time(0) }, Arc::default());
         log.write(created(7, 1_000));
         assert!(log.record(RegionId(7), Time(1_000)).is_none(), "it runs still");
         let cancelled = EndReason::Cancelled("on request");
@@ -278,7 +284,7 @@ mod tests {
 
     #[test]
     fn an_hour_of_operators_is_counted_by_kind() {
-        let mut log = OperatorLog::new(ClockOrigin { wall_ns: 5, began: Time(0) });
+        let mut log = OperatorLog::new(ClockOrigin { wall_ns: 5, began: Time(0) }, Arc::default());
         let ended = OperatorChange::Ended(EndReason::RegionVanished);
         log.write(created(1, 0));
         log.write(created(2, 60_000));

@@ -2,6 +2,7 @@
 
 pub(crate) mod log;
 pub(crate) mod scatter;
+pub(crate) mod tally;
 
 use scheduler::{EndReason, OperatorId, OperatorKind, OperatorRequest, OperatorView, RegionId, Step, Time};
 

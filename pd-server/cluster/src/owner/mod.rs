@@ -16,6 +16,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{Op, Txn, Writer};
 use pd_records::config::schedulers::RangeJobs;
@@ -37,6 +38,7 @@ use self::requests::{CallError, HeartbeatBatch, Request, StoreAnswer};
 use self::streams::{HeartbeatStreams, SendResult, StoreMessage, Unbound};
 use crate::metrics::Metrics;
 use crate::operators::log::OperatorLog;
+use crate::operators::tally::OperatorTally;
 use crate::operators::{OperatorRecord, OperatorStatus};
 use crate::recovery::unsafe_recovery::UnsafeRecovery;
 use crate::rules::labels::RegionLabelOwner;
@@ -75,6 +77,8 @@ pub(crate) struct OwnerParts {
     pub recovery: Arc<UnsafeRecovery>,
     pub metrics: Arc<Metrics>,
     pub load: Arc<OwnerLoad>,
+    pub holds: Vec<api::Hold>,
+    pub tally: Arc<Mutex<OperatorTally>>,
 }
 
 /// The handles that the owner's background tasks use.
@@ -129,13 +133,15 @@ impl Owner {
             recovery,
             metrics,
             load,
+            holds,
+            tally,
         } = parts;
         let mut owner = Self {
             planner,
             records,
             writes: StoreChanges::default(),
             streams: HeartbeatStreams::default(),
-            operators: OperatorLog::new(clock.origin()),
+            operators: OperatorLog::new(clock.origin(), tally),
             min_resolved,
             min_resolved_in_flight: false,
             waiting: VecDeque::new(),
@@ -161,6 +167,7 @@ impl Owner {
         // The rules come after the stores, because the planner looks up the stores of each rule.
         let now = owner.now();
         owner.planner.handle_rules(now, rules);
+        stores::holds::apply(&mut owner.planner, now, &holds);
         let labels = Arc::clone(&owner.labels.present().compiled);
         owner.planner.handle_labels(now, labels);
         owner

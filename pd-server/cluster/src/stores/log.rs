@@ -50,7 +50,8 @@ fn line(store: u64, field: &str, before: &str, after: &str, by: &Author) {
     info!(store, field, before, after, from = by.address, caller = by.caller, "store changed");
 }
 
-fn changes(before: Option<&Store>, after: Option<&Store>) -> Vec<(&'static str, String, String)> {
+/// The name of each changed field, with its values before and after.
+pub(crate) fn changes(before: Option<&Store>, after: Option<&Store>) -> Vec<(&'static str, String, String)> {
     let printed =
         |store: Option<&Store>| store.map_or_else(String::new, |it| text::StoreText(it).to_string());
     let (Some(old), Some(new)) = (before, after) else {
@@ -60,7 +61,7 @@ fn changes(before: Option<&Store>, after: Option<&Store>) -> Vec<(&'static str, 
     fields.filter(|(_, old, new)| old != new).collect()
 }
 
-fn labels(labels: &[StoreLabel]) -> String {
+pub(crate) fn labels(labels: &[StoreLabel]) -> String {
     labels.iter().map(|label| format!("{}={}", label.key, label.value)).collect::<Vec<_>>().join(",")
 }
 

@@ -2,6 +2,8 @@
 //! decision returns the record to write, and [`StoreRecords::install`] takes the record once it is durable.
 
 pub(crate) mod changes;
+pub(crate) mod growth;
+pub(crate) mod holds;
 pub(crate) mod labels;
 pub(crate) mod log;
 pub(crate) mod min_resolved;
@@ -10,6 +12,8 @@ pub(crate) mod published;
 pub(crate) mod reachability;
 pub(crate) mod refusal;
 pub(crate) mod scores;
+pub(crate) mod selector;
+pub(crate) mod stop_check;
 pub mod text;
 pub(crate) mod weights;
 

@@ -64,7 +64,9 @@ impl LostGroup {
                 let has_lost = kv.get(&lost.cluster())?.is_some();
                 Ok((has_lost, kv.range(&KeyRange::prefix(own.root()), 0, None)?.kvs))
             };
-            let (has_lost, records) = kv.off_thread(read).await?;
+            let (has_lost, mut records) = kv.off_thread(read).await?;
+            // The history of an empty group says nothing about the lost one, and may not fit into a transaction.
+            records.retain(|record| !record.key.starts_with(&session.keys.health("event")));
             if has_lost {
                 // The tool then says that the cluster is already bootstrapped.
                 return Ok(TransactionResult { revision: kv.revision(), branch: BranchResult::default() });

@@ -10,6 +10,7 @@ use dashboard::Depth;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use pd_cluster::app_state::AppState;
+use pd_cluster::leader_changes::Leaders;
 use pd_kv::keys::Keys;
 use pd_kv::state::Kv;
 use pd_kv::{PD_GROUP, keys};
@@ -19,7 +20,6 @@ use raft_core::Role;
 
 use super::directory::Directory;
 use super::fetch::Fetch;
-use super::leaders::Leaders;
 use super::meter::Meter;
 use super::now_ms;
 

@@ -5,8 +5,6 @@
 
 mod directory;
 mod fetch;
-mod fullness;
-mod leaders;
 mod members;
 mod meter;
 mod operators;
@@ -28,7 +26,6 @@ use futures::future::BoxFuture;
 use http::Response;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
-use leaders::Leaders;
 use members::Others;
 use meter::Meter;
 use pd_cluster::app_state::AppState;
@@ -61,7 +58,6 @@ async fn serve(Extension(endpoint): Extension<Arc<RouteEndpoint>>, request: Requ
 
 /// Starts the dashboard's thread, and registers its metrics.
 pub fn start(app: &AppState, stop: &CancellationToken) -> io::Result<Arc<Dashboard>> {
-    let leaders = Leaders::follow(&app.pd, stop.clone());
     let directory = Directory::new(app.pd.config.data_dir.clone());
     let source = Arc::new(PageSource {
         directory,
@@ -70,7 +66,6 @@ pub fn start(app: &AppState, stop: &CancellationToken) -> io::Result<Arc<Dashboa
         fetch: Fetch::new(&app.pd.config.tls),
         others: Arc::default(),
         viewer: Arc::default(),
-        leaders,
     });
     let panic_word = std::env::var(PANIC_WORD).ok().filter(|word| cfg!(debug_assertions) && !word.is_empty());
     if panic_word.is_some() {
@@ -107,7 +102,6 @@ struct PageSource {
     fetch: Fetch,
     others: Arc<Others>,
     viewer: Arc<Viewer>,
-    leaders: Arc<Leaders>,
 }
 
 impl Source for PageSource {
@@ -117,10 +111,9 @@ impl Source for PageSource {
 
     fn lead_view(&self, depth: Depth) -> BoxFuture<'static, Option<View>> {
         let (app, viewer, meter) = (self.app.clone(), Arc::clone(&self.viewer), Arc::clone(&self.meter));
-        let leaders = Arc::clone(&self.leaders);
         async move {
             let view = viewer.view(&app, &meter, depth).await?;
-            Some(View { leads_since_ms: leaders.since_ms(), ..view })
+            Some(View { leads_since_ms: app.leaders.since_ms(), ..view })
         }
         .boxed()
     }
@@ -128,8 +121,7 @@ impl Source for PageSource {
     fn read(&self, depth: Depth) -> BoxFuture<'static, SourceView> {
         let own_view = self.lead_view(depth);
         let (app, meter, fetch) = (self.app.clone(), Arc::clone(&self.meter), self.fetch.clone());
-        let (others, leaders, directory) =
-            (Arc::clone(&self.others), Arc::clone(&self.leaders), Arc::clone(&self.directory));
+        let (others, directory) = (Arc::clone(&self.others), Arc::clone(&self.directory));
         async move {
             let leader = app.pd.leadership.state().leader;
             let own = app.pd.members.own();
@@ -151,7 +143,7 @@ impl Source for PageSource {
             );
             let as_of_ms = now_ms();
             let health = view.as_ref().map_or(&own_health, |view| &view.health);
-            let kept = members::GroupHistory { leaders: &leaders, safe_point };
+            let kept = members::GroupHistory { leaders: &app.leaders, safe_point };
             let members = members::list(&app, rows, kept, health, view.as_ref(), as_of_ms);
             let cluster_id = Some(app.pd.cluster_id()).filter(|id| *id != 0).map(|id| id.to_string());
             SourceView { as_of_ms, member: own.name.clone(), cluster_id, own_health, view, members }
@@ -160,6 +152,6 @@ impl Source for PageSource {
     }
 
     fn urgent_changes(&self) -> watch::Receiver<u64> {
-        self.leaders.changed()
+        self.app.leaders.changed()
     }
 }

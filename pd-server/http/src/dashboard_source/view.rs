@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use api::{Figure, OperatorRate, OperatorRow, OperatorState, StoreRow, StoreState, TimestampState, View};
 use dashboard::Depth;
-use parking_lot::Mutex;
 use pd_cluster::app_state::AppState;
 use pd_cluster::{Cluster, KnownStore, OperatorCounts, PlannerQueries, Stores};
 use pd_kv::keys;
@@ -18,7 +17,6 @@ use pd_member::leadership::Confirmed;
 use scheduler::{OperatorEvent, OperatorView, Planner, Time};
 use tokio::time::timeout;
 
-use super::fullness::Fullness;
 use super::meter::{Meter, Rates};
 use super::{now_ms, operators, stores};
 
@@ -30,7 +28,6 @@ const TIMESTAMP_FRESH_MS: i64 = 2_000;
 #[derive(Default)]
 pub struct Viewer {
     asking: PlannerQueries,
-    fullness: Mutex<Fullness>,
 }
 
 /// The planner's response.
@@ -64,7 +61,7 @@ impl Viewer {
         let snapshot = match session.cluster() {
             Ok(cluster) => {
                 let planned = self.ask(&cluster, cluster.stores()).await?;
-                self.snapshot(&cluster, planned)
+                Self::snapshot(&cluster, planned)
             }
             // The cluster is not bootstrapped, so the numbers are known to be 0.
             Err(_) => ClusterSnapshot {
@@ -109,17 +106,11 @@ impl Viewer {
         Some(PlannerView { now, stores, running, running_count, log: story.lines, rates: story.rates })
     }
 
-    fn snapshot(&self, cluster: &Cluster, planned: PlannerView) -> ClusterSnapshot {
+    fn snapshot(cluster: &Cluster, planned: PlannerView) -> ClusterSnapshot {
         let now_ms = now_ms();
         let table = Arc::clone(&cluster.stores().table);
-        let mut fullness = self.fullness.lock();
-        fullness.keep(|store| table.contains_key(&store));
         let row = |record: &Arc<pd_cluster::StoreRecord>| {
-            let mut row = stores::row(record, &planned)?;
-            if let (Some(used), Some(available)) = (stores::disk_used(&row), row.available_bytes) {
-                row.full_in_s = fullness.note(row.id, now_ms, used, available);
-            }
-            Some(row)
+            Some(StoreRow { full_in_s: cluster.full_in_s(record), ..stores::row(record, &planned)? })
         };
         ClusterSnapshot {
             regions: Some(cluster.regions().len()),
@@ -149,7 +140,9 @@ const OF_A_SHADOW: [&str; 3] = ["regions", "stores_up", "used"];
 /// The six figures of the Overview page.
 fn figures(rates: Rates, snapshot: &ClusterSnapshot) -> Vec<Figure> {
     let stores = snapshot.stores.iter().filter(|row| row.state != StoreState::Tombstone);
-    let up = stores.clone().filter(|row| stores::is_up(row)).count();
+    // A new leader does not know the number until each store has reported or is overdue.
+    let is_known = stores.clone().all(|row| row.liveness != api::Liveness::Unknown);
+    let up = is_known.then(|| stores.clone().filter(|row| stores::is_up(row)).count());
     let reporting: Vec<_> =
         stores.clone().filter_map(|row| stores::disk_used(row).zip(row.capacity_bytes)).collect();
     // As floating-point numbers, because a store can report any value, and the sum could overflow.
@@ -179,7 +172,7 @@ fn figures(rates: Rates, snapshot: &ClusterSnapshot) -> Vec<Figure> {
         figure("timestamps", "Timestamps", "/s", rates.timestamps, p99),
         figure("region_heartbeats", "Region heartbeats", "/s", rates.region_heartbeats, None),
         figure("regions", "Regions", "", count(snapshot.regions), None),
-        figure("stores_up", "Stores up", "", count(Some(up)), Some(format!("of {}", stores.count()))),
+        figure("stores_up", "Stores up", "", count(up), Some(format!("of {}", stores.count()))),
         figure("used", "Used", "bytes", Some(used).filter(|_| silent == 0), of_capacity),
         figure("operators", "Operators running", "", count(snapshot.operator_count), of_operators),
     ]

@@ -42,6 +42,12 @@ pub fn write(
             family.put(&[("address", &record.meta.address), ("store", &id), ("type", kind)], value);
         }
     }
+    let help =
+        "Seconds until a store's disk is full, for the stores that grow steadily apart from moved replicas.";
+    let mut family = out.gauges("pd_store_full_in_seconds", help);
+    for (record, seconds) in present().filter_map(|(record, _)| Some((record, cluster.full_in_s(record)?))) {
+        family.put(&[("store", &record.meta.id.to_string())], seconds as f64);
+    }
     let help = "How often an operator had to wait for a store limit, since this member became leader.";
     let mut family = out.counters("pd_store_limit_refusals_total", help);
     for (record, known) in present() {

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pd_cluster::Cluster;
+use pd_kv::state::KvError;
+use pd_member::pd::Pd;
 use tokio::time::timeout;
 
 use super::error_response::ErrorResponse;
@@ -11,6 +13,20 @@ use crate::routing::Session;
 
 /// The timeout of most queries.
 pub const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Runs a read of this member's own copy of the state if a permit is free, and gives up if its disk hangs.
+pub async fn read_locally<T>(
+    pd: &Pd,
+    work: impl Future<Output = Result<T, KvError>>,
+) -> Result<T, ErrorResponse> {
+    let read = async {
+        let _permit = pd.limits.long_reads.take(1).await;
+        work.await.map_err(|error| error.to_string())
+    };
+    let read =
+        timeout(QUERY_TIMEOUT, read).await.unwrap_or_else(|_| Err("the disk did not respond".to_owned()));
+    read.map_err(|reason| ErrorResponse::busy(format!("{reason}; try again")))
+}
 
 /// Runs `work` on the leader's cluster if a permit is free, and gives up after `limit`.
 pub async fn admitted<T, F: Future<Output = Result<T, ErrorResponse>>>(

@@ -42,6 +42,15 @@ impl ErrorResponse {
         Self::of(StatusCode::NOT_FOUND, error)
     }
 
+    /// Status 404 for the parameter `field`.
+    pub fn missing(field: &str, text: String) -> Self {
+        Self::of(StatusCode::NOT_FOUND, ApiError::new("NOT_FOUND", text).of_field(field))
+    }
+
+    pub fn not_surveyed() -> Self {
+        Self::busy("the new leader has not checked the Regions yet; try again".to_owned())
+    }
+
     pub fn not_muted(code: Code) -> Self {
         let error = ApiError::new("NOT_FOUND", format!("{code} is not muted in this way"));
         let next = Some("pd-ctl status".to_owned());

@@ -39,8 +39,8 @@ pub fn routes() -> Vec<Route> {
     path = "/pd/api/v2/forecast",
     tag = "why",
     params(
-        ("drain" = Option<String>, Query, description = "IDs of stores that are removed, separated by commas"),
-        ("lose" = Option<String>, Query, description = "IDs of stores that are lost for good"),
+        ("drain" = Option<String>, Query, description = "Stores that are removed: `4,7` or `zone=z1`"),
+        ("lose" = Option<String>, Query, description = "Stores that are lost for good"),
         ("join" = Option<u64>, Query, minimum = 1, maximum = 1000, description = "Number of empty stores that join"),
         ("labels" = Option<String>, Query, description = "Labels of these stores: `zone=z1,host=h1`"),
         ("limit" = Option<u64>, Query, minimum = 1, maximum = 1000000, description = "Store limit, replicas per minute"),
@@ -57,7 +57,7 @@ async fn forecast(session: Session, RawQuery(query): RawQuery) -> V2Result {
         Parameters::parse(query.as_deref(), &["drain", "lose", "join", "labels", "limit", "set"])?;
     let forecast = admitted(&session, FORECAST_TIMEOUT, async |cluster| {
         let change = change(&parameters, &session, &cluster).await?;
-        Ok(to_api(&plan(&session, &cluster, change).await?))
+        Ok(to_api(&plan(&session, &cluster, change).await?, &cluster.stores().table))
     });
     Ok(response::json(&forecast.await?))
 }
@@ -112,15 +112,8 @@ async fn change(
 
 /// The stores that a parameter names. They must exist.
 fn stores(parameters: &Parameters, name: &str, cluster: &Cluster) -> Result<Vec<StoreId>, ErrorResponse> {
-    let wrong = |text: String| ErrorResponse::parameter(name, text);
-    let known = cluster.stores();
-    let ids = parameters.get(name).into_iter().flat_map(|ids| ids.split(','));
-    ids.map(|id| match id.trim().parse() {
-        Ok(id) if known.has(id) => Ok(StoreId(id)),
-        Ok(id) => Err(wrong(format!("{name}: store {id} is not known, or was removed"))),
-        Err(_) => Err(wrong(format!("{name}: {id:?} is not a store ID, such as 4 or 4,5"))),
-    })
-    .collect()
+    let Some(selector) = parameters.get(name) else { return Ok(Vec::new()) };
+    Ok(super::parameters::stores(name, selector, cluster)?.into_iter().map(StoreId).collect())
 }
 
 /// The labels of each store that joins.

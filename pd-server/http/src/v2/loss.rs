@@ -8,7 +8,6 @@ use dashboard::response;
 use pd_cluster::health::HealthMonitor;
 use pd_front::Need::Read;
 use pd_front::Responder::Leader;
-use scheduler::StoreId;
 
 use super::admission::{QUERY_TIMEOUT, admitted};
 use super::error_response::{ErrorResponse, V2Result};
@@ -26,7 +25,7 @@ pub fn routes() -> Vec<Route> {
     get,
     path = "/pd/api/v2/loss/store/{id}",
     tag = "why",
-    params(("id" = u64, Path, minimum = 1, description = "The ID of the store")),
+    params(("id" = String, Path, description = "The ID of the store, or a selector: `4,7` or `zone=z1`")),
     responses(
         (status = 200, description = "The numbers of affected Regions, and a summary", body = StoreLoss),
         (status = 400, description = "The ID is invalid", body = ApiError),
@@ -41,15 +40,14 @@ async fn store(
     RawQuery(query): RawQuery,
 ) -> V2Result {
     Parameters::parse(query.as_deref(), &[])?;
-    let id = parameters::id(&id)?;
+    let single = (!parameters::is_selector(&id)).then(|| parameters::id(&id)).transpose()?;
     let loss = admitted(&session, QUERY_TIMEOUT, async |cluster| {
-        if !cluster.stores().table.contains_key(&id) {
-            return Err(ErrorResponse::not_found("store", id, "pd-ctl store"));
-        }
-        let loss = monitor.loss(&session, StoreId(id)).await;
-        loss.ok_or_else(|| {
-            ErrorResponse::busy("the new leader has not checked the Regions yet; try again".to_owned())
-        })
+        let stores = match single {
+            Some(id) if cluster.stores().table.contains_key(&id) => vec![id],
+            Some(id) => return Err(ErrorResponse::not_found("store", id, "pd-ctl store")),
+            None => parameters::stores("id", &id, &cluster)?,
+        };
+        monitor.loss(&session, &stores).await.ok_or_else(ErrorResponse::not_surveyed)
     });
     Ok(response::json(&loss.await?))
 }

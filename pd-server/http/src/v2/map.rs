@@ -7,6 +7,7 @@ use axum::extract::{RawQuery, State};
 use dashboard::response;
 use http::HeaderMap;
 use pd_cluster::health::{HealthMonitor, KeyMapAnswer};
+use pd_cluster::tables::{Names, TableNames};
 use pd_front::Need::Read;
 use pd_front::Responder::Leader;
 use scheduler::{By, CellTrouble, MapRequest};
@@ -49,6 +50,7 @@ pub fn routes() -> Vec<Route> {
 async fn map(
     session: Session,
     State(monitor): State<Arc<HealthMonitor>>,
+    State(tables): State<TableNames>,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> V2Result {
@@ -65,7 +67,10 @@ async fn map(
             }
         }
     });
-    Ok(response::packed_json(&shape(&made.await?), &headers))
+    let made = made.await?;
+    let names =
+        tables.of_keys(made.map.cells.iter().map(|cell| cell.start.clone()).collect::<Vec<_>>()).await;
+    Ok(response::packed_json(&shape(&made, &names), &headers))
 }
 
 /// The new number of columns if the keys of `cells` columns are too long. It is half of what their mean length allows,
@@ -76,10 +81,7 @@ fn fewer(cells: usize, key_bytes: usize) -> Option<usize> {
 
 fn request(query: Option<&str>) -> Result<MapRequest, ErrorResponse> {
     let given = Parameters::parse(query, &["start", "end", "cells", "by"])?;
-    let (start, end) = (given.key("start")?, given.key("end")?);
-    if !end.is_empty() && start >= end {
-        return Err(ErrorResponse::parameter("end", "end must be greater than start".to_owned()));
-    }
+    let (start, end) = given.key_range()?;
     const MEASURES: [(&str, By); 3] = [("regions", By::Regions), ("bytes", By::Bytes), ("keys", By::Keys)];
     let by = given.get("by").unwrap_or("regions");
     let Some(by) = input::choose(by, &MEASURES) else {
@@ -92,7 +94,7 @@ fn request(query: Option<&str>) -> Result<MapRequest, ErrorResponse> {
     Ok(MapRequest { start, end, cells, by })
 }
 
-fn shape(mapped: &KeyMapAnswer) -> KeyMap {
+fn shape(mapped: &KeyMapAnswer, names: &Names) -> KeyMap {
     let cells = &mapped.map.cells;
     let mut keys: Vec<String> = cells.iter().map(|cell| hex::encode_upper(&cell.start)).collect();
     keys.push(hex::encode_upper(&mapped.map.end));
@@ -101,6 +103,9 @@ fn shape(mapped: &KeyMapAnswer) -> KeyMap {
         as_of_ms: mapped.as_of_ms,
         heard_permille: mapped.heard_permille,
         keys,
+        key_texts: names.text(|style| {
+            cells.iter().map(|cell| style.key(&cell.start)).chain([style.end_key(&mapped.map.end)]).collect()
+        }),
         regions: cells.iter().map(|cell| cell.regions).collect(),
         bytes: cells.iter().map(|cell| cell.bytes).collect(),
         leader: cells

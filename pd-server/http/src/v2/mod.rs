@@ -5,15 +5,20 @@ mod audit;
 mod config;
 mod document;
 mod error_response;
+mod events;
 mod forecast;
 mod hand_back;
 mod health;
+mod heat;
 mod loss;
 mod map;
 mod mute;
 pub mod parameters;
 mod planner;
+mod rules;
 mod shadow;
+mod stops;
+mod table;
 mod why;
 
 #[cfg(test)]
@@ -36,14 +41,19 @@ pub fn routes() -> Vec<Route> {
         audit::routes(),
         config::routes(),
         document::routes(),
+        events::routes(),
         forecast::routes(),
         hand_back::routes(),
         health::routes(),
+        heat::routes(),
         loss::routes(),
         map::routes(),
         mute::routes(),
         planner::routes(),
+        rules::routes(),
         shadow::routes(),
+        stops::routes(),
+        table::routes(),
         why::routes(),
     ]
     .concat()

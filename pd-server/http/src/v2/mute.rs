@@ -154,7 +154,7 @@ fn known(session: &Session, subject: &Subject) -> Result<(), ErrorResponse> {
             let is = session.members().list().iter().any(|member| member.name == *name);
             (is, format!("member {name}"), "pd-ctl member")
         }
-        Subject::Rule(_) | Subject::Range(_) => return Ok(()),
+        Subject::Rule(_) | Subject::Range(_) | Subject::Stores(_) => return Ok(()),
     };
     if is_there { Ok(()) } else { Err(ErrorResponse::unknown_subject(&what, next)) }
 }

@@ -1,6 +1,7 @@
 //! Query parameters of v2 routes. An error names the wrong parameter.
 
 use bytes::Bytes;
+use pd_cluster::Cluster;
 
 use super::error_response::ErrorResponse;
 
@@ -50,6 +51,20 @@ impl Parameters {
         }
     }
 
+    /// A time in ms since 1970.
+    pub fn time_ms(&self, name: &str) -> Result<Option<u64>, ErrorResponse> {
+        Ok(self.integer(name, 0, 1 << 53)?.map(|ms| ms as u64))
+    }
+
+    /// The keys in `start` and `end`. An empty end is the end of the key space.
+    pub fn key_range(&self) -> Result<(Bytes, Bytes), ErrorResponse> {
+        let (start, end) = (self.key("start")?, self.key("end")?);
+        if !end.is_empty() && start >= end {
+            return Err(ErrorResponse::parameter("end", "end must be greater than start".to_owned()));
+        }
+        Ok((start, end))
+    }
+
     /// A key in hex. Empty if it is missing.
     pub fn key(&self, name: &str) -> Result<Bytes, ErrorResponse> {
         let value = self.get(name).unwrap_or_default();
@@ -57,6 +72,19 @@ impl Parameters {
             .map(Bytes::from)
             .map_err(|error| ErrorResponse::parameter(name, format!("{name} must be a key in hex: {error}")))
     }
+}
+
+/// The stores that a selector in the parameter or field `name` stands for.
+pub fn stores(name: &str, selector: &str, cluster: &Cluster) -> Result<Vec<u64>, ErrorResponse> {
+    cluster
+        .stores()
+        .select(selector)
+        .map_err(|text| ErrorResponse::parameter(name, format!("{name}: {text}")))
+}
+
+/// True if a path names its stores by label or names several, instead of having one ID.
+pub fn is_selector(text: &str) -> bool {
+    text.contains(['=', ','])
 }
 
 /// An ID from a path, which is a positive whole number.

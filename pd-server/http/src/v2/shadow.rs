@@ -58,6 +58,9 @@ async fn shadow(
             .map(|one| format!("{} = {}", one.name, one.value))
             .collect(),
         without_quorum,
-        forecast: to_api(&forecast),
+        forecast: to_api(
+            &forecast,
+            &session.cluster().map(|it| std::sync::Arc::clone(&it.stores().table)).unwrap_or_default(),
+        ),
     }))
 }

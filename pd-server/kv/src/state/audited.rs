@@ -11,7 +11,7 @@ use proto::resource_manager::ResourceGroup;
 use serde_json::{Map, Value};
 
 use super::{KeyRange, KeyValue, Kv, Op, OpResult, Txn, TxnResult};
-use crate::audit_record::AuditRecord;
+use crate::audit_record::{AuditRecord, Change};
 use crate::keys::{self, CLUSTER_ID, RESOURCE_GROUPS};
 use crate::redaction::user_data;
 
@@ -134,17 +134,35 @@ fn note(audit: &AuditRecord, own: &OwnClusters, key: &[u8], before: Option<&[u8]
     if NOT_NOTED.contains(&name.as_str()) || name.starts_with(keys::STAGED) {
         return;
     }
+    note_record(audit, &readable(name), before, after);
+}
+
+/// The changes of one of PD's records as the audit log shows them. `name` is its path below the root of the cluster.
+pub fn record_changes(name: &str, before: Option<&[u8]>, after: Option<&[u8]>) -> Vec<Change> {
+    let collected = AuditRecord::begin(drop);
+    note_record(&collected, name, before, after);
+    collected.take()
+}
+
+/// The key of a placement rule has its group and ID in hex. This returns `rules/GROUP/ID` instead.
+pub fn readable(name: String) -> String {
+    let decoded = |part: &str| String::from_utf8(hex::decode(part).ok()?).ok();
+    let rule = name.strip_prefix("rules/").and_then(|rule| rule.split_once('-'));
+    rule.and_then(|(group, id)| Some(format!("rules/{}/{}", decoded(group)?, decoded(id)?))).unwrap_or(name)
+}
+
+fn note_record(audit: &AuditRecord, name: &str, before: Option<&[u8]>, after: Option<&[u8]>) {
     let object = |value: Option<&[u8]>| match value {
         Some(value) => serde_json::from_slice::<Map<String, Value>>(value).ok().map(Value::Object),
         None => Some(Value::Null),
     };
     match (object(before), object(after)) {
-        (Some(before), Some(after)) => note_fields(audit, &name, &before, &after),
+        (Some(before), Some(after)) => note_fields(audit, name, &before, &after),
         _ => {
             let shown = |value: Option<&[u8]>| {
-                value.map(|value| redacted(&name, record(&name, value))).unwrap_or_default()
+                value.map(|value| redacted(name, record(name, value))).unwrap_or_default()
             };
-            audit.note(&name, &shown(before), &shown(after));
+            audit.note(name, &shown(before), &shown(after));
         }
     }
 }

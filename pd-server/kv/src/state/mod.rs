@@ -32,6 +32,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use audited::{readable as readable_name, record_changes};
 use bytes::Bytes;
 pub use command::TimestampBound;
 pub use hash::StateHash;

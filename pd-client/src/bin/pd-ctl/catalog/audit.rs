@@ -1,10 +1,10 @@
 //! `audit`: shows the audit log. Each member has its own, so the command asks all of them.
 
 use std::fmt::Write as _;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use api::{AuditEntry, AuditList};
 
+use super::ago_ms;
 use super::cluster::ask_members;
 use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
@@ -38,15 +38,6 @@ async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
     let json = serde_json::to_string(&lists).unwrap_or_default();
     let answer = Answer::with_json(text(&lists, &missing), json);
     Ok(Answer { code: if missing.is_empty() { 0 } else { FAILED }, ..answer })
-}
-
-/// The time that the value of a flag points back to, in ms since 1970.
-fn ago_ms(flag: &str, value: &str) -> Result<u128, Failure> {
-    let back = humantime::parse_duration(value).map_err(|error| {
-        Failure::typed(format!("--{flag} is {value:?}: {error}\n"))
-            .advise(format!("for example, --{flag} 30m, 1h or 2d"))
-    })?;
-    Ok(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(back).as_millis())
 }
 
 /// One line for each change, the oldest first. The members whose log is missing follow.

@@ -129,7 +129,7 @@ async fn level_of(session: &Session, member: &str, level: &Value) -> Result<(), 
 }
 
 /// One client address of each member. Any member can answer this, even without a leader.
-async fn members(session: &Session) -> Result<Vec<String>, Failure> {
+pub(super) async fn members(session: &Session) -> Result<Vec<String>, Failure> {
     let answer = ApiRequest::get("/pd/api/v1/health")
         .with_error_prefix("Failed to get members: ")
         .send(session)

@@ -13,6 +13,7 @@ use crate::command::{Args, Command, Work};
 use crate::failure::{FAILED, Failure};
 use crate::request::ApiRequest;
 use crate::session::Session;
+use crate::table::HOT_REGIONS;
 use crate::units::plain;
 
 /// The text before an error of `hot history`, as in tikv/pd.
@@ -39,11 +40,13 @@ pub fn command() -> Command {
 
 fn write(args: &Args) -> Result<ApiRequest, Failure> {
     Ok(ApiRequest::get(path(args, "regions/write", "store_id")?)
+        .columns(&HOT_REGIONS)
         .with_error_prefix("Failed to get write hotspot: "))
 }
 
 fn read(args: &Args) -> Result<ApiRequest, Failure> {
     Ok(ApiRequest::get(path(args, "regions/read", "store_id")?)
+        .columns(&HOT_REGIONS)
         .with_error_prefix("Failed to get read hotspot: "))
 }
 

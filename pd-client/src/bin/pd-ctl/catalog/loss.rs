@@ -2,7 +2,7 @@
 
 use api::StoreLoss;
 
-use super::number_or;
+use super::store_path;
 use crate::answer::Answer;
 use crate::command::{Args, Command, Work};
 use crate::failure::Failure;
@@ -15,7 +15,7 @@ pub fn command() -> Command {
         "show what would happen if a store were lost",
         vec![Command::new(
             "store",
-            "<store_id>",
+            "<store_id|label=value>...",
             "show what would happen to a store's regions if it were lost",
             Work::Flow(|session, args| Box::pin(of_store(session, args))),
         )],
@@ -23,8 +23,7 @@ pub fn command() -> Command {
 }
 
 async fn of_store(session: Session, args: Args) -> Result<Answer, Failure> {
-    let [id] = args.exactly()?;
-    let id = number_or(id, "store_id should be a number")?;
+    let id = store_path(&args)?;
     let (json, loss) = why::read(&session, format!("/pd/api/v2/loss/store/{id}")).await?;
     Ok(Answer::with_json(lines(&loss).join("\n") + "\n", json))
 }

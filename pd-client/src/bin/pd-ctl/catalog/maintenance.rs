@@ -1,16 +1,25 @@
 //! `maintenance`: named locks, with which programs such as operators of Kubernetes exclude each other.
 
+use api::{Health, Severity};
 use http::Method;
 use serde_json::Value;
 
+use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
 use crate::failure::Failure;
 use crate::request::{ApiRequest, Show, escaped};
+use crate::session::Session;
+use crate::{health, units, why};
 
 const PATH: &str = "/pd/api/v2/maintenance";
 
 pub fn command() -> Command {
-    let set = Command::new("set", "<type> <id>", "start a maintenance task", Work::Ask(set));
+    let set = Command::new(
+        "set",
+        "<type> <id>",
+        "start a maintenance task",
+        Work::Flow(|session, args| Box::pin(set(session, args))),
+    );
     Command::group(
         "maintenance",
         "manage maintenance tasks; only one can run at a time",
@@ -22,9 +31,24 @@ pub fn command() -> Command {
     )
 }
 
-fn set(args: &Args) -> Result<ApiRequest, Failure> {
-    let post = ApiRequest::post(task(args)?, Value::from(args.flag("desc").unwrap_or_default()));
-    Ok(ApiRequest { method: Method::PUT, ..post }.with_error_prefix("Failed to set maintenance task: "))
+/// The task is only a lock, so it is granted whatever the state of the cluster. The warning goes to standard error.
+async fn set(session: Session, args: Args) -> Result<Answer, Failure> {
+    let post = ApiRequest::post(task(&args)?, Value::from(args.flag("desc").unwrap_or_default()));
+    let request =
+        ApiRequest { method: Method::PUT, ..post }.with_error_prefix("Failed to set maintenance task: ");
+    let answer = request.send(&session).await?;
+    let health = why::read::<Health>(&session, health::PATH.to_owned()).await;
+    for check in health
+        .iter()
+        .flat_map(|(_, health)| &health.checks)
+        .filter(|check| check.severity <= Severity::Degraded)
+    {
+        eprintln!(
+            "warning: {}; run `pd-ctl ok-to-stop` before you stop a store",
+            units::plain(&check.summary)
+        );
+    }
+    Ok(answer)
 }
 
 fn show(args: &Args) -> Result<ApiRequest, Failure> {

@@ -4,12 +4,15 @@
 mod adopt;
 mod affinity;
 mod audit;
+mod bundle;
 mod checker;
 mod cluster;
 pub mod config;
 mod draft;
+mod events;
 mod gc;
 mod hand_back;
+mod heat;
 mod hot;
 mod keyspace;
 mod keyspace_range;
@@ -26,10 +29,12 @@ mod region;
 mod region_key;
 mod region_label;
 mod resource_manager;
+mod rules;
 mod scheduler;
 mod shadow;
 mod snapshot;
 mod status;
+mod stop;
 mod store;
 mod store_limit;
 mod tiflash_key;
@@ -38,11 +43,12 @@ mod unsafe_recovery;
 mod why;
 
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
 use crate::failure::Failure;
-use crate::{completion, help, manual, top};
+use crate::{completion, help, manual, top, units};
 
 pub static ROOT: LazyLock<Command> = LazyLock::new(|| {
     Command::group(
@@ -52,6 +58,7 @@ pub static ROOT: LazyLock<Command> = LazyLock::new(|| {
             adopt::command(),
             affinity::command(),
             audit::command(),
+            bundle::command(),
             checker::command(),
             cluster::command(),
             cluster::health(),
@@ -60,10 +67,13 @@ pub static ROOT: LazyLock<Command> = LazyLock::new(|| {
             cluster::ping(),
             completion::command(),
             config::command(),
+            events::command(),
             exit(),
             gc::states(),
             hand_back::command(),
+            heat::command(),
             help_of(),
+            stop::hold(),
             hot::command(),
             keyspace::command(),
             label::command(),
@@ -71,11 +81,13 @@ pub static ROOT: LazyLock<Command> = LazyLock::new(|| {
             maintenance::command(),
             member::command(),
             mute::mute(),
+            stop::ok_to_stop(),
             operator::command(),
             plan::command(),
             recover::command(),
             region::command(),
             resource_manager::command(),
+            rules::command(),
             scheduler::command(),
             gc::service_safe_points(),
             shadow::command(),
@@ -85,6 +97,7 @@ pub static ROOT: LazyLock<Command> = LazyLock::new(|| {
             store::deprecated(),
             top::command(),
             tso::command(),
+            stop::unhold(),
             mute::unmute(),
             unsafe_recovery::command(),
             why::command(),
@@ -125,6 +138,44 @@ fn show_help(args: &Args) -> Result<Answer, Failure> {
         command = child;
     }
     Ok(Answer::words(help::of(&ROOT, &path)))
+}
+
+/// Parses the value of a flag that is a duration.
+fn duration(flag: &str, value: &str) -> Result<Duration, Failure> {
+    humantime::parse_duration(value).map_err(|error| {
+        Failure::typed(format!("--{flag} is {value:?}: {error}\n"))
+            .advise(format!("for example, --{flag} 30m, 1h or 2d"))
+    })
+}
+
+/// The time that the value of a flag points back to, in ms since 1970.
+fn ago_ms(flag: &str, value: &str) -> Result<u64, Failure> {
+    Ok(units::now_ms().saturating_sub(u64::try_from(duration(flag, value)?.as_millis()).unwrap_or(u64::MAX)))
+}
+
+/// The value of `--by`, or else the current user.
+fn author(args: &Args) -> String {
+    let user = std::env::var("USER").ok().filter(|name| !name.is_empty());
+    args.flag("by").map(str::to_owned).or(user).unwrap_or_else(|| "pd-ctl".to_owned())
+}
+
+/// The arguments as one selector of stores, such as `4,7` or `zone=z1`.
+fn selector(args: &Args) -> Result<String, Failure> {
+    if args.words.is_empty() {
+        return Err(Failure::usage().advise(
+            "name stores by ID or label, such as 4,7 or zone=z1; `pd-ctl -o table store` lists them",
+        ));
+    }
+    Ok(args.words.join(","))
+}
+
+/// A selector as the last part of a path.
+fn store_path(args: &Args) -> Result<String, Failure> {
+    let selector = selector(args)?;
+    if selector.contains(['=', ',']) {
+        return Ok(crate::request::escaped(&selector));
+    }
+    number_or(&selector, "store_id should be a number, or a label such as zone=z1").map(|id| id.to_string())
 }
 
 /// Parses an unsigned number. The error has the same text as in tikv/pd.

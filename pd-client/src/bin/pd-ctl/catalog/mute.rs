@@ -3,7 +3,7 @@
 use api::Subject;
 use serde_json::json;
 
-use super::number_or;
+use super::{author, duration, number_or};
 use crate::command::{Args, Command, Flag, Work};
 use crate::failure::Failure;
 use crate::request::{ApiRequest, Show, escaped};
@@ -35,12 +35,7 @@ pub fn unmute() -> Command {
 
 fn ask_mute(args: &Args) -> Result<ApiRequest, Failure> {
     let [code] = args.exactly()?;
-    let duration = args.flag("for").unwrap_or_default();
-    let time = humantime::parse_duration(duration).map_err(|error| {
-        Failure::typed(format!("--for is {duration:?}: {error}\n")).advise("for example, --for 30m, 1h or 2d")
-    })?;
-    let user = std::env::var("USER").ok().filter(|name| !name.is_empty());
-    let by = args.flag("by").map(str::to_owned).or(user).unwrap_or_else(|| "pd-ctl".to_owned());
+    let (time, by) = (duration("for", args.flag("for").unwrap_or_default())?, author(args));
     let mut body = json!({ "code": code, "for_s": time.as_secs(), "by": by });
     if let Some(subject) = subject(args)? {
         body["subject"] = json!(subject);

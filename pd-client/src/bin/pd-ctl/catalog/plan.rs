@@ -23,7 +23,7 @@ pub fn command() -> Command {
         vec![
             Command::new(
                 "drain",
-                "<store_id>...",
+                "<store_id|label=value>...",
                 "predict what would move if stores were removed",
                 Work::Flow(|session, args| Box::pin(with_stores(session, args, "drain"))),
             )
@@ -44,7 +44,7 @@ pub fn command() -> Command {
             ),
             Command::new(
                 "lose",
-                "<store_id>...",
+                "<store_id|label=value>...",
                 "predict what would move if stores were lost",
                 Work::Flow(|session, args| Box::pin(with_stores(session, args, "lose"))),
             )
@@ -67,10 +67,7 @@ pub fn command() -> Command {
 }
 
 async fn with_stores(session: Session, args: Args, change: &'static str) -> Result<Answer, Failure> {
-    if args.words.is_empty() {
-        return Err(Failure::usage().advise("name at least one store; `pd-ctl store` lists them"));
-    }
-    let stores = args.words.join(",");
+    let stores = super::selector(&args)?;
     let named: Vec<u64> = stores.split(',').filter_map(|store| store.trim().parse().ok()).collect();
     ask(&session, &args, format!("{change}={}", escaped(&stores)), &named).await
 }
@@ -119,7 +116,7 @@ pub(super) fn text(forecast: &Forecast, named: &[u64]) -> String {
     let is_shown = |it: &&ForecastStore| it.before != it.after || named.contains(&it.store);
     let rows: Vec<Vec<String>> = forecast.stores.iter().filter(is_shown).map(row).collect();
     if !rows.is_empty() {
-        let header = ["STORE", "REPLICAS", "LEADERS", "SIZE"].map(str::to_owned);
+        let header = ["STORE", "REPLICAS", "LEADERS", "SIZE", "DISK"].map(str::to_owned);
         text += &table::lines(header.into(), rows);
     }
     for unplaced in &forecast.named {
@@ -140,6 +137,11 @@ fn row(store: &ForecastStore) -> Vec<String> {
         change(units::grouped(before.replicas), units::grouped(after.replicas)),
         change(units::grouped(before.leaders), units::grouped(after.leaders)),
         change(units::bytes(before.bytes), units::bytes(after.bytes)),
+        before
+            .disk_percent
+            .zip(after.disk_percent)
+            .map(|(from, to)| change(format!("{from} %"), format!("{to} %")))
+            .unwrap_or_default(),
     ]
 }
 
@@ -151,7 +153,8 @@ mod tests {
 
     #[test]
     fn a_forecast_shows_the_stores_that_change_and_what_finds_no_place() {
-        let load = |replicas, leaders, bytes| ForecastLoad { replicas, leaders, bytes };
+        let load =
+            |replicas, leaders, bytes| ForecastLoad { replicas, leaders, bytes, disk_percent: Some(leaders) };
         let store = |store, before, after| ForecastStore { store, before, after };
         let forecast = Forecast {
             summary: "45 replicas move".to_owned(),
@@ -165,8 +168,8 @@ mod tests {
         };
         let lines = [
             "45 replicas move",
-            "STORE  REPLICAS     LEADERS   SIZE",
-            "1      45 -> 1,060  15 -> 20  1 MiB -> 2 MiB",
+            "STORE  REPLICAS     LEADERS   SIZE            DISK",
+            "1      45 -> 1,060  15 -> 20  1 MiB -> 2 MiB  15 % -> 20 %",
             "region 7: no store is left",
             "and 2 more",
         ];

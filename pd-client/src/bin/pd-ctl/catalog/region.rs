@@ -207,11 +207,12 @@ fn of_keyspace(args: &Args) -> Result<ApiRequest, Failure> {
 }
 
 fn by_flow(args: &Args, direction: &str) -> Result<ApiRequest, Failure> {
-    match args.word(0) {
+    let request = match args.word(0) {
         Some("query") => by(args, &format!("{direction}query"), 1),
         Some("byte") => by(args, &format!("{direction}flow"), 1),
         _ => by(args, &format!("{direction}flow"), 0),
-    }
+    };
+    Ok(request?.columns(&crate::table::REGION_LOADS))
 }
 
 /// Lists Regions by `order`. The limit is the argument at index `at`.

@@ -26,7 +26,7 @@ use crate::session::Session;
 /// Longest wait for a connection, and for each part of the snapshot.
 const SILENCE: Duration = Duration::from_secs(30);
 /// The files of a dump, each with its route. The stores come after the Regions, so that no store of a Region is missing.
-const DUMPED: [(&str, &str); 3] = [
+pub(super) const DUMPED: [(&str, &str); 3] = [
     ("planner.json", "/pd/api/v2/planner"),
     ("regions.json", "/pd/api/v1/regions"),
     ("stores.json", "/pd/api/v1/stores"),

@@ -35,23 +35,31 @@ fn text(health: &Health, now_ms: u64) -> String {
     for check in &health.checks {
         text.push_str(&line(check, now_ms));
     }
-    text + &mutes(health)
+    text + &notes(health)
 }
 
-/// The mutes in force. They are always listed, so that no problem is hidden without notice.
-fn mutes(health: &Health) -> String {
+/// The lines after the checks. Mutes are always listed, so that no problem is hidden without notice.
+fn notes(health: &Health) -> String {
     let line = |mute: &Mute| {
         let subject = mute.subject.as_ref().map(|subject| format!(" {subject}")).unwrap_or_default();
         format!("  muted: {}{subject} until {} by {}", mute.code, units::moment(mute.until_ms), mute.by)
     };
-    health.muted.iter().map(|mute| units::plain(&line(mute)) + "\n").collect()
+    let survives = health.survives.iter().map(|loss| format!("  survives: {loss}"));
+    let work = health.work.iter().map(|work| format!("  {}", work.summary));
+    let holds = health.holds.iter().map(|hold| format!("  {}", super::stop::hold_line(hold)));
+    survives
+        .chain(work)
+        .chain(holds)
+        .chain(health.muted.iter().map(line))
+        .map(|line| units::plain(&line) + "\n")
+        .collect()
 }
 
 /// The health status, and one row for each problem.
 fn tabled(health: &Health, now_ms: u64) -> String {
     let text = format!("{}  {}\n", health.verdict, who(health, now_ms));
     if health.checks.is_empty() {
-        return text + &mutes(health);
+        return text + &notes(health);
     }
     let row = |check: &Check| {
         let since = check.since_ms.map(|since| units::duration(now_ms.saturating_sub(since)));
@@ -68,7 +76,7 @@ fn tabled(health: &Health, now_ms: u64) -> String {
         cells.map(|cell| units::plain(&cell)).to_vec()
     };
     let header = ["SEVERITY", "CODE", "COUNT", "FOR", "CAUSE", "NEXT", "SUMMARY"].map(str::to_owned);
-    text + &table::lines(header.to_vec(), health.checks.iter().map(row).collect()) + &mutes(health)
+    text + &table::lines(header.to_vec(), health.checks.iter().map(row).collect()) + &notes(health)
 }
 
 fn who(health: &Health, now_ms: u64) -> String {
@@ -95,15 +103,24 @@ fn who(health: &Health, now_ms: u64) -> String {
 fn line(check: &Check, now_ms: u64) -> String {
     let mut facts = vec![check.code.to_string(), units::grouped(check.count)];
     facts.extend(check.bytes.map(units::bytes));
-    facts.extend(check.since_ms.map(|since| {
-        format!("since {} UTC ({})", units::clock(since), units::duration(now_ms.saturating_sub(since)))
+    let age = |since| units::duration(now_ms.saturating_sub(since));
+    facts.extend(check.since_ms.map(|since| match check.since_latest_ms {
+        Some(latest) => format!(
+            "began between {} and {} UTC (at least {})",
+            units::clock(since),
+            units::clock(latest),
+            age(latest)
+        ),
+        None => format!("since {} UTC ({})", units::clock(since), age(since)),
     }));
     // If the start time is shown, the age would repeat it.
     let age = check.oldest_ms.filter(|_| check.since_ms.is_none());
     facts.extend(age.map(|age| format!("oldest {}", units::duration(age))));
     facts.extend(check.muted_until_ms.map(|until| format!("muted until {}", units::moment(until))));
+    facts.extend(check.table_names().map(|tables| format!("affects {tables}")));
     let mut text = format!("  [{}] {}\n      {}\n", check.severity, check.summary, facts.join(", "));
-    if let Some(cause) = &check.cause {
+    // The sentence about a zone names its cause already.
+    if let Some(cause) = check.cause.as_ref().filter(|_| check.location.is_none()) {
         text.push_str(&format!("      because of {cause}\n"));
     }
     for next in &check.next {

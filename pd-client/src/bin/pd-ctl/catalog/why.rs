@@ -1,6 +1,6 @@
 //! `why`: shows the planner's reasons for a Region or a store.
 
-use super::number_or;
+use super::{number_or, store_path};
 use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
 use crate::failure::Failure;
@@ -17,7 +17,7 @@ pub fn command() -> Command {
                 "region",
                 "<region_id> [--store=<store_id>]",
                 "explain the placement and scheduling of a region",
-                Work::Flow(|session, args| Box::pin(explain(session, args, "region"))),
+                Work::Flow(|session, args| Box::pin(of_region(session, args))),
             )
             .flag(Flag::text(
                 "store",
@@ -26,19 +26,25 @@ pub fn command() -> Command {
             )),
             Command::new(
                 "store",
-                "<store_id>",
+                "<store_id|label=value>...",
                 "explain the state and scheduling of a store",
-                Work::Flow(|session, args| Box::pin(explain(session, args, "store"))),
+                Work::Flow(|session, args| Box::pin(of_stores(session, args))),
             ),
         ],
     )
 }
 
-async fn explain(session: Session, args: Args, kind: &'static str) -> Result<Answer, Failure> {
+async fn of_region(session: Session, args: Args) -> Result<Answer, Failure> {
     let [id] = args.exactly()?;
-    let id = number_or(id, &format!("{kind}_id should be a number"))?;
+    let id = number_or(id, "region_id should be a number")?;
     let not = args.flag("store").map(|store| number_or(store, "store_id should be a number")).transpose()?;
-    let (json, why) = why::ask(&session, kind, id, not).await?;
-    let text = why::lines(&why, units::now_ms()).join("\n") + "\n";
-    Ok(Answer::with_json(text, json))
+    Ok(shown(why::ask(&session, "region", id, not).await?))
+}
+
+async fn of_stores(session: Session, args: Args) -> Result<Answer, Failure> {
+    Ok(shown(why::read(&session, format!("/pd/api/v2/why/store/{}", store_path(&args)?)).await?))
+}
+
+fn shown((json, why): (String, api::Why)) -> Answer {
+    Answer::with_json(why::lines(&why, units::now_ms()).join("\n") + "\n", json)
 }

@@ -91,6 +91,8 @@ fn store_cells(store: &StoreRow, theme: Theme) -> Vec<Span<'static>> {
     let (shape, tone) = theme.store(store.node_state, store.liveness);
     let word = match (store.node_state, store.liveness) {
         (NodeState::Serving, Liveness::Connected) => "Up",
+        (NodeState::Removing, Liveness::Connected) => "Draining",
+        (NodeState::Preparing, Liveness::Connected) => "Joining",
         (state, Liveness::Connected) => state.word(),
         (_, liveness) => liveness.word(),
     };

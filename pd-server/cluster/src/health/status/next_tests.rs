@@ -67,6 +67,7 @@ fn statuses() -> [Health; 8] {
             since_ms: 0,
         }],
         schedule_denied: vec!["br".into()],
+        filling: vec![(4, 600)],
         dr_status: Some(Arc::new(DrStatus {
             label_key: "dc".into(),
             state: DrState::SyncRecover,
@@ -163,6 +164,7 @@ fn findings() -> Vec<Finding> {
         (FindingKind::Damaged { replicas: 1 }, stores()),
         (FindingKind::Slow, stores()),
         (FindingKind::Crowded, regions()),
+        (FindingKind::ZonesIgnored, Vec::new()),
     ];
     let finding =
         |kind, cause, reason, subjects| Finding { cause, reason, count: 1, subjects, ..Finding::of(kind) };

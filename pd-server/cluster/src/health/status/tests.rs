@@ -21,6 +21,8 @@ pub(super) fn leader() -> MemberPart {
 /// A cluster without problems.
 pub(super) fn whole() -> ClusterPart {
     ClusterPart {
+        filling: Vec::new(),
+        work: Vec::new(),
         health: ClusterHealth::default(),
         at: Time(0),
         wall_ms_at: 0,
@@ -382,6 +384,8 @@ fn a_new_leader_says_how_many_reports_it_has_received() {
     let heard = scheduler::ReportProgress { regions_permille: 834, stores: 2, stores_expected: 3 };
     let health = ClusterHealth { learning: true, heard, began: Time(1_000), ..ClusterHealth::default() };
     let part = ClusterPart {
+        filling: Vec::new(),
+        work: Vec::new(),
         health,
         at: Time(5_000),
         wall_ms_at: 1_000_000,

@@ -22,8 +22,10 @@ const fn word(state: PeerState) -> &'static str {
 pub(super) fn line(of: &PeerFit, now: Time, replaced: &(String, Option<u64>)) -> Option<Reason> {
     // A replica that leaves anyway is replaced without a pause.
     let at_once = ("it is replaced as soon as possible".to_owned(), None);
+    let held = ("it is kept until the hold of its store ends".to_owned(), None);
     let (replaced, limit) = match replaced {
         (_, Some(_)) if of.health.store.is_offline => &at_once,
+        (_, Some(_)) if of.health.store.is_held => &held,
         replaced => replaced,
     };
     let on = format!("the replica on store {}", of.peer.store);

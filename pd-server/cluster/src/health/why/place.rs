@@ -71,7 +71,9 @@ fn sentence(of: &PeerFit, fit: &RegionFit) -> String {
         Place::Surplus(Surplus::NoPlace) => {
             format!("surplus: a learner, while {voters} of {wanted} voters exist")
         }
-        Place::Surplus(Surplus::Silent) => "surplus: a learner whose store is disconnected".to_owned(),
+        Place::Surplus(Surplus::Silent) => {
+            "surplus: a learner whose store is disconnected or on hold".to_owned()
+        }
         Place::Surplus(Surplus::Behind) => {
             "surplus: a learner that is far behind and that no operator is waiting for".to_owned()
         }

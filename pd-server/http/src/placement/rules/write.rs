@@ -101,7 +101,7 @@ impl RuleChange {
         let rules = rules.map_err(|error| rejected(&error, self.has_several))?;
         let change = ClusterChange { rules: rules.map(Arc::new), ..ClusterChange::default() };
         match self.cluster.forecast(change, &self.session.limits().forecasts).await {
-            Ok(forecast) => Ok(json::ok(&to_api(&forecast))),
+            Ok(forecast) => Ok(json::ok(&to_api(&forecast, &self.cluster.stores().table))),
             Err(ForecastError::Call(_)) => Err(not_leader()),
             Err(busy @ ForecastError::Busy) => {
                 Err(json::error(StatusCode::SERVICE_UNAVAILABLE, &busy.to_string()))

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use api::LeaderChange;
 use parking_lot::Mutex;
 use pd_kv::PD_GROUP;
+use pd_kv::wall_clock::now_ms;
 use pd_member::pd::Pd;
 use raft_core::BootTime;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-
-use super::now_ms;
 
 /// Most changes in memory. The oldest one is dropped for a new one.
 const KEPT: usize = 64;

@@ -1,0 +1,58 @@
+//! Safe stops of stores: the check, and holds that reserve stores for a stop.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Whether some stores may stop now.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StopCheck {
+    /// True if every Region keeps its quorum without these stores and those on hold.
+    pub ok: bool,
+    /// The result in one sentence.
+    pub summary: String,
+    /// The selected stores.
+    pub stores: Vec<u64>,
+    /// Regions that would lose their quorum.
+    pub endangered: u64,
+    /// One sentence for each of the first few of these Regions.
+    pub reasons: Vec<String>,
+    /// Some of the selected stores that may stop together. Null unless `max` was given.
+    pub batch: Option<Vec<u64>>,
+    /// Suggested next commands.
+    pub next: Vec<String>,
+}
+
+/// Stores that are reserved for a stop. They lose their leaders and get no replicas, and their replicas are not replaced.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Hold {
+    /// The selector of the request. Stores that have matched it only later are not on hold.
+    pub selector: String,
+    pub stores: Vec<u64>,
+    /// In ms since 1970.
+    pub since_ms: u64,
+    /// In ms since 1970.
+    pub until_ms: u64,
+    /// Who requested it, as given in the request.
+    pub by: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct HoldRequest {
+    /// IDs or labels, such as `4,7` or `zone=z1`.
+    pub stores: String,
+    /// Duration in seconds, at most 7 days.
+    #[schema(minimum = 1, maximum = 604_800)]
+    pub for_s: u64,
+    /// Who requests it, in 1 to 64 characters.
+    #[schema(min_length = 1, max_length = 64)]
+    pub by: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HoldList {
+    /// The holds in force, the oldest first.
+    pub holds: Vec<Hold>,
+    /// For each hold, the number of Regions that its connected stores still lead.
+    pub leaders: Vec<u64>,
+}

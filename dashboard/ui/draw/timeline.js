@@ -1,0 +1,114 @@
+// Draws events on a time axis: a bar for the duration of each problem, and a mark for every other event.
+
+import { h } from "../lib/dom.js";
+import { clock, some, span, stamp } from "../lib/format.js";
+import { kind, rank } from "../parts.js";
+
+/** @typedef {import("../types.d.ts").Event} Event */
+/** @typedef {import("../types.d.ts").Check} Check */
+/** @typedef {{from: number, to: number}} Period in ms since 1970 */
+/** @typedef {{from: number, to: number | null, severity: string, text: string}} Problem `to` is null while it lasts */
+
+const MINUTE_MS = 60_000;
+/** Possible distances between the labels of the axis. */
+const STEPS_MS = [10, 15, 30, 60, 120, 240, 360, 720, 1_440, 2_880, 7_200, 14_400].map((minutes) => minutes * MINUTE_MS);
+/** Most labels of the axis on a narrow screen and on a wide one. */
+const LABELS_MAX = /** @type {const} */ ([4, 8]);
+/** Events within the same one of this many parts of the axis share a mark. */
+const MARKS_MAX = 200;
+/** Most events in the tooltip of a mark. */
+const TOOLTIP_MAX = 5;
+
+/**
+ * Pairs the begins and ends of problems by their code and start. A problem begins again when it spreads, so it lasts until
+ * each begin has an end that is not partial.
+ * @param {Event[]} events the oldest first
+ * @param {boolean} [ofOneStore] the events are filtered by a store, for which a partial end is final
+ * @returns {Problem[]}
+ */
+export function problems(events, ofOneStore = false) {
+  /** @type {Map<string, Problem & {open: number}>} */
+  const found = new Map();
+  for (const event of events) {
+    if (event.kind !== "began" && event.kind !== "ended") continue;
+    const from = event.since_ms ?? event.at_ms;
+    const name = `${event.code} ${from}`;
+    const text = event.text.replace(/^ended .*?: /, "");
+    const it = found.get(name) ?? { from, to: null, severity: kind(event), text, open: 0 };
+    found.set(name, it);
+    const ends = event.kind === "ended" && (ofOneStore || !event.partial);
+    if (event.kind === "began") Object.assign(it, { text, open: it.open + 1 });
+    if (ends) it.open = Math.max(0, it.open - 1);
+    it.to = ends && it.open === 0 ? event.at_ms : null;
+  }
+  return [...found.values()].map(({ from, to, severity, text }) => ({ from, to, severity, text }));
+}
+
+/** The round times within a period. @param {Period} period @param {number} most */
+export function ticks({ from, to }, most) {
+  const step = STEPS_MS.find((it) => Math.floor((to - from) / it) <= most) ?? to - from;
+  const first = Math.ceil(from / step);
+  return Array.from({ length: Math.floor(to / step) - first + 1 }, (_, at) => {
+    const ms = (first + at) * step;
+    return { ms, text: ms % (1_440 * MINUTE_MS) ? clock(ms).slice(0, 5) : stamp(ms).slice(0, 6).trim() };
+  });
+}
+
+/**
+ * @param {Event[]} events the oldest first @param {Period} period
+ * @param {Check[]} checks the current problems. Those that began before the period have no event in it.
+ * @param {boolean} [ofOneStore] the events are filtered by a store
+ */
+export function timeline(events, period, checks, ofOneStore = false) {
+  const part = (/** @type {number} */ ms) => Math.max(0, Math.min(1, (ms - period.from) / (period.to - period.from)));
+  const percent = (/** @type {number} */ share) => `${(100 * share).toFixed(2)}%`;
+  const older = checks
+    .filter((it) => it.since_ms && it.since_ms < period.from)
+    .map((it) => ({ from: it.since_ms ?? 0, to: null, severity: kind(it), text: it.summary }));
+  // The worst are drawn last, so that nothing covers them.
+  const all = [...older, ...problems(events, ofOneStore)].sort((a, b) => rank(b.severity) - rank(a.severity));
+  const bars = all.map(({ from, to, severity, text }) =>
+    h("span", {
+      class: "problem",
+      "data-severity": severity,
+      title: `${stamp(from)}, ${to === null ? "still lasts" : `for ${span(to - from)}`}: ${text}`,
+      style: { "--at": percent(part(from)), width: percent(part(to ?? period.to) - part(from)) },
+    }),
+  );
+  const others = events.filter((it) => it.kind !== "began" && it.kind !== "ended");
+  /** @type {Map<number, Event[]>} */
+  const groups = new Map();
+  for (const event of others) {
+    const slot = Math.floor(part(event.at_ms) * MARKS_MAX);
+    groups.set(slot, [...(groups.get(slot) ?? []), event]);
+  }
+  const marks = [...groups.values()].map((group) =>
+    h("span", {
+      class: group.some((it) => it.kind === "leader") ? "moment leader" : "moment",
+      title: group.slice(-TOOLTIP_MAX).map((it) => `${stamp(it.at_ms)}: ${it.text}`).join("\n"),
+      style: { "--at": percent(part(group[0].at_ms)) },
+    }),
+  );
+  const labels = ticks(period, LABELS_MAX[matchMedia("(max-width: 640px)").matches ? 0 : 1]).map(({ ms, text }) =>
+    h("span", { style: { "--at": percent(part(ms)) } }, text),
+  );
+  const name = `${some(all.length, "problem")} and ${some(others.length, "other event")} since ${stamp(period.from)}`;
+  return h(
+    "div",
+    { class: "timeline", role: "img", "aria-label": name },
+    h("div", { class: "track" }, ...bars, ...marks),
+    h("div", { class: "ticks" }, ...labels),
+  );
+}
+
+/** Explains the shapes of a timeline. */
+export const timelineLegend = () =>
+  h(
+    "span",
+    { class: "timeline-legend" },
+    h("span", null, h("span", { class: "problem", "data-severity": "degraded" }), "problem (taller is more severe)"),
+    h("span", null, h("span", { class: "problem", "data-severity": "unavailable" }), "Regions unavailable"),
+    h("span", null, h("span", { class: "moment leader" }), "new PD leader"),
+    h("span", null, h("span", { class: "moment" }), "other event"),
+    h("span", null, "times in UTC"),
+  );

@@ -1,0 +1,43 @@
+//! The check for disks that will soon be full.
+
+use api::{Check, Code};
+use input::number_text::{count, duration};
+
+use super::status::of_stores;
+use crate::Cluster;
+
+const FULL_WITHIN_S: u64 = 6 * 3_600;
+/// The first estimate needs 5 min. It must then hold for this many more, so that a short import raises no alarm.
+const MINUTES_MIN: u64 = 10;
+
+/// The stores with the seconds that they have left, the most urgent first.
+pub fn find(cluster: &Cluster) -> Vec<(u64, u64)> {
+    let (stores, growth) = (cluster.stores(), cluster.growth.lock());
+    let left = |record: &std::sync::Arc<crate::StoreRecord>| {
+        let (seconds, minutes) = growth.full_in_s(record)?;
+        (seconds < FULL_WITHIN_S && minutes > MINUTES_MIN).then_some((record.meta.id, seconds))
+    };
+    let mut filling: Vec<_> = stores.table.values().filter_map(left).collect();
+    filling.sort_by_key(|(_, seconds)| *seconds);
+    filling
+}
+
+pub fn check(filling: &[(u64, u64)]) -> Option<Check> {
+    let ((first, seconds), others) = filling.split_first()?;
+    let mut summary = format!(
+        "the disk of store {first} will be full in about {}",
+        duration(seconds.next_multiple_of(60) * 1_000)
+    );
+    summary.extend(
+        (!others.is_empty())
+            .then(|| format!(", and {} within 6 h", count(others.len() as u64, "other disk"))),
+    );
+    let stores: Vec<u64> = filling.iter().map(|(store, _)| *store).collect();
+    let next = vec!["pd-ctl heat".to_owned(), "pd-ctl plan join".to_owned()];
+    Some(Check {
+        next,
+        since_ms: None,
+        oldest_ms: None,
+        ..of_stores(Code::StoreFilling, summary, &stores, 0, 0)
+    })
+}

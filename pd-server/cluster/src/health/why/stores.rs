@@ -1,0 +1,106 @@
+//! Explains several stores together, such as those of a zone.
+
+use std::collections::BTreeMap;
+
+use api::{Health, Reason, Subject, Why};
+use input::number_text::{bytes, count, duration, grouped};
+use scheduler::{NodeState, Planner, StoreId, StoreTrouble, SurveyStore, Time};
+
+use super::unique;
+
+/// At most this many stores with a problem get their own command.
+const NAMED_MAX: usize = 3;
+
+/// The planner's data about the stores at one moment.
+pub struct StoresFacts {
+    now: Time,
+    stores: Vec<SurveyStore>,
+    leaders: u64,
+    max_store_down_ms: u64,
+}
+
+impl StoresFacts {
+    /// Reads the planner. Runs on the owner's thread.
+    pub fn ask(planner: &Planner, now: Time, ids: &[u64]) -> StoresFacts {
+        let ids = || ids.iter().copied().map(StoreId);
+        StoresFacts {
+            now,
+            stores: ids().filter_map(|id| planner.survey_store(now, id)).collect(),
+            leaders: ids()
+                .filter_map(|id| planner.store_summary(now, id))
+                .map(|store| store.leader_count)
+                .sum(),
+            max_store_down_ms: planner.config().max_store_down_time_ms,
+        }
+    }
+}
+
+/// `None` if the store has no problem.
+fn problem(store: &SurveyStore) -> Option<&'static str> {
+    Some(match store.status.health.trouble() {
+        Some(StoreTrouble::Disconnected) => "disconnected",
+        Some(_) => "down",
+        None if store.status.health.is_awaited() => "not yet reported to this leader",
+        None if store.node_state == NodeState::Removing => "being drained",
+        None if store.slow.is_some() => "slow",
+        None if store.low_space.is_some() => "low on space",
+        None => return None,
+    })
+}
+
+pub fn explain(selector: &str, facts: &StoresFacts, health: &Health) -> Why {
+    let StoresFacts { now, stores, leaders, max_store_down_ms } = facts;
+    let mut states: BTreeMap<&str, u64> = BTreeMap::new();
+    for store in stores {
+        *states.entry(problem(store).unwrap_or("healthy")).or_default() += 1;
+    }
+    let states: Vec<String> =
+        states.into_iter().map(|(state, number)| format!("{} {state}", grouped(number))).collect();
+    let is_selected = |id: &u64| stores.iter().any(|store| store.store.0 == *id);
+    let checks = || health.checks.iter().filter(|check| check.stores.iter().any(is_selected));
+    let (replicas, size) =
+        stores.iter().fold((0, 0), |(replicas, size), it| (replicas + it.known_replicas, size + it.bytes));
+    let mut lines = vec![format!(
+        "they hold {} ({}) and {}",
+        count(replicas, "replica"),
+        bytes(size),
+        count(*leaders, "leader")
+    )];
+    lines.extend(checks().map(|check| check.summary.clone()));
+    let waiting = stores
+        .iter()
+        .filter(|it| it.status.health.trouble() == Some(StoreTrouble::Disconnected) && !it.status.is_held);
+    lines.extend(waiting.map(|store| store.status.silent_since).min().map(|since| {
+        format!(
+            "PD starts to replace their replicas in {}",
+            duration(max_store_down_ms.saturating_sub(now.ms_since(since)))
+        )
+    }));
+    let holds = health.holds.iter().filter(|hold| hold.stores.iter().any(is_selected));
+    lines.extend(holds.map(|hold| {
+        format!(
+            "{} is on hold for another {}",
+            hold.selector,
+            duration(hold.until_ms.saturating_sub(health.as_of_ms))
+        )
+    }));
+    let troubled = || stores.iter().filter(|store| problem(store).is_some());
+    let mut next: Vec<String> =
+        troubled().take(NAMED_MAX).map(|store| format!("pd-ctl why store {}", store.store)).collect();
+    let is_silent = troubled().any(|store| store.status.health.trouble().is_some());
+    next.push(format!("pd-ctl {} {selector}", if is_silent { "plan lose" } else { "ok-to-stop" }));
+    Why {
+        as_of_ms: health.as_of_ms,
+        subject: Subject::Stores(selector.to_owned()),
+        summary: format!("stores {selector}: {}", states.join(", ")),
+        healthy: troubled().next().is_none() && checks().next().is_none(),
+        may_take: None,
+        lines: lines.into_iter().map(|text| Reason { text, ..Reason::default() }).collect(),
+        kept: Vec::new(),
+        events: Vec::new(),
+        next: unique(next),
+        region: None,
+        store: None,
+        operator: None,
+    }
+}

@@ -1,0 +1,93 @@
+//! Selectors name stores by ID or by label, such as `4,7` or `zone=z1`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use input::number_text::count;
+use proto::metapb::Store;
+
+use crate::Stores;
+
+/// A sentence names at most this many stores by ID.
+const NAMED_MAX: usize = 4;
+
+impl Stores {
+    /// The stores that are named by ID, and those that have one of the given values for each given label, in the order of their
+    /// IDs. The error is a sentence for people.
+    pub fn select(&self, selector: &str) -> Result<Vec<u64>, String> {
+        select(selector, self.table.values().map(|record| &record.meta).filter(|meta| self.has(meta.id)))
+    }
+}
+
+fn select<'a>(selector: &str, stores: impl Iterator<Item = &'a Store> + Clone) -> Result<Vec<u64>, String> {
+    let (mut ids, mut labels) = (BTreeSet::new(), BTreeMap::<String, Vec<&str>>::new());
+    let has = |store: &Store, key: &str, values: &[&str]| {
+        let mut labels = store.labels.iter().filter(|label| label.key.eq_ignore_ascii_case(key));
+        labels.any(|label| values.iter().any(|value| value.eq_ignore_ascii_case(&label.value)))
+    };
+    for term in selector.split(',').map(str::trim).filter(|term| !term.is_empty()) {
+        match (term.parse::<u64>(), term.split_once('=').map(|(key, value)| (key.trim(), value.trim()))) {
+            (Ok(id), _) if stores.clone().any(|store| store.id == id) => drop(ids.insert(id)),
+            (Ok(id), _) => return Err(format!("store {id} is not known, or was removed")),
+            (_, Some((key, value))) if stores.clone().any(|store| has(store, key, &[value])) => {
+                labels.entry(key.to_ascii_lowercase()).or_default().push(value);
+            }
+            (_, Some(_)) => return Err(format!("no store has the label {term:?}")),
+            (_, None) => {
+                return Err(format!("{term:?} is neither a store ID nor a label, such as 4,5 or zone=z1"));
+            }
+        }
+    }
+    if !labels.is_empty() {
+        let matching = stores.filter(|store| labels.iter().all(|(key, values)| has(store, key, values)));
+        let matching: Vec<u64> = matching.map(|store| store.id).collect();
+        if matching.is_empty() {
+            return Err(format!("no store has all the labels in {selector:?}"));
+        }
+        ids.extend(matching);
+    }
+    if ids.is_empty() {
+        Err("name at least one store, such as 4,5 or zone=z1".to_owned())
+    } else {
+        Ok(ids.into_iter().collect())
+    }
+}
+
+/// The stores for a sentence: by ID if there are few, otherwise as a number.
+pub fn store_names(stores: &[u64]) -> String {
+    match stores {
+        [one] => format!("store {one}"),
+        [some @ .., last] if stores.len() <= NAMED_MAX => {
+            format!("stores {} and {last}", some.iter().map(u64::to_string).collect::<Vec<_>>().join(", "))
+        }
+        _ => count(stores.len() as u64, "store"),
+    }
+}
+
+/// The selector that names these stores by ID.
+pub(crate) fn of_ids(stores: &[u64]) -> String {
+    stores.iter().map(u64::to_string).collect::<Vec<_>>().join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::metapb::StoreLabel;
+
+    use super::*;
+
+    #[test]
+    fn labels_of_one_key_add_up_and_different_keys_narrow_down() {
+        let store = |id, zone: &str, rack: &str| {
+            let label = |key: &str, value: &str| StoreLabel { key: key.into(), value: value.into() };
+            Store { id, labels: vec![label("zone", zone), label("rack", rack)], ..Store::default() }
+        };
+        let stores = [store(1, "z1", "r1"), store(2, "z1", "r2"), store(3, "z2", "r1"), store(4, "z3", "r1")];
+        let selected = |selector| select(selector, stores.iter());
+        assert_eq!(selected("4, 1,"), Ok(vec![1, 4]));
+        assert_eq!(selected("Zone = Z1"), Ok(vec![1, 2]));
+        assert_eq!(selected("zone=z1,zone=z2"), Ok(vec![1, 2, 3]));
+        assert_eq!(selected("zone=z1,rack=r1,4"), Ok(vec![1, 4]));
+        for wrong in ["", "9", "z1", "zone=z1,zone=z9", "zone=z3,rack=r2", "=", "-1"] {
+            assert!(selected(wrong).is_err(), "{wrong}");
+        }
+    }
+}

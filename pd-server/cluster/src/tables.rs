@@ -1,0 +1,266 @@
+//! The names of TiDB's tables. PD asks the status port of a TiDB for those that somebody is looking at, and shows their numbers
+//! if none responds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures::StreamExt;
+use http::StatusCode;
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use input::key_text::{Style, Table};
+use parking_lot::Mutex;
+use pd_kv::redaction::user_data;
+use pd_kv::state::{KeyRange, Kv, PageLimit};
+use serde::Deserialize;
+use tls::{Connector, Protocol, Tls};
+use tokio::time::timeout;
+
+/// Most names in memory. When there are more, all are dropped.
+const KEPT_MAX: usize = 10_000;
+/// Most tables that one response names.
+const ASKED_MAX: usize = 256;
+/// A name is requested again after this time, because tables can be renamed, and a missing one after a tenth of it.
+const FRESH: Duration = Duration::from_secs(300);
+/// Longest wait of a caller. Names that arrive later are there for the next one.
+const WAIT_MAX: Duration = Duration::from_millis(300);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const CONCURRENT: usize = 8;
+/// At most this many TiDB servers are tried.
+const SERVERS_MAX: usize = 3;
+/// The definition of a table with thousands of partitions fits into this.
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
+/// TiDB's own limit for an identifier, in characters.
+const NAME_MAX: usize = 64;
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct TableNames(Arc<Shared>);
+
+struct Shared {
+    kv: Kv,
+    client: Client<Connector, Empty<Bytes>>,
+    scheme: &'static str,
+    /// Each name with the time at which it expires.
+    known: Mutex<BTreeMap<Table, (Option<String>, Instant)>>,
+    /// Held while names are requested.
+    turn: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// The names for one response.
+#[derive(Default)]
+pub struct Names(BTreeMap<Table, String>);
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("no TiDB responds on its status port, so tables can only be found by their IDs")]
+pub struct NoTidb;
+
+#[derive(Deserialize)]
+struct Registered {
+    ip: String,
+    status_port: u16,
+}
+
+#[derive(Deserialize)]
+struct TableOfDatabase {
+    db_info: Database,
+    table_info: Definition,
+}
+
+#[derive(Deserialize)]
+struct Database {
+    db_name: Identifier,
+}
+
+/// A table or a partition.
+#[derive(Deserialize)]
+struct Definition {
+    id: i64,
+    name: Identifier,
+    partition: Option<Partitions>,
+}
+
+#[derive(Deserialize)]
+struct Partitions {
+    definitions: Vec<Definition>,
+}
+
+#[derive(Deserialize)]
+struct Identifier {
+    #[serde(rename = "O")]
+    original: String,
+}
+
+impl Identifier {
+    fn text(&self) -> String {
+        self.original.chars().take(NAME_MAX).map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
+    }
+}
+
+impl Names {
+    /// Passes `write` the style for texts of this server: with these names, and redacted if that is configured.
+    pub fn text<T>(&self, write: impl FnOnce(Style<'_>) -> T) -> T {
+        write(Style {
+            name: &|table| self.0.get(&table).cloned(),
+            user_data: &|text| user_data(text).into_owned(),
+        })
+    }
+
+    /// The table of a Region. One that reaches beyond it does not show which table has its load.
+    pub fn of_region(&self, start: &[u8], end: &[u8]) -> Option<String> {
+        let (name, after) = (self.table(start)?, Table::of(start)?.end_key());
+        Some(if end.is_empty() || end > &after[..] { format!("{name} or later tables") } else { name })
+    }
+
+    /// The table that a key belongs to.
+    pub fn table(&self, key: &[u8]) -> Option<String> {
+        Table::of(key).map(|table| self.text(|style| style.table(table)))
+    }
+}
+
+impl TableNames {
+    pub(crate) fn new(kv: Kv, tls: &Tls) -> Self {
+        let client =
+            Client::builder(TokioExecutor::new()).build(tls.connector(Protocol::Http1, REQUEST_TIMEOUT));
+        let scheme = if tls.is_on() { "https" } else { "http" };
+        Self(Arc::new(Shared { kv, client, scheme, known: Mutex::default(), turn: Arc::default() }))
+    }
+
+    /// The names of the tables of these keys. If there are too many, the first ones get theirs.
+    pub fn of_keys<K: AsRef<[u8]>, I: IntoIterator<Item = K>>(
+        &self,
+        keys: I,
+    ) -> impl Future<Output = Names> + use<K, I> {
+        let mut tables = BTreeSet::new();
+        for table in keys.into_iter().filter_map(|key| Table::of(key.as_ref())) {
+            if tables.len() < ASKED_MAX {
+                tables.insert(table);
+            }
+        }
+        let shared = Arc::clone(&self.0);
+        async move {
+            if !shared.expired(&tables).is_empty() {
+                let _ = timeout(WAIT_MAX, Arc::clone(&shared).refresh(tables.clone())).await;
+            }
+            let known = shared.known.lock();
+            Names(
+                tables.into_iter().filter_map(|table| Some((table, known.get(&table)?.0.clone()?))).collect(),
+            )
+        }
+    }
+
+    /// The first and the last ID of a table's partitions, or its own ID twice. `None` if there is no such table.
+    pub async fn find(
+        &self,
+        keyspace: Option<u32>,
+        database: &str,
+        table: &str,
+    ) -> Result<Option<[Table; 2]>, NoTidb> {
+        let escaped = |name: &str| {
+            url::form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>().replace('+', "%20")
+        };
+        let path = format!("/schema/{}/{}", escaped(database), escaped(table));
+        let Some(found) = self.0.get::<Definition>(&self.0.servers(keyspace).await, &path).await? else {
+            return Ok(None);
+        };
+        let ids = || found.partition.iter().flat_map(|all| &all.definitions).map(|partition| partition.id);
+        Ok(Some([ids().min(), ids().max()].map(|id| Table { keyspace, id: id.unwrap_or(found.id) })))
+    }
+}
+
+impl Shared {
+    fn expired(&self, tables: &BTreeSet<Table>) -> Vec<Table> {
+        let (known, now) = (self.known.lock(), Instant::now());
+        tables
+            .iter()
+            .copied()
+            .filter(|table| known.get(table).is_none_or(|(_, until)| *until <= now))
+            .collect()
+    }
+
+    /// Once it has its turn, it goes on even if the caller no longer waits.
+    async fn refresh(self: Arc<Self>, tables: BTreeSet<Table>) {
+        let turn = Arc::clone(&self.turn).lock_owned().await;
+        let work = async move {
+            for of_keyspace in self.expired(&tables).chunk_by(|a, b| a.keyspace == b.keyspace) {
+                let servers = self.servers(of_keyspace[0].keyspace).await;
+                let requests: Vec<_> = of_keyspace.iter().map(|table| self.name(&servers, *table)).collect();
+                let mut names = futures::stream::iter(requests).buffered(CONCURRENT);
+                let mut responds = true;
+                for table in of_keyspace {
+                    // Without TiDB, each further table would wait for the same timeouts.
+                    let name = if responds { names.next().await.unwrap_or(Err(NoTidb)) } else { Err(NoTidb) };
+                    responds = name.is_ok();
+                    self.keep(*table, name);
+                }
+            }
+            drop(turn);
+        };
+        let _ = tokio::spawn(work).await;
+    }
+
+    fn keep(&self, table: Table, name: Result<Option<String>, NoTidb>) {
+        let mut known = self.known.lock();
+        let fresh = if matches!(name, Ok(Some(_))) { FRESH } else { FRESH / 10 };
+        // TiDB fails together with the stores, which is when names are needed most.
+        let name = name.ok().flatten().or_else(|| known.remove(&table)?.0);
+        if known.len() >= KEPT_MAX {
+            known.clear();
+        }
+        known.insert(table, (name, Instant::now() + fresh));
+    }
+
+    async fn name(&self, servers: &[String], table: Table) -> Result<Option<String>, NoTidb> {
+        let found = self.get::<TableOfDatabase>(servers, &format!("/db-table/{}", table.id)).await?;
+        Ok(found.map(|TableOfDatabase { db_info, table_info }| {
+            let mut partitions = table_info.partition.iter().flat_map(|all| &all.definitions);
+            let partition =
+                partitions.find(|it| it.id == table.id).map(|it| format!(" (partition {})", it.name.text()));
+            format!("{}.{}{}", db_info.db_name.text(), table_info.name.text(), partition.unwrap_or_default())
+        }))
+    }
+
+    /// The status URLs of the running TiDB servers. Each has an `info` key, and a `ttl` key with a lease.
+    async fn servers(&self, keyspace: Option<u32>) -> Vec<String> {
+        let root = keyspace.map(|id| format!("/keyspaces/tidb/{id}")).unwrap_or_default();
+        let range = KeyRange::prefix(format!("{root}/topology/tidb/"));
+        let read = move |kv: &Kv| kv.first(&range, PageLimit { keys: 2_000, bytes: 1 << 20 }, kv.revision());
+        let keys = self.kv.read_for_display(REQUEST_TIMEOUT, read).await.unwrap_or_default();
+        let url = |pair: &[pd_kv::state::KeyValue]| {
+            let server = pair[0].key.strip_suffix(b"/info")?;
+            let Registered { ip, status_port } = serde_json::from_slice(&pair[0].value).ok()?;
+            let host = if ip.contains(':') { format!("[{ip}]") } else { ip };
+            let is_running = pair[1].key.strip_suffix(b"/ttl") == Some(server);
+            let host = url::Host::parse(&host).ok().filter(|_| is_running)?;
+            Some(format!("{}://{host}:{status_port}", self.scheme))
+        };
+        keys.windows(2).filter_map(url).take(SERVERS_MAX).collect()
+    }
+
+    /// The response of the first server that sends one. `None` if that server does not know the table.
+    async fn get<T: serde::de::DeserializeOwned>(
+        &self,
+        servers: &[String],
+        path: &str,
+    ) -> Result<Option<T>, NoTidb> {
+        for server in servers {
+            let exchange = async {
+                let response = self.client.get(format!("{server}{path}").parse().ok()?).await.ok()?;
+                match response.status() {
+                    StatusCode::OK => {
+                        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
+                        Some(body.ok().and_then(|body| serde_json::from_slice(&body.to_bytes()).ok()))
+                    }
+                    status => status.is_client_error().then_some(None),
+                }
+            };
+            if let Ok(Some(found)) = timeout(REQUEST_TIMEOUT, exchange).await {
+                return Ok(found);
+            }
+        }
+        Err(NoTidb)
+    }
+}

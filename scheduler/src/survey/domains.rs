@@ -1,0 +1,244 @@
+//! Failure domains, such as zones, racks and hosts: which of them have failed, and which losses the Regions would survive.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use input::number_text::grouped;
+
+use crate::cluster::Cluster;
+use crate::index::{Page, RegionReader, StoreSlot};
+use crate::model::{PeerRole, StoreId, StoreLabel, StoreTrouble, has_majority};
+
+/// The labels that count as levels while `location-labels` is empty, the widest first.
+const USUAL_LEVELS: [&str; 3] = ["zone", "rack", "host"];
+/// More separate failures than this within the widest domain are reported as one.
+const SEPARATE_MAX: usize = 3;
+
+/// The locations of all stores.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Domains {
+    /// The keys of the labels, the widest first.
+    levels: Vec<String>,
+    /// False if the levels only come from the labels of the stores, so that the planner ignores them.
+    are_configured: bool,
+    /// Each store with its value at each level, by the store numbers of the index. A missing label is empty.
+    stores: Vec<(StoreId, Vec<String>)>,
+}
+
+/// Several stores that have failed together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outage {
+    /// The labels that they share, the widest first. Empty if they share none.
+    pub location: Vec<StoreLabel>,
+    pub stores: Vec<StoreId>,
+    /// Number of all stores at this location.
+    pub of: usize,
+    /// The trouble of the store that has been silent for the shortest time.
+    pub trouble: StoreTrouble,
+}
+
+/// The largest single loss after which every Region still has its majority.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Survives {
+    /// Any one value of this label.
+    Domain(String),
+    Store,
+    #[default]
+    Nothing,
+}
+
+/// For each level and then for the stores themselves, the number of each store's domain.
+pub(super) struct DomainNumbers(Vec<Vec<usize>>);
+
+impl Domains {
+    pub(crate) fn of(cluster: &Cluster) -> Domains {
+        let value = |store: StoreId, key: &str| {
+            let labels = &cluster.stores.get(store)?.meta.labels;
+            labels.iter().find(|label| label.key.eq_ignore_ascii_case(key)).map(|label| label.value.clone())
+        };
+        let ids = cluster.index.store_ids();
+        let mut levels = cluster.config.location_labels.clone();
+        let are_configured = !levels.is_empty();
+        if !are_configured {
+            let is_used = |key: &&str| ids.iter().any(|id| value(*id, key).is_some());
+            levels = USUAL_LEVELS.into_iter().filter(is_used).map(str::to_owned).collect();
+        }
+        let path =
+            |id: &StoreId| (*id, levels.iter().map(|key| value(*id, key).unwrap_or_default()).collect());
+        Domains { stores: ids.iter().map(path).collect(), levels, are_configured }
+    }
+
+    pub(super) fn numbers(&self) -> DomainNumbers {
+        let of_level = |level: usize| {
+            let mut known = BTreeMap::new();
+            let number = |(_, path): &(StoreId, Vec<String>)| {
+                let next = known.len();
+                *known.entry(path[..=level].join("\0").to_lowercase()).or_insert(next)
+            };
+            self.stores.iter().map(number).collect()
+        };
+        DomainNumbers(
+            (0..self.levels.len()).map(of_level).chain([(0..self.stores.len()).collect()]).collect(),
+        )
+    }
+
+    /// The meaning of a result of [`DomainNumbers::widest_survived`].
+    pub(super) fn survives(&self, level: usize) -> Survives {
+        match self.levels.get(level) {
+            Some(label) => Survives::Domain(label.clone()),
+            None if level == self.levels.len() => Survives::Store,
+            None => Survives::Nothing,
+        }
+    }
+
+    /// The widest label, and the number of Regions that one such domain can cost their majority. `None` if there are none.
+    pub(crate) fn fragile_regions(&self, reader: &RegionReader) -> Option<(String, u64)> {
+        let (label, numbers, names, mut count) =
+            (self.levels.first()?, self.numbers(), reader.store_names(), 0);
+        reader.walk(b"", b"", |walked| {
+            let regions = (walked.from..walked.page.len()).filter(|at| !walked.page.entries()[*at].is_hole());
+            count += regions
+                .filter(|at| numbers.is_fragile(numbers.widest_survived(&walked.page, *at, &names)))
+                .count() as u64;
+            ControlFlow::Continue(())
+        });
+        (count > 0).then(|| (label.clone(), count))
+    }
+
+    /// True if these stores span enough zones for a majority to survive one, but the planner ignores zones.
+    pub(super) fn ignores_zones(&self, stores: &BTreeSet<StoreId>) -> bool {
+        let paths = self.stores.iter().filter(|(id, _)| stores.contains(id));
+        let zones =
+            || paths.map(|(_, path)| &path[0]).filter(|zone| !zone.is_empty()).collect::<BTreeSet<_>>();
+        !self.are_configured
+            && self.levels.first().is_some_and(|level| level == USUAL_LEVELS[0])
+            && zones().len() >= 3
+    }
+
+    /// Groups the `failed` stores by the widest domain in which all `expected` stores have failed.
+    pub(super) fn outages(
+        &self,
+        expected: &BTreeSet<StoreId>,
+        failed: &BTreeMap<StoreId, StoreTrouble>,
+    ) -> Vec<Outage> {
+        let stores = self.stores.iter().filter(|(id, _)| expected.contains(id) || failed.contains_key(id));
+        let stores: Vec<_> = stores.collect();
+        let widest = self.levels.len().min(1);
+        let of_widest = |domain: Vec<&(StoreId, Vec<String>)>| {
+            let parts = self.failed_parts(&domain, widest, failed);
+            if parts.len() > SEPARATE_MAX {
+                self.outage(&domain, widest, failed).into_iter().collect()
+            } else {
+                parts
+            }
+        };
+        let all = split(&stores, widest).into_iter().flat_map(of_widest);
+        all.filter(|outage| outage.stores.len() > 1).collect()
+    }
+
+    /// The failures within a domain whose stores share `depth` labels. A single store is one, too.
+    fn failed_parts(
+        &self,
+        domain: &[&(StoreId, Vec<String>)],
+        depth: usize,
+        failed: &BTreeMap<StoreId, StoreTrouble>,
+    ) -> Vec<Outage> {
+        match self.outage(domain, depth, failed) {
+            None => Vec::new(),
+            Some(whole) if whole.stores.len() == whole.of && !whole.location.is_empty() => vec![whole],
+            Some(_) if depth == self.levels.len() => {
+                domain.iter().filter_map(|store| self.outage(&[store], depth, failed)).collect()
+            }
+            Some(_) => split(domain, depth + 1)
+                .iter()
+                .flat_map(|part| self.failed_parts(part, depth + 1, failed))
+                .collect(),
+        }
+    }
+
+    fn outage(
+        &self,
+        domain: &[&(StoreId, Vec<String>)],
+        depth: usize,
+        failed: &BTreeMap<StoreId, StoreTrouble>,
+    ) -> Option<Outage> {
+        let mut stores: Vec<StoreId> =
+            domain.iter().map(|(id, _)| *id).filter(|id| failed.contains_key(id)).collect();
+        stores.sort_unstable();
+        let trouble = stores.iter().map(|id| failed[id]).min()?;
+        let values = &domain[0].1[..depth];
+        // Stores without a label do not share a location.
+        let values = if values.last().is_some_and(String::is_empty) { &[] } else { values };
+        let labels = self.levels.iter().zip(values).filter(|(_, value)| !value.is_empty());
+        let location =
+            labels.map(|(key, value)| StoreLabel { key: key.clone(), value: value.clone() }).collect();
+        Some(Outage { location, stores, of: domain.len(), trouble })
+    }
+}
+
+/// Groups stores by their first `depth` labels.
+fn split<'a>(stores: &[&'a (StoreId, Vec<String>)], depth: usize) -> Vec<Vec<&'a (StoreId, Vec<String>)>> {
+    let mut parts: BTreeMap<String, Vec<_>> = BTreeMap::new();
+    for store in stores {
+        parts.entry(store.1[..depth].join("\0").to_lowercase()).or_default().push(*store);
+    }
+    parts.into_values().collect()
+}
+
+impl DomainNumbers {
+    /// The first level at which the Region survives the loss of any one domain. It is beyond all levels if there is none.
+    pub fn widest_survived(&self, page: &Page, at: usize, names: &[StoreId]) -> usize {
+        match page.plain_voters(at) {
+            Some(voters) => self.level(&voters.iter().map(|slot| (PeerRole::Voter, *slot))),
+            None => {
+                let peers: Vec<_> = page
+                    .peers(at, names)
+                    .map(|peer| peer.role)
+                    .zip(page.stores(at).iter().copied())
+                    .collect();
+                self.level(&peers.iter().copied())
+            }
+        }
+    }
+
+    /// True for a level at which a Region survives the loss of a store, but not that of its widest domain.
+    pub fn is_fragile(&self, level: usize) -> bool {
+        (1..self.0.len()).contains(&level)
+    }
+
+    fn level(&self, peers: &(impl Iterator<Item = (PeerRole, StoreSlot)> + Clone)) -> usize {
+        let survives = |numbers: &Vec<usize>| {
+            let domain = |slot: StoreSlot| numbers.get(usize::from(slot.0));
+            let without = |lost| has_majority(peers.clone().map(|(role, slot)| (role, domain(slot) != lost)));
+            peers.clone().all(|(_, slot)| without(domain(slot)))
+        };
+        self.0.iter().position(survives).unwrap_or(self.0.len())
+    }
+}
+
+impl Outage {
+    /// The location as commands accept it, such as `zone=z1,rack=r2`. `None` if the stores share none.
+    #[must_use]
+    pub fn selector(&self) -> Option<String> {
+        let terms: Vec<String> =
+            self.location.iter().map(|label| format!("{}={}", label.key, label.value)).collect();
+        (!terms.is_empty()).then(|| terms.join(","))
+    }
+
+    /// Such as `all 100 stores in zone z1 are disconnected`.
+    pub(super) fn words(&self) -> String {
+        let (failed, all) = (grouped(self.stores.len() as u64), grouped(self.of as u64));
+        let stores = if self.stores.len() == self.of {
+            format!("all {all}")
+        } else {
+            format!("{failed} of the {all}")
+        };
+        let labels: Vec<String> =
+            self.location.iter().map(|label| format!("{} {}", label.key, label.value)).collect();
+        let trouble = if self.trouble == StoreTrouble::Down { "down" } else { "disconnected" };
+        if labels.is_empty() {
+            return format!("{failed} stores are {trouble}");
+        }
+        format!("{stores} stores in {} are {trouble}", labels.join(", "))
+    }
+}

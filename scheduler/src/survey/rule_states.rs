@@ -1,0 +1,53 @@
+//! Finds out which placement rules are met. It reads all Regions, so it runs only on request.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use super::Survey;
+use crate::model::RegionId;
+use crate::placement::Shortage;
+use crate::refusal::Refusal;
+
+/// A placement rule that is not met.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RuleState {
+    /// Regions in the rule's range whose replicas are not where this rule and the others of their keys require.
+    pub regions: u64,
+    /// The first of these Regions.
+    pub example: Option<RegionId>,
+    /// Set if the stores in service cannot satisfy the rule.
+    pub shortage: Option<Shortage>,
+}
+
+impl Survey {
+    /// The rules that are not met, by group and ID.
+    #[must_use]
+    pub fn unmet_rules(&self) -> BTreeMap<(String, String), RuleState> {
+        let placement = &self.input.placement;
+        let mut unmet: BTreeMap<(&str, &str), RuleState> = BTreeMap::new();
+        self.reader.walk(b"", b"", |walked| {
+            let (page, names) = (&*walked.page, self.reader.store_names());
+            for (at, entry) in page.entries().iter().enumerate().skip(walked.from) {
+                if entry.is_hole() || placement.is_followed_by(&self.reader, (page, at), &names) {
+                    continue;
+                }
+                for name in placement.written_rules().names_within(&page.start_key(at), &page.end_key_of(at))
+                {
+                    let state = unmet.entry(name).or_default();
+                    state.regions += 1;
+                    state.example.get_or_insert(entry.id);
+                }
+            }
+            ControlFlow::Continue(())
+        });
+        let owned = |((group, id), state): ((&str, &str), _)| ((group.to_owned(), id.to_owned()), state);
+        let mut unmet: BTreeMap<_, RuleState> = unmet.into_iter().map(owned).collect();
+        for refusal in placement.short_rules() {
+            if let Refusal::TooFewStores(shortage) = refusal {
+                let name = (shortage.rule.group_id.clone(), shortage.rule.id.clone());
+                unmet.entry(name).or_default().shortage = Some(*shortage);
+            }
+        }
+        unmet
+    }
+}

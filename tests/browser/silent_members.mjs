@@ -2,7 +2,7 @@
 // machine had vanished, a member that is cut off from the others, and a computer that slept.
 
 import assert from "node:assert/strict";
-import { accessible, fits, hide, iconColour, open, shoot, showsStatus, until, waitForText } from "./watch.mjs";
+import { accessible, fits, hide, open, shoot, showsIcon, showsStatus, until, waitForText } from "./watch.mjs";
 
 const NIGHT_MS = 8 * 3_600_000;
 /** Much less than the time for which a hidden page trusts its last data. That clock stops while the machine sleeps. */
@@ -17,16 +17,21 @@ export const SILENT_MEMBERS = [
   [cutOff, NARROW, "degraded", "alike"],
 ];
 
-/** Makes the servers one group. The first one serves the page. */
+/**
+ * Makes the servers one group. The first one serves the page. The others hang until the test needs them, because the page
+ * would move to them if a busy machine delayed the first one's data.
+ */
 function group(servers) {
   for (const { state } of servers) state.members = servers.map(({ origin }) => origin);
+  for (const { state } of servers.slice(1)) state.hangs = true;
 }
 
 /** Opens the page, and waits until it knows the other members. */
 async function opened(context, server) {
   const watched = await open(context, server.url, { network: true });
+  // A busy machine can delay the data so much that the status is unknown for a moment.
   await waitForText(watched.page, "#verdict", /degraded/);
-  assert.equal(await iconColour(watched.page), "#a06600");
+  await showsIcon(watched.page, "#a06600");
   await until(watched.page, () =>
     performance.getEntriesByType("resource").some((it) => it.name.endsWith("/v2/members")),
   );
@@ -40,7 +45,7 @@ async function hangs(context, server) {
   server.state.hangs = true;
   await showsStatus(page, since, /^unknown$/, "the only member hangs");
   assert.match(await page.title(), /^unknown since \d\d:\d\d:\d\d UTC · Overview/);
-  assert.equal(await iconColour(page), "#6b7280");
+  await showsIcon(page, "#6b7280");
   await waitForText(page, "h1", /^Overview as of \d\d:\d\d:\d\d UTC$/);
   await waitForText(page, "#notices", /Unknown: no member is responding. Data as of \d\d:\d\d:\d\d UTC/);
   await waitForText(page, "#facts", /Leaderunknown/);
@@ -63,6 +68,7 @@ async function goesOn(context, ...servers) {
   await waitForText(page, "#why-summary", /store 4 lacks a replica/);
   const since = Date.now();
   servers[0].state.hangs = true;
+  servers[1].state.hangs = false;
   await showsStatus(page, since, /^blocked$/, "one of two members hangs");
   await waitForText(page, "#notices", /now supplies the data, because pd-2 is not responding/);
   assert.equal(
@@ -78,7 +84,7 @@ async function goesOn(context, ...servers) {
 async function cutOff(context, ...servers) {
   group(servers);
   const page = await opened(context, servers[0]);
-  servers[1].state.scene = "alone";
+  Object.assign(servers[1].state, { scene: "alone", hangs: false });
   const since = Date.now();
   servers[0].state.scene = "alone";
   await showsStatus(page, since, /^down$/, "no member knows a leader");

@@ -185,6 +185,6 @@ export async function showsStatus(page, since, status, what) {
   console.log(`${what}: the page says ${await page.locator("#verdict strong").textContent()} after ${took} ms`);
 }
 
-/** The colour of the tab's icon. */
-export const iconColour = (page) =>
-  page.evaluate(() => /fill="(#\w+)"/.exec(decodeURIComponent(document.querySelector("#icon").href))?.[1]);
+/** Waits for the tab's icon to have this colour. */
+export const showsIcon = (page, colour) =>
+  until(page, (it) => decodeURIComponent(document.querySelector("#icon").href).includes(`fill="${it}"`), colour);

@@ -23,7 +23,7 @@ fn key(keys: &Keys, at_ms: u64) -> Bytes {
 #[derive(Clone, Debug)]
 pub struct EventQuery {
     pub since_ms: u64,
-    /// Exclusive.
+    /// Events at this time are left out.
     pub until_ms: u64,
     /// Only the events of these stores, unless it is empty.
     pub stores: Vec<u64>,

@@ -246,6 +246,11 @@ impl KeyRange {
         self.contains(&region.start_key, &region.end_key)
     }
 
+    /// True when the range ends at its start key, and so has no keys.
+    pub(crate) fn is_point(&self) -> bool {
+        !self.end_key.is_empty() && self.start_key == self.end_key
+    }
+
     /// True when all keys from `start_key` up to `end_key` lie in the range.
     #[must_use]
     pub fn contains(&self, start_key: &[u8], end_key: &[u8]) -> bool {

@@ -36,8 +36,11 @@ impl DumpedInput {
     pub fn all(config: Config, rules: &PlacementRules, labels: &RegionLabels) -> [DumpedInput; 3] {
         [
             DumpedInput::Config(Box::new(config)),
-            DumpedInput::Rules(rules.rules().to_vec(), rules.groups().to_vec()),
-            DumpedInput::Labels(labels.rules().to_vec()),
+            DumpedInput::Rules(
+                rules.rules().into_iter().cloned().collect(),
+                rules.groups().cloned().collect(),
+            ),
+            DumpedInput::Labels(labels.rules().cloned().collect()),
         ]
     }
 }

@@ -84,7 +84,7 @@ pub use refusal::{Refusal, RefusalKind};
 pub use region_index::{RegionIndex, RegionLoader};
 pub use rules::{
     AffinityGroup, ConstraintOp, LabelConstraint, LabelRule, LabelsOverlap, PlacementRule, PlacementRules,
-    RegionLabel, RegionLabels, RuleError, RuleGroup, RuleName,
+    RegionLabel, RegionLabels, RuleError, RuleGroup, RuleName, RulesChange, differences,
 };
 pub use schedulers::MergeObstacle;
 pub use stops::{Absence, StopInput, StopVerdict};

@@ -33,6 +33,7 @@ use crate::recovery::unsafe_recovery::UnsafeRecovery;
 use crate::regions::routes::{self, Routes};
 use crate::rules::labels::RegionLabelOwner;
 use crate::rules::placement::PlacementRuleOwner;
+use crate::rules::standby::{PreparedRules, RuleStandby};
 use crate::rules::writer::RuleWriter;
 use crate::stores::growth::Growth;
 use crate::stores::holds::Holds;
@@ -72,6 +73,7 @@ impl Cluster {
         pd: &Pd,
         term: Term,
         keys: &Keys,
+        (standby, prepared): (&Arc<RuleStandby>, &PreparedRules),
         metrics: &Arc<Metrics>,
         over: &CancellationToken,
     ) -> Result<Option<Self>, KvError> {
@@ -105,21 +107,23 @@ impl Cluster {
         let owner_load = Arc::new(OwnerLoad::default());
         let writer = |prefix| RuleWriter::new(pd.kv.writer(term), pd.members.clone(), prefix);
         let (rules, planned_rules) = PlacementRuleOwner::load(
-            pd.kv.clone(),
+            Arc::clone(standby),
+            prepared,
             keys.clone(),
             writer(keys.staged_placement_rules()),
             pd.replicated_config.clone(),
             requests.clone(),
-        )?;
+        );
         let rules = Arc::new(rules);
         let labels = RegionLabelOwner::load(
-            pd.kv.clone(),
+            Arc::clone(standby),
+            prepared,
             keys.clone(),
             writer(keys.staged_region_labels()),
             pd.replicated_config.clone(),
             Arc::clone(&pd.clock),
             requests.clone(),
-        )?;
+        );
         let labels = Arc::new(labels);
         let recovery = Arc::new(UnsafeRecovery::default());
         let (holds, growth) = (Holds::load(&pd.kv, keys)?, Growth::load(&pd.kv, keys)?);
@@ -298,6 +302,8 @@ async fn follow_configuration(
     labels: Arc<RegionLabelOwner>,
     mut changes: watch::Receiver<Revision>,
 ) {
+    // A change may have edited the default rule after the rules were read, and before `changes` was subscribed.
+    rules.follow_configuration().await;
     while changes.changed().await.is_ok() {
         rules.follow_configuration().await;
         labels.follow_configuration().await;

@@ -30,6 +30,7 @@ use tracing::{error, info, warn};
 
 use crate::metrics::Metrics;
 use crate::recovery::dr_auto_sync::DrLeader;
+use crate::rules::standby::{PreparedRules, RuleStandby};
 use crate::{BadBootstrap, Buckets, CallError, Cluster, StoreRecord, bootstrap};
 
 /// Pause before another attempt to start a leader term.
@@ -84,6 +85,7 @@ pub struct TermState {
     /// Buckets that Region leaders reported.
     pub buckets: Buckets,
     metrics: Arc<Metrics>,
+    standby: Arc<RuleStandby>,
     cluster: ArcSwapOption<Cluster>,
     // One bootstrap at a time, so that the second one sees the result of the first.
     bootstrapping: Mutex<()>,
@@ -144,7 +146,12 @@ impl LeaderSession {
     }
 
     /// Call it on a thread of a runtime that may block, because it reads the disk.
-    fn begin(pd: Arc<Pd>, term: Term, metrics: Arc<Metrics>) -> Result<Self, KvError> {
+    fn begin(
+        pd: Arc<Pd>,
+        term: Term,
+        metrics: Arc<Metrics>,
+        standby: Arc<RuleStandby>,
+    ) -> Result<Self, KvError> {
         let cluster_id = pd.cluster_id();
         let keys = Keys::new(cluster_id);
         let over = CancellationToken::new();
@@ -166,6 +173,7 @@ impl LeaderSession {
             pd,
             buckets: Buckets::default(),
             metrics,
+            standby,
             cluster: ArcSwapOption::empty(),
             bootstrapping: Mutex::new(()),
             splitting_for: parking_lot::Mutex::default(),
@@ -179,8 +187,15 @@ impl LeaderSession {
 
     /// Starts the owner of the cluster, if the group has one. Call it on a thread of a runtime that may block: right after
     /// the start of this member, it waits until all Regions are read from the disk.
-    fn start_cluster(&self) -> Result<(), KvError> {
-        let cluster = Cluster::start(&self.pd, self.term, &self.keys, &self.metrics, &self.over)?;
+    fn start_cluster(&self, rules: &PreparedRules) -> Result<(), KvError> {
+        let cluster = Cluster::start(
+            &self.pd,
+            self.term,
+            &self.keys,
+            (&self.standby, rules),
+            &self.metrics,
+            &self.over,
+        )?;
         let cluster = cluster.map(Arc::new);
         if let Some(cluster) = cluster.as_ref().filter(|_| self.pd.shadow.is_none()) {
             let dr_leader = DrLeader {
@@ -341,10 +356,11 @@ impl LeaderSession {
         let now_ns = self.pd.clock.now_ns();
         let max_replicas = self.pd.replicated_config.now().replication.max_replicas;
         let txn = bootstrap::transaction(&self.keys, self.cluster_id, max_replicas, now_ns, &store, &region);
+        let rules = self.standby.read(&self.keys).await.map_err(CallError::from)?;
         let done = self.writer.txn(txn).await.map_err(CallError::from)?;
         // This reads the disk on this thread. That happens once in the life of a cluster, and a caller that gives up
         // does not interrupt it.
-        self.start_cluster().map_err(CallError::from)?;
+        self.start_cluster(&rules).map_err(CallError::from)?;
         if !done.succeeded {
             return Err(BootstrapError::Already);
         }
@@ -376,7 +392,9 @@ impl LeaderSessions {
     pub fn start(pd: Arc<Pd>, metrics: Arc<Metrics>, stop: CancellationToken) -> Self {
         let sessions = Arc::new(Published::default());
         let (begun, current) = (sessions.begun.subscribe(), sessions.current.subscribe());
-        tokio::spawn(follow(Arc::clone(&pd), metrics, sessions, stop));
+        let standby = Arc::new(RuleStandby::new(&pd.kv));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&standby).follow(Arc::clone(&pd))));
+        tokio::spawn(follow(Arc::clone(&pd), metrics, standby, sessions, stop));
         Self { pd, begun, current }
     }
 
@@ -465,12 +483,13 @@ impl Published {
     async fn start_cluster(self: Arc<Self>, session: Arc<LeaderSession>) {
         loop {
             let (own, one) = (Arc::clone(&session), Arc::clone(&self.starting).lock_owned().await);
-            let start = move |_: &Kv| {
-                let _one = one;
-                own.start_cluster()
-            };
             let started = async {
                 crate::rules::writer::finish_changes(&session.writer, &session.keys).await?;
+                let rules = session.standby.read(&session.keys).await?;
+                let start = move |_: &Kv| {
+                    let _one = one;
+                    own.start_cluster(&rules)
+                };
                 session.pd.kv.off_thread(start).await
             };
             let Err(error) = started.await else { break };
@@ -497,7 +516,13 @@ impl Published {
 }
 
 /// Starts and ends leader terms when this member gains and loses leadership.
-async fn follow(pd: Arc<Pd>, metrics: Arc<Metrics>, sessions: Arc<Published>, stop: CancellationToken) {
+async fn follow(
+    pd: Arc<Pd>,
+    metrics: Arc<Metrics>,
+    standby: Arc<RuleStandby>,
+    sessions: Arc<Published>,
+    stop: CancellationToken,
+) {
     let mut changes = pd.leadership.subscribe();
     while !stop.is_cancelled() {
         let state = changes.borrow_and_update().clone();
@@ -530,7 +555,8 @@ async fn follow(pd: Arc<Pd>, metrics: Arc<Metrics>, sessions: Arc<Published>, st
                 let begun = match configured {
                     Ok(()) => {
                         let (leader, term, metrics) = (Arc::clone(&pd), state.term, Arc::clone(&metrics));
-                        let begin = move |_: &Kv| LeaderSession::begin(leader, term, metrics);
+                        let standby = Arc::clone(&standby);
+                        let begin = move |_: &Kv| LeaderSession::begin(leader, term, metrics, standby);
                         pd.kv.off_thread(begin).await.map_err(ConfigChangeError::from)
                     }
                     Err(error) => Err(error),

@@ -49,7 +49,6 @@ pub use regions::kinds::{EMPTY_MIB, RegionKind, count_kinds};
 pub use regions::routes::Routes;
 pub use regions::scan::{PAGES_PER_TURN, RegionFilter, RegionScan};
 pub use rules::affinity_groups::{GroupPhase, GroupState};
-pub use rules::labels::PresentLabels;
 pub use rules::placement::RuleChangeError;
 
 pub use stores::holds::HoldError;

@@ -13,9 +13,11 @@ pub mod keyspaces;
 pub mod logging;
 pub mod maintenance;
 pub mod markers;
+pub mod mirror;
 pub mod placement_rules;
 pub mod region_labels;
 pub mod resource_control;
+mod revisions;
 pub mod service_middleware;
 pub mod tso;
 

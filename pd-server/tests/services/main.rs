@@ -29,6 +29,7 @@ mod placement_state;
 #[path = "../../../tests/src/cluster/ports.rs"]
 mod ports;
 mod resource_groups;
+mod rule_records;
 mod safe_points;
 mod scatter;
 mod schedulers;

@@ -23,8 +23,8 @@ use crate::store_map::StoreMap;
 /// least data first.
 const LISTS_MAX: usize = 256;
 
-/// The targets of all stores. They are kept until the stores, the rules or the weights change, or the data changes by more
-/// than 1 %.
+/// The targets of all stores. They are kept until the stores, the rule lists or the weights change, or more than
+/// 1 % of the data changes or gets another list.
 #[derive(Debug, Default)]
 pub(crate) struct Targets {
     basis: Basis,
@@ -42,6 +42,8 @@ struct Basis {
     stores: Vec<Participant>,
     /// Replicas that share a location move apart (`enable-location-replacement`).
     spreads_replicas: bool,
+    /// At most this many Regions have got another rule list since the targets were computed.
+    reassigned: u64,
     regions: u64,
     kib: u64,
 }
@@ -83,6 +85,7 @@ struct Pool {
 impl Targets {
     /// Computes the targets again if the cluster has changed enough.
     pub fn refresh(&mut self, cluster: &Cluster, now: Time) {
+        self.basis.follow_rules(cluster);
         let basis = Basis::of(cluster, now);
         if !basis.is_like(&self.basis) {
             self.goals = goals(cluster, &basis);
@@ -178,9 +181,31 @@ impl Basis {
             rules: Arc::clone(&cluster.rules),
             stores: participants.collect(),
             spreads_replicas: config.enable_location_replacement,
+            reassigned: 0,
             regions: cluster.index.len() as u64,
             kib: cluster.index.total_weight_kib(),
         }
+    }
+
+    /// Takes over the cluster's rules if they differ for few Regions. Computing the targets reads all Regions, which is too
+    /// much for each new table.
+    fn follow_rules(&mut self, cluster: &Cluster) {
+        if Arc::ptr_eq(&self.rules, &cluster.rules) {
+            return;
+        }
+        let Some(ranges) = cluster.rules.reassigned_since(&self.rules) else { return };
+        for range in ranges.iter().filter(|range| !range.is_point()) {
+            let mut next = Some(range.start_key.clone());
+            while let Some(key) = next.filter(|key| range.end_key.is_empty() || *key < range.end_key) {
+                let (slots, behind) = cluster.index.page_from(&key);
+                self.reassigned += slots.len() as u64;
+                if !is_close(self.regions + self.reassigned, self.regions) {
+                    return;
+                }
+                next = behind;
+            }
+        }
+        self.rules = Arc::clone(&cluster.rules);
     }
 
     /// True when the targets of the other basis still apply.
@@ -408,6 +433,24 @@ mod tests {
     fn mib(cluster: &Cluster) -> Vec<Vec<(u64, u64)>> {
         let in_mib = |pool: Vec<(StoreId, u64)>| pool.iter().map(|(id, kib)| (id.0, kib >> 10)).collect();
         targets(cluster).by_pool(cluster, &BTreeSet::new(), Time(0)).into_iter().map(in_mib).collect()
+    }
+
+    #[test]
+    fn the_targets_stay_until_a_hundredth_of_the_regions_have_other_rules() {
+        let key = |n: u64| if n == 0 || n == 50_000 { String::new() } else { format!("{n:05}") };
+        let all: Vec<_> = (0..50_000).map(|n| report(n + 1, &key(n), &key(n + 1), (5, 5), &[1])).collect();
+        let mut cluster = test_cluster(&[1, 2], &all);
+        label(&mut cluster, &[2], "disk", "ssd");
+        let mut targets = Targets::default();
+        let mut on_ssd_until = |end: u64| {
+            let range =
+                PlacementRule { end_key: key(end).into(), ..rule("a", TargetRole::Voter, ("disk", "ssd")) };
+            set_rules(&mut cluster, &[range]);
+            targets.refresh(&cluster, Time(0));
+            targets.goals[1].kib as u64 / (10 << 10)
+        };
+        let first = on_ssd_until(30_000);
+        assert_eq!([first, on_ssd_until(30_001), on_ssd_until(31_000)], [30_000, 30_000, 31_000]);
     }
 
     #[test]

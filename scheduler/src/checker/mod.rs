@@ -6,7 +6,7 @@ mod sender;
 mod sweep;
 
 pub(crate) use repair::{check_region, repair_next, replace_steps, replacement, steps_of};
-pub(crate) use sweep::Sweep;
+pub(crate) use sweep::{CHANGED_MAX, Sweep};
 
 use smallvec::SmallVec;
 

@@ -19,7 +19,7 @@ const SWEEP_CALLS: usize = 1_200;
 const SWEEP_MIN: usize = 64;
 const SWEEP_FAST: usize = 8_192;
 /// Maximum number of ranges that are checked before the rest.
-const CHANGED_MAX: usize = 1_024;
+pub(crate) const CHANGED_MAX: usize = 1_024;
 
 /// The position of the sweep.
 #[derive(Debug, Default)]

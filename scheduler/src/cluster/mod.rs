@@ -224,7 +224,18 @@ impl Cluster {
         };
         let labels = |id: &StoreId| self.stores.get(*id).map(|store| &store.meta.labels[..]);
         let labels: Vec<_> = self.index.store_ids().iter().map(labels).collect();
-        let resolved = ResolvedRules::new(written, configured, self.config.enable_witness, &labels);
+        self.use_rules(ResolvedRules::new(written, configured, self.config.enable_witness, &labels))
+    }
+
+    /// Like [`Cluster::resolve_rules`], for new rules while the stores and the configuration stay the same.
+    pub fn replace_rules(&mut self, written: Arc<PlacementRules>) -> bool {
+        match self.rules.with_same_lists(&written) {
+            Some(resolved) => self.use_rules(resolved),
+            None => self.resolve_rules(written),
+        }
+    }
+
+    fn use_rules(&mut self, resolved: ResolvedRules) -> bool {
         let has_changed = resolved != *self.rules;
         if has_changed {
             self.rules = Arc::new(resolved);

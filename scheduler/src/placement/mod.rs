@@ -28,6 +28,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::config::KeyRange;
 use crate::index::{Page, RegionReader, StoreSlot, UnhealthyPeers};
 use crate::model::{PeerId, StoreHealth, StoreId};
 use crate::rules::{ListNo, PlacementRules, ResolvedList, ResolvedRule, ResolvedRules};
@@ -61,12 +62,7 @@ pub struct Placement {
 /// Equal placements give the same result for each Region. The times in them change with each heartbeat and are ignored.
 impl PartialEq for Placement {
     fn eq(&self, other: &Self) -> bool {
-        let key = |s: &StoreStatus| {
-            (s.health.trouble(), s.health.trouble_of_missed(), s.is_offline, s.is_exclusive)
-        };
-        (Arc::ptr_eq(&self.rules, &other.rules) || self.rules == other.rules)
-            && self.stores.iter().map(key).eq(other.stores.iter().map(key))
-            && self.zones == other.zones
+        self.rules == other.rules && self.has_same_stores(other)
     }
 }
 
@@ -80,6 +76,19 @@ impl Placement {
     ) -> Placement {
         let keeps_voters = stores.iter().map(StoreStatus::keeps_voters).collect();
         Placement { rules, times, confirmed_down, keeps_voters, stores, zones }
+    }
+
+    /// The key ranges, in key order, outside of which each Region has the same result as with `old`. None if any Region
+    /// may have another one.
+    pub(crate) fn changed_since(&self, old: &Placement) -> Option<Vec<KeyRange>> {
+        self.rules.reassigned_since(&old.rules).filter(|_| self.has_same_stores(old))
+    }
+
+    fn has_same_stores(&self, other: &Placement) -> bool {
+        let key = |s: &StoreStatus| {
+            (s.health.trouble(), s.health.trouble_of_missed(), s.is_offline, s.is_exclusive)
+        };
+        self.stores.iter().map(key).eq(other.stores.iter().map(key)) && self.zones == other.zones
     }
 
     pub(crate) fn store(&self, slot: StoreSlot) -> StoreStatus {

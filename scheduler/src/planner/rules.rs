@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Planner;
+use crate::checker::CHANGED_MAX;
 use crate::config::KeyRange;
 use crate::model::Time;
 use crate::refusal::Refusal;
@@ -18,7 +19,7 @@ impl Planner {
     /// Register the stores first. Otherwise, the rules are resolved again for each store.
     pub fn handle_rules(&mut self, now: Time, rules: PlacementRules) {
         let changed = rules.changed_since(self.rules());
-        if self.control.cluster.resolve_rules(Arc::new(rules)) {
+        if self.control.cluster.replace_rules(Arc::new(rules)) {
             self.sweep.check_first(changed);
             self.replan(now);
         }
@@ -33,7 +34,7 @@ impl Planner {
             return;
         }
         let at = |key: &Bytes| KeyRange { start_key: key.clone(), end_key: key.clone() };
-        let changed = labels.new_borders(&cluster.labels).map(at).collect();
+        let changed = labels.new_borders(&cluster.labels).take(CHANGED_MAX + 1).map(at).collect();
         cluster.labels = labels;
         self.sweep.check_first(changed);
         self.replan(now);

@@ -1,13 +1,17 @@
 //! Label rules: all Regions in a key range get labels. Other programs set them, and the planner obeys two of them:
 //! `schedule=deny` and `merge_option=deny`. A rule can also name the affinity group of its Regions.
 
+use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::cuts::cuts;
+use super::differences;
+use super::segments::{Segments, Span};
 use crate::config::KeyRange;
 use crate::model::{RegionId, StoreId};
 use crate::refusal::Refusal;
@@ -61,29 +65,54 @@ pub struct LabelRule {
     pub affinity: Option<AffinityGroup>,
 }
 
-/// All label rules of a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// All label rules of a cluster. A copy is cheap.
+#[derive(Clone, Debug, Default)]
 pub struct RegionLabels {
-    /// The rules that apply before others come first.
-    rules: Vec<LabelRule>,
-    /// The ranges of all rules, with the index of the rule.
-    ranges: Vec<(u32, KeyRange)>,
-    /// In key order.
-    segments: Vec<LabelSegment>,
-    /// The keys at which Regions are split, in ascending order.
-    borders: Vec<Bytes>,
-    /// Some rule has the label `schedule=deny`.
-    limit_balance: bool,
-    /// The indexes of the rules with an affinity group, by the ID of the group.
-    groups: BTreeMap<String, u32>,
+    /// By their IDs.
+    rules: OrdMap<String, Arc<LabelRule>>,
+    segments: Segments<LabelSpan, ()>,
+    /// The keys at which Regions are split, each with the number of ranges that begin or end there.
+    borders: OrdMap<Bytes, usize>,
+    /// The rules with the label `schedule=deny`, by their IDs.
+    limiting: OrdMap<String, Arc<LabelRule>>,
+    /// The rules with an affinity group, by the ID of the group.
+    groups: OrdMap<String, Arc<LabelRule>>,
 }
 
-/// Keys in the same ranges, up to the start key of the next segment.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct LabelSegment {
-    start_key: Bytes,
-    /// Indexes of the ranges that contain these keys.
-    ranges: Box<[u32]>,
+/// Everything else follows from the rules.
+impl PartialEq for RegionLabels {
+    fn eq(&self, other: &Self) -> bool {
+        self.rules == other.rules
+    }
+}
+
+impl Eq for RegionLabels {}
+
+/// One of the ranges of a rule.
+#[derive(Clone, Debug)]
+struct LabelSpan {
+    rule: Arc<LabelRule>,
+    nth: usize,
+}
+
+impl LabelSpan {
+    fn all(rule: &Arc<LabelRule>) -> impl Iterator<Item = LabelSpan> {
+        (0..rule.ranges.len()).map(|nth| LabelSpan { rule: Arc::clone(rule), nth })
+    }
+
+    fn range(&self) -> &KeyRange {
+        &self.rule.ranges[self.nth]
+    }
+}
+
+impl Span for LabelSpan {
+    fn keys(&self) -> (&Bytes, &Bytes) {
+        (&self.range().start_key, &self.range().end_key)
+    }
+
+    fn order(&self, other: &Self) -> Ordering {
+        (self.rule.rank(), self.nth).cmp(&(other.rule.rank(), other.nth))
+    }
 }
 
 /// Too many label rules have the same keys.
@@ -93,44 +122,101 @@ pub struct LabelsOverlap;
 
 impl LabelRule {
     /// True when the rule keeps the balance from moving its Regions.
-    #[must_use]
-    pub fn limits_balance(&self) -> bool {
+    fn limits_balance(&self) -> bool {
         self.labels.iter().any(|label| label.key == SCHEDULE && is_deny(&label.value))
+    }
+
+    /// Rules with a lower rank apply before others.
+    fn rank(&self) -> (Reverse<i64>, &str) {
+        (Reverse(self.index), &self.id)
+    }
+
+    /// The keys at which the rule splits Regions.
+    fn borders(&self) -> impl Iterator<Item = &Bytes> {
+        let ranges = self.ranges.iter().filter(|_| self.splits);
+        ranges.flat_map(|range| [&range.start_key, &range.end_key]).filter(|key| !key.is_empty())
     }
 }
 
 impl RegionLabels {
-    pub fn new(mut rules: Vec<LabelRule>) -> Result<RegionLabels, LabelsOverlap> {
-        rules.sort_by(|a, b| b.index.cmp(&a.index).then_with(|| a.id.cmp(&b.id)));
-        let mut ranges: Vec<(u32, KeyRange)> = Vec::new();
-        for (at, rule) in (0..).zip(&rules) {
-            ranges.extend(rule.ranges.iter().map(|range| (at, range.clone())));
-        }
-        let (mut segments, mut containing) = (Vec::new(), 0);
-        let keys = ranges.iter().map(|(_, range)| (&range.start_key, &range.end_key));
-        for (start_key, of_segment) in cuts(keys) {
-            containing += of_segment.len();
-            if containing > CONTAINING_MAX {
-                return Err(LabelsOverlap);
-            }
-            segments.push(LabelSegment { start_key: start_key.clone(), ranges: of_segment.into() });
-        }
-        let splitting = rules.iter().filter(|rule| rule.splits).flat_map(|rule| &rule.ranges);
-        let mut borders: Vec<Bytes> =
-            splitting.flat_map(|range| [range.start_key.clone(), range.end_key.clone()]).collect();
-        borders.retain(|key| !key.is_empty());
-        borders.sort_unstable();
-        borders.dedup();
-        let limit_balance = rules.iter().any(LabelRule::limits_balance);
-        let group = |(at, rule): (u32, &LabelRule)| Some((rule.affinity.as_ref()?.id.clone(), at));
-        let groups = (0..).zip(&rules).filter_map(group).collect();
-        Ok(RegionLabels { rules, ranges, segments, borders, limit_balance, groups })
+    pub fn new(rules: Vec<LabelRule>) -> Result<RegionLabels, LabelsOverlap> {
+        RegionLabels::default().changed(&[], rules)
     }
 
-    /// All rules. Those that apply before others come first.
+    /// The labels after deleting the rules with these IDs, and then adding or replacing those in `set`. Only the segments
+    /// that the changed rules cover are compiled again.
+    pub fn changed(&self, deleted: &[&str], set: Vec<LabelRule>) -> Result<RegionLabels, LabelsOverlap> {
+        let mut rules = self.rules.clone();
+        for id in deleted {
+            rules.remove(*id);
+        }
+        rules.extend(set.into_iter().map(|rule| (rule.id.clone(), Arc::new(rule))));
+        let (before, after): (Vec<_>, Vec<_>) =
+            differences(&self.rules, &rules).map(|(_, old, new)| (old, new)).unzip();
+        let spans = |rules: &[Option<&Arc<LabelRule>>]| {
+            rules.iter().copied().flatten().flat_map(LabelSpan::all).collect()
+        };
+        let mut written = 0;
+        let segments = self.segments.changed(spans(&before), spans(&after), |spans| {
+            written += spans.len();
+            if written > CONTAINING_MAX { Err(LabelsOverlap) } else { Ok(()) }
+        })?;
+        if segments.entries() > CONTAINING_MAX {
+            return Err(LabelsOverlap);
+        }
+        let mut new = RegionLabels { rules: rules.clone(), segments, ..self.clone() };
+        before.into_iter().flatten().for_each(|rule| new.forget(rule));
+        after.into_iter().flatten().for_each(|rule| new.note(rule));
+        Ok(new)
+    }
+
+    fn forget(&mut self, rule: &LabelRule) {
+        for key in rule.borders() {
+            match self.borders.get_mut(key) {
+                Some(count) if *count > 1 => *count -= 1,
+                Some(_) | None => drop(self.borders.remove(key)),
+            }
+        }
+        self.limiting.remove(&rule.id);
+        if let Some(group) = &rule.affinity {
+            self.groups.remove(&group.id);
+        }
+    }
+
+    fn note(&mut self, rule: &Arc<LabelRule>) {
+        for key in rule.borders() {
+            *self.borders.entry(key.clone()).or_default() += 1;
+        }
+        if rule.limits_balance() {
+            self.limiting.insert(rule.id.clone(), Arc::clone(rule));
+        }
+        if let Some(group) = &rule.affinity {
+            self.groups.insert(group.id.clone(), Arc::clone(rule));
+        }
+    }
+
+    /// All rules, in the order of their IDs.
+    pub fn rules(&self) -> impl Iterator<Item = &LabelRule> {
+        self.rules.values().map(|rule| &**rule)
+    }
+
+    /// The rules that keep the balance from moving their Regions. Those that apply before others come first.
     #[must_use]
-    pub fn rules(&self) -> &[LabelRule] {
-        &self.rules
+    pub fn limiting_rules(&self) -> Vec<&LabelRule> {
+        let mut rules: Vec<&LabelRule> = self.limiting.values().map(|rule| &**rule).collect();
+        rules.sort_by_key(|rule| rule.rank());
+        rules
+    }
+
+    /// The affinity groups that have key ranges.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = &AffinityGroup> {
+        self.groups.values().filter_map(|rule| rule.affinity.as_ref())
+    }
+
+    /// The key ranges of an affinity group.
+    #[must_use]
+    pub fn group_ranges(&self, id: &str) -> &[KeyRange] {
+        self.groups.get(id).map_or(&[], |rule| &rule.ranges)
     }
 
     /// The labels of a Region with this key range, by key.
@@ -144,8 +230,8 @@ impl RegionLabels {
     }
 
     /// True when a rule keeps the balance from moving some Regions.
-    pub(crate) const fn limit_balance(&self) -> bool {
-        self.limit_balance
+    pub(crate) fn limit_balance(&self) -> bool {
+        !self.limiting.is_empty()
     }
 
     /// True when some rule has an affinity group.
@@ -165,8 +251,7 @@ impl RegionLabels {
     /// The rule of the first affinity group whose ID is greater than `last`.
     pub(crate) fn next_group_rule(&self, last: Option<&str>) -> Option<&LabelRule> {
         let behind = last.map_or(Bound::Unbounded, Bound::Excluded);
-        let (_, at) = self.groups.range::<str, _>((behind, Bound::Unbounded)).next()?;
-        self.rules.get(*at as usize)
+        self.groups.range::<_, str>((behind, Bound::Unbounded)).next().map(|(_, rule)| &**rule)
     }
 
     /// Checks that the balance may move the replicas and the leader of a Region. The error is `LabelForbids`.
@@ -201,12 +286,8 @@ impl RegionLabels {
 
     /// The rules with a range that contains all these keys. Those that apply before others come first.
     fn containing(&self, start_key: &[u8], end_key: &[u8]) -> impl Iterator<Item = &LabelRule> {
-        let behind = self.segments.partition_point(|segment| segment.start_key.as_ref() <= start_key);
-        let segment = behind.checked_sub(1).and_then(|at| self.segments.get(at));
-        let ranges: &[u32] = segment.map_or(&[][..], |segment| &segment.ranges[..]);
-        let ranges = ranges.iter().map(move |at| &self.ranges[*at as usize]);
-        let containing = ranges.filter(move |(_, range)| range.contains(start_key, end_key));
-        containing.map(move |(rule, _)| &self.rules[*rule as usize])
+        let spans = self.segments.spans_at(start_key).iter();
+        spans.filter(move |span| span.range().contains(start_key, end_key)).map(|span| &*span.rule)
     }
 
     /// The keys inside the range, after its start, at which Regions are split.
@@ -215,8 +296,8 @@ impl RegionLabels {
         start_key: &[u8],
         end_key: &'a [u8],
     ) -> impl Iterator<Item = &'a Bytes> + 'a {
-        let first = self.borders.partition_point(|key| key.as_ref() <= start_key);
-        self.borders[first..].iter().take_while(move |key| end_key.is_empty() || key.as_ref() < end_key)
+        let keys = self.borders.range::<_, [u8]>((Bound::Excluded(start_key), Bound::Unbounded));
+        keys.map(|(key, _)| key).take_while(move |key| end_key.is_empty() || key.as_ref() < end_key)
     }
 
     /// True when a Region with this key range is split.
@@ -226,11 +307,7 @@ impl RegionLabels {
 
     /// The keys at which Regions are split now, and were not with `old`.
     pub(crate) fn new_borders<'a>(&'a self, old: &'a RegionLabels) -> impl Iterator<Item = &'a Bytes> {
-        let mut old = old.borders.iter().peekable();
-        self.borders.iter().filter(move |key| {
-            while old.next_if(|known| known < key).is_some() {}
-            old.peek() != Some(key)
-        })
+        differences(&old.borders, &self.borders).filter(|(_, old, _)| old.is_none()).map(|(key, ..)| key)
     }
 }
 

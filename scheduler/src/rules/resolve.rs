@@ -8,6 +8,7 @@ use super::store_set::StoreSet;
 use super::{
     LabelConstraint, ListNo, Location, PlacementRules, RuleContent, RuleName, exclusive_label, matches_all,
 };
+use crate::config::KeyRange;
 use crate::index::StoreSlot;
 use crate::model::{StoreId, StoreLabel};
 use crate::operator::TargetRole;
@@ -27,7 +28,7 @@ pub(crate) struct ConfiguredRule {
 pub(crate) struct ResolvedRules {
     written: Arc<PlacementRules>,
     /// By the numbers of the lists.
-    lists: Vec<ResolvedList>,
+    lists: Arc<[ResolvedList]>,
 }
 
 /// The rules of a Region.
@@ -112,12 +113,25 @@ impl ResolvedRules {
         let rule = ResolvedRule { isolation_levels: levels, ..rule };
         let mut lists =
             vec![ResolvedList { is_configured: true, ..ResolvedList::of(vec![rule], uses_witnesses) }];
-        for (no, list) in (1..).map(ListNo::of_index).zip(written.lists()) {
-            let name = |nth| written.name_in(no, nth).unwrap_or_default();
-            let rules = list.iter().enumerate().map(|(nth, content)| resolver.rule(content, name(nth)));
+        for list in written.lists() {
+            let rules = list.into_iter().map(|(name, content)| resolver.rule(content, name));
             lists.push(ResolvedList::of(rules.collect(), uses_witnesses));
         }
-        ResolvedRules { written, lists }
+        ResolvedRules { written, lists: lists.into() }
+    }
+
+    /// Other rules with the same lists, which need not be resolved again. None if their lists differ.
+    pub fn with_same_lists(&self, written: &Arc<PlacementRules>) -> Option<ResolvedRules> {
+        let is_same = written.uses_configured() == self.written.uses_configured()
+            && written.lists().eq(self.written.lists());
+        is_same.then(|| ResolvedRules { written: Arc::clone(written), lists: Arc::clone(&self.lists) })
+    }
+
+    /// The keys that have another list than in `old`. None if the lists themselves have changed.
+    pub fn reassigned_since(&self, old: &ResolvedRules) -> Option<Vec<KeyRange>> {
+        let is_same =
+            self.lists == old.lists && self.written.uses_configured() == old.written.uses_configured();
+        is_same.then(|| self.written.changed_since(&old.written))
     }
 
     pub fn written(&self) -> &Arc<PlacementRules> {

@@ -60,7 +60,7 @@ fn equal_rule_lists_are_stored_once() {
     let table = |n: u32| rule(&format!("t/{n}"), (&format!("t{n:04}"), &format!("t{:04}", n + 1)));
     let all = std::iter::once(rule("pd/default", ("", ""))).chain((0..1_000).map(table));
     let rules = PlacementRules::new(all.collect(), Vec::new()).unwrap();
-    assert_eq!(rules.lists().len(), 2);
+    assert_eq!(rules.lists().count(), 2);
     assert_eq!(rules.list_at(b"t0007"), rules.list_at(b"t0999"));
     assert_ne!(rules.list_at(b"t0007"), rules.list_at(b"t1000"));
     assert_eq!(applied(&rules, "t0007"), "pd/default t/7");
@@ -208,8 +208,10 @@ fn only_the_keys_of_changed_rules_are_checked_again() {
     };
     let one = rules(vec![rule("t/1", ("b", "d"))]);
     assert_eq!(changed(&one, &PlacementRules::default()), [".."]);
-    assert_eq!(changed(&one, &rules(Vec::new())), ["b.."], "the part after the table must be split off");
+    assert_eq!(changed(&one, &rules(Vec::new())), ["b..d"]);
     assert_eq!(changed(&rules(Vec::new()), &one), ["b..d"]);
-    assert_eq!(changed(&rules(vec![rule("t/1", ("b", "d")), rule("t/2", ("x", "z"))]), &one), ["x.."]);
+    assert_eq!(changed(&rules(vec![rule("t/1", ("b", "d")), rule("t/2", ("x", "z"))]), &one), ["x..z"]);
+    let halves = rules(vec![rule("t/1", ("b", "c")), rule("t/2", ("c", "d"))]);
+    assert_eq!(changed(&halves, &one), ["c..c"], "one Region must be split");
     assert_eq!(changed(&rules(vec![rule("t/renamed", ("b", "d"))]), &one), Vec::<String>::new());
 }

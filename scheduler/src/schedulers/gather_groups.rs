@@ -260,7 +260,7 @@ fn has_available_stores(cluster: &Cluster, view: &RegionView) -> bool {
 
 /// The number of groups that have their leaders on each store.
 fn count_leading(labels: &RegionLabels) -> BTreeMap<StoreId, usize> {
-    let leaders = labels.rules().iter().filter_map(|rule| rule.affinity.as_ref()?.stores.first());
+    let leaders = labels.groups().filter_map(|group| group.stores.first());
     let mut leading: BTreeMap<StoreId, usize> = BTreeMap::new();
     for store in leaders {
         *leading.entry(*store).or_default() += 1;

@@ -44,6 +44,7 @@ pub(crate) use survey_input::OPERATORS_MAX;
 pub use survey_input::{Drain, RepairStop, SurveyInput, SurveyStore, Unconfirmed};
 
 use crate::cluster::REGIONS_REPORT_MS;
+use crate::config::KeyRange;
 use crate::index::{Page, PageNo, RegionReader, UnhealthyPeers};
 use crate::model::RegionId;
 use crate::placement::Placement;
@@ -110,7 +111,9 @@ impl Survey {
 
     /// Updates the survey. `input` is the planner's current state.
     pub fn refresh(&mut self, input: SurveyInput) {
-        let judges_all_pages = input.placement != self.input.placement || input.domains != self.input.domains;
+        let changed = input.placement.changed_since(&self.input.placement);
+        let changed = changed.filter(|_| input.domains == self.input.domains);
+        let is_unaffected = |page: &Page| changed.as_ref().is_some_and(|ranges| !overlaps(page, ranges));
         self.input = input;
         let names = self.reader.store_names();
         let mut unhealthy_peers = self.unhealthy_by_page();
@@ -129,7 +132,7 @@ impl Survey {
             let (no, page) = (walked.no.0 as usize, walked.page);
             let known = places.get(no).and_then(|place| before.get_mut(*place as usize)?.take());
             let mut sum = match known {
-                Some(sum) if !judges_all_pages && sum.is_of(&page) && sum.has_unhealthy(&unhealthy) => sum,
+                Some(sum) if is_unaffected(&page) && sum.is_of(&page) && sum.has_unhealthy(&unhealthy) => sum,
                 known => {
                     let judged = judging.page(&page, &unhealthy, known.as_ref());
                     let unhealthy = |at: &usize| (judged.trouble.region(*at), pages.len(), *at);
@@ -222,6 +225,14 @@ fn date(pages: &mut [PageSum], mut undated: Vec<Undated>, left: &[UnhealthyRegio
             pages[page].trouble.date(place, &known);
         }
     }
+}
+
+/// True if the page has keys of one of the ranges, which are in key order.
+fn overlaps(page: &Page, ranges: &[KeyRange]) -> bool {
+    let is_before =
+        |range: &KeyRange| !range.end_key.is_empty() && page.compare_start(0, &range.end_key).is_ge();
+    let first = ranges.get(ranges.partition_point(is_before));
+    first.is_some_and(|range| page.end_key().is_empty() || range.start_key.as_ref() < page.end_key())
 }
 
 fn name_holes(page: &Page, holes: &mut Vec<(Bytes, Bytes)>) {

@@ -1,7 +1,11 @@
 //! The check for a service or transaction that holds garbage collection back for long, or a broken record that stops it.
 
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
 use api::{Check, Code};
 use input::number_text::duration;
+use parking_lot::Mutex;
 use pd_kv::keys::Keys;
 use pd_kv::state::Kv;
 use pd_records::gc::{self, Blocker, GcError};
@@ -13,19 +17,53 @@ use super::status::{bare, single};
 /// A blocker is reported once it holds garbage collection back by this time, in ms. Working backups and changefeeds
 /// need less, and TiDB keeps 10 min by default.
 const HELD_MS_MIN: u64 = 24 * 60 * 60 * 1_000;
+/// A read that ends within this time is repeated for each status.
+const CHEAP: Duration = Duration::from_millis(5);
+/// After a longer read, the pause is this many times its excess, up to [`REST_MAX`].
+const REST: u32 = 100;
+const REST_MAX: Duration = Duration::from_secs(60);
 
 /// The service or transaction that needs the oldest snapshots, or the error that names a broken record.
 pub type GcNeed = Result<Blocker, String>;
 
-/// `None` if nothing needs old snapshots, or if the disk does not respond in time.
-pub async fn oldest_need(kv: &Kv, cluster_id: u64, now_ms: u64) -> Option<GcNeed> {
-    let now_s = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
-    let read =
-        kv.read_for_display(WAIT_MAX, move |kv| Ok(gc::oldest_need(kv, &Keys::new(cluster_id), now_s)));
-    match read.await.ok()? {
-        Ok(need) => need.map(Ok),
-        Err(broken @ GcError::Broken { .. }) => Some(Err(broken.to_string())),
-        Err(_) => None,
+/// Finds the oldest need. That reads all keyspaces, so a result is reused for a multiple of the time that it took.
+#[derive(Clone, Default)]
+pub struct GcNeeds {
+    last: Arc<Mutex<Option<LastRead>>>,
+    reading: Arc<Mutex<()>>,
+}
+
+struct LastRead {
+    need: Option<GcNeed>,
+    fresh_until: Instant,
+}
+
+impl GcNeeds {
+    /// `None` if nothing needs old snapshots, or if no read has ended yet.
+    pub async fn oldest(&self, kv: &Kv, cluster_id: u64, now_ms: u64) -> Option<GcNeed> {
+        let is_fresh = self.last.lock().as_ref().is_some_and(|last| Instant::now() < last.fresh_until);
+        if !is_fresh {
+            let needs = self.clone();
+            let read = move |kv: &Kv| {
+                needs.read(kv, cluster_id, now_ms);
+                Ok(())
+            };
+            // A read that takes longer goes on, and a later call gets its result.
+            let _ = kv.read_for_display(WAIT_MAX, read).await;
+        }
+        self.last.lock().as_ref()?.need.clone()
+    }
+
+    fn read(&self, kv: &Kv, cluster_id: u64, now_ms: u64) {
+        let Some(_alone) = self.reading.try_lock() else { return };
+        let (began, now_s) = (Instant::now(), i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX));
+        let need = match gc::oldest_need(kv, &Keys::new(cluster_id), now_s) {
+            Ok(need) => need.map(Ok),
+            Err(broken @ GcError::Broken { .. }) => Some(Err(broken.to_string())),
+            Err(_) => None,
+        };
+        let rest = (began.elapsed().saturating_sub(CHEAP) * REST).min(REST_MAX);
+        *self.last.lock() = Some(LastRead { need, fresh_until: Instant::now() + rest });
     }
 }
 

@@ -14,7 +14,7 @@ use tls::Tls;
 
 use super::security::MemberSecurity;
 use super::status::MemberPart;
-use super::{HealthMonitor, WAIT_MAX, garbage};
+use super::{HealthMonitor, WAIT_MAX};
 
 /// A leader that is silent for this time counts as lost. It is as long as ten heartbeats and an election.
 const LEADER_SILENCE_MAX: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
     };
     let gc_need = async {
         match cluster_id.filter(|_| serves) {
-            Some(id) => garbage::oldest_need(&pd.kv, id, now_ms()).await,
+            Some(id) => monitor.gc_needs.oldest(&pd.kv, id, now_ms()).await,
             None => None,
         }
     };

@@ -80,6 +80,7 @@ pub struct HealthMonitor {
     turn: Arc<tokio::sync::Mutex<()>>,
     /// The mutes that were read last.
     mutes: Mutex<Vec<Mute>>,
+    gc_needs: garbage::GcNeeds,
 }
 
 /// The survey of one leader term.
@@ -140,6 +141,7 @@ impl HealthMonitor {
             asked: Mutex::default(),
             turn: Arc::default(),
             mutes: Mutex::default(),
+            gc_needs: garbage::GcNeeds::default(),
         }
     }
 
@@ -380,8 +382,7 @@ impl HealthMonitor {
                         .rule(id)
                         .is_some_and(|rule| rule.labels.iter().all(|label| !label.ttl.is_empty()))
                 };
-                let denying =
-                    labels.compiled.rules().iter().filter(|rule| rule.limits_balance() && !expires(&rule.id));
+                let denying = labels.compiled.limiting_rules().into_iter().filter(|rule| !expires(&rule.id));
                 let schedule_denied = denying.map(|rule| rule.id.clone()).collect();
                 let part = ClusterPart {
                     health,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use api::{RuleList, RuleRow};
 use input::number_text::count;
+use pd_kv::state::compute_in_place;
 use scheduler::{PlacementRule, RuleState, Survey, TargetRole};
 
 use super::HealthMonitor;
@@ -22,7 +23,7 @@ impl HealthMonitor {
         let (written, config) =
             planned.plan(|planner, _| (Arc::clone(planner.rules()), planner.config().clone())).await.ok()?;
         // Without written rules, the configuration makes one.
-        let configured = written.rules().is_empty().then(|| PlacementRule {
+        let configured = written.is_empty().then(|| PlacementRule {
             isolation_level: config
                 .location_labels
                 .iter()
@@ -34,7 +35,8 @@ impl HealthMonitor {
             ..PlacementRule::new("pd", "default", TargetRole::Voter, config.max_replicas as i64)
         });
         let state = |rule: &PlacementRule| unmet.get(&(rule.group_id.clone(), rule.id.clone()));
-        let all = || written.rules().iter().chain(&configured);
+        let in_order = compute_in_place(|| written.rules());
+        let all = || in_order.iter().copied().chain(&configured);
         let named = || {
             all().filter(|rule| name.is_empty() || format!("{}/{}", rule.group_id, rule.id).contains(name))
         };

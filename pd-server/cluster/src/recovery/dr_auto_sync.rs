@@ -277,10 +277,7 @@ impl DrLeader {
                 .count()
         };
         let (mut primary, mut dr) = (0, 0);
-        for record in rule_set.rules() {
-            if !record.start_key.is_empty() || !record.end_key.is_empty() {
-                continue;
-            }
+        for record in rule_set.for_all_keys() {
             let Some(rule) = record.to_rule().ok().filter(|rule| rule.role != TargetRole::Learner) else {
                 continue;
             };

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pd_kv::state::run_to_completion;
-use pd_records::keyspaces::{self, KeyMode, Keyspace, KeyspaceError, KeyspaceRef, KeyspaceState, Keyspaces};
+use pd_records::keyspaces::{
+    self, KEYSPACES_MAX, KeyMode, Keyspace, KeyspaceError, KeyspaceRef, KeyspaceState, Keyspaces,
+};
 use proto::metapb;
 use scheduler::{OperatorRequest, Refusal, RegionId, SplitPolicy};
 use tokio::time::{Instant, sleep};
@@ -93,6 +95,9 @@ impl LeaderSession {
         config: BTreeMap<String, String>,
     ) -> Result<Keyspace, KeyspaceCreationError> {
         let cluster = self.cluster()?;
+        if cluster.region_labels().keyspaces.len() >= KEYSPACES_MAX {
+            return Err(KeyspaceError::TooMany.into());
+        }
         let keyspaces = self.keyspaces();
         let waits = self.pd.replicated_config.now().keyspace.wait_region_split;
         if !waits {

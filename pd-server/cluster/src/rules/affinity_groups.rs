@@ -1,6 +1,6 @@
 //! The state of affinity groups for display: how many of their Regions are on the stores of the group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use pd_limits::Budget;
 use pd_records::region_labels::AffinityGroupRecord;
@@ -40,20 +40,16 @@ impl Cluster {
     ) -> Result<Vec<GroupState>, CallError> {
         let working = self.plan(|planner, _| planner.group_stores()).await?;
         let present = self.region_labels();
-        let ranges = present.compiled.rules().iter().filter_map(|rule| {
-            let group = rule.affinity.as_ref()?;
-            Some((group.id.as_str(), rule.ranges.as_slice()))
-        });
-        let ranges: BTreeMap<&str, &[KeyRange]> = ranges.collect();
-        let groups = present.set.groups().filter(|group| ids.is_none_or(|ids| ids.contains(&group.id)));
-        let groups: Vec<&AffinityGroupRecord> = groups.collect();
+        let groups: Vec<&AffinityGroupRecord> = match ids {
+            Some(ids) => ids.iter().filter_map(|id| present.set.group(id)).collect(),
+            None => present.set.groups().collect(),
+        };
         let mut states = Vec::with_capacity(groups.len());
         for (nth, group) in groups.into_iter().enumerate() {
             if nth > 0 && nth.is_multiple_of(GROUPS_PER_TURN) {
                 tokio::task::yield_now().await;
             }
-            let (stores, ranges) =
-                (group.stores(), ranges.get(group.id.as_str()).copied().unwrap_or_default());
+            let (stores, ranges) = (group.stores(), present.compiled.group_ranges(&group.id));
             let (regions, gathered) = self.count_gathered(ranges, &stores, passes).await;
             let phase = if ranges.is_empty() || !working.are_available(&stores) {
                 GroupPhase::Pending

@@ -6,59 +6,29 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use pd_kv::keys::Keys;
-use pd_kv::state::{Kv, KvError, compute_in_place, run_to_completion};
+use pd_kv::state::{KvError, compute_in_place, run_to_completion};
 use pd_records::author::Author;
 use pd_records::config::ReplicatedConfig;
-use pd_records::keyspaces::{self, KEYSPACES_MAX, KeyMode, KeyspaceError};
-use pd_records::region_labels::{LabelSet, StoredLabels};
+use pd_records::keyspaces::KeyMode;
+use pd_records::region_labels::{LabelSet, PresentLabels, StoredLabels};
 use pd_records::tso::WallClock;
-use scheduler::{LabelsOverlap, Planner, RegionLabels, StoreId, Time};
-use tokio::sync::{Mutex, mpsc};
+use scheduler::{LabelsOverlap, Planner, StoreId, Time};
+use tokio::sync::{Mutex, MutexGuard, mpsc};
 use tracing::{error, info, warn};
 
 use crate::Cluster;
 use crate::owner::clock;
 use crate::owner::requests::{self, Request};
 use crate::rules::placement::{ATTEMPTS_MAX, RuleChangeError};
+use crate::rules::standby::{PreparedRules, RuleStandby};
 use crate::rules::writer::RuleWriter;
 
 /// Interval in which the leader looks for labels whose time is over, and records the stores that the planner has chosen.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// The label rules that hold now.
-#[derive(Debug)]
-pub struct PresentLabels {
-    /// Also has the rules of keyspaces.
-    pub set: LabelSet,
-    pub compiled: Arc<RegionLabels>,
-    /// Where the keys of keyspaces are.
-    key_mode: KeyMode,
-    /// When the next label ends, in ms since 1970.
-    next_end_ms: Option<u64>,
-}
-
-impl PresentLabels {
-    /// The labels of `stored` that hold now, with those of keyspaces.
-    fn new(
-        stored: &LabelSet,
-        keyspaces: &[u32],
-        key_mode: KeyMode,
-        now_ms: u64,
-    ) -> Result<PresentLabels, LabelsOverlap> {
-        let mut set = stored.at(now_ms);
-        set.add_keyspaces(keyspaces, key_mode);
-        let compiled = Arc::new(set.compile()?);
-        Ok(PresentLabels { next_end_ms: set.next_end_ms(), set, compiled, key_mode })
-    }
-
-    fn none(key_mode: KeyMode) -> PresentLabels {
-        PresentLabels { set: LabelSet::default(), compiled: Arc::default(), key_mode, next_end_ms: None }
-    }
-}
-
 /// The label rules of one leader term.
 pub(crate) struct RegionLabelOwner {
-    kv: Kv,
+    standby: Arc<RuleStandby>,
     keys: Keys,
     writer: RuleWriter,
     replicated_config: ReplicatedConfig,
@@ -67,8 +37,9 @@ pub(crate) struct RegionLabelOwner {
     requests: mpsc::Sender<Request>,
     /// The rules that the planner follows.
     present: ArcSwap<PresentLabels>,
-    /// Locked from the check of a change until the planner follows it.
-    changing: Mutex<LabelChanges>,
+    /// False from the start of a write until the planner has the rules, and also afterwards if the write fails. It is locked
+    /// from the check of a change until the planner follows it.
+    is_followed: Mutex<bool>,
     /// The stores that the planner has chosen for affinity groups and that are not recorded yet, by the ID of the group.
     choices: parking_lot::Mutex<BTreeMap<String, StoreChoice>>,
 }
@@ -79,44 +50,38 @@ struct StoreChoice {
     new: Vec<StoreId>,
 }
 
-struct LabelChanges {
-    stored: StoredLabels,
-    keyspaces: Arc<[u32]>,
-    /// Whether the planner uses the stored rules. False from a write or read of the rules until the planner has them.
-    is_followed: bool,
-}
-
 impl RegionLabelOwner {
-    /// Reads the rules for a new leader term. Blocks on the disk.
+    /// Compiles the rules for a new leader term, which may take long.
     pub fn load(
-        kv: Kv,
+        standby: Arc<RuleStandby>,
+        prepared: &PreparedRules,
         keys: Keys,
         writer: RuleWriter,
         replicated_config: ReplicatedConfig,
         wall: Arc<WallClock>,
         requests: mpsc::Sender<Request>,
-    ) -> Result<RegionLabelOwner, KvError> {
-        let changing = LabelChanges { is_followed: true, ..read(&kv, &keys)? };
-        let key_mode = key_mode(&replicated_config);
-        let present = PresentLabels::new(changing.stored.set(), &changing.keyspaces, key_mode, now_ms(&wall));
+    ) -> RegionLabelOwner {
+        let (stored, key_mode) = (&prepared.labels, key_mode(&replicated_config));
+        let present =
+            prepared.compiled_labels.updated(stored.set(), stored.keyspaces(), key_mode, now_ms(&wall));
         let present = present.unwrap_or_else(|error| {
             // Only a client that writes the records itself can cause this. The member must be able to lead anyway.
             error!(%error, "the stored label rules are invalid, so no Region has labels");
-            PresentLabels::none(key_mode)
+            let mut none = PresentLabels::default();
+            none.key_mode = key_mode;
+            none
         });
-        let (present, changing) = (ArcSwap::from_pointee(present), Mutex::new(changing));
-        let choices = parking_lot::Mutex::default();
-        Ok(RegionLabelOwner {
-            kv,
+        RegionLabelOwner {
+            standby,
             keys,
             writer,
             replicated_config,
             wall,
             requests,
-            present,
-            changing,
-            choices,
-        })
+            present: ArcSwap::from_pointee(present),
+            is_followed: Mutex::new(true),
+            choices: parking_lot::Mutex::default(),
+        }
     }
 
     /// The label rules that hold now.
@@ -150,47 +115,33 @@ impl RegionLabelOwner {
         loop {
             look.tick().await;
             self.record_choices().await;
-            let mut changing = self.changing.lock().await;
-            let is_over = self.present().next_end_ms.is_some_and(|end| end <= now_ms(&self.wall));
-            if (is_over || !changing.is_followed)
-                && let Err(error) = self.follow(&mut changing).await
-            {
-                warn!(%error, "the label rules have not reached the planner yet");
+            let is_followed = self.is_followed.lock().await;
+            let is_over = self.present().set.next_end_ms().is_some_and(|end| end <= now_ms(&self.wall));
+            if is_over || !*is_followed {
+                self.follow(is_followed).await;
             }
-        }
-    }
-
-    /// Lets the planner follow the rules of keyspaces that were created or removed.
-    pub async fn follow_keyspaces(&self) {
-        let mut changing = self.changing.lock().await;
-        changing.is_followed = false;
-        if let Err(error) = self.follow(&mut changing).await {
-            warn!(%error, "the label rules of keyspaces have not reached the planner yet");
         }
     }
 
     /// Lets the planner follow `key-type`, because the rules of keyspaces depend on it.
     pub async fn follow_configuration(&self) {
-        let mut changing = self.changing.lock().await;
-        if self.present().key_mode == key_mode(&self.replicated_config) {
-            return;
-        }
-        // If this fails, `maintain` tries again.
-        changing.is_followed = false;
-        if let Err(error) = self.follow(&mut changing).await {
-            warn!(%error, "the label rules of keyspaces do not reflect the new key-type yet");
+        let is_followed = self.is_followed.lock().await;
+        if self.present().key_mode != key_mode(&self.replicated_config) {
+            self.follow(is_followed).await;
         }
     }
 
-    /// Lets the planner follow the stored rules with the labels that hold now.
-    async fn follow(&self, changing: &mut LabelChanges) -> Result<(), RuleChangeError> {
-        if !changing.is_followed {
-            *changing = self.read().await?;
+    /// Lets the planner follow the stored rules with the labels that hold now. If this fails, `maintain` tries again.
+    async fn follow(&self, mut is_followed: MutexGuard<'_, bool>) {
+        let was_followed = std::mem::take(&mut *is_followed);
+        let followed = async {
+            let stored = self.read(was_followed).await?;
+            self.send_to_planner(self.compile(stored.set(), &stored)?).await
+        };
+        match followed.await {
+            Ok(()) => *is_followed = true,
+            Err(error) => warn!(%error, "the label rules have not reached the planner yet"),
         }
-        let present = self.compile(changing.stored.set(), changing).await?;
-        self.send_to_planner(present).await?;
-        changing.is_followed = true;
-        Ok(())
     }
 
     /// Changes the rules. `edit` gets the time at which new TTLs start. It runs again if another change came first.
@@ -199,25 +150,19 @@ impl RegionLabelOwner {
         author: &Author,
         edit: impl Fn(&mut LabelSet, u64) -> Result<(), RuleChangeError> + Send + Sync,
     ) -> Result<(), RuleChangeError> {
-        let mut changing = self.changing.lock().await;
+        let mut is_followed = self.is_followed.lock().await;
         for _ in 0..ATTEMPTS_MAX {
-            let before = Arc::clone(changing.stored.set());
-            let Some(after) = compute_in_place(|| self.edited(&before, &edit))? else { return Ok(()) };
-            let present = self.compile(&after, &changing).await?;
-            let txn = compute_in_place(|| changing.stored.txn(&self.keys, &after))?;
-            changing.is_followed = false;
-            if let Some(written) = self.writer.write(txn, &[], &author.audit).await? {
-                compute_in_place(|| {
-                    log_change(author, &before, &after);
-                    for (txn, revision) in written {
-                        changing.stored.written(Arc::clone(&after), &txn, revision);
-                    }
-                });
+            let stored = self.read(*is_followed).await?;
+            let Some(after) = compute_in_place(|| self.edited(stored.set(), &edit))? else { return Ok(()) };
+            let present = self.compile(&after, &stored)?;
+            let txn = compute_in_place(|| stored.txn(&self.keys, &after))?;
+            *is_followed = false;
+            if self.writer.write(txn, &[], &author.audit).await? {
+                compute_in_place(|| log_change(author, stored.set(), &after));
                 self.send_to_planner(present).await?;
-                changing.is_followed = true;
+                *is_followed = true;
                 return Ok(());
             }
-            *changing = self.read().await?;
         }
         Err(RuleChangeError::Contended)
     }
@@ -227,7 +172,7 @@ impl RegionLabelOwner {
         &self,
         before: &LabelSet,
         edit: &impl Fn(&mut LabelSet, u64) -> Result<(), RuleChangeError>,
-    ) -> Result<Option<Arc<LabelSet>>, RuleChangeError> {
+    ) -> Result<Option<LabelSet>, RuleChangeError> {
         // The records of ended labels go with this change.
         let mut after = before.at(now_ms(&self.wall));
         edit(&mut after, self.wall.ttl_start_ms())?;
@@ -245,32 +190,27 @@ impl RegionLabelOwner {
         if let Some(text) = after.exceeded_limit(before) {
             return Err(RuleChangeError::TooLarge(text));
         }
-        Ok(Some(Arc::new(after)))
+        Ok(Some(after))
     }
 
-    async fn read(&self) -> Result<LabelChanges, KvError> {
-        self.writer.finish().await?;
-        let keys = self.keys.clone();
-        self.kv.off_thread(move |kv| read(kv, &keys)).await
+    /// Unless the planner follows the rules, a large change may have been interrupted, which is finished first.
+    async fn read(&self, is_followed: bool) -> Result<StoredLabels, KvError> {
+        if !is_followed {
+            self.writer.finish().await?;
+        }
+        self.standby.labels.read(&self.keys).await
     }
 
-    /// Compiles on another thread, because 100,000 rules take longer than a timestamp may wait.
-    async fn compile(
-        &self,
-        set: &Arc<LabelSet>,
-        changing: &LabelChanges,
-    ) -> Result<PresentLabels, RuleChangeError> {
-        let (set, keyspaces) = (Arc::clone(set), Arc::clone(&changing.keyspaces));
+    fn compile(&self, set: &LabelSet, stored: &StoredLabels) -> Result<PresentLabels, LabelsOverlap> {
         let (key_mode, now_ms) = (key_mode(&self.replicated_config), now_ms(&self.wall));
-        let compile = move |_: &Kv| Ok(PresentLabels::new(&set, &keyspaces, key_mode, now_ms));
-        Ok(self.kv.off_thread(compile).await??)
+        compute_in_place(|| self.present().updated(set, stored.keyspaces(), key_mode, now_ms))
     }
 
     async fn send_to_planner(&self, present: PresentLabels) -> Result<(), RuleChangeError> {
         let labels = Arc::clone(&present.compiled);
         let follow = move |planner: &mut Planner, now: Time| planner.handle_labels(now, labels);
         requests::plan(&self.requests, follow).await?;
-        self.present.store(Arc::new(present));
+        compute_in_place(|| self.present.store(Arc::new(present)));
         Ok(())
     }
 }
@@ -283,7 +223,7 @@ impl Cluster {
 
     /// Gives the keys of each keyspace their label rule. Call it after a keyspace was created or removed.
     pub(crate) async fn follow_keyspaces(&self) {
-        self.labels.follow_keyspaces().await;
+        self.labels.follow(self.labels.is_followed.lock().await).await;
     }
 
     /// Changes label rules and affinity groups, all or none. Returns once the change is durable and the planner follows it.
@@ -299,24 +239,12 @@ impl Cluster {
     }
 }
 
-fn now_ms(wall: &WallClock) -> u64 {
+pub(super) fn now_ms(wall: &WallClock) -> u64 {
     u64::try_from(clock::guarded_ns(wall) / 1_000_000).unwrap_or(0)
 }
 
-fn read(kv: &Kv, keys: &Keys) -> Result<LabelChanges, KvError> {
-    let keyspaces: Arc<[u32]> = match keyspaces::list(kv, keys, 0, KEYSPACES_MAX) {
-        Ok(found) => found.iter().map(|keyspace| keyspace.id).collect(),
-        Err(KeyspaceError::Kv(error)) => return Err(error),
-        Err(error) => {
-            warn!(%error, "the keyspaces have no labels");
-            Arc::default()
-        }
-    };
-    Ok(LabelChanges { stored: StoredLabels::read(kv, keys)?, keyspaces, is_followed: false })
-}
-
 /// Where the keys of keyspaces are, by the configuration.
-fn key_mode(replicated_config: &ReplicatedConfig) -> KeyMode {
+pub(super) fn key_mode(replicated_config: &ReplicatedConfig) -> KeyMode {
     KeyMode::of_key_type(&replicated_config.now().pd_server.key_type)
 }
 
@@ -324,8 +252,8 @@ fn key_mode(replicated_config: &ReplicatedConfig) -> KeyMode {
 fn log_change(author: &Author, before: &LabelSet, after: &LabelSet) {
     let (from, caller) = (&author.address, &author.caller);
     let set: Vec<_> = after.changed_since(before).collect();
-    let deleted: Vec<_> = before.rules().filter(|rule| after.rule(&rule.id).is_none()).collect();
-    let first = set.first().or(deleted.first()).map_or("", |rule| rule.id.as_str());
-    let groups = after.groups().filter(|group| before.group(&group.id) != Some(*group)).count();
+    let deleted: Vec<_> = before.missing_in(after).collect();
+    let first = set.first().map(|rule| &rule.id).or(deleted.first().copied()).map_or("", String::as_str);
+    let groups = after.groups_changed_since(before).count();
     info!(from, caller, set = set.len(), deleted = deleted.len(), first, groups, "label rules changed");
 }

@@ -3,4 +3,5 @@
 pub(crate) mod affinity_groups;
 pub(crate) mod labels;
 pub(crate) mod placement;
+pub(crate) mod standby;
 pub(crate) mod writer;

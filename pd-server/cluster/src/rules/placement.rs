@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use pd_kv::keys::Keys;
-use pd_kv::state::{Compare, Kv, KvError, Relation, Target, compute_in_place, run_to_completion};
+use pd_kv::state::{Compare, KvError, Relation, Target, compute_in_place, run_to_completion};
 use pd_kv::wall_clock::now_ms;
 use pd_records::author::Author;
 use pd_records::config::{ReplicatedConfig, Settings};
-use pd_records::placement_rules::{BadRule, RuleRecord, RuleSet, StoredRules, error_text};
+use pd_records::placement_rules::{BadRule, CompiledRules, RuleRecord, RuleSet, error_text};
 use pd_records::region_labels::AffinityError;
 use scheduler::{LabelsOverlap, PlacementRule, PlacementRules, Planner, Refusal, RuleError, Time};
 use tokio::sync::{Mutex, mpsc};
@@ -16,6 +16,7 @@ use tracing::{error, info, warn};
 
 use crate::Cluster;
 use crate::owner::requests::{self, CallError, Request};
+use crate::rules::standby::{PreparedRules, RuleStandby};
 use crate::rules::writer::RuleWriter;
 
 /// Attempts to write when others change the same records.
@@ -49,85 +50,86 @@ pub enum RuleChangeError {
 }
 
 pub(crate) struct PlacementRuleOwner {
-    kv: Kv,
+    standby: Arc<RuleStandby>,
     keys: Keys,
     writer: RuleWriter,
     replicated_config: ReplicatedConfig,
     requests: mpsc::Sender<Request>,
     /// The rules that are stored and that the planner follows.
     current: ArcSwap<RuleSet>,
-    /// Locked from the check of a change until the planner follows it.
-    changing: Mutex<RuleChanges>,
+    /// The rules that were last compiled for the planner.
+    compiled: ArcSwap<CompiledRules>,
+    /// The value of `enable-placement-rules` with which the planner has got `current`. `None` from the start of a write
+    /// until the planner has the rules, and also afterwards if the write fails. It is locked from the check of a change until
+    /// the planner follows it.
+    followed: Mutex<Option<bool>>,
 }
 
 /// The new and changed rules of a change, each as its record and in the form of the planner.
 type ChangedRules = Vec<(Arc<RuleRecord>, PlacementRule)>;
 
-struct RuleChanges {
-    stored: StoredRules,
-    /// The value of `enable-placement-rules` that the planner follows.
-    is_enabled: bool,
-    /// Whether the planner uses the stored rules. False from a write or read of the rules until the planner has them.
-    /// It stays false if the caller gives up before that.
-    is_followed: bool,
-}
-
 impl PlacementRuleOwner {
-    /// Reads the rules for a new leader term. Also returns them for the planner. Blocks on the disk.
+    /// Compiles the rules for a new leader term, which may take long. Also returns them for the planner.
     pub fn load(
-        kv: Kv,
+        standby: Arc<RuleStandby>,
+        prepared: &PreparedRules,
         keys: Keys,
         writer: RuleWriter,
         replicated_config: ReplicatedConfig,
         requests: mpsc::Sender<Request>,
-    ) -> Result<(PlacementRuleOwner, PlacementRules), KvError> {
-        let stored = StoredRules::read(&kv, &keys)?;
-        let settings = replicated_config.now();
-        let is_enabled = is_enabled(&settings);
-        if is_enabled {
-            warn_of_other_default(stored.set(), &settings);
+    ) -> (PlacementRuleOwner, PlacementRules) {
+        let (set, settings) = (prepared.rules.set(), replicated_config.now());
+        if is_enabled(&settings) {
+            warn_of_other_default(set, &settings);
         }
-        let compiled = compile_stored(stored.set(), &settings).unwrap_or_else(|error| {
+        let compiled = compile_stored(&prepared.compiled_rules, set, &settings).unwrap_or_else(|error| {
             // Only a client that writes the records itself can cause this. The member must be able to lead anyway.
             let error = error_text(&error);
             error!(%error, "the stored placement rules contradict each other; the default rule applies to all keys");
-            PlacementRules::default()
+            CompiledRules::default()
         });
-        let current = ArcSwap::new(Arc::clone(stored.set()));
-        let changing = Mutex::new(RuleChanges { stored, is_enabled, is_followed: true });
-        Ok((
-            PlacementRuleOwner { kv, keys, writer, replicated_config, requests, current, changing },
-            compiled,
-        ))
+        let rules = compiled.rules().clone();
+        let (current, compiled) = (ArcSwap::from_pointee(set.clone()), ArcSwap::from_pointee(compiled));
+        let followed = Mutex::new(Some(is_enabled(&settings)));
+        (
+            PlacementRuleOwner {
+                standby,
+                keys,
+                writer,
+                replicated_config,
+                requests,
+                current,
+                compiled,
+                followed,
+            },
+            rules,
+        )
     }
 
     /// Lets the planner follow `enable-placement-rules`, and the default rule if a change of the configuration has edited
     /// it.
     pub async fn follow_configuration(&self) {
-        if let Err(error) = self.try_to_follow().await {
+        if let Err(error) = self.follow(&mut *self.followed.lock().await).await {
             warn!(%error, "the changed placement rules have not reached the planner yet");
         }
     }
 
-    async fn try_to_follow(&self) -> Result<(), RuleChangeError> {
-        let mut changing = self.changing.lock().await;
+    /// Lets the planner follow the stored rules, unless it does already.
+    async fn follow(&self, followed: &mut Option<bool>) -> Result<(), RuleChangeError> {
+        if followed.is_none() {
+            self.writer.finish().await?;
+        }
         let settings = self.replicated_config.now();
-        let is_enabled = is_enabled(&settings);
-        let key = self.keys.default_placement_rule();
-        let known = changing.stored.revision(&key);
-        let found = self.kv.off_thread(move |kv| kv.get(&key)).await?.map(|found| found.mod_revision);
-        if changing.is_followed && found == known && is_enabled == changing.is_enabled {
+        let stored = self.standby.rules.read(&self.keys).await?;
+        if *followed == Some(is_enabled(&settings))
+            && compute_in_place(|| *stored.set() == **self.current.load())
+        {
             return Ok(());
         }
-        changing.is_followed = false;
-        changing.stored = self.read().await?;
-        let set = Arc::clone(changing.stored.set());
-        let read = Arc::clone(&set);
-        let rules = self.kv.off_thread(move |_| Ok(compile_stored(&read, &settings))).await??;
-        self.current.store(set);
-        self.apply(rules).await?;
-        changing.is_enabled = is_enabled;
-        changing.is_followed = true;
+        *followed = None;
+        let compiled = compute_in_place(|| compile_stored(&self.compiled.load(), stored.set(), &settings))?;
+        self.apply(stored.set().clone(), compiled).await?;
+        *followed = Some(is_enabled(&settings));
         Ok(())
     }
 
@@ -137,13 +139,19 @@ impl PlacementRuleOwner {
         author: &Author,
         edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync,
     ) -> Result<(), RuleChangeError> {
-        let mut changing = self.changing.lock().await;
+        let mut followed = self.followed.lock().await;
         for _ in 0..ATTEMPTS_MAX {
+            if followed.is_none() {
+                self.writer.finish().await?;
+            }
             let settings = self.replicated_config.now();
-            let edited = self.edited(changing.stored.set(), &settings, &edit).await?;
-            let Some((after, rules)) = edited else { return Ok(()) };
-            let mut txn = compute_in_place(|| changing.stored.txn(&self.keys, &after))?;
-            if !changing.stored.set().has_rules() {
+            let stored = self.standby.rules.read(&self.keys).await?;
+            let Some((after, compiled)) = self.edited(stored.set(), &settings, &edit).await? else {
+                // An earlier attempt whose result was unknown may have stored the change.
+                return self.follow(&mut followed).await;
+            };
+            let mut txn = compute_in_place(|| stored.txn(&self.keys, &after))?;
+            if !stored.set().has_rules() {
                 // This stores the default rule for the first time, as it follows from the configuration. So the
                 // configuration must not have changed.
                 txn = txn.when(Compare {
@@ -152,24 +160,16 @@ impl PlacementRuleOwner {
                     target: Target::Mod(settings.revision.next()),
                 });
             }
-            changing.is_followed = false;
+            *followed = None;
             // A change of the configuration edits the default rule, too.
             let shared = [self.keys.config(), self.keys.default_placement_rule()];
-            if let Some(written) = self.writer.write(txn, &shared, &author.audit).await? {
-                compute_in_place(|| {
-                    log_change(author, changing.stored.set(), &after);
-                    for (txn, revision) in written {
-                        changing.stored.written(Arc::clone(&after), &txn, revision);
-                    }
-                    self.current.store(after);
-                });
-                self.apply(rules).await?;
-                changing.is_enabled = is_enabled(&settings);
-                changing.is_followed = true;
+            if self.writer.write(txn, &shared, &author.audit).await? {
+                compute_in_place(|| log_change(author, stored.set(), &after));
+                self.apply(after, compiled).await?;
+                *followed = Some(is_enabled(&settings));
                 return Ok(());
             }
             self.replicated_config.refreshed().await;
-            changing.stored = self.read().await?;
         }
         Err(RuleChangeError::Contended)
     }
@@ -180,14 +180,13 @@ impl PlacementRuleOwner {
         stored: &RuleSet,
         settings: &Settings,
         edit: &(impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync),
-    ) -> Result<Option<(Arc<RuleSet>, PlacementRules)>, RuleChangeError> {
+    ) -> Result<Option<(RuleSet, CompiledRules)>, RuleChangeError> {
         let Some((after, changed)) = compute_in_place(|| edit_set(stored, settings, edit))? else {
             return Ok(None);
         };
         self.check(changed).await?;
-        let after = Arc::new(after);
-        let rules = self.compile(Arc::clone(&after), is_enabled(settings)).await?;
-        Ok(Some((after, rules)))
+        let compiled = self.compile(&after, settings)?;
+        Ok(Some((after, compiled)))
     }
 
     /// Checks the new and changed rules against the stores, as tikv/pd does when a user sets them.
@@ -201,23 +200,23 @@ impl PlacementRuleOwner {
         Ok(())
     }
 
-    async fn read(&self) -> Result<StoredRules, KvError> {
-        self.writer.finish().await?;
-        let keys = self.keys.clone();
-        self.kv.off_thread(move |kv| StoredRules::read(kv, &keys)).await
+    fn compile(&self, set: &RuleSet, settings: &Settings) -> Result<CompiledRules, RuleError> {
+        if !is_enabled(settings) {
+            return Ok(CompiledRules::default());
+        }
+        compute_in_place(|| self.compiled.load().updated(set))
     }
 
-    /// Compiles on another thread, because 100,000 rules take longer than a timestamp may wait.
-    async fn compile(&self, set: Arc<RuleSet>, is_enabled: bool) -> Result<PlacementRules, RuleChangeError> {
-        Ok(self.kv.off_thread(move |_| Ok(compile(&set, is_enabled))).await??)
-    }
-
-    async fn apply(&self, rules: PlacementRules) -> Result<(), RuleChangeError> {
+    async fn apply(&self, set: RuleSet, compiled: CompiledRules) -> Result<(), RuleChangeError> {
+        let rules = compiled.rules().clone();
+        let replaced = (self.current.swap(Arc::new(set)), self.compiled.swap(Arc::new(compiled)));
         let follow = move |planner: &mut Planner, now: Time| {
             planner.handle_rules(now, rules);
             planner.short_rules(now)
         };
         let short: Vec<Refusal> = requests::plan(&self.requests, follow).await?;
+        // After a large change, freeing the old rules takes longer than a heartbeat or a timestamp may wait.
+        compute_in_place(|| drop(replaced));
         for refusal in short {
             warn!(%refusal, "the stores in service cannot satisfy a placement rule");
         }
@@ -238,14 +237,14 @@ impl Cluster {
         edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync,
     ) -> Result<Option<PlacementRules>, RuleChangeError> {
         let (stored, settings) = (self.rules.current.load_full(), self.replicated_config.now());
-        Ok(self.rules.edited(&stored, &settings, &edit).await?.map(|(_, rules)| rules))
+        Ok(self.rules.edited(&stored, &settings, &edit).await?.map(|(_, compiled)| compiled.rules().clone()))
     }
 
     /// The compiled rules with another configuration, which the default rule follows.
-    pub async fn placement_rules_with(&self, settings: &Settings) -> Result<PlacementRules, RuleChangeError> {
+    pub fn placement_rules_with(&self, settings: &Settings) -> Result<PlacementRules, RuleChangeError> {
         let mut set = RuleSet::clone(&self.rules.current.load());
         set.follow_config(&self.replicated_config.now(), settings);
-        self.rules.compile(Arc::new(set), is_enabled(settings)).await
+        Ok(self.rules.compile(&set, settings)?.rules().clone())
     }
 
     /// Changes placement rules, all or none. Returns once the change is durable and the planner follows it. `edit` may run
@@ -300,13 +299,17 @@ fn is_enabled(settings: &Settings) -> bool {
     settings.replication.enable_placement_rules.0
 }
 
-fn compile(set: &RuleSet, is_enabled: bool) -> Result<PlacementRules, RuleError> {
-    if is_enabled { set.compile() } else { Ok(PlacementRules::default()) }
-}
-
-/// Like [`compile`], for rules that were read. Unlike a change by a user, they cannot be rejected.
-fn compile_stored(set: &RuleSet, settings: &Settings) -> Result<PlacementRules, RuleError> {
-    if is_enabled(settings) { set.compile_stored(settings) } else { Ok(PlacementRules::default()) }
+/// Compiles rules that were read. Unlike a change by a user, they cannot be rejected.
+fn compile_stored(
+    earlier: &CompiledRules,
+    set: &RuleSet,
+    settings: &Settings,
+) -> Result<CompiledRules, RuleError> {
+    if is_enabled(settings) {
+        earlier.updated_or_repaired(set, settings)
+    } else {
+        Ok(CompiledRules::default())
+    }
 }
 
 /// Earlier versions copied the default rule when they took over a cluster, and then followed only the configuration. So

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use pd_kv::audit_record::AuditRecord;
 use pd_kv::keys::Keys;
-use pd_kv::state::{KvError, StagedWrites, TXN_BYTES_MAX, Txn, Writer, Written};
+use pd_kv::state::{KvError, StagedWrites, TXN_BYTES_MAX, Txn, Writer};
 use pd_member::Members;
 use raft_core::ProposeError;
 use tracing::{info, warn};
@@ -21,7 +21,7 @@ pub(crate) struct RuleWriter {
 /// Finishes the large changes that the previous leader has left. A new leader must do this before it reads any rules.
 pub(crate) async fn finish_changes(writer: &Writer, keys: &Keys) -> Result<(), KvError> {
     for prefix in [keys.staged_placement_rules(), keys.staged_region_labels()] {
-        let parts = StagedWrites::new(writer.clone(), prefix).finish().await?.len();
+        let parts = StagedWrites::new(writer.clone(), prefix).finish().await?;
         if parts > 0 {
             info!(parts, "completed a rule change that the previous leader had begun");
         }
@@ -39,7 +39,7 @@ impl RuleWriter {
         StagedWrites::new(self.writer.clone(), self.prefix.clone()).finish().await.map(drop)
     }
 
-    /// Writes a change. Returns `None` if the records are no longer those that the owner has read.
+    /// Writes a change. Returns false if the records are no longer those that the owner has read.
     ///
     /// `shared` lists the keys that others than the owner write, too. A large change checks only the conditions on these keys,
     /// and writes them when it commits.
@@ -48,16 +48,15 @@ impl RuleWriter {
         txn: Txn,
         shared: &[Bytes],
         audit: &AuditRecord,
-    ) -> Result<Option<Vec<Written>>, RuleChangeError> {
+    ) -> Result<bool, RuleChangeError> {
         let writer = self.writer.audited(audit);
         let staged = StagedWrites::new(writer.clone(), self.prefix.clone());
-        if !staged.finish().await?.is_empty() {
-            return Ok(None);
+        if staged.finish().await? > 0 {
+            return Ok(false);
         }
         let bytes = txn.bytes();
         if bytes <= TXN_BYTES_MAX {
-            let done = writer.long_txn(txn.clone()).await?;
-            return Ok(done.succeeded.then(|| vec![(txn, done.revision)]));
+            return Ok(writer.long_txn(txn).await?.succeeded);
         }
         self.check_members(bytes)?;
         let compares = txn.compares.into_iter().filter(|compare| shared.contains(&compare.key)).collect();
@@ -66,17 +65,15 @@ impl RuleWriter {
         staged.stage(own).await?;
         // Staging can take seconds, in which a member may have been rolled back.
         self.check_members(bytes)?;
-        let done = staged.commit(commit.clone()).await?;
-        if !done.succeeded {
-            return Ok(None);
+        if !staged.commit(commit).await?.succeeded {
+            return Ok(false);
         }
-        let mut written = staged.finish().await.map_err(|error| {
+        staged.finish().await.map_err(|error| {
             warn!(%error, "a large rule change was interrupted; the next leader will complete it");
             // The change is committed, so the client must not be told that nothing was written.
             if error.is_leadership_lost() { KvError::from(ProposeError::Unknown) } else { error }
         })?;
-        written.push((commit, done.revision));
-        Ok(Some(written))
+        Ok(true)
     }
 
     /// Rejects a large change while a member could become leader that would see only a part of it.

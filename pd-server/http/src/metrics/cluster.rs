@@ -74,13 +74,10 @@ fn write_placement(out: &mut Families, replicated_config: &ReplicatedConfig, clu
     let mut family = out.gauges("pd_rule_manager_status", "Number of placement rules and of their groups.");
     family.put(&[("type", "rule_count")], rules as f64);
     family.put(&[("type", "group_count")], groups as f64);
-    let labels = cluster.region_labels();
+    let (rules, ranges) = cluster.region_labels().set.counts();
     let mut family = out.gauges("pd_region_label_status", "Number of label rules and of their key ranges.");
-    family.put(&[("type", "rule_count")], labels.set.rules().count() as f64);
-    family.put(
-        &[("type", "range_count")],
-        labels.set.rules().map(|rule| rule.data.len()).sum::<usize>() as f64,
-    );
+    family.put(&[("type", "rule_count")], rules as f64);
+    family.put(&[("type", "range_count")], ranges as f64);
 }
 
 /// Writes the state of DR Auto-Sync. All numbers are 0 in the mode `majority`.

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use axum::body::Body;
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use pd_cluster::{PresentLabels, RuleChangeError};
+use pd_cluster::RuleChangeError;
 use pd_front::Need::{Operate, Read};
 use pd_front::Responder::Leader;
 use pd_records::author::Author;
-use pd_records::region_labels::{LabelRuleRecord, LabelSet};
+use pd_records::region_labels::{LabelRuleRecord, LabelSet, PresentLabels};
 use serde::{Deserialize, Serialize};
 
 use super::rules::rejected;

@@ -142,7 +142,7 @@ fn applied<'a>(
     start_key: &[u8],
     end_key: &[u8],
 ) -> Option<Vec<&'a RuleRecord>> {
-    if planned.rules().is_empty() {
+    if planned.is_empty() {
         // The planner uses the rule that follows from the configuration.
         return Some(set.rules());
     }

@@ -97,7 +97,7 @@ async fn change(
         let value = number.unwrap_or_else(|| Value::from(value));
         let edit = |draft: &mut Draft| draft.set(item, &value);
         let settings = session.try_configuration(edit).await.map_err(|error| wrong(&error))?;
-        let rules = cluster.placement_rules_with(&settings).await.map_err(|error| wrong(&error))?;
+        let rules = cluster.placement_rules_with(&settings).map_err(|error| wrong(&error))?;
         change.rules = Some(Arc::new(rules));
         change.config = Some(settings.planner_config());
     }

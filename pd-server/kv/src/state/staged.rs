@@ -24,9 +24,6 @@ const PART_BYTES: usize = 256 << 10;
 /// Pause before a proposal is repeated because Raft was busy.
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
 
-/// A transaction that was applied, with its revision.
-pub type Written = (Txn, Revision);
-
 /// The staged writes below one prefix, for the leader of one term. Only one task at a time may use a prefix.
 #[derive(Clone)]
 pub struct StagedWrites {
@@ -54,25 +51,24 @@ impl StagedWrites {
         self.write(&txn.then(Op::put(self.commit_key(), ""))).await
     }
 
-    /// Applies the staged writes if they are committed, and discards them otherwise. Returns what it has applied.
-    pub async fn finish(&self) -> Result<Vec<Written>, KvError> {
+    /// Applies the staged writes if they are committed, and discards them otherwise. Returns the number of parts that it has
+    /// applied.
+    pub async fn finish(&self) -> Result<usize, KvError> {
         let key = self.commit_key();
         let committed = self.writer.off_thread(move |kv| kv.get(&key)).await?.map(|found| found.mod_revision);
-        let mut written = Vec::new();
+        let mut applied = 0;
         loop {
             let staged = self.clone();
             let Some(txn) = self.writer.off_thread(move |_| staged.next_part(committed)).await? else {
                 break;
             };
-            let revision = self.write(&txn).await?.revision;
-            if committed.is_some() {
-                written.push((txn, revision));
-            }
+            self.write(&txn).await?;
+            applied += usize::from(committed.is_some());
         }
         if committed.is_some() {
             self.write(&Txn::of(vec![Op::delete(self.commit_key())])).await?;
         }
-        Ok(written)
+        Ok(applied)
     }
 
     /// The transaction that deletes the first remaining part, and applies it if it is committed. Blocks on the disk.

@@ -387,6 +387,20 @@ impl Watch {
         }
     }
 
+    /// Like [`Self::next`], but returns `None` once it has returned all events up to `revision`, which this member must
+    /// have applied.
+    pub async fn next_until(&mut self, revision: Revision) -> Result<Option<WatchBatch>, KvError> {
+        // Watches learn of a revision after it is published, and before it is announced. The view keeps the sender alive.
+        let _ = self.view.announced().wait_for(|announced| announced.revision >= revision).await;
+        while !self.position().has_returned(revision) {
+            self.next = self.registration.touched().await.max(self.next);
+            if let Some(batch) = self.read_batch(WATCH_BYTES_MAX).await? {
+                return Ok(Some(batch));
+            }
+        }
+        Ok(None)
+    }
+
     /// Waits until the range has events. Returns the estimated size in bytes of the first revision that has some, which
     /// is never too low. Dropping the future loses no events.
     ///

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use super::KEYSPACE_ID_MAX;
 
 /// The first byte of all keys of a kind. It comes before the keyspace ID.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum KeyMode {
     /// Keys that clients read and write without transactions.
     Raw,
+    #[default]
     Txn,
 }
 

@@ -9,8 +9,8 @@ use tracing::info;
 
 use super::{KEYSPACE_ID_MAX, Keyspace, KeyspaceError, KeyspaceState, broken, by_id, by_name, id_of, list};
 
-/// Limit for the number of keyspaces. Garbage collection and watches read all of them at the same time.
-pub const KEYSPACES_MAX: usize = 10_000;
+/// Limit for the number of keyspaces. Each member keeps a label rule for each of them in memory.
+pub const KEYSPACES_MAX: usize = 1_000_000;
 /// Limit for all settings of a keyspace together. A response with all keyspaces contains them.
 const CONFIG_BYTES_MAX: usize = 2 << 10;
 const NAME_BYTES_MAX: usize = 20;
@@ -151,21 +151,20 @@ impl Keyspaces {
                 Err(KeyspaceError::NotFound) => {}
                 Err(error) => return Err(error),
             }
-            let all = list(kv, keys, 0, KEYSPACES_MAX)?;
-            if all.len() >= KEYSPACES_MAX {
-                return Err(KeyspaceError::TooMany);
-            }
+            let is_taken = |id| Ok::<_, KeyspaceError>(kv.get(&keys.keyspace_meta(id))?.is_some());
             let last = kv.get(&keys.keyspace_alloc_id())?.map(|found| found.value);
             if let Some(id) = chosen_id {
-                let is_taken = all.iter().any(|taken| taken.id == id);
-                return if is_taken { Err(KeyspaceError::Exists) } else { Ok((last, id)) };
+                return if is_taken(id)? { Err(KeyspaceError::Exists) } else { Ok((last, id)) };
             }
-            let id = last.as_deref().map_or(Ok(0), keys::decode_be);
-            let id = id.map_err(|error| broken(&keys.keyspace_alloc_id(), &error))?.saturating_add(1);
+            let given = last.as_deref().map_or(Ok(0), keys::decode_be);
+            let given = given.map_err(|error| broken(&keys.keyspace_alloc_id(), &error))?;
             // Other keyspaces can have chosen IDs.
-            let free = all.iter().fold(id, |id, taken| if u64::from(taken.id) == id { id + 1 } else { id });
-            let free = u32::try_from(free).ok().filter(|id| *id <= KEYSPACE_ID_MAX);
-            Ok((last, free.ok_or(KeyspaceError::NoIds)?))
+            for id in u32::try_from(given).unwrap_or(u32::MAX).saturating_add(1)..=KEYSPACE_ID_MAX {
+                if !is_taken(id)? {
+                    return Ok((last, id));
+                }
+            }
+            Err(KeyspaceError::NoIds)
         })
         .await
     }

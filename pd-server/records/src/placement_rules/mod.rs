@@ -5,11 +5,13 @@
 //! stores the default rule, too. From then on, a change of `max-replicas`, `location-labels` or `isolation-level` edits its
 //! record (`follow_config`), as in tikv/pd.
 
+mod compiled;
 mod follow_config;
 mod record;
 mod rule_set;
 mod stored;
 
+pub use compiled::CompiledRules;
 pub use follow_config::follow_config;
 pub use record::{
     BadRule, Bundle, DEFAULT_GROUP, DEFAULT_ID, GroupRecord, RuleRecord, check_encoding, error_text, hex_key,

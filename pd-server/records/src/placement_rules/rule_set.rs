@@ -1,12 +1,12 @@
 //! All placement rules and groups, and the changes that users make.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use scheduler::{PlacementRules, RuleError, RuleName};
-use tracing::warn;
+use imbl::OrdMap;
+use scheduler::{RuleName, differences};
 
-use super::record::{BadRule, Bundle, DEFAULT_GROUP, DEFAULT_ID, GroupRecord, RuleRecord, error_text};
+use super::record::{BadRule, Bundle, DEFAULT_GROUP, DEFAULT_ID, GroupRecord, RuleRecord};
 use crate::config::ClusterConfig;
 
 /// Most placement rules and groups. TiDB sets one group and a few rules for each table and partition with a placement policy,
@@ -18,9 +18,13 @@ pub const BYTES_MAX: usize = 512 << 20;
 /// The rules and groups of a cluster. A copy is cheap, because it shares the rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleSet {
-    rules: BTreeMap<RuleName, Arc<RuleRecord>>,
+    rules: OrdMap<RuleName, Arc<RuleRecord>>,
     /// Only groups with an index or an override. The others need no record.
-    groups: BTreeMap<String, GroupRecord>,
+    groups: OrdMap<String, GroupRecord>,
+    /// The number of groups with a record or with rules.
+    group_count: usize,
+    /// Roughly the size of all records.
+    bytes: usize,
 }
 
 impl RuleRecord {
@@ -49,9 +53,7 @@ impl RuleSet {
     /// The numbers of rules and of groups. Without a rule, the default rule and its group count.
     #[must_use]
     pub fn counts(&self) -> (usize, usize) {
-        let of_rules = self.rules.keys().map(|name| &name.group_id);
-        let groups: BTreeSet<&String> = of_rules.chain(self.groups.keys()).collect();
-        (self.rules.len().max(1), groups.len().max(1))
+        (self.rules.len().max(1), self.group_count.max(1))
     }
 
     /// The same set, with the default rule if there is no rule.
@@ -70,22 +72,35 @@ impl RuleSet {
         let index = |rule: &RuleRecord| self.groups.get(&rule.group_id).map_or(0, |group| group.index);
         let mut rules: Vec<(i64, &RuleRecord)> =
             self.rules.values().map(|rule| (index(rule), &**rule)).collect();
-        let order = |(group_index, rule): &(i64, &RuleRecord)| {
-            (*group_index, rule.group_id.clone(), rule.index, rule.id.clone())
-        };
-        rules.sort_by_cached_key(order);
+        // The sort is stable, and the rules are already sorted by ID.
+        rules.sort_by_key(|(group_index, rule)| (*group_index, &rule.group_id, rule.index));
         rules.into_iter().map(|(_, rule)| rule).collect()
     }
 
     /// The rules of a group, in the order in which they apply.
     #[must_use]
     pub fn rules_of(&self, group_id: &str) -> Vec<&RuleRecord> {
-        let first = RuleName { group_id: group_id.to_owned(), id: String::new() };
-        let of_group = self.rules.range(first..).take_while(|(name, _)| name.group_id == group_id);
-        let mut rules: Vec<&RuleRecord> = of_group.map(|(_, rule)| &**rule).collect();
+        let mut rules: Vec<&RuleRecord> = self.with_prefix(group_id, "").collect();
         // The sort is stable, and the rules are already sorted by ID.
         rules.sort_by_key(|rule| rule.index);
         rules
+    }
+
+    /// The rules of a group whose ID begins with `prefix`.
+    fn with_prefix<'a, 'n>(
+        &'a self,
+        group_id: &'n str,
+        prefix: &'n str,
+    ) -> impl Iterator<Item = &'a RuleRecord> + use<'a, 'n> {
+        let first = RuleName { group_id: group_id.to_owned(), id: prefix.to_owned() };
+        let from_first = self.rules.range(first..).map(|(_, rule)| &**rule);
+        from_first.take_while(move |rule| rule.group_id == group_id && rule.id.starts_with(prefix))
+    }
+
+    /// The rules that are written for all keys.
+    pub fn for_all_keys(&self) -> impl Iterator<Item = &RuleRecord> {
+        let rules = self.rules.values().map(|rule| &**rule);
+        rules.filter(|rule| rule.start_key.is_empty() && rule.end_key.is_empty())
     }
 
     #[must_use]
@@ -96,22 +111,25 @@ impl RuleSet {
     /// The groups with a record or with rules, in the order in which they apply.
     #[must_use]
     pub fn groups(&self) -> Vec<GroupRecord> {
-        let mut groups = self.groups.clone();
-        for name in self.rules.keys() {
-            if !groups.contains_key(&name.group_id) {
-                groups.insert(name.group_id.clone(), GroupRecord::plain(&name.group_id));
-            }
-        }
-        let mut groups: Vec<GroupRecord> = groups.into_values().collect();
+        let record = |id: &String| self.groups.get(id).cloned().unwrap_or_else(|| GroupRecord::plain(id));
+        let mut groups: Vec<GroupRecord> = self.group_ids().into_iter().map(record).collect();
         // The sort is stable, and the groups are already sorted by ID.
         groups.sort_by_key(|group| group.index);
         groups
     }
 
+    fn group_ids(&self) -> BTreeSet<&String> {
+        self.rules.keys().map(|name| &name.group_id).chain(self.groups.keys()).collect()
+    }
+
+    fn has_group(&self, id: &str) -> bool {
+        self.groups.contains_key(id) || self.with_prefix(id, "").next().is_some()
+    }
+
     /// A group with a record or with rules.
     #[must_use]
     pub fn group(&self, id: &str) -> Option<GroupRecord> {
-        let plain = || (!self.rules_of(id).is_empty()).then(|| GroupRecord::plain(id));
+        let plain = || self.has_group(id).then(|| GroupRecord::plain(id));
         self.groups.get(id).cloned().or_else(plain)
     }
 
@@ -144,68 +162,77 @@ impl RuleSet {
 
     /// Leaves only the groups.
     pub fn forget_rules(&mut self) {
-        self.rules.clear();
+        for name in self.rules.clone().keys() {
+            self.delete_rule(name);
+        }
     }
 
     /// Adds a rule, or replaces the one with the same name.
     pub fn set_rule(&mut self, rule: RuleRecord) {
-        self.rules.insert(rule.name(), Arc::new(rule));
+        self.group_count += usize::from(!self.has_group(&rule.group_id));
+        self.bytes += rule.bytes();
+        self.bytes -= self.rules.insert(rule.name(), Arc::new(rule)).map_or(0, |old| old.bytes());
     }
 
     /// Deletes a rule. It is no error if there is none.
     pub fn delete_rule(&mut self, name: &RuleName) {
-        self.rules.remove(name);
+        if let Some(old) = self.rules.remove(name) {
+            self.group_count -= usize::from(!self.has_group(&name.group_id));
+            self.bytes -= old.bytes();
+        }
     }
 
     /// Deletes the rules of a group whose ID begins with `prefix`.
     pub fn delete_rules(&mut self, group_id: &str, prefix: &str) {
-        // A batch can have thousands of such steps, so each one visits only the rules that it deletes.
-        let first = RuleName { group_id: group_id.to_owned(), id: prefix.to_owned() };
-        let from_first = self.rules.range(first..).map(|(name, _)| name);
-        let deleted: Vec<RuleName> = from_first
-            .take_while(|name| name.group_id == group_id && name.id.starts_with(prefix))
-            .cloned()
-            .collect();
-        for name in deleted {
-            self.rules.remove(&name);
-        }
+        let deleted: Vec<RuleName> = self.with_prefix(group_id, prefix).map(RuleRecord::name).collect();
+        deleted.iter().for_each(|name| self.delete_rule(name));
     }
 
     /// Sets index and override of a group.
     pub fn set_group(&mut self, group: GroupRecord) -> Result<(), BadRule> {
-        if group.is_plain() {
-            self.groups.remove(&group.id);
-            return Ok(());
-        }
-        if group.id.is_empty() {
+        if group.id.is_empty() && !group.is_plain() {
             return Err(RuleRecord::default().wrong("group_id", "group ID should not be empty"));
         }
-        self.groups.insert(group.id.clone(), group);
+        self.reset_group(&group.id);
+        if !group.is_plain() {
+            self.group_count += usize::from(!self.has_group(&group.id));
+            self.bytes += group_bytes(&group.id);
+            self.groups.insert(group.id.clone(), group);
+        }
         Ok(())
     }
 
     /// Index and override of a group return to their defaults. Its rules stay.
     pub fn reset_group(&mut self, id: &str) {
-        self.groups.remove(id);
+        if self.groups.remove(id).is_some() {
+            self.group_count -= usize::from(!self.has_group(id));
+            self.bytes -= group_bytes(id);
+        }
+    }
+
+    /// Deletes a group with its rules.
+    pub fn delete_group(&mut self, id: &str) {
+        self.delete_rules(id, "");
+        self.reset_group(id);
     }
 
     /// Deletes the groups that `is_meant`, with their rules.
     pub fn delete_groups(&mut self, is_meant: impl Fn(&str) -> bool) {
-        self.rules.retain(|name, _| !is_meant(&name.group_id));
-        self.groups.retain(|id, _| !is_meant(id));
+        for id in self.clone().group_ids().into_iter().filter(|id| is_meant(id)) {
+            self.delete_group(id);
+        }
     }
 
     /// Replaces a group and all of its rules. A rule without a group belongs to this one.
     pub fn set_bundle(&mut self, bundle: &Bundle) -> Result<(), BadRule> {
-        self.delete_groups(|id| id == bundle.group_id);
+        self.delete_group(&bundle.group_id);
         self.add_bundle(bundle)
     }
 
     /// Replaces the groups in `bundles`. Without `is_partial`, all other groups are deleted.
     pub fn set_bundles(&mut self, bundles: &[Bundle], is_partial: bool) -> Result<(), BadRule> {
         if is_partial {
-            let ids: BTreeSet<&str> = bundles.iter().map(|bundle| bundle.group_id.as_str()).collect();
-            self.delete_groups(|id| ids.contains(id));
+            bundles.iter().for_each(|bundle| self.delete_group(&bundle.group_id));
         } else {
             *self = RuleSet::default();
         }
@@ -235,38 +262,35 @@ impl RuleSet {
     /// Counts the versions of the rules that were changed since `before`. New rules get the time `now_s`. A rule that was
     /// set again without a change stays as it was.
     pub fn count_versions(&mut self, before: &RuleSet, now_s: u64) {
-        for (name, rule) in &mut self.rules {
-            let old = before.rules.get(name);
-            if old.is_some_and(|old| Arc::ptr_eq(old, rule)) {
-                continue;
-            }
-            if let Some(old) = old.filter(|old| old.is_same_rule(rule)) {
-                *rule = Arc::clone(old);
-                continue;
-            }
-            let counted = Arc::make_mut(rule);
-            counted.version = old.map_or(0, |old| old.version + 1);
-            counted.create_timestamp = old.map_or(now_s, |old| old.create_timestamp);
+        let edited = self.rules.clone();
+        for (_, old, new) in differences(&before.rules, &edited) {
+            let Some(new) = new else { continue };
+            self.set_rule(match old {
+                Some(old) if old.is_same_rule(new) => RuleRecord::clone(old),
+                _ => RuleRecord {
+                    version: old.map_or(0, |old| old.version + 1),
+                    create_timestamp: old.map_or(now_s, |old| old.create_timestamp),
+                    ..RuleRecord::clone(new)
+                },
+            });
         }
     }
 
     /// The rules that `before` lacks or has in another form.
     pub fn changed_since<'a>(&'a self, before: &'a RuleSet) -> impl Iterator<Item = &'a Arc<RuleRecord>> {
-        let is_changed =
-            |(name, rule): &(&RuleName, &Arc<RuleRecord>)| before.rules.get(*name) != Some(*rule);
-        self.rules.iter().filter(is_changed).map(|(_, rule)| rule)
+        differences(&before.rules, &self.rules).filter_map(|(_, _, new)| new)
     }
 
     /// The names of the rules that `after` lacks.
     pub fn missing_in<'a>(&'a self, after: &'a RuleSet) -> impl Iterator<Item = &'a RuleName> {
-        self.rules.keys().filter(move |name| !after.rules.contains_key(*name))
+        differences(&self.rules, &after.rules).filter(|(_, _, new)| new.is_none()).map(|(name, ..)| name)
     }
 
-    pub(super) fn group_records(&self) -> &BTreeMap<String, GroupRecord> {
+    pub(super) fn group_records(&self) -> &OrdMap<String, GroupRecord> {
         &self.groups
     }
 
-    pub(super) fn rule_records(&self) -> &BTreeMap<RuleName, Arc<RuleRecord>> {
+    pub(super) fn rule_records(&self) -> &OrdMap<RuleName, Arc<RuleRecord>> {
         &self.rules
     }
 
@@ -278,53 +302,27 @@ impl RuleSet {
         if count > RULES_MAX && count > before.count() {
             return Some(format!("{count} placement rules and groups are too many: at most {RULES_MAX}"));
         }
-        let bytes = self.bytes();
         let limit = BYTES_MAX >> 20;
-        let is_too_large = bytes > BYTES_MAX && bytes > before.bytes();
+        let is_too_large = self.bytes > BYTES_MAX && self.bytes > before.bytes;
         is_too_large.then(|| format!("the placement rules are too large: at most {limit} MiB"))
     }
 
     fn count(&self) -> usize {
         self.rules.len() + self.groups.len()
     }
+}
 
-    fn bytes(&self) -> usize {
-        self.rules.values().map(|rule| rule.bytes()).sum::<usize>()
-            + self.groups.keys().map(|id| id.len() + 64).sum::<usize>()
-    }
-
-    /// Compiles the rules for the planner. Without rules, the planner uses the one that follows from the configuration.
-    pub fn compile(&self) -> Result<PlacementRules, RuleError> {
-        if !self.has_rules() {
-            return Ok(PlacementRules::default());
-        }
-        // Every rule was checked when it was set or read.
-        let rules = self.rules.values().filter_map(|rule| rule.to_rule().ok()).collect();
-        PlacementRules::new(rules, self.groups.values().map(GroupRecord::to_group).collect())
-    }
-
-    /// Compiles stored rules. The record of the default rule can be unreadable. If the other rules are not enough, the
-    /// default rule that follows from the configuration replaces it.
-    pub fn compile_stored(&self, config: &ClusterConfig) -> Result<PlacementRules, RuleError> {
-        self.compile().or_else(|error| {
-            let default = RuleRecord::of_config(config);
-            if self.rule(&default.name()).is_some() {
-                return Err(error);
-            }
-            let error = error_text(&error);
-            warn!(%error, "the default placement rule is missing and follows from the configuration");
-            let mut repaired = self.clone();
-            repaired.set_rule(default);
-            repaired.compile()
-        })
-    }
+fn group_bytes(id: &str) -> usize {
+    id.len() + 64
 }
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
     use serde_json::json;
 
     use super::*;
+    use crate::placement_rules::CompiledRules;
 
     fn rule(group: &str, id: &str, count: i64) -> RuleRecord {
         let json = json!({"group_id": group, "id": id, "role": "voter", "count": count});
@@ -394,14 +392,26 @@ mod tests {
         assert_eq!((changed.len(), changed[0].version, changed[0].create_timestamp), (1, 1, 100));
     }
 
-    #[test]
-    fn a_set_without_rules_leaves_the_planner_its_own_rule() {
-        assert_eq!(RuleSet::default().compile(), Ok(PlacementRules::default()));
-        let mut set = RuleSet::default();
-        set.set_rule(RuleRecord { role: "learner".to_owned(), ..rule("t", "a", 1) });
-        assert!(set.compile().is_err(), "no rule asks for a voter");
-        let repaired = set.compile_stored(&ClusterConfig::default()).unwrap();
-        assert_ne!(repaired, PlacementRules::default(), "the learner stays");
-        assert!(set.exceeded_limit(&RuleSet::default()).is_none());
+    proptest! {
+        #[test]
+        fn an_edited_set_has_the_totals_and_the_compiled_form_of_a_new_one(
+            edits in proptest::collection::vec((0..7, "[a-h]", "[a-c]{1,2}", 0..3_i64), 1..100),
+        ) {
+            let (mut set, mut compiled) = (RuleSet::default(), CompiledRules::default());
+            for (edit, group, id, n) in edits {
+                match edit {
+                    0..3 => set.set_rule(rule(&group, &id, n + 1)),
+                    3 => set.delete_rules(&group, &id),
+                    4 => set.set_group(GroupRecord { id: group, index: n, is_override: n == 2 }).unwrap(),
+                    5 => set.delete_groups(|other| other == group),
+                    _ => set.reset_group(&group),
+                }
+                let bytes = set.rules.values().map(|rule| rule.bytes());
+                let bytes: usize = bytes.chain(set.groups.keys().map(|id| group_bytes(id))).sum();
+                prop_assert_eq!((set.group_count, set.bytes), (set.groups().len(), bytes));
+                compiled = compiled.updated(&set).unwrap();
+                prop_assert_eq!(compiled.rules().clone(), CompiledRules::default().updated(&set).unwrap().rules().clone());
+            }
+        }
     }
 }

@@ -1,58 +1,56 @@
 //! Placement rules in the replicated state.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use pd_kv::keys::Keys;
-use pd_kv::state::{KeyRange, Kv, KvError, RecordRevisions, Revision, Txn};
+use pd_kv::state::{KeyRange, KeyValue, KvError, Txn};
 use scheduler::RuleName;
 use tracing::warn;
 
 use super::record::{GroupRecord, RuleRecord};
 use super::rule_set::RuleSet;
+use crate::mirror::Records;
+use crate::revisions::RecordRevisions;
 
 /// The stored rules, with the revision of each record. A change is written only if its records still have these
 /// revisions.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredRules {
-    set: Arc<RuleSet>,
+    set: RuleSet,
     revisions: RecordRevisions,
 }
 
-impl StoredRules {
-    /// Reads all records. Blocks on the disk. A broken record is left out with a warning, as in tikv/pd, because it must
-    /// not keep this member from leading.
-    pub fn read(kv: &Kv, keys: &Keys) -> Result<StoredRules, KvError> {
-        let (mut set, mut revisions) = (RuleSet::default(), RecordRevisions::default());
-        // One read, so that all records have the same revision. The range has rules and groups, and nothing else.
-        for record in
-            kv.range(&KeyRange::between(keys.rule_groups(), keys.placement_rules_end()), 0, None)?.kvs
-        {
-            let problem = if record.key.starts_with(&keys.placement_rules()) {
-                read_rule(&mut set, keys, &record.key, &record.value)
-            } else if record.key.starts_with(&keys.rule_groups()) {
-                read_group(&mut set, keys, &record.key, &record.value)
-            } else {
-                continue;
-            };
-            if let Err(problem) = problem {
-                let key = String::from_utf8_lossy(&record.key).into_owned();
-                warn!(key, problem, "the record of a placement rule is corrupt and was skipped");
+impl Records for StoredRules {
+    /// One range, so that rules and groups have the same revision.
+    fn ranges(keys: &Keys) -> Vec<KeyRange> {
+        vec![KeyRange::between(keys.rule_groups(), keys.placement_rules_end())]
+    }
+
+    /// A broken record is left out with a warning, as in tikv/pd, because it must not keep this member from leading.
+    fn apply(&mut self, keys: &Keys, key: &Bytes, record: Option<&KeyValue>) {
+        let read = if let Some(name) = key.strip_prefix(&keys.placement_rules()[..]) {
+            if let Some(name) = rule_name(name).filter(|it| keys.placement_rule(&it.group_id, &it.id) == key)
+            {
+                self.set.delete_rule(&name);
             }
-            revisions.was_read(record);
+            read_rule
+        } else if let Some(id) = key.strip_prefix(&keys.rule_groups()[..]) {
+            str::from_utf8(id).into_iter().for_each(|id| self.set.reset_group(id));
+            read_group
+        } else {
+            return;
+        };
+        if let Some(problem) = record.and_then(|record| read(&mut self.set, keys, key, &record.value).err()) {
+            let key = String::from_utf8_lossy(key).into_owned();
+            warn!(key, problem, "the record of a placement rule is corrupt and was skipped");
         }
-        Ok(StoredRules { set: Arc::new(set), revisions })
+        self.revisions.note(key, record);
     }
+}
 
+impl StoredRules {
     #[must_use]
-    pub fn set(&self) -> &Arc<RuleSet> {
+    pub fn set(&self) -> &RuleSet {
         &self.set
-    }
-
-    /// The revision of a record. `None` if there is none.
-    #[must_use]
-    pub fn revision(&self, key: &Bytes) -> Option<Revision> {
-        self.revisions.get(key)
     }
 
     /// The transaction that turns the stored rules into `set`.
@@ -65,12 +63,13 @@ impl StoredRules {
         let (old, new) = (self.set.group_records(), set.group_records());
         self.revisions.replace(rules, old, new, |id| keys.rule_group(id), serde_json::to_string)
     }
+}
 
-    /// Notes that `txn`, which belongs to `set`, was written at `revision`.
-    pub fn written(&mut self, set: Arc<RuleSet>, txn: &Txn, revision: Revision) {
-        self.revisions.were_written(txn, revision);
-        self.set = set;
-    }
+/// Decodes the end of a key that [`Keys::placement_rule`] has made.
+fn rule_name(encoded: &[u8]) -> Option<RuleName> {
+    let (group_id, id) = str::from_utf8(encoded).ok()?.split_once('-')?;
+    let text = |encoded| String::from_utf8(hex::decode(encoded).ok()?).ok();
+    Some(RuleName { group_id: text(group_id)?, id: text(id)? })
 }
 
 fn read_rule(set: &mut RuleSet, keys: &Keys, key: &Bytes, value: &[u8]) -> Result<(), String> {
@@ -93,13 +92,25 @@ fn read_group(set: &mut RuleSet, keys: &Keys, key: &Bytes, value: &[u8]) -> Resu
 
 #[cfg(test)]
 mod tests {
-    use pd_kv::state::{Compare, Op, Relation, Target};
+    use pd_kv::state::{Compare, Op, Relation, Revision, Target};
 
     use super::*;
 
     fn rule(id: &str) -> RuleRecord {
         let json = serde_json::json!({"group_id": "t", "id": id, "role": "voter", "count": 1});
         serde_json::from_value(json).unwrap()
+    }
+
+    fn write(stored: &mut StoredRules, keys: &Keys, txn: &Txn, mod_revision: Revision) {
+        for op in &txn.then {
+            let record = match op {
+                Op::Put { value, .. } => {
+                    Some(KeyValue { value: value.clone(), mod_revision, ..KeyValue::default() })
+                }
+                _ => None,
+            };
+            stored.apply(keys, op.key(), record.as_ref());
+        }
     }
 
     #[test]
@@ -112,7 +123,7 @@ mod tests {
         let txn = stored.txn(&keys, &set).unwrap();
         let key = |id: &str| keys.placement_rule("t", id);
         assert_eq!(txn.compares, [Compare::absent(key("a")), Compare::absent(key("b"))]);
-        stored.written(Arc::new(set.clone()), &txn, Revision(9));
+        write(&mut stored, &keys, &txn, Revision(9));
         assert_eq!(stored.txn(&keys, &set).unwrap(), Txn::default());
 
         set.delete_rules("t", "a");
@@ -122,8 +133,8 @@ mod tests {
         assert_eq!(txn.then, [Op::delete(key("a")), Op::put(keys.rule_group("t"), group)]);
         let seen = Compare { key: key("a"), relation: Relation::Equal, target: Target::Mod(Revision(9)) };
         assert_eq!(txn.compares, [seen, Compare::absent(keys.rule_group("t"))]);
-        stored.written(Arc::new(set), &txn, Revision(10));
-        assert_eq!((stored.revision(&key("a")), stored.revision(&key("b"))), (None, Some(Revision(9))));
+        write(&mut stored, &keys, &txn, Revision(10));
+        assert_eq!(*stored.set(), set);
     }
 
     #[test]

@@ -132,7 +132,8 @@ impl LabelSet {
     /// Checks that no key belongs to two groups, or twice to one.
     fn check_overlaps(&self) -> Result<(), AffinityError> {
         let mut all: Vec<(Vec<u8>, Vec<u8>, &str)> = Vec::new();
-        for rule in self.rules() {
+        let prefix = affinity_group::rule_id("");
+        for rule in self.with_prefix(&prefix) {
             let Some(group) = affinity_group::group_of(rule) else { continue };
             for range in &rule.data {
                 // A key that is not valid hex is rejected later, when its rule is checked.
@@ -160,7 +161,11 @@ fn plain_keys(range: &KeyRangeRecord) -> (String, String) {
 
 #[cfg(test)]
 mod tests {
+    use imbl::OrdSet;
+
     use super::*;
+    use crate::keyspaces::KeyMode;
+    use crate::region_labels::PresentLabels;
 
     fn ranges(groups: &[(&str, &[(&str, &str)])]) -> GroupRanges {
         let range = |(start, end): &(&str, &str)| KeyRangeRecord {
@@ -257,8 +262,8 @@ mod tests {
         assert_eq!(set.group("t1").unwrap().stores(), stores([2, 3, 4]));
         set.accept_stores("t9", &[], &stores([7, 8, 9]));
         assert!(set.place_group("t9", 1, &[1]).unwrap_err().to_string().contains("not found"));
-        let compiled = set.compile().unwrap();
-        let group = compiled.rules().iter().find_map(|rule| rule.affinity.as_ref()).unwrap();
+        let present = PresentLabels::default().updated(&set, &OrdSet::new(), KeyMode::Txn, 0).unwrap();
+        let group = present.compiled.rules().find_map(|rule| rule.affinity.as_ref()).unwrap();
         assert_eq!((group.id.as_str(), group.stores.as_slice()), ("t1", &stores([2, 3, 4])[..]));
     }
 }

@@ -1,13 +1,13 @@
 //! All label rules and affinity groups.
 
-use std::collections::BTreeMap;
+use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
-use scheduler::{AffinityGroup, LabelRule, LabelsOverlap, RegionLabels};
+use imbl::{OrdMap, OrdSet};
+use scheduler::differences;
 
-use super::affinity_group::{self, AffinityGroupRecord};
+use super::affinity_group::AffinityGroupRecord;
 use super::record::LabelRuleRecord;
-use crate::keyspaces::KeyMode;
 
 /// Most label rules, and most affinity groups. TiDB sets one for each table and partition with attributes.
 const RULES_MAX: usize = 1_000_000;
@@ -16,8 +16,14 @@ const BYTES_MAX: usize = 512 << 20;
 /// The label rules and affinity groups of a cluster, by ID. A copy is cheap, because it shares them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LabelSet {
-    rules: BTreeMap<String, Arc<LabelRuleRecord>>,
-    groups: BTreeMap<String, Arc<AffinityGroupRecord>>,
+    rules: OrdMap<String, Arc<LabelRuleRecord>>,
+    groups: OrdMap<String, Arc<AffinityGroupRecord>>,
+    /// The IDs of the rules with a time limit, each after the time at which its first label ends.
+    ends: OrdSet<(u64, String)>,
+    /// The number of key ranges of all rules.
+    ranges: usize,
+    /// Roughly the size of all rules.
+    bytes: usize,
 }
 
 impl LabelSet {
@@ -26,23 +32,49 @@ impl LabelSet {
         self.rules.values().map(|rule| &**rule)
     }
 
+    /// The rules whose ID begins with `prefix`.
+    pub(super) fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a LabelRuleRecord> {
+        let from_first = self.rules.range::<_, str>((Included(prefix), Unbounded)).map(|(_, rule)| &**rule);
+        from_first.take_while(move |rule| rule.id.starts_with(prefix))
+    }
+
+    /// The numbers of rules and of their key ranges.
+    #[must_use]
+    pub fn counts(&self) -> (usize, usize) {
+        (self.rules.len(), self.ranges)
+    }
+
     #[must_use]
     pub fn rule(&self, id: &str) -> Option<&LabelRuleRecord> {
         self.rules.get(id).map(|rule| &**rule)
     }
 
-    pub(super) fn records(&self) -> &BTreeMap<String, Arc<LabelRuleRecord>> {
+    pub(super) fn records(&self) -> &OrdMap<String, Arc<LabelRuleRecord>> {
         &self.rules
     }
 
     /// Adds a rule, or replaces the one with the same ID.
     pub fn set(&mut self, rule: LabelRuleRecord) {
-        self.rules.insert(rule.id.clone(), Arc::new(rule));
+        self.set_shared(Arc::new(rule));
+    }
+
+    pub(super) fn set_shared(&mut self, rule: Arc<LabelRuleRecord>) {
+        self.delete(&rule.id);
+        self.ends.extend(rule.first_end_ms().map(|end| (end, rule.id.clone())));
+        self.ranges += rule.data.len();
+        self.bytes += rule.bytes();
+        self.rules.insert(rule.id.clone(), rule);
     }
 
     /// Deletes a rule. Returns false if there is none.
     pub fn delete(&mut self, id: &str) -> bool {
-        self.rules.remove(id).is_some()
+        let Some(rule) = self.rules.remove(id) else { return false };
+        if let Some(end) = rule.first_end_ms() {
+            self.ends.remove(&(end, id.to_owned()));
+        }
+        self.ranges -= rule.data.len();
+        self.bytes -= rule.bytes();
+        true
     }
 
     /// All affinity groups, in the order of their IDs.
@@ -55,8 +87,13 @@ impl LabelSet {
         self.groups.get(id).map(|group| &**group)
     }
 
-    pub(super) fn group_records(&self) -> &BTreeMap<String, Arc<AffinityGroupRecord>> {
+    pub(super) fn group_records(&self) -> &OrdMap<String, Arc<AffinityGroupRecord>> {
         &self.groups
+    }
+
+    /// Replaces all affinity groups with those of another set.
+    pub(super) fn copy_groups(&mut self, from: &LabelSet) {
+        self.groups = from.groups.clone();
     }
 
     /// Adds an affinity group, or replaces the one with the same ID.
@@ -72,9 +109,9 @@ impl LabelSet {
     /// The rules with the labels that hold at this time.
     #[must_use]
     pub fn at(&self, now_ms: u64) -> LabelSet {
-        let is_over = |rule: &LabelRuleRecord| rule.first_end_ms().is_some_and(|end| end <= now_ms);
+        let ended = self.ends.iter().take_while(|(end, _)| *end <= now_ms);
         let mut set = self.clone();
-        for rule in self.rules().filter(|rule| is_over(rule)) {
+        for rule in ended.filter_map(|(_, id)| self.rule(id)) {
             match rule.at(now_ms) {
                 Some(left) => set.set(left),
                 None => {
@@ -88,22 +125,22 @@ impl LabelSet {
     /// When the next label ends, in ms since 1970. `None` if no label has a time limit.
     #[must_use]
     pub fn next_end_ms(&self) -> Option<u64> {
-        self.rules().filter_map(LabelRuleRecord::first_end_ms).min()
-    }
-
-    /// Adds a rule for each keyspace that has none.
-    pub fn add_keyspaces(&mut self, keyspaces: &[u32], mode: KeyMode) {
-        for id in keyspaces {
-            let rule = LabelRuleRecord::of_keyspace(*id, mode);
-            self.rules.entry(rule.id.clone()).or_insert_with(|| Arc::new(rule));
-        }
+        self.ends.get_min().map(|(end, _)| *end)
     }
 
     /// The rules that `before` lacks or has in another form.
     pub fn changed_since<'a>(&'a self, before: &'a LabelSet) -> impl Iterator<Item = &'a LabelRuleRecord> {
-        // Both sets share most rules, and a comparison of the same `Arc` is quick.
-        let changed = self.rules.iter().filter(move |(id, rule)| before.rules.get(*id) != Some(*rule));
-        changed.map(|(_, rule)| &**rule)
+        differences(&before.rules, &self.rules).filter_map(|(_, _, new)| Some(&**new?))
+    }
+
+    /// The IDs of the rules that `after` lacks.
+    pub fn missing_in<'a>(&'a self, after: &'a LabelSet) -> impl Iterator<Item = &'a String> {
+        differences(&self.rules, &after.rules).filter(|(_, _, new)| new.is_none()).map(|(id, ..)| id)
+    }
+
+    /// The IDs of the affinity groups that were created, changed or deleted since `before`.
+    pub fn groups_changed_since<'a>(&'a self, before: &'a LabelSet) -> impl Iterator<Item = &'a String> {
+        differences(&before.groups, &self.groups).map(|(id, ..)| id)
     }
 
     /// Returns why the set is too large. `None` if it is not, or if it has not grown since `before`: rules can always be
@@ -117,20 +154,8 @@ impl LabelSet {
                 return Some(format!("{count} {what} are too many: at most {RULES_MAX}"));
             }
         }
-        let bytes = |set: &LabelSet| set.rules().map(LabelRuleRecord::bytes).sum::<usize>();
-        let is_too_large = bytes(self) > BYTES_MAX && bytes(self) > bytes(before);
+        let is_too_large = self.bytes > BYTES_MAX && self.bytes > before.bytes;
         is_too_large.then(|| format!("the label rules are too large: at most {} MiB", BYTES_MAX >> 20))
-    }
-
-    pub fn compile(&self) -> Result<RegionLabels, LabelsOverlap> {
-        let compiled = |record: &LabelRuleRecord| {
-            // Every rule was checked when it was set or read.
-            let rule = record.to_rule().ok()?;
-            let group = affinity_group::group_of(record).and_then(|id| self.group(id));
-            let affinity = group.map(|group| AffinityGroup { id: group.id.clone(), stores: group.stores() });
-            Some(LabelRule { affinity, ..rule })
-        };
-        RegionLabels::new(self.rules().filter_map(compiled).collect())
     }
 }
 
@@ -163,18 +188,5 @@ mod tests {
         assert_eq!(set.changed_since(&later).map(|rule| rule.id.as_str()).collect::<Vec<_>>(), ["c"]);
         assert!(set.delete("c") && !set.delete("c") && set == later);
         assert!(set.exceeded_limit(&LabelSet::default()).is_none());
-    }
-
-    #[test]
-    fn a_keyspace_keeps_the_rule_that_was_set_for_it() {
-        let mut set = LabelSet::default();
-        set.set(rule("keyspaces/7", ""));
-        set.add_keyspaces(&[0, 7], KeyMode::Txn);
-        assert_eq!(ids(&set), ["keyspaces/0", "keyspaces/7"]);
-        assert_eq!(set.rule("keyspaces/7"), Some(&rule("keyspaces/7", "")));
-        let compiled = set.compile().unwrap();
-        assert_eq!(compiled.of_region(b"x\0\0\0a", b"x\0\0\0b").get("id"), Some(&"0"));
-        assert_eq!(compiled.of_region(b"a", b"b").get("schedule"), Some(&"deny"));
-        assert!(compiled.of_region(b"x\0\0\0a", b"x\0\0\x02a").is_empty(), "in two keyspaces");
     }
 }

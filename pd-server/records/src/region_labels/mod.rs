@@ -9,6 +9,7 @@
 mod affinity_changes;
 mod affinity_group;
 mod label_set;
+mod present;
 mod record;
 mod stored;
 mod unix_date;
@@ -16,5 +17,6 @@ mod unix_date;
 pub use affinity_changes::GroupRanges;
 pub use affinity_group::{AffinityError, AffinityGroupRecord};
 pub use label_set::LabelSet;
+pub use present::PresentLabels;
 pub use record::{KeyRangeRecord, LabelRuleRecord};
 pub use stored::StoredLabels;

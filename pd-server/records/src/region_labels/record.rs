@@ -10,6 +10,8 @@ use crate::placement_rules::{BadRule, check_encoding, hex_key, is_default, or_de
 
 /// The only type of label rules.
 const KEY_RANGE: &str = "key-range";
+/// The rule of a keyspace has this prefix before the keyspace's ID.
+const KEYSPACE_RULES: &str = "keyspaces/";
 /// Most bytes of an ID. TiDB uses the names of schema, table and partition.
 const ID_BYTES_MAX: usize = 1_024;
 
@@ -202,8 +204,13 @@ fn rule_type<'de, D: Deserializer<'de>>(reader: D) -> Result<String, D::Error> {
     Ok(if input::same(&typed, KEY_RANGE) { KEY_RANGE.to_owned() } else { typed })
 }
 
-fn keyspace_rule(id: u32) -> String {
-    format!("keyspaces/{id}")
+pub(super) fn keyspace_rule(id: u32) -> String {
+    format!("{KEYSPACE_RULES}{id}")
+}
+
+/// The keyspace whose rule has this ID.
+pub(super) fn keyspace_of(rule_id: &str) -> Option<u32> {
+    rule_id.strip_prefix(KEYSPACE_RULES)?.parse().ok().filter(|id| keyspace_rule(*id) == rule_id)
 }
 
 #[cfg(test)]

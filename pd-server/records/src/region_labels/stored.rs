@@ -1,54 +1,81 @@
 //! Label rules and affinity groups in the replicated state.
 
-use std::sync::Arc;
-
+use bytes::Bytes;
+use imbl::OrdSet;
 use pd_kv::keys::Keys;
-use pd_kv::state::{KeyRange, KeyValue, Kv, KvError, RecordRevisions, Revision, Txn};
+use pd_kv::state::{KeyRange, KeyValue, KvError, Txn};
 use tracing::warn;
 
 use super::affinity_group::AffinityGroupRecord;
 use super::label_set::LabelSet;
 use super::record::LabelRuleRecord;
+use crate::keyspaces::KEYSPACE_ID_MAX;
+use crate::mirror::Records;
+use crate::revisions::RecordRevisions;
 
 /// The stored rules and groups, with the revision of each record. A change is written only if its records still have these
 /// revisions.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredLabels {
-    set: Arc<LabelSet>,
+    set: LabelSet,
     revisions: RecordRevisions,
+    /// Each has a rule that is not stored.
+    keyspaces: OrdSet<u32>,
+}
+
+impl Records for StoredLabels {
+    fn ranges(keys: &Keys) -> Vec<KeyRange> {
+        [keys.region_label(""), keys.affinity_group(""), keys.keyspace_metas()].map(KeyRange::prefix).into()
+    }
+
+    /// A broken record is left out with a warning, because it must not keep this member from leading.
+    fn apply(&mut self, keys: &Keys, key: &Bytes, record: Option<&KeyValue>) {
+        let name = |prefix: Bytes| str::from_utf8(key.strip_prefix(&prefix[..])?).ok();
+        let shown = || String::from_utf8_lossy(key).into_owned();
+        if let Some(id) = name(keys.region_label("")) {
+            self.set.delete(id);
+            match record.map(|record| read_rule(keys, record)) {
+                Some(Ok(rule)) => self.set.set(rule),
+                Some(Err(problem)) => {
+                    warn!(key = shown(), problem, "the record of a label rule is corrupt and was skipped");
+                }
+                None => {}
+            }
+            self.revisions.note(key, record);
+        } else if let Some(id) = name(keys.affinity_group("")) {
+            self.set.delete_group(id);
+            match record.map(|record| read_group(keys, record)) {
+                Some(Ok(group)) => self.set.set_group(group),
+                Some(Err(problem)) => {
+                    warn!(
+                        key = shown(),
+                        problem, "the record of an affinity group is corrupt and was skipped"
+                    );
+                }
+                None => {}
+            }
+            self.revisions.note(key, record);
+        } else if let Some(id) = name(keys.keyspace_metas()).and_then(|id| id.parse().ok())
+            && id <= KEYSPACE_ID_MAX
+            && keys.keyspace_meta(id) == key
+        {
+            match record {
+                Some(_) => self.keyspaces.insert(id),
+                None => self.keyspaces.remove(&id),
+            };
+        }
+    }
 }
 
 impl StoredLabels {
-    /// Reads all records. Blocks on the disk. A broken record is left out with a warning, because it must not keep this
-    /// member from leading.
-    pub fn read(kv: &Kv, keys: &Keys) -> Result<StoredLabels, KvError> {
-        let (mut set, mut revisions) = (LabelSet::default(), RecordRevisions::default());
-        for record in kv.range(&KeyRange::prefix(keys.region_label("")), 0, None)?.kvs {
-            match read_rule(keys, &record) {
-                Ok(rule) => set.set(rule),
-                Err(problem) => {
-                    let key = String::from_utf8_lossy(&record.key).into_owned();
-                    warn!(key, problem, "the record of a label rule is corrupt and was skipped");
-                }
-            }
-            revisions.was_read(record);
-        }
-        for record in kv.range(&KeyRange::prefix(keys.affinity_group("")), 0, None)?.kvs {
-            match read_group(keys, &record) {
-                Ok(group) => set.set_group(group),
-                Err(problem) => {
-                    let key = String::from_utf8_lossy(&record.key).into_owned();
-                    warn!(key, problem, "the record of an affinity group is corrupt and was skipped");
-                }
-            }
-            revisions.was_read(record);
-        }
-        Ok(StoredLabels { set: Arc::new(set), revisions })
+    #[must_use]
+    pub fn set(&self) -> &LabelSet {
+        &self.set
     }
 
     #[must_use]
-    pub fn set(&self) -> &Arc<LabelSet> {
-        &self.set
+    pub fn keyspaces(&self) -> &OrdSet<u32> {
+        &self.keyspaces
     }
 
     /// The transaction that turns the stored rules and groups into `set`.
@@ -60,12 +87,6 @@ impl StoredLabels {
         let (old, new) = (self.set.group_records(), set.group_records());
         let key = |id: &String| keys.affinity_group(id);
         self.revisions.replace(rules, old, new, key, |group| serde_json::to_string(&**group))
-    }
-
-    /// Notes that `txn`, which belongs to `set`, was written at `revision`.
-    pub fn written(&mut self, set: Arc<LabelSet>, txn: &Txn, revision: Revision) {
-        self.revisions.were_written(txn, revision);
-        self.set = set;
     }
 }
 

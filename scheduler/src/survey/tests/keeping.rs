@@ -5,6 +5,8 @@ use proptest::prelude::*;
 use super::map::request;
 use super::*;
 use crate::model::DownPeer;
+use crate::operator::TargetRole;
+use crate::rules::{PlacementRule, PlacementRules};
 
 #[test]
 fn unchanged_pages_are_not_read_again() {
@@ -19,6 +21,31 @@ fn unchanged_pages_are_not_read_again() {
     scene.health();
     let changed = before.iter().zip(kept(&scene.survey)).filter(|(a, b)| **a != *b).count();
     assert_eq!(changed, 1, "the page of the first region only");
+}
+
+/// The default rule, and one more voter for the Regions in each of these ranges of their numbers.
+fn set_rules(scene: &mut Scene, tables: &[(u64, u64)]) {
+    let key = |n: u64| Bytes::from(format!("k{n:06}"));
+    let table = |(start, width): &(u64, u64)| PlacementRule {
+        start_key: key(*start),
+        end_key: key(start + width),
+        ..PlacementRule::new("table", &format!("{start}+{width}"), TargetRole::Voter, 1)
+    };
+    let default = PlacementRule::new("pd", "default", TargetRole::Voter, 3);
+    let rules = tables.iter().map(table).chain([default]).collect();
+    scene.planner.handle_rules(scene.now, PlacementRules::new(rules, Vec::new()).unwrap());
+}
+
+#[test]
+fn a_new_rule_has_only_its_own_pages_read_again() {
+    let mut scene = Scene::new(4, 5000);
+    let kept = |survey: &Survey| survey.pages.iter().map(|s| s.leaders.as_ptr() as usize).collect::<Vec<_>>();
+    set_rules(&mut scene, &[(10, 1)]);
+    assert_eq!(scene.only().count, 1);
+    let before = kept(&scene.survey);
+    set_rules(&mut scene, &[(10, 1), (3000, 1)]);
+    assert_eq!(scene.only().count, 2);
+    assert_eq!(before.iter().zip(kept(&scene.survey)).filter(|(a, b)| **a != *b).count(), 1);
 }
 
 /// Start time of the finding of this kind.
@@ -104,6 +131,24 @@ proptest! {
         rng_seed: proptest::test_runner::RngSeed::Fixed(20_261_124),
         ..ProptestConfig::default()
     })]
+
+    #[test]
+    fn a_survey_that_followed_rule_changes_is_equal_to_a_new_one(
+        changes in proptest::collection::vec((2_u64..990, 1_u64..200), 1..20),
+    ) {
+        let mut scene = Scene::with(4, 1000, Config { halt_scheduling: true, ..Config::default() });
+        let counts = |health: ClusterHealth| health.findings.iter().map(|f| (f.kind, f.count)).collect::<Vec<_>>();
+        // The first rule stays, so that the lists keep their names.
+        let mut tables = vec![(1, 1)];
+        for table in changes {
+            tables.retain(|other| *other == (1, 1) || other.0 % 3 != table.0 % 3);
+            tables.push(table);
+            set_rules(&mut scene, &tables);
+            let mut fresh = Survey::new(scene.planner.reader());
+            fresh.refresh(scene.planner.survey_input(scene.now));
+            prop_assert_eq!(counts(scene.health()), counts(fresh.health()));
+        }
+    }
 
     /// An incremental survey finds the same as a new one.
     #[test]

@@ -254,7 +254,10 @@ pub async fn delete_bundles(change: RuleChange, Path(group_id): Path<String>, qu
         None
     };
     let edit = move |set: &mut RuleSet| {
-        set.delete_groups(|id| pattern.as_ref().map_or(id == group_id, |pattern| pattern.is_match(id)));
+        match &pattern {
+            Some(pattern) => set.delete_groups(|id| pattern.is_match(id)),
+            None => set.delete_group(&group_id),
+        }
         Ok(())
     };
     change.make("Delete group and rules successfully.", edit).await

@@ -1,0 +1,86 @@
+//! Keeps a copy of some records in memory, and updates it from the history instead of reading them all again.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use pd_kv::keys::Keys;
+use pd_kv::state::{EventKind, KeyRange, KeyValue, Kv, KvError, Watch, compute_in_place};
+use tokio::sync::Mutex;
+
+/// Decoded records. A copy must be cheap.
+pub trait Records: Clone + Default + Send + 'static {
+    fn ranges(keys: &Keys) -> Vec<KeyRange>;
+
+    /// Replaces the record with this key. `None` deletes it.
+    fn apply(&mut self, keys: &Keys, key: &Bytes, record: Option<&KeyValue>);
+}
+
+pub struct Mirror<T> {
+    kv: Kv,
+    /// `None` before the first read, and after one that failed or was cancelled.
+    followed: Mutex<Option<Followed<T>>>,
+}
+
+struct Followed<T> {
+    /// They change if the group takes the ID of a lost cluster.
+    ranges: Vec<KeyRange>,
+    watches: Vec<Watch>,
+    records: T,
+}
+
+impl<T: Records> Mirror<T> {
+    pub fn new(kv: Kv) -> Self {
+        Mirror { kv, followed: Mutex::new(None) }
+    }
+
+    /// The records, with all changes that this member has applied.
+    pub async fn read(&self, keys: &Keys) -> Result<T, KvError> {
+        let mut kept = self.followed.lock().await;
+        let mut known = kept.take().filter(|followed| followed.ranges == T::ranges(keys));
+        loop {
+            let read = match known.take() {
+                Some(followed) => followed.catch_up(&self.kv, keys).await,
+                None => {
+                    let keys = keys.clone();
+                    self.kv.off_thread(move |kv| Followed::read_all(kv, &keys)).await
+                }
+            };
+            match read {
+                Err(KvError::Compacted { .. }) => {}
+                read => return Ok(kept.insert(read?).records.clone()),
+            }
+        }
+    }
+}
+
+impl<T: Records> Followed<T> {
+    /// Blocks on the disk.
+    fn read_all(kv: &Kv, keys: &Keys) -> Result<Self, KvError> {
+        let (revision, ranges, mut records) = (kv.revision(), T::ranges(keys), T::default());
+        let watch =
+            |range: &KeyRange| Ok(kv.watch(range.clone(), Some(revision.next()))?.with_prev_kv(false));
+        let watches = ranges.iter().map(watch).collect::<Result<_, KvError>>()?;
+        for range in &ranges {
+            kv.visit(range, revision, |record| {
+                records.apply(keys, &record.key, Some(&record));
+                ControlFlow::Continue(())
+            })?;
+        }
+        Ok(Followed { ranges, watches, records })
+    }
+
+    async fn catch_up(mut self, kv: &Kv, keys: &Keys) -> Result<Self, KvError> {
+        let revision = kv.revision();
+        for watch in &mut self.watches {
+            while let Some(batch) = watch.next_until(revision).await? {
+                compute_in_place(|| {
+                    for event in &batch.events {
+                        let record = (event.kind == EventKind::Put).then_some(&event.kv);
+                        self.records.apply(keys, &event.kv.key, record);
+                    }
+                });
+            }
+        }
+        Ok(self)
+    }
+}

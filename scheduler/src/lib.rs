@@ -59,7 +59,7 @@ pub use forecast::{
     StoreLoad, UnplacedRegion,
 };
 pub use heat::HotPeer;
-pub use index::{RegionReader, RegionRef};
+pub use index::{RegionReader, RegionRef, RegionSummaries, ReplicaRules, ScannedRegions, Sieve};
 pub use last_hour::LastHour;
 pub use model::{
     DownPeer, Flow, LimitKind, Load, LoadKind, LoadMeasure, NodeState, OnRecord, OperatorId, Peer, PeerId,

@@ -1,6 +1,8 @@
-//! Maps page numbers to published pages.
+//! Maps page numbers to published pages, and records when each page last changed.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 
@@ -9,18 +11,52 @@ use super::page::{Page, PageNo};
 /// Cells per allocation. Cells never move in memory.
 const CHUNK_CELLS: usize = 256;
 
-type PageChunk = Vec<ArcSwapOption<Page>>;
+#[derive(Debug)]
+struct PageChunk {
+    /// The highest of `stamps`.
+    newest: AtomicU64,
+    pages: [ArcSwapOption<Page>; CHUNK_CELLS],
+    /// The last stamp of each page.
+    stamps: [AtomicU64; CHUNK_CELLS],
+}
+
+impl PageChunk {
+    fn new() -> PageChunk {
+        PageChunk {
+            newest: AtomicU64::new(0),
+            pages: std::array::from_fn(|_| ArcSwapOption::empty()),
+            stamps: std::array::from_fn(|_| AtomicU64::new(0)),
+        }
+    }
+}
 
 /// The part that readers use.
 #[derive(Debug, Default)]
 pub(crate) struct SharedDirectory {
     chunks: ArcSwap<Vec<Arc<PageChunk>>>,
+    /// Counts the changes that outdate the summary of a page.
+    stamp: AtomicU64,
 }
 
 impl SharedDirectory {
     pub fn page(&self, no: PageNo) -> Option<Arc<Page>> {
         let (chunk, at) = place(no);
-        self.chunks.load().get(chunk)?[at].load_full()
+        self.chunks.load().get(chunk)?.pages[at].load_full()
+    }
+
+    /// The newest stamp. The caller sees all changes up to it.
+    pub fn stamp(&self) -> u64 {
+        self.stamp.load(Acquire)
+    }
+
+    /// Calls `each` for the pages that changed after this stamp.
+    pub fn stamped_after(&self, stamp: u64, mut each: impl FnMut(PageNo)) {
+        for (chunk, first) in self.chunks.load().iter().zip((0..).step_by(CHUNK_CELLS)) {
+            if chunk.newest.load(Relaxed) > stamp {
+                let changed = chunk.stamps.iter().zip(first..).filter(|(of, _)| of.load(Relaxed) > stamp);
+                changed.for_each(|(_, no)| each(PageNo(no)));
+            }
+        }
     }
 }
 
@@ -53,7 +89,7 @@ impl Directory {
         );
         self.pages.push(None);
         if place(no).0 == self.chunks.len() {
-            self.chunks.push(Arc::new((0..CHUNK_CELLS).map(|_| ArcSwapOption::empty()).collect()));
+            self.chunks.push(Arc::new(PageChunk::new()));
             self.shared.chunks.store(Arc::new(self.chunks.clone()));
         }
         no
@@ -61,8 +97,18 @@ impl Directory {
 
     pub fn publish(&mut self, no: PageNo, page: Arc<Page>) {
         let (chunk, at) = place(no);
-        self.chunks[chunk][at].store(Some(Arc::clone(&page)));
+        self.chunks[chunk].pages[at].store(Some(Arc::clone(&page)));
         self.pages[no.0 as usize] = Some(page);
+        self.stamp(no);
+    }
+
+    /// Outdates the summary of a page. Call it after the change.
+    pub fn stamp(&self, no: PageNo) {
+        let (chunk, at) = place(no);
+        let (chunk, stamp) = (&self.chunks[chunk], self.shared.stamp.load(Relaxed) + 1);
+        chunk.stamps[at].store(stamp, Relaxed);
+        chunk.newest.store(stamp, Relaxed);
+        self.shared.stamp.store(stamp, Release);
     }
 
     /// Number of holes on all pages.
@@ -74,7 +120,8 @@ impl Directory {
     /// Replaces a page that was merged by a reference to `into`, and frees its number.
     pub fn retire(&mut self, no: PageNo, into: PageNo) {
         let (chunk, at) = place(no);
-        self.chunks[chunk][at].store(Some(Arc::new(Page::merged(into))));
+        self.chunks[chunk].pages[at].store(Some(Arc::new(Page::merged(into))));
+        self.stamp(no);
         self.pages[no.0 as usize] = None;
         self.free.push_back(no);
     }

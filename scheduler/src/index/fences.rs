@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::page::PageNo;
+use crate::config::KeyRange;
 
 /// Fences per part. A change copies one part and the list of parts.
 const PART_FENCES_MAX: usize = 256;
@@ -27,7 +28,7 @@ pub(crate) struct Fences {
 }
 
 #[derive(Clone, Debug)]
-struct FencePart {
+pub(super) struct FencePart {
     fences: Vec<Fence>,
     heads: Heads,
 }
@@ -105,7 +106,43 @@ impl Fences {
         Fences::of(parts)
     }
 
-    fn place_of(&self, key: &[u8]) -> (usize, usize) {
+    /// The parts in key order. Tables share a part for as long as its pages keep their ranges.
+    pub(super) fn parts(&self) -> &[Arc<FencePart>] {
+        &self.parts
+    }
+
+    /// None after the last part.
+    pub fn start_of_part(&self, part: usize) -> Option<&Bytes> {
+        self.parts.get(part).map(|part| &part.fences[0].start)
+    }
+
+    pub fn pages_in(&self, part: usize) -> usize {
+        self.parts[part].fences.len()
+    }
+
+    pub fn page_at(&self, part: usize, at: usize) -> PageNo {
+        self.parts[part].fences[at].page
+    }
+
+    /// The start key and end key of a page.
+    pub fn range_of(&self, part: usize, at: usize) -> (&Bytes, &Bytes) {
+        static END: Bytes = Bytes::new();
+        let fences = &self.parts[part].fences;
+        let next = fences.get(at + 1).map(|next| &next.start).or_else(|| self.start_of_part(part + 1));
+        (&fences[at].start, next.unwrap_or(&END))
+    }
+
+    /// The pages that have keys of the range.
+    pub fn pages_within(&self, range: &KeyRange) -> impl Iterator<Item = PageNo> {
+        let (part, at) = self.place_of(&range.start_key);
+        let fences = self.parts[part..].iter().flat_map(|part| &part.fences).skip(at);
+        fences
+            .take_while(|fence| range.end_key.is_empty() || fence.start < range.end_key)
+            .map(|fence| fence.page)
+    }
+
+    /// The part and the position in it of the page whose range contains `key`.
+    pub fn place_of(&self, key: &[u8]) -> (usize, usize) {
         let part = self.heads.last_at_or_before(key, |at| self.parts[at].start(0));
         let found = &self.parts[part];
         (part, found.heads.last_at_or_before(key, |at| found.start(at)))

@@ -6,6 +6,7 @@
 //! - Counters of a Region are in one line of atomics (`columns`). `ids` finds the line's slot by Region ID.
 //! - Each store has lists of its Regions by role and size (`lists`). They can be derived from the lines, and
 //!   `Index::check` compares both.
+//! - Searches and counts use `summaries`, which readers keep. The writer stamps each page whose summary it outdates.
 //! - Order of publishing: a Region that leaves is removed before anything is added. When a page is split, the right
 //!   part is published before the left one. The fence table comes last. A reader that finds a page in change continues
 //!   to the right or starts again.
@@ -29,6 +30,8 @@ mod reader;
 mod region_ref;
 mod rounded;
 mod splice;
+mod summaries;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod walk;
@@ -48,7 +51,9 @@ pub(crate) use page::{Page, PageNo, REGION_PEERS_MAX};
 pub(crate) use peer_edits::PeerEdits;
 pub(crate) use placement::{ListRole, Replicas, StoreSlot};
 pub use reader::RegionReader;
-pub use region_ref::RegionRef;
+pub use region_ref::{RegionRef, ScannedRegions};
+pub use summaries::RegionSummaries;
+pub use summary::{ReplicaRules, Sieve};
 #[cfg(test)]
 pub(crate) use tests::report;
 pub(crate) use walk::Walked;
@@ -320,7 +325,7 @@ impl Index {
     /// Updates the counters from a heartbeat whose fingerprint is already known.
     pub fn put_counters(&mut self, slot: Slot, report: &RegionReport, now: Time) {
         let line = self.columns.line(slot);
-        let keys = keys_after(line, report);
+        let (keys, summarised) = (keys_after(line, report), summary::coarse_counters(line));
         line.set_counters(report, keys, now);
         if report.term > 0 {
             line.set_term(report.term);
@@ -329,6 +334,10 @@ impl Index {
         let (old, new) = (line.size_kib.load(Relaxed), size_kib(report.size_bytes));
         if new != 0 && new != old {
             self.set_size(slot, old, new);
+        }
+        let line = self.columns.line(slot);
+        if summary::coarse_counters(line) != summarised {
+            self.directory.stamp(line.page());
         }
     }
 
@@ -352,6 +361,7 @@ impl Index {
         self.columns.set_unhealthy_peers(slot, (!is_empty).then_some(new));
         if !same_peers {
             self.count_pending(slot, true);
+            self.directory.stamp(self.line(slot).page());
         }
         !same_peers
     }
@@ -361,6 +371,7 @@ impl Index {
         for slot in self.columns.all_unhealthy_peers() {
             self.count_pending(slot, false);
             self.columns.set_unhealthy_peers(slot, None);
+            self.directory.stamp(self.line(slot).page());
         }
     }
 

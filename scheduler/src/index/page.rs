@@ -205,6 +205,35 @@ impl Page {
         self.roles[self.peer_range(at)].iter().any(|role| role & WITNESS != 0)
     }
 
+    /// Number of learners among the Region's peers.
+    pub fn learners(&self, at: usize) -> usize {
+        self.roles[self.peer_range(at)]
+            .iter()
+            .filter(|role| unpack_role(**role).0 == PeerRole::Learner)
+            .count()
+    }
+
+    /// Calls `each` for the entries with a peer on this store, in key order.
+    pub fn each_on(&self, store: StoreSlot, mut each: impl FnMut(usize)) {
+        const BLOCK: usize = 32;
+        for (stores, first) in self.stores.chunks(BLOCK).zip((0..).step_by(BLOCK)) {
+            // Without an early exit, the compiler compares a whole block with a few instructions.
+            if stores.iter().fold(false, |found, other| found | (*other == store)) {
+                for (_, peer) in stores.iter().zip(first..).filter(|(other, _)| **other == store) {
+                    each(self.entries.partition_point(|entry| usize::from(entry.peers_start) <= peer) - 1);
+                }
+            }
+        }
+    }
+
+    /// Number of entries that start before `end`. An empty `end` means the end of the key space.
+    pub fn entries_before(&self, end: &[u8]) -> usize {
+        if end.is_empty() || self.ends_before(end) {
+            return self.len();
+        }
+        self.find(end).map_or(0, |at| at + usize::from(self.compare_start(at, end).is_lt()))
+    }
+
     /// The peers of the Region. `names` are the store IDs, indexed by store number.
     pub fn peers<'a>(&'a self, at: usize, names: &'a [StoreId]) -> impl ExactSizeIterator<Item = Peer> + 'a {
         self.peer_range(at).map(|i| {

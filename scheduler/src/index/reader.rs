@@ -85,32 +85,7 @@ impl RegionReader {
     /// never overlap.
     #[must_use]
     pub fn scan(&self, start_key: &[u8], end_key: &[u8], limit: usize) -> Vec<RegionView> {
-        let mut found = Vec::new();
-        let mut key = bytes::Bytes::copy_from_slice(start_key);
-        while found.len() < limit {
-            let Some((page, from)) = self.again(|| self.locate(&key)) else { break };
-            let start = page.start_key(from);
-            // Regions may merge while the scan goes from one page to the next. The newer Region replaces those that it
-            // overlaps.
-            while found
-                .last()
-                .is_some_and(|last: &RegionView| last.meta.end_key.is_empty() || last.meta.end_key > start)
-            {
-                found.pop();
-            }
-            for at in from..page.len() {
-                let starts_behind = !end_key.is_empty() && page.compare_start(at, end_key).is_ge();
-                if found.len() == limit || starts_behind {
-                    return found;
-                }
-                found.extend(self.view(&page, at));
-            }
-            if page.end_key().is_empty() {
-                break;
-            }
-            key = bytes::Bytes::copy_from_slice(page.end_key());
-        }
-        found
+        self.scan_refs(start_key, end_key, limit).iter().map(|region| region.view()).collect()
     }
 
     /// The stores that were removed for good, as far as the index has learned it. If most voters of a Region were there,

@@ -1,6 +1,7 @@
 //! Reads all Regions without copying them, for lists by store or kind, for the largest Regions, and for sums. A page is
 //! kept only while its Regions are read, so that a million Regions cost little memory and none of the planner's time.
 
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -8,7 +9,10 @@ use bytes::Bytes;
 
 use super::columns::{Line, Lines, flag};
 use super::page::{Entry, Page};
-use super::reader::RegionReader;
+use super::reader::{RegionReader, fill_counters};
+use super::summary::Sieve;
+use super::walk::Walked;
+use crate::config::KeyRange;
 use crate::model::{DownPeer, Flow, Peer, PeerId, Queries, RegionEpoch, RegionId, RegionView, StoreId};
 use crate::placement::{Placement, TroubleKinds};
 
@@ -157,6 +161,24 @@ impl<'a> RegionRef<'a> {
         self.reader.view(self.page, self.at).unwrap_or_default()
     }
 
+    /// Replaces the content of `view` by that of [`RegionRef::view`], except for the keys. A caller that reads many Regions
+    /// reuses the memory.
+    pub fn copy_without_keys(&self, view: &mut RegionView) {
+        let mut meta = std::mem::take(&mut view.meta);
+        (meta.id, meta.epoch) = (self.id(), self.epoch());
+        meta.peers.clear();
+        meta.peers.extend(self.peers());
+        let counters = self.line(|line| {
+            let mut counters = RegionView::default();
+            let unhealthy_peers = line
+                .has(flag::UNHEALTHY_PEERS)
+                .then(|| self.reader.shared.columns.unhealthy_peers(self.entry().slot, meta.id));
+            fill_counters(&mut counters, line, unhealthy_peers.flatten().as_deref());
+            counters
+        });
+        *view = RegionView { meta, leader: self.leader(), ..counters };
+    }
+
     fn entry(&self) -> &'a Entry {
         &self.page.entries()[self.at]
     }
@@ -176,7 +198,101 @@ impl<'a> RegionRef<'a> {
     }
 }
 
+/// The result of a scan. It keeps the pages of its Regions instead of copying them.
+pub struct ScannedRegions<'a> {
+    reader: &'a RegionReader,
+    /// Adjacent Regions of a page. No run is empty.
+    runs: Vec<(Arc<Page>, Range<usize>)>,
+    len: usize,
+    names: Arc<Vec<StoreId>>,
+    lines: Lines,
+}
+
+impl ScannedRegions<'_> {
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// The Regions in key order.
+    #[must_use]
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = RegionRef<'_>> {
+        let (reader, names, lines) = (self.reader, self.names.as_slice(), Some(&self.lines));
+        self.runs.iter().flat_map(move |(page, run)| {
+            run.clone().map(move |at| RegionRef { reader, page, at, names, lines })
+        })
+    }
+
+    /// The keys that the Regions cover, in key order. Adjacent ranges are not always joined.
+    pub fn covered(&self) -> impl Iterator<Item = KeyRange> {
+        self.runs.iter().map(|(page, run)| KeyRange {
+            start_key: page.start_key(run.start),
+            end_key: page.end_key_of(run.end - 1),
+        })
+    }
+}
+
 impl RegionReader {
+    /// Like [`RegionReader::scan`], but the Regions are read in place.
+    #[must_use]
+    pub fn scan_refs(&self, start_key: &[u8], end_key: &[u8], limit: usize) -> ScannedRegions<'_> {
+        let (mut runs, mut len) = (Vec::<(Arc<Page>, Range<usize>)>::new(), 0);
+        self.walk(start_key, end_key, |Walked { page, from, .. }| {
+            // Regions may merge while the scan goes from one page to the next. The newer Region replaces those that it
+            // overlaps.
+            while let Some((last, run)) = runs.last_mut()
+                && page.compare_start(from, &last.end_key_of(run.end - 1)).is_lt()
+            {
+                (run.end, len) = (run.end - 1, len - 1);
+                runs.pop_if(|(_, run)| run.start == run.end);
+            }
+            let mut at = from;
+            let entries = page.entries().get(from..page.entries_before(end_key)).unwrap_or_default();
+            for regions in entries.split(Entry::is_hole) {
+                let taken = regions.len().min(limit - len);
+                if taken > 0 {
+                    runs.push((Arc::clone(&page), at..at + taken));
+                }
+                (at, len) = (at + regions.len() + 1, len + taken);
+            }
+            if len < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        // Loaded after the pages, so that they contain all of their stores and Regions.
+        ScannedRegions { reader: self, runs, len, names: self.store_names(), lines: self.lines() }
+    }
+
+    /// Reads the Regions that have keys in the range and do not start before `floor`, in key order. It may leave out those
+    /// that `sieve` does not look for. If `goes_on` returns false after a page, it returns the key at which to continue.
+    pub fn region_refs_within(
+        &self,
+        floor: &[u8],
+        range: &KeyRange,
+        sieve: Option<&Sieve>,
+        mut look: impl FnMut(&RegionRef<'_>),
+        mut goes_on: impl FnMut() -> bool,
+    ) -> Option<Bytes> {
+        let store = sieve.and_then(Sieve::only_store);
+        self.walk_entries(floor, (&range.start_key, &range.end_key), |page, entries| {
+            // Loaded after the page, so that they contain all of its stores and Regions.
+            let (names, lines) = (self.shared.store_ids.load(), self.lines());
+            let mut look_at = |at: usize| {
+                if entries.contains(&at) && !page.entries()[at].is_hole() {
+                    look(&RegionRef { reader: self, page, at, names: &names, lines: Some(&lines) });
+                }
+            };
+            match store {
+                Some(store) => page.each_on(store, look_at),
+                None => entries.clone().for_each(&mut look_at),
+            }
+            goes_on()
+        })
+    }
+
     /// Reads the Region whose range contains `key`. In a hole, it reads the Region that contained the key before, if
     /// that is known.
     pub fn region_ref<T>(&self, key: &[u8], look: impl FnOnce(&RegionRef<'_>) -> T) -> Option<T> {
@@ -239,10 +355,7 @@ impl RegionReader {
         let (page, from) = self.again(|| self.locate(start_key))?;
         // Loaded after the page, so that they contain all of its stores and Regions.
         let (names, lines) = (self.shared.store_ids.load(), self.lines());
-        for at in from..page.len() {
-            if !end_key.is_empty() && page.compare_start(at, end_key).is_ge() {
-                return None;
-            }
+        for at in from..page.entries_before(end_key) {
             if !page.entries()[at].is_hole() {
                 look(&RegionRef { reader: self, page: &page, at, names: &names, lines: Some(&lines) });
             }
@@ -277,6 +390,10 @@ mod tests {
                     seen.push(region.id().0);
                     on_second += u32::from(region.peer_on(StoreId(2)).is_some());
                     assert_eq!(region.view().meta.start_key, region.start_key());
+                    let mut copy = RegionView::default();
+                    region.copy_without_keys(&mut copy);
+                    (copy.meta.start_key, copy.meta.end_key) = (region.start_key(), region.end_key());
+                    assert_eq!(copy, region.view());
                     assert_eq!(region.leader().store, region.peers().next().unwrap().store);
                 });
             }

@@ -1,12 +1,15 @@
 //! Reads all pages from another thread. Surveys of the whole cluster use this.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
+
+use bytes::Bytes;
 
 use super::columns::{Line, Lines, Slot, UnhealthyPeers};
 use super::page::{Page, PageNo, is_voter};
 use super::placement::StoreSlot;
 use super::reader::RegionReader;
+use crate::config::KeyRange;
 use crate::model::{RegionId, StoreId};
 
 /// A page that a walk has reached.
@@ -36,6 +39,40 @@ impl RegionReader {
             }
             before = Some(page);
         }
+    }
+
+    /// Calls `each` for the entries of each page that have keys from `start` up to `end`, until it returns false. Then it
+    /// returns the key at which to continue. It skips an entry that starts before `floor` or in a page that it has passed.
+    pub(super) fn walk_entries(
+        &self,
+        floor: &[u8],
+        (start, end): (&[u8], &[u8]),
+        mut each: impl FnMut(&Page, Range<usize>) -> bool,
+    ) -> Option<Bytes> {
+        let (mut before, mut is_stopped) = (None::<Arc<Page>>, false);
+        self.walk(start, end, |Walked { page, from, .. }| {
+            let floor = before.as_ref().map_or(floor, |before| before.end_key());
+            let from = from + usize::from(page.compare_start(from, floor).is_lt());
+            is_stopped = !each(&page, from..page.entries_before(end));
+            before = Some(page);
+            if is_stopped { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        let next = before.as_ref().filter(|_| is_stopped)?.end_key();
+        (!next.is_empty() && (end.is_empty() || next < end)).then(|| Bytes::copy_from_slice(next))
+    }
+
+    /// The holes that start in the range. A hole that spans several pages comes in pieces.
+    #[must_use]
+    pub fn holes_within(&self, range: &KeyRange) -> Vec<KeyRange> {
+        let mut holes = Vec::new();
+        self.walk_entries(&range.start_key, (&range.start_key, &range.end_key), |page, entries| {
+            let found = entries.filter(|at| page.entries()[*at].is_hole());
+            holes.extend(
+                found.map(|at| KeyRange { start_key: page.start_key(at), end_key: page.end_key_of(at) }),
+            );
+            true
+        });
+        holes
     }
 
     fn page_starting_at(&self, no: PageNo, key: &[u8]) -> Option<Walked> {

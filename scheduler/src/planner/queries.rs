@@ -9,6 +9,7 @@ use crate::config::Config;
 use crate::explain::{self, RegionExplanation, StoreExplanation, StoreFit, StoreSummary};
 use crate::forecast::ForecastInput;
 use crate::heat::HotPeer;
+use crate::index::ReplicaRules;
 use crate::model::{Load, LoadKind, RegionId, RegionView, StoreId, Time};
 use crate::operator::{OperatorKind, OperatorView};
 use crate::placement::{Placement, RegionFit, Shortage};
@@ -151,6 +152,12 @@ impl Planner {
     #[must_use]
     pub fn placement(&self, now: Time) -> Placement {
         self.control.cluster.placement(now)
+    }
+
+    /// The rules of [`Planner::placement`]. This is cheaper, because it does not copy the stores.
+    #[must_use]
+    pub fn replica_rules(&self) -> ReplicaRules {
+        ReplicaRules(std::sync::Arc::clone(&self.control.cluster.rules))
     }
 
     /// Explains the state of a Region. None when nothing is known about it.

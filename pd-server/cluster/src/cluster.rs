@@ -16,7 +16,8 @@ use pd_records::tso::WallClock;
 use prost::Message;
 use proto::metapb;
 use scheduler::{
-    Placement, Planner, RegionEpoch, RegionId, RegionIndex, SplitGrant, StoreId, StoreSummary, Time,
+    Placement, Planner, RegionEpoch, RegionId, RegionIndex, RegionSummaries, SplitGrant, StoreId,
+    StoreSummary, Time,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -46,6 +47,7 @@ pub struct Cluster {
     pub(crate) requests: mpsc::Sender<Request>,
     pub(crate) heartbeats: mpsc::Sender<HeartbeatBatch>,
     regions: Routes,
+    pub(crate) region_summaries: Arc<Mutex<RegionSummaries>>,
     stores: Arc<ArcSwap<Stores>>,
     pub(crate) replicated_config: ReplicatedConfig,
     pub(crate) owner_load: Arc<OwnerLoad>,
@@ -100,7 +102,7 @@ impl Cluster {
         }
         let regions = Routes::new(planner.reader(), first);
         let records = StoreRecords::new(stores, cluster_version.clone());
-        let published = Stores { table: Arc::clone(records.table()), cluster_version };
+        let published = Stores::new(Arc::clone(records.table()), cluster_version);
         let stores = Arc::new(ArcSwap::from_pointee(published));
         let (requests, asked) = mpsc::channel(pd_limits::PLANNER_REQUESTS_MAX);
         let (heartbeats, batches) = mpsc::channel(pd_limits::HEARTBEAT_BATCHES_MAX);
@@ -177,6 +179,7 @@ impl Cluster {
             tally,
             region_passes: pd.limits.region_passes.clone(),
             heartbeats,
+            region_summaries: Arc::new(Mutex::new(RegionSummaries::new(regions.reported().clone()))),
             regions,
             stores,
             replicated_config: pd.replicated_config.clone(),

@@ -251,6 +251,11 @@ impl LeaderSession {
         record.meta_for_clients(self.begun.elapsed(), self.now_s().saturating_mul(1_000_000_000))
     }
 
+    /// The records of all stores as gRPC clients see them, encoded as the list of `GetAllStoresResponse`.
+    pub fn encoded_stores(&self, stores: &crate::Stores, excludes_tombstones: bool) -> bytes::Bytes {
+        stores.encoded(excludes_tombstones, self.begun.elapsed(), self.now_s().saturating_mul(1_000_000_000))
+    }
+
     /// Cancelled when the leader term is over. Each call returns a child token, for one stream. Streams check their
     /// token often, and would compete for the lock of a shared one.
     pub fn over(&self) -> CancellationToken {

@@ -47,7 +47,8 @@ pub use regions::hot_history;
 pub use regions::keyspaces::KeyspaceCreationError;
 pub use regions::kinds::{EMPTY_MIB, RegionKind, count_kinds};
 pub use regions::routes::Routes;
-pub use regions::scan::{PAGES_PER_TURN, RegionFilter, RegionScan};
+pub use regions::scan::{RegionFilter, RegionScan};
+pub use regions::search::RegionSearch;
 pub use rules::affinity_groups::{GroupPhase, GroupState};
 pub use rules::placement::RuleChangeError;
 

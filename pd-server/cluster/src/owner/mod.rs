@@ -239,8 +239,9 @@ impl Owner {
         let now = self.now();
         match request {
             Request::Store(store_change) => self.writes.push(*store_change),
-            Request::MinResolved(reply) => {
-                let _ = reply.send(self.min_resolved.view(self.records.table(), |id| self.leads(id)));
+            Request::MinResolved { stores, reply } => {
+                let _ =
+                    reply.send(self.min_resolved.view(self.records.table(), &stores, |id| self.leads(id)));
             }
             Request::StoreHeartbeat { stats, reply } => {
                 let _ = reply.send(self.store_heartbeat(now, *stats));
@@ -422,10 +423,8 @@ impl Owner {
     }
 
     fn publish(&self) {
-        self.stores.store(Arc::new(Stores {
-            table: Arc::clone(self.records.table()),
-            cluster_version: self.records.cluster_version().clone(),
-        }));
+        let stores = Stores::new(Arc::clone(self.records.table()), self.records.cluster_version().clone());
+        self.stores.store(Arc::new(stores));
     }
 
     fn running(&self, view: OperatorView) -> OperatorRecord {

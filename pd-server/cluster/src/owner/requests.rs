@@ -78,8 +78,11 @@ pub enum Request {
         /// The owner responds immediately. The timestamp is written later.
         reply: ReplySender<()>,
     },
-    /// The smallest resolved timestamps that the stores reported.
-    MinResolved(oneshot::Sender<MinResolvedView>),
+    /// The smallest resolved timestamps of the cluster and of these stores.
+    MinResolved {
+        stores: Vec<u64>,
+        reply: oneshot::Sender<MinResolvedView>,
+    },
     /// A heartbeat stream belongs to this store from now on.
     StreamBound {
         store: u64,

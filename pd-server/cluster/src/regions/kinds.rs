@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use pd_limits::Budget;
-use scheduler::{PeerRole, Placement, RegionRef, TroubleKinds};
+use proto::metapb::NodeState;
+use scheduler::{PeerRole, Placement, RegionRef, Sieve, StoreId, TroubleKinds};
 use semver::Version;
 
-use crate::{Cluster, RegionFilter, RegionScan};
+use crate::{CallError, Cluster, RegionFilter, RegionScan};
 
 /// A Region up to this size, in MiB, counts as empty.
 pub const EMPTY_MIB: u64 = 1;
@@ -72,6 +73,31 @@ pub async fn count_kinds(
 impl RegionKind {
     pub fn named(name: &str) -> Option<Self> {
         input::choose(name, &KINDS)
+    }
+
+    /// Rules out key ranges in which [`Self::select`] would find nothing.
+    pub async fn sieve(self, cluster: &Cluster) -> Result<Sieve, CallError> {
+        let rules = || cluster.plan(|planner, _| planner.replica_rules());
+        Ok(match self {
+            Self::MissPeer => Sieve::too_few_peers(rules().await?),
+            Self::ExtraPeer => Sieve::too_many_peers(rules().await?),
+            Self::PendingPeer | Self::DownPeer => Sieve::UNHEALTHY_PEERS,
+            Self::LearnerPeer => Sieve::LEARNERS,
+            Self::OfflinePeer => {
+                let stores = cluster.stores();
+                let leaving =
+                    stores.table.values().filter(|store| store.meta.node_state() == NodeState::Removing);
+                Sieve::on_stores(cluster.regions().reported(), leaving.map(|store| StoreId(store.meta.id)))
+            }
+            Self::Empty => Sieve::at_most(EMPTY_MIB),
+            Self::Oversized => {
+                let size = region_max_mib(&cluster.stores().cluster_version);
+                Sieve::at_least(size, size * KEYS_PER_MIB)
+            }
+            Self::Undersized => {
+                Sieve::at_most(cluster.replicated_config.now().schedule.max_merge_region_size)
+            }
+        })
     }
 
     /// Selects the Regions of this kind. Uses the configuration and the stores at the time of this call.

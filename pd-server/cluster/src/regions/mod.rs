@@ -7,3 +7,4 @@ pub(crate) mod keyspaces;
 pub(crate) mod kinds;
 pub(crate) mod routes;
 pub(crate) mod scan;
+pub(crate) mod search;

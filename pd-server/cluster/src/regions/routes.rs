@@ -69,7 +69,8 @@ impl Routes {
         self.len() == 0
     }
 
-    fn unreported(&self) -> Option<&RegionView> {
+    /// The bootstrapped Region, which covers the whole key space, while no Region has sent a heartbeat.
+    pub fn unreported(&self) -> Option<&RegionView> {
         self.first.as_ref().filter(|_| self.reported.is_empty())
     }
 }

@@ -7,7 +7,7 @@ use pd_limits::Budget;
 use scheduler::{RegionReader, RegionRef};
 
 /// Pages of the index (128 Regions each) that are visited before other tasks get a turn.
-pub const PAGES_PER_TURN: usize = 32;
+const PAGES_PER_TURN: usize = 32;
 
 /// Selects Regions. It runs for every Region, so it must be cheap.
 pub type RegionFilter = Arc<dyn Fn(&RegionRef<'_>) -> bool + Send + Sync>;

@@ -339,9 +339,9 @@ impl Cluster {
         self.submit_change(author, |by| StoreChange::Purge(id, by)).await
     }
 
-    /// The smallest resolved timestamps that the stores reported.
-    pub async fn min_resolved(&self) -> Result<MinResolvedView, CallError> {
-        self.ask(Request::MinResolved).await
+    /// The smallest resolved timestamps of the cluster and of these stores.
+    pub async fn min_resolved(&self, stores: Vec<u64>) -> Result<MinResolvedView, CallError> {
+        self.ask(|reply| Request::MinResolved { stores, reply }).await
     }
 
     /// The location labels, if `strictly-match-label` is on.

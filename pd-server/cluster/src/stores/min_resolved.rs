@@ -1,11 +1,11 @@
 //! The minimum resolved timestamp of the cluster, at which tools can read. It never decreases.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use proto::metapb::NodeState;
 
-use crate::stores::StoreTable;
-use crate::stores::labels;
+use crate::stores::{StoreRecord, StoreTable, labels};
 
 /// The reports of the stores, and the minimum that is durable.
 #[derive(Debug, Default)]
@@ -19,8 +19,8 @@ pub struct MinResolved {
 pub struct MinResolvedView {
     /// The durable minimum of all stores, or 0 if there is none yet.
     pub cluster: u64,
-    /// The highest timestamp that each store has reported to this leader, or 0 before its first report. Only the stores
-    /// that count for the minimum are listed.
+    /// The highest timestamp that each store has reported to this leader, or 0 before its first report. Only the
+    /// requested stores that count for the minimum are listed.
     pub by_store: BTreeMap<u64, u64>,
 }
 
@@ -46,18 +46,22 @@ impl MinResolved {
     /// The minimum of the stores that count, if it is higher than the durable one. Such a store holds it back until its
     /// first report.
     pub fn grown(&self, stores: &StoreTable, leads: impl Fn(u64) -> bool) -> Option<u64> {
-        self.counted(stores, leads).map(|(_, ts)| ts).min().filter(|least| *least > self.durable)
+        self.counted(stores.values(), leads).map(|(_, ts)| ts).min().filter(|least| *least > self.durable)
     }
 
-    pub fn view(&self, stores: &StoreTable, leads: impl Fn(u64) -> bool) -> MinResolvedView {
-        MinResolvedView { cluster: self.durable, by_store: self.counted(stores, leads).collect() }
+    pub fn view(&self, stores: &StoreTable, asked: &[u64], leads: impl Fn(u64) -> bool) -> MinResolvedView {
+        let asked = asked.iter().filter_map(|id| stores.get(id));
+        MinResolvedView { cluster: self.durable, by_store: self.counted(asked, leads).collect() }
     }
 
     /// The stores that count, with their timestamps. Only the leader of a Region resolves timestamps, so a store that leads
     /// none is left out. Otherwise a dead or empty store would stop the minimum. TiFlash never reports one.
-    fn counted(&self, stores: &StoreTable, leads: impl Fn(u64) -> bool) -> impl Iterator<Item = (u64, u64)> {
+    fn counted<'a>(
+        &self,
+        stores: impl Iterator<Item = &'a Arc<StoreRecord>>,
+        leads: impl Fn(u64) -> bool,
+    ) -> impl Iterator<Item = (u64, u64)> {
         stores
-            .values()
             .map(|record| &record.meta)
             .filter(|meta| meta.node_state() != NodeState::Removed && !labels::is_tiflash(&meta.labels))
             .filter(move |meta| leads(meta.id))
@@ -97,7 +101,7 @@ mod tests {
         assert_eq!(least.grown(stores, all_but_3), Some(10), "a report may not fall");
         least.persisted(10);
         assert_eq!(least.grown(stores, all_but_3), None);
-        let view = least.view(stores, all_but_3);
+        let view = least.view(stores, &[1, 2, 3, 4, 5], all_but_3);
         assert_eq!([1, 2, 3, 4, 5].map(|id| view.of(id)), [10, 20, u64::MAX, u64::MAX, u64::MAX]);
     }
 }

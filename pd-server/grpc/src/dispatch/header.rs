@@ -182,7 +182,7 @@ pub fn respond_unconfirmed<A: ResponseWithHeader>(
             if kind == ErrorType::Unknown {
                 let name = std::any::type_name::<A>().rsplit("::").next().unwrap_or_default();
                 let client = Some(context.connection().remote.ip());
-                log_rejection(name.trim_end_matches("Response"), client, &message);
+                log_rejection(name.trim_end_matches('>').trim_end_matches("Response"), client, &message);
             }
             let mut response = A::default();
             *response.header_mut() = Some(with_error(cluster_id, kind, message));

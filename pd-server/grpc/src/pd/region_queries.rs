@@ -15,13 +15,14 @@ use proto::methods::pd as method;
 use proto::pdpb::ErrorType;
 use proto::{RequestWithHeader, metapb, pdpb as wire};
 use scheduler::model::PeerId;
-use scheduler::{RegionId, RegionReader, RegionRef, RegionView};
+use scheduler::{KeyRange, RegionId, RegionReader, RegionRef, RegionView};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::conversions::{epoch_to_wire, peer_to_wire, region_to_wire};
+use super::encoded::{Encoded, RegionEncoder};
 use super::regions::{
-    REGION_BYTES, RegionSource, check_length, limit, look_up, response_bytes, scan, visit_in_turns,
+    REGION_BYTES, REGIONS_PER_TURN, RegionSource, check_length, limit, look_up, pause, response_bytes,
 };
 use crate::dispatch::call::Call;
 use crate::dispatch::header::{self, PdError, PdResult};
@@ -40,7 +41,7 @@ const LOOKUPS_IN_A_ROW: usize = 256;
 #[rustfmt::skip]
 pub fn register(rpcs: &mut Rpcs) {
     rpcs.bidi_stream(method::QueryRegion, Policy::new(Read, NamedLeader, Never, Normal), query_region).with(Special::RegionLookup);
-    rpcs.unary(method::BatchScanRegions, Policy::new(Read, NamedLeader, Never, Normal), batch_scan_regions).with(Special::RegionLookup);
+    rpcs.unary(Encoded::method(&method::BatchScanRegions), Policy::new(Read, NamedLeader, Never, Normal), batch_scan_regions).with(Special::RegionLookup);
 }
 
 /// Responds to each message with the Regions that it asks for, in the order of the messages, until the client closes the
@@ -140,7 +141,7 @@ async fn query(
             if holds(found.add_from_index(region), key) { region.id().0 } else { 0 }
         });
         key_id_map.push(id.or_else(|| Some(found.add_copy(&routes.get(key)?))).unwrap_or_default());
-        pause(&mut looked_up).await;
+        pause(&mut looked_up, LOOKUPS_IN_A_ROW).await;
     }
     let mut prev_key_id_map = Vec::with_capacity(request.prev_keys.len());
     for key in preloaded(reported, &request.prev_keys) {
@@ -149,7 +150,7 @@ async fn query(
             region.id().0
         });
         prev_key_id_map.push(id.or_else(|| Some(found.add_copy(&routes.get_prev(key)?))).unwrap_or_default());
-        pause(&mut looked_up).await;
+        pause(&mut looked_up, LOOKUPS_IN_A_ROW).await;
     }
     for id in request.ids.iter().map(|id| RegionId(*id)) {
         let in_index = reported.region_ref_by_id(id, |region| {
@@ -158,7 +159,7 @@ async fn query(
         if let (None, Some(view)) = (in_index, routes.get_by_id(id)) {
             found.add_copy(&view);
         }
-        pause(&mut looked_up).await;
+        pause(&mut looked_up, LOOKUPS_IN_A_ROW).await;
     }
     wire::QueryRegionResponse { header: None, key_id_map, prev_key_id_map, regions_by_id: found.regions }
 }
@@ -205,14 +206,6 @@ fn holds(found: &wire::RegionResponse, key: &[u8]) -> bool {
     })
 }
 
-/// Counts a lookup, and lets other calls of the thread run after [`LOOKUPS_IN_A_ROW`].
-async fn pause(looked_up: &mut usize) {
-    *looked_up += 1;
-    if looked_up.is_multiple_of(LOOKUPS_IN_A_ROW) {
-        tokio::task::yield_now().await;
-    }
-}
-
 fn region_ref_to_wire(region: &RegionRef<'_>) -> wire::RegionResponse {
     let peers: Vec<metapb::Peer> = region.peers().map(|peer| peer_to_wire(&peer)).collect();
     let leader = region.leader();
@@ -248,7 +241,7 @@ pub fn buckets(session: &LeaderSession, region: RegionId, wanted: bool) -> Optio
 async fn batch_scan_regions(
     call: Call,
     request: Request<wire::BatchScanRegionsRequest>,
-) -> RpcResult<wire::BatchScanRegionsResponse> {
+) -> RpcResult<Encoded<wire::BatchScanRegionsResponse>> {
     look_up(&call, response_bytes(request.get_ref().limit), request, scan_ranges).await
 }
 
@@ -257,42 +250,57 @@ async fn batch_scan_regions(
 async fn scan_ranges(
     known: RegionSource,
     request: wire::BatchScanRegionsRequest,
-) -> PdResult<wire::BatchScanRegionsResponse> {
+) -> PdResult<Encoded<wire::BatchScanRegionsResponse>> {
     check_ranges(&request.ranges)?;
+    if let Some(first) = known.routes().unreported() {
+        let has_keys =
+            request.ranges.iter().any(|range| range.end_key.is_empty() || range.start_key < range.end_key);
+        let mut region = region_to_wire(first);
+        // Clients consider a response without a leader damaged.
+        region.leader.get_or_insert_default();
+        region.buckets = known.buckets(first.meta.id, request.need_buckets);
+        let regions = Vec::from_iter(has_keys.then_some(region));
+        return Ok(wire::BatchScanRegionsResponse { header: None, regions }.into());
+    }
     let limit = limit(request.limit);
-    let mut views: Vec<RegionView> = Vec::new();
+    let (mut regions, mut encoder, mut count) = (Vec::new(), RegionEncoder::default(), 0);
+    let (mut last, mut scans) = (None::<(RegionId, Bytes)>, 0);
     for range in &request.ranges {
-        let left = limit - views.len();
+        let left = limit - count;
         if left == 0 {
             break;
         }
         // The last Region can reach into this range, too. It does not count again.
         let again =
-            views.last().filter(|last| last.meta.end_key.is_empty() || last.meta.end_key > range.start_key);
-        let again = again.map(|last| last.meta.id);
-        let asked = left.saturating_add(usize::from(again.is_some()));
-        let found = scan(known.routes(), range.start_key.clone(), &range.end_key, asked).await;
-        let complete = found.len() < asked;
+            last.as_ref().filter(|(_, end)| end.is_empty() || *end > range.start_key).map(|(id, _)| *id);
+        let asked = left + usize::from(again.is_some());
+        let found = known.routes().reported().scan_refs(&range.start_key, &range.end_key, asked);
         if request.contain_all_key_range
-            && let Some(hole) = hole(&found, range, complete)
+            && let Some(hole) = hole(found.covered(), range, found.len() < asked)
         {
             let kind = ErrorType::RegionsNotContainAllKeyRange;
             let text = format!("no region is known at key {}", redaction::key(&hole));
             return Err(PdError::Header(kind, text));
         }
-        views.extend(found.into_iter().filter(|view| Some(view.meta.id) != again).take(left));
+        regions.reserve(found.len() * REGION_BYTES);
+        let mut added = None;
+        for region in found.iter() {
+            if Some(region.id()) != again && count < limit {
+                encoder.read(&region);
+                encoder.put_region(
+                    &mut regions,
+                    2,
+                    known.buckets(region.id(), request.need_buckets).as_ref(),
+                );
+                added = Some(region);
+                pause(&mut count, REGIONS_PER_TURN).await;
+            }
+        }
+        last = added.map(|region| (region.id(), region.end_key())).or(last);
+        pause(&mut scans, LOOKUPS_IN_A_ROW).await;
     }
-    check_length(views.len())?;
-    let mut regions = Vec::with_capacity(views.len());
-    visit_in_turns(&views, |view| {
-        let mut region = region_to_wire(view);
-        // Clients consider a response without a leader damaged.
-        region.leader.get_or_insert_default();
-        region.buckets = known.buckets(view.meta.id, request.need_buckets);
-        regions.push(region);
-    })
-    .await;
-    Ok(wire::BatchScanRegionsResponse { header: None, regions })
+    check_length(count)?;
+    Ok(Encoded::of_parts([regions]))
 }
 
 fn check_ranges(ranges: &[wire::KeyRange]) -> PdResult<()> {
@@ -318,13 +326,13 @@ fn check_ranges(ranges: &[wire::KeyRange]) -> PdResult<()> {
 
 /// The first key of a range that no Region covers. If the limit ended the scan (`complete` is false), the rest of the
 /// range does not count.
-fn hole(found: &[RegionView], range: &wire::KeyRange, complete: bool) -> Option<Bytes> {
+fn hole(found: impl Iterator<Item = KeyRange>, range: &wire::KeyRange, complete: bool) -> Option<Bytes> {
     let mut covered = range.start_key.clone();
-    for view in found {
-        if view.meta.start_key > covered {
+    for keys in found {
+        if keys.start_key > covered {
             return Some(covered);
         }
-        covered = view.meta.end_key.clone();
+        covered = keys.end_key;
         if covered.is_empty() {
             return None;
         }
@@ -336,21 +344,19 @@ fn hole(found: &[RegionView], range: &wire::KeyRange, complete: bool) -> Option<
 #[cfg(test)]
 mod tests {
     use proto::pdpb::{KeyRange, QueryRegionRequest};
-    use scheduler::{RegionMeta, RegionView};
 
-    use super::{QUERIES_MAX, check_query, check_ranges, hole};
+    use super::{QUERIES_MAX, check_query, check_ranges};
 
     fn range(start: &str, end: &str) -> KeyRange {
         KeyRange { start_key: start.to_owned().into(), end_key: end.to_owned().into() }
     }
 
-    fn view(start: &str, end: &str) -> RegionView {
-        let meta = RegionMeta {
-            start_key: start.to_owned().into(),
-            end_key: end.to_owned().into(),
-            ..RegionMeta::default()
-        };
-        RegionView { meta, ..RegionView::default() }
+    fn view(start: &str, end: &str) -> scheduler::KeyRange {
+        scheduler::KeyRange { start_key: start.to_owned().into(), end_key: end.to_owned().into() }
+    }
+
+    fn hole(found: &[scheduler::KeyRange], range: &KeyRange, complete: bool) -> Option<bytes::Bytes> {
+        super::hole(found.iter().cloned(), range, complete)
     }
 
     #[test]

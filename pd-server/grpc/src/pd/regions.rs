@@ -3,7 +3,6 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use pd_cluster::{Cluster, LeaderSession, Routes, WrongCluster};
 use pd_front::Policy;
 use prost::Message;
@@ -13,6 +12,7 @@ use scheduler::{RegionId, RegionView};
 use tonic::Request;
 
 use super::conversions::region_to_wire;
+use super::encoded::{Encoded, RegionEncoder};
 use super::{members, region_queries};
 use crate::dispatch::call::Call;
 use crate::dispatch::header::{self, PdError, PdResult};
@@ -26,8 +26,8 @@ const SCAN_MAX: usize = 100_000;
 pub const REGION_BYTES: usize = 200;
 /// Metadata of a lookup that a follower may serve.
 const FOLLOWER_ALLOWED: &str = "pd-allow-follower-handle";
-/// Regions that are read at a time.
-const PAGE: usize = 1_024;
+/// Regions that are encoded before other calls of the thread get a turn.
+pub const REGIONS_PER_TURN: usize = 1_024;
 
 #[rustfmt::skip]
 pub fn register(rpcs: &mut Rpcs) {
@@ -35,7 +35,7 @@ pub fn register(rpcs: &mut Rpcs) {
     rpcs.unary(method::GetPrevRegion, Policy::new(Read, NamedLeader, Never, Normal), get_prev_region).with(Special::RegionLookup);
     rpcs.unary(method::GetRegionByID, Policy::new(Read, NamedLeader, Never, Normal), get_region_by_id).with(Special::RegionLookup);
     // Clients route their requests with scans, so those must not starve at low priority on a busy machine.
-    rpcs.unary(method::ScanRegions, Policy::new(Read, NamedLeader, Never, Normal), scan_regions).with(Special::RegionLookup);
+    rpcs.unary(Encoded::method(&method::ScanRegions), Policy::new(Read, NamedLeader, Never, Normal), scan_regions).with(Special::RegionLookup);
 }
 
 /// The data from which a lookup is served.
@@ -168,7 +168,7 @@ async fn get_region_by_id(
 async fn scan_regions(
     call: Call,
     request: Request<wire::ScanRegionsRequest>,
-) -> RpcResult<wire::ScanRegionsResponse> {
+) -> RpcResult<Encoded<wire::ScanRegionsResponse>> {
     look_up(&call, response_bytes(request.get_ref().limit), request, scan_range).await
 }
 
@@ -176,33 +176,40 @@ async fn scan_regions(
 async fn scan_range(
     known: RegionSource,
     request: wire::ScanRegionsRequest,
-) -> PdResult<wire::ScanRegionsResponse> {
-    let limit = limit(request.limit);
-    let reversed = !request.end_key.is_empty() && request.start_key >= request.end_key;
-    let views = if reversed {
-        Vec::new()
-    } else {
-        scan(known.routes(), request.start_key, &request.end_key, limit).await
-    };
-    check_length(views.len())?;
-    let mut response = wire::ScanRegionsResponse::default();
-    visit_in_turns(&views, |view| {
-        let region = region_to_wire(view);
-        response.region_metas.extend(region.region.clone());
-        response.leaders.push(region.leader.unwrap_or_default());
-        response.regions.push(region);
-    })
-    .await;
-    Ok(response)
+) -> PdResult<Encoded<wire::ScanRegionsResponse>> {
+    if !request.end_key.is_empty() && request.start_key >= request.end_key {
+        return Ok(Encoded::default());
+    }
+    if let Some(first) = known.routes().unreported() {
+        let region = region_to_wire(first);
+        let (region_metas, leaders) =
+            (Vec::from_iter(region.region.clone()), vec![region.leader.unwrap_or_default()]);
+        return Ok(
+            wire::ScanRegionsResponse { header: None, region_metas, leaders, regions: vec![region] }.into()
+        );
+    }
+    let found =
+        known.routes().reported().scan_refs(&request.start_key, &request.end_key, limit(request.limit));
+    check_length(found.len())?;
+    let with_room = |bytes: usize| Vec::with_capacity(found.len() * bytes);
+    let (mut region_metas, mut leaders, mut regions) =
+        (with_room(REGION_BYTES), Vec::new(), with_room(REGION_BYTES));
+    let (mut encoder, mut encoded) = (RegionEncoder::default(), 0);
+    for region in found.iter() {
+        encoder.read(&region);
+        encoder.put_meta(&mut region_metas, 2);
+        encoder.put_leader(&mut leaders, 3);
+        encoder.put_region(&mut regions, 4, None);
+        pause(&mut encoded, REGIONS_PER_TURN).await;
+    }
+    Ok(Encoded::of_parts([region_metas, leaders, regions]))
 }
 
-/// Lets timestamps and other tasks run between the pages of a long scan.
-pub async fn visit_in_turns<T: Sync>(regions: &[T], mut visit: impl FnMut(&T)) {
-    for (number, page) in regions.chunks(PAGE).enumerate() {
-        if number > 0 {
-            tokio::task::yield_now().await;
-        }
-        page.iter().for_each(&mut visit);
+/// Counts a step of a long call, and lets timestamps and other tasks run after each `per_turn` steps.
+pub async fn pause(steps: &mut usize, per_turn: usize) {
+    *steps += 1;
+    if steps.is_multiple_of(per_turn) {
+        tokio::task::yield_now().await;
     }
 }
 
@@ -227,25 +234,6 @@ pub fn check_length(found: usize) -> PdResult<()> {
 /// Estimated size in bytes of the response to a scan that finds as many Regions as requested.
 pub fn response_bytes(asked: i32) -> usize {
     limit(asked) * REGION_BYTES
-}
-
-/// Scans page by page, so that a long scan does not delay other calls of its thread.
-pub async fn scan(regions: &Routes, mut from: Bytes, end: &[u8], limit: usize) -> Vec<RegionView> {
-    let mut views: Vec<RegionView> = Vec::new();
-    loop {
-        let page = regions.scan(&from, end, PAGE.min(limit - views.len()));
-        let Some(last) = page.last().map(|last| last.meta.end_key.clone()) else { return views };
-        // Regions may have merged between two pages. Skip a Region that reaches back over those already listed.
-        let fresh = |view: &RegionView| views.is_empty() || view.meta.start_key >= from;
-        let fresh: Vec<_> = page.into_iter().filter(fresh).collect();
-        views.extend(fresh);
-        let over = last.is_empty() || (!end.is_empty() && last.as_ref() >= end);
-        if over || views.len() >= limit {
-            return views;
-        }
-        from = last;
-        tokio::task::yield_now().await;
-    }
 }
 
 #[cfg(test)]

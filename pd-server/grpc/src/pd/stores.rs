@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use pd_cluster::{CallError, LeaderSession, StoreRefusal};
 use pd_front::Policy;
-use proto::metapb::NodeState;
 use proto::methods::pd as method;
 use proto::pdpb as wire;
 use tonic::{Request, Status};
 
+use super::encoded::Encoded;
 use super::replication_mode::replication_status;
 use super::{recovery, text};
 use crate::dispatch::call::{Call, ConnectionState};
@@ -22,7 +22,7 @@ const STORE_BYTES: usize = 300;
 #[rustfmt::skip]
 pub fn register(rpcs: &mut Rpcs) {
     rpcs.on_leader(method::GetStore, Policy::new(Read, NamedLeader, Never, Normal), get_store);
-    rpcs.unary(method::GetAllStores, Policy::new(Read, NamedLeader, Never, Normal), get_all_stores);
+    rpcs.unary(Encoded::method(&method::GetAllStores), Policy::new(Read, NamedLeader, Never, Normal), get_all_stores);
     rpcs.unary(method::PutStore, Policy::new(Store, NamedLeader, Changes, Normal), put_store);
     rpcs.unary(method::StoreHeartbeat, Policy::new(Store, NamedLeader, Never, Normal), store_heartbeat).with(Special::RecoveryReport);
 }
@@ -44,13 +44,10 @@ async fn get_store(
 async fn get_all_stores(
     call: Call,
     request: Request<wire::GetAllStoresRequest>,
-) -> RpcResult<wire::GetAllStoresResponse> {
+) -> RpcResult<Encoded<wire::GetAllStoresResponse>> {
     let list = |session: Arc<LeaderSession>, request: wire::GetAllStoresRequest| async move {
         let stores = session.cluster()?.stores();
-        let shown = stores.table.values().map(|record| session.store_for_clients(record));
-        let shown = shown
-            .filter(|meta| !(request.exclude_tombstone_stores && meta.node_state() == NodeState::Removed));
-        Ok(wire::GetAllStoresResponse { header: None, stores: shown.collect() })
+        Ok(Encoded::of_parts([session.encoded_stores(&stores, request.exclude_tombstone_stores)]))
     };
     call.leader().lead_large(call.leader().store_count() * STORE_BYTES, request, list).await
 }

@@ -185,16 +185,19 @@ struct MinResolvedTsView {
 /// The smallest resolved timestamp of the cluster. With `scope`, that of all stores (`cluster`) or of some (`1,2`).
 async fn min_resolved(session: Session, query: Query) -> HttpResult {
     let cluster = session.bootstrapped()?;
-    let Ok(seen) = cluster.min_resolved().await else { return Err(not_leader()) };
     let scope = query.text("scope");
     let ids: Vec<u64> = match scope.as_ref() {
-        "" => return Ok(json::ok(&min_resolved_view(&session, seen.cluster, None))),
+        "" => Vec::new(),
         word if input::same(word, "cluster") => cluster.stores().table.keys().copied().collect(),
         some => match some.split(',').map(|id| query::id(id.trim())).collect() {
             Ok(ids) => ids,
             Err(text) => return Err(json::bad_request(format!("scope: {text}"))),
         },
     };
+    let Ok(seen) = cluster.min_resolved(ids.clone()).await else { return Err(not_leader()) };
+    if scope.is_empty() {
+        return Ok(json::ok(&min_resolved_view(&session, seen.cluster, None)));
+    }
     let least = ids.iter().map(|id| seen.of(*id)).min().unwrap_or(u64::MAX);
     let stores = ids.iter().map(|id| (id.to_string(), seen.of(*id).into())).collect();
     Ok(json::ok(&min_resolved_view(&session, least, Some(stores))))
@@ -207,7 +210,7 @@ async fn min_resolved_of(session: Session, Path(id): Path<String>) -> HttpResult
         let text = format!("[PD:core:ErrStoreNotFound]store {id} not found");
         return Err(json::error(StatusCode::NOT_FOUND, &text));
     }
-    let Ok(seen) = cluster.min_resolved().await else { return Err(not_leader()) };
+    let Ok(seen) = cluster.min_resolved(vec![id]).await else { return Err(not_leader()) };
     Ok(json::ok(&min_resolved_view(&session, seen.of(id), None)))
 }
 

@@ -25,14 +25,14 @@ pub fn routes() -> Vec<Route> {
 async fn check(session: Session, Path(name): Path<String>) -> HttpResult {
     let Some(kind) = RegionKind::named(&name) else { return Err(not_found()) };
     let cluster = session.bootstrapped()?;
+    let Ok(sieve) = kind.sieve(&cluster).await else { return Err(not_leader()) };
+    let mut search = cluster.search(sieve);
+    if !search.has_candidates().await {
+        return Ok(region_list::whole(&[]));
+    }
     let Ok(placement) = cluster.placement().await else { return Err(not_leader()) };
-    Ok(region_list::select(
-        cluster.regions(),
-        &session.limits().region_passes,
-        usize::MAX,
-        kind.select(&cluster, &placement),
-    )
-    .await)
+    let select = kind.select(&cluster, &placement);
+    Ok(region_list::select(search, &session.limits().region_passes, usize::MAX, select).await)
 }
 
 /// Returns whether the Regions between two hex keys satisfy their placement rules, which TiDB shows in `SHOW PLACEMENT`.

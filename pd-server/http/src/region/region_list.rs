@@ -7,11 +7,11 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures::stream;
 use http::Response;
-use pd_cluster::{PAGES_PER_TURN, RegionFilter, RegionScan, Routes};
+use pd_cluster::{Cluster, RegionFilter, RegionSearch, Routes};
 use pd_limits::Budget;
-use scheduler::{RegionReader, RegionView};
+use scheduler::{KeyRange, RegionView};
 
-use super::region_view::{write_list, write_region};
+use super::region_view::{RegionWriter, write_list, write_region};
 use crate::codec::json;
 
 /// A list of up to this many Regions is not streamed, and has an exact count.
@@ -21,11 +21,16 @@ const PART_BYTES: usize = 64 << 10;
 
 /// `{"count":N,"regions":[...]}` with at most `limit` selected Regions, in key order. The count of a long list is from
 /// the start of the response and may be outdated.
-pub async fn select(routes: &Routes, passes: &Budget, limit: usize, select: RegionFilter) -> Response<Body> {
-    let reader = routes.reported().clone();
+pub async fn select(
+    search: RegionSearch,
+    passes: &Budget,
+    limit: usize,
+    select: RegionFilter,
+) -> Response<Body> {
     let (mut count, mut first) = (0, Vec::new());
-    RegionScan::new(&[], &[])
-        .visit_remaining(&reader, passes, |region| {
+    search
+        .clone()
+        .visit_remaining(passes, |region| {
             if select(region) {
                 count += 1;
                 if first.len() < UNSTREAMED_MAX {
@@ -38,23 +43,18 @@ pub async fn select(routes: &Routes, passes: &Budget, limit: usize, select: Regi
     if count <= UNSTREAMED_MAX {
         return whole(&first);
     }
-    stream_list(reader, RegionScan::new(&[], &[]), count.min(limit), limit, select)
+    stream_list(search, count.min(limit), limit, select)
 }
 
 /// All Regions that have keys from `start` up to `end`, in the same form as [`select`].
-pub async fn range(routes: &Routes, passes: &Budget, start: &[u8], end: &[u8]) -> Response<Body> {
-    let first = routes.scan(start, end, UNSTREAMED_MAX + 1);
+pub async fn range(cluster: &Cluster, start: &[u8], end: &[u8]) -> Response<Body> {
+    let first = cluster.regions().scan(start, end, UNSTREAMED_MAX + 1);
     if first.len() <= UNSTREAMED_MAX {
         return whole(&first);
     }
-    let (reader, mut count) = (routes.reported().clone(), 0);
-    RegionScan::new(start, end)
-        .visit_remaining(&reader, passes, |_| {
-            count += 1;
-            true
-        })
-        .await;
-    stream_list(reader, RegionScan::new(start, end), count, usize::MAX, Arc::new(|_| true))
+    let count = usize::try_from(cluster.count_regions(start, end).await).unwrap_or(usize::MAX);
+    let range = KeyRange { start_key: Bytes::copy_from_slice(start), end_key: Bytes::copy_from_slice(end) };
+    stream_range(cluster.regions(), range, count)
 }
 
 pub fn all(routes: &Routes) -> Response<Body> {
@@ -62,13 +62,7 @@ pub fn all(routes: &Routes) -> Response<Body> {
         // At most the bootstrapped Region, which has sent no heartbeat yet.
         return whole(&routes.scan(&[], &[], 1));
     }
-    stream_list(
-        routes.reported().clone(),
-        RegionScan::new(&[], &[]),
-        routes.len(),
-        usize::MAX,
-        Arc::new(|_| true),
-    )
+    stream_range(routes, KeyRange::default(), routes.len())
 }
 
 /// A list that is already in memory.
@@ -90,34 +84,28 @@ fn head(count: usize) -> String {
     format!("{{\"count\":{count},\"regions\":")
 }
 
-fn stream_list(
-    reader: RegionReader,
-    pass: RegionScan,
-    count: usize,
-    limit: usize,
-    select: RegionFilter,
-) -> Response<Body> {
+fn stream_range(routes: &Routes, range: KeyRange, count: usize) -> Response<Body> {
+    stream_list(RegionSearch::within(routes.reported(), [range]), count, usize::MAX, Arc::new(|_| true))
+}
+
+fn stream_list(search: RegionSearch, count: usize, limit: usize, select: RegionFilter) -> Response<Body> {
     let listing = Listing {
-        reader,
+        search,
         select,
-        pass,
         head: Some(head(count) + "["),
         left: limit,
         is_first: true,
         is_over: false,
     };
     json::stream(Body::from_stream(stream::unfold(listing, |mut listing| async move {
-        // A client that reads fast never makes its connection wait. Without this, other tasks would get no turn for many parts.
-        tokio::task::yield_now().await;
         let part = listing.part().await?;
         Some((Ok::<_, std::convert::Infallible>(part), listing))
     })))
 }
 
 struct Listing {
-    reader: RegionReader,
+    search: RegionSearch,
     select: RegionFilter,
-    pass: RegionScan,
     head: Option<String>,
     left: usize,
     is_first: bool,
@@ -131,30 +119,25 @@ impl Listing {
             return None;
         }
         // A part ends with a whole page of the index, so it has more than `PART_BYTES`.
-        let mut out = Vec::with_capacity(2 * PART_BYTES);
+        let (mut out, mut writer) = (Vec::with_capacity(2 * PART_BYTES), RegionWriter::default());
         out.extend_from_slice(self.head.take().unwrap_or_default().as_bytes());
-        let mut pages = 0_usize;
-        while out.len() < PART_BYTES {
-            let (select, left, is_first) = (&self.select, &mut self.left, &mut self.is_first);
-            let more = self.pass.page(&self.reader, |region| {
-                if *left == 0 || !select(region) {
-                    return;
+        while out.len() < PART_BYTES && !self.is_over {
+            // A client that reads fast never makes its connection wait, so other tasks would otherwise get no turn.
+            tokio::task::yield_now().await;
+            self.search.turn(|region| {
+                if self.left > 0 && (self.select)(region) {
+                    self.left -= 1;
+                    if !std::mem::take(&mut self.is_first) {
+                        out.push(b',');
+                    }
+                    writer.write(&mut out, region);
                 }
-                *left -= 1;
-                if !std::mem::take(is_first) {
-                    out.push(b',');
-                }
-                write_region(&mut out, &region.view());
+                self.left > 0 && out.len() < PART_BYTES
             });
-            if !more || self.left == 0 {
-                out.extend_from_slice(b"]}");
-                self.is_over = true;
-                break;
-            }
-            pages += 1;
-            if pages.is_multiple_of(PAGES_PER_TURN) {
-                tokio::task::yield_now().await;
-            }
+            self.is_over = self.left == 0 || self.search.is_over();
+        }
+        if self.is_over {
+            out.extend_from_slice(b"]}");
         }
         Some(out.into())
     }

@@ -2,7 +2,7 @@
 //! name. No value needs escaping, so the text is written directly. With `serde_json`, a list takes twice as long, because it
 //! searches the name of each field for characters to escape.
 
-use scheduler::{Peer, PeerId, PeerRole, RegionView};
+use scheduler::{Peer, PeerId, PeerRole, RegionRef, RegionView};
 
 /// The name of a role and its protobuf number. The number 0 is `None`, because JSON omits it.
 pub fn role_of(peer: &Peer) -> (&'static str, Option<u8>) {
@@ -14,12 +14,34 @@ pub fn role_of(peer: &Peer) -> (&'static str, Option<u8>) {
     }
 }
 
+/// Writes Regions from the index, and reuses its memory for each.
+#[derive(Default)]
+pub struct RegionWriter {
+    view: RegionView,
+    start_key: Vec<u8>,
+    end_key: Vec<u8>,
+}
+
+impl RegionWriter {
+    /// Like [`write_region`].
+    pub fn write(&mut self, out: &mut Vec<u8>, region: &RegionRef<'_>) {
+        region.copy_without_keys(&mut self.view);
+        region.copy_start_key(&mut self.start_key);
+        region.copy_end_key(&mut self.end_key);
+        write_with_keys(out, &self.view, &self.start_key, &self.end_key);
+    }
+}
+
 /// Appends a Region as a JSON object.
 pub fn write_region(out: &mut Vec<u8>, view: &RegionView) {
+    write_with_keys(out, view, &view.meta.start_key, &view.meta.end_key);
+}
+
+fn write_with_keys(out: &mut Vec<u8>, view: &RegionView, start_key: &[u8], end_key: &[u8]) {
     let (meta, flow) = (&view.meta, &view.flow);
     write_number(out, r#"{"id":"#, meta.id.0);
-    write_key(out, r#","start_key":"#, &meta.start_key);
-    write_key(out, r#","end_key":"#, &meta.end_key);
+    write_key(out, r#","start_key":"#, start_key);
+    write_key(out, r#","end_key":"#, end_key);
     write_number(out, r#","epoch":{"conf_ver":"#, meta.epoch.conf_ver);
     write_number(out, r#","version":"#, meta.epoch.version);
     write_list(out, r#"},"peers":"#, &meta.peers, write_peer);
@@ -97,7 +119,11 @@ fn write_key(out: &mut Vec<u8>, before: &str, key: &[u8]) {
     let digit = |half: u8| b"0123456789ABCDEF"[usize::from(half)];
     out.extend_from_slice(before.as_bytes());
     out.push(b'"');
-    out.extend(key.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 0xf)]));
+    let start = out.len();
+    out.resize(start + 2 * key.len(), 0);
+    for (pair, byte) in out[start..].as_chunks_mut().0.iter_mut().zip(key) {
+        *pair = [digit(byte >> 4), digit(byte & 0xf)];
+    }
     out.push(b'"');
 }
 

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use http::{Response, StatusCode, Uri};
-use pd_cluster::{RegionFilter, RegionScan};
+use pd_cluster::{RegionFilter, RegionSearch};
 use pd_front::Need::Read;
 use pd_front::Responder::Leader;
 use pd_kv::redaction;
 use pd_records::keyspaces;
 use pd_records::keyspaces::{KeyMode, KeyspaceError, KeyspaceRef};
-use scheduler::{PeerRole, RegionId, RegionView, StoreId};
+use scheduler::{KeyRange, PeerRole, RegionId, RegionView, Sieve, StoreId};
 use serde::Serialize;
 
 use super::{region_list, region_rank};
@@ -100,7 +100,7 @@ async fn from_key(session: Session, query: Query) -> HttpResult {
     let cluster = session.bootstrapped()?;
     Ok(match limit {
         Some(limit) => region_list::whole(&cluster.regions().scan(&start, &end, limit)),
-        None => region_list::range(cluster.regions(), &session.limits().region_passes, &start, &end).await,
+        None => region_list::range(&cluster, &start, &end).await,
     })
 }
 
@@ -136,7 +136,8 @@ async fn of_store(session: Session, Path(id): Path<String>, query: Query) -> Htt
         Err(text) => return Err(json::bad_request(&text)),
     };
     let cluster = session.bootstrapped()?;
-    Ok(region_list::select(cluster.regions(), &session.limits().region_passes, limit, select).await)
+    let search = cluster.search(Sieve::on_stores(cluster.regions().reported(), [id]));
+    Ok(region_list::select(search, &session.limits().region_passes, limit, select).await)
 }
 
 async fn of_keyspace(session: Session, Path(id): Path<String>, query: Query) -> HttpResult {
@@ -153,15 +154,13 @@ async fn of_keyspace(session: Session, Path(id): Path<String>, query: Query) -> 
     })?;
     let ranges = [KeyMode::Raw, KeyMode::Txn].map(|mode| keyspaces::range(mode, keyspace.id));
     let Some(limit) = limit else {
-        let overlaps: RegionFilter = Arc::new(move |region| {
-            let (start, end) = (region.start_key(), region.end_key());
-            ranges.iter().any(|keys| start < keys.end && (end.is_empty() || keys.start < end))
-        });
+        let ranges = ranges.map(|keys| KeyRange { start_key: keys.start, end_key: keys.end });
+        let search = RegionSearch::within(cluster.regions().reported(), ranges);
         return Ok(region_list::select(
-            cluster.regions(),
+            search,
             &session.limits().region_passes,
             usize::MAX,
-            overlaps,
+            Arc::new(|_| true),
         )
         .await);
     };
@@ -190,21 +189,7 @@ async fn siblings(session: Session, Path(id): Path<String>) -> HttpResult {
 /// Parts of the key space without a known Region, as pairs of hex keys.
 async fn holes(session: Session) -> HttpResult {
     let cluster = session.bootstrapped()?;
-    let hex = |key: &[u8]| hex::encode_upper(key);
-    let (mut holes, mut covered, mut to_the_end) = (Vec::new(), bytes::Bytes::new(), false);
-    let mut pass = RegionScan::new(&[], &[]);
-    pass.visit_remaining(cluster.regions().reported(), &session.limits().region_passes, |region| {
-        let start = region.start_key();
-        if start != covered {
-            holes.push([hex(&covered), hex(&start)]);
-        }
-        covered = region.end_key();
-        to_the_end = covered.is_empty();
-        holes.len() < region_rank::LIMIT_MAX
-    })
-    .await;
-    if !to_the_end && holes.len() < region_rank::LIMIT_MAX {
-        holes.push([hex(&covered), String::new()]);
-    }
-    Ok(json::ok(&holes))
+    let holes = cluster.holes(region_rank::LIMIT_MAX).await;
+    let in_hex = |hole: KeyRange| [hole.start_key, hole.end_key].map(hex::encode_upper);
+    Ok(json::ok(&holes.into_iter().map(in_hex).collect::<Vec<_>>()))
 }

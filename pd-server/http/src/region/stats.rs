@@ -1,5 +1,5 @@
-//! Sums over the Regions of a key range. This is one pass over the published index. Only the traffic of hot Regions comes
-//! from the planner's owner.
+//! Sums over the Regions of a key range. This is one pass over the range, unless only the count is requested. Only the traffic
+//! of hot Regions comes from the planner's owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,8 +79,11 @@ async fn regions(session: Session, query: Query) -> HttpResult {
         (Err(text), _) | (_, Err(text)) => return Err(json::bad_request(&text)),
     };
     let cluster = session.bootstrapped()?;
-    let only_count = query.has("count");
-    let uses_hot = query.has("use_hot") && !only_count;
+    if query.has("count") {
+        let count = cluster.count_regions(&start, &end).await;
+        return Ok(json::ok(&RegionStats { count, ..RegionStats::default() }));
+    }
+    let uses_hot = query.has("use_hot");
     let hot = if uses_hot { hot_loads(&cluster).await } else { Ok(HotLoads::new()) };
     let Ok(hot) = hot else { return Err(not_leader()) };
     let mut stats = RegionStats::default();
@@ -88,9 +91,7 @@ async fn regions(session: Session, query: Query) -> HttpResult {
     let mut pass = RegionScan::new(&start, &end);
     pass.visit_remaining(cluster.regions().reported(), &session.limits().region_passes, |region| {
         stats.count += 1;
-        if !only_count {
-            add(&mut stats, &mut shares, region, &hot);
-        }
+        add(&mut stats, &mut shares, region, &hot);
         true
     })
     .await;
@@ -100,9 +101,7 @@ async fn regions(session: Session, query: Query) -> HttpResult {
             engines.keys().map(|store| (*store, shares.get(store).copied().unwrap_or_default())).collect();
         stats.traffic = Some(traffic(&shares, engines));
     }
-    if !only_count {
-        fill_per_store(&mut stats, &shares, uses_hot);
-    }
+    fill_per_store(&mut stats, &shares, uses_hot);
     Ok(json::ok(&stats))
 }
 

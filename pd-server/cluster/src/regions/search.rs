@@ -1,0 +1,161 @@
+//! Searches and counts that read only the pages of the index that matter for their result.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use pd_limits::Budget;
+use scheduler::{KeyRange, RegionReader, RegionRef, RegionSummaries, Sieve};
+
+use crate::Cluster;
+
+/// Work after which other tasks get a turn. Reading a Region counts as 1.
+const WORK_PER_TURN: usize = 4_096;
+/// The work of reaching a page.
+const PAGE_WORK: usize = 4;
+
+/// Iterates in key order over the Regions that may belong to a result. A clone continues independently.
+#[derive(Clone)]
+pub struct RegionSearch {
+    reader: RegionReader,
+    /// The ranges to read next.
+    ranges: VecDeque<KeyRange>,
+    /// Regions that start before this key are skipped, because they may have merged with one that was already visited.
+    read_until: Bytes,
+    sifting: Option<Sifting>,
+}
+
+/// The source of further ranges.
+#[derive(Clone)]
+struct Sifting {
+    summaries: Arc<Mutex<RegionSummaries>>,
+    sieve: Sieve,
+    /// `None` at the end of the key space.
+    next: Option<Bytes>,
+}
+
+impl RegionSearch {
+    /// The Regions that have keys in these ranges, which must be in key order and must not overlap.
+    pub fn within(reader: &RegionReader, ranges: impl IntoIterator<Item = KeyRange>) -> Self {
+        Self {
+            reader: reader.clone(),
+            ranges: ranges.into_iter().collect(),
+            read_until: Bytes::new(),
+            sifting: None,
+        }
+    }
+
+    pub fn is_over(&self) -> bool {
+        self.ranges.is_empty() && self.sifting.as_ref().is_none_or(|sifting| sifting.next.is_none())
+    }
+
+    /// Advances to the next range that must be read. Returns false if there is none.
+    pub async fn has_candidates(&mut self) -> bool {
+        while self.sift() && self.ranges.is_empty() && !self.is_over() {
+            tokio::task::yield_now().await;
+        }
+        !self.ranges.is_empty()
+    }
+
+    /// Visits as many Regions as one turn allows. If `look` returns false, the turn ends with the current page.
+    pub fn turn(&mut self, mut look: impl FnMut(&RegionRef<'_>) -> bool) {
+        self.sift();
+        let left = std::cell::Cell::new(WORK_PER_TURN);
+        let spend = |work: usize| {
+            left.set(left.get().saturating_sub(work));
+            left.get() > 0
+        };
+        while left.get() > 0
+            && let Some(range) = self.ranges.pop_front()
+        {
+            let visit = |region: &RegionRef<'_>| {
+                spend(if look(region) { 1 } else { WORK_PER_TURN });
+            };
+            let sieve = self.sifting.as_ref().map(|sifting| &sifting.sieve);
+            let rest =
+                self.reader.region_refs_within(&self.read_until, &range, sieve, visit, || spend(PAGE_WORK));
+            self.read_until = rest.clone().unwrap_or_else(|| range.end_key.clone());
+            if let Some(start_key) = rest {
+                self.ranges.push_front(KeyRange { start_key, ..range });
+            }
+        }
+    }
+
+    /// Visits all remaining Regions, until `look` returns false. A long search yields to other tasks, and waits for a permit
+    /// from `passes` after its first turn.
+    pub async fn visit_remaining(mut self, passes: &Budget, mut look: impl FnMut(&RegionRef<'_>) -> bool) {
+        let (mut goes_on, mut permit) = (true, None);
+        loop {
+            self.turn(|region| {
+                goes_on = goes_on && look(region);
+                goes_on
+            });
+            if !goes_on || self.is_over() {
+                return;
+            }
+            tokio::task::yield_now().await;
+            if permit.is_none() {
+                permit = Some(passes.take(1).await);
+            }
+        }
+    }
+
+    /// Asks the summaries for more ranges if none is left. Returns whether it did.
+    fn sift(&mut self) -> bool {
+        let Some(sifting) = self.sifting.as_mut().filter(|_| self.ranges.is_empty()) else { return false };
+        let Some(from) = &sifting.next else { return false };
+        let (ranges, next) = sifting.summaries.lock().sift(&sifting.sieve, from);
+        (self.ranges, sifting.next) = (ranges.into(), next);
+        true
+    }
+}
+
+impl Cluster {
+    /// The Regions of the key ranges that pass the sieve.
+    pub fn search(&self, sieve: Sieve) -> RegionSearch {
+        let summaries = Arc::clone(&self.region_summaries);
+        let sifting = Some(Sifting { summaries, sieve, next: Some(Bytes::new()) });
+        RegionSearch { sifting, ..RegionSearch::within(self.regions().reported(), []) }
+    }
+
+    /// The number of reported Regions that have keys from `start` up to `end`. An empty `end` means the end of the key space.
+    pub async fn count_regions(&self, start: &[u8], end: &[u8]) -> u64 {
+        let reader = self.regions().reported();
+        if start.is_empty() && end.is_empty() {
+            return reader.len() as u64;
+        }
+        if !end.is_empty() && start >= end {
+            return 0;
+        }
+        let first = reader.scan_refs(start, end, 1);
+        let Some(mut from) = first.iter().next().map(|region| region.start_key()) else { return 0 };
+        let mut sum = 0;
+        loop {
+            let (count, next) = self.region_summaries.lock().count(&from, end);
+            sum += count;
+            let Some(next) = next else { return sum };
+            from = next;
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// The first `limit` key ranges without a reported Region.
+    pub async fn holes(&self, limit: usize) -> Vec<KeyRange> {
+        let (mut search, mut holes) = (self.search(Sieve::HOLES), Vec::<KeyRange>::new());
+        // The last hole is complete only once the next one is known, because it may continue on the next page.
+        while holes.len() <= limit && search.has_candidates().await {
+            for hole in search.ranges.drain(..).flat_map(|range| search.reader.holes_within(&range)) {
+                match holes.last_mut().filter(|last| last.end_key == hole.start_key) {
+                    Some(last) => last.end_key = hole.end_key,
+                    None => holes.push(hole),
+                }
+            }
+            if !search.is_over() {
+                tokio::task::yield_now().await;
+            }
+        }
+        holes.truncate(limit);
+        holes
+    }
+}

@@ -14,7 +14,7 @@ use crate::apply::Job;
 use crate::env::Env;
 use crate::group::{Collecting, Group, Stepped, Written};
 use crate::handle::Shared;
-use crate::inbox::{Control, Create, Input, NotTaken};
+use crate::inbox::{Control, Create, Input, NotTaken, Wanted};
 use crate::snapshots::{self, FileJob, ReceivedFile};
 use crate::start::{self, Redo};
 use crate::{BootTime, Busy, Error, ProposeError, Result};
@@ -92,7 +92,8 @@ impl Driver {
             }
             self.visit(id);
         }
-        self.env.inbox.take(deadline, proposals)
+        let applied = self.groups.len() > 1 || self.groups.values().any(Group::awaits_apply);
+        self.env.inbox.take(deadline, Wanted { proposals, applied })
     }
 
     fn stop(&mut self) {

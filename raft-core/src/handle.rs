@@ -318,7 +318,8 @@ impl Handle {
         self.count_dropped(Input::Unreachable { group, to });
     }
 
-    /// The latest status of a group. `None` if the group does not exist here.
+    /// The latest status of a group. `None` if the group does not exist here. In a group with a lease, `applied` can be one
+    /// tick behind, and a change of the indexes alone wakes the receiver only after the next tick.
     pub fn status(&self, group: u64) -> Option<watch::Receiver<GroupStatus>> {
         self.shared.groups.read().get(&group).map(|group| group.status.subscribe())
     }

@@ -139,6 +139,22 @@ pub(crate) enum NotTaken {
     Stopped,
 }
 
+/// What is worth waking the Raft thread for, besides messages, reads and control calls. A wake-up costs more than the round
+/// that follows it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wanted {
+    /// Fewer proposals would only be held back.
+    pub proposals: usize,
+    /// Whether something waits for entries to be applied. Otherwise, the next round handles the report.
+    pub applied: bool,
+}
+
+impl Default for Wanted {
+    fn default() -> Self {
+        Self { proposals: 1, applied: true }
+    }
+}
+
 pub(crate) struct Inbox {
     queues: Mutex<Queues>,
     wake: Condvar,
@@ -151,16 +167,18 @@ struct Queues {
     inputs: Vec<Input>,
     bytes: usize,
     proposals: usize,
-    /// Fewer proposals do not wake the Raft thread, because it would only hold them back.
-    proposals_wanted: usize,
+    /// Reports in `control` about applied entries without a membership change.
+    applied: usize,
+    wanted: Wanted,
     closed: bool,
 }
 
 impl Queues {
     fn has_work(&self) -> bool {
-        !self.control.is_empty()
+        self.control.len() > self.applied
+            || self.applied > 0 && self.wanted.applied
             || self.inputs.len() > self.proposals
-            || self.proposals >= self.proposals_wanted
+            || self.proposals >= self.wanted.proposals
     }
 }
 
@@ -204,22 +222,27 @@ impl Inbox {
             drop(queues);
             return;
         }
+        queues.applied +=
+            usize::from(matches!(&control, Control::Applied(report) if report.changes.is_empty()));
         queues.control.push(control);
+        let has_work = queues.has_work();
         drop(queues);
-        self.wake.notify_one();
+        if has_work {
+            self.wake.notify_one();
+        }
     }
 
-    /// Takes everything out. Before that, it waits until the deadline for this number of proposals, or for anything else.
-    pub fn take(&self, deadline: Instant, proposals: usize) -> (Vec<Control>, Vec<Input>) {
+    /// Takes everything out. Before that, it waits until the deadline for what is wanted.
+    pub fn take(&self, deadline: Instant, wanted: Wanted) -> (Vec<Control>, Vec<Input>) {
         let mut queues = self.queues.lock();
         // The other half of the inbox stays free for messages.
-        queues.proposals_wanted = proposals.min(self.bound / 2).max(1);
+        queues.wanted = Wanted { proposals: wanted.proposals.min(self.bound / 2).max(1), ..wanted };
         while !queues.has_work() {
             if self.wake.wait_until(&mut queues, deadline).timed_out() {
                 break;
             }
         }
-        (queues.bytes, queues.proposals) = (0, 0);
+        (queues.bytes, queues.proposals, queues.applied) = (0, 0, 0);
         (std::mem::take(&mut queues.control), std::mem::take(&mut queues.inputs))
     }
 
@@ -262,7 +285,7 @@ mod tests {
         }
         assert_eq!(inbox.push(Input::Unreachable { group: 1, to: 2 }).unwrap_err(), NotTaken::Full);
         inbox.push_control(Control::Campaign { group: 1 });
-        let (control, inputs) = inbox.take(Instant::now() + Duration::from_secs(5), 1);
+        let (control, inputs) = inbox.take(Instant::now() + Duration::from_secs(5), Wanted::default());
         assert_eq!((control.len(), inputs.len()), (1, 2));
         inbox.push(Input::Unreachable { group: 1, to: 2 }).unwrap();
     }
@@ -277,14 +300,36 @@ mod tests {
                 .unwrap();
             inbox.queues.lock().has_work()
         };
-        inbox.take(Instant::now(), 2);
+        let take = |proposals| inbox.take(Instant::now(), Wanted { proposals, ..Wanted::default() });
+        take(2);
         assert_eq!([propose(), propose()], [false, true]);
-        assert_eq!(inbox.take(Instant::now(), usize::MAX).1.len(), 2);
+        assert_eq!(take(usize::MAX).1.len(), 2);
         assert_eq!([propose(), propose(), propose(), propose()], [false, false, false, true]);
-        inbox.take(Instant::now(), 3);
+        take(3);
         assert!(!propose());
         inbox.push(Input::Message(Box::default())).unwrap();
         assert!(inbox.queues.lock().has_work());
+    }
+
+    #[test]
+    fn applied_entries_are_work_only_if_they_are_awaited_or_change_the_membership() {
+        let inbox = Inbox::new(8);
+        let report = |changes| {
+            inbox.push_control(Control::Applied(AppliedReport {
+                group: 1,
+                index: 2,
+                term: 1,
+                bytes: 0,
+                changes,
+            }));
+            inbox.queues.lock().has_work()
+        };
+        let take = |applied| inbox.take(Instant::now(), Wanted { applied, ..Wanted::default() }).0.len();
+        take(false);
+        assert!(!report(Vec::new()));
+        assert!(report(vec![ChangeOutcome { index: 2, term: 1, accepted: None, output: Bytes::new() }]));
+        assert_eq!(take(true), 2);
+        assert!(report(Vec::new()));
     }
 
     #[test]

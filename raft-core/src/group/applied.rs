@@ -13,6 +13,15 @@ use crate::inbox::AppliedReport;
 use crate::log::MadeSnapshot;
 
 impl Group {
+    /// Whether a report about applied entries must be handled before the next tick: for the first lease of a term, for
+    /// reads, or for entries that wait in the log. Groups without a lease have ticks that are too long to wait for.
+    pub fn awaits_apply(&self) -> bool {
+        self.lease.is_none()
+            || self.apply_queue.applied().1 != self.raw.raft.term
+            || self.reads.has_requested()
+            || self.apply_queue.is_behind()
+    }
+
     pub fn applied(&mut self, report: AppliedReport, env: &mut Env) {
         self.apply_queue.entries_applied(report.index, report.term, report.bytes);
         for outcome in report.changes {

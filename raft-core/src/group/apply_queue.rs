@@ -80,9 +80,14 @@ impl ApplyQueue {
         in_order && self.has_room()
     }
 
+    /// Whether committed entries wait in the log.
+    pub fn is_behind(&self) -> bool {
+        self.queued < self.committed
+    }
+
     /// The entries that must now be read back from the log for the apply thread.
     pub fn left_in_log(&self) -> Option<Range<u64>> {
-        (self.queued < self.committed && self.has_room()).then_some(self.queued + 1..self.committed + 1)
+        (self.is_behind() && self.has_room()).then_some(self.queued + 1..self.committed + 1)
     }
 
     /// Entries up to `last`, with this total size, go to the apply thread.

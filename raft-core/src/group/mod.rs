@@ -101,6 +101,8 @@ pub(crate) struct Group {
     noticed_role: (Role, u64),
     /// Ticks since this group was started in this process.
     ticks: u64,
+    /// The value of `ticks` when the status got indexes that its watchers have not been woken for.
+    unannounced_since: Option<u64>,
     /// This member has lost entries (rule 3). It accepts nothing, sends nothing and never campaigns, until
     /// [`Group::end_silence`].
     lost_entries: bool,
@@ -172,6 +174,7 @@ impl Group {
             noticed_role: (Role::Follower, raw.raft.term),
             published: Arc::new(published),
             ticks: 0,
+            unannounced_since: None,
             lost_entries: plan.log.lost,
             incoming_snapshot: None,
             is_due: false,
@@ -256,7 +259,8 @@ impl Group {
         self.reads.applied(self.apply_queue.applied().0);
     }
 
-    /// Publishes the status. Watchers do not wake up if only times have changed.
+    /// Publishes the status. Watchers do not wake up if only times have changed. In a group with a lease, new indexes
+    /// wake them only after the next tick, because each write moves the indexes several times.
     fn publish(&mut self, env: &Env) {
         if self.leads() {
             let raft = &self.raw.raft;
@@ -269,7 +273,14 @@ impl Group {
         *self.published.stalled.lock() = if self.leads() { self.followers.stalled() } else { Vec::new() };
         let status = self.status(env);
         self.published.status.send_if_modified(|old| {
-            let has_news = !is_same_but_for_times(old, &status);
+            if !has_same_indexes(old, &status) {
+                self.unannounced_since.get_or_insert(self.ticks);
+            }
+            let has_news = !has_same_roles(old, &status)
+                || self.unannounced_since.is_some_and(|since| self.lease.is_none() || since < self.ticks);
+            if has_news {
+                self.unannounced_since = None;
+            }
             *old = status;
             has_news
         });
@@ -300,14 +311,18 @@ impl Group {
     }
 }
 
-fn is_same_but_for_times(a: &GroupStatus, b: &GroupStatus) -> bool {
-    let of = |s: &GroupStatus| {
-        (s.id, s.role, s.term, s.leader, s.committed, s.applied, s.applied_term, s.last, s.first)
-    };
-    let seen = |s: &Progress| (s.id, s.matched, s.snapshot, s.listens, s.lost_entries);
+fn has_same_indexes(a: &GroupStatus, b: &GroupStatus) -> bool {
+    let of = |s: &GroupStatus| (s.committed, s.applied, s.last, s.first);
+    let matched = |s: &Progress| s.matched;
+    of(a) == of(b) && a.progress.iter().map(matched).eq(b.progress.iter().map(matched))
+}
+
+/// Compares everything but indexes and times.
+fn has_same_roles(a: &GroupStatus, b: &GroupStatus) -> bool {
+    let of = |s: &GroupStatus| (s.id, s.role, s.term, s.leader, s.applied_term, s.lost_entries);
+    let seen = |s: &Progress| (s.id, s.snapshot, s.listens, s.lost_entries);
     of(a) == of(b)
         && a.conf_state == b.conf_state
-        && a.lost_entries == b.lost_entries
         && a.progress.iter().map(seen).eq(b.progress.iter().map(seen))
 }
 

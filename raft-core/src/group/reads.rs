@@ -42,6 +42,11 @@ impl PendingReads {
         !self.incoming.is_empty()
     }
 
+    /// Whether some reads wait for their confirmation or for the state machine.
+    pub fn has_requested(&self) -> bool {
+        !self.requested.is_empty()
+    }
+
     /// Puts all incoming reads into one request. Returns its context for Raft.
     pub fn request(&mut self) -> Vec<u8> {
         let reads = std::mem::take(&mut self.incoming);

@@ -23,6 +23,7 @@ impl Group {
             return false;
         }
         let mut due = self.transfer.transferee().is_some() || self.lease.is_some() && self.leads();
+        due |= self.unannounced_since.is_some();
         if !self.listens(env) {
             self.listening = None;
         }

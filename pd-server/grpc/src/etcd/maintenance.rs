@@ -51,7 +51,8 @@ async fn status(call: Call, _: Request<StatusRequest>) -> RpcResult<StatusRespon
         leader: raft.leader,
         raft_index: raft.committed,
         raft_term: raft.term,
-        raft_applied_index: raft.applied,
+        // Raft's status learns of applied entries up to a tick later than the state does.
+        raft_applied_index: pd.kv.announced().borrow().index.min(raft.committed).max(raft.applied),
         errors,
         is_learner: raft.conf_state.learners.contains(&raft.id),
         ..StatusResponse::default()

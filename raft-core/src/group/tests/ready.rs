@@ -177,3 +177,24 @@ fn proposals_during_a_commit_share_the_next_sync_and_wait_one_tick_at_most() {
     rig.tick();
     assert_eq!(rig.on_disk().last, 7);
 }
+
+#[test]
+fn new_indexes_of_a_group_with_a_lease_wake_watchers_at_the_next_tick() {
+    let mut rig = Rig::busy_follower(&[1, 2, 3], GroupConfig::pd(1));
+    let mut status = rig.group.published().status.subscribe();
+    let mut publish = |rig: &mut Rig| {
+        rig.group.end_round(&rig.env);
+        (status.has_changed().unwrap(), status.borrow_and_update().last)
+    };
+    assert!(rig.group.awaits_apply(), "no entry of this term is applied");
+    rig.settle();
+    assert!(!rig.group.awaits_apply());
+    assert_eq!(publish(&mut rig), (true, 4), "it has a new leader");
+    let entries = vec![Entry { term: 5, index: 5, ..Default::default() }];
+    let append = Message { log_term: 5, index: 4, commit: 4, entries, ..Default::default() };
+    rig.receive(MessageType::MsgAppend, 2, 5, append);
+    rig.settle();
+    assert_eq!(publish(&mut rig), (false, 5));
+    assert!(rig.group.tick(&mut rig.env), "the driver must visit it");
+    assert_eq!([publish(&mut rig), publish(&mut rig)], [(true, 5), (false, 5)]);
+}

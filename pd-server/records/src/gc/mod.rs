@@ -321,7 +321,8 @@ impl SafePoints {
             Ok(()) | Err(GcError::BarrierTooOld { .. } | GcError::GlobalBarrierTooOld { .. }) => {}
             Err(error) => return Err(error),
         }
-        let state = self.state(leader.keys, scope).await?;
+        let _unchanged = self.changing.lock().await;
+        let state = self.read(leader.keys, move |kv, keys| scope.read_safe_points(kv, keys)).await?;
         Ok(ServiceSafePoint::of(&state.worker(), scope))
     }
 

@@ -117,7 +117,8 @@ impl GcScope {
         }
     }
 
-    pub fn read(self, kv: &Kv, keys: &Keys) -> Result<GcState, GcError> {
+    /// Reads both safe points, but no barriers or transactions.
+    pub(super) fn read_safe_points(self, kv: &Kv, keys: &Keys) -> Result<GcState, GcError> {
         let txn_key = self.txn_key();
         let txn_record = kv.get(&txn_key)?.map(|found| found.value);
         let txn_safe_point = match &txn_record {
@@ -126,21 +127,25 @@ impl GcScope {
             }
             None => 0,
         };
+        let gc_safe_point = self.read_gc(kv, keys)?;
+        // A client can lower the record, but the versions below the GC safe point may already be gone.
+        let txn_safe_point = txn_safe_point.max(gc_safe_point);
+        Ok(GcState { gc_safe_point, txn_safe_point, txn_record, ..GcState::default() })
+    }
+
+    pub fn read(self, kv: &Kv, keys: &Keys) -> Result<GcState, GcError> {
+        let safe_points = self.read_safe_points(kv, keys)?;
         let min_start_ts = match self {
             Self::Unified => Bytes::from_static(keys::MIN_START_TS),
             Self::Keyspace(id) => keys::keyspace_min_start_ts(id),
         };
         let mut barriers = read_barriers(kv, keys, BarrierScope::One(self))?;
         barriers.retain(|barrier| barrier.id != GC_WORKER);
-        let gc_safe_point = self.read_gc(kv, keys)?;
         Ok(GcState {
-            gc_safe_point,
-            // A client can lower the record, but the versions below the GC safe point may already be gone.
-            txn_safe_point: txn_safe_point.max(gc_safe_point),
             barriers,
             global_barriers: read_barriers(kv, keys, BarrierScope::All)?,
             min_start_ts: read_min_start_ts(kv, &min_start_ts)?,
-            txn_record,
+            ..safe_points
         })
     }
 }

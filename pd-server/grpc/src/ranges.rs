@@ -124,7 +124,10 @@ pub async fn read<A: CarriesKeys>(call: &Call, wanted: RangeQuery) -> Result<Fou
     let memory = call.memory().reserve_up_to(page.bytes, measure).await?;
     // Writes in the meantime can make the page shorter, but not longer than the reserved memory.
     let page = PageLimit { bytes: memory.bytes(), ..page };
-    let mut read = call.pd().kv.off_thread(move |kv| kv.page(&range, page, revision)).await?;
+    let mut read = match call.pd().kv.cached_page(&range, page, revision) {
+        Some(read) => read,
+        None => call.pd().kv.off_thread(move |kv| kv.page(&range, page, revision)).await?,
+    };
     let is_whole = !read.more || read.kvs.len() >= wanted.limit;
     let keys = if is_whole {
         read.kvs.iter_mut().for_each(|kv| strip(kv, wanted.keys_only));

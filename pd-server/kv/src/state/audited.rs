@@ -1,7 +1,6 @@
 //! Notes what a transaction changes, for the audit log. Records in JSON are compared field by field.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::fmt::Debug;
 
 use bytes::Bytes;
@@ -10,7 +9,7 @@ use proto::keyspacepb::KeyspaceMeta;
 use proto::resource_manager::ResourceGroup;
 use serde_json::{Map, Value};
 
-use super::{KeyRange, KeyValue, Kv, Op, OpResult, Txn, TxnResult};
+use super::{KeyRange, Kv, Op, OpResult, Txn, TxnResult};
 use crate::audit_record::{AuditRecord, Change};
 use crate::keys::{self, CLUSTER_ID, RESOURCE_GROUPS};
 use crate::redaction::user_data;
@@ -26,7 +25,7 @@ const USER_KEYS: [&str; 4] = ["start_key", "end_key", "data", "schedulers-v2"];
 /// The beginnings of the names of other records and fields with key ranges: settings of schedulers, and permissions.
 const WITH_RANGES: [&str; 2] = ["scheduler_config/", "users.roles."];
 
-/// The writes in both branches of a transaction, with the values before it. Other operations are `None`.
+/// The writes in both branches of a transaction. Other operations are `None`.
 pub struct AuditedWrites {
     own: OwnClusters,
     then: Vec<Option<AuditedWrite>>,
@@ -38,49 +37,47 @@ struct OwnClusters(Vec<u64>);
 
 struct AuditedWrite {
     range: KeyRange,
-    before: Option<Bytes>,
     after: Option<Bytes>,
+    /// Whether the proposer has asked for the previous value, too.
+    prev_kv: bool,
 }
 
 impl AuditedWrites {
-    /// Reads the present values. Blocks on the disk. A value that cannot be read counts as missing, because the log must not
-    /// prevent a change.
-    pub fn read(kv: &Kv, txn: &Txn) -> Self {
-        let Ok(read) = Self::of(kv, txn, |key| Ok::<_, Infallible>(kv.get(&key.start).ok().flatten()));
-        read
-    }
-
-    /// Like [`Self::read`], without the disk. `None` if a value is not in memory.
-    pub fn cached(kv: &Kv, txn: &Txn) -> Option<Self> {
-        Self::of(kv, txn, |key| kv.cached(key, None).map(|mut found| found.kvs.pop()).ok_or(())).ok()
-    }
-
-    fn of<E>(kv: &Kv, txn: &Txn, get: impl Fn(&KeyRange) -> Result<Option<KeyValue>, E>) -> Result<Self, E> {
-        let write = |op: &Op| {
-            let (range, after) = match op {
-                Op::Put { key, value, .. } => (KeyRange::single(key.clone()), Some(value.clone())),
-                Op::Delete { range, .. } => (range.clone(), None),
-                Op::Range { .. } => return Ok(None),
+    /// Makes the writes of single keys return their previous values. The state machine reads those anyway, whereas a read
+    /// before the proposal would need a thread that may block, and another write could overtake it.
+    pub fn prepare(kv: &Kv, txn: &mut Txn) -> Self {
+        let write = |op: &mut Op| {
+            let (range, after, prev_kv) = match op {
+                Op::Put { key, value, prev_kv, .. } => {
+                    (KeyRange::single(key.clone()), Some(value.clone()), prev_kv)
+                }
+                Op::Delete { range, prev_kv } => (range.clone(), None, prev_kv),
+                Op::Range { .. } => return None,
             };
-            let found = if range.is_single() { get(&range)? } else { None };
-            Ok(Some(AuditedWrite { range, before: found.map(|found| found.value), after }))
+            let write = AuditedWrite { range, after, prev_kv: *prev_kv };
+            *prev_kv |= write.range.is_single();
+            Some(write)
         };
-        let branch = |ops: &[Op]| ops.iter().map(write).collect::<Result<_, E>>();
-        Ok(Self {
+        Self {
             own: OwnClusters::of(kv, txn),
-            then: branch(&txn.then)?,
-            otherwise: branch(&txn.otherwise)?,
-        })
+            then: txn.then.iter_mut().map(write).collect(),
+            otherwise: txn.otherwise.iter_mut().map(write).collect(),
+        }
     }
 
-    /// Notes the writes that were executed.
-    pub fn note(self, kv: &Kv, audit: &AuditRecord, result: &TxnResult) {
-        // Another transaction may have written a key after its value was read here.
-        let replaced = kv.replaced_at(result.revision);
+    /// Notes the writes that were executed, and removes the previous values that only the audit log has asked for.
+    pub fn note(self, audit: &AuditRecord, result: &mut TxnResult) {
         let executed = if result.succeeded { self.then } else { self.otherwise };
-        for (write, result) in executed.into_iter().zip(&result.results) {
-            let Some(AuditedWrite { range, before, after }) = write else { continue };
-            let before = replaced.get(&range.start).cloned().unwrap_or(before);
+        for (write, result) in executed.into_iter().zip(&mut result.results) {
+            let Some(AuditedWrite { range, after, prev_kv }) = write else { continue };
+            let before = match result {
+                OpResult::Put { previous } if prev_kv => previous.clone(),
+                OpResult::Put { previous } => previous.take(),
+                OpResult::Delete { previous, .. } if prev_kv => previous.first().cloned(),
+                OpResult::Delete { previous, .. } => previous.pop(),
+                OpResult::Range(_) => None,
+            };
+            let before = before.map(|kv| kv.value);
             match result {
                 OpResult::Delete { deleted: 0, .. } => {}
                 OpResult::Delete { deleted, .. } if !range.is_single() => {

@@ -1,6 +1,6 @@
-//! The part of the state that is also in memory: the newest versions of small keys, and the latest events. A read that
-//! finds its data here needs no thread that may block. The map on disk has everything, so the cache may forget at any
-//! time.
+//! The part of the state that is also in memory: the newest versions of small keys and small ranges, and the latest
+//! events. A read that finds its data here needs no thread that may block. The map on disk has everything, so the cache may
+//! forget at any time.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -10,8 +10,9 @@ use disk::Threshold;
 use parking_lot::RwLock;
 use pd_limits::UNCOUNTED_RESPONSE_BYTES;
 
+use super::cached_ranges::{CachedRanges, RangeKeys};
 use super::evaluate::Write;
-use super::model::{Event, EventKind, KeyValue, Revision};
+use super::model::{Event, EventKind, KeyRange, KeyValue, PageLimit, RangeResult, Revision};
 
 /// Most bytes of a cached key with its value. A response with one such key needs no reserved memory.
 const ENTRY_BYTES_MAX: usize = UNCOUNTED_RESPONSE_BYTES / 2;
@@ -21,7 +22,7 @@ const ALL_ENTRIES_BYTES_MAX: usize = 8 << 20;
 const EVENTS_BYTES_MAX: Threshold =
     Threshold { name: "cached event bytes", usual: 2 << 20, smallest: 1 << 10 };
 /// Memory that a key or an event needs besides its keys and values, in bytes.
-const OVERHEAD_BYTES: usize = 256;
+pub(super) const OVERHEAD_BYTES: usize = 256;
 /// Most writes that are added at a time. After more, the cache starts empty. Threads that serve timestamps wait for its
 /// lock.
 pub(super) const WRITES_MAX: usize = 2_048;
@@ -36,6 +37,7 @@ struct Cached {
     revision: Revision,
     keys: HashMap<Bytes, CachedKey>,
     keys_bytes: usize,
+    ranges: CachedRanges,
     /// `events` has all events from this revision on.
     events_from: Revision,
     events: VecDeque<CachedEvent>,
@@ -83,6 +85,20 @@ impl Cache {
         }
     }
 
+    /// The beginning of a range as of a published revision. `None` if only the disk knows it.
+    pub(super) fn page(&self, range: &KeyRange, page: PageLimit, at: Revision) -> Option<RangeResult> {
+        self.0.try_read_for(LOCK_WAIT)?.ranges.page(range, page, at)
+    }
+
+    /// Keeps a range that was read from the disk as of `at`, unless a later revision may have changed it.
+    pub(super) fn fill_range(&self, range: &KeyRange, at: Revision, keys: RangeKeys) {
+        let Some(mut cached) = self.0.try_write_for(LOCK_WAIT) else { return };
+        if cached.revision == at {
+            let _forgotten = cached.ranges.insert(range, at, keys);
+            drop(cached);
+        }
+    }
+
     /// Adds the writes of whole revisions. Call it before they are published.
     pub(super) fn add(&self, writes: &[Write]) {
         if writes.len() > WRITES_MAX {
@@ -92,7 +108,7 @@ impl Cache {
         for write in writes {
             cached.add(write);
         }
-        let _forgotten = cached.take_keys_if_full();
+        let _forgotten = (cached.take_keys_if_full(), cached.ranges.take_large());
         drop(cached);
     }
 
@@ -114,19 +130,6 @@ impl Cache {
         let cached = self.0.try_read_for(LOCK_WAIT)?;
         (from >= cached.events_from).then(|| read(&mut cached.events_since(from)))
     }
-
-    /// The values that the writes of a revision have replaced, by key, as far as the cache knows them.
-    pub(super) fn replaced_at(&self, revision: Revision) -> HashMap<Bytes, Option<Bytes>> {
-        let cached = self.0.read();
-        cached
-            .events_since(revision)
-            .take_while(|cached| cached.event.kv.mod_revision == revision)
-            .filter(|cached| cached.has_prev_kv)
-            .map(|CachedEvent { event, .. }| {
-                (event.kv.key.clone(), event.prev_kv.as_ref().map(|kv| kv.value.clone()))
-            })
-            .collect()
-    }
 }
 
 impl Cached {
@@ -143,6 +146,7 @@ impl Cached {
         self.revision = revision;
         let kv = write.version.clone().into_key_value(write.key.clone(), revision);
         let after = CachedKey { since: revision, kv: (!is_deletion).then(|| kv.clone()) };
+        self.ranges.write(&write.key, after.kv.as_ref(), revision);
         // Earlier writes of the same revision do not count as previous values.
         let before = self.replace(write.key.clone(), after).filter(|before| before.since < revision);
         let is_created = kv.create_revision == revision;
@@ -221,13 +225,17 @@ mod tests {
     }
 
     #[test]
-    fn each_write_knows_the_value_that_it_replaced() {
-        let cache = Cache::new(Revision(1));
-        let values = [2, 3, 4].map(|revision| put(&cache, revision, "a", revision as usize).value);
-        assert_eq!(cache.replaced_at(Revision(2)), HashMap::new(), "only the disk has the value before");
-        for (revision, before) in [3, 4].into_iter().zip(values) {
-            assert_eq!(cache.replaced_at(Revision(revision)), HashMap::from([("a".into(), Some(before))]));
-        }
+    fn a_range_is_never_outdated() {
+        let (cache, range) = (Cache::new(Revision(1)), KeyRange::prefix("a"));
+        let count = |at| cache.page(&range, PageLimit::WHOLE, Revision(at)).map(|found| found.count);
+        put(&cache, 2, "b", 1);
+        cache.fill_range(&range, Revision(1), RangeKeys::default());
+        assert_eq!(count(2), None, "a write has overtaken the read");
+        cache.fill_range(&range, Revision(2), RangeKeys::default());
+        put(&cache, 3, "a", 1);
+        assert_eq!((count(2), count(3)), (None, Some(1)));
+        cache.advance_to(Revision(4));
+        assert_eq!(count(4), None, "the cache has not seen the writes of revision 4");
     }
 
     #[test]

@@ -139,6 +139,11 @@ pub(super) fn data_position(data_key: &[u8]) -> Option<Position> {
     parse_position(data_key.split_at_checked(data_key.len().checked_sub(12)?)?.1)
 }
 
+/// The part of a data key that all versions of its key share, which is [`data_start`] of that key.
+pub(super) fn data_prefix(data_key: &[u8]) -> &[u8] {
+    &data_key[..data_key.len().saturating_sub(12)]
+}
+
 pub(super) fn history_key(at: Position) -> Vec<u8> {
     let mut out = Vec::with_capacity(13);
     out.push(HISTORY);
@@ -204,6 +209,7 @@ mod tests {
             assert_eq!(data_key(&a, at).cmp(&data_key(&b, bt)), (&a, at).cmp(&(&b, bt)));
             assert_eq!(parse_data_key(&data_key(&a, at)), Some((Bytes::from(a.clone()), at)));
             assert_eq!(data_position(&data_key(&a, at)), Some(at));
+            assert_eq!(data_prefix(&data_key(&a, at)), data_start(&a));
             assert!(data_start(&a) < data_key(&a, at) && data_key(&a, at) < data_end(&a));
             if a < b {
                 assert!(data_end(&a) < data_start(&b));

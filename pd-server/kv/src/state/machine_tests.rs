@@ -13,7 +13,8 @@ use super::*;
 use crate::state::history::HistoryQuery;
 use crate::state::layout::{KeyVersion, Position};
 use crate::state::{
-    Compare, Event, EventKind, KeyRange, KeyValue, OpResult, Relation, Target, TxnResult, WATCH_BYTES_MAX,
+    Compare, Event, EventKind, KeyRange, KeyValue, OpResult, PageLimit, Relation, Target, TxnResult,
+    WATCH_BYTES_MAX,
 };
 
 #[path = "view_tests.rs"]
@@ -73,9 +74,9 @@ fn image(machine: &Machine, view: &StateView) -> Image {
     let (compacted, newest) = (view.compacted(), view.revision());
     let all = KeyRange { start: Bytes::new(), end: None };
     let states: Vec<Vec<KeyValue>> = (compacted.0..=newest.0)
-        .map(|revision| view.range(&all, 0, Some(Revision(revision))).unwrap().kvs)
+        .map(|revision| view.first(&all, PageLimit::WHOLE, Revision(revision)).unwrap())
         .collect();
-    // Single keys may come from the cache, and ranges never do.
+    // Single keys may come from the cache, which `first` never uses.
     let keys: BTreeSet<&Bytes> = states.iter().flatten().map(|kv| &kv.key).collect();
     for (state, revision) in states.iter().zip(compacted.0..) {
         let get = |key: &&Bytes| view.range(&KeyRange::single((*key).clone()), 0, Some(Revision(revision)));
@@ -239,6 +240,32 @@ fn a_txn() -> impl Strategy<Value = Txn> {
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
+
+    #[test]
+    fn cached_ranges_equal_those_on_the_disk(
+        rounds in prop::collection::vec((prop::collection::vec(a_txn(), 1..4), a_range(), any::<bool>()), 1..16),
+        (keys, bytes) in (0usize..6, 0usize..20),
+    ) {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut machine, view) = Machine::open(dir.path().into(), &Arc::default()).unwrap();
+        let (mut indexes, mut read) = (1.., Vec::new());
+        for (txns, range, compacts) in rounds {
+            view.range(&range, 1, None).unwrap();
+            read.push(range);
+            let compaction = compacts.then(|| StateAction::Compact(view.revision()));
+            let actions = txns.into_iter().map(StateAction::Txn).chain(compaction);
+            machine.apply(actions.zip(&mut indexes).map(|(action, index)| entry(index, action)).collect()).unwrap();
+            for (range, page) in read.iter().flat_map(|range| [(range, PageLimit::WHOLE), (range, PageLimit { keys, bytes })]) {
+                assert!(range.is_single() || view.cached_page(range, page, None).is_some(), "{range:?} is forgotten");
+                for at in (view.compacted().0..=view.revision().0).map(Revision) {
+                    let Some(cached) = view.cached_page(range, page, Some(at)) else { continue };
+                    let kvs = view.first(range, page, at).unwrap();
+                    let count = view.first(range, PageLimit::WHOLE, at).unwrap().len();
+                    assert_eq!((cached.count, cached.more, cached.kvs), (count as u64, count > kvs.len(), kvs));
+                }
+            }
+        }
+    }
 
     #[test]
     fn behaves_as_the_model_over_crash_and_snapshot(

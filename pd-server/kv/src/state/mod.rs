@@ -8,6 +8,7 @@
 mod attachments;
 mod audited;
 mod cache;
+mod cached_ranges;
 mod command;
 mod evaluate;
 #[cfg(any(test, feature = "fuzz"))]

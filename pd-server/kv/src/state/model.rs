@@ -86,6 +86,12 @@ impl KeyRange {
     pub fn contains(&self, key: &[u8]) -> bool {
         key >= self.start.as_ref() && self.end.as_ref().is_none_or(|end| key < end.as_ref())
     }
+
+    /// Whether both bounds of `other` are within this range.
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        self.start <= other.start
+            && self.end.as_ref().is_none_or(|end| other.end.as_ref().is_some_and(|it| it <= end))
+    }
 }
 
 /// Limits of one read: it returns keys until one of the limits is reached, and at least one key.
@@ -99,6 +105,11 @@ pub struct PageLimit {
 impl PageLimit {
     /// No limits. Use it only for ranges that are known to be small.
     pub const WHOLE: Self = Self { keys: usize::MAX, bytes: usize::MAX };
+
+    /// Whether a page with this many keys takes another one, with which it has `bytes` bytes.
+    pub(super) fn has_room(self, keys: usize, bytes: usize) -> bool {
+        keys == 0 || keys < self.keys && bytes <= self.bytes
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -14,6 +14,7 @@ use raft_core::Mark;
 use super::KvError;
 use super::attachments::Attachments;
 use super::cache::Cache;
+use super::cached_ranges::RangeKeys;
 use super::layout::{self, KeyVersion, MarkRecord, Position, Presence};
 use super::model::{KeyRange, KeyValue, PageLimit, RangeResult, Revision};
 
@@ -35,16 +36,14 @@ pub(super) struct Tables {
     pub(super) cache: Cache,
 }
 
-/// A key that existed at a revision, with its version from that time. Its value is not decoded yet.
-pub(super) struct FoundKey {
-    key: Bytes,
-    entry: Entry,
-}
+/// A key that existed at a revision, with its version from that time. Neither is decoded yet, because counting needs
+/// no copies.
+pub(super) struct FoundKey(Entry);
 
 impl FoundKey {
     pub(super) fn into_key_value(self) -> Result<KeyValue, KvError> {
-        let (at, version) = decode(&self.entry)?;
-        Ok(version.into_key_value(self.key, at.revision))
+        let (key, at) = parse_key(&self.0)?;
+        Ok(decode_version(self.0.value())?.into_key_value(key, at.revision))
     }
 }
 
@@ -85,8 +84,8 @@ impl Tables {
     pub(super) fn find_attachments(&self) -> Result<(), KvError> {
         let all = KeyRange { start: Bytes::new(), end: None };
         self.visit(&all, self.revision(), |found| {
-            let presence = Presence::decode(found.entry.value()).map_err(|_| broken("a value"))?;
-            self.attachments.change(&found.key, 0, presence.lease);
+            let presence = Presence::decode(found.0.value()).map_err(|_| broken("a value"))?;
+            self.attachments.change(&parse_key(&found.0)?.0, 0, presence.lease);
             Ok(ControlFlow::Continue(()))
         })
     }
@@ -169,26 +168,25 @@ impl Tables {
         let end = range.end.as_ref().map_or_else(layout::all_data_end, |end| layout::data_start(end));
         let mut versions = view.range(&layout::data_start(&range.start), &end)?;
         let mut next = versions.next().transpose()?;
+        let mut all_versions = Vec::new();
         while let Some(first) = next {
-            let (key, _) = layout::parse_data_key(first.key()).ok_or_else(|| broken("a key"))?;
-            let all_versions = layout::data_start(&key);
+            layout::data_prefix(first.key()).clone_into(&mut all_versions);
             let (mut newest, mut walked) = (None, 0);
             next = Some(first);
             while let Some(version) = next.take_if(|next| next.key().starts_with(&all_versions)) {
-                let at = layout::data_position(version.key()).ok_or_else(|| broken("a key"))?;
-                if at.revision <= revision {
-                    newest = Some(version);
-                }
                 walked += 1;
                 if walked == VERSIONS_WALKED_MAX {
+                    let (key, _) = parse_key(&version)?;
                     newest = last_at(&view, &key, revision)?;
                     versions = view.range(&layout::data_end(&key), &end)?;
+                } else if position(&version)?.revision <= revision {
+                    newest = Some(version);
                 }
                 next = versions.next().transpose()?;
             }
             let Some(entry) = newest else { continue };
             let presence = Presence::decode(entry.value()).map_err(|_| broken("a value"))?;
-            if presence.version > 0 && visit(FoundKey { key, entry })?.is_break() {
+            if presence.version > 0 && visit(FoundKey(entry))?.is_break() {
                 break;
             }
         }
@@ -205,20 +203,31 @@ impl Tables {
         if range.is_single() {
             return Ok(RangeResult::of_key(revision, self.get_at(&range.start, revision)?));
         }
-        let mut result = RangeResult::default();
-        let mut bytes = 0;
+        if let Some(cached) = self.cache.page(range, page, revision) {
+            return Ok(cached);
+        }
+        let (mut result, mut bytes) = (RangeResult::default(), 0);
+        let mut for_cache = (revision == self.revision()).then(RangeKeys::default);
         self.visit(range, revision, |found| {
             result.count += 1;
+            if result.more && for_cache.is_none() {
+                return Ok(ControlFlow::Continue(()));
+            }
+            let kv = found.into_key_value()?;
+            if let Some(keys) = &mut for_cache {
+                keys.insert(kv.clone());
+                for_cache.take_if(|keys| !keys.is_small());
+            }
+            bytes += kv.bytes();
+            result.more |= !page.has_room(result.kvs.len(), bytes);
             if !result.more {
-                let kv = found.into_key_value()?;
-                bytes += kv.bytes();
-                result.more = !result.kvs.is_empty() && (result.kvs.len() >= page.keys || bytes > page.bytes);
-                if !result.more {
-                    result.kvs.push(kv);
-                }
+                result.kvs.push(kv);
             }
             Ok(ControlFlow::Continue(()))
         })?;
+        if let Some(keys) = for_cache {
+            self.cache.fill_range(range, revision, keys);
+        }
         Ok(result)
     }
 
@@ -233,7 +242,7 @@ impl Tables {
         self.visit(range, revision, |found| {
             let kv = found.into_key_value()?;
             bytes += kv.bytes();
-            if !kvs.is_empty() && (kvs.len() >= page.keys || bytes > page.bytes) {
+            if !page.has_room(kvs.len(), bytes) {
                 return Ok(ControlFlow::Break(()));
             }
             kvs.push(kv);
@@ -252,8 +261,8 @@ impl Tables {
     ) -> Result<usize, KvError> {
         let (mut keys, mut bytes) = (0, 0);
         self.visit(range, revision, |found| {
-            let with_this = bytes + found.key.len() + found.entry.value().len();
-            if keys > 0 && (keys >= page.keys || with_this > page.bytes) {
+            let with_this = bytes + parse_key(&found.0)?.0.len() + found.0.value().len();
+            if !page.has_room(keys, with_this) {
                 return Ok(ControlFlow::Break(()));
             }
             (keys, bytes) = (keys + 1, with_this);
@@ -293,7 +302,7 @@ impl Tables {
         let range = self.map.view()?.range(&layout::all_data_start(), &layout::all_data_end())?;
         Ok(range.map(|entry| {
             let entry = entry?;
-            let (key, at) = layout::parse_data_key(entry.key()).ok_or_else(|| broken("a key"))?;
+            let (key, at) = parse_key(&entry)?;
             Ok((key, at, Bytes::copy_from_slice(entry.value())))
         }))
     }
@@ -329,8 +338,15 @@ fn last_before(view: &View, key: &Bytes, at: Position) -> Result<Option<Entry>, 
 }
 
 fn decode(entry: &Entry) -> Result<(Position, KeyVersion), KvError> {
-    let (_, at) = layout::parse_data_key(entry.key()).ok_or_else(|| broken("a key"))?;
-    Ok((at, decode_version(entry.value())?))
+    Ok((position(entry)?, decode_version(entry.value())?))
+}
+
+fn parse_key(entry: &Entry) -> Result<(Bytes, Position), KvError> {
+    layout::parse_data_key(entry.key()).ok_or_else(|| broken("a key"))
+}
+
+fn position(entry: &Entry) -> Result<Position, KvError> {
+    layout::data_position(entry.key()).ok_or_else(|| broken("a key"))
 }
 
 fn decode_version(value: &[u8]) -> Result<KeyVersion, KvError> {

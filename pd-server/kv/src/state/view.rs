@@ -1,6 +1,5 @@
 //! Reads of the state on this member, and watches on its history.
 
-use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -206,9 +205,18 @@ impl StateView {
         tables.cache.get(&range.start, at).map(|kv| RangeResult::of_key(newest, kv))
     }
 
-    /// The values that the writes of a recent revision have replaced, by key. It has only keys that are in memory.
-    pub(super) fn replaced_at(&self, revision: Revision) -> HashMap<Bytes, Option<Bytes>> {
-        self.shared.tables.load().cache.replaced_at(revision)
+    /// Like [`Self::page`], without the disk. `None` unless the range is small and was read lately.
+    pub fn cached_page(
+        &self,
+        range: &KeyRange,
+        page: PageLimit,
+        revision: Option<Revision>,
+    ) -> Option<RangeResult> {
+        let tables = self.shared.tables.load();
+        let newest = tables.revision();
+        let at = revision.unwrap_or(newest);
+        check_readable(at, &tables).ok()?;
+        tables.cache.page(range, page, at).map(|found| RangeResult { revision: newest, ..found })
     }
 
     /// Reads a range as of `revision`, or as of the newest one. `limit` 0 returns all keys. Use that only for ranges

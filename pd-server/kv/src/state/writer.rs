@@ -75,32 +75,21 @@ impl Writer {
         self.transact(txn).await
     }
 
-    pub(super) async fn transact(&self, txn: Txn) -> Result<TxnResult, KvError> {
-        let audited = match self.audit.is_on() {
-            true => Some(self.audited_writes(&txn).await?),
-            false => None,
-        };
+    pub(super) async fn transact(&self, mut txn: Txn) -> Result<TxnResult, KvError> {
+        let audited = self.audit.is_on().then(|| AuditedWrites::prepare(self, &mut txn));
         let began = Instant::now();
         let outcome = self.propose(StateAction::Txn(txn)).await;
         let times = if outcome.is_ok() { &self.kv.times.applied } else { &self.kv.times.failed };
         times.record_time(began.elapsed(), 1);
         match outcome? {
-            CommandResult::Txn(result) => {
+            CommandResult::Txn(mut result) => {
                 if let Some(audited) = audited {
-                    audited.note(self, &self.audit, &result);
+                    audited.note(&self.audit, &mut result);
                 }
                 Ok(result)
             }
             other => Err(unexpected(&other)),
         }
-    }
-
-    async fn audited_writes(&self, txn: &Txn) -> Result<AuditedWrites, KvError> {
-        if let Some(cached) = AuditedWrites::cached(self, txn) {
-            return Ok(cached);
-        }
-        let txn = txn.clone();
-        self.off_thread(move |kv| Ok(AuditedWrites::read(kv, &txn))).await
     }
 
     /// Writes one key without a condition.

@@ -10,14 +10,13 @@ use bytes::Bytes;
 use http::Response;
 use hyper::body::{Frame, SizeHint};
 use parking_lot::Mutex;
-use pd_limits::{Memory, Permit, READ_WITHIN, UNCOUNTED_RESPONSE_BYTES};
+use pd_limits::{Memory, Permit, UNCOUNTED_RESPONSE_BYTES};
 use pd_records::access::{Caller, PERMISSIONS_CHANGED};
-use tokio::time::{Instant, sleep};
-use tokio_util::task::AbortOnDropHandle;
-use tracing::info;
+use tokio::time::Instant;
 
 use crate::RequestContext;
 use crate::rejection_log::RejectionLog;
+use crate::send_timeouts::SendTimeout;
 
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
 
@@ -64,7 +63,7 @@ pub struct ResponseBody {
     /// With guards, trailers wait until all bytes are sent, because they end the task of a gRPC call, which could then
     /// no longer be cancelled.
     trailers: Option<Frame<Bytes>>,
-    _send_timeout: Option<AbortOnDropHandle<()>>,
+    _send_timeout: Option<SendTimeout>,
 }
 
 /// Marks a response that has passed [`RequestContext::guard`].
@@ -92,17 +91,7 @@ impl ResponseBody {
         }
         let context = context.filter(|_| response.extensions().get::<Guarded>().is_none());
         let guards = response.extensions_mut().remove::<ResponseGuards>();
-        let mut _send_timeout = None;
-        if let Some(guards) = &guards
-            && let Some(context) = context.clone().filter(RequestContext::can_be_cancelled)
-        {
-            let stalled = guards.stalled(READ_WITHIN);
-            _send_timeout = Some(AbortOnDropHandle::new(tokio::spawn(async move {
-                stalled.await;
-                info!(within = ?READ_WITHIN, "a call is cancelled because its client does not read the response");
-                context.cancel();
-            })));
-        }
+        let _send_timeout = context.as_ref().and_then(|context| context.send_timeout(guards.as_ref()?));
         response.map(|body| Self {
             body,
             log,
@@ -188,19 +177,14 @@ impl ResponseGuards {
         })
     }
 
-    /// Resolves once the client has read nothing for as long as `within`, although there is something to read.
-    fn stalled(&self, within: Duration) -> impl Future<Output = ()> + use<> {
+    /// Notes that the response has something to read from now on.
+    pub(crate) fn begin_waiting(&self) {
         self.0.progress.lock().since = Some(Instant::now());
-        let guards = Arc::clone(&self.0);
-        async move {
-            loop {
-                let waited = guards.progress.lock().since.map_or(Duration::ZERO, |since| since.elapsed());
-                if waited >= within {
-                    return;
-                }
-                sleep(within - waited).await;
-            }
-        }
+    }
+
+    /// For how long the client has read nothing, although there is something to read.
+    pub(crate) fn waited(&self) -> Duration {
+        self.0.progress.lock().since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 }
 
@@ -249,11 +233,16 @@ mod tests {
     use http_body_util::{BodyExt, StreamBody};
     use pd_limits::Budget;
     use tokio::sync::Semaphore;
-    use tokio::time::timeout;
+    use tokio::time::sleep;
 
     use super::*;
 
     const WITHIN: Duration = Duration::from_millis(20);
+
+    async fn stalls(guards: &ResponseGuards) -> bool {
+        sleep(WITHIN).await;
+        guards.waited() >= WITHIN
+    }
 
     fn guarded(body: Body, guards: &ResponseGuards) -> ResponseBody {
         let response = Response::builder().extension(guards.clone()).body(body).unwrap();
@@ -282,11 +271,11 @@ mod tests {
         let budget = Budget::of_permits("test", 1);
         let guards = ResponseGuards::from(budget.try_take(1).unwrap());
         let mut body = guarded(vec![7; 2 * UNCOUNTED_RESPONSE_BYTES].into(), &guards);
-        guards.stalled(WITHIN).await;
+        guards.begin_waiting();
+        assert!(stalls(&guards).await);
         // Now the connection has taken the bytes, and cannot send them.
-        let stalled = guards.stalled(WITHIN);
         let unsent = body.frame().await.unwrap().unwrap();
-        stalled.await;
+        assert!(stalls(&guards).await);
         drop((body, guards));
         assert_eq!(budget.used(), 1);
         drop(unsent);
@@ -297,8 +286,8 @@ mod tests {
     async fn a_client_that_waits_for_data_does_not_stall() {
         let guards = ResponseGuards::default();
         let mut body = guarded(Body::from_stream(stream::pending::<Result<Bytes, Infallible>>()), &guards);
-        let stalled = guards.stalled(WITHIN);
+        guards.begin_waiting();
         assert!(futures::poll!(pin!(body.frame())).is_pending());
-        assert!(timeout(5 * WITHIN, stalled).await.is_err());
+        assert!(!stalls(&guards).await);
     }
 }

@@ -9,14 +9,15 @@ use http::request::Parts;
 use http::{Extensions, HeaderMap, StatusCode};
 use parking_lot::Mutex;
 use pd_kv::audit_record::AuditRecord;
-use pd_limits::{ClientConnection, ClientLimited, Limits, Permit};
+use pd_limits::{ClientConnection, ClientLimited, Limits, Permit, READ_WITHIN};
 use pd_records::access::{Caller, Need};
 use pd_records::author::Author;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
+use crate::send_timeouts::{SendTimeout, SendTimeouts};
 use crate::tasks::CallTask;
-use crate::{Audit, Cost, Policy, Responder};
+use crate::{Audit, Cost, Policy, Responder, ResponseGuards};
 
 /// An admitted request. Cheap to clone.
 #[derive(Clone)]
@@ -43,6 +44,7 @@ pub struct Connection {
     pub client: ClientConnection,
     /// The runtime of normal priority. A bulk call must use it for tasks that outlive the call.
     pub runtime: Handle,
+    send_timeouts: SendTimeouts,
     state: Mutex<Extensions>,
 }
 
@@ -72,16 +74,11 @@ impl RequestContext {
         self.limits().throttle(requests).await
     }
 
-    /// Resets the stream of a gRPC call and drops whatever was prepared for it. This has no effect over HTTP/1, where
-    /// the whole connection is closed if its client stops reading.
-    pub fn cancel(&self) {
-        if let Some(task) = &self.0.task {
-            task.abort();
-        }
-    }
-
-    pub(crate) fn can_be_cancelled(&self) -> bool {
-        self.0.task.is_some()
+    /// Resets the stream of a gRPC call and drops its response if the client stops reading it. `None` over HTTP/1, where
+    /// the whole connection is closed in that case.
+    pub(crate) fn send_timeout(&self, guards: &ResponseGuards) -> Option<SendTimeout> {
+        let Connection { send_timeouts, runtime, .. } = self.connection();
+        self.0.task.as_ref().map(|task| send_timeouts.start(runtime, guards, task))
     }
 
     /// Collects the request's changes, unless the policy or the operator has switched auditing off.
@@ -146,7 +143,8 @@ impl Connection {
         certificate: Option<Arc<str>>,
         client: ClientConnection,
     ) -> Arc<Self> {
-        Arc::new(Self { remote, certificate, client, runtime: Handle::current(), state: Mutex::default() })
+        let (runtime, send_timeouts) = (Handle::current(), SendTimeouts::new(READ_WITHIN));
+        Arc::new(Self { remote, certificate, client, runtime, send_timeouts, state: Mutex::default() })
     }
 
     /// State that an API keeps for each connection. It is created on first use.

@@ -10,6 +10,7 @@ mod context;
 mod listen;
 mod policy;
 mod rejection_log;
+mod send_timeouts;
 mod tasks;
 
 use std::sync::Arc;

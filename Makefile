@@ -107,5 +107,5 @@ simulate: ## Run planner scenarios in simulated time: CASE=drain, ARGS=--help
 
 .PHONY: bench
 bench: ## Measure the hot paths, print a table and write target/bench.json
-	cargo build --release -p pd-server -p tests --bin pd-server --bin bench
+	cargo build --release -p pd-server -p pd-client -p tests --bin pd-server --bin pd-ctl --bin bench
 	@$(TARGET)/release/bench $(ARGS)

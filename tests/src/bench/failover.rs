@@ -6,24 +6,39 @@ use anyhow::{Context, Result};
 use tokio::sync::oneshot;
 
 use super::BenchPlan;
+use super::report::{Figure, FigureTarget as Goal};
 use crate::cluster::{Cluster, Setup};
 
 /// Number of kills. The reported figure is their median.
-const KILLS: usize = 5;
+pub const KILLS: usize = 5;
 /// The client requests timestamps for this long before each kill, so that the group is stable.
 const QUIET: Duration = Duration::from_secs(2);
 /// Longest time to wait for timestamps after a kill.
 const GAP_MAX: Duration = Duration::from_secs(30);
 
+pub async fn figure(plan: &BenchPlan) -> Result<Option<Figure>> {
+    let (name, unit) = ("failover_tso_ms", "ms, median of 5");
+    if !plan.wants(name) {
+        return Ok(None);
+    }
+    println!("failover: three members, the leader is killed five times");
+    Ok(Some(Figure { name, value: median_gap_ms(plan).await?, unit, target: Goal::AtMost(1_000.0) }))
+}
+
 /// Kills the leader with `kill -9` five times and returns the median time between the last answer before and the first
 /// answer after a kill, in milliseconds. One request is in flight at a time.
-pub async fn median_gap_ms(plan: &BenchPlan) -> Result<f64> {
+async fn median_gap_ms(plan: &BenchPlan) -> Result<f64> {
     let mut cluster = plan.prepare(Setup::new(3, 0))?;
     cluster.start_members()?;
     let mut gaps = Vec::new();
     for _ in 0..KILLS {
         gaps.push(gap_ms(&mut cluster).await?);
     }
+    median_of_kills(gaps)
+}
+
+/// Prints the gaps, and returns their median.
+pub fn median_of_kills(mut gaps: Vec<f64>) -> Result<f64> {
     gaps.sort_by(f64::total_cmp);
     println!(
         "  gaps of {KILLS} kills: {} ms",

@@ -22,7 +22,7 @@ use super::target::{BenchedServer, check};
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(300);
 /// Heartbeats that may wait in the queue of one stream.
 const STREAM_QUEUE: usize = 256;
-const STORE_HEARTBEAT: Duration = Duration::from_secs(10);
+pub const STORE_HEARTBEAT: Duration = Duration::from_secs(10);
 /// Regions out of 100 that change in a round with changes.
 const CHANGED_OF_100: u64 = 10;
 
@@ -33,25 +33,19 @@ pub struct Streams {
     senders: Vec<mpsc::Sender<RegionHeartbeatRequest>>,
     round: u64,
     /// Sends store heartbeats until the streams are dropped.
-    _store_heartbeats: JoinSet<()>,
+    store_heartbeats: JoinSet<()>,
+    _responses: JoinSet<()>,
 }
 
 impl Streams {
     /// Bootstraps the cluster if it is new, registers the stores and opens a stream for each.
     pub async fn open(server: &BenchedServer, cluster: ClusterSize) -> Result<Self> {
-        let mut client = PdClient::new(server.channel().await?);
-        bootstrap(&mut client, server, cluster).await?;
-        for id in 1..=cluster.stores + cluster.empty_stores {
-            let request = PutStoreRequest { header: server.header(), store: Some(cluster.store(id)?) };
-            check("PutStore", client.put_store(request).await?.into_inner().header.as_ref())?;
-            let request = store_heartbeat(server, cluster, id);
-            check("StoreHeartbeat", client.store_heartbeat(request).await?.into_inner().header.as_ref())?;
-        }
-        let mut senders = Vec::new();
+        let client = register_stores(server, cluster).await?;
+        let (mut senders, mut responses) = (Vec::new(), JoinSet::new());
         for _ in 0..cluster.stores {
             let (send, queue) = mpsc::channel(STREAM_QUEUE);
             let mut client = PdClient::new(server.channel().await?);
-            tokio::spawn(async move {
+            responses.spawn(async move {
                 let ended = async {
                     let mut answers = client.region_heartbeat(ReceiverStream::new(queue)).await?.into_inner();
                     // PD's commands are read and ignored, since these stores do not exist.
@@ -66,13 +60,36 @@ impl Streams {
         }
         let mut store_heartbeats = JoinSet::new();
         store_heartbeats.spawn(send_store_heartbeats(client, server.clone(), cluster));
-        Ok(Self { cluster, server: server.clone(), senders, round: 0, _store_heartbeats: store_heartbeats })
+        Ok(Self {
+            cluster,
+            server: server.clone(),
+            senders,
+            round: 0,
+            store_heartbeats,
+            _responses: responses,
+        })
+    }
+
+    /// Sends a heartbeat of each store now, and no more by itself. The caller can then keep them out of its measurements.
+    pub async fn report_stores(&mut self) -> Result<()> {
+        self.store_heartbeats.abort_all();
+        let mut client = PdClient::new(self.server.channel().await?);
+        for id in 1..=self.cluster.stores + self.cluster.empty_stores {
+            client.store_heartbeat(store_heartbeat(&self.server, self.cluster, id)).await?;
+        }
+        Ok(())
     }
 
     /// Sends one heartbeat for every Region, and waits until PD shows the last one of each stream, has written the changes
     /// to its file and has sent them to its followers. Returns heartbeats per second of the server's CPU time.
     pub async fn round(&mut self, changed: bool) -> Result<f64> {
         let cpu_before = cpu_s(self.server.pid);
+        self.report_regions(changed).await?;
+        Ok(self.cluster.regions as f64 / (cpu_s_once_idle(self.server.pid).await - cpu_before))
+    }
+
+    /// Like [`Streams::round`], but does not wait until the server is idle.
+    pub async fn report_regions(&mut self, changed: bool) -> Result<()> {
         let mut stores = JoinSet::new();
         for (store, sender) in self.senders.iter().enumerate() {
             let (cluster, header, sender, round) =
@@ -94,7 +111,7 @@ impl Streams {
         }
         self.wait_for_effect(changed).await?;
         self.round += 1;
-        Ok(self.cluster.regions as f64 / (cpu_s_once_idle(self.server.pid).await - cpu_before))
+        Ok(())
     }
 
     /// Waits until PD shows the last Region of each stream in the version that was sent last.
@@ -123,6 +140,19 @@ impl Streams {
     }
 }
 
+/// Bootstraps the cluster if it is new, and registers the stores. Returns the connection that it has used.
+pub async fn register_stores(server: &BenchedServer, cluster: ClusterSize) -> Result<PdClient<Channel>> {
+    let mut client = PdClient::new(server.channel().await?);
+    bootstrap(&mut client, server, cluster).await?;
+    for id in 1..=cluster.stores + cluster.empty_stores {
+        let request = PutStoreRequest { header: server.header(), store: Some(cluster.store(id)?) };
+        check("PutStore", client.put_store(request).await?.into_inner().header.as_ref())?;
+        let request = store_heartbeat(server, cluster, id);
+        check("StoreHeartbeat", client.store_heartbeat(request).await?.into_inner().header.as_ref())?;
+    }
+    Ok(client)
+}
+
 /// Keeps sending store heartbeats as real stores do. Without them, PD would see all Regions lose their quorum during
 /// the measurement.
 async fn send_store_heartbeats(mut client: PdClient<Channel>, server: BenchedServer, cluster: ClusterSize) {
@@ -138,8 +168,13 @@ async fn send_store_heartbeats(mut client: PdClient<Channel>, server: BenchedSer
 }
 
 fn store_heartbeat(server: &BenchedServer, cluster: ClusterSize, id: u64) -> StoreHeartbeatRequest {
+    let stats = Some(store_stats(cluster, id));
+    StoreHeartbeatRequest { header: server.header(), stats, ..Default::default() }
+}
+
+pub fn store_stats(cluster: ClusterSize, id: u64) -> StoreStats {
     let replicas = if id > cluster.stores { 0 } else { cluster.regions * 3 / cluster.stores };
-    let stats = StoreStats {
+    StoreStats {
         store_id: id,
         capacity: 4 << 40,
         available: 3 << 40,
@@ -147,8 +182,7 @@ fn store_heartbeat(server: &BenchedServer, cluster: ClusterSize, id: u64) -> Sto
         region_count: u32::try_from(replicas).unwrap_or(u32::MAX),
         interval: Some(TimeInterval { start_timestamp: now_s() - 10, end_timestamp: now_s() }),
         ..Default::default()
-    };
-    StoreHeartbeatRequest { header: server.header(), stats: Some(stats), ..Default::default() }
+    }
 }
 
 /// Returns by how much the version of Region `i` is raised in `round`.

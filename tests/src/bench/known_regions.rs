@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use proto::metapb::Region;
 use proto::pdpb::{GetRegionRequest, pd_client::PdClient};
 use tls::Tls;
 use tokio::task::JoinSet;
@@ -13,10 +14,15 @@ use tonic::metadata::MetadataValue;
 
 use super::BenchPlan;
 use super::heartbeats::Streams;
+use super::latency::ms_since;
 use super::regions::ClusterSize as Invented;
-use super::report::{Figure, FigureTarget as Goal};
+use super::report::{Figure, FigureTarget as Goal, Results};
 use super::target::BenchedServer;
 use crate::cluster::{Cluster, Member, Setup, eventually, http};
+
+const LOOKUP: &str = "failover_lookup_ms";
+const SCHEDULE: &str = "failover_schedule_ms";
+const COLD_START: &str = "cold_start_1m_ms";
 
 const MEMBERS: usize = 3;
 /// Timeout that is longer than any start of a member and any transfer of Regions.
@@ -27,27 +33,46 @@ const WRITTEN_AFTER: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(5);
 
 /// Measures a group in which all members know all Regions.
-pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
+pub async fn measure(plan: &BenchPlan, results: &mut Results) -> Result<()> {
+    if !plan.wants_any(&[LOOKUP, SCHEDULE, COLD_START]) {
+        return Ok(());
+    }
+    println!("known Regions: three members, the leader is killed, then all are");
     let mut cluster = plan.prepare(Setup::new(MEMBERS, 0))?;
     cluster.start_members()?;
     let leader = cluster.wait_for_pd_leader().await?;
     let server = BenchedServer::of(&cluster.members()[leader]).await?;
-    let invented = Invented { regions: plan.regions, stores: 10, empty_stores: 1 };
+    let invented = Invented { regions: plan.regions(), stores: 10, empty_stores: 1 };
+    let wanted = invented.region(invented.regions / 2, 0);
+    let mut add = |name, since, most: f64| {
+        let target = Goal::AtMost(most * invented.scale());
+        results.figures.push(Figure { name, value: ms_since(since), unit: "ms", target });
+    };
     let mut streams = Streams::open(&server, invented).await?;
-    streams.round(false).await?;
-    all_followed(&cluster, leader, server.cluster_id, invented).await?;
-    all_written(&cluster).await?;
+    if plan.is_tikv_pd {
+        // It does not become idle while it schedules, and has no Region file.
+        streams.report_regions(false).await?;
+        all_followed(&cluster, leader, server.cluster_id, &wanted).await?;
+        tokio::time::sleep(WRITTEN_AFTER).await;
+    } else {
+        streams.round(false).await?;
+        all_followed(&cluster, leader, server.cluster_id, &wanted).await?;
+        all_written(&cluster).await?;
+    }
 
     let killed = Instant::now();
     cluster.member(leader).kill()?;
-    let next = first_answer(&cluster, server.cluster_id, invented).await?;
-    let lookup_ms = ms(killed);
+    let next = first_answer(&cluster, server.cluster_id, &wanted).await?;
+    add(LOOKUP, killed, 1_000.0);
     drop(streams);
     let next = &cluster.members()[next];
     let streams = Streams::open(&BenchedServer::of(next).await?, invented).await?;
     moves(&next.client_url()).await?;
-    let schedule_ms = ms(killed);
+    add(SCHEDULE, killed, 10_000.0);
     drop(streams);
+    if !plan.wants(COLD_START) {
+        return Ok(());
+    }
 
     cluster.member(leader).start()?;
     all_written(&cluster).await?;
@@ -56,26 +81,19 @@ pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
     }
     let started = Instant::now();
     cluster.start_members()?;
-    first_answer(&cluster, server.cluster_id, invented).await?;
-    let cold_start_ms = ms(started);
-
-    let target = |most: f64| Goal::AtMost(most * invented.scale());
-    let figure = |name, value, most| Figure { name, value, unit: "ms", target: target(most) };
-    Ok(vec![
-        figure("failover_lookup_ms", lookup_ms, 1_000.0),
-        figure("failover_schedule_ms", schedule_ms, 10_000.0),
-        figure("cold_start_1m_ms", cold_start_ms, 1_000.0),
-    ])
+    first_answer(&cluster, server.cluster_id, &wanted).await?;
+    add(COLD_START, started, 1_000.0);
+    Ok(())
 }
 
 /// Waits until the followers have all Regions. A follower that lacks some refuses to answer lookups.
-async fn all_followed(cluster: &Cluster, leader: usize, cluster_id: u64, invented: Invented) -> Result<()> {
+pub async fn all_followed(cluster: &Cluster, leader: usize, cluster_id: u64, wanted: &Region) -> Result<()> {
     let followers = cluster.members().iter().enumerate().filter(|(index, _)| *index != leader);
     for (_, member) in followers {
         let server = asked(member, cluster_id);
         eventually("the Regions at a follower", LIMIT, async || {
             ensure!(
-                names_leader(&server, invented, FollowerAnswers::Allowed).await?,
+                names_leader(&server, wanted, FollowerAnswers::Allowed).await?,
                 "it does not know the Region"
             );
             Ok(())
@@ -92,17 +110,13 @@ async fn all_written(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn ms(since: Instant) -> f64 {
-    since.elapsed().as_secs_f64() * 1_000.0
-}
-
 /// Asks all members for one key. Returns the first member that answers with the Region and its leader.
-async fn first_answer(cluster: &Cluster, cluster_id: u64, invented: Invented) -> Result<usize> {
+pub async fn first_answer(cluster: &Cluster, cluster_id: u64, wanted: &Region) -> Result<usize> {
     let mut asking = JoinSet::new();
     for (index, member) in cluster.members().iter().enumerate() {
-        let server = asked(member, cluster_id);
+        let (server, wanted) = (asked(member, cluster_id), wanted.clone());
         asking.spawn(async move {
-            while !names_leader(&server, invented, FollowerAnswers::Refused).await.unwrap_or(false) {
+            while !names_leader(&server, &wanted, FollowerAnswers::Refused).await.unwrap_or(false) {
                 tokio::time::sleep(POLL).await;
             }
             index
@@ -125,22 +139,16 @@ enum FollowerAnswers {
     Refused,
 }
 
-async fn names_leader(
-    server: &BenchedServer,
-    invented: Invented,
-    followers: FollowerAnswers,
-) -> Result<bool> {
-    let i = invented.regions / 2;
+async fn names_leader(server: &BenchedServer, wanted: &Region, followers: FollowerAnswers) -> Result<bool> {
     let mut request = tonic::Request::new(GetRegionRequest {
         header: server.header(),
-        region_key: invented.key(i),
+        region_key: wanted.start_key.clone(),
         ..Default::default()
     });
     if followers == FollowerAnswers::Allowed {
         request.metadata_mut().insert("pd-allow-follower-handle", MetadataValue::from_static("true"));
     }
     let answer = PdClient::new(server.channel().await?).get_region(request).await?.into_inner();
-    let wanted = invented.region(i, 0);
     Ok(answer.region.is_some_and(|region| region.id == wanted.id)
         && answer.leader.as_ref() == wanted.peers.first())
 }

@@ -109,16 +109,28 @@ async fn on_idle_cpus<T>(load: impl Future<Output = Result<T>>) -> Result<T> {
     // The threads of a runtime inherit the policy of the thread that creates it, so that must be a new one.
     let (created, threads) = oneshot::channel();
     thread::spawn(|| created.send(idle_threads()));
-    let threads = threads.await??;
+    let mut threads = LoadThreads(Some(threads.await??));
     let mut load = pin!(load);
     let result = poll_fn(|context| {
-        let _entered = threads.enter();
+        let _entered = threads.0.as_ref().map(Runtime::enter);
         load.as_mut().poll(context)
     })
     .await;
     // This closes the connections that are left, before the next round without load begins.
+    let threads = threads.0.take();
     spawn_blocking(move || drop(threads)).await?;
     result
+}
+
+/// A runtime that may be dropped in a task, as happens when a load exceeds its time limit.
+struct LoadThreads(Option<Runtime>);
+
+impl Drop for LoadThreads {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
 }
 
 /// Gives the current thread the policy `SCHED_IDLE`, and starts a runtime. A high nice value is not enough, because such a
@@ -176,11 +188,15 @@ impl Probe {
     }
 }
 
+pub fn ms_since(start: Instant) -> f64 {
+    start.elapsed().as_secs_f64() * 1e3
+}
+
 pub fn p99(mut times: Vec<f64>) -> Result<f64> {
     percentile(&mut times, 99)
 }
 
-fn percentile(times: &mut [f64], percent: usize) -> Result<f64> {
+pub fn percentile(times: &mut [f64], percent: usize) -> Result<f64> {
     times.sort_by(f64::total_cmp);
     times.get(times.len() * percent / 100).copied().context("nothing was measured")
 }

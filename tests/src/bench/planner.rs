@@ -71,7 +71,7 @@ struct RegionPlace {
 }
 
 pub fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
-    let count = plan.regions.clamp(REGIONS_MIN, REGIONS_MAX);
+    let count = plan.regions().clamp(REGIONS_MIN, REGIONS_MAX);
     let regions = SimulatedRegions { count, per_class: count.div_ceil(CLASSES) };
     let mut figures = Vec::new();
     if plan.wants(MEMORY) {

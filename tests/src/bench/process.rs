@@ -1,7 +1,12 @@
 //! CPU time and resident memory of a running server, as the kernel reports them.
 
+use std::collections::HashMap;
+use std::ffi::OsString;
 use std::time::Duration;
 use std::{fs, io};
+
+use anyhow::{Context, Result};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Clock ticks per second in `/proc/<pid>/stat` (USER_HZ, always 100 on Linux).
 const TICKS_PER_S: f64 = 100.0;
@@ -13,6 +18,28 @@ pub fn cpu_s(pid: u32) -> f64 {
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
     let ticks = |i: usize| fields.get(i).and_then(|f| f.parse::<f64>().ok()).unwrap_or(0.0);
     (ticks(11) + ticks(12)) / TICKS_PER_S
+}
+
+/// The CPU time of each thread of a process, in ns. Unlike [`cpu_s`], it resolves single requests.
+pub struct ThreadTimes(HashMap<OsString, u64>);
+
+impl ThreadTimes {
+    pub fn of(pid: u32) -> Result<ThreadTimes> {
+        let mut times = HashMap::new();
+        for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
+            let thread = thread?;
+            // A thread may exit at any time.
+            let Ok(stat) = fs::read_to_string(thread.path().join("schedstat")) else { continue };
+            times.insert(thread.file_name(), stat.split(' ').next().unwrap_or_default().parse()?);
+        }
+        (!times.is_empty()).then_some(ThreadTimes(times)).context("the kernel provides no schedstat")
+    }
+
+    /// Compares thread by thread, because the sum falls when a thread exits.
+    pub fn ms_since(&self, before: &ThreadTimes) -> f64 {
+        let used = self.0.iter().map(|(id, ns)| ns.saturating_sub(*before.0.get(id).unwrap_or(&0)));
+        used.sum::<u64>() as f64 / 1e6
+    }
 }
 
 /// Part of a core that an idle server uses, mainly for its health checks.
@@ -56,4 +83,11 @@ fn memory_bytes(pid: u32, name: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let kb = status.lines().find_map(|line| line.strip_prefix(name));
     kb.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) * 1024
+}
+
+/// Lets this process open as many files as the system allows, and returns their number. The server does the same.
+pub fn take_descriptors() -> Result<u64> {
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
+    Ok(maximum.unwrap_or(u64::MAX))
 }

@@ -62,11 +62,11 @@ pub fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
     if !FIGURES.iter().any(|(name, _)| plan.wants(name)) {
         return Ok(Vec::new());
     }
-    println!("region_file: {} Regions in {} formats", plan.regions, FORMATS.len());
-    let cluster = ClusterSize { regions: plan.regions, stores: 10, empty_stores: 0 };
-    let ids: Vec<RegionId> = (0..plan.regions).map(|i| RegionId(cluster.id(i))).collect();
+    println!("region_file: {} Regions in {} formats", plan.regions(), FORMATS.len());
+    let cluster = ClusterSize { regions: plan.regions(), stores: 10, empty_stores: 0 };
+    let ids: Vec<RegionId> = (0..plan.regions()).map(|i| RegionId(cluster.id(i))).collect();
     let mut loader = RegionLoader::new(NOW, ids.len());
-    for i in 0..plan.regions {
+    for i in 0..plan.regions() {
         loader.push(&report(cluster.heartbeat(None, i, 0, 0)))?;
     }
     let index = loader.finish();

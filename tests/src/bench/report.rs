@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::{fs, io};
 
+use anyhow::{Result, ensure};
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
@@ -22,6 +23,49 @@ pub enum FigureTarget {
     AtMost(f64),
     /// Lower is better, but the figure is only meaningful in comparison with another server.
     Lowest,
+    /// At most this many times the value of tikv/pd.
+    TimesTikvPd(f64),
+}
+
+impl FigureTarget {
+    /// Returns the target as text, and a mark if `value` misses it.
+    pub fn judge(self, value: f64, of_tikv_pd: Option<f64>) -> (String, &'static str) {
+        let (text, is_reached) = match self {
+            FigureTarget::AtLeast(want) => (format!(">= {}", short(want)), value >= want),
+            FigureTarget::AtMost(want) => (format!("<= {}", short(want)), value <= want),
+            FigureTarget::Lowest => (String::new(), true),
+            FigureTarget::TimesTikvPd(times) => {
+                (format!("<= {times} x tikv/pd"), of_tikv_pd.is_none_or(|other| value <= times * other))
+            }
+        };
+        (text, if is_reached { "" } else { "  target missed" })
+    }
+}
+
+/// The figures of a server, and the reasons why loads have failed. A failure does not affect the loads after it.
+#[derive(Default)]
+pub struct Results {
+    pub figures: Vec<Figure>,
+    pub failures: Vec<String>,
+}
+
+impl Results {
+    pub fn add(&mut self, load: &str, outcome: Result<impl IntoIterator<Item = Figure>>) {
+        let outcome = outcome.map(|figures| self.figures.extend(figures));
+        self.check(load, outcome);
+    }
+
+    pub fn check(&mut self, load: &str, outcome: Result<()>) {
+        if let Err(error) = outcome {
+            println!("  {load} failed: {error:#}");
+            self.failures.push(format!("{load}: {error:#}"));
+        }
+    }
+}
+
+pub fn ensure_none_failed(failures: &[String]) -> Result<()> {
+    ensure!(failures.is_empty(), "this build has failed:\n  {}", failures.join("\n  "));
+    Ok(())
 }
 
 impl Figure {
@@ -32,15 +76,10 @@ impl Figure {
 }
 
 pub fn print(figures: &[Figure]) {
-    println!("{:<26} {:>14} {:>14}  {:<24}", "name", "value", "target", "unit");
+    println!("{:<32} {:>14} {:>16}  {:<24}", "name", "value", "target", "unit");
     for &Figure { name, value, unit, target } in figures {
-        let (target, is_reached) = match target {
-            FigureTarget::AtLeast(want) => (format!(">= {}", short(want)), value >= want),
-            FigureTarget::AtMost(want) => (format!("<= {}", short(want)), value <= want),
-            FigureTarget::Lowest => (String::new(), true),
-        };
-        let verdict = if is_reached { "" } else { "  target missed" };
-        println!("{name:<26} {:>14} {target:>14}  {unit}{verdict}", short(value));
+        let (target, verdict) = target.judge(value, None);
+        println!("{name:<32} {:>14} {target:>16}  {unit}{verdict}", short(value));
     }
 }
 
@@ -54,6 +93,7 @@ pub fn short(value: f64) -> String {
         v if v >= 1e6 => format!("{:.2} M", v / 1e6),
         v if v >= 1e4 => format!("{:.1} k", v / 1e3),
         v if v >= 100.0 => format!("{v:.0}"),
+        v if v > 0.0 && v < 1.0 => format!("{v:.3}"),
         v => format!("{v:.2}"),
     }
 }

@@ -5,13 +5,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 use pd_client::{Client, Options};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tls::{Protocol, Stream, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::process::cpu_s;
+use super::process::{cpu_s, take_descriptors};
 use super::report::{Figure, FigureTarget as Goal};
 use super::target::BenchedServer;
 use super::tso::{self, Shape};
@@ -171,11 +170,4 @@ async fn reconnect(server: &BenchedServer, length: Duration) -> Result<[Figure; 
         Figure { name: "tls_reconnect_s", value: seconds, unit: "s", target: Goal::AtMost(10.0) },
         Figure::tso_p99("flood_tls_reconnect_ms", p99_ms),
     ])
-}
-
-/// Lets this process open as many files as the system allows, and returns their number. The server does the same.
-fn take_descriptors() -> Result<u64> {
-    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
-    Ok(maximum.unwrap_or(u64::MAX))
 }

@@ -10,8 +10,14 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 
+use super::latency::{self, Probe};
 use super::process::cpu_s;
+use super::report::{Figure, FigureTarget as Goal};
 use super::target::BenchedServer;
+use super::{BenchPlan, group};
+
+pub const P99: &str = "tso_closed_loop_p99_ms";
+const P99_STREAMS: usize = 64;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
@@ -71,4 +77,31 @@ async fn ask(
         ask.send(request.clone()).await?;
     }
     anyhow::bail!("the server closed the stream")
+}
+
+/// Measures the latency of many streams with one request in flight each.
+pub async fn p99_figure(plan: &BenchPlan) -> Result<Option<Figure>> {
+    if !plan.wants(P99) {
+        return Ok(None);
+    }
+    println!("timestamps: latency of {P99_STREAMS} streams with one request in flight each");
+    let (_cluster, server) = group(plan, 1).await?;
+    let mut probes = Vec::new();
+    for _ in 0..P99_STREAMS {
+        probes.push(Probe::open(&server).await?);
+    }
+    let end = Instant::now() + plan.length;
+    let streams: JoinSet<_> = probes.into_iter().map(|probe| latencies_ms(probe, end)).collect();
+    let times: Vec<Vec<f64>> = streams.join_all().await.into_iter().collect::<Result<_>>()?;
+    let value = latency::p99(times.concat())?;
+    Ok(Some(Figure { name: P99, value, unit: "ms", target: Goal::TimesTikvPd(1.0) }))
+}
+
+async fn latencies_ms(mut probe: Probe, end: Instant) -> Result<Vec<f64>> {
+    let mut times = Vec::new();
+    while Instant::now() < end {
+        let request = probe.request().await?;
+        times.push((request.end - request.start).as_secs_f64() * 1e3);
+    }
+    Ok(times)
 }

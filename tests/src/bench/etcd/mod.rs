@@ -18,7 +18,7 @@ use self::closed_loop::Measured;
 use self::key_requests::Request;
 use self::server_group::ServerGroup;
 use super::BenchPlan;
-use super::report::{Figure, FigureTarget as Goal, short};
+use super::report::{Figure, FigureTarget as Goal, Results, short};
 use crate::etcd::RealEtcd;
 use crate::tools;
 
@@ -35,41 +35,51 @@ const COMPARISONS: &[Comparison] = &[
         rate: "etcd_put_per_s",
         rate_unit: "puts/s of server CPU",
         p99: "etcd_put_p99_ms",
+        ratio: "etcd_put_times_etcd",
     },
     Comparison {
         load: Workload::Keys(Request::Range),
         rate: "etcd_range_per_s",
         rate_unit: "reads/s of server CPU",
         p99: "etcd_range_p99_ms",
+        ratio: "etcd_range_times_etcd",
     },
     Comparison {
         load: Workload::Keys(Request::Txn),
         rate: "etcd_txn_per_s",
         rate_unit: "transactions/s of server CPU",
         p99: "etcd_txn_p99_ms",
+        ratio: "etcd_txn_times_etcd",
     },
     Comparison {
         load: Workload::Watches,
         rate: "etcd_watch_events_per_s",
         rate_unit: "events/s of server CPU",
         p99: "etcd_watch_events_p99_ms",
+        ratio: "etcd_watch_events_times_etcd",
     },
 ];
 
-/// Measures the figures that the plan wants. Without etcd, it says so and skips those that need it.
-pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
-    let is_wanted = |comparison: &&Comparison| plan.wants(comparison.rate) || plan.wants(comparison.p99);
-    let comparisons: Vec<&Comparison> = COMPARISONS.iter().filter(is_wanted).collect();
-    let mut figures = Box::pin(watches::figures(plan)).await?;
+pub async fn measure(plan: &BenchPlan, results: &mut Results) {
+    let outcome = Box::pin(watches::measure(plan, results)).await;
+    results.check("watches", outcome);
     if join::is_wanted(plan) {
-        figures.extend(Box::pin(join::figures(plan)).await?);
+        results.add("joining member", Box::pin(join::figures(plan)).await);
     }
+    let outcome = Box::pin(beside_etcd(plan, results)).await;
+    results.check("etcd's API", outcome);
+}
+
+/// Measures the figures that need etcd. Without it, it says so and skips them.
+async fn beside_etcd(plan: &BenchPlan, results: &mut Results) -> Result<()> {
+    let is_wanted = |load: &&Comparison| plan.wants_any(&[load.rate, load.p99, load.ratio]);
+    let comparisons: Vec<&Comparison> = COMPARISONS.iter().filter(is_wanted).collect();
     if comparisons.is_empty() && !plan.wants(LEASES) {
-        return Ok(figures);
+        return Ok(());
     }
     println!("etcd's API: three members of PD, and three of etcd");
     if !tools::has(&["etcd", "--version"], "etcd-server")? {
-        return Ok(figures);
+        return Ok(());
     }
     let (cluster, _) = super::group(plan, MEMBERS).await?;
     // The etcd members keep their data in the cluster's directory. They are declared after the cluster, so they are
@@ -77,18 +87,18 @@ pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
     let etcd_members = RealEtcd::start_group(cluster.folder(), MEMBERS).await?;
     let (pd, etcd) = (ServerGroup::of_pd(&cluster)?, ServerGroup::of_etcd(&etcd_members)?);
     for comparison in comparisons {
-        figures.extend(comparison.figures(&pd, &etcd, plan.length).await?);
+        results.add(comparison.rate, plan.in_time(comparison.figures(&pd, &etcd, plan.length)).await);
     }
     // This comes last, because the end of 10,000 leases would disturb other figures.
     if plan.wants(LEASES) {
         println!("{LEASES}: 10,000 leases are kept alive");
-        let (value, of_etcd) =
-            tokio::try_join!(leases::cpu_percent(&pd, plan.length), leases::cpu_percent(&etcd, plan.length))?;
+        let percent = |group| plan.in_time(leases::cpu_percent(group, plan.length));
+        let (value, of_etcd) = tokio::try_join!(percent(&pd), percent(&etcd))?;
         println!("  PD {value:.2} %, etcd {of_etcd:.2} %");
         let unit = "% of a core, more than without leases";
-        figures.push(Figure { name: LEASES, value, unit, target: Goal::AtMost(2.0) });
+        results.figures.push(Figure { name: LEASES, value, unit, target: Goal::AtMost(2.0) });
     }
-    Ok(figures)
+    Ok(())
 }
 
 /// A load on both groups, and the names of its figures.
@@ -97,6 +107,8 @@ struct Comparison {
     rate: &'static str,
     rate_unit: &'static str,
     p99: &'static str,
+    /// PD's rate divided by that of etcd.
+    ratio: &'static str,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -106,7 +118,7 @@ enum Workload {
 }
 
 impl Comparison {
-    async fn figures(&self, pd: &ServerGroup, etcd: &ServerGroup, length: Duration) -> Result<[Figure; 2]> {
+    async fn figures(&self, pd: &ServerGroup, etcd: &ServerGroup, length: Duration) -> Result<[Figure; 3]> {
         println!("{}: PD and etcd in turn", self.rate);
         let (mut of_pd, mut of_etcd) = (Measured::default(), Measured::default());
         for _ in 0..ROUNDS {
@@ -125,6 +137,12 @@ impl Comparison {
                 target: Goal::AtLeast(RATE_RATIO * etcd_rate),
             },
             Figure { name: self.p99, value: p99_ms, unit: "ms", target: Goal::AtMost(etcd_p99_ms) },
+            Figure {
+                name: self.ratio,
+                value: rate / etcd_rate,
+                unit: "times the rate of etcd",
+                target: Goal::AtLeast(RATE_RATIO),
+            },
         ])
     }
 

@@ -11,7 +11,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::watch_stream::BenchedWatches;
 use crate::bench::flood::{self, Connections, Flood};
-use crate::bench::report::Figure;
+use crate::bench::report::{Figure, Results};
 use crate::bench::{BenchPlan, BenchedServer, group, latency};
 use crate::etcd::EtcdClient;
 
@@ -33,16 +33,16 @@ const FLOODS: [(Connections, &[&str]); 2] = [
     (Connections::Mixed, &["flood_mixed_watches_ms", "flood_mixed_watches_own_ms"]),
 ];
 
-pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
-    let mut figures = Vec::new();
+pub async fn measure(plan: &BenchPlan, results: &mut Results) -> Result<()> {
     let floods: Vec<_> = FLOODS.into_iter().filter(|(_, names)| plan.wants_any(names)).collect();
     if floods.is_empty() && !plan.wants(OPEN_WATCHES) {
-        return Ok(figures);
+        return Ok(());
     }
     let (_cluster, leader) = group(plan, super::MEMBERS).await?;
     if plan.wants(OPEN_WATCHES) {
         println!("{OPEN_WATCHES}: timestamps while the leader has 10,000 watches");
-        figures.push(Figure::tso_p99(OPEN_WATCHES, tso_p99_ms(&leader, plan.length).await?));
+        let ms = plan.in_time(tso_p99_ms(&leader, plan.length)).await;
+        results.add(OPEN_WATCHES, ms.map(|ms| [Figure::tso_p99(OPEN_WATCHES, ms)]));
     }
     for (connections, names) in floods {
         println!("{}: timestamps while a client opens and closes watches as fast as it can", names[0]);
@@ -56,9 +56,10 @@ pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
             }
             Ok(flood)
         };
-        figures.extend(flood::figures(&leader, plan.length, names, "new watches", start).await?);
+        let figures = flood::figures(&leader, plan.length, names, "new watches", start);
+        results.add(names[0], plan.in_time(figures).await);
     }
-    Ok(figures)
+    Ok(())
 }
 
 /// Returns the p99 latency of a timestamp while the watches are open, in ms.

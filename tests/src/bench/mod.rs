@@ -13,6 +13,7 @@ mod health;
 mod heartbeats;
 mod http;
 mod known_regions;
+mod large;
 mod latency;
 mod listing;
 mod lookups;
@@ -88,6 +89,7 @@ async fn of_servers(plan: &BenchPlan) -> Results {
     results.add("pages", plan.in_time(dashboard::figure(plan)).await);
     results.add("TLS", plan.in_time(tls::figures(plan)).await);
     Box::pin(etcd::measure(plan, &mut results)).await;
+    results.add("large cluster", Box::pin(large::figures(plan)).await);
     results
 }
 

@@ -1,0 +1,98 @@
+//! Stores that report at TiKV's default rates and follow the leader. They ignore PD's commands.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use anyhow::Result;
+use pd_client::{Client, HeartbeatSender};
+use proto::pdpb::RegionHeartbeatRequest;
+use tokio::runtime::Runtime;
+use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+
+use super::layout::Layout;
+use crate::bench::heartbeats::{STORE_HEARTBEAT, store_stats};
+
+pub const REGION_HEARTBEAT: Duration = Duration::from_secs(60);
+/// A store reports a part of its Regions at each tick.
+const TICK: Duration = Duration::from_secs(1);
+
+/// The stores stop when this is dropped.
+pub struct Stores {
+    sent: Arc<AtomicU64>,
+    _running: oneshot::Receiver<()>,
+}
+
+impl Stores {
+    /// The stores get threads of their own, so that the measured clients do not queue behind their tasks.
+    pub async fn start(endpoints: Vec<String>, layout: Layout) -> Result<Stores> {
+        let sent = Arc::<AtomicU64>::default();
+        let (counter, (started, has_started)) = (sent.clone(), oneshot::channel());
+        let threads = spawn_blocking(move || {
+            Runtime::new()?.block_on(async {
+                for id in 1..=layout.size.stores {
+                    tokio::spawn(run(Client::connect(&endpoints).await?, layout, id, counter.clone()));
+                }
+                let (mut stop, running) = oneshot::channel();
+                let _ = started.send(running);
+                stop.closed().await;
+                anyhow::Ok(())
+            })
+        });
+        let running = has_started.await;
+        if running.is_err() {
+            threads.await??;
+        }
+        Ok(Stores { sent, _running: running? })
+    }
+
+    /// Number of Region heartbeats so far.
+    pub fn sent(&self) -> u64 {
+        self.sent.load(Relaxed)
+    }
+}
+
+async fn run(client: Client, layout: Layout, id: u64, sent: Arc<AtomicU64>) {
+    let (sender, mut events) = client.region_heartbeats();
+    let report_store = async {
+        let mut ticks = ticks(STORE_HEARTBEAT, layout, id);
+        loop {
+            ticks.tick().await;
+            if let Err(error) = client.store_heartbeat(store_stats(layout.size, id)).await {
+                eprintln!("a heartbeat of store {id} has failed: {error}");
+            }
+        }
+    };
+    let ignore_commands = async { while events.next().await.is_some() {} };
+    tokio::join!(report_store, report_regions(sender, layout, id, &sent), ignore_commands);
+}
+
+async fn report_regions(sender: HeartbeatSender, layout: Layout, id: u64, sent: &AtomicU64) {
+    let (size, mut ticks) = (layout.size, ticks(TICK, layout, id));
+    let led = (size.regions - id) / size.stores + 1;
+    let per_tick = led.div_ceil(REGION_HEARTBEAT.as_secs() / TICK.as_secs());
+    let mut next = 0;
+    loop {
+        ticks.tick().await;
+        for _ in 0..per_tick {
+            let i = id - 1 + next % led * size.stores;
+            let region = Some(layout.region(i));
+            let heartbeat = RegionHeartbeatRequest { region, ..size.heartbeat(None, i, next / led, 0) };
+            if sender.send(heartbeat).await.is_err() {
+                break;
+            }
+            next += 1;
+            sent.fetch_add(1, Relaxed);
+        }
+    }
+}
+
+/// The ticks of the stores are spread over the period. A store that falls behind does not catch up.
+fn ticks(period: Duration, layout: Layout, id: u64) -> Interval {
+    let mut ticks =
+        interval_at(Instant::now() + period.mul_f64(id as f64 / layout.size.stores as f64), period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    ticks
+}

@@ -34,7 +34,7 @@ use crate::recovery::unsafe_recovery::UnsafeRecovery;
 use crate::regions::routes::{self, Routes};
 use crate::rules::labels::RegionLabelOwner;
 use crate::rules::placement::PlacementRuleOwner;
-use crate::rules::standby::{PreparedRules, RuleStandby};
+use crate::rules::standby::{RuleRecords, RuleStandby};
 use crate::rules::writer::RuleWriter;
 use crate::stores::growth::Growth;
 use crate::stores::holds::Holds;
@@ -75,7 +75,7 @@ impl Cluster {
         pd: &Pd,
         term: Term,
         keys: &Keys,
-        (standby, prepared): (&Arc<RuleStandby>, &PreparedRules),
+        (standby, stored_rules): (&Arc<RuleStandby>, &RuleRecords),
         metrics: &Arc<Metrics>,
         over: &CancellationToken,
     ) -> Result<Option<Self>, KvError> {
@@ -110,7 +110,7 @@ impl Cluster {
         let writer = |prefix| RuleWriter::new(pd.kv.writer(term), pd.members.clone(), prefix);
         let (rules, planned_rules) = PlacementRuleOwner::load(
             Arc::clone(standby),
-            prepared,
+            stored_rules,
             keys.clone(),
             writer(keys.staged_placement_rules()),
             pd.replicated_config.clone(),
@@ -119,7 +119,7 @@ impl Cluster {
         let rules = Arc::new(rules);
         let labels = RegionLabelOwner::load(
             Arc::clone(standby),
-            prepared,
+            stored_rules,
             keys.clone(),
             writer(keys.staged_region_labels()),
             pd.replicated_config.clone(),

@@ -30,7 +30,7 @@ use tracing::{error, info, warn};
 
 use crate::metrics::Metrics;
 use crate::recovery::dr_auto_sync::DrLeader;
-use crate::rules::standby::{PreparedRules, RuleStandby};
+use crate::rules::standby::{RuleRecords, RuleStandby};
 use crate::{BadBootstrap, Buckets, CallError, Cluster, StoreRecord, bootstrap};
 
 /// Pause before another attempt to start a leader term.
@@ -187,7 +187,7 @@ impl LeaderSession {
 
     /// Starts the owner of the cluster, if the group has one. Call it on a thread of a runtime that may block: right after
     /// the start of this member, it waits until all Regions are read from the disk.
-    fn start_cluster(&self, rules: &PreparedRules) -> Result<(), KvError> {
+    fn start_cluster(&self, rules: &RuleRecords) -> Result<(), KvError> {
         let cluster = Cluster::start(
             &self.pd,
             self.term,

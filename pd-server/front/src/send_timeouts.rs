@@ -57,7 +57,7 @@ async fn cancel_stalled(responses: Arc<Mutex<Responses>>, within: Duration) {
     loop {
         let mut pause = within;
         let is_stalled = |_: &u64, (guards, _): &mut (ResponseGuards, CallTask)| {
-            let left = within.checked_sub(guards.waited());
+            let left = within.checked_sub(guards.waited()).filter(|left| !left.is_zero());
             pause = pause.min(left.unwrap_or(within));
             left.is_none()
         };

@@ -19,13 +19,13 @@ use tracing::warn;
 use crate::dispatch::call::Call;
 use crate::dispatch::header::{self, PdError, PdResult};
 use crate::dispatch::rpcs::{RpcResult, Rpcs};
-use crate::dispatch::words::{Changes, Local, Never, Normal, Operate, Read};
+use crate::dispatch::words::{Bulk, Changes, Local, Never, Normal, Operate, Read};
 use crate::watches::{self, WatchMessage};
 
 pub fn register(rpcs: &mut Rpcs) {
     rpcs.on_leader(method::LoadKeyspace, Policy::new(Read, Local, Never, Normal), load);
     rpcs.on_leader(method::LoadKeyspaceByID, Policy::new(Read, Local, Never, Normal), load_by_id);
-    rpcs.on_leader(method::GetAllKeyspaces, Policy::new(Read, Local, Never, Normal), get_all);
+    rpcs.on_leader(method::GetAllKeyspaces, Policy::new(Read, Local, Never, Bulk), get_all);
     rpcs.on_leader(method::UpdateKeyspaceState, Policy::new(Operate, Local, Changes, Normal), update_state);
     rpcs.server_stream(method::WatchKeyspaces, Policy::new(Read, Local, Never, Normal), watch);
 }

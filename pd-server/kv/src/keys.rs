@@ -9,6 +9,9 @@ use api::ClusterKeys;
 use bytes::Bytes;
 use pd_client::old_group::Permit;
 
+/// Limit for the number of keyspaces. A restore skips as many of their IDs, and some responses list all of them.
+pub const KEYSPACES_MAX: usize = 200_000;
+
 /// The cluster ID: 8 bytes big-endian. This is the only key of PD outside `/pd/{cluster id}`.
 pub const CLUSTER_ID: &[u8] = b"/pd/cluster_id";
 

@@ -25,7 +25,7 @@ use crate::wall_clock;
 /// `pd-recover` of tikv/pd skips as many.
 const IDS_SKIPPED: u64 = 100_000_000;
 /// Number of keyspace IDs to skip. There are only 16 million of them, so this number cannot grow with the clock.
-const KEYSPACE_IDS_SKIPPED: u64 = 10_000;
+const KEYSPACE_IDS_SKIPPED: u64 = keys::KEYSPACES_MAX as u64;
 /// Number of revisions to skip if the clock is of no use, so that clients do not wait for a revision of the old group.
 const REVISIONS_SKIPPED: u64 = 1_000_000_000;
 /// IDs and revisions that are skipped for each millisecond. No group uses as many on average, and yet they stay below 2^53
@@ -286,7 +286,7 @@ mod tests {
             put(&keys.alloc_id(), last_id),
             put(&keys.config(), &halted.into()),
             // No keyspace existed at the snapshot.
-            put(&keys.keyspace_alloc_id(), &keys::encode_be(10_000)),
+            put(&keys.keyspace_alloc_id(), &keys::encode_be(200_000)),
         ];
         assert_eq!(parts.next_part().unwrap(), Some(adapted));
         assert_eq!(parts.next_part().unwrap(), None);

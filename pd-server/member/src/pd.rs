@@ -88,6 +88,11 @@ struct Running {
 }
 
 impl Pd {
+    /// The index of the last applied entry. Raft's status learns of it up to a tick later than the state does.
+    pub fn applied_index(&self, raft: &GroupStatus) -> u64 {
+        self.kv.announced().borrow().index.min(raft.committed).max(raft.applied)
+    }
+
     /// Starts a member: opens its directory, finds the other members at the first start, and joins the Raft group. Returns
     /// once it runs, possibly before there is a leader.
     ///

@@ -408,6 +408,22 @@ mod tests {
         assert_eq!(new.new_borders(&new).count(), 0);
     }
 
+    proptest::proptest! {
+        #[test]
+        fn the_entries_of_changed_rules_are_counted(
+            changes in proptest::collection::vec(("[a-e]", "[a-h]", "[i-p]?", proptest::bool::ANY), 1..40),
+        ) {
+            let mut labels = RegionLabels::default();
+            for (id, start, end, is_set) in changes {
+                let range = KeyRange { start_key: start.into(), end_key: end.into() };
+                let set = is_set.then(|| rule(&id, 0, ("k", "v"), &[range]));
+                labels = labels.changed(&[&id], set.into_iter().collect()).unwrap();
+                let entries = labels.segments.by_start().values().map(|segment| segment.spans.len());
+                assert_eq!(labels.segments.entries(), entries.sum::<usize>());
+            }
+        }
+    }
+
     #[test]
     fn rules_that_overlap_without_end_are_refused() {
         let key = |n: u32| Bytes::copy_from_slice(&n.to_be_bytes());

@@ -127,11 +127,22 @@ impl ResolvedRules {
         is_same.then(|| ResolvedRules { written: Arc::clone(written), lists: Arc::clone(&self.lists) })
     }
 
-    /// The keys that have another list than in `old`. None if the lists themselves have changed.
+    /// The keys that have another list than in `old`. None if the lists themselves have changed. Their names and their order
+    /// do not count, because both change whenever the first table with a placement policy is dropped.
     pub fn reassigned_since(&self, old: &ResolvedRules) -> Option<Vec<KeyRange>> {
-        let is_same =
-            self.lists == old.lists && self.written.uses_configured() == old.written.uses_configured();
+        let is_same = self.written.uses_configured() == old.written.uses_configured()
+            && (Arc::ptr_eq(&self.lists, &old.lists) || self.unnamed_lists() == old.unnamed_lists());
         is_same.then(|| self.written.changed_since(&old.written))
+    }
+
+    /// The lists without their names, in an order that depends only on what they ask for.
+    fn unnamed_lists(&self) -> Vec<ResolvedList> {
+        let mut lists = self.lists.to_vec();
+        lists.iter_mut().flat_map(|list| &mut list.rules).for_each(|rule| rule.name = Arc::default());
+        lists[1..].sort_by(|one, other| {
+            one.rules.iter().map(ResolvedRule::demand).cmp(other.rules.iter().map(ResolvedRule::demand))
+        });
+        lists
     }
 
     pub fn written(&self) -> &Arc<PlacementRules> {
@@ -244,6 +255,18 @@ impl ResolvedList {
 impl ResolvedRule {
     pub const fn votes(&self) -> bool {
         !matches!(self.role, TargetRole::Learner)
+    }
+
+    /// What the rule asks for.
+    fn demand(&self) -> impl Ord {
+        (
+            self.role,
+            self.is_witness,
+            self.count,
+            self.isolation_levels,
+            &self.constraints,
+            &self.locations.labels,
+        )
     }
 
     /// True when the rule asks for voters that store data.

@@ -51,7 +51,8 @@ impl GcNeeds {
             // A read that takes longer goes on, and a later call gets its result.
             let _ = kv.read_for_display(WAIT_MAX, read).await;
         }
-        self.last.lock().as_ref()?.need.clone()
+        // A result from an earlier leader term can be days old.
+        self.last.lock().as_ref().filter(|last| Instant::now() < last.fresh_until + REST_MAX)?.need.clone()
     }
 
     fn read(&self, kv: &Kv, cluster_id: u64, now_ms: u64) {

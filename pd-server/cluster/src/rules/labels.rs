@@ -20,7 +20,7 @@ use crate::Cluster;
 use crate::owner::clock;
 use crate::owner::requests::{self, Request};
 use crate::rules::placement::{ATTEMPTS_MAX, RuleChangeError};
-use crate::rules::standby::{PreparedRules, RuleStandby};
+use crate::rules::standby::{RuleRecords, RuleStandby};
 use crate::rules::writer::RuleWriter;
 
 /// Interval in which the leader looks for labels whose time is over, and records the stores that the planner has chosen.
@@ -54,16 +54,16 @@ impl RegionLabelOwner {
     /// Compiles the rules for a new leader term, which may take long.
     pub fn load(
         standby: Arc<RuleStandby>,
-        prepared: &PreparedRules,
+        records: &RuleRecords,
         keys: Keys,
         writer: RuleWriter,
         replicated_config: ReplicatedConfig,
         wall: Arc<WallClock>,
         requests: mpsc::Sender<Request>,
     ) -> RegionLabelOwner {
-        let (stored, key_mode) = (&prepared.labels, key_mode(&replicated_config));
+        let (stored, key_mode) = (&records.labels, key_mode(&replicated_config));
         let present =
-            prepared.compiled_labels.updated(stored.set(), stored.keyspaces(), key_mode, now_ms(&wall));
+            standby.compiled_labels.load().updated(stored.set(), stored.keyspaces(), key_mode, now_ms(&wall));
         let present = present.unwrap_or_else(|error| {
             // Only a client that writes the records itself can cause this. The member must be able to lead anyway.
             error!(%error, "the stored label rules are invalid, so no Region has labels");
@@ -71,6 +71,8 @@ impl RegionLabelOwner {
             none.key_mode = key_mode;
             none
         });
+        let present = Arc::new(present);
+        standby.compiled_labels.store(Arc::clone(&present));
         RegionLabelOwner {
             standby,
             keys,
@@ -78,7 +80,7 @@ impl RegionLabelOwner {
             replicated_config,
             wall,
             requests,
-            present: ArcSwap::from_pointee(present),
+            present: ArcSwap::new(present),
             is_followed: Mutex::new(true),
             choices: parking_lot::Mutex::default(),
         }
@@ -210,7 +212,9 @@ impl RegionLabelOwner {
         let labels = Arc::clone(&present.compiled);
         let follow = move |planner: &mut Planner, now: Time| planner.handle_labels(now, labels);
         requests::plan(&self.requests, follow).await?;
-        compute_in_place(|| self.present.store(Arc::new(present)));
+        let present = Arc::new(present);
+        self.standby.compiled_labels.store(Arc::clone(&present));
+        compute_in_place(|| self.present.store(present));
         Ok(())
     }
 }

@@ -1,5 +1,6 @@
 //! Changes placement rules. The planner checks a change before the group stores it, and applies it afterwards.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -16,7 +17,7 @@ use tracing::{error, info, warn};
 
 use crate::Cluster;
 use crate::owner::requests::{self, CallError, Request};
-use crate::rules::standby::{PreparedRules, RuleStandby};
+use crate::rules::standby::{RuleRecords, RuleStandby};
 use crate::rules::writer::RuleWriter;
 
 /// Attempts to write when others change the same records.
@@ -57,53 +58,40 @@ pub(crate) struct PlacementRuleOwner {
     requests: mpsc::Sender<Request>,
     /// The rules that are stored and that the planner follows.
     current: ArcSwap<RuleSet>,
-    /// The rules that were last compiled for the planner.
-    compiled: ArcSwap<CompiledRules>,
     /// The value of `enable-placement-rules` with which the planner has got `current`. `None` from the start of a write
     /// until the planner has the rules, and also afterwards if the write fails. It is locked from the check of a change until
     /// the planner follows it.
     followed: Mutex<Option<bool>>,
 }
 
-/// The new and changed rules of a change, each as its record and in the form of the planner.
+/// The new and changed rules that the planner must check, each as its record and in the form of the planner.
 type ChangedRules = Vec<(Arc<RuleRecord>, PlacementRule)>;
 
 impl PlacementRuleOwner {
     /// Compiles the rules for a new leader term, which may take long. Also returns them for the planner.
     pub fn load(
         standby: Arc<RuleStandby>,
-        prepared: &PreparedRules,
+        records: &RuleRecords,
         keys: Keys,
         writer: RuleWriter,
         replicated_config: ReplicatedConfig,
         requests: mpsc::Sender<Request>,
     ) -> (PlacementRuleOwner, PlacementRules) {
-        let (set, settings) = (prepared.rules.set(), replicated_config.now());
+        let (set, settings) = (records.rules.set(), replicated_config.now());
         if is_enabled(&settings) {
             warn_of_other_default(set, &settings);
         }
-        let compiled = compile_stored(&prepared.compiled_rules, set, &settings).unwrap_or_else(|error| {
+        let compiled = compile_stored(&standby.compiled_rules.load(), set, &settings).unwrap_or_else(|error| {
             // Only a client that writes the records itself can cause this. The member must be able to lead anyway.
             let error = error_text(&error);
             error!(%error, "the stored placement rules contradict each other; the default rule applies to all keys");
             CompiledRules::default()
         });
         let rules = compiled.rules().clone();
-        let (current, compiled) = (ArcSwap::from_pointee(set.clone()), ArcSwap::from_pointee(compiled));
+        standby.compiled_rules.store(Arc::new(compiled));
+        let current = ArcSwap::from_pointee(set.clone());
         let followed = Mutex::new(Some(is_enabled(&settings)));
-        (
-            PlacementRuleOwner {
-                standby,
-                keys,
-                writer,
-                replicated_config,
-                requests,
-                current,
-                compiled,
-                followed,
-            },
-            rules,
-        )
+        (PlacementRuleOwner { standby, keys, writer, replicated_config, requests, current, followed }, rules)
     }
 
     /// Lets the planner follow `enable-placement-rules`, and the default rule if a change of the configuration has edited
@@ -127,7 +115,9 @@ impl PlacementRuleOwner {
             return Ok(());
         }
         *followed = None;
-        let compiled = compute_in_place(|| compile_stored(&self.compiled.load(), stored.set(), &settings))?;
+        let compiled = compute_in_place(|| {
+            compile_stored(&self.standby.compiled_rules.load(), stored.set(), &settings)
+        })?;
         self.apply(stored.set().clone(), compiled).await?;
         *followed = Some(is_enabled(&settings));
         Ok(())
@@ -204,12 +194,13 @@ impl PlacementRuleOwner {
         if !is_enabled(settings) {
             return Ok(CompiledRules::default());
         }
-        compute_in_place(|| self.compiled.load().updated(set))
+        compute_in_place(|| self.standby.compiled_rules.load().updated(set))
     }
 
     async fn apply(&self, set: RuleSet, compiled: CompiledRules) -> Result<(), RuleChangeError> {
         let rules = compiled.rules().clone();
-        let replaced = (self.current.swap(Arc::new(set)), self.compiled.swap(Arc::new(compiled)));
+        let replaced =
+            (self.current.swap(Arc::new(set)), self.standby.compiled_rules.swap(Arc::new(compiled)));
         let follow = move |planner: &mut Planner, now: Time| {
             planner.handle_rules(now, rules);
             planner.short_rules(now)
@@ -284,13 +275,16 @@ fn edit_set(
         return Err(RuleChangeError::TooLarge(text));
     }
     let has_encoded_keys = matches!(settings.pd_server.key_type.as_str(), "table" | "txn");
-    let mut changed = Vec::new();
+    let (mut changed, mut demands) = (Vec::new(), BTreeSet::new());
     for record in after.changed_since(&before) {
         let rule = record.to_rule()?;
         if has_encoded_keys {
             record.check_encoding()?;
         }
-        changed.push((Arc::clone(record), rule));
+        // The planner's check depends only on these fields, and heartbeats wait while it runs.
+        if demands.insert((rule.label_constraints.clone(), rule.is_witness, rule.count)) {
+            changed.push((Arc::clone(record), rule));
+        }
     }
     Ok(Some((after, changed)))
 }

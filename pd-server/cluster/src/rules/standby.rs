@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use arc_swap::ArcSwap;
 use pd_kv::keys::Keys;
-use pd_kv::state::{Kv, KvError};
+use pd_kv::state::{Kv, KvError, compute_in_place};
 use pd_member::pd::Pd;
 use pd_records::mirror::Mirror;
 use pd_records::placement_rules::{CompiledRules, StoredRules};
@@ -21,17 +21,16 @@ const LOOK: Duration = Duration::from_secs(1);
 pub(crate) struct RuleStandby {
     pub rules: Mirror<StoredRules>,
     pub labels: Mirror<StoredLabels>,
-    /// What this member compiled last as a follower.
-    compiled: Mutex<(CompiledRules, PresentLabels)>,
+    /// What this member has compiled last, from which the next version is quick to compute. While it leads, these are the
+    /// versions that it gives to the planner.
+    pub compiled_rules: ArcSwap<CompiledRules>,
+    pub compiled_labels: ArcSwap<PresentLabels>,
 }
 
-/// The stored rules, and an earlier compiled form from which the present one is quick to compute.
-#[derive(Clone, Default)]
-pub(crate) struct PreparedRules {
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct RuleRecords {
     pub rules: StoredRules,
-    pub compiled_rules: CompiledRules,
     pub labels: StoredLabels,
-    pub compiled_labels: PresentLabels,
 }
 
 impl RuleStandby {
@@ -39,47 +38,45 @@ impl RuleStandby {
         RuleStandby {
             rules: Mirror::new(kv.clone()),
             labels: Mirror::new(kv.clone()),
-            compiled: Mutex::default(),
+            compiled_rules: ArcSwap::default(),
+            compiled_labels: ArcSwap::default(),
         }
     }
 
-    pub async fn read(&self, keys: &Keys) -> Result<PreparedRules, KvError> {
+    pub async fn read(&self, keys: &Keys) -> Result<RuleRecords, KvError> {
         let (rules, labels) = tokio::try_join!(self.rules.read(keys), self.labels.read(keys))?;
-        let (compiled_rules, compiled_labels) = self.compiled.lock().clone();
-        Ok(PreparedRules { rules, compiled_rules, labels, compiled_labels })
+        Ok(RuleRecords { rules, labels })
     }
 
     /// Runs until it is dropped.
     pub async fn follow(self: Arc<Self>, pd: Arc<Pd>) {
-        let mut tried = PreparedRules::default();
+        let mut tried = RuleRecords::default();
         loop {
             tokio::time::sleep(LOOK).await;
-            if let Err(error) = self.compile_changes(&pd, &mut tried).await {
-                debug!(%error, "the rules cannot be read in advance");
+            let Some(cluster_id) = pd.kv.cluster_id() else { continue };
+            match self.read(&Keys::new(cluster_id)).await {
+                Ok(read) => compute_in_place(|| {
+                    // A leader compiles each change before it writes it.
+                    if !pd.leadership.state().leading && read != tried {
+                        self.compile(&pd, &read);
+                    }
+                    tried = read;
+                }),
+                Err(error) => debug!(%error, "the rules cannot be read in advance"),
             }
         }
     }
 
-    async fn compile_changes(&self, pd: &Arc<Pd>, tried: &mut PreparedRules) -> Result<(), KvError> {
-        let Some(cluster_id) = pd.kv.cluster_id() else { return Ok(()) };
-        let read = self.read(&Keys::new(cluster_id)).await?;
-        let key_mode = labels::key_mode(&pd.replicated_config);
-        let is_known = (&read.rules, &read.labels) == (&tried.rules, &tried.labels);
-        // A leader compiles each change before it writes it.
-        if is_known || pd.leadership.state().leading {
-            return Ok(());
+    /// Keeps the earlier version if the rules contradict each other, as they can in the middle of a large change.
+    fn compile(&self, pd: &Pd, RuleRecords { rules, labels }: &RuleRecords) {
+        if let Ok(compiled) = self.compiled_rules.load().updated(rules.set()) {
+            self.compiled_rules.store(Arc::new(compiled));
         }
-        *tried = read.clone();
-        let now_ms = labels::now_ms(&pd.clock);
-        let compile = move |_: &Kv| {
-            // The rules can contradict each other in the middle of a large change.
-            let rules = read.compiled_rules.updated(read.rules.set());
-            let labels =
-                read.compiled_labels.updated(read.labels.set(), read.labels.keyspaces(), key_mode, now_ms);
-            Ok((rules.unwrap_or(read.compiled_rules), labels.unwrap_or(read.compiled_labels)))
-        };
-        let compiled = pd.kv.off_thread(compile).await?;
-        *self.compiled.lock() = compiled;
-        Ok(())
+        let (key_mode, now_ms) = (labels::key_mode(&pd.replicated_config), labels::now_ms(&pd.clock));
+        if let Ok(compiled) =
+            self.compiled_labels.load().updated(labels.set(), labels.keyspaces(), key_mode, now_ms)
+        {
+            self.compiled_labels.store(Arc::new(compiled));
+        }
     }
 }

@@ -51,8 +51,7 @@ async fn status(call: Call, _: Request<StatusRequest>) -> RpcResult<StatusRespon
         leader: raft.leader,
         raft_index: raft.committed,
         raft_term: raft.term,
-        // Raft's status learns of applied entries up to a tick later than the state does.
-        raft_applied_index: pd.kv.announced().borrow().index.min(raft.committed).max(raft.applied),
+        raft_applied_index: pd.applied_index(&raft),
         errors,
         is_learner: raft.conf_state.learners.contains(&raft.id),
         ..StatusResponse::default()

@@ -55,15 +55,16 @@ fn write_leading(out: &mut Families, pd: &Pd) {
 fn write_raft(out: &mut Families, pd: &Pd) {
     let Some(status) = pd.raft.status(PD_GROUP) else { return };
     let status = status.borrow().clone();
+    let applied = pd.applied_index(&status);
     let help = "Term and indexes of the members' Raft group.";
     let mut family = out.gauges("pd_server_etcd_state", help);
     for (name, value) in
-        [("term", status.term), ("appliedIndex", status.applied), ("committedIndex", status.committed)]
+        [("term", status.term), ("appliedIndex", applied), ("committedIndex", status.committed)]
     {
         family.put(&[("type", name)], value as f64);
     }
     let help = "Entries that are committed and not yet applied.";
-    let lag = status.committed.saturating_sub(status.applied);
+    let lag = status.committed.saturating_sub(applied);
     out.gauge("pd_raft_apply_lag_entries", help, lag as f64);
     let help =
         "Duration of a handshake with another member, including its connection. There is one every 10 s.";

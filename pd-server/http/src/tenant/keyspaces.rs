@@ -19,7 +19,7 @@ use crate::routing::{Route, Session, not_leader, nothing_done};
 
 pub fn routes() -> Vec<Route> {
     vec![
-        Route::get("/pd/api/v2/keyspaces", Read, Leader, list),
+        Route::get("/pd/api/v2/keyspaces", Read, Leader, list).bulk(),
         Route::post("/pd/api/v2/keyspaces", Operate, Leader, create),
         Route::post("/pd/api/v2/keyspaces/id", Operate, Leader, create_with_id),
         Route::get("/pd/api/v2/keyspaces/id", Read, Leader, named_id),

@@ -9,7 +9,7 @@ use proto::keyspacepb::KeyspaceMeta;
 use proto::resource_manager::ResourceGroup;
 use serde_json::{Map, Value};
 
-use super::{KeyRange, Kv, Op, OpResult, Txn, TxnResult};
+use super::{KeyRange, KeyValue, Kv, Op, OpResult, Txn, TxnResult, compute_in_place};
 use crate::audit_record::{AuditRecord, Change};
 use crate::keys::{self, CLUSTER_ID, RESOURCE_GROUPS};
 use crate::redaction::user_data;
@@ -25,6 +25,10 @@ const USER_KEYS: [&str; 4] = ["start_key", "end_key", "data", "schedulers-v2"];
 /// The beginnings of the names of other records and fields with key ranges: settings of schedulers, and permissions.
 const WITH_RANGES: [&str; 2] = ["scheduler_config/", "users.roles."];
 
+/// Up to this many writes of a transaction return their previous values for the audit log. Every member holds these values
+/// while it applies the transaction, and each can have 1.5 MiB.
+const RETURNED_MAX: usize = 4;
+
 /// The writes in both branches of a transaction. Other operations are `None`.
 pub struct AuditedWrites {
     own: OwnClusters,
@@ -38,15 +42,27 @@ struct OwnClusters(Vec<u64>);
 struct AuditedWrite {
     range: KeyRange,
     after: Option<Bytes>,
-    /// Whether the proposer has asked for the previous value, too.
-    prev_kv: bool,
+    before: PreviousValue,
+}
+
+/// Where the previous value of a write comes from.
+enum PreviousValue {
+    /// The result has it, because the proposer has asked for it.
+    Asked,
+    /// The result has it only for the audit log.
+    Added,
+    /// It was read before the proposal, so another write may have replaced it since.
+    Read(Option<Bytes>),
 }
 
 impl AuditedWrites {
-    /// Makes the writes of single keys return their previous values. The state machine reads those anyway, whereas a read
-    /// before the proposal would need a thread that may block, and another write could overtake it.
+    /// Makes the first writes of single keys return their previous values, which the state machine reads anyway. The values of
+    /// further ones are read here, on a thread that may block. One that cannot be read counts as missing, because the log
+    /// must not prevent a change.
     pub fn prepare(kv: &Kv, txn: &mut Txn) -> Self {
-        let write = |op: &mut Op| {
+        let own = OwnClusters::of(kv, txn);
+        let has_many = txn.then.len().max(txn.otherwise.len()) > RETURNED_MAX;
+        let write = |(nth, op): (usize, &mut Op)| {
             let (range, after, prev_kv) = match op {
                 Op::Put { key, value, prev_kv, .. } => {
                     (KeyRange::single(key.clone()), Some(value.clone()), prev_kv)
@@ -54,30 +70,40 @@ impl AuditedWrites {
                 Op::Delete { range, prev_kv } => (range.clone(), None, prev_kv),
                 Op::Range { .. } => return None,
             };
-            let write = AuditedWrite { range, after, prev_kv: *prev_kv };
-            *prev_kv |= write.range.is_single();
-            Some(write)
+            let before = if !range.is_single() {
+                PreviousValue::Read(None)
+            } else if *prev_kv {
+                PreviousValue::Asked
+            } else if nth < RETURNED_MAX {
+                *prev_kv = true;
+                PreviousValue::Added
+            } else {
+                PreviousValue::Read(kv.get(&range.start).ok().flatten().map(|found| found.value))
+            };
+            Some(AuditedWrite { range, after, before })
         };
-        Self {
-            own: OwnClusters::of(kv, txn),
-            then: txn.then.iter_mut().map(write).collect(),
-            otherwise: txn.otherwise.iter_mut().map(write).collect(),
-        }
+        let branch = |ops: &mut [Op]| ops.iter_mut().enumerate().map(write).collect();
+        let mut both = || (branch(&mut txn.then), branch(&mut txn.otherwise));
+        let (then, otherwise) = if has_many { compute_in_place(both) } else { both() };
+        Self { own, then, otherwise }
     }
 
     /// Notes the writes that were executed, and removes the previous values that only the audit log has asked for.
     pub fn note(self, audit: &AuditRecord, result: &mut TxnResult) {
         let executed = if result.succeeded { self.then } else { self.otherwise };
         for (write, result) in executed.into_iter().zip(&mut result.results) {
-            let Some(AuditedWrite { range, after, prev_kv }) = write else { continue };
-            let before = match result {
-                OpResult::Put { previous } if prev_kv => previous.clone(),
-                OpResult::Put { previous } => previous.take(),
-                OpResult::Delete { previous, .. } if prev_kv => previous.first().cloned(),
-                OpResult::Delete { previous, .. } => previous.pop(),
-                OpResult::Range(_) => None,
+            let Some(AuditedWrite { range, after, before }) = write else { continue };
+            let value = |kv: KeyValue| kv.value;
+            let before = match (before, &mut *result) {
+                (PreviousValue::Read(value), _) => value,
+                (PreviousValue::Asked, OpResult::Put { previous }) => previous.clone().map(value),
+                (PreviousValue::Added, OpResult::Put { previous }) => previous.take().map(value),
+                (PreviousValue::Asked, OpResult::Delete { previous, .. }) => {
+                    previous.first().cloned().map(value)
+                }
+                (PreviousValue::Added, OpResult::Delete { previous, .. }) => previous.pop().map(value),
+                (_, OpResult::Range(_)) => None,
             };
-            let before = before.map(|kv| kv.value);
             match result {
                 OpResult::Delete { deleted: 0, .. } => {}
                 OpResult::Delete { deleted, .. } if !range.is_single() => {

@@ -50,8 +50,13 @@ impl RangeKeys {
         self.bytes -= self.kvs.remove(key).as_ref().map_or(0, memory);
     }
 
-    pub(super) fn is_small(&self) -> bool {
-        self.bytes as u64 <= RANGE_BYTES_MAX.get()
+    /// True if a range that needs this much memory can be cached.
+    pub(super) fn fits(bytes: usize) -> bool {
+        bytes as u64 <= RANGE_BYTES_MAX.get()
+    }
+
+    fn is_small(&self) -> bool {
+        Self::fits(self.bytes)
     }
 }
 

@@ -111,7 +111,7 @@ impl Evaluation<'_> {
     fn range(&self, range: &KeyRange, with_values: bool) -> Result<Vec<KeyValue>, KvError> {
         let mut found = BTreeMap::new();
         self.tables.visit(range, self.tables.revision(), |there| {
-            let mut kv = there.into_key_value()?;
+            let mut kv = there.decode()?;
             if !with_values {
                 kv.value.clear();
             }

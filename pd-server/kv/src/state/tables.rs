@@ -13,7 +13,7 @@ use raft_core::Mark;
 
 use super::KvError;
 use super::attachments::Attachments;
-use super::cache::Cache;
+use super::cache::{Cache, OVERHEAD_BYTES};
 use super::cached_ranges::RangeKeys;
 use super::layout::{self, KeyVersion, MarkRecord, Position, Presence};
 use super::model::{KeyRange, KeyValue, PageLimit, RangeResult, Revision};
@@ -41,7 +41,7 @@ pub(super) struct Tables {
 pub(super) struct FoundKey(Entry);
 
 impl FoundKey {
-    pub(super) fn into_key_value(self) -> Result<KeyValue, KvError> {
+    pub(super) fn decode(&self) -> Result<KeyValue, KvError> {
         let (key, at) = parse_key(&self.0)?;
         Ok(decode_version(self.0.value())?.into_key_value(key, at.revision))
     }
@@ -207,25 +207,29 @@ impl Tables {
             return Ok(cached);
         }
         let (mut result, mut bytes) = (RangeResult::default(), 0);
-        let mut for_cache = (revision == self.revision()).then(RangeKeys::default);
+        // The keys after the page are decoded only if the range turns out to be small enough for the cache.
+        let mut for_cache = (revision == self.revision()).then(Vec::new);
+        let mut memory = 0;
         self.visit(range, revision, |found| {
             result.count += 1;
-            if result.more && for_cache.is_none() {
-                return Ok(ControlFlow::Continue(()));
-            }
-            let kv = found.into_key_value()?;
-            if let Some(keys) = &mut for_cache {
-                keys.insert(kv.clone());
-                for_cache.take_if(|keys| !keys.is_small());
-            }
-            bytes += kv.bytes();
-            result.more |= !page.has_room(result.kvs.len(), bytes);
             if !result.more {
-                result.kvs.push(kv);
+                let kv = found.decode()?;
+                bytes += kv.bytes();
+                result.more = !page.has_room(result.kvs.len(), bytes);
+                result.kvs.extend((!result.more).then_some(kv));
+            }
+            memory += OVERHEAD_BYTES + found.0.key().len() + found.0.value().len();
+            for_cache.take_if(|_| !RangeKeys::fits(memory));
+            if let Some(kept) = &mut for_cache {
+                kept.push(found);
             }
             Ok(ControlFlow::Continue(()))
         })?;
-        if let Some(keys) = for_cache {
+        if let Some(kept) = for_cache {
+            let mut keys = RangeKeys::default();
+            for found in kept {
+                keys.insert(found.decode()?);
+            }
             self.cache.fill_range(range, revision, keys);
         }
         Ok(result)
@@ -240,7 +244,7 @@ impl Tables {
     ) -> Result<Vec<KeyValue>, KvError> {
         let (mut kvs, mut bytes) = (Vec::new(), 0);
         self.visit(range, revision, |found| {
-            let kv = found.into_key_value()?;
+            let kv = found.decode()?;
             bytes += kv.bytes();
             if !page.has_room(kvs.len(), bytes) {
                 return Ok(ControlFlow::Break(()));

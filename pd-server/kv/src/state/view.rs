@@ -283,7 +283,7 @@ impl StateView {
     ) -> Result<(), KvError> {
         let tables = self.shared.tables.load_full();
         check_readable(revision, &tables)?;
-        tables.visit(range, revision, |found| Ok(visit(found.into_key_value()?)))?;
+        tables.visit(range, revision, |found| Ok(visit(found.decode()?)))?;
         // A compaction in the meantime may have removed versions before they were read.
         check_readable(revision, &tables)
     }

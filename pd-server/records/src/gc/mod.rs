@@ -359,7 +359,7 @@ impl SafePoints {
         self.read(leader.keys, move |kv, keys| {
             let all = keyspaces::list(kv, keys, 0, usize::MAX)?;
             for keyspace in all.into_iter().filter(keyspaces::Keyspace::collects_own_garbage) {
-                let txn = GcScope::Keyspace(keyspace.id).read(kv, keys)?.txn_safe_point;
+                let txn = GcScope::Keyspace(keyspace.id).read_safe_points(kv, keys)?.txn_safe_point;
                 if ts < txn {
                     return Err(GcError::GlobalBarrierTooOld { ts, txn, keyspace: keyspace.name });
                 }

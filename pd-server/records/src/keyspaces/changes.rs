@@ -9,8 +9,6 @@ use tracing::info;
 
 use super::{KEYSPACE_ID_MAX, Keyspace, KeyspaceError, KeyspaceState, broken, by_id, by_name, id_of, list};
 
-/// Limit for the number of keyspaces. Each member keeps a label rule for each of them in memory.
-pub const KEYSPACES_MAX: usize = 1_000_000;
 /// Limit for all settings of a keyspace together. A response with all keyspaces contains them.
 const CONFIG_BYTES_MAX: usize = 2 << 10;
 const NAME_BYTES_MAX: usize = 20;

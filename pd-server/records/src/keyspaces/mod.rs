@@ -8,7 +8,8 @@ use std::ops::ControlFlow;
 
 pub use bounds::{KeyMode, range};
 use bytes::Bytes;
-pub use changes::{KEYSPACES_MAX, KeyspaceRef, Keyspaces};
+pub use changes::{KeyspaceRef, Keyspaces};
+pub use pd_kv::keys::KEYSPACES_MAX;
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{KeyRange, Kv, KvError};
 pub(crate) use record::KEYSPACE_ID_MAX;

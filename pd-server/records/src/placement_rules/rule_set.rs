@@ -394,7 +394,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_edited_set_has_the_totals_and_the_compiled_form_of_a_new_one(
+        fn an_edited_set_has_the_totals_and_the_planner_rules_of_a_new_one(
             edits in proptest::collection::vec((0..7, "[a-h]", "[a-c]{1,2}", 0..3_i64), 1..100),
         ) {
             let (mut set, mut compiled) = (RuleSet::default(), CompiledRules::default());

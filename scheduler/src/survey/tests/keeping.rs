@@ -45,7 +45,12 @@ fn a_new_rule_has_only_its_own_pages_read_again() {
     let before = kept(&scene.survey);
     set_rules(&mut scene, &[(10, 1), (3000, 1)]);
     assert_eq!(scene.only().count, 2);
-    assert_eq!(before.iter().zip(kept(&scene.survey)).filter(|(a, b)| **a != *b).count(), 1);
+    let between = kept(&scene.survey);
+    assert_eq!(before.iter().zip(&between).filter(|(a, b)| a != b).count(), 1);
+    // The list of the tables has its name from the first one.
+    set_rules(&mut scene, &[(3000, 1)]);
+    assert_eq!(scene.only().count, 1);
+    assert_eq!(between.iter().zip(kept(&scene.survey)).filter(|(a, b)| **a != *b).count(), 1);
 }
 
 /// Start time of the finding of this kind.
@@ -138,10 +143,9 @@ proptest! {
     ) {
         let mut scene = Scene::with(4, 1000, Config { halt_scheduling: true, ..Config::default() });
         let counts = |health: ClusterHealth| health.findings.iter().map(|f| (f.kind, f.count)).collect::<Vec<_>>();
-        // The first rule stays, so that the lists keep their names.
-        let mut tables = vec![(1, 1)];
+        let mut tables: Vec<(u64, u64)> = Vec::new();
         for table in changes {
-            tables.retain(|other| *other == (1, 1) || other.0 % 3 != table.0 % 3);
+            tables.retain(|other| other.0 % 3 != table.0 % 3);
             tables.push(table);
             set_rules(&mut scene, &tables);
             let mut fresh = Survey::new(scene.planner.reader());

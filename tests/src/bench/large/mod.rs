@@ -13,7 +13,9 @@ use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use hyper::Method;
 use serde_json::json;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use self::clients::CLIENTS;
@@ -36,12 +38,13 @@ const CREATORS: u64 = 32;
 const KEYSPACES: &str = "/pd/api/v2/keyspaces/id";
 const REPORTED_WITHIN: Duration = Duration::from_secs(600);
 
-const FIGURES: [(&str, &str, Goal); 4] = [
+const FIGURES: [(&str, &str, Goal); 5] = [
     ("large_failover_ms", "ms until a lookup is correct", Goal::AtMost(1_000.0)),
     ("large_memory_gb", "GB, highest peak of a member", Goal::AtMost(3.0)),
     ("large_leader_changes", "besides the kill, from the start on", Goal::AtMost(0.0)),
+    ("large_lease_lapses", "in a leader's term, from the start on", Goal::AtMost(0.0)),
     // A server that takes fewer heartbeats than the stores offer makes the other figures look too good.
-    ("large_reported_percent", "% of TiKV's rate of heartbeats", Goal::AtLeast(95.0)),
+    ("large_reported_percent", "% of TiKV's rate that the planner handled", Goal::AtLeast(95.0)),
 ];
 
 pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
@@ -63,7 +66,7 @@ pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
     let server = BenchedServer::of(&cluster.members()[leader]).await?;
     let elections = Elections::watch(&cluster.endpoints()).await?;
     heartbeats::register_stores(&server, size).await?;
-    let stores = Stores::start(cluster.endpoints(), layout).await?;
+    let _stores = Stores::start(cluster.endpoints(), layout).await?;
     let filled = fill(&server.address, layout).await;
     filled
         .with_context(|| format!("fill the cluster, after {} leader changes", elections.leader_changes()))?;
@@ -79,18 +82,30 @@ pub async fn figures(plan: &BenchPlan) -> Result<Vec<Figure>> {
     );
     let ((stop, running), mut clients) = (watch::channel(()), Vec::new());
     for client in CLIENTS {
-        clients.push(clients::run(cluster.client().await?, layout, client, running.clone()));
+        // Each has its own thread, because killing a member blocks this one.
+        let (connected, running) = (cluster.client().await?, running.clone());
+        let run = move || Handle::current().block_on(clients::run(connected, layout, client, running));
+        clients.push(spawn_blocking(run));
     }
-    let (began, sent_before) = (Instant::now(), stores.sent());
-    let kill = async {
-        let _stops_when_dropped = stop;
-        kill_between(half, &mut cluster, server.cluster_id, layout).await
-    };
-    let ((failover_ms, peak_bytes), latencies) = tokio::try_join!(Box::pin(kill), try_join_all(clients))?;
+    let (began, at_start) = (Instant::now(), counts(&cluster).await?);
+    sleep(half).await;
+    let leader = cluster.wait_for_pd_leader().await?;
+    let (at_kill, killed) = (counts(&cluster).await?, Instant::now());
+    cluster.member(leader).kill()?;
+    known_regions::first_answer(&cluster, server.cluster_id, &layout.region(size.regions / 2)).await?;
+    let failover_ms = ms_since(killed);
+    sleep(half).await;
+    let mut at_end = counts(&cluster).await?;
+    at_end[leader] = at_kill[leader];
     let due = size.regions as f64 * began.elapsed().div_duration_f64(REGION_HEARTBEAT);
-    let reported_percent = 100.0 * (stores.sent() - sent_before) as f64 / due;
+    drop(stop);
+    let latencies = try_join_all(clients).await?.into_iter().collect::<Result<Vec<_>>>()?;
+    let sum = |members: &[Counts], of: fn(&Counts) -> f64| members.iter().map(of).sum::<f64>();
+    let handled = sum(&at_end, |it| it.heartbeats) - sum(&at_start, |it| it.heartbeats);
+    let peak_bytes = at_end.iter().map(|it| it.peak_bytes).max().unwrap_or(0);
     let leader_changes = elections.leader_changes().checked_sub(1).context("the kill changed no leader")?;
-    let values = [failover_ms, peak_bytes as f64 / 1e9, leader_changes as f64, reported_percent];
+    let lapses = sum(&at_end, |it| it.lease_lapses);
+    let values = [failover_ms, peak_bytes as f64 / 1e9, leader_changes as f64, lapses, 100.0 * handled / due];
     let figures = FIGURES.into_iter().zip(values).map(|((name, unit, target), value)| Figure {
         name,
         value,
@@ -134,30 +149,35 @@ async fn create_keyspace(client: &ApiClient, id: u64) -> Result<()> {
     client.send(Method::GET, &format!("{KEYSPACES}/{id}"), String::new()).await.map_err(|_| error)
 }
 
-/// Kills the leader between two pauses. Returns the time until a lookup is correct, and the peak memory of a member.
-async fn kill_between(
-    pause: Duration,
-    cluster: &mut Cluster,
-    cluster_id: u64,
-    layout: Layout,
-) -> Result<(f64, u64)> {
-    sleep(pause).await;
-    let leader = cluster.wait_for_pd_leader().await?;
-    let (peak_before, killed) = (peak_bytes(cluster)?, Instant::now());
-    cluster.member(leader).kill()?;
-    known_regions::first_answer(cluster, cluster_id, &layout.region(layout.size.regions / 2)).await?;
-    let failover_ms = ms_since(killed);
-    sleep(pause).await;
-    Ok((failover_ms, peak_before.max(peak_bytes(cluster)?)))
+/// What a member has counted since its start.
+#[derive(Clone, Copy, Default)]
+struct Counts {
+    heartbeats: f64,
+    lease_lapses: f64,
+    peak_bytes: u64,
 }
 
-/// Fails if a member has exited by itself, for example because it ran out of memory.
-fn peak_bytes(cluster: &Cluster) -> Result<u64> {
-    let mut peak = 0;
+/// Returns zeros for a killed member. Fails if one has exited by itself, for example because it ran out of memory.
+async fn counts(cluster: &Cluster) -> Result<Vec<Counts>> {
+    let mut all = Vec::new();
     for member in cluster.members() {
         let exit = member.process().premature_end();
         ensure!(exit.is_none(), "{}", exit.unwrap_or_default());
-        peak = peak.max(member.process().pid().map_or(0, process::peak_resident_bytes));
+        let Some(pid) = member.process().pid() else {
+            all.push(Counts::default());
+            continue;
+        };
+        let metrics = http::get(&format!("{}/metrics", member.client_url())).await?;
+        let sum = |name: &str, label: &str| {
+            let lines = str::from_utf8(&metrics).unwrap_or_default().lines();
+            let lines = lines.filter(|line| line.starts_with(name) && line.contains(label));
+            lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+        };
+        all.push(Counts {
+            heartbeats: sum("pd_scheduler_region_heartbeat{", r#"status="ok""#),
+            lease_lapses: sum("pd_raft_lease_lapses_total", ""),
+            peak_bytes: process::peak_resident_bytes(pid),
+        });
     }
-    Ok(peak)
+    Ok(all)
 }

@@ -1,7 +1,5 @@
 //! Stores that report at TiKV's default rates and follow the leader. They ignore PD's commands.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -21,19 +19,17 @@ const TICK: Duration = Duration::from_secs(1);
 
 /// The stores stop when this is dropped.
 pub struct Stores {
-    sent: Arc<AtomicU64>,
     _running: oneshot::Receiver<()>,
 }
 
 impl Stores {
     /// The stores get threads of their own, so that the measured clients do not queue behind their tasks.
     pub async fn start(endpoints: Vec<String>, layout: Layout) -> Result<Stores> {
-        let sent = Arc::<AtomicU64>::default();
-        let (counter, (started, has_started)) = (sent.clone(), oneshot::channel());
+        let (started, has_started) = oneshot::channel();
         let threads = spawn_blocking(move || {
             Runtime::new()?.block_on(async {
                 for id in 1..=layout.size.stores {
-                    tokio::spawn(run(Client::connect(&endpoints).await?, layout, id, counter.clone()));
+                    tokio::spawn(run(Client::connect(&endpoints).await?, layout, id));
                 }
                 let (mut stop, running) = oneshot::channel();
                 let _ = started.send(running);
@@ -45,16 +41,11 @@ impl Stores {
         if running.is_err() {
             threads.await??;
         }
-        Ok(Stores { sent, _running: running? })
-    }
-
-    /// Number of Region heartbeats so far.
-    pub fn sent(&self) -> u64 {
-        self.sent.load(Relaxed)
+        Ok(Stores { _running: running? })
     }
 }
 
-async fn run(client: Client, layout: Layout, id: u64, sent: Arc<AtomicU64>) {
+async fn run(client: Client, layout: Layout, id: u64) {
     let (sender, mut events) = client.region_heartbeats();
     let report_store = async {
         let mut ticks = ticks(STORE_HEARTBEAT, layout, id);
@@ -66,10 +57,10 @@ async fn run(client: Client, layout: Layout, id: u64, sent: Arc<AtomicU64>) {
         }
     };
     let ignore_commands = async { while events.next().await.is_some() {} };
-    tokio::join!(report_store, report_regions(sender, layout, id, &sent), ignore_commands);
+    tokio::join!(report_store, report_regions(sender, layout, id), ignore_commands);
 }
 
-async fn report_regions(sender: HeartbeatSender, layout: Layout, id: u64, sent: &AtomicU64) {
+async fn report_regions(sender: HeartbeatSender, layout: Layout, id: u64) {
     let (size, mut ticks) = (layout.size, ticks(TICK, layout, id));
     let led = (size.regions - id) / size.stores + 1;
     let per_tick = led.div_ceil(REGION_HEARTBEAT.as_secs() / TICK.as_secs());
@@ -84,7 +75,6 @@ async fn report_regions(sender: HeartbeatSender, layout: Layout, id: u64, sent: 
                 break;
             }
             next += 1;
-            sent.fetch_add(1, Relaxed);
         }
     }
 }

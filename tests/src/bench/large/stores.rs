@@ -14,6 +14,9 @@ use super::layout::Layout;
 use crate::bench::heartbeats::{STORE_HEARTBEAT, store_stats};
 
 pub const REGION_HEARTBEAT: Duration = Duration::from_secs(60);
+/// The first round creates the Regions, and takes this many times as long. Three members that each add 10 million Regions
+/// in a minute need more than two cores. The measurements begin after that round.
+const FIRST_ROUND_SLOWER: u64 = 3;
 /// A store reports a part of its Regions at each tick.
 const TICK: Duration = Duration::from_secs(1);
 
@@ -28,8 +31,12 @@ impl Stores {
         let (started, has_started) = oneshot::channel();
         let threads = spawn_blocking(move || {
             Runtime::new()?.block_on(async {
-                for id in 1..=layout.size.stores {
-                    tokio::spawn(run(Client::connect(&endpoints).await?, layout, id));
+                let mut clients = Vec::new();
+                for _ in 0..layout.size.stores {
+                    clients.push(Client::connect(&endpoints).await?);
+                }
+                for (id, client) in (1..).zip(clients) {
+                    tokio::spawn(run(client, layout, id));
                 }
                 let (mut stop, running) = oneshot::channel();
                 let _ = started.send(running);
@@ -67,7 +74,7 @@ async fn report_regions(sender: HeartbeatSender, layout: Layout, id: u64) {
     let mut next = 0;
     loop {
         ticks.tick().await;
-        for _ in 0..per_tick {
+        for _ in 0..if next < led { per_tick.div_ceil(FIRST_ROUND_SLOWER) } else { per_tick } {
             let i = id - 1 + next % led * size.stores;
             let region = Some(layout.region(i));
             let heartbeat = RegionHeartbeatRequest { region, ..size.heartbeat(None, i, next / led, 0) };

@@ -89,6 +89,8 @@ pub struct TermState {
     cluster: ArcSwapOption<Cluster>,
     // One bootstrap at a time, so that the second one sees the result of the first.
     bootstrapping: Mutex<()>,
+    /// Held while a keyspace gets the next ID, because concurrent attempts would make each other fail.
+    pub(crate) numbering_keyspace: Mutex<()>,
     /// Keyspaces for which Regions are being split in the background.
     pub(crate) splitting_for: parking_lot::Mutex<BTreeSet<u32>>,
     begun: Instant,
@@ -176,6 +178,7 @@ impl LeaderSession {
             standby,
             cluster: ArcSwapOption::empty(),
             bootstrapping: Mutex::new(()),
+            numbering_keyspace: Mutex::new(()),
             splitting_for: parking_lot::Mutex::default(),
             begun: Instant::now(),
             expected_cluster_id: AtomicU64::new(0),

@@ -57,6 +57,18 @@ async fn ask(server: &Server, method: &str, path: &str, body: Value) -> (u16, Va
 }
 
 #[tokio::test]
+async fn many_keyspaces_are_created_concurrently() {
+    let server = Server::start();
+    server.bootstrap().await;
+    server.post("config", json!({"keyspace.wait-region-split": false})).await;
+    let create = |n: u64| ask(&server, "POST", "", json!({"name": format!("tenant{n}")}));
+    let created = futures::future::join_all((1..=40).map(create)).await;
+    let mut ids: Vec<_> = created.iter().map(|(_, keyspace)| keyspace["id"].as_u64()).collect();
+    ids.sort_unstable();
+    assert!(ids.into_iter().eq((1..=40).map(Some)), "{created:?}");
+}
+
+#[tokio::test]
 async fn a_new_keyspace_gets_regions_of_its_own() {
     let server = Server::start();
     let pd = server.bootstrap().await;

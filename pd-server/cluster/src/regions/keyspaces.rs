@@ -101,8 +101,7 @@ impl LeaderSession {
         let keyspaces = self.keyspaces();
         let waits = self.pd.replicated_config.now().keyspace.wait_region_split;
         if !waits {
-            let state = KeyspaceState::Enabled;
-            let keyspace = keyspaces.create(chosen_id, name, state, config, self.now_s()).await?;
+            let keyspace = self.store_keyspace(chosen_id, name, KeyspaceState::Enabled, config).await?;
             self.split_for(keyspace.id);
             return Ok(keyspace);
         }
@@ -112,8 +111,7 @@ impl LeaderSession {
         if cluster.halted() {
             return Err(KeyspaceCreationError::Halted);
         }
-        let state = KeyspaceState::Disabled;
-        let keyspace = keyspaces.create(chosen_id, name, state, config, self.now_s()).await?;
+        let keyspace = self.store_keyspace(chosen_id, name, KeyspaceState::Disabled, config).await?;
         if let Err(error) = self.split(&cluster, keyspace.id).await {
             match keyspaces.remove(&keyspace).await {
                 Ok(removed) => info!(id = keyspace.id, name, removed, %error, "keyspace not created"),
@@ -127,6 +125,17 @@ impl LeaderSession {
             keyspace.move_to(KeyspaceState::Enabled, created_at_s)
         };
         Ok(keyspaces.change(KeyspaceRef::Id(keyspace.id), enabled).await?)
+    }
+
+    async fn store_keyspace(
+        &self,
+        chosen_id: Option<u32>,
+        name: &str,
+        state: KeyspaceState,
+        config: BTreeMap<String, String>,
+    ) -> Result<Keyspace, KeyspaceError> {
+        let _alone = if chosen_id.is_none() { Some(self.numbering_keyspace.lock().await) } else { None };
+        self.keyspaces().create(chosen_id, name, state, config, self.now_s()).await
     }
 
     /// Moves a keyspace to another state. One that is enabled gets its own Regions if it has none.

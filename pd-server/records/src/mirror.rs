@@ -7,6 +7,9 @@ use pd_kv::keys::Keys;
 use pd_kv::state::{EventKind, KeyRange, KeyValue, Kv, KvError, Watch, compute_in_place};
 use tokio::sync::Mutex;
 
+/// Decoding this much takes less time than moving the other tasks to another thread.
+const QUICK_BYTES_MAX: usize = 4 << 10;
+
 /// Decoded records. A copy must be cheap.
 pub trait Records: Clone + Default + Send + 'static {
     fn ranges(keys: &Keys) -> Vec<KeyRange>;
@@ -73,12 +76,15 @@ impl<T: Records> Followed<T> {
         let revision = kv.revision();
         for watch in &mut self.watches {
             while let Some(batch) = watch.next_until(revision).await? {
-                compute_in_place(|| {
+                let mut apply = || {
                     for event in &batch.events {
                         let record = (event.kind == EventKind::Put).then_some(&event.kv);
                         self.records.apply(keys, &event.kv.key, record);
                     }
-                });
+                };
+                let bytes: usize =
+                    batch.events.iter().map(|event| event.kv.key.len() + event.kv.value.len()).sum();
+                if bytes <= QUICK_BYTES_MAX { apply() } else { compute_in_place(apply) }
             }
         }
         Ok(self)

@@ -14,6 +14,7 @@ use pd_records::region_labels::{LabelSet, PresentLabels, StoredLabels};
 use pd_records::tso::WallClock;
 use scheduler::{LabelsOverlap, Planner, StoreId, Time};
 use tokio::sync::{Mutex, MutexGuard, mpsc};
+use tokio::task::spawn_blocking;
 use tracing::{error, info, warn};
 
 use crate::Cluster;
@@ -138,7 +139,7 @@ impl RegionLabelOwner {
         let was_followed = std::mem::take(&mut *is_followed);
         let followed = async {
             let stored = self.read(was_followed).await?;
-            self.send_to_planner(self.compile(stored.set(), &stored)?).await
+            self.send_to_planner(compute_in_place(|| self.compile(stored.set(), &stored))?).await
         };
         match followed.await {
             Ok(()) => *is_followed = true,
@@ -155,12 +156,17 @@ impl RegionLabelOwner {
         let mut is_followed = self.is_followed.lock().await;
         for _ in 0..ATTEMPTS_MAX {
             let stored = self.read(*is_followed).await?;
-            let Some(after) = compute_in_place(|| self.edited(stored.set(), &edit))? else { return Ok(()) };
-            let present = self.compile(&after, &stored)?;
-            let txn = compute_in_place(|| stored.txn(&self.keys, &after))?;
+            // All of this is one computation, because each takes the other tasks of this thread to another one.
+            let prepared = compute_in_place(|| {
+                let Some(after) = self.edited(stored.set(), &edit)? else { return Ok(None) };
+                let (present, txn) = (self.compile(&after, &stored)?, stored.txn(&self.keys, &after)?);
+                Ok::<_, RuleChangeError>(Some((present, txn, summary(stored.set(), &after))))
+            })?;
+            let Some((present, txn, (set, deleted, first, groups))) = prepared else { return Ok(()) };
             *is_followed = false;
             if self.writer.write(txn, &[], &author.audit).await? {
-                compute_in_place(|| log_change(author, stored.set(), &after));
+                let (from, caller) = (&author.address, &author.caller);
+                info!(from, caller, set, deleted, first, groups, "label rules changed");
                 self.send_to_planner(present).await?;
                 *is_followed = true;
                 return Ok(());
@@ -205,7 +211,7 @@ impl RegionLabelOwner {
 
     fn compile(&self, set: &LabelSet, stored: &StoredLabels) -> Result<PresentLabels, LabelsOverlap> {
         let (key_mode, now_ms) = (key_mode(&self.replicated_config), now_ms(&self.wall));
-        compute_in_place(|| self.present().updated(set, stored.keyspaces(), key_mode, now_ms))
+        self.present().updated(set, stored.keyspaces(), key_mode, now_ms)
     }
 
     async fn send_to_planner(&self, present: PresentLabels) -> Result<(), RuleChangeError> {
@@ -214,7 +220,9 @@ impl RegionLabelOwner {
         requests::plan(&self.requests, follow).await?;
         let present = Arc::new(present);
         self.standby.compiled_labels.store(Arc::clone(&present));
-        compute_in_place(|| self.present.store(present));
+        let replaced = self.present.swap(present);
+        // After a large change, freeing the old rules takes longer than a timestamp may wait.
+        spawn_blocking(move || drop(replaced));
         Ok(())
     }
 }
@@ -252,12 +260,10 @@ pub(super) fn key_mode(replicated_config: &ReplicatedConfig) -> KeyMode {
     KeyMode::of_key_type(&replicated_config.now().pd_server.key_type)
 }
 
-/// Logs the number of rules that were set and deleted, the ID of the first one, and the number of changed affinity groups.
-fn log_change(author: &Author, before: &LabelSet, after: &LabelSet) {
-    let (from, caller) = (&author.address, &author.caller);
-    let set: Vec<_> = after.changed_since(before).collect();
+/// The numbers of rules that were set and deleted, the ID of the first one, and the number of changed affinity groups.
+fn summary(before: &LabelSet, after: &LabelSet) -> (usize, usize, String, usize) {
+    let set: Vec<_> = after.changed_since(before).map(|rule| &rule.id).collect();
     let deleted: Vec<_> = before.missing_in(after).collect();
-    let first = set.first().map(|rule| &rule.id).or(deleted.first().copied()).map_or("", String::as_str);
-    let groups = after.groups_changed_since(before).count();
-    info!(from, caller, set = set.len(), deleted = deleted.len(), first, groups, "label rules changed");
+    let first = set.first().or(deleted.first()).map_or("", |id| id.as_str());
+    (set.len(), deleted.len(), first.to_owned(), after.groups_changed_since(before).count())
 }

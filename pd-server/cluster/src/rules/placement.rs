@@ -13,6 +13,7 @@ use pd_records::placement_rules::{BadRule, CompiledRules, RuleRecord, RuleSet, e
 use pd_records::region_labels::AffinityError;
 use scheduler::{LabelsOverlap, PlacementRule, PlacementRules, Planner, Refusal, RuleError, Time};
 use tokio::sync::{Mutex, mpsc};
+use tokio::task::spawn_blocking;
 use tracing::{error, info, warn};
 
 use crate::Cluster;
@@ -62,6 +63,14 @@ pub(crate) struct PlacementRuleOwner {
     /// until the planner has the rules, and also afterwards if the write fails. It is locked from the check of a change until
     /// the planner follows it.
     followed: Mutex<Option<bool>>,
+}
+
+/// A change whose rules are each valid by themselves.
+struct Edited {
+    after: RuleSet,
+    to_check: ChangedRules,
+    /// An error of the planner's check is reported before this one, as in tikv/pd.
+    compiled: Result<CompiledRules, RuleError>,
 }
 
 /// The new and changed rules that the planner must check, each as its record and in the form of the planner.
@@ -123,12 +132,12 @@ impl PlacementRuleOwner {
         Ok(())
     }
 
-    /// Changes the rules. `edit` runs again if another change came first.
+    /// Changes the rules. `edit` runs again if another change came first. Returns the rules that newly lack stores.
     async fn change(
         &self,
         author: &Author,
         edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync,
-    ) -> Result<(), RuleChangeError> {
+    ) -> Result<Vec<Refusal>, RuleChangeError> {
         let mut followed = self.followed.lock().await;
         for _ in 0..ATTEMPTS_MAX {
             if followed.is_none() {
@@ -136,11 +145,20 @@ impl PlacementRuleOwner {
             }
             let settings = self.replicated_config.now();
             let stored = self.standby.rules.read(&self.keys).await?;
-            let Some((after, compiled)) = self.edited(stored.set(), &settings, &edit).await? else {
+            // All of this is one computation, because each takes the other tasks of this thread to another one.
+            let prepared = compute_in_place(|| {
+                let Some(edited) = self.edited(stored.set(), &settings, &edit)? else { return Ok(None) };
+                let (txn, summary) =
+                    (stored.txn(&self.keys, &edited.after)?, summary(stored.set(), &edited.after));
+                Ok::<_, RuleChangeError>(Some((edited, txn, summary)))
+            })?;
+            let Some((Edited { after, to_check, compiled }, mut txn, (set, deleted, first))) = prepared
+            else {
                 // An earlier attempt whose result was unknown may have stored the change.
-                return self.follow(&mut followed).await;
+                return self.follow(&mut followed).await.map(|()| Vec::new());
             };
-            let mut txn = compute_in_place(|| stored.txn(&self.keys, &after))?;
+            self.check(to_check).await?;
+            let compiled = compiled?;
             if !stored.set().has_rules() {
                 // This stores the default rule for the first time, as it follows from the configuration. So the
                 // configuration must not have changed.
@@ -154,29 +172,32 @@ impl PlacementRuleOwner {
             // A change of the configuration edits the default rule, too.
             let shared = [self.keys.config(), self.keys.default_placement_rule()];
             if self.writer.write(txn, &shared, &author.audit).await? {
-                compute_in_place(|| log_change(author, stored.set(), &after));
-                self.apply(after, compiled).await?;
+                info!(
+                    from = author.address,
+                    caller = author.caller,
+                    set,
+                    deleted,
+                    first,
+                    "placement rules changed"
+                );
+                let newly_short = self.apply(after, compiled).await?;
                 *followed = Some(is_enabled(&settings));
-                return Ok(());
+                return Ok(newly_short);
             }
             self.replicated_config.refreshed().await;
         }
         Err(RuleChangeError::Contended)
     }
 
-    /// Edits, checks and compiles the rules. Returns `None` if nothing has changed.
-    async fn edited(
+    /// Edits and compiles the rules, which may take long. Returns `None` if nothing has changed.
+    fn edited(
         &self,
         stored: &RuleSet,
         settings: &Settings,
-        edit: &(impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync),
-    ) -> Result<Option<(RuleSet, CompiledRules)>, RuleChangeError> {
-        let Some((after, changed)) = compute_in_place(|| edit_set(stored, settings, edit))? else {
-            return Ok(None);
-        };
-        self.check(changed).await?;
-        let compiled = self.compile(&after, settings)?;
-        Ok(Some((after, compiled)))
+        edit: &impl Fn(&mut RuleSet) -> Result<(), BadRule>,
+    ) -> Result<Option<Edited>, RuleChangeError> {
+        let Some((after, to_check)) = edit_set(stored, settings, edit)? else { return Ok(None) };
+        Ok(Some(Edited { compiled: self.compile(&after, settings), after, to_check }))
     }
 
     /// Checks the new and changed rules against the stores, as tikv/pd does when a user sets them.
@@ -194,24 +215,27 @@ impl PlacementRuleOwner {
         if !is_enabled(settings) {
             return Ok(CompiledRules::default());
         }
-        compute_in_place(|| self.standby.compiled_rules.load().updated(set))
+        self.standby.compiled_rules.load().updated(set)
     }
 
-    async fn apply(&self, set: RuleSet, compiled: CompiledRules) -> Result<(), RuleChangeError> {
+    /// Gives the rules to the planner. Returns those that too few stores match, unless that was so before.
+    async fn apply(&self, set: RuleSet, compiled: CompiledRules) -> Result<Vec<Refusal>, RuleChangeError> {
         let rules = compiled.rules().clone();
         let replaced =
             (self.current.swap(Arc::new(set)), self.standby.compiled_rules.swap(Arc::new(compiled)));
         let follow = move |planner: &mut Planner, now: Time| {
+            let before = planner.short_rules(now);
             planner.handle_rules(now, rules);
-            planner.short_rules(now)
+            (before, planner.short_rules(now))
         };
-        let short: Vec<Refusal> = requests::plan(&self.requests, follow).await?;
+        let (short_before, mut short) = requests::plan(&self.requests, follow).await?;
         // After a large change, freeing the old rules takes longer than a heartbeat or a timestamp may wait.
-        compute_in_place(|| drop(replaced));
-        for refusal in short {
+        spawn_blocking(move || drop(replaced));
+        for refusal in &short {
             warn!(%refusal, "the stores in service cannot satisfy a placement rule");
         }
-        Ok(())
+        short.retain(|rule| !short_before.contains(rule));
+        Ok(short)
     }
 }
 
@@ -228,23 +252,27 @@ impl Cluster {
         edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync,
     ) -> Result<Option<PlacementRules>, RuleChangeError> {
         let (stored, settings) = (self.rules.current.load_full(), self.replicated_config.now());
-        Ok(self.rules.edited(&stored, &settings, &edit).await?.map(|(_, compiled)| compiled.rules().clone()))
+        let Some(edited) = compute_in_place(|| self.rules.edited(&stored, &settings, &edit))? else {
+            return Ok(None);
+        };
+        self.rules.check(edited.to_check).await?;
+        Ok(Some(edited.compiled?.rules().clone()))
     }
 
     /// The compiled rules with another configuration, which the default rule follows.
     pub fn placement_rules_with(&self, settings: &Settings) -> Result<PlacementRules, RuleChangeError> {
         let mut set = RuleSet::clone(&self.rules.current.load());
         set.follow_config(&self.replicated_config.now(), settings);
-        Ok(self.rules.compile(&set, settings)?.rules().clone())
+        Ok(compute_in_place(|| self.rules.compile(&set, settings))?.rules().clone())
     }
 
-    /// Changes placement rules, all or none. Returns once the change is durable and the planner follows it. `edit` may run
-    /// more than once.
+    /// Changes placement rules, all or none. Once the change is durable and the planner follows it, this returns the rules
+    /// that newly lack stores, the worst first. `edit` may run more than once.
     pub async fn change_placement_rules(
         &self,
         author: Author,
         edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync + 'static,
-    ) -> Result<(), RuleChangeError> {
+    ) -> Result<Vec<Refusal>, RuleChangeError> {
         let rules = Arc::clone(&self.rules);
         // Runs to completion even if the client gives up. Otherwise the planner could miss a rule that was stored.
         run_to_completion(async move { rules.change(&author, edit).await }).await?
@@ -323,13 +351,10 @@ fn warn_of_other_default(set: &RuleSet, settings: &Settings) {
     }
 }
 
-/// Logs the number of rules that were set and deleted, and the name of the first one. It has none if only groups have
-/// changed.
-fn log_change(author: &Author, before: &RuleSet, after: &RuleSet) {
-    let (from, caller) = (&author.address, &author.caller);
+/// The numbers of rules that were set and deleted, and the name of the first one. It is empty if only groups have changed.
+fn summary(before: &RuleSet, after: &RuleSet) -> (usize, usize, String) {
     let (set, deleted) = (after.changed_since(before).count(), before.missing_in(after).count());
     let first_set = after.changed_since(before).next().map(|rule| rule.name().to_string());
     let first_deleted = || before.missing_in(after).next().map(ToString::to_string);
-    let first = first_set.or_else(first_deleted).unwrap_or_default();
-    info!(from, caller, set, deleted, first, "placement rules changed");
+    (set, deleted, first_set.or_else(first_deleted).unwrap_or_default())
 }

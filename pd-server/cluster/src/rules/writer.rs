@@ -39,7 +39,8 @@ impl RuleWriter {
         StagedWrites::new(self.writer.clone(), self.prefix.clone()).finish().await.map(drop)
     }
 
-    /// Writes a change. Returns false if the records are no longer those that the owner has read.
+    /// Writes a change. Returns false if the records are no longer those that the owner has read. Unless it returns true,
+    /// call [`Self::finish`] before the next change.
     ///
     /// `shared` lists the keys that others than the owner write, too. A large change checks only the conditions on these keys,
     /// and writes them when it commits.
@@ -50,10 +51,6 @@ impl RuleWriter {
         audit: &AuditRecord,
     ) -> Result<bool, RuleChangeError> {
         let writer = self.writer.audited(audit);
-        let staged = StagedWrites::new(writer.clone(), self.prefix.clone());
-        if staged.finish().await? > 0 {
-            return Ok(false);
-        }
         let bytes = txn.bytes();
         if bytes <= TXN_BYTES_MAX {
             return Ok(writer.long_txn(txn).await?.succeeded);
@@ -62,6 +59,7 @@ impl RuleWriter {
         let compares = txn.compares.into_iter().filter(|compare| shared.contains(&compare.key)).collect();
         let (then, own) = txn.then.into_iter().partition(|op| shared.contains(op.key()));
         let commit = Txn { compares, then, otherwise: Vec::new() };
+        let staged = StagedWrites::new(writer, self.prefix.clone());
         staged.stage(own).await?;
         // Staging can take seconds, in which a member may have been rolled back.
         self.check_members(bytes)?;

@@ -16,7 +16,7 @@ use pd_records::author::Author;
 use pd_records::config::Draft;
 use pd_records::placement_rules::{BadRule, Bundle, GroupRecord, RuleRecord, RuleSet};
 use regex::Regex;
-use scheduler::{ClusterChange, Refusal, RuleName};
+use scheduler::{ClusterChange, RuleName};
 use serde::Deserialize;
 use serde_json::Value;
 use tracing::warn;
@@ -82,18 +82,11 @@ impl RuleChange {
         if self.is_dry_run {
             return self.forecast(edit).await;
         }
-        let short_before = self.short_rules().await;
         let changed = self.cluster.change_placement_rules(self.author.clone(), edit).await;
-        changed.map_err(|error| rejected(&error, self.has_several))?;
-        let short = self.short_rules().await;
-        let newly_short = short.iter().filter(|rule| !short_before.contains(rule)).take(SHORT_RULES_MAX);
-        let warnings: String = newly_short.map(|rule| format!(" Warning: {rule}.")).collect();
+        let newly_short = changed.map_err(|error| rejected(&error, self.has_several))?;
+        let warnings: String =
+            newly_short.iter().take(SHORT_RULES_MAX).map(|rule| format!(" Warning: {rule}.")).collect();
         Ok(json::ok(&format!("{done}{warnings}")))
-    }
-
-    /// The rules that too few stores match, the worst first. Empty if this member does not lead any more.
-    async fn short_rules(&self) -> Vec<Refusal> {
-        self.cluster.plan(|planner, now| planner.short_rules(now)).await.unwrap_or_default()
     }
 
     async fn forecast(&self, edit: impl Fn(&mut RuleSet) -> Result<(), BadRule> + Send + Sync) -> HttpResult {

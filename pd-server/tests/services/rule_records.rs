@@ -1,74 +1,82 @@
-//! Tests that the rules which a member keeps in memory are those in its records.
+//! Tests that a follower keeps the same rules in memory as its leader.
 
-use bytes::Bytes;
-use pd_kv::keys::Keys;
-use proto::etcdserverpb::kv_client::KvClient;
-use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest};
+use std::time::Duration;
+
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 
-use crate::server::Server;
+use crate::server::{Deadline, Server};
+
+const KEYS: u32 = 12;
 
 /// An encoded key in hexadecimal.
 fn key(n: u32) -> String {
     format!("74{n:014x}ff0000000000000000f7")
 }
 
-fn placement_rule(id: &str, n: u32) -> Value {
-    json!({"group_id": id, "id": "r", "role": "voter", "count": 1, "start_key": key(n), "end_key": key(n + 3)})
-}
-
-fn label_rule(id: &str, n: u32) -> Value {
-    json!({"id": id, "labels": [{"key": "k", "value": "v"}], "rule_type": "key-range",
-        "data": [{"start_key": key(n), "end_key": key(n + 3)}]})
-}
-
-/// One of a few records, with a random value that is sometimes corrupt.
-fn record(keys: &Keys, random: &mut StdRng) -> (Bytes, Bytes) {
-    let (id, n) = (format!("t{}", random.random_range(0..8)), random.random_range(1..20));
-    let (key, value) = match random.random_range(0..3) {
-        0 => (keys.placement_rule(&id, "r"), placement_rule(&id, n)),
-        1 => (keys.rule_group(&id), json!({"id": id, "index": n})),
-        _ => (keys.region_label(&id), label_rule(&id, n)),
+/// Sets or deletes the bundle or the label rule of one of a few tables.
+async fn change(server: &Server, random: &mut StdRng) {
+    let (id, n) = (format!("t{}", random.random_range(0..8)), random.random_range(0..KEYS));
+    let (start, end) = (key(n), key(n + 3));
+    let rule =
+        json!({"id": format!("r{n}"), "role": "voter", "count": 1, "start_key": start, "end_key": end});
+    let label_rule = json!({"id": id, "labels": [{"key": "k", "value": "v"}], "rule_type": "key-range",
+        "data": [{"start_key": start, "end_key": end}]});
+    let bundle = format!("placement-rule/{id}");
+    let (method, path, body) = match random.random_range(0..6) {
+        0 => ("DELETE", bundle.as_str(), Value::Null),
+        1 => ("PATCH", "region-label/rules", json!({"deletes": [id]})),
+        2 | 3 => ("PATCH", "region-label/rules", json!({"sets": [label_rule]})),
+        _ => {
+            ("POST", bundle.as_str(), json!({"group_index": n % 3, "group_override": n < 4, "rules": [rule]}))
+        }
     };
-    (key, if n == 1 { "{".into() } else { value.to_string().into() })
+    // A busy machine can cost the leader its lease, and each change can be repeated.
+    let deadline = Deadline::start();
+    loop {
+        let (status, text) = server.http_json(method, &format!("/pd/api/v1/config/{path}"), &body).await;
+        if status == 200 {
+            return;
+        }
+        deadline.pause(&text).await;
+    }
 }
 
-async fn lists(server: &Server) -> [Value; 2] {
-    let list =
-        async |path: &str| server.wait_for(&format!("/pd/api/v1/config/{path}"), Value::is_array).await;
-    [list("placement-rule").await, list("region-label/rules").await]
+/// The stored rules, and those that the planner applies to each key.
+async fn lists(server: &Server) -> Vec<Value> {
+    let applied = (0..KEYS).map(|n| format!("rules/key/{}", key(n)));
+    let mut lists = Vec::new();
+    for path in ["placement-rule".to_owned(), "region-label/rules".to_owned()].into_iter().chain(applied) {
+        lists.push(server.wait_for(&format!("/pd/api/v1/config/{path}"), Value::is_array).await);
+    }
+    lists
+}
+
+async fn leader(servers: &[Server]) -> usize {
+    let leader = servers[0].wait_for("/pd/api/v1/leader", |leader| leader["name"].is_string()).await;
+    servers.iter().position(|server| leader["name"] == server.name).unwrap()
 }
 
 #[tokio::test]
-async fn rules_that_follow_the_history_equal_those_read_after_a_restart() {
-    let mut server = Server::start();
-    let keys = Keys::new(server.bootstrap().await.cluster_id);
-    server.post("config/rule", placement_rule("own", 1)).await;
+async fn each_new_leader_has_the_rules_of_the_last_one() {
+    let mut servers = Server::group(3);
+    servers[0].connect().await;
+    servers[leader(&servers).await].bootstrap().await;
     let mut random = StdRng::seed_from_u64(1);
-    for round in 0..6 {
-        let mut kv = KvClient::new(server.channel().await);
-        let mut revision = 0;
-        for _ in 0..40 {
-            let (key, value) = record(&keys, &mut random);
-            if random.random_ratio(1, 4) {
-                kv.delete_range(DeleteRangeRequest { key, ..Default::default() }).await.unwrap();
-            } else {
-                let done = kv.put(PutRequest { key, value, ..Default::default() }).await.unwrap();
-                revision = done.into_inner().header.unwrap().revision;
+    for round in 0..3 {
+        for step in 0..30 {
+            change(&servers[0], &mut random).await;
+            if step == 15 {
+                // Followers compile once a second, so the next leader has to add only the later changes.
+                tokio::time::sleep(Duration::from_millis(1_500)).await;
             }
         }
-        if round % 3 == 2 {
-            kv.compact(CompactionRequest { revision, physical: false }).await.unwrap();
-        }
-        // The leader takes over what others have written when it makes a change of its own.
-        server.post("config/rule", placement_rule("own", round + 2)).await;
-        server.post("config/region-label/rule", label_rule("own", round + 2)).await;
-        let followed = lists(&server).await;
-        assert!(followed.iter().all(|list| list.as_array().unwrap().len() > 3), "{followed:?}");
-        server.restart();
-        server.connect().await;
-        assert_eq!(lists(&server).await, followed, "round {round}");
+        let before = lists(&servers[0]).await;
+        assert!(before[..2].iter().all(|list| list.as_array().unwrap().len() > 1), "{before:?}");
+        let killed = leader(&servers).await;
+        servers[killed].restart();
+        servers[killed].connect().await;
+        assert_eq!(lists(&servers[0]).await, before, "round {round}");
     }
 }

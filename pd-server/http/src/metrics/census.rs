@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use pd_cluster::metrics::Families;
 use pd_cluster::{Cluster, LeaderSession, count_kinds};
 use pd_kv::term::Term;
-use pd_limits::Budget;
-use scheduler::RegionRef;
-use tokio::sync::Mutex;
+use pd_limits::{Budget, Limits};
+use scheduler::{Isolation, Placement, RegionRef};
+use tokio::runtime::Handle;
+use tokio::time::timeout;
 
 use super::heartbeats::{Heartbeats, RegionSeconds};
 use super::planned::PlannerMetrics;
@@ -20,11 +22,15 @@ const FRESH: Duration = Duration::from_secs(10);
 const REST: u32 = 50;
 /// Counts are kept for at most this long. A long count may only have waited for its turn.
 const OLD: Duration = Duration::from_secs(60);
+/// Longest wait of a scrape for new counts. Prometheus gives up after 10 s, and would then lose all other metrics too.
+const WAIT_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub struct Census {
-    last: Mutex<Option<Arc<Counts>>>,
-    heartbeats: parking_lot::Mutex<RegionSeconds>,
+    last: Arc<Mutex<Option<Arc<Counts>>>>,
+    /// Held while Regions are counted, so that concurrent scrapes share one count.
+    counting: Arc<tokio::sync::Mutex<()>>,
+    heartbeats: Mutex<RegionSeconds>,
 }
 
 pub struct Counts {
@@ -41,36 +47,60 @@ pub struct Counts {
 }
 
 impl Census {
-    /// Counts again if the last counts are old, unless the planner did not respond in time.
+    /// Counts again if the last counts are old, unless the planner did not respond in time. Returns the last
+    /// counts of this term if new ones take too long.
     pub async fn counts(
         &self,
         session: &LeaderSession,
-        cluster: &Cluster,
+        cluster: &Arc<Cluster>,
         planned: Option<&PlannerMetrics>,
-        passes: &Budget,
+        limits: &Limits,
     ) -> Option<Arc<Counts>> {
-        // Held while Regions are counted, so that concurrent scrapes share one count.
-        let mut last = self.last.lock().await;
-        last.take_if(|counts| counts.term != session.term);
-        let is_fresh = |counts: &Arc<Counts>| counts.made.elapsed() < (counts.took * REST).clamp(FRESH, OLD);
-        if !last.as_ref().is_some_and(is_fresh)
-            && let Some(planned) = planned
-        {
-            *last = Some(Arc::new(count(session.term, cluster, planned, passes).await));
+        if let Some(PlannerMetrics { placement, isolation, .. }) = planned {
+            let (cluster, passes) = (Arc::clone(cluster), limits.region_passes.clone());
+            let count = count(session.term, cluster, Arc::clone(placement), isolation.clone(), passes);
+            let count = session.over().run_until_cancelled_owned(Box::pin(count));
+            let _ = timeout(WAIT_MAX, self.refresh(session.term, limits.low_priority(), count)).await;
         }
-        last.clone()
+        self.last_of(session.term)
+    }
+
+    fn last_of(&self, term: Term) -> Option<Arc<Counts>> {
+        self.last.lock().clone().filter(|counts| counts.term == term)
+    }
+
+    /// Runs `count` unless the counts are fresh. It continues if the caller gives up, so that a later scrape gets its result.
+    async fn refresh(
+        &self,
+        term: Term,
+        runtime: Handle,
+        count: impl Future<Output = Option<Counts>> + Send + 'static,
+    ) {
+        let alone = Arc::clone(&self.counting).lock_owned().await;
+        let is_fresh = |counts: Arc<Counts>| counts.made.elapsed() < (counts.took * REST).clamp(FRESH, OLD);
+        if self.last_of(term).is_some_and(is_fresh) {
+            return;
+        }
+        let last = Arc::clone(&self.last);
+        let task = runtime.spawn(async move {
+            if let Some(counts) = count.await {
+                *last.lock() = Some(Arc::new(counts));
+            }
+            drop(alone);
+        });
+        let _ = task.await;
     }
 
     pub fn write(&self, out: &mut Families, counts: Option<&Counts>) {
         let Some(counts) = counts else { return };
         self.heartbeats.lock().write(out, &counts.heartbeats, Instant::now());
-        let mut family = out.gauges("pd_regions_status", "Unhealthy Regions by kind. Up to a minute old.");
+        let mut family =
+            out.gauges("pd_regions_status", "Unhealthy Regions by kind. Usually at most a minute old.");
         for (kind, count) in &counts.kinds {
             let kind = kind.strip_suffix("-region").unwrap_or(kind);
             family.put(&[("type", &format!("{kind}-region-count"))], *count as f64);
         }
-        let help =
-            "Regions by the widest location label at which their replicas are apart. Up to a minute old.";
+        let help = "Regions by the widest location label at which their replicas are apart. Usually at most a minute old.";
         let mut family = out.gauges("pd_regions_label_level", help);
         for (label, count) in &counts.isolated {
             family.put(&[("type", label)], *count as f64);
@@ -78,8 +108,14 @@ impl Census {
     }
 }
 
-async fn count(term: Term, cluster: &Cluster, planned: &PlannerMetrics, passes: &Budget) -> Counts {
-    let (began, isolation) = (Instant::now(), &planned.isolation);
+async fn count(
+    term: Term,
+    cluster: Arc<Cluster>,
+    placement: Arc<Placement>,
+    isolation: Isolation,
+    passes: Budget,
+) -> Counts {
+    let began = Instant::now();
     let (mut levels, mut witnesses) = (vec![0; isolation.labels.len() + 1], BTreeMap::new());
     let heartbeats = Heartbeats::default();
     let visit = |region: &RegionRef<'_>| {
@@ -91,11 +127,46 @@ async fn count(term: Term, cluster: &Cluster, planned: &PlannerMetrics, passes: 
         }
         heartbeats.add(region);
     };
-    let kinds = count_kinds(cluster, &planned.placement, passes, visit).await;
+    let kinds = count_kinds(&cluster, &placement, &passes, visit).await;
     let mut isolated = BTreeMap::new();
     // A label may be called `none` itself.
     for (label, count) in isolation.labels.iter().map(String::as_str).chain(["none"]).zip(levels) {
         *isolated.entry(label.to_owned()).or_default() += count;
     }
     Counts { term, made: Instant::now(), took: began.elapsed(), kinds, isolated, heartbeats, witnesses }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use futures::FutureExt;
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    fn counts(term: Term, empty: u64) -> Counts {
+        Counts {
+            term,
+            made: Instant::now(),
+            took: OLD,
+            kinds: vec![("empty-region", empty)],
+            isolated: BTreeMap::new(),
+            heartbeats: Heartbeats::default(),
+            witnesses: BTreeMap::new(),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_count_outlives_its_scrape_and_serves_later_ones_of_the_same_term() {
+        let (census, (finish, slow)) = (Census::default(), oneshot::channel());
+        let empty = |term| census.last_of(term).map(|counts| counts.kinds[0].1);
+        let scrape = census.refresh(Term(1), Handle::current(), slow.map(Result::ok));
+        assert_eq!((scrape.now_or_never(), empty(Term(1))), (None, None));
+        assert!(finish.send(counts(Term(1), 5)).is_ok(), "the count still runs");
+        census.refresh(Term(1), Handle::current(), ready(Some(counts(Term(1), 6)))).await;
+        assert_eq!((empty(Term(1)), empty(Term(2))), (Some(5), None));
+        census.refresh(Term(2), Handle::current(), ready(Some(counts(Term(2), 7)))).await;
+        assert_eq!(empty(Term(2)), Some(7));
+    }
 }

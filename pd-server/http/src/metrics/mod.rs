@@ -88,7 +88,7 @@ async fn of_leader(
         let planned = planned::ask(&shared.asking, &cluster).await;
         cluster::write(&mut out, replicated_config, &cluster, planned.as_ref());
         stores::write_counts(&mut out, metrics, &cluster.stores().table);
-        let counts = shared.census.counts(session, &cluster, planned.as_ref(), &limits.region_passes).await;
+        let counts = shared.census.counts(session, &cluster, planned.as_ref(), limits).await;
         shared.census.write(&mut out, counts.as_deref());
         if let Some(planned) = planned {
             stores::write(&mut out, &cluster, &planned.stores, counts.as_deref());

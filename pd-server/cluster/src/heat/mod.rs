@@ -32,7 +32,8 @@ pub(crate) async fn record(session: &LeaderSession) {
         let Ok(cluster) = session.cluster() else { continue };
         let Ok((reader, now)) = cluster.plan(|planner, now| (planner.reader(), now)).await else { return };
         let at_ms = now_ms();
-        let Ok(bands) = tokio::task::spawn_blocking(move || heat_bands(&reader, now)).await else { continue };
+        let bands = session.pd.limits.low_priority().spawn_blocking(move || heat_bands(&reader, now));
+        let Ok(bands) = bands.await else { continue };
         if bands.is_empty() && at_ms.saturating_sub(cleaned_ms) < KEPT_MS / 24 {
             continue;
         }

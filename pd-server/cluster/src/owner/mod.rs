@@ -59,6 +59,10 @@ const HEARTBEATS_PAUSE: Duration = Duration::from_millis(1);
 /// Interval of three checks: the minimum of the resolved timestamps, the records of stores that became silent, and
 /// whether prepared stores can go into service.
 const HOUSEKEEPING: Duration = Duration::from_secs(1);
+/// The next tick waits for this multiple of the last one's duration, up to [`TICK_REST_MAX`]. Every change of a rule and every
+/// store that connects requests a tick, so without a rest, ticks could starve heartbeats.
+const TICK_REST: u32 = 9;
+const TICK_REST_MAX: Duration = Duration::from_millis(100);
 
 /// The values that an [`Owner`] is built from.
 pub(crate) struct OwnerParts {
@@ -183,9 +187,9 @@ impl Owner {
         let mut housekeeping = tokio::time::interval(HOUSEKEEPING);
         let mut asked = Vec::with_capacity(ROUND_REQUESTS);
         let mut batches = Vec::with_capacity(ROUND_BATCHES);
-        let mut paused_until = Instant::now();
+        let (mut paused_until, mut may_tick_at) = (Instant::now(), Instant::now());
         loop {
-            let mut wake = self.clock.instant(self.planner.next_wakeup());
+            let mut wake = self.clock.instant(self.planner.next_wakeup()).max(may_tick_at);
             let is_paused = Instant::now() < paused_until;
             if is_paused {
                 wake = wake.min(paused_until);
@@ -219,9 +223,10 @@ impl Owner {
             for batch in batches.drain(..) {
                 self.handle_heartbeats(batch);
             }
-            let now = self.now();
-            if now >= self.planner.next_wakeup() {
+            let (now, tick_began) = (self.now(), Instant::now());
+            if now >= self.planner.next_wakeup() && tick_began >= may_tick_at {
                 self.planner.tick(now);
+                may_tick_at = Instant::now() + (tick_began.elapsed() * TICK_REST).min(TICK_REST_MAX);
             }
             self.load.count(began.elapsed());
             self.carry_out();

@@ -169,7 +169,7 @@ impl LeaderSession {
 
     /// Splits Regions at the borders of a keyspace, and waits until that is done.
     async fn split(&self, cluster: &Cluster, keyspace_id: u32) -> Result<(), KeyspaceCreationError> {
-        cluster.follow_keyspaces().await;
+        cluster.label_keyspace(keyspace_id).await;
         let settings = self.pd.replicated_config.now();
         let keys = keyspaces::range(KeyMode::of_key_type(&settings.pd_server.key_type), keyspace_id);
         let until = Instant::now() + settings.keyspace.wait_region_split_timeout.0;

@@ -233,7 +233,16 @@ impl Cluster {
         self.labels.present()
     }
 
-    /// Gives the keys of each keyspace their label rule. Call it after a keyspace was created or removed.
+    /// Gives the keys of a stored keyspace their label rule. One update covers all keyspaces that wait for it, so that
+    /// changes of label rules do not queue behind an update for each.
+    pub(crate) async fn label_keyspace(&self, id: u32) {
+        let is_followed = self.labels.is_followed.lock().await;
+        if !*is_followed || !self.labels.present().keyspaces.contains(&id) {
+            self.labels.follow(is_followed).await;
+        }
+    }
+
+    /// Updates the label rules of all keyspaces. Call it after a keyspace was removed.
     pub(crate) async fn follow_keyspaces(&self) {
         self.labels.follow(self.labels.is_followed.lock().await).await;
     }

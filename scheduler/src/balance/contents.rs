@@ -19,13 +19,7 @@ pub(super) fn contents(cluster: &Cluster) -> Vec<(&ResolvedList, Content)> {
     }
     let mut all: Vec<_> = rules.all().iter().map(|list| (list, Content::default())).collect();
     for page in index.pages() {
-        let start = page.start_key(0);
-        let mut borders = rules.written().split_keys(&start, page.end_key()).peekable();
-        let mut list = rules.list_no(&start);
-        for (at, entry) in page.entries().iter().enumerate() {
-            while let Some(border) = borders.next_if(|border| page.compare_start(at, border).is_ge()) {
-                list = rules.list_no(border);
-            }
+        for (entry, list) in page.entries().iter().zip(rules.lists_of(page)) {
             if !entry.is_hole() {
                 let content = &mut all[list.index()].1;
                 content.regions += 1;

@@ -158,6 +158,12 @@ struct QueryCounts {
     written: Rounded,
 }
 
+impl QueryCounts {
+    fn load(&self) -> Queries {
+        Queries { read: self.read.load(), written: self.written.load() }
+    }
+}
+
 type UnhealthySlots = Vec<(Slot, Arc<UnhealthyPeers>)>;
 
 /// A block of lines with its part of the side table.
@@ -214,8 +220,7 @@ impl SharedColumns {
         let chunks = self.chunks.load();
         let (chunk, at) = place(slot);
         let Some(chunk) = chunks.get(chunk) else { return Queries::default() };
-        let counts = &chunk.queries[at];
-        let queries = Queries { read: counts.read.load(), written: counts.written.load() };
+        let queries = chunk.queries[at].load();
         if chunk.lines[at].id() == id { queries } else { Queries::default() }
     }
 
@@ -238,6 +243,13 @@ impl SharedColumns {
 pub(crate) struct Lines(Arc<Vec<Arc<Chunk>>>);
 
 impl Lines {
+    /// The lines of all Regions with their queries, in the order of their slots. In a large index, this is much faster than
+    /// key order, in which each line misses the CPU cache.
+    pub fn all(&self) -> impl Iterator<Item = (&Line, Queries)> {
+        let all = self.0.iter().flat_map(|chunk| chunk.lines.iter().zip(&chunk.queries));
+        all.filter(|(line, _)| line.id().0 != 0).map(|(line, counts)| (line, counts.load()))
+    }
+
     /// None for a slot that was created after this view.
     pub fn get(&self, slot: Slot) -> Option<&Line> {
         let (chunk, at) = place(slot);

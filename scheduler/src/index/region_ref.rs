@@ -112,10 +112,6 @@ impl<'a> RegionRef<'a> {
         self.reader.shared.columns.queries(self.entry().slot, self.id())
     }
 
-    pub(crate) fn last_heartbeat(&self) -> crate::model::Time {
-        self.line(Line::last_heartbeat)
-    }
-
     /// CPU use between the last two heartbeats, in percent of one core.
     #[must_use]
     pub fn cpu_percent(&self) -> u64 {
@@ -141,7 +137,7 @@ impl<'a> RegionRef<'a> {
         let unhealthy_peers = self.reader.shared.columns.unhealthy_peers(self.entry().slot, self.id());
         let fit = placement.fit_if_unhealthy(
             self.reader,
-            (self.page, self.at),
+            placement.entry(self.page, self.at),
             self.names,
             unhealthy_peers.as_deref(),
         );
@@ -184,7 +180,7 @@ impl<'a> RegionRef<'a> {
     }
 
     /// Reads the counters. Returns the default if the Region was just removed and another one reuses its line.
-    fn line<T: Default>(&self, read: impl FnOnce(&Line) -> T) -> T {
+    pub(crate) fn line<T: Default>(&self, read: impl FnOnce(&Line) -> T) -> T {
         let entry = self.entry();
         let read_own = |line: &Line| {
             let value = read(line);
@@ -329,7 +325,7 @@ impl RegionReader {
         }
     }
 
-    fn look_at<T>(
+    pub(crate) fn look_at<T>(
         &self,
         (page, at): &(Arc<Page>, usize),
         look: impl FnOnce(&RegionRef<'_>) -> T,

@@ -69,20 +69,15 @@ impl Default for Summary {
 impl Summary {
     /// Reads the range from the index. An empty `end` means the end of the key space.
     pub fn of(reader: &RegionReader, rules: &ResolvedRules, start: &[u8], end: &[u8]) -> Summary {
-        let (mut summary, mut key) = (Summary::default(), Vec::new());
-        let only_list = (!rules.written().crosses(start, end)).then(|| rules.list_at(start));
+        let mut summary = Summary::default();
         reader.walk_entries(start, (start, end), |page, entries| {
             let lines = reader.lines();
-            for at in entries {
+            for (at, list) in entries.clone().zip(rules.lists_of(page).skip(entries.start)) {
                 let Some(line) = lines.get(page.entries()[at].slot) else {
                     summary.occurs |= occurs::HOLE;
                     continue;
                 };
-                let list = only_list.unwrap_or_else(|| {
-                    page.copy_start_key(at, &mut key);
-                    rules.list_at(&key)
-                });
-                summary.add_region(page, at, line, list);
+                summary.add_region(page, at, line, rules.list(list));
             }
             true
         });

@@ -19,10 +19,11 @@ impl Placement {
         if self.rules.are_written() && written.crosses(&page.start_key(at), &page.end_key_of(at)) {
             return false;
         }
-        if self.all_voters_stay(page, at) {
+        let entry @ (.., list) = self.entry(page, at);
+        if self.all_voters_stay(entry) {
             return true;
         }
-        let (list, fit) = (self.list(page, at), self.fit(reader, (page, at), names, None));
+        let (list, fit) = (self.rules.list(list), self.fit(reader, entry, names, None));
         let rule_of = |peer: &PeerFit| peer.rule.and_then(|nth| list.rules.get(nth));
         // A misplaced voter fills a place until it is replaced, so having a rule is not enough.
         let is_placed = |(of, store): (&PeerFit, &StoreSlot)| match (of.place, rule_of(of)) {

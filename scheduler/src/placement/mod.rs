@@ -34,6 +34,9 @@ use crate::model::{PeerId, StoreHealth, StoreId};
 use crate::rules::{ListNo, PlacementRules, ResolvedList, ResolvedRule, ResolvedRules};
 use peer::NOT_YET_KNOWN;
 
+/// A page, the index of one of its entries, and the rule list of that entry.
+type Listed<'a> = (&'a Page, usize, ListNo);
+
 /// The times after which the planner replaces peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RepairTimes {
@@ -100,12 +103,12 @@ impl Placement {
     pub(crate) fn fit_if_unhealthy(
         &self,
         reader: &RegionReader,
-        (page, at): (&Page, usize),
+        (page, at, list): Listed<'_>,
         names: &[StoreId],
         unhealthy_peers: Option<&UnhealthyPeers>,
     ) -> Option<RegionFit> {
-        let is_satisfied = unhealthy_peers.is_none() && self.all_voters_stay(page, at);
-        let fit = || self.fit(reader, (page, at), names, unhealthy_peers);
+        let is_satisfied = unhealthy_peers.is_none() && self.all_voters_stay((page, at, list));
+        let fit = || self.fit(reader, (page, at, list), names, unhealthy_peers);
         debug_assert!(
             !is_satisfied || fit().kinds() == TroubleKinds::default(),
             "the quick check agrees with the fit"
@@ -117,7 +120,7 @@ impl Placement {
     pub(crate) fn fit(
         &self,
         reader: &RegionReader,
-        (page, at): (&Page, usize),
+        (page, at, list): Listed<'_>,
         names: &[StoreId],
         unhealthy_peers: Option<&UnhealthyPeers>,
     ) -> RegionFit {
@@ -134,14 +137,14 @@ impl Placement {
         let confirmed_down = &self.confirmed_down;
         let region =
             Reported { leader, down, confirmed_down, pending, size_mib, start_key: &[], end_key: &[] };
-        fit(&region, self.list(page, at), &self.times, peers, &[])
+        fit(&region, self.rules.list(list), &self.times, peers, &[])
     }
 
     /// True if the Region at this index of a page has several voters in one zone, and another zone has room. False
     /// while its peers change, and when several rules place its voters.
-    pub(crate) fn is_crowded(&self, page: &Page, at: usize) -> bool {
+    pub(crate) fn is_crowded(&self, (page, at, list): Listed<'_>) -> bool {
         let Some(voters) = page.plain_voters(at) else { return false };
-        self.zones.get(self.list_no(page, at).index()).is_some_and(|zones| zones.are_crowded(voters))
+        self.zones.get(list.index()).is_some_and(|zones| zones.are_crowded(voters))
     }
 
     /// The placement rules without the stores. Empty when the configured rule applies to all keys.
@@ -159,19 +162,19 @@ impl Placement {
         left
     }
 
-    fn list(&self, page: &Page, at: usize) -> &ResolvedList {
-        self.rules.list(self.list_no(page, at))
+    pub(crate) fn entry<'a>(&self, page: &'a Page, at: usize) -> Listed<'a> {
+        (page, at, self.rules.list_of(page, at))
     }
 
-    /// The number of the rule list of the Region at this index of a page.
-    pub(crate) fn list_no(&self, page: &Page, at: usize) -> ListNo {
-        if self.rules.are_written() { self.rules.list_no(&page.start_key(at)) } else { ListNo::CONFIGURED }
+    /// All entries of the page, which is faster than calling [`Self::entry`] for each.
+    pub(crate) fn entries<'a>(&'a self, page: &'a Page) -> impl Iterator<Item = Listed<'a>> {
+        self.rules.lists_of(page).enumerate().map(move |(at, list)| (page, at, list))
     }
 
-    fn all_voters_stay(&self, page: &Page, at: usize) -> bool {
+    fn all_voters_stay(&self, (page, at, list): Listed<'_>) -> bool {
         let keeps_voters = |slot: StoreSlot| self.keeps_voters.get(usize::from(slot.0)) == Some(&true);
         let stay = |voters: &[StoreSlot]| {
-            all_voters_stay(voters, self.list(page, at), keeps_voters) && !page.has_witness(at)
+            all_voters_stay(voters, self.rules.list(list), keeps_voters) && !page.has_witness(at)
         };
         page.plain_voters(at).is_some_and(stay)
     }

@@ -172,7 +172,7 @@ impl PlacementRules {
         &'a self,
         start_key: &[u8],
         end_key: &'a [u8],
-    ) -> impl Iterator<Item = &'a Bytes> + 'a {
+    ) -> impl Iterator<Item = &'a Bytes> + use<'a> {
         let keys = self.segments.after(start_key).map(|(key, _)| key);
         keys.take_while(move |key| end_key.is_empty() || key.as_ref() < end_key)
     }

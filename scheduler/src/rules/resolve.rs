@@ -9,7 +9,7 @@ use super::{
     LabelConstraint, ListNo, Location, PlacementRules, RuleContent, RuleName, exclusive_label, matches_all,
 };
 use crate::config::KeyRange;
-use crate::index::StoreSlot;
+use crate::index::{Page, StoreSlot};
 use crate::model::{StoreId, StoreLabel};
 use crate::operator::TargetRole;
 use crate::refusal::Refusal;
@@ -29,6 +29,8 @@ pub(crate) struct ResolvedRules {
     written: Arc<PlacementRules>,
     /// By the numbers of the lists.
     lists: Arc<[ResolvedList]>,
+    /// The list of all keys, if they have the same one.
+    only_list: Option<ListNo>,
 }
 
 /// The rules of a Region.
@@ -117,14 +119,15 @@ impl ResolvedRules {
             let rules = list.into_iter().map(|(name, content)| resolver.rule(content, name));
             lists.push(ResolvedList::of(rules.collect(), uses_witnesses));
         }
-        ResolvedRules { written, lists: lists.into() }
+        let in_use = lists.len() - usize::from(!written.uses_configured());
+        ResolvedRules { only_list: (in_use == 1).then(|| written.list_at(b"")), written, lists: lists.into() }
     }
 
     /// Other rules with the same lists, which need not be resolved again. None if their lists differ.
     pub fn with_same_lists(&self, written: &Arc<PlacementRules>) -> Option<ResolvedRules> {
         let is_same = written.uses_configured() == self.written.uses_configured()
             && written.lists().eq(self.written.lists());
-        is_same.then(|| ResolvedRules { written: Arc::clone(written), lists: Arc::clone(&self.lists) })
+        is_same.then(|| ResolvedRules { written: Arc::clone(written), ..self.clone() })
     }
 
     /// The keys that have another list than in `old`. None if the lists themselves have changed. Their names and their order
@@ -152,6 +155,24 @@ impl ResolvedRules {
     /// The number of the rule list of the Region that starts with this key.
     pub fn list_no(&self, start_key: &[u8]) -> ListNo {
         self.written.list_at(start_key)
+    }
+
+    /// The number of the rule list of each entry of the page. It searches the rules once per border, not once per Region.
+    pub fn lists_of<'a>(&'a self, page: &'a Page) -> impl Iterator<Item = ListNo> {
+        let start = page.start_key(0);
+        let mut borders = self.written.split_keys(&start, page.end_key()).peekable();
+        let mut list = self.list_no(&start);
+        (0..page.len()).map(move |at| {
+            while let Some(border) = borders.next_if(|border| page.compare_start(at, border).is_ge()) {
+                list = self.list_no(border);
+            }
+            list
+        })
+    }
+
+    /// The number of the rule list of one entry of the page.
+    pub fn list_of(&self, page: &Page, at: usize) -> ListNo {
+        self.only_list.unwrap_or_else(|| self.list_no(&page.start_key(at)))
     }
 
     pub fn list(&self, no: ListNo) -> &ResolvedList {

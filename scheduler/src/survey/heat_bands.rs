@@ -3,11 +3,13 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
+use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::index::{RegionReader, RegionRef};
-use crate::model::{RegionId, StoreId, Time};
+use crate::index::{Line, RegionReader, RegionRef, Walked};
+use crate::model::{Queries, RegionId, StoreId, Time};
 
 /// Number of bands that the other Regions share.
 const SHARED_BANDS: usize = 96;
@@ -37,69 +39,105 @@ impl RegionRef<'_> {
     /// The load per second by [`HeatMeasure`], from the last heartbeat.
     #[must_use]
     pub fn rates(&self, now: Time) -> [f32; 3] {
-        if now.ms_since(self.last_heartbeat()) >= IDLE_MS {
-            return [0.0; 3];
-        }
-        let (flow, queries, seconds) = (self.flow(), self.queries(), self.interval_s().max(1) as f32);
-        [flow.bytes_written, flow.bytes_read, queries.read.saturating_add(queries.written)]
-            .map(|sum| sum as f32 / seconds)
+        self.line(|line| rates(line, self.queries(), now))
+    }
+}
+
+fn rates(line: &Line, queries: Queries, now: Time) -> [f32; 3] {
+    if now.ms_since(line.last_heartbeat()) >= IDLE_MS {
+        return [0.0; 3];
+    }
+    let (flow, seconds) = (line.flow(), line.interval_s().max(1) as f32);
+    [flow.bytes_written, flow.bytes_read, queries.read.saturating_add(queries.written)]
+        .map(|sum| sum as f32 / seconds)
+}
+
+/// The load of several Regions together.
+#[derive(Clone, Copy, Default)]
+struct Load {
+    regions: usize,
+    rates: [f64; 3],
+}
+
+impl Load {
+    fn of_region(rates: [f32; 3]) -> Load {
+        Load { regions: 1, rates: rates.map(f64::from) }
+    }
+
+    fn add(&mut self, other: Load) {
+        self.regions += other.regions;
+        self.rates.iter_mut().zip(other.rates).for_each(|(sum, rate)| *sum += rate);
+    }
+
+    fn mean(self) -> [f32; 3] {
+        self.rates.map(|sum| (sum / self.regions as f64) as f32)
     }
 }
 
 /// The bands of the whole key space in key order. Empty if no Region has any load.
 #[must_use]
 pub fn heat_bands(reader: &RegionReader, now: Time) -> Vec<HeatBand> {
-    let hottest = hottest(reader, now);
+    let (hottest, of_pages) = measure(reader, now);
     if hottest.is_empty() {
         return Vec::new();
     }
-    let width = reader.len().div_ceil(SHARED_BANDS);
-    let mut bands: Vec<HeatBand> = Vec::new();
-    // Number of Regions in the last band, and in all bands.
-    let (mut in_band, mut seen) = (0_u32, 0);
-    each_region(reader, |region| {
-        let (own, rates) = (hottest.contains(&region.id()), region.rates(now));
-        if own || seen % width.max(1) == 0 || bands.last().is_none_or(|last| last.region.is_some()) {
-            let start = region.start_key();
-            // A Region that has merged meanwhile is read twice.
-            if bands.last().is_some_and(|last| last.start >= start) {
-                return;
-            }
-            bands.push(HeatBand {
-                start,
-                rates: [0.0; 3],
-                region: own.then(|| (region.id(), region.leader().store)),
+    let width = reader.len().div_ceil(SHARED_BANDS).max(1);
+    let (mut bands, mut seen) = (Vec::<(HeatBand, Load)>::new(), 0_usize);
+    reader.walk(b"", b"", |Walked { no, page, from }| {
+        let regions = || page.entries()[from..].iter().filter(|entry| !entry.is_hole());
+        // Most pages lie inside one band. Their sums apply unless they have gained or lost Regions meanwhile.
+        if let Some(of_page) = of_pages.get(no.0 as usize).filter(|load| load.regions == regions().count())
+            && let Some((HeatBand { region: None, .. }, load)) = bands.last_mut()
+            && seen + of_page.regions <= seen.next_multiple_of(width)
+            && !regions().any(|entry| hottest.contains(&entry.id))
+        {
+            load.add(*of_page);
+            seen += of_page.regions;
+            return ControlFlow::Continue(());
+        }
+        for at in from..page.len() {
+            reader.look_at(&(Arc::clone(&page), at), |region| {
+                let (own, load) = (hottest.contains(&region.id()), Load::of_region(region.rates(now)));
+                match bands.last_mut() {
+                    Some((HeatBand { region: None, .. }, sum)) if !own && seen % width != 0 => sum.add(load),
+                    // A Region that has merged meanwhile is read twice.
+                    Some((last, _)) if last.start >= region.start_key() => return,
+                    _ => {
+                        let named = own.then(|| (region.id(), region.leader().store));
+                        bands.push((
+                            HeatBand { start: region.start_key(), rates: [0.0; 3], region: named },
+                            load,
+                        ));
+                    }
+                }
+                seen += 1;
             });
-            in_band = 0;
         }
-        (in_band, seen) = (in_band + 1, seen + 1);
-        for (mean, rate) in bands.last_mut().into_iter().flat_map(|band| &mut band.rates).zip(rates) {
-            *mean += (rate - *mean) / in_band as f32;
-        }
+        ControlFlow::Continue(())
     });
-    bands
+    bands.into_iter().map(|(band, load)| HeatBand { rates: load.mean(), ..band }).collect()
 }
 
-fn hottest(reader: &RegionReader, now: Time) -> BTreeSet<RegionId> {
+/// The hottest Regions, and the load of each page by its number.
+fn measure(reader: &RegionReader, now: Time) -> (BTreeSet<RegionId>, Vec<Load>) {
     // The bits of positive numbers sort like the numbers.
     let mut heaps: [BinaryHeap<Reverse<(u32, RegionId)>>; 3] = Default::default();
-    each_region(reader, |region| {
-        for (heap, rate) in heaps.iter_mut().zip(region.rates(now).map(f32::to_bits)) {
+    let mut of_pages = Vec::new();
+    for (line, queries) in reader.lines().all() {
+        let (page, rates) = (line.page().0 as usize, rates(line, queries, now));
+        if page >= of_pages.len() {
+            of_pages.resize(page + 1, Load::default());
+        }
+        of_pages[page].add(Load::of_region(rates));
+        for (heap, rate) in heaps.iter_mut().zip(rates.map(f32::to_bits)) {
             let least = heap.peek().filter(|_| heap.len() == HOTTEST).map_or(0, |coldest| coldest.0.0);
             if rate > least {
                 if heap.len() == HOTTEST {
                     heap.pop();
                 }
-                heap.push(Reverse((rate, region.id())));
+                heap.push(Reverse((rate, line.id())));
             }
         }
-    });
-    heaps.into_iter().flatten().map(|Reverse((_, region))| region).collect()
-}
-
-fn each_region(reader: &RegionReader, mut look: impl FnMut(&RegionRef<'_>)) {
-    let mut next = Some(Bytes::new());
-    while let Some(key) = next {
-        next = reader.region_refs_of_page(&key, b"", &mut look);
     }
+    (heaps.into_iter().flatten().map(|Reverse((_, region))| region).collect(), of_pages)
 }

@@ -52,7 +52,8 @@ impl Survey {
                 }
                 loss.regions += 1;
                 let unhealthy_peers = unhealthy_peers_of(unhealthy, entry.id);
-                let left = without.fit(&self.reader, (page, at), &names, unhealthy_peers).voters();
+                let left =
+                    without.fit(&self.reader, without.entry(page, at), &names, unhealthy_peers).voters();
                 loss.lost += u64::from(left.healthy == 0);
                 loss.on_one_replica += u64::from(left.healthy == 1);
                 loss.without_majority += u64::from(!left.has_majority);

@@ -245,7 +245,8 @@ fn name_holes(page: &Page, holes: &mut Vec<(Bytes, Bytes)>) {
 
 fn name_crowded(page: &Page, placement: &Placement, crowded: &mut Vec<RegionId>) {
     for (at, entry) in page.entries().iter().enumerate() {
-        if crowded.len() < SUBJECTS_MAX && !entry.is_hole() && placement.is_crowded(page, at) {
+        if crowded.len() < SUBJECTS_MAX && !entry.is_hole() && placement.is_crowded(placement.entry(page, at))
+        {
             crowded.push(entry.id);
         }
     }

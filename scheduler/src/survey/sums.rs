@@ -114,7 +114,8 @@ impl<'a> Judging<'a> {
         self.undated.clear();
         self.still = 0;
         let mut from = 0;
-        for (at, entry) in page.entries().iter().enumerate() {
+        let placement = &self.input.placement;
+        for (listed @ (_, at, list), entry) in placement.entries(page).zip(page.entries()) {
             if entry.is_hole() {
                 holes += 1;
                 continue;
@@ -122,17 +123,13 @@ impl<'a> Judging<'a> {
             regions += 1;
             ids_print = (ids_print ^ entry.id.0).wrapping_mul(PRINT_FACTOR).rotate_left(23);
             self.count_leader(page.leader_slot(at));
-            crowded += u16::from(self.input.placement.is_crowded(page, at));
+            crowded += u16::from(placement.is_crowded(listed));
             let level = self.domains.widest_survived(page, at, self.names);
             survives = level.max(survives);
             fragile += u16::from(self.domains.is_fragile(level));
             let unhealthy_peers = unhealthy_peers_of(unhealthy, entry.id);
-            let fit =
-                self.input.placement.fit_if_unhealthy(self.reader, (page, at), self.names, unhealthy_peers);
-            let lacks_stores = || {
-                let list = self.input.placement.list_no(page, at);
-                self.short_lists.get(list.index()) == Some(&true)
-            };
+            let fit = placement.fit_if_unhealthy(self.reader, listed, self.names, unhealthy_peers);
+            let lacks_stores = || self.short_lists.get(list.index()) == Some(&true);
             let judged = fit.and_then(|fit| judge(&fit, entry.epoch.conf_ver, lacks_stores));
             let Some(judged) = judged else { continue };
             let kib = self.reader.read_line(entry.slot, |line| line.size_kib.load(Relaxed)).unwrap_or(0);

@@ -15,6 +15,8 @@ use crate::rules::ListNo;
 
 /// A slow sweep over all Regions takes this many calls.
 const SWEEP_CALLS: usize = 1_200;
+/// Shortest time between two of these calls, in ms. Each change of a rule causes a tick, and must not speed up the sweep.
+const SWEEP_PAUSE_MS: u64 = 400;
 /// Regions per call: the minimum, and the number for a fast sweep.
 const SWEEP_MIN: usize = 64;
 const SWEEP_FAST: usize = 8_192;
@@ -29,6 +31,8 @@ pub(crate) struct Sweep {
     /// Ranges that are checked first, because their rules have changed or somebody waits for them.
     changed: VecDeque<KeyRange>,
     began: Time,
+    /// When a slow sweep continues.
+    due: Time,
     /// How long the last complete sweep took.
     pub last_ms: u64,
 }
@@ -58,6 +62,10 @@ impl Sweep {
         let keeps_voters = |id: &StoreId| cluster.keeps_voters(*id, now);
         let keeps_voters: Vec<bool> = cluster.index.store_ids().iter().map(keeps_voters).collect();
         self.check_changed(cluster, &keeps_voters, now);
+        if !self.is_fast && now < self.due {
+            return;
+        }
+        self.due = now.after_ms(SWEEP_PAUSE_MS);
         let slow = (cluster.index.len() / SWEEP_CALLS).max(SWEEP_MIN);
         let part = if self.is_fast { SWEEP_FAST } else { slow };
         if self.next_key.is_empty() {
@@ -95,13 +103,22 @@ impl Sweep {
 /// rules, a store may be found, so they are tried again soon.
 fn recheck_all(slots: &[Slot], cluster: &mut Cluster, keeps_voters: &[bool], now: Time, keeps_stuck: bool) {
     let of_all = shared_list(cluster, slots);
+    if of_all.is_none() && slots.len() > 1 {
+        // Halving finds the few borders of a page with fewer searches than one for each Region.
+        for half in slots.chunks(slots.len().div_ceil(2)) {
+            recheck_all(half, cluster, keeps_voters, now, keeps_stuck);
+        }
+        return;
+    }
     for slot in slots {
         let line = cluster.index.line(*slot);
         let (id, has_operator) = (line.id(), line.has(flag::OPERATOR));
         if has_operator {
             continue;
         }
-        if is_healthy(cluster, *slot, of_all, keeps_voters) && !cluster.damage.names(id) {
+        if of_all.is_some_and(|list| is_healthy(cluster, *slot, list, keeps_voters))
+            && !cluster.damage.names(id)
+        {
             cluster.unhealthy.remove(id);
             continue;
         }
@@ -124,16 +141,15 @@ fn shared_list(cluster: &Cluster, slots: &[Slot]) -> Option<ListNo> {
 }
 
 /// A quick check that finds most healthy Regions without a copy of what is known about them. False does not say that
-/// the Region needs a repair. `of_all` is the list that it shares with its neighbours, so that its keys are not needed.
-fn is_healthy(cluster: &Cluster, slot: Slot, of_all: Option<ListNo>, keeps_voters: &[bool]) -> bool {
+/// the Region needs a repair.
+fn is_healthy(cluster: &Cluster, slot: Slot, list: ListNo, keeps_voters: &[bool]) -> bool {
     let index = &cluster.index;
     let Some(voters) = index.plain_voters(slot).filter(|_| !index.line(slot).has(flag::UNHEALTHY_PEERS))
     else {
         return false;
     };
     let keeps_voters = |store: StoreSlot| keeps_voters.get(usize::from(store.0)) == Some(&true);
-    let list = of_all.or_else(|| shared_list(cluster, &[slot]));
-    list.is_some_and(|list| all_voters_stay(voters, cluster.rules.list(list), keeps_voters))
+    all_voters_stay(voters, cluster.rules.list(list), keeps_voters)
 }
 
 #[cfg(test)]
@@ -166,11 +182,10 @@ mod tests {
         let regions: Vec<_> = (0..keys.len()).map(region).collect();
         let mut cluster = test_cluster(&[1, 2, 3], &regions);
         let mut sweep = Sweep::default();
-        sweep.advance(&mut cluster, Time(0));
-        assert_eq!(cluster.unhealthy.len(), 0, "it has not come to the last Region");
-        sweep = Sweep::default();
+        (0..20).for_each(|ms| sweep.advance(&mut cluster, Time(ms)));
+        assert_eq!(cluster.unhealthy.len(), 0, "frequent ticks do not take it to the last Region");
         sweep.check_first(vec![KeyRange { start_key: "299".into(), end_key: Bytes::new() }]);
-        sweep.advance(&mut cluster, Time(0));
+        sweep.advance(&mut cluster, Time(20));
         assert_eq!(cluster.unhealthy.turn().collect::<Vec<_>>(), [RegionId(300)]);
     }
 }

@@ -23,16 +23,32 @@ impl Planner {
     /// Handles the recorded state of a store: new, changed or removed. The error is `Refusal::Full` when the index has
     /// no number left for a new store.
     pub fn handle_store_meta(&mut self, now: Time, meta: StoreMeta) -> Result<(), Refusal> {
-        let cluster = &mut self.control.cluster;
-        cluster.index.store_slot(meta.id)?;
-        let (id, state) = (meta.id, meta.node_state);
-        let labels = cluster.stores.get(id).map(|store| store.meta.labels.clone());
-        let has_new_labels = labels.as_ref() != Some(&meta.labels);
-        let before = cluster.stores.put(meta, now);
+        self.handle_store_metas(now, [meta]).pop().map_or(Ok(()), |(_, refusal)| Err(refusal))
+    }
+
+    /// Like [`Planner::handle_store_meta`] for many stores, but resolves the rules only once. Returns the rejected stores.
+    pub fn handle_store_metas(
+        &mut self,
+        now: Time,
+        metas: impl IntoIterator<Item = StoreMeta>,
+    ) -> Vec<(StoreId, Refusal)> {
+        let (mut has_new_labels, mut rejected) = (false, Vec::new());
+        for meta in metas {
+            let (id, known) = (meta.id, self.control.cluster.stores.get(meta.id));
+            has_new_labels |= known.is_none_or(|store| store.meta.labels != meta.labels);
+            rejected.extend(self.put_store(now, meta).err().map(|refusal| (id, refusal)));
+        }
         if has_new_labels {
             self.resolve_rules(now);
         }
+        rejected
+    }
+
+    fn put_store(&mut self, now: Time, meta: StoreMeta) -> Result<(), Refusal> {
         let cluster = &mut self.control.cluster;
+        cluster.index.store_slot(meta.id)?;
+        let (id, state) = (meta.id, meta.node_state);
+        let before = cluster.stores.put(meta, now);
         if before != Some(state) {
             self.drains.sample_by(now);
         }

@@ -160,8 +160,9 @@ impl Owner {
             clock,
             wall,
         };
-        for record in owner.records.table().clone().values() {
-            owner.send_store_meta(&record.meta);
+        let table = Arc::clone(owner.records.table());
+        owner.send_store_metas(table.values().map(|record| &record.meta));
+        for record in table.values() {
             owner.restore_last_heartbeat(&record.meta);
         }
         for (store, weights) in weights {
@@ -390,7 +391,7 @@ impl Owner {
         let written = self.writes.written(result, &mut self.records, guarded_ns(&self.wall));
         match written.as_ref().map(|written| &written.durable) {
             Some(Durable::Store(meta)) => {
-                self.send_store_meta(meta);
+                self.send_store_metas(std::iter::once::<&proto::metapb::Store>(meta));
                 self.follow_version();
             }
             Some(Durable::Weights(store, weights)) => {
@@ -409,10 +410,9 @@ impl Owner {
         }
     }
 
-    fn send_store_meta(&mut self, meta: &proto::metapb::Store) {
-        let now = self.now();
-        if let Err(refusal) = self.planner.handle_store_meta(now, records::store_meta(meta)) {
-            warn!(store = meta.id, %refusal, "the planner rejected this store");
+    fn send_store_metas<'a>(&mut self, metas: impl Iterator<Item = &'a proto::metapb::Store>) {
+        for (store, refusal) in self.planner.handle_store_metas(self.now(), metas.map(records::store_meta)) {
+            warn!(store = store.0, %refusal, "the planner rejected this store");
         }
     }
 

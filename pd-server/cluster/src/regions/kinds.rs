@@ -57,11 +57,13 @@ pub async fn count_kinds(
     passes: &Budget,
     mut visit: impl FnMut(&RegionRef<'_>),
 ) -> Vec<(&'static str, u64)> {
-    let mut counts = KINDS.map(|(name, kind)| (name, kind.select(cluster, placement), 0));
+    let mut counts = KINDS.map(|(name, kind)| (name, kind, 0));
+    let sizes = SizeLimits::of(cluster);
     let mut pass = RegionScan::new(&[], &[]);
     pass.visit_remaining(cluster.regions().reported(), passes, |region| {
-        for (_, select, count) in &mut counts {
-            *count += u64::from(select(region));
+        let trouble = region.kinds(placement);
+        for (_, kind, count) in &mut counts {
+            *count += u64::from(kind.includes(region, sizes, || trouble));
         }
         visit(region);
         true
@@ -78,6 +80,7 @@ impl RegionKind {
     /// Rules out key ranges in which [`Self::select`] would find nothing.
     pub async fn sieve(self, cluster: &Cluster) -> Result<Sieve, CallError> {
         let rules = || cluster.plan(|planner, _| planner.replica_rules());
+        let sizes = SizeLimits::of(cluster);
         Ok(match self {
             Self::MissPeer => Sieve::too_few_peers(rules().await?),
             Self::ExtraPeer => Sieve::too_many_peers(rules().await?),
@@ -90,37 +93,47 @@ impl RegionKind {
                 Sieve::on_stores(cluster.regions().reported(), leaving.map(|store| StoreId(store.meta.id)))
             }
             Self::Empty => Sieve::at_most(EMPTY_MIB),
-            Self::Oversized => {
-                let size = region_max_mib(&cluster.stores().cluster_version);
-                Sieve::at_least(size, size * KEYS_PER_MIB)
-            }
-            Self::Undersized => {
-                Sieve::at_most(cluster.replicated_config.now().schedule.max_merge_region_size)
-            }
+            Self::Oversized => Sieve::at_least(sizes.split_mib, sizes.split_mib * KEYS_PER_MIB),
+            Self::Undersized => Sieve::at_most(sizes.merge_mib),
         })
     }
 
     /// Selects the Regions of this kind. Uses the configuration and the stores at the time of this call.
     pub fn select(self, cluster: &Cluster, placement: &Arc<Placement>) -> RegionFilter {
-        let settings = cluster.replicated_config.now();
-        let placement = Arc::clone(placement);
+        let (sizes, placement) = (SizeLimits::of(cluster), Arc::clone(placement));
+        Arc::new(move |region| self.includes(region, sizes, || region.kinds(&placement)))
+    }
+
+    fn includes(self, region: &RegionRef<'_>, sizes: SizeLimits, trouble: impl Fn() -> TroubleKinds) -> bool {
+        let SizeLimits { split_mib, merge_mib, merge_keys } = sizes;
         match self {
-            Self::MissPeer => Arc::new(move |region| region.kinds(&placement).has(TroubleKinds::MISS_PEER)),
-            Self::ExtraPeer => Arc::new(move |region| region.kinds(&placement).has(TroubleKinds::EXTRA_PEER)),
-            Self::PendingPeer => Arc::new(move |region| region.kinds(&placement).has(TroubleKinds::PENDING)),
-            Self::DownPeer => Arc::new(|region| region.is_unhealthy() && !region.view().down.is_empty()),
-            Self::LearnerPeer => Arc::new(|region| region.peers().any(|peer| peer.role == PeerRole::Learner)),
-            Self::OfflinePeer => Arc::new(move |region| region.kinds(&placement).has(TroubleKinds::OFFLINE)),
-            Self::Empty => Arc::new(|region| region.size_mib() <= EMPTY_MIB),
-            Self::Oversized => {
-                let size = region_max_mib(&cluster.stores().cluster_version);
-                Arc::new(move |region| region.size_mib() >= size || region.keys() >= size * KEYS_PER_MIB)
-            }
-            Self::Undersized => {
-                let size = settings.schedule.max_merge_region_size;
-                let keys = settings.max_merge_region_keys();
-                Arc::new(move |region| region.size_mib() <= size && region.keys() <= keys)
-            }
+            Self::MissPeer => trouble().has(TroubleKinds::MISS_PEER),
+            Self::ExtraPeer => trouble().has(TroubleKinds::EXTRA_PEER),
+            Self::PendingPeer => trouble().has(TroubleKinds::PENDING),
+            Self::DownPeer => region.is_unhealthy() && !region.view().down.is_empty(),
+            Self::LearnerPeer => region.peers().any(|peer| peer.role == PeerRole::Learner),
+            Self::OfflinePeer => trouble().has(TroubleKinds::OFFLINE),
+            Self::Empty => region.size_mib() <= EMPTY_MIB,
+            Self::Oversized => region.size_mib() >= split_mib || region.keys() >= split_mib * KEYS_PER_MIB,
+            Self::Undersized => region.size_mib() <= merge_mib && region.keys() <= merge_keys,
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+struct SizeLimits {
+    split_mib: u64,
+    merge_mib: u64,
+    merge_keys: u64,
+}
+
+impl SizeLimits {
+    fn of(cluster: &Cluster) -> Self {
+        let settings = cluster.replicated_config.now();
+        SizeLimits {
+            split_mib: region_max_mib(&cluster.stores().cluster_version),
+            merge_mib: settings.schedule.max_merge_region_size,
+            merge_keys: settings.max_merge_region_keys(),
         }
     }
 }

@@ -7,7 +7,8 @@ use crate::boot::store;
 use crate::heartbeats::{Heartbeats, region, wait_for_region};
 use crate::server::Server;
 
-const REGIONS: u64 = 3_000;
+/// More than a search writes before it responds.
+const REGIONS: u64 = 9_900;
 const FIRST_ID: u64 = 10_000;
 
 fn key(n: u64) -> String {
@@ -67,6 +68,7 @@ async fn searches_follow_heartbeats_and_settings() {
     let on_second = || reported().filter(|n| n.is_multiple_of(3));
     let with_learner = || reported().filter(|n| n.is_multiple_of(700));
     assert_lists(&server, "regions/store/1", reported()).await;
+    assert_lists(&server, "regions/store/1?limit=9000", reported().take(9_000)).await;
     assert_lists(&server, "regions/store/2", on_second()).await;
     assert_lists(&server, "regions/store/2?limit=600", on_second().take(600)).await;
     assert_lists(&server, "regions/store/9", 0..0).await;
@@ -81,7 +83,7 @@ async fn searches_follow_heartbeats_and_settings() {
     server.post("config", json!({"max-replicas": 2})).await;
     let is_alone = |n: &u64| nth(*n).peers.len() == 1;
     assert_lists(&server, "regions/check/miss-peer", reported().filter(is_alone)).await;
-    assert_lists(&server, "regions/check/extra-peer", [0, 2_100].into_iter()).await;
+    assert_lists(&server, "regions/check/extra-peer", (0..REGIONS).step_by(2_100)).await;
 
     let mut changed = nth(700);
     changed.peers.pop();

@@ -82,13 +82,13 @@ impl RegionSearch {
         }
     }
 
-    /// Visits all remaining Regions, until `look` returns false. A long search yields to other tasks, and waits for a permit
-    /// from `passes` after its first turn.
-    pub async fn visit_remaining(mut self, passes: &Budget, mut look: impl FnMut(&RegionRef<'_>) -> bool) {
+    /// Visits all remaining Regions. If `look` returns false, it stops after the current page and can be continued. A long
+    /// search yields to other tasks, and waits for a permit from `passes` after its first turn.
+    pub async fn visit(&mut self, passes: &Budget, mut look: impl FnMut(&RegionRef<'_>) -> bool) {
         let (mut goes_on, mut permit) = (true, None);
         loop {
             self.turn(|region| {
-                goes_on = goes_on && look(region);
+                goes_on &= look(region);
                 goes_on
             });
             if !goes_on || self.is_over() {

@@ -1,49 +1,59 @@
 //! Streams lists of Regions. A part of the index is read once the client has taken the part before, so a list of a
-//! million Regions needs no more memory than one of a thousand. The planner's owner is not asked.
+//! million Regions needs no more memory than one of five thousand. The planner's owner is not asked.
 
 use std::sync::Arc;
 
 use axum::body::Body;
 use bytes::Bytes;
-use futures::stream;
+use futures::{StreamExt, stream};
 use http::Response;
 use pd_cluster::{Cluster, RegionFilter, RegionSearch, Routes};
 use pd_limits::Budget;
-use scheduler::{KeyRange, RegionView};
+use scheduler::{KeyRange, RegionRef, RegionView};
 
 use super::region_view::{RegionWriter, write_list, write_region};
 use crate::codec::json;
 
-/// A list of up to this many Regions is not streamed, and has an exact count.
+/// A range with up to this many Regions is not streamed, and has an exact count.
 const UNSTREAMED_MAX: usize = 512;
+/// A search writes this much, about 4,000 Regions, before it responds. It has to find further Regions twice, because their
+/// count precedes the list.
+const WRITTEN_AHEAD_BYTES: usize = 2 << 20;
 /// Bytes of a streamed part: large enough to be efficient, small enough for a socket buffer.
 const PART_BYTES: usize = 64 << 10;
+const END: &[u8] = b"]}";
 
 /// `{"count":N,"regions":[...]}` with at most `limit` selected Regions, in key order. The count of a long list is from
 /// the start of the response and may be outdated.
 pub async fn select(
-    search: RegionSearch,
+    mut search: RegionSearch,
     passes: &Budget,
     limit: usize,
     select: RegionFilter,
 ) -> Response<Body> {
-    let (mut count, mut first) = (0, Vec::new());
-    search
-        .clone()
-        .visit_remaining(passes, |region| {
-            if select(region) {
-                count += 1;
-                if first.len() < UNSTREAMED_MAX {
-                    first.push(region.view());
-                }
-            }
+    let (mut items, mut parts) = (Items::new(select, limit), vec![Bytes::new()]);
+    let write = |region: &RegionRef<'_>| {
+        items.add(region);
+        if items.out.len() >= PART_BYTES {
+            parts.push(items.take());
+        }
+        items.count < limit && parts.len() * PART_BYTES <= WRITTEN_AHEAD_BYTES
+    };
+    search.visit(passes, write).await;
+    let mut count = items.count;
+    if count < limit {
+        let add = |region: &RegionRef<'_>| {
+            count += usize::from((items.select)(region));
             count < limit
-        })
-        .await;
-    if count <= UNSTREAMED_MAX {
-        return whole(&first);
+        };
+        search.clone().visit(passes, add).await;
     }
-    stream_list(search, count.min(limit), limit, select)
+    parts[0] = (head(count.min(limit)) + "[").into();
+    if count == items.count {
+        parts.extend([items.out.into(), Bytes::from_static(END)]);
+        return json::stream(Body::from(parts.concat()));
+    }
+    stream_list(parts, search, items)
 }
 
 /// All Regions that have keys from `start` up to `end`, in the same form as [`select`].
@@ -85,60 +95,57 @@ fn head(count: usize) -> String {
 }
 
 fn stream_range(routes: &Routes, range: KeyRange, count: usize) -> Response<Body> {
-    stream_list(RegionSearch::within(routes.reported(), [range]), count, usize::MAX, Arc::new(|_| true))
+    let search = RegionSearch::within(routes.reported(), [range]);
+    stream_list(vec![(head(count) + "[").into()], search, Items::new(Arc::new(|_| true), usize::MAX))
 }
 
-fn stream_list(search: RegionSearch, count: usize, limit: usize, select: RegionFilter) -> Response<Body> {
-    let listing = Listing {
-        search,
-        select,
-        head: Some(head(count) + "["),
-        left: limit,
-        is_first: true,
-        is_over: false,
-    };
-    json::stream(Body::from_stream(stream::unfold(listing, |mut listing| async move {
-        let part = listing.part().await?;
-        Some((Ok::<_, std::convert::Infallible>(part), listing))
-    })))
-}
-
-struct Listing {
-    search: RegionSearch,
-    select: RegionFilter,
-    head: Option<String>,
-    left: usize,
-    is_first: bool,
-    is_over: bool,
-}
-
-impl Listing {
-    /// The next part. `None` after the last one.
-    async fn part(&mut self) -> Option<Bytes> {
-        if self.is_over {
-            return None;
-        }
-        // A part ends with a whole page of the index, so it has more than `PART_BYTES`.
-        let (mut out, mut writer) = (Vec::with_capacity(2 * PART_BYTES), RegionWriter::default());
-        out.extend_from_slice(self.head.take().unwrap_or_default().as_bytes());
-        while out.len() < PART_BYTES && !self.is_over {
+/// Sends the parts that are `written`, and then the rest of the search.
+fn stream_list(written: Vec<Bytes>, search: RegionSearch, items: Items) -> Response<Body> {
+    let rest = stream::unfold(Some((search, items)), |listing| async move {
+        let (mut search, mut items) = listing?;
+        while items.out.len() < PART_BYTES {
             // A client that reads fast never makes its connection wait, so other tasks would otherwise get no turn.
             tokio::task::yield_now().await;
-            self.search.turn(|region| {
-                if self.left > 0 && (self.select)(region) {
-                    self.left -= 1;
-                    if !std::mem::take(&mut self.is_first) {
-                        out.push(b',');
-                    }
-                    writer.write(&mut out, region);
-                }
-                self.left > 0 && out.len() < PART_BYTES
+            search.turn(|region| {
+                items.add(region);
+                items.count < items.limit && items.out.len() < PART_BYTES
             });
-            self.is_over = self.left == 0 || self.search.is_over();
+            if items.count == items.limit || search.is_over() {
+                items.out.extend_from_slice(END);
+                return Some((items.out.into(), None));
+            }
         }
-        if self.is_over {
-            out.extend_from_slice(b"]}");
+        Some((items.take(), Some((search, items))))
+    });
+    json::stream(Body::from_stream(stream::iter(written).chain(rest).map(Ok::<_, std::convert::Infallible>)))
+}
+
+/// Writes the selected Regions as the items of an array.
+struct Items {
+    select: RegionFilter,
+    limit: usize,
+    count: usize,
+    writer: RegionWriter,
+    out: Vec<u8>,
+}
+
+impl Items {
+    fn new(select: RegionFilter, limit: usize) -> Self {
+        Items { select, limit, count: 0, writer: RegionWriter::default(), out: Vec::new() }
+    }
+
+    fn add(&mut self, region: &RegionRef<'_>) {
+        if self.count < self.limit && (self.select)(region) {
+            if self.count > 0 {
+                self.out.push(b',');
+            }
+            self.count += 1;
+            self.writer.write(&mut self.out, region);
         }
-        Some(out.into())
+    }
+
+    fn take(&mut self) -> Bytes {
+        // A streamed part ends with a whole page of the index, so it has more than `PART_BYTES`.
+        std::mem::replace(&mut self.out, Vec::with_capacity(2 * PART_BYTES)).into()
     }
 }

@@ -54,7 +54,10 @@ impl LabelSet {
     }
 
     /// Adds a rule, or replaces the one with the same ID.
-    pub fn set(&mut self, rule: LabelRuleRecord) {
+    pub fn set(&mut self, mut rule: LabelRuleRecord) {
+        // A parsed list has room for four items and usually holds one, which would double the memory of a rule.
+        rule.labels.shrink_to_fit();
+        rule.data.shrink_to_fit();
         self.set_shared(Arc::new(rule));
     }
 

@@ -112,11 +112,15 @@ impl LabelRuleRecord {
             return Err(self.wrong("data", "no key ranges"));
         }
         let label = |label: &LabelRecord| RegionLabel { key: label.key.clone(), value: label.value.clone() };
+        let mut ranges = Vec::with_capacity(self.data.len());
+        for range in &self.data {
+            ranges.push(self.range(range)?);
+        }
         Ok(LabelRule {
             id: self.id.clone(),
             index: self.index,
             labels: self.labels.iter().map(label).collect(),
-            ranges: self.data.iter().map(|range| self.range(range)).collect::<Result<_, _>>()?,
+            ranges,
             // The default keyspace does not split Regions. In tikv/pd it does, which gives a cluster without keyspaces
             // two more Regions. Other keyspaces get their own Regions when they are created.
             splits: self.id != keyspace_rule(DEFAULT_KEYSPACE_ID),

@@ -56,10 +56,12 @@ impl ClusterSize {
 
     /// Returns Region number `i` with its version raised by `change`.
     pub fn region(&self, i: u64, change: u64) -> Region {
+        Region { start_key: self.key(i), end_key: self.key(i + 1), ..self.region_without_keys(i, change) }
+    }
+
+    pub fn region_without_keys(&self, i: u64, change: u64) -> Region {
         Region {
             id: self.id(i),
-            start_key: self.key(i),
-            end_key: self.key(i + 1),
             region_epoch: Some(RegionEpoch { conf_ver: REPLICAS, version: VERSION + change }),
             peers: (0..REPLICAS)
                 .map(|k| Peer {
@@ -80,10 +82,12 @@ impl ClusterSize {
         round: u64,
         change: u64,
     ) -> RegionHeartbeatRequest {
-        let region = self.region(i, change);
-        let now = now_s();
+        RegionHeartbeatRequest { header, ..Self::heartbeat_of(self.region(i, change), round) }
+    }
+
+    pub fn heartbeat_of(region: Region, round: u64) -> RegionHeartbeatRequest {
+        let (i, now) = (region.id - FIRST_REGION, now_s());
         RegionHeartbeatRequest {
-            header,
             leader: region.peers.first().copied(),
             region: Some(region),
             bytes_written: 100 + (i + round) % 50,

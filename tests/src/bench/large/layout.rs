@@ -26,7 +26,7 @@ impl Layout {
     }
 
     pub fn region(&self, i: u64) -> Region {
-        Region { start_key: self.key(i), end_key: self.key(i + 1), ..self.size.region(i, 0) }
+        Region { start_key: self.key(i), end_key: self.key(i + 1), ..self.size.region_without_keys(i, 0) }
     }
 
     /// Returns the start key of Region number `i`. The keyspaces' raw keys come first, then the tables, and then the

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::Result;
 use pd_client::{Client, HeartbeatSender};
-use proto::pdpb::RegionHeartbeatRequest;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
@@ -12,6 +11,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use super::layout::Layout;
 use crate::bench::heartbeats::{STORE_HEARTBEAT, store_stats};
+use crate::bench::regions::ClusterSize;
 
 pub const REGION_HEARTBEAT: Duration = Duration::from_secs(60);
 /// The first round creates the Regions, and takes this many times as long. Three members that each add 10 million Regions
@@ -76,8 +76,7 @@ async fn report_regions(sender: HeartbeatSender, layout: Layout, id: u64) {
         ticks.tick().await;
         for _ in 0..if next < led { per_tick.div_ceil(FIRST_ROUND_SLOWER) } else { per_tick } {
             let i = id - 1 + next % led * size.stores;
-            let region = Some(layout.region(i));
-            let heartbeat = RegionHeartbeatRequest { region, ..size.heartbeat(None, i, next / led, 0) };
+            let heartbeat = ClusterSize::heartbeat_of(layout.region(i), next / led);
             if sender.send(heartbeat).await.is_err() {
                 break;
             }

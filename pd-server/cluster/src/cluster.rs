@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use pd_kv::keys::{self, Keys};
 use pd_kv::state::{KeyRange, Kv, KvError, Revision};
 use pd_kv::term::Term;
-use pd_limits::Budget;
+use pd_limits::{Budget, Bursts};
 use pd_member::pd::Pd;
 use pd_member::region_sync::Loan;
 use pd_records::config::ReplicatedConfig;
@@ -46,6 +46,8 @@ use crate::{OperatorLogView, Reachability, Stores};
 pub struct Cluster {
     pub(crate) requests: mpsc::Sender<Request>,
     pub(crate) heartbeats: mpsc::Sender<HeartbeatBatch>,
+    /// Shared by all streams of Region heartbeats.
+    pub heartbeat_bursts: Bursts,
     regions: Routes,
     pub(crate) region_summaries: Arc<Mutex<RegionSummaries>>,
     stores: Arc<ArcSwap<Stores>>,
@@ -179,6 +181,7 @@ impl Cluster {
             tally,
             region_passes: pd.limits.region_passes.clone(),
             heartbeats,
+            heartbeat_bursts: Bursts::of_runtime(),
             region_summaries: Arc::new(Mutex::new(RegionSummaries::new(regions.reported().clone()))),
             regions,
             stores,

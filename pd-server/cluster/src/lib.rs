@@ -35,9 +35,7 @@ pub use operators::{OperatorRecord, OperatorStatus};
 pub use owner::forecast::ForecastError;
 pub use owner::load::{LoadView, QueueDepth};
 pub use owner::queries::{KnownStore, PlannerQueries};
-pub use owner::requests::{
-    AskSplit, CallError, HEARTBEATS_PER_BATCH_MAX, HeartbeatBatch, Request, StoreAnswer,
-};
+pub use owner::requests::{AskSplit, CallError, HeartbeatBatch, Request, StoreAnswer};
 pub use owner::streams::{Outbox, StoreMessage};
 pub use recovery::dr_auto_sync::DrStatus;
 pub use recovery::unsafe_recovery::{RecoveryOrder, RecoveryRefusal, TimedRecovery};

@@ -2,6 +2,7 @@
 //! [`Budget`] in the member's [`Limits`]. `table.rs` lists both for `docs/limits.md`.
 
 mod budget;
+mod bursts;
 mod call_limits;
 mod client;
 pub mod connection;
@@ -16,6 +17,7 @@ mod table;
 use std::time::Duration;
 
 pub use self::budget::{Budget, Memory, OverBudget, Permit, permits};
+pub use self::bursts::Bursts;
 pub use self::call_limits::{CallLimit, CallLimited, CallLimits, CallPermit};
 pub use self::client::{ClientConnection, ClientLimited};
 pub use self::long_text::cut;
@@ -54,8 +56,9 @@ const READ_BYTES_MIN: usize = 64 << 10;
 /// Concurrent calls per connection. Further calls wait in the client. The budgets for all clients are several times as
 /// large, so that one connection cannot use them up.
 pub const CALLS_MAX: u32 = 1_024;
-/// HTTP/2 flow-control window of a stream, large enough that a burst of heartbeats never waits for a window update.
-pub const STREAM_WINDOW_BYTES: u32 = 2 << 20;
+/// HTTP/2 flow-control window of a stream, which holds over a thousand heartbeats. A leader that falls behind buffers this
+/// much for every store.
+pub const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 /// The window of all streams of a connection together.
 pub const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// Bytes of a forwarded call that the client may leave unread. The connection's window has this much room for each
@@ -97,12 +100,12 @@ pub const SENT_AHEAD_BYTES: usize = 16 << 10;
 
 /// Requests that wait for the planner, which handles each in microseconds.
 pub const PLANNER_REQUESTS_MAX: usize = 4_096;
-/// Batches of up to 1,024 Region heartbeats that wait for the planner, which is less than a second of work. When the
+/// Batches of Region heartbeats that wait for the planner, which is less than a second of work. When the
 /// queue is full, each stream keeps only the newest heartbeat of each Region.
 pub const HEARTBEAT_BATCHES_MAX: usize = 256;
-/// Regions whose newest heartbeat a stream keeps while the planner is busy, in about 1 MiB. Above this limit the stream
-/// is not read, so further heartbeats wait in the store's own queue.
-pub const HEARTBEATS_KEPT_MAX: usize = 4_096;
+/// Heartbeats in one batch, which need about 100 KiB. While a full batch waits for the planner, its stream is not read, so
+/// further heartbeats wait in the store's own queue.
+pub const HEARTBEATS_KEPT_MAX: usize = 256;
 /// Passwords from one client address that are being hashed or wait for it, so that a client without an account cannot
 /// delay all other logins. Correct passwords are remembered, so most logins need no hash.
 const PASSWORDS_PER_ADDRESS_MAX: usize = 4;

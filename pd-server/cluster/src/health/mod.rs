@@ -363,7 +363,7 @@ impl HealthMonitor {
         let work = facts.work(&input, &mut repairs);
         let (at, wall_ms_at) = (input.at, now_ms());
         let worked = Arc::clone(&survey);
-        let looked = tokio::task::spawn_blocking(move || {
+        let looked = self.pd.limits.low_priority().spawn_blocking(move || {
             let mut survey = worked.lock();
             let began = Instant::now();
             survey.refresh(input);

@@ -17,9 +17,6 @@ use crate::stores::changes::StoreChange;
 use crate::stores::min_resolved::MinResolvedView;
 use crate::stores::refusal::StoreRefusal;
 
-/// Most Region heartbeats in one batch.
-pub const HEARTBEATS_PER_BATCH_MAX: usize = 1_024;
-
 /// Region heartbeats of one stream, in order.
 pub struct HeartbeatBatch {
     /// Refusals are sent here.

@@ -5,10 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt, stream};
-use pd_cluster::{
-    Cluster, HEARTBEATS_PER_BATCH_MAX, HeartbeatBatch, LeaderSession, Outbox, Request as Ask, StoreMessage,
-    records,
-};
+use pd_cluster::{Cluster, HeartbeatBatch, LeaderSession, Outbox, Request as Ask, StoreMessage, records};
 use pd_front::Policy;
 use pd_limits::HEARTBEATS_KEPT_MAX;
 use proto::RequestWithHeader;
@@ -36,6 +33,8 @@ const KEEPALIVE: Duration = Duration::from_secs(60);
 const REBIND: Duration = Duration::from_secs(60);
 /// How long a stream that ends waits until its last heartbeats are processed.
 const FINISH_LIMIT: Duration = Duration::from_secs(1);
+/// After this many heartbeats in a row, a stream lets other requests go first.
+const BURST: usize = 8;
 
 pub fn register(rpcs: &mut Rpcs) {
     rpcs.bidi_stream(method::RegionHeartbeat, Policy::new(Store, NamedLeader, Never, Normal), serve);
@@ -138,11 +137,15 @@ impl HeartbeatReader {
                     Ok(false) => {}
                     Err(refusal) => break Err(refusal),
                 }
-                // This counts the heartbeats of this round and not the backlog. With a long backlog, the stream would
-                // otherwise ask for room in the owner's queue after each heartbeat.
+                // Heartbeats that are dropped or replace older ones count too, so that every round ends.
                 taken += 1;
-                if taken >= HEARTBEATS_PER_BATCH_MAX || self.backlog.len() >= HEARTBEATS_KEPT_MAX {
+                if taken.max(self.backlog.len()) >= HEARTBEATS_KEPT_MAX {
                     break Ok(());
+                }
+                if taken == BURST
+                    && let Ok(cluster) = self.session.cluster()
+                {
+                    cluster.heartbeat_bursts.turn().await;
                 }
                 match messages.next().now_or_never() {
                     Some(more) => next = more,

@@ -15,8 +15,10 @@ use crate::rules::ListNo;
 
 /// A slow sweep over all Regions takes this many calls.
 const SWEEP_CALLS: usize = 1_200;
-/// Shortest time between two of these calls, in ms. Each change of a rule causes a tick, and must not speed up the sweep.
-const SWEEP_PAUSE_MS: u64 = 400;
+/// Mean time between two of these calls, in ms. Each change of a rule causes a tick, and must not change the pace.
+const SWEEP_STEP_MS: u64 = 500;
+/// Neighbours with a border among them are halved until they are this few, and then looked up one by one.
+const HALVED_MIN: usize = 8;
 /// Regions per call: the minimum, and the number for a fast sweep.
 const SWEEP_MIN: usize = 64;
 const SWEEP_FAST: usize = 8_192;
@@ -62,10 +64,11 @@ impl Sweep {
         let keeps_voters = |id: &StoreId| cluster.keeps_voters(*id, now);
         let keeps_voters: Vec<bool> = cluster.index.store_ids().iter().map(keeps_voters).collect();
         self.check_changed(cluster, &keeps_voters, now);
-        if !self.is_fast && now < self.due {
+        if now >= self.due {
+            self.due = self.due.after_ms(SWEEP_STEP_MS).max(now);
+        } else if !self.is_fast {
             return;
         }
-        self.due = now.after_ms(SWEEP_PAUSE_MS);
         let slow = (cluster.index.len() / SWEEP_CALLS).max(SWEEP_MIN);
         let part = if self.is_fast { SWEEP_FAST } else { slow };
         if self.next_key.is_empty() {
@@ -104,9 +107,9 @@ impl Sweep {
 fn recheck_all(slots: &[Slot], cluster: &mut Cluster, keeps_voters: &[bool], now: Time, keeps_stuck: bool) {
     let of_all = shared_list(cluster, slots);
     if of_all.is_none() && slots.len() > 1 {
-        // Halving finds the few borders of a page with fewer searches than one for each Region.
-        for half in slots.chunks(slots.len().div_ceil(2)) {
-            recheck_all(half, cluster, keeps_voters, now, keeps_stuck);
+        let size = if slots.len() > HALVED_MIN { slots.len().div_ceil(2) } else { 1 };
+        for part in slots.chunks(size) {
+            recheck_all(part, cluster, keeps_voters, now, keeps_stuck);
         }
         return;
     }

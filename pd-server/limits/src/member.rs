@@ -17,8 +17,8 @@ use crate::{
 
 /// How long readers may exceed their rate. Many programs together send larger bursts than one address does.
 const READ_BURST: Duration = Duration::from_millis(100);
-/// Concurrent long HTTP responses. A streamed list uses up to 512 KiB in its connection, and the largest response that
-/// is built as a whole, with 10,240 Regions, uses a few MiB.
+/// Concurrent long HTTP responses. Each uses at most a few MiB, for the beginning of a streamed list or for a whole list of
+/// 10,240 Regions.
 const LONG_RESPONSES_MAX: usize = 64;
 
 /// Declares each budget once, with its field and its size.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use pd_limits::Budget;
 use scheduler::{KeyRange, RegionReader, RegionRef, RegionSummaries, Sieve};
 
 use crate::Cluster;
@@ -82,10 +81,10 @@ impl RegionSearch {
         }
     }
 
-    /// Visits all remaining Regions. If `look` returns false, it stops after the current page and can be continued. A long
-    /// search yields to other tasks, and waits for a permit from `passes` after its first turn.
-    pub async fn visit(&mut self, passes: &Budget, mut look: impl FnMut(&RegionRef<'_>) -> bool) {
-        let (mut goes_on, mut permit) = (true, None);
+    /// Visits all remaining Regions, and yields to other tasks between its turns. If `look` returns false, it stops after the
+    /// current page and can be continued.
+    pub async fn visit(&mut self, mut look: impl FnMut(&RegionRef<'_>) -> bool) {
+        let mut goes_on = true;
         loop {
             self.turn(|region| {
                 goes_on &= look(region);
@@ -95,9 +94,6 @@ impl RegionSearch {
                 return;
             }
             tokio::task::yield_now().await;
-            if permit.is_none() {
-                permit = Some(passes.take(1).await);
-            }
         }
     }
 

@@ -31,28 +31,33 @@ pub async fn select(
     limit: usize,
     select: RegionFilter,
 ) -> Response<Body> {
-    let (mut items, mut parts) = (Items::new(select, limit), vec![Bytes::new()]);
+    let (mut items, mut parts) = (Items::new(select, limit), Vec::new());
+    items.add_turn(&mut search);
+    if items.is_complete(&search) {
+        return items.respond(parts);
+    }
+    // This also limits the memory for what is written ahead.
+    let _permit = passes.take(1).await;
     let write = |region: &RegionRef<'_>| {
         items.add(region);
         if items.out.len() >= PART_BYTES {
             parts.push(items.take());
         }
-        items.count < limit && parts.len() * PART_BYTES <= WRITTEN_AHEAD_BYTES
+        items.count < limit && parts.len() * PART_BYTES < WRITTEN_AHEAD_BYTES
     };
-    search.visit(passes, write).await;
+    search.visit(write).await;
     let mut count = items.count;
     if count < limit {
         let add = |region: &RegionRef<'_>| {
             count += usize::from((items.select)(region));
             count < limit
         };
-        search.clone().visit(passes, add).await;
+        search.clone().visit(add).await;
     }
-    parts[0] = (head(count.min(limit)) + "[").into();
     if count == items.count {
-        parts.extend([items.out.into(), Bytes::from_static(END)]);
-        return json::stream(Body::from(parts.concat()));
+        return items.respond(parts);
     }
+    parts.insert(0, (head(count.min(limit)) + "[").into());
     stream_list(parts, search, items)
 }
 
@@ -106,11 +111,8 @@ fn stream_list(written: Vec<Bytes>, search: RegionSearch, items: Items) -> Respo
         while items.out.len() < PART_BYTES {
             // A client that reads fast never makes its connection wait, so other tasks would otherwise get no turn.
             tokio::task::yield_now().await;
-            search.turn(|region| {
-                items.add(region);
-                items.count < items.limit && items.out.len() < PART_BYTES
-            });
-            if items.count == items.limit || search.is_over() {
+            items.add_turn(&mut search);
+            if items.is_complete(&search) {
                 items.out.extend_from_slice(END);
                 return Some((items.out.into(), None));
             }
@@ -142,6 +144,25 @@ impl Items {
             self.count += 1;
             self.writer.write(&mut self.out, region);
         }
+    }
+
+    /// Adds the Regions of one turn of the search, until a part is full.
+    fn add_turn(&mut self, search: &mut RegionSearch) {
+        search.turn(|region| {
+            self.add(region);
+            self.count < self.limit && self.out.len() < PART_BYTES
+        });
+    }
+
+    fn is_complete(&self, search: &RegionSearch) -> bool {
+        self.count == self.limit || search.is_over()
+    }
+
+    /// The whole list, of which `parts` were taken before.
+    fn respond(self, mut parts: Vec<Bytes>) -> Response<Body> {
+        parts.insert(0, (head(self.count) + "[").into());
+        parts.extend([self.out.into(), Bytes::from_static(END)]);
+        json::stream(Body::from(parts.concat()))
     }
 
     fn take(&mut self) -> Bytes {

@@ -20,6 +20,8 @@ use pd_member::leadership::NotLeader;
 use pd_member::pd::Pd;
 use pd_records::config::schedulers::{self, LeaderStores};
 use pd_records::config::{Config, Flags};
+use pd_records::mirror::Mirror;
+use pd_records::region_labels::StoredLabels;
 use pd_records::tso::{Timestamp, TsoError};
 use prost::Message as _;
 use proto::{metapb, pdpb};
@@ -123,6 +125,24 @@ pub async fn leader(members: &[impl Borrow<Pd>]) -> (usize, Term) {
         }
         deadline.pause("no leader").await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mirror_catches_up_with_changes_that_a_compaction_has_removed_from_the_history() {
+    let group = TestGroup::new(1);
+    let pd = group.start(0).await.unwrap();
+    let (_, term) = leader(std::slice::from_ref(&pd)).await;
+    let (keys, writer) = (Keys::new(pd.cluster_id()), pd.kv.writer(term));
+    let mirror = Mirror::<StoredLabels>::new(pd.kv.clone());
+    writer.put(keys.keyspace_meta(7), "").await.unwrap();
+    assert!(mirror.read(&keys).await.unwrap().keyspaces().contains(&7));
+
+    writer.run(vec![Op::delete(keys.keyspace_meta(7))]).await.unwrap();
+    writer.put(keys.keyspace_meta(8), "").await.unwrap();
+    let last = writer.put(keys.keyspace_meta(9), "").await.unwrap().revision;
+    assert_eq!(writer.compact(last).await, Ok(last));
+    let read = mirror.read(&keys).await.unwrap();
+    assert_eq!([7, 8, 9].map(|id| read.keyspaces().contains(&id)), [false, true, true]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -44,6 +44,7 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
         ("`StoreHeartbeat` during unsafe recovery", Bytes(REPORT_BYTES_MAX), Any, "rejected"),
         ("incomplete message that does not count", Bytes(LARGE_MESSAGE_BYTES), Any, "counts in full"),
         ("incomplete messages", Bytes(INCOMPLETE_BYTES_MAX), Total(&limits.incomplete_messages), exhausted),
+        ("HTTP/2 receive window of a call", Bytes(STREAM_WINDOW_BYTES as usize), Any, "the client waits"),
         ("HTTP/2 receive window", Bytes(CONNECTION_WINDOW_BYTES as usize), Any, "the client waits"),
         ("concurrent gRPC calls", Count(CALLS_MAX as usize), Any, "wait in the client"),
         ("calls being forwarded to the leader", Any, Total(&limits.forwarded_calls), exhausted),

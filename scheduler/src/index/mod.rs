@@ -325,13 +325,15 @@ impl Index {
     /// Updates the counters from a heartbeat whose fingerprint is already known.
     pub fn put_counters(&mut self, slot: Slot, report: &RegionReport, now: Time) {
         let line = self.columns.line(slot);
-        let (keys, summarised) = (keys_after(line, report), summary::coarse_counters(line));
+        let keys = keys_after(line, report);
+        let (old, new) = (line.size_kib.load(Relaxed), size_kib(report.size_bytes));
+        let summarised = (new != old || keys != line.keys()).then(|| summary::coarse_counters(line));
         line.set_counters(report, keys, now);
         if report.term > 0 {
             line.set_term(report.term);
         }
         self.columns.set_queries(slot, report.queries);
-        let (old, new) = (line.size_kib.load(Relaxed), size_kib(report.size_bytes));
+        let Some(summarised) = summarised else { return };
         if new != 0 && new != old {
             self.set_size(slot, old, new);
         }

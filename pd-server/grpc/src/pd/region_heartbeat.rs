@@ -10,7 +10,7 @@ use pd_front::Policy;
 use pd_limits::HEARTBEATS_KEPT_MAX;
 use proto::RequestWithHeader;
 use proto::metapb::NodeState;
-use proto::methods::pd as method;
+use proto::methods::{Method, pd as method};
 use proto::pdpb::{RegionHeartbeatRequest, RegionHeartbeatResponse};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -36,14 +36,21 @@ const FINISH_LIMIT: Duration = Duration::from_secs(1);
 /// After this many heartbeats in a row, a stream lets other requests go first.
 const BURST: usize = 8;
 
+/// Boxed, because the message is large and is moved many times on its way out of the stream.
+type Heartbeat = Box<RegionHeartbeatRequest>;
+
 pub fn register(rpcs: &mut Rpcs) {
-    rpcs.bidi_stream(method::RegionHeartbeat, Policy::new(Store, NamedLeader, Never, Normal), serve);
+    rpcs.bidi_stream(
+        Method::new(method::RegionHeartbeat.path),
+        Policy::new(Store, NamedLeader, Never, Normal),
+        serve,
+    );
 }
 
 /// Serves one stream until the store closes it, sends something invalid, or this member loses leadership.
 async fn serve(
     call: Call,
-    request: Request<Streaming<RegionHeartbeatRequest>>,
+    request: Request<Streaming<Heartbeat>>,
 ) -> RpcResult<BoxStream<RegionHeartbeatResponse>> {
     let session = call.leader().open_stream().await?;
     let (outbox, messages, broken) = Outbox::new();
@@ -87,7 +94,7 @@ struct HeartbeatReader {
 impl HeartbeatReader {
     async fn run(
         mut self,
-        mut messages: Streaming<RegionHeartbeatRequest>,
+        mut messages: Streaming<Heartbeat>,
         end: oneshot::Sender<StreamEnd>,
         gone: CancellationToken,
     ) {
@@ -106,7 +113,7 @@ impl HeartbeatReader {
         }
     }
 
-    async fn read(&mut self, messages: &mut Streaming<RegionHeartbeatRequest>) -> StreamEnd {
+    async fn read(&mut self, messages: &mut Streaming<Heartbeat>) -> StreamEnd {
         loop {
             // Wait for a heartbeat. If some are already waiting for the owner, also wait for room in its queue.
             let first = if self.backlog.is_empty() {
@@ -132,7 +139,7 @@ impl HeartbeatReader {
                 match self.accepts(&message, now).await {
                     Ok(true) => {
                         note_recovered(&self.session, &message);
-                        self.backlog.push(conversions::report_from_wire(message));
+                        self.backlog.push(conversions::report_from_wire(*message));
                     }
                     Ok(false) => {}
                     Err(refusal) => break Err(refusal),
@@ -159,10 +166,7 @@ impl HeartbeatReader {
 
     /// Waits for the next heartbeat. If all Regions of a store are idle, the first one comes only after a minute. So that
     /// the store gets commands before, its store heartbeats on the same connection also register the stream.
-    async fn next(
-        &mut self,
-        messages: &mut Streaming<RegionHeartbeatRequest>,
-    ) -> Option<Result<RegionHeartbeatRequest, Status>> {
+    async fn next(&mut self, messages: &mut Streaming<Heartbeat>) -> Option<Result<Heartbeat, Status>> {
         if self.bound.is_none() {
             let store = tokio::select! {
                 biased;

@@ -52,7 +52,7 @@ pub async fn follow(raft: raft_core::Handle, stop: CancellationToken) {
                 lapses,
                 mean_sync_ms,
                 heard_ms,
-                "the leader's lease ran out and timestamps paused, because its disk or its network to the other \
+                "the leader's lease ran out and timestamps paused, because its CPU, disk or network to the other \
                  members is too slow"
             );
         }

@@ -2,8 +2,8 @@
 
 use std::marker::PhantomData;
 
-use bytes::Buf as _;
-use prost::Message;
+use bytes::{Buf as _, Bytes};
+use prost::{DecodeError, Message};
 use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder};
 use tonic_prost::ProstEncoder;
@@ -16,6 +16,32 @@ const SENT_TOGETHER_BYTES: usize = 32 << 10;
 
 fn buffers() -> BufferSettings {
     BufferSettings::new(BUFFER_BYTES, SENT_TOGETHER_BYTES)
+}
+
+/// What the receiver of a message gets.
+pub trait Received: Sized {
+    fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError>;
+}
+
+impl<M: Message + Default> Received for M {
+    fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
+        M::decode(bytes)
+    }
+}
+
+/// A message that its receiver decodes. A stream copies each item several times, which is expensive for a large struct.
+pub struct Undecoded<M>(Bytes, PhantomData<M>);
+
+impl<M: Message> Undecoded<M> {
+    pub fn merge_into(self, message: &mut M) -> Result<(), DecodeError> {
+        message.merge(self.0)
+    }
+}
+
+impl<M> Received for Undecoded<M> {
+    fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
+        Ok(Undecoded(bytes, PhantomData))
+    }
 }
 
 /// Decodes each message from one piece of memory. tonic's own codec decodes through a wrapper that checks its bounds for
@@ -32,7 +58,7 @@ impl<T, U> Default for WholeMessageCodec<T, U> {
 impl<T, U> Codec for WholeMessageCodec<T, U>
 where
     T: Message + Send + 'static,
-    U: Message + Default + Send + 'static,
+    U: Received + Send + 'static,
 {
     type Encode = T;
     type Decode = U;
@@ -51,14 +77,14 @@ where
 #[derive(Clone, Debug)]
 pub struct WholeMessageDecoder<U>(PhantomData<U>);
 
-impl<U: Message + Default> Decoder for WholeMessageDecoder<U> {
+impl<U: Received> Decoder for WholeMessageDecoder<U> {
     type Item = U;
     type Error = Status;
 
     fn decode(&mut self, buf: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
         // This takes the memory over and copies nothing.
         let message = buf.copy_to_bytes(buf.remaining());
-        U::decode(message).map(Some).map_err(|error| Status::internal(error.to_string()))
+        U::from_bytes(message).map(Some).map_err(|error| Status::internal(error.to_string()))
     }
 
     fn buffer_settings(&self) -> BufferSettings {

@@ -5,6 +5,8 @@
 
 use std::marker::PhantomData;
 
+use crate::codec::Undecoded;
+
 /// A method that receives `Q` and returns `A`. Each is a message, or a [`Streamed`] one.
 pub struct Method<Q, A> {
     pub path: &'static str,
@@ -17,6 +19,13 @@ pub struct Streamed<M>(PhantomData<M>);
 impl<Q, A> Method<Q, A> {
     pub const fn new(path: &'static str) -> Self {
         Self { path, messages: PhantomData }
+    }
+}
+
+impl<Q, A> Method<Streamed<Q>, A> {
+    /// The same method for a handler that decodes the requests itself.
+    pub const fn undecoded(self) -> Method<Streamed<Undecoded<Q>>, A> {
+        Method::new(self.path)
     }
 }
 

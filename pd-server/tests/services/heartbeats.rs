@@ -346,3 +346,19 @@ async fn streams_end_with_not_leader_when_the_server_stops() {
     assert_eq!((status.code(), status.message()), (Code::Unavailable, "not leader"));
     assert_eq!(server.wait_for_end(), Some(0));
 }
+
+#[tokio::test]
+async fn a_heartbeat_that_cannot_be_decoded_ends_its_stream_and_names_the_field() {
+    let server = Server::start();
+    server.bootstrap().await;
+    let channel = tonic::transport::Endpoint::from_shared(server.url()).unwrap().connect().await.unwrap();
+    let mut client = tonic::client::Grpc::new(channel);
+    client.ready().await.unwrap();
+    // Its first field is a number, whereas that of a heartbeat is the header.
+    let wrong = tonic::Request::new(tokio_stream::once(metapb::Peer { id: 1, ..Default::default() }));
+    let codec = proto::codec::WholeMessageCodec::<_, pdpb::RegionHeartbeatResponse>::default();
+    let path = proto::methods::pd::RegionHeartbeat.path.parse().unwrap();
+    let mut responses = client.streaming(wrong, path, codec).await.unwrap().into_inner();
+    let status = responses.message().await.unwrap_err();
+    assert!(status.message().contains("RegionHeartbeatRequest.header"), "{status}");
+}

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use pd_cluster::LeaderSession;
 use pd_front::Policy;
 use prost::Message;
-use proto::codec::WholeMessageCodec;
+use proto::codec::{Received, WholeMessageCodec};
 use proto::methods::{Method, Streamed};
 use proto::{RequestWithHeader, ResponseWithHeader};
 use tonic::body::Body;
@@ -69,7 +69,7 @@ macro_rules! register_kind {
             handler: impl Fn(Call, Request<$request>) -> F + Copy + Send + Sync + 'static,
         ) -> &mut Rpc
         where
-            Q: Message + Default + 'static,
+            Q: Received + Send + 'static,
             A: Message + 'static,
             F: Future<Output = RpcResult<$response>> + Send + 'static,
             $($stream: Stream<Item = Result<A, Status>> + Send + 'static,)?

@@ -9,8 +9,9 @@ use pd_cluster::{Cluster, HeartbeatBatch, LeaderSession, Outbox, Request as Ask,
 use pd_front::Policy;
 use pd_limits::HEARTBEATS_KEPT_MAX;
 use proto::RequestWithHeader;
+use proto::codec::Undecoded;
 use proto::metapb::NodeState;
-use proto::methods::{Method, pd as method};
+use proto::methods::pd as method;
 use proto::pdpb::{RegionHeartbeatRequest, RegionHeartbeatResponse};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -36,12 +37,11 @@ const FINISH_LIMIT: Duration = Duration::from_secs(1);
 /// After this many heartbeats in a row, a stream lets other requests go first.
 const BURST: usize = 8;
 
-/// Boxed, because the message is large and is moved many times on its way out of the stream.
-type Heartbeat = Box<RegionHeartbeatRequest>;
+type Heartbeat = Undecoded<RegionHeartbeatRequest>;
 
 pub fn register(rpcs: &mut Rpcs) {
     rpcs.bidi_stream(
-        Method::new(method::RegionHeartbeat.path),
+        method::RegionHeartbeat.undecoded(),
         Policy::new(Store, NamedLeader, Never, Normal),
         serve,
     );
@@ -135,11 +135,15 @@ impl HeartbeatReader {
             let ended: StreamEnd = loop {
                 // If the store closed its side, it expects the status "EOF". If the connection broke, nobody receives
                 // the status.
-                let Some(Ok(message)) = next else { break Err(Status::unknown("EOF").into()) };
+                let Some(Ok(undecoded)) = next else { break Err(Status::unknown("EOF").into()) };
+                let mut message = RegionHeartbeatRequest::default();
+                if let Err(error) = undecoded.merge_into(&mut message) {
+                    break Err(Status::unknown(error.to_string()).into());
+                }
                 match self.accepts(&message, now).await {
                     Ok(true) => {
                         note_recovered(&self.session, &message);
-                        self.backlog.push(conversions::report_from_wire(*message));
+                        self.backlog.push(conversions::report_from_wire(message));
                     }
                     Ok(false) => {}
                     Err(refusal) => break Err(refusal),

@@ -145,7 +145,12 @@ impl PlacementRules {
     /// All rules, in the order in which they apply.
     #[must_use]
     pub fn rules(&self) -> Vec<&PlacementRule> {
-        let mut all: Vec<&RankedRule> = self.rules.values().map(|ranked| &**ranked).collect();
+        self.rules_where(|_| true)
+    }
+
+    /// The wanted rules, in the order in which they apply.
+    pub fn rules_where(&self, is_wanted: impl Fn(&PlacementRule) -> bool) -> Vec<&PlacementRule> {
+        let mut all: Vec<_> = self.rules.values().filter(|ranked| is_wanted(&ranked.rule)).collect();
         all.sort_by_key(|ranked| ranked.rank());
         all.into_iter().map(|ranked| &ranked.rule).collect()
     }
@@ -153,6 +158,11 @@ impl PlacementRules {
     /// The groups with an index or an override.
     pub fn groups(&self) -> impl Iterator<Item = &RuleGroup> {
         self.groups.values()
+    }
+
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.rules.len()
     }
 
     #[must_use]
@@ -218,6 +228,12 @@ impl PlacementRules {
             self.applied_at(key).map(PlacementRule::name).zip(<[_]>::iter(content)).collect()
         };
         self.lists.used().map(named)
+    }
+
+    /// True if both ask the same of the stores under the same names, although perhaps for other keys.
+    #[must_use]
+    pub fn has_same_lists(&self, other: &PlacementRules) -> bool {
+        self.uses_configured() == other.uses_configured() && self.lists().eq(other.lists())
     }
 
     pub(crate) fn list_at(&self, key: &[u8]) -> ListNo {

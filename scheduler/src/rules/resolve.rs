@@ -125,8 +125,7 @@ impl ResolvedRules {
 
     /// Other rules with the same lists, which need not be resolved again. None if their lists differ.
     pub fn with_same_lists(&self, written: &Arc<PlacementRules>) -> Option<ResolvedRules> {
-        let is_same = written.uses_configured() == self.written.uses_configured()
-            && written.lists().eq(self.written.lists());
+        let is_same = written.has_same_lists(&self.written);
         is_same.then(|| ResolvedRules { written: Arc::clone(written), ..self.clone() })
     }
 

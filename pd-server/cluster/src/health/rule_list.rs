@@ -35,14 +35,14 @@ impl HealthMonitor {
             ..PlacementRule::new("pd", "default", TargetRole::Voter, config.max_replicas as i64)
         });
         let state = |rule: &PlacementRule| unmet.get(&(rule.group_id.clone(), rule.id.clone()));
-        let in_order = compute_in_place(|| written.rules());
-        let all = || in_order.iter().copied().chain(&configured);
-        let named = || {
-            all().filter(|rule| name.is_empty() || format!("{}/{}", rule.group_id, rule.id).contains(name))
-        };
-        let first = named().filter(|rule| !unmet.is_empty() && state(rule).is_some());
-        let shown: Vec<&PlacementRule> =
-            first.chain(named().filter(|rule| state(rule).is_none())).take(limit).collect();
+        let is_named =
+            |rule: &PlacementRule| name.is_empty() || format!("{}/{}", rule.group_id, rule.id).contains(name);
+        let shown: Vec<&PlacementRule> = compute_in_place(|| {
+            let mut named = written.rules_where(is_named);
+            named.extend(configured.as_ref().filter(|rule| is_named(rule)));
+            let first = named.iter().filter(|rule| !unmet.is_empty() && state(rule).is_some());
+            first.chain(named.iter().filter(|rule| state(rule).is_none())).take(limit).copied().collect()
+        });
         let keys: Vec<_> =
             shown.iter().flat_map(|rule| [rule.start_key.clone(), rule.end_key.clone()]).collect();
         let names = self.tables.of_keys(keys).await;
@@ -57,7 +57,7 @@ impl HealthMonitor {
         };
         Some(RuleList {
             as_of_ms: part.wall_ms_at,
-            total: all().count(),
+            total: written.len() + usize::from(configured.is_some()),
             unmet: unmet.len(),
             rows: shown.into_iter().map(row).collect(),
         })

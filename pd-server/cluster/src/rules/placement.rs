@@ -224,9 +224,10 @@ impl PlacementRuleOwner {
         let replaced =
             (self.current.swap(Arc::new(set)), self.standby.compiled_rules.swap(Arc::new(compiled)));
         let follow = move |planner: &mut Planner, now: Time| {
-            let before = planner.short_rules(now);
+            // Checking every policy against every store is too much for one more table with a known policy.
+            let before = (!rules.has_same_lists(planner.rules())).then(|| planner.short_rules(now));
             planner.handle_rules(now, rules);
-            (before, planner.short_rules(now))
+            before.map(|before| (before, planner.short_rules(now))).unwrap_or_default()
         };
         let (short_before, mut short) = requests::plan(&self.requests, follow).await?;
         // After a large change, freeing the old rules takes longer than a heartbeat or a timestamp may wait.

@@ -3,11 +3,11 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use pd_cluster::LeaderSession;
 use pd_front::Policy;
 use pd_kv::state::{EventKind, KeyRange, KvError, Revision, WatchBatch};
-use pd_records::keyspaces::{KEYSPACES_MAX, KeyspaceError, KeyspaceRef};
+use pd_records::keyspaces::{self, KEYSPACES_MAX, KeyspaceError, KeyspaceRef};
 use prost::Message;
 use proto::methods::keyspace as method;
 use proto::pdpb::ErrorType;
@@ -20,6 +20,8 @@ use crate::dispatch::call::Call;
 use crate::dispatch::header::{self, PdError, PdResult};
 use crate::dispatch::rpcs::{RpcResult, Rpcs};
 use crate::dispatch::words::{Bulk, Changes, Local, Never, Normal, Operate, Read};
+use crate::pd::encoded::Encoded;
+use crate::ranges::bulk_read;
 use crate::watches::{self, WatchMessage};
 
 pub fn register(rpcs: &mut Rpcs) {
@@ -27,26 +29,49 @@ pub fn register(rpcs: &mut Rpcs) {
     rpcs.on_leader(method::LoadKeyspaceByID, Policy::new(Read, Local, Never, Normal), load_by_id);
     rpcs.on_leader(method::GetAllKeyspaces, Policy::new(Read, Local, Never, Bulk), get_all);
     rpcs.on_leader(method::UpdateKeyspaceState, Policy::new(Operate, Local, Changes, Normal), update_state);
-    rpcs.server_stream(method::WatchKeyspaces, Policy::new(Read, Local, Never, Normal), watch);
+    rpcs.server_stream(
+        Encoded::stream_method(&method::WatchKeyspaces),
+        Policy::new(Read, Local, Never, Normal),
+        watch,
+    );
 }
 
 /// The first message has all keyspaces, and later ones those that have changed.
 async fn watch(
     call: Call,
     request: Request<wire::WatchKeyspacesRequest>,
-) -> RpcResult<BoxStream<wire::WatchKeyspacesResponse>> {
+) -> RpcResult<BoxStream<Encoded<wire::WatchKeyspacesResponse>>> {
     let session = call.leader().open_stream().await?;
     session.check_cluster_id(request.get_ref().cluster_id()).map_err(header::wrong_cluster)?;
     // The list can be newer than this revision. The watch then repeats changes that the list already has.
     let seen = session.kv().revision();
-    let found = session.keyspaces().list(0, KEYSPACES_MAX).await.map_err(PdError::from);
-    let found = session.confirm(found).await?.into_inner()?;
-    let keyspaces = found.into_iter().map(wire::KeyspaceMeta::from).collect();
-    let header = Some(header::header(session.cluster_id));
-    let first = wire::WatchKeyspacesResponse { header, keyspaces };
+    let first = session.confirm(all_encoded(&call, &session).await).await?.into_inner()?;
     let range = KeyRange::prefix(session.keys.keyspace_metas());
-    let changes = watches::open(call, session, range, Some(Revision(seen.0 + 1)), false)?;
-    Ok(changes.map(|changes| -> BoxStream<_> { Box::pin(stream::once(ready(Ok(first))).chain(changes)) }))
+    let changes = watches::open::<wire::WatchKeyspacesResponse>(
+        call,
+        session,
+        range,
+        Some(Revision(seen.0 + 1)),
+        false,
+    )?;
+    Ok(changes.map(|changes| -> BoxStream<_> {
+        Box::pin(stream::once(ready(Ok(first))).chain(changes.map_ok(Encoded::from)))
+    }))
+}
+
+/// Decoded keyspaces take many times the memory of encoded ones, and all watchers return together after a failover.
+async fn all_encoded(
+    call: &Call,
+    session: &LeaderSession,
+) -> PdResult<Encoded<wire::WatchKeyspacesResponse>> {
+    let (keys, header) = (session.keys.clone(), Some(header::header(session.cluster_id)));
+    let read = bulk_read(call, move |kv| {
+        Ok(keyspaces::list(kv, &keys, 0, KEYSPACES_MAX).map(|found| {
+            let keyspaces = found.into_iter().map(wire::KeyspaceMeta::from).collect();
+            Encoded::from(wire::WatchKeyspacesResponse { header, keyspaces })
+        }))
+    });
+    Ok(read.await??)
 }
 
 async fn load(

@@ -69,6 +69,24 @@ async fn many_keyspaces_are_created_concurrently() {
 }
 
 #[tokio::test]
+async fn the_gc_states_list_each_enabled_keyspace_once() {
+    let server = Server::start();
+    let mut pd = server.bootstrap().await;
+    server.post("config", json!({"keyspace.wait-region-split": false})).await;
+    for id in 1..=130 {
+        let keyspace =
+            json!({"name": format!("tenant{id}"), "config": {"gc_management_type": "keyspace_level"}});
+        assert_eq!(ask(&server, "POST", "", keyspace).await.1["id"], id);
+    }
+    // The leader reads 64 at a time, so this one ends the first page.
+    assert_eq!(ask(&server, "PUT", "/tenant63/state", json!({"state": "disabled"})).await.0, 200);
+    let request = pdpb::GetAllGcSafePointV2Request { header: pd.header() };
+    let all = pd.client.get_all_gc_safe_point_v2(request).await.unwrap().into_inner().gc_safe_points;
+    let expected = (1..=130).filter(|id| *id != 63).map(pdpb::gc_safe_point_v2::Keyspace::KeyspaceId);
+    assert!(all.iter().map(|one| one.keyspace).eq(expected.map(Some)), "{all:?}");
+}
+
+#[tokio::test]
 async fn a_new_keyspace_gets_regions_of_its_own() {
     let server = Server::start();
     let pd = server.bootstrap().await;

@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{DecodeContext, WireType, message, skip_field};
 use prost::{DecodeError, Message};
-use proto::methods::Method;
+use proto::methods::{Method, Streamed};
 use proto::{ResponseWithHeader, metapb, pdpb as wire};
 use scheduler::{Peer, PeerId, RegionRef};
 
@@ -26,6 +26,11 @@ pub struct Encoded<A> {
 impl<A> Encoded<A> {
     /// The method with this type in place of its response.
     pub fn method<Q>(method: &Method<Q, A>) -> Method<Q, Self> {
+        Method::new(method.path)
+    }
+
+    /// The same for a stream of responses.
+    pub fn stream_method<Q>(method: &Method<Q, Streamed<A>>) -> Method<Q, Streamed<Self>> {
         Method::new(method.path)
     }
 

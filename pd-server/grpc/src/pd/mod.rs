@@ -4,7 +4,7 @@ mod backlog;
 mod bootstrap;
 mod buckets;
 mod conversions;
-mod encoded;
+pub(crate) mod encoded;
 mod gc_states;
 mod global_config;
 mod members;

@@ -42,6 +42,8 @@ const BARRIER_ID_BYTES_MAX: usize = 1_024;
 const REMOVED_MAX: usize = TXN_OPERATIONS_MAX / 2;
 /// Number of attempts to write while other clients change the transaction safe point through MetaStorage or etcd's API.
 const TRIES_MAX: usize = 16;
+/// A list of all keyspaces lets other calls go first after this many, which take about a millisecond.
+const KEYSPACES_PER_LOCK: usize = 64;
 
 /// Reads and changes all safe points. It is cheap to clone.
 #[derive(Clone)]
@@ -158,17 +160,20 @@ impl SafePoints {
 
     /// The states of all enabled keyspaces that collect their own garbage, by ID. `None` for other enabled keyspaces.
     pub async fn keyspace_states(&self, keys: &Keys) -> Result<Vec<(u32, Option<GcState>)>, GcError> {
-        let _unchanged = self.changing.lock().await;
-        self.read(keys, |kv, keys| {
-            let all = keyspaces::list(kv, keys, 0, usize::MAX)?.into_iter();
-            let enabled = all.filter(|keyspace| keyspace.state == KeyspaceState::Enabled);
-            let state = |keyspace: keyspaces::Keyspace| {
-                let scope = keyspace.collects_own_garbage().then_some(GcScope::Keyspace(keyspace.id));
-                Ok((keyspace.id, scope.map(|scope| scope.read(kv, keys)).transpose()?))
+        let (mut states, mut next) = (Vec::new(), Some(0));
+        while let Some(start) = next {
+            let _unchanged = self.changing.lock().await;
+            let read_page = move |kv: &Kv, keys: &Keys| {
+                let page = keyspaces::list(kv, keys, start, KEYSPACES_PER_LOCK)?;
+                for keyspace in page.iter().filter(|keyspace| keyspace.state == KeyspaceState::Enabled) {
+                    let scope = keyspace.collects_own_garbage().then_some(GcScope::Keyspace(keyspace.id));
+                    states.push((keyspace.id, scope.map(|scope| scope.read(kv, keys)).transpose()?));
+                }
+                Ok((states, page.get(KEYSPACES_PER_LOCK - 1).and_then(|last| last.id.checked_add(1))))
             };
-            enabled.map(state).collect()
-        })
-        .await
+            (states, next) = self.read(keys, read_page).await?;
+        }
+        Ok(states)
     }
 
     /// Moves the transaction safe point towards `target`, as far as barriers and transactions allow.

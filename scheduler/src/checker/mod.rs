@@ -6,7 +6,7 @@ mod sender;
 mod sweep;
 
 pub(crate) use repair::{check_region, repair_next, replace_steps, replacement, steps_of};
-pub(crate) use sweep::{CHANGED_MAX, Sweep};
+pub(crate) use sweep::{CHANGED_MAX, SWEEP_STEP_MS, Sweep};
 
 use smallvec::SmallVec;
 

@@ -16,7 +16,7 @@ use crate::rules::ListNo;
 /// A slow sweep over all Regions takes this many calls.
 const SWEEP_CALLS: usize = 1_200;
 /// Mean time between two of these calls, in ms. Each change of a rule causes a tick, and must not change the pace.
-const SWEEP_STEP_MS: u64 = 500;
+pub(crate) const SWEEP_STEP_MS: u64 = 500;
 /// Neighbours with a border among them are halved until they are this few, and then looked up one by one.
 const HALVED_MIN: usize = 8;
 /// Regions per call: the minimum, and the number for a fast sweep.

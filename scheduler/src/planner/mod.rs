@@ -25,7 +25,7 @@ use crate::schedulers::Schedulers;
 use drain_progress::DrainProgress;
 
 /// Interval of the periodic work in ms. A slow sweep over all Regions takes 10 min.
-const PERIOD_MS: u64 = 500;
+const PERIOD_MS: u64 = crate::checker::SWEEP_STEP_MS;
 /// Unhealthy Regions that are tried each time, and after an operator has ended.
 const REPAIRS_PER_PERIOD: usize = 256;
 const REPAIRS_PER_END: usize = 16;

@@ -391,7 +391,7 @@ impl Owner {
         let written = self.writes.written(result, &mut self.records, guarded_ns(&self.wall));
         match written.as_ref().map(|written| &written.durable) {
             Some(Durable::Store(meta)) => {
-                self.send_store_metas(std::iter::once::<&proto::metapb::Store>(meta));
+                self.send_store_metas(std::iter::once(meta.as_ref()));
                 self.follow_version();
             }
             Some(Durable::Weights(store, weights)) => {

@@ -14,12 +14,12 @@ use proto::pdpb::keyspace_scope::Keyspace;
 use super::safe_points::service_id;
 use crate::dispatch::header::{self, PdError, PdResult};
 use crate::dispatch::rpcs::Rpcs;
-use crate::dispatch::words::{Bulk, Changes, KeyChanges, NamedLeader, Never, Normal, Operate, Read};
+use crate::dispatch::words::{Changes, KeyChanges, NamedLeader, Never, Normal, Operate, Read};
 
 #[rustfmt::skip]
 pub fn register(rpcs: &mut Rpcs) {
     rpcs.on_leader(method::GetGCState, Policy::new(Read, NamedLeader, Never, Normal), get_gc_state);
-    rpcs.on_leader(method::GetAllKeyspacesGCStates, Policy::new(Read, NamedLeader, Never, Bulk), get_all_keyspaces_gc_states);
+    rpcs.on_leader(method::GetAllKeyspacesGCStates, Policy::new(Read, NamedLeader, Never, Normal), get_all_keyspaces_gc_states);
     rpcs.on_leader(method::AdvanceTxnSafePoint, Policy::new(Operate, NamedLeader, KeyChanges, Normal), advance_txn_safe_point);
     rpcs.on_leader(method::AdvanceGCSafePoint, Policy::new(Operate, NamedLeader, KeyChanges, Normal), advance_gc_safe_point);
     rpcs.on_leader(method::SetGCBarrier, Policy::new(Operate, NamedLeader, Changes, Normal), set_gc_barrier);
@@ -29,7 +29,7 @@ pub fn register(rpcs: &mut Rpcs) {
     rpcs.on_leader(method::GetGCSafePointV2, Policy::new(Read, NamedLeader, Never, Normal), get_gc_safe_point_v2);
     rpcs.on_leader(method::UpdateGCSafePointV2, Policy::new(Operate, NamedLeader, KeyChanges, Normal), update_gc_safe_point_v2);
     rpcs.on_leader(method::UpdateServiceSafePointV2, Policy::new(Operate, NamedLeader, KeyChanges, Normal), update_service_safe_point_v2);
-    rpcs.on_leader(method::GetAllGCSafePointV2, Policy::new(Read, NamedLeader, Never, Bulk), get_all_gc_safe_point_v2);
+    rpcs.on_leader(method::GetAllGCSafePointV2, Policy::new(Read, NamedLeader, Never, Normal), get_all_gc_safe_point_v2);
 }
 
 /// The safe points and barriers of a keyspace.
@@ -216,13 +216,14 @@ async fn get_all_gc_safe_point_v2(
 ) -> PdResult<wire::GetAllGcSafePointV2Response> {
     use wire::gc_safe_point_v2::Keyspace::KeyspaceId;
     session.cluster()?;
+    // Read first, so that a watch from this revision misses no change.
+    let revision = i64::try_from(session.kv().revision().0).unwrap_or(i64::MAX);
     let keyspaces = session.safe_points().keyspace_states(&session.keys).await?;
     let safe_point = |(id, state): (u32, Option<GcState>)| {
         let gc_safe_point = state?.gc_safe_point;
         Some(wire::GcSafePointV2 { gc_safe_point, keyspace: Some(KeyspaceId(id)) })
     };
     let gc_safe_points = keyspaces.into_iter().filter_map(safe_point).collect();
-    let revision = i64::try_from(session.kv().revision().0).unwrap_or(i64::MAX);
     Ok(wire::GetAllGcSafePointV2Response { header: None, gc_safe_points, revision })
 }
 

@@ -169,7 +169,9 @@ impl SafePoints {
                     let scope = keyspace.collects_own_garbage().then_some(GcScope::Keyspace(keyspace.id));
                     states.push((keyspace.id, scope.map(|scope| scope.read(kv, keys)).transpose()?));
                 }
-                Ok((states, page.get(KEYSPACES_PER_LOCK - 1).and_then(|last| last.id.checked_add(1))))
+                // A damaged record must not send the loop back.
+                let last = page.get(KEYSPACES_PER_LOCK - 1).map(|last| last.id.max(start));
+                Ok((states, last.and_then(|id| id.checked_add(1))))
             };
             (states, next) = self.read(keys, read_page).await?;
         }

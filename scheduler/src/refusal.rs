@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::cluster::{CheckerName, SchedulerName};
-use crate::model::{LimitKind, PeerId, Rate, RegionEpoch, RegionId, StoreHealth, StoreId};
+use crate::model::{LimitKind, PeerId, Rate, RegionEpoch, RegionId, StoreHealth, StoreId, is_compute_label};
 use crate::operator::Cause;
 use crate::placement::Shortage;
 use crate::rules::RuleName;
@@ -142,9 +142,7 @@ pub enum Refusal {
     #[error("grant-leader-scheduler keeps the leaders of store {0} there")]
     LeadersGranted(StoreId),
     /// A label reserves the store for replicas of rules that name this label.
-    #[error(
-        "store {store} has the label {label} and takes only replicas of placement rules that name this label"
-    )]
+    #[error("store {store} has the label {label} and {}", reserved_for(label))]
     Exclusive {
         store: StoreId,
         /// For example `engine=tiflash`.
@@ -358,6 +356,15 @@ fn silence(store: StoreId, health: StoreHealth, silent_ms: u64, is_awaited: bool
         return format!("store {store} has closed its heartbeat stream, and has not reconnected yet");
     }
     format!("store {store} has sent no heartbeat for {} ({health:?})", Lasting(silent_ms))
+}
+
+/// Says which replicas a store with this exclusive label takes.
+fn reserved_for(label: &str) -> &'static str {
+    if label.split_once('=').is_some_and(|(key, value)| is_compute_label(key, value)) {
+        "takes no replicas, because a compute node stores no data"
+    } else {
+        "takes only replicas of placement rules that name this label"
+    }
 }
 
 /// Formats a duration in ms for people: `27 s`, `4 m`.

@@ -165,6 +165,11 @@ pub fn is_tiflash_label(key: &str, value: &str) -> bool {
     key == "engine" && value == "tiflash"
 }
 
+/// True for the label of a compute node of TiFlash. Such a node registers as a store, but crashes if it gets a replica.
+pub(crate) fn is_compute_label(key: &str, value: &str) -> bool {
+    key == "engine" && value == "tiflash_compute"
+}
+
 /// The recorded data of a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreMeta {

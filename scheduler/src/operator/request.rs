@@ -9,10 +9,12 @@ use super::build::{self, IncomingPeer};
 use super::outcome::outcome;
 use super::scatter::{Scatter, check_scatter_limits, scatter_steps};
 use super::{Cause, OperatorController, OperatorKind, OperatorPlan, Step, guard, start_merge};
-use crate::cluster::{Cluster, choose_next_leader, leaders_after_one_more};
+use crate::cluster::{Cluster, Store, choose_next_leader, leaders_after_one_more};
 use crate::effect::SplitPolicy;
 use crate::index::REGION_PEERS_MAX;
-use crate::model::{OperatorId, Peer, PeerId, PeerRole, RegionId, RegionView, StoreId, Time};
+use crate::model::{
+    OperatorId, Peer, PeerId, PeerRole, RegionId, RegionView, StoreId, Time, is_compute_label,
+};
 use crate::refusal::Refusal;
 
 /// Maximum number of split keys per request. A store may split at only some of them per command. The time limit starts again
@@ -300,7 +302,7 @@ impl Requested<'_> {
             let peer = match view.meta.peer_on(*store) {
                 Some(peer) => *peer,
                 None => {
-                    known.check_connected(self.now, &cluster.config)?;
+                    self.check_target(known)?;
                     Peer::learner(PeerId(0), *store)
                 }
             };
@@ -354,10 +356,18 @@ impl Requested<'_> {
             Some(peer) if self.view.is_unhealthy(peer.id) => Err(Refusal::PeerUnhealthy(peer.id)),
             Some(peer) => Ok(IncomingPeer::Present(*peer)),
             None => {
-                known.check_connected(self.now, &self.cluster.config)?;
+                self.check_target(known)?;
                 Ok(IncomingPeer::New(Peer::learner(PeerId(0), store)))
             }
         }
+    }
+
+    /// Users may override placement rules, but not send a replica to a store that cannot hold it.
+    fn check_target(&self, store: &Store) -> Result<(), Refusal> {
+        if store.exclusive_label().is_some_and(|label| is_compute_label(&label.key, &label.value)) {
+            self.cluster.check_rules(store, &TargetRole::ALL)?;
+        }
+        store.check_connected(self.now, &self.cluster.config)
     }
 
     fn check_can_lead(&self, to: &Peer) -> Result<(), Refusal> {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::StoreLabel;
+use crate::model::{StoreLabel, is_compute_label};
 
 /// How a constraint compares a label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -84,14 +84,16 @@ impl fmt::Display for LabelConstraint {
     }
 }
 
-/// The first label that reserves a store for rules that name this label.
+/// The first label that reserves a store for rules that name this label. No rule can claim a compute node, because TiDB's
+/// `engine notIn tiflash` names the label without meaning such a node.
 pub(crate) fn exclusive_label<'a>(
     labels: &'a [StoreLabel],
     constraints: &[LabelConstraint],
 ) -> Option<&'a StoreLabel> {
     let is_exclusive = |key: &str| key == "engine" || key == "exclusive" || key.starts_with('$');
     let is_named = |key: &str| constraints.iter().any(|constraint| constraint.key == key);
-    labels.iter().find(|label| is_exclusive(&label.key) && !is_named(&label.key))
+    let compute = labels.iter().find(|label| is_compute_label(&label.key, &label.value));
+    compute.or_else(|| labels.iter().find(|label| is_exclusive(&label.key) && !is_named(&label.key)))
 }
 
 /// True when the constraints allow a store with these labels.

@@ -614,3 +614,19 @@ fn many_large_regions_that_must_stay_do_not_hide_the_others_from_the_balance() {
     cluster.add_store(4);
     cluster.run_until(60_000, "the new store has replicas", |cluster| cluster.holds_any(4));
 }
+
+/// TiDB writes this constraint into the rules of a placement policy.
+#[test]
+fn a_compute_node_gets_no_replica_although_a_rule_names_its_label() {
+    let mut cluster = cluster_of(3, 30);
+    cluster.add_store(9);
+    cluster.label(9, &[("engine", "tiflash_compute")]);
+    let not_tiflash = LabelConstraint { op: ConstraintOp::NotIn, ..LabelConstraint::is("engine", "tiflash") };
+    let policy = PlacementRule { label_constraints: vec![not_tiflash], ..default_rule() };
+    set(&mut cluster, overriding(vec![policy]));
+    cluster.run(60_000);
+    assert!(!cluster.holds_any(9) && is_satisfied(&cluster));
+    let by_hand = scheduler::OperatorRequest::AddLearner { region: RegionId(1), store: StoreId(9) };
+    let refusal = cluster.planner.add_operator(cluster.now, by_hand).unwrap_err();
+    assert!(refusal.to_string().ends_with("a compute node stores no data"), "{refusal}");
+}

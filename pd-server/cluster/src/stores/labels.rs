@@ -13,8 +13,8 @@ use crate::stores::refusal::StoreRefusal;
 pub const LABELS_MAX: usize = 64;
 /// Most bytes in the keys and values of all labels of a store.
 pub const LABELS_BYTES_MAX: usize = 16 << 10;
-/// The labels that name the kind of a store, for example a write node of TiFlash.
-const KIND_LABELS: [&str; 2] = ["engine", "engine_role"];
+/// The labels with which a program names its own kind, for example a write node or a compute node of TiFlash.
+const KIND_LABELS: [&str; 3] = ["engine", "engine_role", "exclusive"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LabelChange {
@@ -131,13 +131,15 @@ mod tests {
     }
 
     #[test]
-    fn strict_matching_accepts_a_write_node_of_tiflash() {
+    fn strict_matching_accepts_the_labels_that_tiflash_sets_by_itself() {
         let label = |(key, value): (&str, &str)| StoreLabel { key: key.to_owned(), value: value.to_owned() };
         let given =
             [("zone", "z1"), ("engine", "tiflash"), ("engine_role", "write"), ("rack", "r1")].map(label);
         let wanted = ["zone".to_owned()];
         assert_eq!(check_strict(&given[..3], &wanted), Ok(()));
         assert_eq!(check_strict(&given, &wanted), Err(StoreRefusal::LabelUnknown("rack".to_owned())));
+        let compute = [("zone", "z1"), ("engine", "tiflash_compute"), ("exclusive", "no-data")].map(label);
+        assert_eq!(check_strict(&compute, &wanted), Ok(()));
     }
 
     /// Such a record can come from a time without this limit.

@@ -33,6 +33,8 @@ pub struct Config {
     pub max_merge_region_kib: u64,
     /// The same for the number of keys.
     pub max_merge_region_keys: u64,
+    /// The size at which stores split a Region by default. The result of a merge stays below it.
+    pub region_max_mib: u64,
     /// Two neighbours that both are on the stores of their affinity group merge while they have at most this size together.
     pub max_affinity_merge_region_kib: u64,
     /// A Region does not merge for this time after a split, in ms.
@@ -284,6 +286,7 @@ impl Default for Config {
             merge_schedule_limit: 8,
             max_merge_region_kib: 54 << 10,
             max_merge_region_keys: 540_000,
+            region_max_mib: 384,
             max_affinity_merge_region_kib: 256 << 10,
             split_merge_interval_ms: 60 * 60 * 1000,
             affinity_schedule_limit: 0,

@@ -29,7 +29,7 @@ const OVERLAP: usize = 3;
 /// The first ones are short, because Regions that have just merged report their peers a moment later.
 const IDLE_MS_MIN: u64 = 1_000;
 const IDLE_MS_MAX: u64 = 60_000;
-/// Regions of an affinity group merge while they have at most this many keys per MiB of their size limit.
+/// Stores and affinity groups derive their limit for the keys of a Region from the limit for its size, with this factor.
 const KEYS_PER_MIB: u64 = 10_000;
 /// The age of Regions is known to this part of `split-merge-interval`.
 const AGE_PARTS: u64 = 16;
@@ -113,12 +113,13 @@ impl MergeCandidate {
     /// affinity group have a limit of their own, and stores may not split them below it. `other` is the right neighbour.
     ///
     /// A nearly empty Region, such as that of a dropped table, fits a neighbour of any size, because it hardly adds to it.
-    fn fits(&self, other: &Self, config: &Config) -> bool {
-        let (kib, keys) = (config.max_merge_region_kib, config.max_merge_region_keys);
+    fn fits(&self, other: &Self, cluster: &Cluster) -> bool {
+        let config = &cluster.config;
         let (sum_kib, sum_keys) = (self.size_kib + other.size_kib, self.keys + other.keys);
-        let are_small = (self.is_small(config) || other.is_small(config))
-            && sum_kib <= kib.saturating_mul(2)
-            && sum_keys <= keys.saturating_mul(2);
+        let are_small = self.is_small_with(other, config) && {
+            let (split_mib, split_keys) = split_size(cluster);
+            sum_kib >> 10 < split_mib && sum_keys < split_keys
+        };
         let group_kib = config.max_affinity_merge_region_kib;
         let are_small_for_group = self.is_gathered
             && other.is_gathered
@@ -129,6 +130,21 @@ impl MergeCandidate {
             self.is_nearly_empty(config) || other.is_nearly_empty(config) && config.enable_two_way_merge;
         self.is_ready && other.is_ready && (are_small || are_small_for_group || adds_nothing)
     }
+
+    /// True if the pair is within the limits of `max-merge-region-size` and `max-merge-region-keys`.
+    fn is_small_with(&self, other: &Self, config: &Config) -> bool {
+        (self.is_small(config) || other.is_small(config))
+            && self.size_kib + other.size_kib <= config.max_merge_region_kib.saturating_mul(2)
+            && self.keys + other.keys <= config.max_merge_region_keys.saturating_mul(2)
+    }
+}
+
+/// The MiB and the keys at which stores split a Region. Stores do not report their setting, but a mean Region above the
+/// default shows that they keep Regions of at least that size.
+fn split_size(cluster: &Cluster) -> (u64, u64) {
+    let mean_kib = cluster.index.total_weight_kib() / (cluster.index.len() as u64).max(1);
+    let mib = cluster.config.region_max_mib.max(mean_kib >> 10);
+    (mib, mib.saturating_mul(KEYS_PER_MIB))
 }
 
 impl MergeRegions {
@@ -159,8 +175,7 @@ impl MergeRegions {
             let around = &regions[at.saturating_sub(1)..regions.len().min(at + OVERLAP)];
             let is_last = at + 2 == regions.len();
             // After a split, one of the parts keeps its ID. It lies beside a part with a new one.
-            let fits =
-                left.fits(right, &control.cluster.config) && around.iter().all(|region| !region.is_new);
+            let fits = left.fits(right, &control.cluster) && around.iter().all(|region| !region.is_new);
             if !fits || is_last && next.is_some() {
                 at += 1;
                 continue;

@@ -258,3 +258,25 @@ fn both_operators_of_a_merge_end_together() {
     }
     assert!(cluster.region(1).meta.peer_on(StoreId(1)).is_some());
 }
+
+fn raised_limit(merge_mib: u64, sizes_mib: &[u64]) -> SimCluster {
+    let config = Config { max_merge_region_kib: merge_mib << 10, region_max_mib: 144, ..soon() };
+    let mut cluster = SimCluster::new(config, 1, 3);
+    cluster.add_regions(&sizes_mib.iter().map(|size| (vec![1, 2, 3], *size)).collect::<Vec<_>>());
+    cluster.run(60_000);
+    cluster
+}
+
+#[test]
+fn regions_that_the_stores_would_split_again_do_not_merge() {
+    let cluster = raised_limit(100, &[96, 60]);
+    assert_eq!(sizes_mib(&cluster), [96, 60]);
+    let why = cluster.planner.merge_obstacles(cluster.now, RegionId(2));
+    assert!(matches!(why[..], [MergeObstacle::WouldSplit { limit_mib: 144, .. }]), "{why:?}");
+    assert_eq!(sizes_mib(&raised_limit(100, &[80, 60])), [140]);
+}
+
+#[test]
+fn stores_that_keep_large_regions_allow_large_merges() {
+    assert_eq!(sizes_mib(&raised_limit(200, &[1_000, 150, 150, 1_000])), [1_000, 300, 1_000]);
+}

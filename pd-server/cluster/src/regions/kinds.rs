@@ -5,7 +5,6 @@ use std::sync::Arc;
 use pd_limits::Budget;
 use proto::metapb::NodeState;
 use scheduler::{PeerRole, Placement, RegionRef, Sieve, StoreId, TroubleKinds};
-use semver::Version;
 
 use crate::{CallError, Cluster, RegionFilter, RegionScan};
 
@@ -131,26 +130,9 @@ impl SizeLimits {
     fn of(cluster: &Cluster) -> Self {
         let settings = cluster.replicated_config.now();
         SizeLimits {
-            split_mib: region_max_mib(&cluster.stores().cluster_version),
+            split_mib: settings.region_max_mib(),
             merge_mib: settings.schedule.max_merge_region_size,
             merge_keys: settings.max_merge_region_keys(),
-        }
-    }
-}
-
-/// The size at which stores of this version split a Region by default (`region-max-size`).
-fn region_max_mib(cluster_version: &Version) -> u64 {
-    if (cluster_version.major, cluster_version.minor) >= (8, 4) { 384 } else { 144 }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_region_is_oversized_where_stores_of_the_cluster_version_split_it() {
-        for (version, mib) in [("7.5.7", 144), ("8.3.0", 144), ("8.4.0", 384), ("9.0.0-beta.2", 384)] {
-            assert_eq!(region_max_mib(&Version::parse(version).unwrap()), mib, "{version}");
         }
     }
 }

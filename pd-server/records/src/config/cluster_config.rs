@@ -48,7 +48,7 @@ sections! {
         max_pending_peer_count: u64 = PLANNER.max_pending_peer_count, AtOnce,
             "a store gets no new replicas while it has more pending peers than this; 0 means no limit", temporary: true;
         max_merge_region_size: u64 = PLANNER.max_merge_region_kib >> 10, AtOnce,
-            "a Region of up to this many MiB is merged with a neighbour, if the result is at most twice this size; 0 disables merges", temporary: true;
+            "a Region of up to this many MiB is merged with a neighbour, if the result is at most twice this size and stores would not split it; 0 disables merges", temporary: true;
         max_merge_region_keys: u64 = 0, AtOnce,
             "a Region is merged only if it has at most this many keys; 0 means 10,000 keys per MiB of max-merge-region-size", temporary: true;
         split_merge_interval: ReadableDuration = millis(PLANNER.split_merge_interval_ms), AtOnce,
@@ -293,6 +293,13 @@ impl ClusterConfig {
         }
     }
 
+    /// The size at which stores of the cluster version split a Region by default (`region-max-size`), in MiB.
+    pub fn region_max_mib(&self) -> u64 {
+        // The version is 0.0.0 until a store has registered.
+        let Version { major, minor, .. } = self.cluster_version.0;
+        if ((1, 0)..(8, 4)).contains(&(major, minor)) { 144 } else { PLANNER.region_max_mib }
+    }
+
     /// The version that PD reports as its own. Lightning and TiCDC reject a PD that is much newer than they are, and they are
     /// upgraded together with the stores. So this is the cluster version, once a store has registered.
     pub fn version_for_clients(&self) -> String {
@@ -332,6 +339,7 @@ impl ClusterConfig {
             merge_schedule_limit: limit(schedule.merge_schedule_limit),
             max_merge_region_kib: schedule.max_merge_region_size.saturating_mul(1 << 10),
             max_merge_region_keys: self.max_merge_region_keys(),
+            region_max_mib: self.region_max_mib(),
             max_affinity_merge_region_kib: schedule.max_affinity_merge_region_size.saturating_mul(1 << 10),
             split_merge_interval_ms: ms(schedule.split_merge_interval.0),
             affinity_schedule_limit: limit(schedule.affinity_schedule_limit),

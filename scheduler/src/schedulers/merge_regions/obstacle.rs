@@ -1,6 +1,6 @@
 //! Explains why a small Region does not merge.
 
-use super::{MergeCandidate, MergeRegions, NEARLY_EMPTY_KIB, check_tables};
+use super::{MergeCandidate, MergeRegions, NEARLY_EMPTY_KIB, check_tables, split_size};
 use crate::cluster::{CheckerName, Cluster};
 use crate::index::{Index, Slot, flag};
 use crate::model::{RegionId, Time};
@@ -42,6 +42,10 @@ pub enum MergeObstacle {
          (twice max-merge-region-size and max-merge-region-keys)"
     )]
     TooLarge { left: RegionId, right: RegionId, mib: u64, keys: u64, limit_mib: u64, limit_keys: u64 },
+    #[error(
+        "the stores would split regions {left} and {right} again, because together they reach {limit_mib} MiB or {limit_keys} keys"
+    )]
+    WouldSplit { left: RegionId, right: RegionId, limit_mib: u64, limit_keys: u64 },
 }
 
 impl MergeRegions {
@@ -98,7 +102,7 @@ fn pair_obstacle(
 ) -> Option<MergeObstacle> {
     let config = &cluster.config;
     let id = |region: &MergeCandidate| cluster.index.line(region.slot).id();
-    if left.fits(right, config) {
+    if left.fits(right, cluster) {
         let checked = check_tables(cluster, left.slot, right.slot)
             .and_then(|()| check_merge(cluster, now, Cause::MergeRegion, left.slot, right.slot));
         return checked.err().map(MergeObstacle::Refused);
@@ -116,6 +120,10 @@ fn pair_obstacle(
     }
     if right.is_nearly_empty(config) {
         return Some(MergeObstacle::OneWay(id(right)));
+    }
+    if left.is_small_with(right, config) {
+        let (limit_mib, limit_keys) = split_size(cluster);
+        return Some(MergeObstacle::WouldSplit { left: id(left), right: id(right), limit_mib, limit_keys });
     }
     Some(MergeObstacle::TooLarge {
         left: id(left),

@@ -287,6 +287,15 @@ fn unknown_settings_are_kept_and_impossible_values_replaced() {
 }
 
 #[test]
+fn the_planner_knows_where_stores_of_the_cluster_version_split_a_region() {
+    for (version, mib) in [("7.5.7", 144), ("8.3.0", 144), ("8.4.0", 384), ("9.0.0-beta.2", 384)] {
+        let mut draft = draft();
+        draft.set_cluster_version(&Version::parse(version).unwrap()).unwrap();
+        assert_eq!(draft.planner_config().region_max_mib, mib, "{version}");
+    }
+}
+
+#[test]
 fn exactly_the_settings_that_act_at_once_reach_the_planner() {
     let plain = draft().planner_config();
     assert_eq!(plain, scheduler::Config::default(), "the table and the planner have the same defaults");

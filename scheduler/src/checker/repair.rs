@@ -52,8 +52,8 @@ pub(crate) fn repair_next(control: &mut OperatorController, now: Time, count: us
 }
 
 /// Starts the first repair that need not wait. While a lost or missing voter waits for a store, no learner is added: its
-/// snapshot would delay the voter by minutes, and the Region could lose its majority. No witness is added either, because it
-/// could take the store that the voter waits for.
+/// snapshot would delay the voter by minutes, and the Region could lose its majority. No witness is added while any voter
+/// waits, even for a drain, because it could take the store that the voter waits for.
 fn repair_or_note(
     control: &mut OperatorController,
     now: Time,
@@ -66,7 +66,11 @@ fn repair_or_note(
         let rules = &control.cluster.rules_of(view).rules;
         let rule = fix.rule().and_then(|nth| rules.get(nth));
         let votes = rule.map(ResolvedRule::votes);
-        if voter_waits && rule.is_some_and(|rule| !rule.votes() || rule.is_witness) {
+        let lacks_voters = || {
+            let fit = control.cluster.fit(view, &[], now);
+            fit.voters().living < fit.wanted
+        };
+        if voter_waits && rule.is_some_and(|rule| rule.is_witness || !rule.votes() && lacks_voters()) {
             continue;
         }
         let mut stores = Vec::new();

@@ -630,3 +630,19 @@ fn a_compute_node_gets_no_replica_although_a_rule_names_its_label() {
     let refusal = cluster.planner.add_operator(cluster.now, by_hand).unwrap_err();
     assert!(refusal.to_string().ends_with("a compute node stores no data"), "{refusal}");
 }
+
+#[test]
+fn learners_do_not_wait_for_the_drain_of_a_healthy_store() {
+    let mut cluster = SimCluster::new(Config::default(), 7, 4);
+    let placement = |n: u64| (0..3).map(|nth| (n + nth) % 4 + 1).collect();
+    cluster.add_regions(&(0..120).map(|n| (placement(n), 96)).collect::<Vec<_>>());
+    cluster.add_store(9);
+    cluster.label(9, &[("engine", "tiflash")]);
+    let store_limits = [(StoreId(9), unlimited().default_store_limit)].into();
+    cluster.send(Input::Config(Config { store_limits, ..Config::default() }));
+    cluster.run(5_000);
+    cluster.set_state(1, NodeState::Removing);
+    set(&mut cluster, with_default(vec![tiflash(1)]));
+    cluster.run_until(60_000, "each Region has its learner", |c| c.all_hold(9));
+    assert!(cluster.holds_any(1), "the drain takes longer");
+}

@@ -429,6 +429,18 @@ fn each(because: &[(RefusalKind, usize)]) -> String {
             RefusalKind::SharesLocation => {
                 ("shares the location of another replica", "share the location of another replica")
             }
+            RefusalKind::LeadersEvicted => (
+                "would have to lead it, but its leaders are evicted",
+                "would have to lead it, but their leaders are evicted",
+            ),
+            RefusalKind::LeadersRejected
+            | RefusalKind::StoreStopping
+            | RefusalKind::AlmostFull
+            | RefusalKind::IgnoredTransfer => {
+                ("would have to lead it, but gets no leaders", "would have to lead it, but get no leaders")
+            }
+            RefusalKind::StoreSlow => ("is slow", "are slow"),
+            RefusalKind::NetworkSlow => ("has a slow network", "have a slow network"),
             RefusalKind::LowSpace => ("is too full", "are too full"),
             RefusalKind::Snapshots => ("has too many running snapshots", "have too many running snapshots"),
             RefusalKind::PendingPeers => ("has too many pending replicas", "have too many pending replicas"),

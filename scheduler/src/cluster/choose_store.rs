@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Cluster, Store, may_take};
+use super::{Cluster, Store, choose_leader, may_lead, may_take};
 use crate::config::KeyRange;
 use crate::index::{ListRole, StoreSlot};
 use crate::model::{NodeState, RegionView, StoreId, StoreState, Time};
@@ -152,6 +152,7 @@ pub(crate) fn choose_store(
     let place = VacantPlace { rule, vacancy, others: &others, compared: &compared };
     let range = KeyRange { start_key: region.meta.start_key.clone(), end_key: region.meta.end_key.clone() };
     let group = cluster.affinity_group(&range);
+    let must_lead = must_lead(cluster, region, vacancy, now);
     for slot in rule.stores() {
         let id = cluster.index.store_id(slot);
         let Some(store) = cluster.stores.get(id).filter(|s| s.meta.node_state != NodeState::Removed) else {
@@ -171,9 +172,10 @@ pub(crate) fn choose_store(
         }
         let checked = match region.meta.peer_on(id) {
             Some(_) => Err(Refusal::HoldsReplica(id)),
-            None => {
-                place.check_location(cluster, slot).and_then(|()| may_take(cluster, store, weight_kib, now))
-            }
+            None => place
+                .check_location(cluster, slot)
+                .and_then(|()| if must_lead { may_lead(cluster, store, now) } else { Ok(()) })
+                .and_then(|()| may_take(cluster, store, weight_kib, now)),
         };
         match checked {
             Ok(()) => {
@@ -214,6 +216,13 @@ pub(crate) fn choose_store(
             Err(Refusal::NoTarget { region: region.meta.id, stores, up, because, needs })
         }
     }
+}
+
+/// True when the new replica replaces the leader, and no other voter can take over. The move then finishes only on a store
+/// that may lead.
+fn must_lead(cluster: &Cluster, region: &RegionView, vacancy: Vacancy, now: Time) -> bool {
+    vacancy.store() == Some(region.leader.store)
+        && choose_leader(cluster, region, region.leader.id, now).is_err()
 }
 
 /// Checks that the rule of an opening allows the store and its location, as [`choose_store`] does.

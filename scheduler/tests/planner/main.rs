@@ -15,6 +15,7 @@ mod extremes;
 mod forecasts;
 mod heartbeats;
 mod hot_regions;
+mod last_resorts;
 mod locations;
 mod merges;
 mod properties;

@@ -281,11 +281,11 @@ codes! {
         "When it has grown for 15 min.",
         "Add stores or disk space, or stop what fills the disk. `pd-ctl heat` shows the tables with the most writes.";
     StoreLowSpace, "STORE_LOW_SPACE", Attention,
-        "A store's disk is too full to accept new replicas.",
+        "A store's disk is too full to accept new replicas, except to replace lost ones until it is 90 % full.",
         "When its reported usage reaches `low-space-ratio` (80 % by default), unless it holds less than 8 GiB of data and has more than 8 GiB free.",
         "Add stores or disk space, or find out what else is filling the disk.";
     StoreSlow, "STORE_SLOW", Attention,
-        "A store reports a slow disk or network, so PD keeps leaders off it.",
+        "A store reports a slow disk or network, so PD keeps leaders and new replicas off it.",
         "When its slow score reaches 100, or its trend or network scores stand out, and until it has been fast for `recovery-duration` (30 min by default).",
         "Check the store's disk and network. It gets leaders back automatically. `pd-ctl scheduler config evict-slow-store-scheduler` shows the settings.";
     GcHeldBack, "GC_HELD_BACK", Attention,

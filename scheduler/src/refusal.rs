@@ -122,14 +122,16 @@ pub enum Refusal {
     SpecialUse(StoreId),
     #[error("evict-leader-scheduler keeps leaders off store {0}")]
     LeadersEvicted(StoreId),
-    #[error("store {store} is slow, and {scheduler} keeps leaders off it")]
+    #[error("store {store} is slow, and {scheduler} keeps leaders and new replicas off it")]
     StoreSlow {
         store: StoreId,
         /// The scheduler that has found it.
         scheduler: SchedulerName,
     },
     /// The connections of the store to other stores are slow, so it gets no leaders.
-    #[error("store {0} has a slow network, and evict-slow-store-scheduler keeps leaders off it")]
+    #[error(
+        "store {0} has a slow network, and evict-slow-store-scheduler keeps leaders and new replicas off it"
+    )]
     NetworkSlow(StoreId),
     /// The label property `reject-leader` names a label of the store.
     #[error("store {store} has the label {label}, which rejects leaders (label-property reject-leader)")]
@@ -186,6 +188,13 @@ pub enum Refusal {
     },
     #[error("store {store} uses {} of its disk, the limit is {}", Percent(*used_per_mille), Percent(*limit_per_mille))]
     LowSpace { store: StoreId, used_per_mille: u64, limit_per_mille: u64 },
+    /// The store is too full even for a Region that has lost a voter.
+    #[error(
+        "store {store} would use {} of its disk with the replica, and even the repair of a lost replica stops at {}",
+        Percent(*used_per_mille),
+        Percent(*limit_per_mille)
+    )]
+    DiskReserve { store: StoreId, used_per_mille: u64, limit_per_mille: u64 },
     /// The store sends or receives too many snapshots.
     #[error("store {store} has {count} running snapshots, the limit is {limit} (max-snapshot-count)")]
     Snapshots { store: StoreId, count: u64, limit: u64 },
@@ -319,7 +328,7 @@ refusal_kinds! {
     IgnoredTransfer SpecialUse LeadersEvicted StoreSlow NetworkSlow LeadersRejected LeadersGranted Exclusive RuleForbids
     TooFewStores BreaksRules LabelForbids SharesLocation LowSpace Snapshots PendingPeers MovesInFlight StoreLimit
     PeerUnhealthy NotVoter WitnessInterval RecentlyScattered NoTarget NoLeaderTarget TooFewHealthy TimesOut Full
-    BadRequest Shadow StoreHeld
+    BadRequest Shadow StoreHeld DiskReserve
 }
 
 impl Refusal {
@@ -441,7 +450,7 @@ fn each(because: &[(RefusalKind, usize)]) -> String {
             }
             RefusalKind::StoreSlow => ("is slow", "are slow"),
             RefusalKind::NetworkSlow => ("has a slow network", "have a slow network"),
-            RefusalKind::LowSpace => ("is too full", "are too full"),
+            RefusalKind::LowSpace | RefusalKind::DiskReserve => ("is too full", "are too full"),
             RefusalKind::Snapshots => ("has too many running snapshots", "have too many running snapshots"),
             RefusalKind::PendingPeers => ("has too many pending replicas", "have too many pending replicas"),
             // The filters of a store give no other kinds. If one occurs, print its name.

@@ -5,8 +5,8 @@ use smallvec::SmallVec;
 use super::sender::{order_for_senders, relieve_sender};
 use super::{PlacementFix, recheck};
 use crate::cluster::{
-    Cluster, Opening, choose_any_leader, choose_fitting_leader, choose_next_leader, choose_store,
-    is_good_leader, may_lead, may_take, substitutes,
+    Cluster, LastResort, Opening, choose_any_leader, choose_fitting_leader, choose_next_leader, choose_store,
+    is_good_leader, may_lead, may_take_as, substitutes,
 };
 use crate::effect::SplitPolicy;
 use crate::explain::Subject;
@@ -228,7 +228,8 @@ fn check_switch(
     guard::check_switch(new, view, cluster, now)?;
     if !new.is_witness {
         let store = cluster.stores.get(new.store).ok_or(Refusal::UnknownStore(new.store))?;
-        return may_take(cluster, store, cluster.weight_kib(slot), now);
+        // Only this store can give the witness its data.
+        return may_take_as(LastResort::Slow, cluster, store, cluster.weight_kib(slot), now);
     }
     if view.leader.id == new.id {
         // The repair that transfers the leadership was tried before.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Cluster, Store, choose_leader, may_lead, may_take};
+use super::{Cluster, LastResort, Store, choose_leader, may_lead, may_take_as};
 use crate::config::KeyRange;
 use crate::index::{ListRole, StoreSlot};
 use crate::model::{NodeState, RegionView, StoreId, StoreState, Time};
@@ -124,6 +124,7 @@ fn shares_location(
 /// Chooses the store for one more replica of the Region, among those that its rule allows. The least crowded
 /// location comes first, then stores whose disks have room, then those of the Region's affinity group, then the lowest load
 /// after the move. The reasons of refused stores are added to `refused`. Only with `NoTarget` does it name all stores.
+/// If no store may take the replica, even later, those of the [`LastResort`] are tried.
 ///
 /// # Errors
 /// - `MovesInFlight` or `StoreLimit`, if a store may take the replica later. The error is that of the store that is
@@ -138,7 +139,46 @@ pub(crate) fn choose_store(
     now: Time,
     refused: &mut Vec<Refusal>,
 ) -> Result<StoreId, Refusal> {
-    let Opening { vacancy, rule: nth } = opening.into();
+    let (opening, before) = (opening.into(), refused.len());
+    let chosen = choose_as(LastResort::No, cluster, region, opening, weight_kib, now, refused);
+    if !matches!(chosen, Err(Refusal::NoTarget { .. }))
+        || !refused[before..].iter().any(LastResort::may_overrule)
+    {
+        return chosen;
+    }
+    match LastResort::after(&refused[before..], cluster, region, opening, now) {
+        LastResort::No => chosen,
+        resort @ (LastResort::Slow | LastResort::Rescue) => {
+            refused.truncate(before);
+            choose_as(resort, cluster, region, opening, weight_kib, now, refused)
+        }
+    }
+}
+
+/// The last resort on which [`choose_store`] falls back for this opening.
+pub(crate) fn last_resort(
+    cluster: &Cluster,
+    region: &RegionView,
+    opening: Opening,
+    weight_kib: u64,
+    now: Time,
+) -> LastResort {
+    let mut refused = Vec::new();
+    match choose_as(LastResort::No, cluster, region, opening, weight_kib, now, &mut refused) {
+        Err(Refusal::NoTarget { .. }) => LastResort::after(&refused, cluster, region, opening, now),
+        Ok(_) | Err(_) => LastResort::No,
+    }
+}
+
+fn choose_as(
+    resort: LastResort,
+    cluster: &Cluster,
+    region: &RegionView,
+    Opening { vacancy, rule: nth }: Opening,
+    weight_kib: u64,
+    now: Time,
+    refused: &mut Vec<Refusal>,
+) -> Result<StoreId, Refusal> {
     let list = cluster.rules_of(region);
     let rule = list.rules.get(nth).unwrap_or(&list.rules[0]);
     let weight_kib = if rule.is_witness { ListRole::Witness.weight_kib(weight_kib) } else { weight_kib };
@@ -175,7 +215,7 @@ pub(crate) fn choose_store(
             None => place
                 .check_location(cluster, slot)
                 .and_then(|()| if must_lead { may_lead(cluster, store, now) } else { Ok(()) })
-                .and_then(|()| may_take(cluster, store, weight_kib, now)),
+                .and_then(|()| may_take_as(resort, cluster, store, weight_kib, now)),
         };
         match checked {
             Ok(()) => {

@@ -2,7 +2,7 @@
 //! Schedulers, checkers and `why` all use these checks.
 
 use super::limits::{self, mib};
-use super::{Cluster, Store};
+use super::{Cluster, LastResort, Store};
 use crate::model::{LimitKind, RegionView, StoreId, Time};
 use crate::operator::{Step, TargetRole};
 use crate::refusal::Refusal;
@@ -100,7 +100,7 @@ pub(crate) fn may_give_replica(
 type Filter = fn(&Cluster, &Store, u64, Time) -> Result<(), Refusal>;
 
 /// A store must pass all these filters to get a replica. The first filter that refuses gives the reason.
-const FILTERS: [Filter; 11] = [
+const FILTERS: [Filter; 12] = [
     |cluster, store, _, _| cluster.check_rules(store, &TargetRole::ALL),
     |cluster, store, _, now| store.check_connected(now, &cluster.config),
     |_, store, _, _| store.check_not_held(),
@@ -108,6 +108,7 @@ const FILTERS: [Filter; 11] = [
     |cluster, store, _, now| cluster.damage.check(store.meta.id, now),
     |_, store, _, _| store.check_idle(),
     |cluster, store, _, _| store.check_space(&cluster.config),
+    |cluster, store, _, _| cluster.slow.check(store.meta.id),
     |cluster, store, _, _| store.check_snapshots(&cluster.config),
     |cluster, store, _, _| {
         let pending = cluster.index.store(store.meta.id).map_or(0, |lists| lists.pending);
@@ -127,6 +128,17 @@ pub(crate) fn may_take(cluster: &Cluster, store: &Store, weight_kib: u64, now: T
     FILTERS.iter().try_for_each(|filter| filter(cluster, store, weight_kib, now))
 }
 
+/// Like [`may_take`], for a repair that may have no better store.
+pub(crate) fn may_take_as(
+    resort: LastResort,
+    cluster: &Cluster,
+    store: &Store,
+    weight_kib: u64,
+    now: Time,
+) -> Result<(), Refusal> {
+    all_refusals(resort, cluster, store, weight_kib, now).next().map_or(Ok(()), Err)
+}
+
 /// Like [`may_take`], for the balance of hot Regions, which may also use the stores that are set aside for it.
 pub(crate) fn may_take_hot(
     cluster: &Cluster,
@@ -141,8 +153,15 @@ pub(crate) fn may_take_hot(
 }
 
 /// All reasons why the store may not get a replica of this weight now, in the order of the filters.
-pub(crate) fn all_refusals(cluster: &Cluster, store: &Store, weight_kib: u64, now: Time) -> Vec<Refusal> {
-    FILTERS.iter().filter_map(|filter| filter(cluster, store, weight_kib, now).err()).collect()
+pub(crate) fn all_refusals(
+    resort: LastResort,
+    cluster: &Cluster,
+    store: &Store,
+    weight_kib: u64,
+    now: Time,
+) -> impl Iterator<Item = Refusal> {
+    let refusals = FILTERS.iter().filter_map(move |filter| filter(cluster, store, weight_kib, now).err());
+    refusals.filter_map(move |refusal| resort.remaining(refusal, cluster, store, weight_kib))
 }
 
 /// Checks whether the stores that send the snapshots for these steps may do so now. The leader of the Region sends them.

@@ -51,6 +51,7 @@ fn is_free(cluster: &Cluster, rule: &ResolvedRule, slot: StoreSlot, store: &Stor
     rule.allows(slot)
         && store.check_connected(now, &cluster.config).is_ok()
         && store.check_space(&cluster.config).is_ok()
+        && cluster.slow.check(store.meta.id).is_ok()
 }
 
 impl FreeLocations {

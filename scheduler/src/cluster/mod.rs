@@ -8,6 +8,7 @@ mod damage;
 mod disposition;
 mod free_locations;
 mod hanging_stores;
+mod last_resort;
 mod limits;
 mod missed_peers;
 mod pauses;
@@ -32,12 +33,15 @@ pub(crate) use choose_leader::{
     choose_any_leader, choose_fitting_leader, choose_leader, choose_next_leader, equal_leaders,
     is_good_leader, leaders_after_one_more,
 };
-pub(crate) use choose_store::{Opening, Vacancy, check_move, check_opening, choose_store, comes_nearer};
+pub(crate) use choose_store::{
+    Opening, Vacancy, check_move, check_opening, choose_store, comes_nearer, last_resort,
+};
 pub(crate) use disposition::{
     Disposition, all_refusals, check_has_leaders, check_senders, may_give_leader, may_give_replica, may_lead,
-    may_lead_hot, may_take, may_take_hot, sends_little,
+    may_lead_hot, may_take, may_take_as, may_take_hot, sends_little,
 };
 pub(crate) use free_locations::FreeLocations;
+pub(crate) use last_resort::LastResort;
 pub use limits::LimitState;
 pub use pauses::{CheckerName, Pause, SchedulerState};
 pub(crate) use repair_queue::RepairQueue;

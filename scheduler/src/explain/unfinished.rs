@@ -182,6 +182,7 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::TooFewHealthy { .. }
         | Refusal::NoLeader(_)
         | Refusal::LowSpace { .. }
+        | Refusal::DiskReserve { .. }
         | Refusal::AlmostFull(_)
         | Refusal::SpecialUse(_)
         | Refusal::StoreLeaves(_)

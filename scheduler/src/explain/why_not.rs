@@ -3,7 +3,8 @@
 use super::{StoreChoice, StoreFit};
 use crate::checker::{self, PlacementFix};
 use crate::cluster::{
-    Cluster, Opening, Store, Vacancy, all_refusals, check_opening, check_senders, choose_store, substitutes,
+    Cluster, LastResort, Opening, Store, Vacancy, all_refusals, check_opening, check_senders, choose_store,
+    last_resort, substitutes,
 };
 use crate::model::{Peer, PeerId, RegionView, StoreId, Time};
 use crate::operator::build::IncomingPeer;
@@ -19,7 +20,7 @@ pub(crate) fn region_fit(control: &OperatorController, now: Time, region: &Regio
 
 /// Checks whether the store would get a replica of the Region now, and lists all reasons against it. None when the
 /// store is unknown. The error is `UnknownRegion` when the index does not have the Region. It checks all stores at most
-/// once.
+/// three times.
 pub(crate) fn why_not_store(
     control: &OperatorController,
     now: Time,
@@ -34,10 +35,11 @@ pub(crate) fn why_not_store(
     let weight = cluster.weight_kib(slot);
     let holds = region.meta.peer_on(store).is_some();
     let mut refuses: Vec<Refusal> = holds.then_some(Refusal::HoldsReplica(store)).into_iter().collect();
-    refuses.extend(all_refusals(cluster, known, weight, now));
     let fix = checker::next_fix(region, cluster, now);
     let opening = fix.and_then(|fix| fix.opening());
     let needs = opening.is_some();
+    let resort = opening.map_or(LastResort::No, |opening| last_resort(cluster, region, opening, weight, now));
+    refuses.extend(all_refusals(resort, cluster, known, weight, now));
     // A store that no rule at all allows has its refusal already.
     let is_by_rule = |r: &Refusal| matches!(r.kind(), RefusalKind::Exclusive | RefusalKind::RuleForbids);
     if !holds && !refuses.iter().any(is_by_rule) {

@@ -132,6 +132,7 @@ impl Plan<'_> {
         is_witness(self.view, to).is_none_or(|kind| Some(kind) == is_witness(&self.planned, from))
             && store.check_serves(now, &cluster.config).is_ok()
             && store.check_space(&cluster.config).is_ok()
+            && cluster.slow.check(to).is_ok()
             && cluster.disk_cap_kib(store, self.density).is_none_or(|cap| after <= cap)
             && check_move(cluster, &self.planned, from, to, now).is_ok()
     }

@@ -209,6 +209,12 @@ impl RegionFit {
         Voters { count, living, healthy, has_majority }
     }
 
+    /// True when a voter is missing, or is lost and due to be replaced. One whose store may be restarting does not count.
+    pub(crate) fn has_lost_voter(&self) -> bool {
+        let is_gone = |p: &&PeerFit| p.must_go.is_some() && p.health.state().is_lost();
+        self.peers.iter().filter(|p| p.peer.role != PeerRole::Learner && !is_gone(p)).count() < self.wanted
+    }
+
     /// True when a voter only stays until there is a store that its rule allows.
     pub(crate) fn has_misplaced_peer(&self) -> bool {
         self.peers.iter().any(|p| p.place == Place::ToReplace(Cause::ReplaceMisplacedPeer))

@@ -110,7 +110,10 @@ fn all_that_stands_against_a_store_is_reported() {
     let reported = planner.why_not_store(NOW, &view, store).unwrap().unwrap();
     let is = |refusal: &Refusal, kind| refusal.kind() == kind;
     assert!(is(&reported.refuses[0], RefusalKind::StoreBusy), "{reported:?}");
-    assert!(is(&reported.refuses[1], RefusalKind::LowSpace) && reported.refuses.len() == 2, "{reported:?}");
+    assert!(
+        is(&reported.refuses[1], RefusalKind::DiskReserve) && reported.refuses.len() == 2,
+        "{reported:?}"
+    );
     assert!(reported.needs_replica && reported.waits == [Refusal::Halted] && reported.chosen.is_none());
     planner.handle_store_heartbeat(NOW, stats(900, false)).unwrap();
     let reported = planner.why_not_store(NOW, &view, store).unwrap().unwrap();

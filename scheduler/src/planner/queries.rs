@@ -196,7 +196,7 @@ impl Planner {
 
     /// Checks whether the store would get a replica of the Region now, and lists all reasons against it. None when the
     /// store is unknown. The error is `UnknownRegion` when the index does not have the Region. It checks all stores at
-    /// most once.
+    /// most three times.
     pub fn why_not_store(
         &self,
         now: Time,

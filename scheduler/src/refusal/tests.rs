@@ -70,6 +70,7 @@ fn example(kind: RefusalKind) -> Refusal {
             Refusal::SharesLocation { store, other: StoreId(4), label: "zone".to_owned() }
         }
         RefusalKind::LowSpace => Refusal::LowSpace { store, used_per_mille: 804, limit_per_mille: 800 },
+        RefusalKind::DiskReserve => Refusal::DiskReserve { store, used_per_mille: 904, limit_per_mille: 900 },
         RefusalKind::Snapshots => Refusal::Snapshots { store, count, limit },
         RefusalKind::PendingPeers => Refusal::PendingPeers { store, count, limit },
         RefusalKind::MovesInFlight => {

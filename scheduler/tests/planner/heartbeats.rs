@@ -272,7 +272,7 @@ fn each_reason_against_a_store_is_reported() {
         region_count: 500,
         ..StoreStats::default()
     };
-    let expected = Refusal::LowSpace { store, used_per_mille: 900, limit_per_mille: 800 };
+    let expected = Refusal::DiskReserve { store, used_per_mille: 901, limit_per_mille: 900 };
     assert_eq!(blocker(full, 2), expected);
     let sending = StoreStats { receiving_snapshots: 60, applying_snapshots: 5, ..StoreStats::default() };
     assert_eq!(blocker(sending, 2), Refusal::Snapshots { store, count: 65, limit: 64 });

@@ -28,7 +28,8 @@ pub fn reason(refusal: &Refusal) -> Reason {
 /// The deciding number and its limit.
 fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
     let (number, limit) = match refusal {
-        Refusal::LowSpace { used_per_mille, limit_per_mille, .. } => (*used_per_mille, *limit_per_mille),
+        Refusal::LowSpace { used_per_mille, limit_per_mille, .. }
+        | Refusal::DiskReserve { used_per_mille, limit_per_mille, .. } => (*used_per_mille, *limit_per_mille),
         Refusal::Snapshots { count, limit, .. }
         | Refusal::PendingPeers { count, limit, .. }
         | Refusal::MovesInFlight { count, limit, .. }
@@ -116,6 +117,7 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::SharesLocation { store, .. }
         | Refusal::StoreSilent { store, .. }
         | Refusal::LowSpace { store, .. }
+        | Refusal::DiskReserve { store, .. }
         | Refusal::Snapshots { store, .. }
         | Refusal::PendingPeers { store, .. }
         | Refusal::MovesInFlight { store, .. }

@@ -89,7 +89,7 @@ sections! {
             changed_by: Some("use POST /pd/api/v1/store/{id}/limit or /pd/api/v1/stores/limit");
         tolerant_size_ratio: f64 = 0.0, NotYet, "size difference between stores that balancing tolerates; 0 means automatic", range: "0..";
         low_space_ratio: f64 = PLANNER.low_space_per_mille as f64 / 1_000.0, AtOnce,
-            "a store gets no new replicas while more than this fraction of its disk is used", range: "0..1";
+            "a store gets no new replicas while more than this fraction of its disk is used; if no other store has room, lost voters are still replaced up to 0.9", range: "0..1";
         high_space_ratio: f64 = 0.7, NotYet, "disk usage below which balancing ignores free space", range: "0..1";
         region_score_formula_version: String = "v2".into(), NotYet, "version of the formula for a store's Region score", range: "v1|v2";
         scheduler_max_waiting_operator: u64 = 5, Unneeded, "maximum number of waiting operators per scheduler", temporary: true;

@@ -118,6 +118,11 @@ pub enum Refusal {
     /// A leader transfer to the store had no effect a short time ago.
     #[error("store {store} has ignored a leader transfer, so leaders avoid it for {} more", Lasting(*left_ms))]
     IgnoredTransfer { store: StoreId, left_ms: u64 },
+    #[error(
+        "store {store} has restarted unexpectedly {times} times in a row, so leaders avoid it for {} after the last restart",
+        Lasting(*wait_ms)
+    )]
+    KeepsCrashing { store: StoreId, times: u64, wait_ms: u64 },
     #[error("store {0} is set aside by its label specialUse")]
     SpecialUse(StoreId),
     #[error("evict-leader-scheduler keeps leaders off store {0}")]
@@ -328,7 +333,7 @@ refusal_kinds! {
     IgnoredTransfer SpecialUse LeadersEvicted StoreSlow NetworkSlow LeadersRejected LeadersGranted Exclusive RuleForbids
     TooFewStores BreaksRules LabelForbids SharesLocation LowSpace Snapshots PendingPeers MovesInFlight StoreLimit
     PeerUnhealthy NotVoter WitnessInterval RecentlyScattered NoTarget NoLeaderTarget TooFewHealthy TimesOut Full
-    BadRequest Shadow StoreHeld DiskReserve
+    BadRequest Shadow StoreHeld DiskReserve KeepsCrashing
 }
 
 impl Refusal {
@@ -445,6 +450,7 @@ fn each(because: &[(RefusalKind, usize)]) -> String {
             RefusalKind::LeadersRejected
             | RefusalKind::StoreStopping
             | RefusalKind::AlmostFull
+            | RefusalKind::KeepsCrashing
             | RefusalKind::IgnoredTransfer => {
                 ("would have to lead it, but gets no leaders", "would have to lead it, but get no leaders")
             }

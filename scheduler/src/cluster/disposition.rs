@@ -49,6 +49,7 @@ pub(crate) fn may_lead_hot(cluster: &Cluster, store: &Store, now: Time) -> Resul
         store.check_general_use()?;
     }
     cluster.damage.check(store.meta.id, now)?;
+    store.crashes.check(store.meta.id)?;
     store.check_accepts_leaders(now, &cluster.config)
 }
 
@@ -60,11 +61,17 @@ pub(super) fn may_lead_if_needed(cluster: &Cluster, store: &Store, now: Time) ->
     if store.stats.is_stopping {
         return Err(Refusal::StoreStopping(id));
     }
-    check_has_leaders(cluster, store)
+    check_leaders_allowed(cluster, store)
 }
 
 /// Checks whether the store is to have leaders at all. Unlike [`may_lead`], it ignores states that soon pass.
 pub(crate) fn check_has_leaders(cluster: &Cluster, store: &Store) -> Result<(), Refusal> {
+    check_leaders_allowed(cluster, store)?;
+    store.crashes.check(store.meta.id)
+}
+
+/// Like [`check_has_leaders`], for a leader that has to move. A store that keeps crashing is better than none.
+pub(crate) fn check_leaders_allowed(cluster: &Cluster, store: &Store) -> Result<(), Refusal> {
     let id = store.meta.id;
     if cluster.config.evict_leaders.contains_key(&id) {
         return Err(Refusal::LeadersEvicted(id));

@@ -4,6 +4,7 @@
 mod affinity;
 mod choose_leader;
 mod choose_store;
+mod crashes;
 mod damage;
 mod disposition;
 mod free_locations;
@@ -37,8 +38,8 @@ pub(crate) use choose_store::{
     Opening, Vacancy, check_move, check_opening, choose_store, comes_nearer, last_resort,
 };
 pub(crate) use disposition::{
-    Disposition, all_refusals, check_has_leaders, check_senders, may_give_leader, may_give_replica, may_lead,
-    may_lead_hot, may_take, may_take_as, may_take_hot, sends_little,
+    Disposition, all_refusals, check_has_leaders, check_leaders_allowed, check_senders, may_give_leader,
+    may_give_replica, may_lead, may_lead_hot, may_take, may_take_as, may_take_hot, sends_little,
 };
 pub(crate) use free_locations::FreeLocations;
 pub(crate) use last_resort::LastResort;

@@ -1,5 +1,6 @@
 //! The state of each store, and the checks that decide whether it may get replicas or leaders.
 
+use super::crashes::Crashes;
 use crate::config::Config;
 use crate::model::{
     NodeState, OnRecord, StoreHealth, StoreId, StoreLabel, StoreMeta, StoreState, StoreStats, StoreWeights,
@@ -57,6 +58,7 @@ pub(crate) struct Store {
     pub recorded_heartbeat: Option<Time>,
     /// When the store's process restarted, if it did so since the planner started.
     pub restarted_at: Option<Time>,
+    pub crashes: Crashes,
     pub stream: Stream,
     /// When the planner began to wait for the first heartbeat. Without a record, the time without a heartbeat counts
     /// from here.
@@ -132,6 +134,13 @@ impl Store {
     /// and give up on others. Otherwise, their Regions would wait until a step times out.
     pub fn may_be_restarting(&self, now: Time) -> bool {
         self.silent_ms(now) < RESTART_MS_MAX
+    }
+
+    /// True when a user or the store itself has prepared for a stop.
+    pub fn may_stop(&self, config: &Config) -> bool {
+        self.stats.is_stopping
+            || self.held_until.is_some()
+            || config.evict_leaders.contains_key(&self.meta.id)
     }
 
     /// Moves all times of the store. It then stays as silent as it is while time passes.
@@ -338,6 +347,7 @@ impl Stores {
                     last_heartbeat: None,
                     recorded_heartbeat: None,
                     restarted_at: None,
+                    crashes: Crashes::default(),
                     stream: Stream::Unknown,
                     awaited_since: now,
                     is_lost: false,

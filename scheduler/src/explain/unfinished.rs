@@ -218,6 +218,7 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::StoreHeld(_)
         | Refusal::StoreDamaged(_)
         | Refusal::IgnoredTransfer { .. }
+        | Refusal::KeepsCrashing { .. }
         | Refusal::LeadersEvicted(_)
         | Refusal::StoreSlow { .. }
         | Refusal::NetworkSlow(_)

@@ -2,7 +2,7 @@
 //! must remain. The checks run again before each command, because stores can fail in between.
 
 use super::{Cause, Step, StepBlock, merge};
-use crate::cluster::{Cluster, check_has_leaders};
+use crate::cluster::{Cluster, check_leaders_allowed};
 use crate::model::{
     Peer, PeerId, PeerRole, RegionId, RegionView, StoreHealth, StoreState, Time, has_majority,
 };
@@ -28,7 +28,7 @@ pub(super) fn check_stores(
                 let is_fit = || {
                     store.state() == StoreState::Up
                         && !store.stats.is_stopping
-                        && check_has_leaders(cluster, store).is_ok()
+                        && check_leaders_allowed(cluster, store).is_ok()
                 };
                 store.health(now, &cluster.config).sends_heartbeats()
                     && store.held_until.is_none()

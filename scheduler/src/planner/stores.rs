@@ -137,7 +137,8 @@ impl Planner {
         }
         let was_connected = store.health(now, config).sends_heartbeats();
         let known_s = store.stats.started_s;
-        if known_s != 0 && stats.started_s != 0 && stats.started_s != known_s {
+        let has_restarted = known_s != 0 && stats.started_s != 0 && stats.started_s != known_s;
+        if has_restarted {
             store.restarted_at = Some(now);
         }
         let stops = stats.is_stopping && !store.stats.is_stopping;
@@ -146,6 +147,7 @@ impl Planner {
             self.schedulers.handle_new_store(now);
         }
         store.stats = stats;
+        store.crashes.handle_heartbeat(has_restarted, store.may_stop(config), now);
         store.last_heartbeat = Some(now);
         if store.stream == Stream::Closed {
             store.stream = Stream::Unknown;
@@ -261,6 +263,7 @@ impl Planner {
                 lost.push(store.meta.id);
             }
             store.is_lost = is_down;
+            store.crashes.watch(store.may_stop(&cluster.config), now);
         }
         for store in lost {
             cluster.queue_store(store);

@@ -54,6 +54,7 @@ fn example(kind: RefusalKind) -> Refusal {
         RefusalKind::AlmostFull => Refusal::AlmostFull(store),
         RefusalKind::SpecialUse => Refusal::SpecialUse(store),
         RefusalKind::IgnoredTransfer => Refusal::IgnoredTransfer { store, left_ms: SOME_MS },
+        RefusalKind::KeepsCrashing => Refusal::KeepsCrashing { store, times: 4, wait_ms: SOME_MS },
         RefusalKind::LeadersEvicted => Refusal::LeadersEvicted(store),
         RefusalKind::NetworkSlow => Refusal::NetworkSlow(store),
         RefusalKind::StoreSlow => Refusal::StoreSlow { store, scheduler: SchedulerName::EvictSlowStore },

@@ -6,6 +6,7 @@ mod affinity;
 mod balance;
 mod by_hand;
 mod conversation;
+mod crashes;
 mod damage;
 mod determinism;
 mod disks;

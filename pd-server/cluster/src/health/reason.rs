@@ -45,7 +45,9 @@ fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
         Refusal::NotPrepared { reported, known, .. } => (*known, *reported),
         Refusal::StaleTerm { given, known, .. } => (*given, *known),
         Refusal::StoreSilent { silent_ms, .. } => return (Some(*silent_ms), None),
-        Refusal::TimesOut { times, .. } => return (Some(*times), None),
+        Refusal::TimesOut { times, .. } | Refusal::KeepsCrashing { times, .. } => {
+            return (Some(*times), None);
+        }
         Refusal::UnknownRegion(_)
         | Refusal::UnknownStore(_)
         | Refusal::BadReport { .. }
@@ -106,6 +108,7 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::StoreDamaged(store)
         | Refusal::AlmostFull(store)
         | Refusal::IgnoredTransfer { store, .. }
+        | Refusal::KeepsCrashing { store, .. }
         | Refusal::SpecialUse(store)
         | Refusal::LeadersEvicted(store)
         | Refusal::StoreSlow { store, .. }

@@ -252,6 +252,9 @@ pub enum Refusal {
         /// Time until the balance may move the Region.
         left_ms: u64,
     },
+    /// The request was accepted, and its operator starts later.
+    #[error("region {0} will be scattered as soon as the store limits allow it")]
+    ScatterQueued(RegionId),
     /// No store may take the replica. The reasons of the single stores come before this one in the list.
     #[error(
         "no store can take a replica of region {region}: {up} of {stores} stores are in service{}{}",
@@ -333,7 +336,7 @@ refusal_kinds! {
     IgnoredTransfer SpecialUse LeadersEvicted StoreSlow NetworkSlow LeadersRejected LeadersGranted Exclusive RuleForbids
     TooFewStores BreaksRules LabelForbids SharesLocation LowSpace Snapshots PendingPeers MovesInFlight StoreLimit
     PeerUnhealthy NotVoter WitnessInterval RecentlyScattered NoTarget NoLeaderTarget TooFewHealthy TimesOut Full
-    BadRequest Shadow StoreHeld DiskReserve KeepsCrashing
+    BadRequest Shadow StoreHeld DiskReserve KeepsCrashing ScatterQueued
 }
 
 impl Refusal {

@@ -15,6 +15,7 @@ mod missed_peers;
 mod pauses;
 mod repair_queue;
 mod scatter_groups;
+mod scatter_queue;
 mod scheduler_name;
 mod slow_network;
 mod slow_stores;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::scatter_queue::ScatterQueue;
 use crate::model::{RegionId, StoreId, Time};
 use crate::refusal::Refusal;
 
@@ -42,6 +43,7 @@ struct Scattered {
 pub(crate) struct ScatterGroups {
     groups: BTreeMap<Arc<str>, ScatterGroup>,
     regions: BTreeMap<RegionId, Scattered>,
+    pub queue: ScatterQueue,
 }
 
 impl ScatterGroups {
@@ -55,8 +57,12 @@ impl ScatterGroups {
         self.check_balance(region, now).is_err()
     }
 
-    /// Checks that no recent scatter keeps the balance from moving the Region. The error is `RecentlyScattered`.
+    /// Checks that no recent scatter keeps the balance from moving the Region. The error is `ScatterQueued` or
+    /// `RecentlyScattered`.
     pub fn check_balance(&self, region: RegionId, now: Time) -> Result<(), Refusal> {
+        if self.queue.contains(region) {
+            return Err(Refusal::ScatterQueued(region));
+        }
         let held = self.regions.get(&region).filter(|scattered| scattered.is_held);
         let group = held.and_then(|scattered| self.groups.get(&scattered.group));
         match group.map_or(0, |group| GROUP_MS.saturating_sub(now.ms_since(group.used))) {

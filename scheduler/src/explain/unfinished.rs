@@ -231,6 +231,7 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::PeerUnhealthy(_)
         | Refusal::WitnessInterval { .. }
         | Refusal::RecentlyScattered { .. }
+        | Refusal::ScatterQueued(_)
         // A label stops no repair.
         | Refusal::LabelForbids { .. }
         | Refusal::BadRequest(_) => false,

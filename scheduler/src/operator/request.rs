@@ -104,7 +104,7 @@ pub enum OperatorRequest {
         region: RegionId,
         /// Any name that the Regions have in common, such as the ID of their table.
         group: String,
-        /// Without this, store limits apply to a Region that has data.
+        /// Without this, a Region that has data may have to wait for the store limits, and is refused with `ScatterQueued`.
         skips_limits: bool,
     },
 }

@@ -19,7 +19,7 @@ use crate::config::Config;
 use crate::effect::Effect;
 use crate::index::RegionReader;
 use crate::model::Time;
-use crate::operator::{IdRange, OperatorController};
+use crate::operator::{IdRange, OperatorController, scatter_next};
 use crate::region_index::RegionIndex;
 use crate::schedulers::Schedulers;
 use drain_progress::DrainProgress;
@@ -29,6 +29,9 @@ const PERIOD_MS: u64 = crate::checker::SWEEP_STEP_MS;
 /// Unhealthy Regions that are tried each time, and after an operator has ended.
 const REPAIRS_PER_PERIOD: usize = 256;
 const REPAIRS_PER_END: usize = 16;
+/// The same for queued scatters, each of which reads all stores.
+const SCATTERS_PER_PERIOD: usize = 32;
+const SCATTERS_PER_END: usize = 4;
 /// After this many calls of `tick` without a new operator, each scheduler has made a new plan: 6 s.
 const QUIET_TICKS_MIN: usize = 12;
 
@@ -156,6 +159,7 @@ impl Planner {
         self.sweep.advance(&mut self.control.cluster, now);
         self.control.note_slow_snapshots(now);
         repair_next(&mut self.control, now, REPAIRS_PER_PERIOD);
+        scatter_next(&mut self.control, now, SCATTERS_PER_PERIOD);
         self.schedulers.run(&mut self.control, now);
         self.report_slow_stores();
     }
@@ -173,6 +177,7 @@ impl Planner {
     fn use_free_places(&mut self, now: Time) {
         if self.control.take_ended() {
             repair_next(&mut self.control, now, REPAIRS_PER_END);
+            scatter_next(&mut self.control, now, SCATTERS_PER_END);
             self.schedulers.use_free_places(&mut self.control, now);
         }
     }

@@ -4,7 +4,7 @@ use super::Planner;
 use crate::cluster::{CheckerName, SchedulerName};
 use crate::config::KeyRange;
 use crate::model::{OperatorId, PeerId, RegionEpoch, RegionId, Time};
-use crate::operator::{OperatorController, OperatorRequest, start_requested};
+use crate::operator::{OperatorController, OperatorRequest, start_or_queue};
 use crate::refusal::Refusal;
 
 /// Maximum number of new Regions per split request. TiKV asks for one per key of its client, and BR sends up to 10,240 keys.
@@ -64,23 +64,32 @@ impl Planner {
         cluster.check_affinity(region, &cluster.index.range(slot))
     }
 
-    /// Starts an operator that a user requests. It starts at once or is refused. If it is refused, nothing has changed.
+    /// Starts an operator that a user requests. It starts at once or is refused. If it is refused, nothing has changed,
+    /// except that `Refusal::ScatterQueued` promises to start it later.
     pub fn add_operator(&mut self, now: Time, request: OperatorRequest) -> Result<OperatorId, Refusal> {
-        let started = start_requested(&mut self.control, now, &request);
+        let started = start_or_queue(&mut self.control, now, &request);
         if let Err(refusal) = &started {
             self.control.notes.count(refusal, now);
         }
         started
     }
 
-    /// Cancels the Region's operator. Completed steps are not undone, and the checkers examine the Region again. The
-    /// error is `Refusal::NoOperator`.
+    /// Cancels the Region's operator or queued scatter. Completed steps are not undone, and the checkers examine the Region
+    /// again. The error is `Refusal::NoOperator`.
     pub fn cancel_operator(&mut self, now: Time, region: RegionId) -> Result<(), Refusal> {
-        self.control.cancel(now, region)
+        let was_queued = self.control.cluster.scattered.queue.remove(region, now);
+        self.control.cancel(now, region).or_else(|refusal| if was_queued { Ok(()) } else { Err(refusal) })
     }
 
-    /// Cancels all operators. Returns their number.
+    /// True while a scatter of the Region waits for the store limits.
+    #[must_use]
+    pub fn is_scatter_queued(&self, region: RegionId) -> bool {
+        self.control.cluster.scattered.queue.contains(region)
+    }
+
+    /// Cancels all operators and queued scatters. Returns the number of operators.
     pub fn cancel_all_operators(&mut self, now: Time) -> usize {
+        self.control.cluster.scattered.queue.clear();
         self.control.cancel_all(now)
     }
 

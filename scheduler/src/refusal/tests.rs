@@ -85,6 +85,7 @@ fn example(kind: RefusalKind) -> Refusal {
         RefusalKind::NotVoter => Refusal::NotVoter(PeerId(8)),
         RefusalKind::WitnessInterval => Refusal::WitnessInterval { region, left_ms: SOME_MS },
         RefusalKind::RecentlyScattered => Refusal::RecentlyScattered { region, left_ms: SOME_MS },
+        RefusalKind::ScatterQueued => Refusal::ScatterQueued(region),
         RefusalKind::NoTarget => {
             let because = vec![(RefusalKind::StoreBusy, 2), (RefusalKind::SchedulerPaused, 1)];
             Refusal::NoTarget { region, stores: 3, up: 3, because, needs: None }

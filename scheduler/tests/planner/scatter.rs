@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::simulated::{SimCluster, SimLoad};
 use scheduler::{
-    Cause, ClusterChange, Config, Input, KeyRange, OperatorKind, OperatorRequest, RangeJob, Refusal,
-    RegionId, SchedulerName, Spread, StoreId,
+    Cause, ClusterChange, Config, Input, KeyRange, OperatorKind, OperatorRequest, RangeJob, Rate, Refusal,
+    RegionId, RegionReport, SchedulerName, Spread, StoreId, StoreLimit,
 };
 
 const REGIONS: u64 = 60;
@@ -177,10 +177,62 @@ fn store_limits_apply_to_regions_with_data_unless_the_client_skips_them() {
     cluster.run(1_000);
     let (refused, refusal) =
         (1..=20).find_map(|region| Some((region, scatter(&mut cluster, region, "t").err()?))).unwrap();
-    assert!(matches!(refusal, Refusal::StoreLimit { .. }), "{refusal}");
+    assert!(matches!(refusal, Refusal::ScatterQueued(_)), "{refusal}");
     let request =
         OperatorRequest::Scatter { region: RegionId(refused), group: "t".to_owned(), skips_limits: true };
     cluster.planner.add_operator(cluster.now, request).unwrap();
+    assert!(!cluster.planner.is_scatter_queued(RegionId(refused)));
+}
+
+/// A table of 50 Regions with data on the stores 1 to 3, whose scatter was requested once. Other Regions make all stores equal.
+fn queued(config: Config) -> SimCluster {
+    let mut cluster = SimCluster::new(config, 3, 6);
+    let others = (0..50).map(|n| (vec![4 + n % 3, 4 + (n + 1) % 3, 4 + (n + 2) % 3], 96));
+    cluster.add_regions(&vec![(vec![1, 2, 3], 96); 50].into_iter().chain(others).collect::<Vec<_>>());
+    cluster.run(15_000);
+    for region in 1..=50 {
+        let started = scatter(&mut cluster, region, "t");
+        assert!(matches!(started, Ok(_) | Err(Refusal::ScatterQueued(_))), "{started:?}");
+    }
+    cluster
+}
+
+fn is_over(cluster: &SimCluster) -> bool {
+    let planner = &cluster.planner;
+    (1..=50).map(RegionId).all(|id| !planner.is_scatter_queued(id) && planner.operator(id).is_none())
+}
+
+#[test]
+fn regions_with_data_are_scattered_at_the_pace_of_the_store_limits() {
+    for (per_minute, at_least_ms) in [(15.0, 90_000), (2_000.0, 0)] {
+        let rate = Rate::per_minute(per_minute);
+        let default_store_limit = StoreLimit { add_peer: rate, remove_peer: rate };
+        let mut cluster = queued(Config { default_store_limit, ..Config::default() });
+        let began = cluster.now;
+        let why = cluster.planner.explain_region(cluster.now, RegionId(50)).unwrap().now;
+        assert_eq!(why, [Refusal::ScatterQueued(RegionId(50))]);
+        cluster.run_until(300_000, "all Regions are scattered", is_over);
+        assert!(cluster.now.ms_since(began) >= at_least_ms);
+        let count = |is_on: fn(&RegionReport, StoreId) -> bool| -> Vec<u64> {
+            let on = |store| (1..=50).filter(|id| is_on(cluster.region(*id), StoreId(store))).count() as u64;
+            (1..=6).map(on).collect()
+        };
+        let replicas = count(|region, store| region.meta.peer_on(store).is_some());
+        let leaders = count(|region, store| region.leader.store == store);
+        assert!(is_even(&replicas) && is_even(&leaders), "{replicas:?} {leaders:?}");
+    }
+}
+
+#[test]
+fn queued_scatters_wait_during_a_halt_and_can_be_cancelled() {
+    let mut cluster = queued(Config { halt_scheduling: true, ..quiet() });
+    let created = cluster.operators_created();
+    cluster.run(60_000);
+    assert_eq!(cluster.operators_created(), created);
+    cluster.planner.cancel_operator(cluster.now, RegionId(50)).unwrap();
+    assert!(!cluster.planner.is_scatter_queued(RegionId(50)) && !is_over(&cluster));
+    cluster.send(Input::CancelAllOperators);
+    assert!(is_over(&cluster));
 }
 
 #[test]

@@ -88,6 +88,7 @@ fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
         | Refusal::NotVoter(_)
         | Refusal::WitnessInterval { .. }
         | Refusal::RecentlyScattered { .. }
+        | Refusal::ScatterQueued(_)
         | Refusal::NoLeaderTarget(_)
         | Refusal::BadRequest(_) => return (None, None),
     };
@@ -142,6 +143,7 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::TooFewHealthy { region, .. }
         | Refusal::WitnessInterval { region, .. }
         | Refusal::RecentlyScattered { region, .. }
+        | Refusal::ScatterQueued(region)
         | Refusal::TimesOut { region, .. } => (None, Some(*region)),
         Refusal::Halted
         | Refusal::Shadow(_)

@@ -246,6 +246,9 @@ fn region_summary(
             let (cause, steps) = (operator.cause, operator.steps.len());
             format!("region {id}: {cause} is under way, step {step} of {steps}{waits}")
         }
+        None if healthy && explanation.now.contains(&Refusal::ScatterQueued(id)) => {
+            format!("region {id} is healthy: {voters} of {wanted} replicas, and waits to be scattered")
+        }
         // A label or a scatter that holds the Region in place does not make it unhealthy. Each has its own line.
         None if healthy && explanation.now.iter().all(only_holds) => {
             format!("region {id} is healthy: {voters} of {wanted} replicas, nothing to do")

@@ -138,7 +138,7 @@ impl Operators {
     /// Counts an attempt to scatter a Region.
     pub(crate) fn scattered(&self, refusal: Option<&Refusal>) {
         let (result, event) = match refusal {
-            None => ("success", String::new()),
+            None | Some(Refusal::ScatterQueued(_)) => ("success", String::new()),
             Some(Refusal::NothingToDo(_)) => ("unnecessary", String::new()),
             Some(refusal) => ("skip", super::reason(refusal.kind())),
         };

@@ -34,7 +34,7 @@ pub struct Scattered {
 }
 
 impl Scattered {
-    /// Percentage of the Regions whose operators have started, or that are in the right place already.
+    /// Percentage of the Regions whose operators have started or are queued, or that are in the right place already.
     pub fn finished_percentage(&self) -> u64 {
         percentage(self.requested.saturating_sub(self.failed.len()), self.requested)
     }
@@ -47,7 +47,7 @@ pub fn percentage(part: usize, all: usize) -> u64 {
 
 impl Cluster {
     /// Starts operators that spread the Regions of a group over the stores. Regions that are rejected are tried again
-    /// up to `retries` times. Store limits apply to Regions with data unless `skips_limits` is set. The error is
+    /// up to `retries` times. Regions with data queue for the store limits unless `skips_limits` is set. The error is
     /// `BadRequest` if the name of the group is too long.
     pub async fn scatter(
         &self,
@@ -70,7 +70,9 @@ impl Cluster {
                     Err(CallError::Planner(refusal)) => Some(refusal),
                     Err(error) => return Err(error),
                 };
-                let refusal = refusal.filter(|refusal| !matches!(refusal, Refusal::NothingToDo(_)));
+                let refusal = refusal.filter(|refusal| {
+                    !matches!(refusal, Refusal::NothingToDo(_) | Refusal::ScatterQueued(_))
+                });
                 failed.extend(refusal.map(|refusal| (region, refusal)));
             }
             if failed.is_empty() || retries == 0 {

@@ -9,7 +9,7 @@ use pd_cluster::{Cluster, LeaderSession, OperatorStatus, Scattered, percentage};
 use pd_front::Policy;
 use proto::methods::pd as method;
 use proto::pdpb as wire;
-use scheduler::{EndReason, Refusal, RegionId};
+use scheduler::{Cause, EndReason, Refusal, RegionId};
 use tonic::Status;
 use tracing::info;
 
@@ -96,7 +96,18 @@ async fn get_operator(
     request: wire::GetOperatorRequest,
 ) -> PdResult<wire::GetOperatorResponse> {
     let cluster = session.cluster()?;
-    let Some(record) = cluster.operator_of(RegionId(request.region_id)).await? else {
+    let region = RegionId(request.region_id);
+    // A queued scatter has no operator yet, but its client must keep waiting.
+    if cluster.plan(move |planner, _| planner.is_scatter_queued(region)).await? {
+        return Ok(wire::GetOperatorResponse {
+            header: None,
+            region_id: request.region_id,
+            desc: Cause::ScatterRegion.to_string().into(),
+            status: wire::OperatorStatus::Running.into(),
+            kind: Bytes::from_static(b"admin,region"),
+        });
+    }
+    let Some(record) = cluster.operator_of(region).await? else {
         return Err(PdError::Header(wire::ErrorType::RegionNotFound, "Not Found".to_owned()));
     };
     Ok(wire::GetOperatorResponse {

@@ -1,0 +1,52 @@
+//! Paces scatters. A request that the store limits do not allow yet waits for them, because not every client asks again. Its
+//! stores are chosen only when it starts, so a waiting Region reserves nothing and delays no repair.
+
+use super::{OperatorController, OperatorRequest, start_requested};
+use crate::explain::Subject;
+use crate::model::{OperatorId, Time};
+use crate::refusal::Refusal;
+
+/// Like [`start_requested`], but a scatter that only lacks room in the store limits is queued. The error is then
+/// `ScatterQueued`, unless the queue is full.
+pub(crate) fn start_or_queue(
+    control: &mut OperatorController,
+    now: Time,
+    request: &OperatorRequest,
+) -> Result<OperatorId, Refusal> {
+    let started = start_requested(control, now, request);
+    let (region, queue) = (request.region(), &mut control.cluster.scattered.queue);
+    match (&started, request) {
+        (
+            Err(limit @ (Refusal::StoreLimit { .. } | Refusal::MovesInFlight { .. })),
+            OperatorRequest::Scatter { group, .. },
+        ) => {
+            if queue.insert(region, group, now) {
+                control.notes.count(limit, now);
+                return Err(Refusal::ScatterQueued(region));
+            }
+        }
+        // A later scatter would undo what the user has just asked for.
+        (Ok(_), _) | (Err(Refusal::NothingToDo(_)), OperatorRequest::Scatter { .. }) => {
+            queue.remove(region, now);
+        }
+        (Err(_), _) => {}
+    }
+    started
+}
+
+/// Tries to start the next `count` queued scatters. A Region that is being repaired keeps its place.
+pub(crate) fn scatter_next(control: &mut OperatorController, now: Time, count: usize) {
+    let turn = control.cluster.scattered.queue.turn(count, now);
+    if control.cluster.config.halt_scheduling {
+        return;
+    }
+    for (region, group) in turn {
+        let request = OperatorRequest::Scatter { region, group, skips_limits: false };
+        match start_requested(control, now, &request) {
+            Ok(_) | Err(Refusal::NothingToDo(_) | Refusal::UnknownRegion(_)) => {
+                control.cluster.scattered.queue.remove(region, now);
+            }
+            Err(refusal) => control.notes.refused(Subject::Region(region), refusal, now),
+        }
+    }
+}

@@ -64,6 +64,8 @@ pub struct Config {
     pub default_store_limit: StoreLimit,
     /// Limits of single stores. The `remove-peer` limit does not apply to a store that is being removed.
     pub store_limits: BTreeMap<StoreId, StoreLimit>,
+    /// Store limit v2: the snapshot times that stores report pace the moves, and the limits above do not apply.
+    pub paces_by_snapshots: bool,
     /// The schedulers that are present. All others create no operators.
     pub schedulers: BTreeSet<SchedulerName>,
     /// Store labels that separate failure domains, from the widest to the narrowest.
@@ -300,6 +302,7 @@ impl Default for Config {
             low_space_per_mille: 800,
             default_store_limit: StoreLimit::default(),
             store_limits: BTreeMap::new(),
+            paces_by_snapshots: false,
             schedulers: SchedulerName::defaults(),
             location_labels: Vec::new(),
             isolation_levels: 0,

@@ -64,8 +64,8 @@ pub use last_hour::LastHour;
 pub use model::{
     DownPeer, Flow, LimitKind, Load, LoadKind, LoadMeasure, NodeState, OnRecord, OperatorId, Peer, PeerId,
     PeerRole, Queries, Rate, RegionEpoch, RegionId, RegionMeta, RegionReport, RegionView, SlowTrend,
-    StoreHealth, StoreId, StoreLabel, StoreLimit, StoreMeta, StoreState, StoreStats, StoreTraffic,
-    StoreTrouble, StoreWeights, Time, Traffic, Weight, is_tiflash_label,
+    SnapshotTime, StoreHealth, StoreId, StoreLabel, StoreLimit, StoreMeta, StoreState, StoreStats,
+    StoreTraffic, StoreTrouble, StoreWeights, Time, Traffic, Weight, is_tiflash_label,
 };
 pub use operator::{
     Cause, EndReason, Gain, IdRange, Measure, OperatorKind, OperatorRequest, OperatorView, Step, StepBlock,

@@ -3,8 +3,8 @@
 
 use proto::metapb;
 use scheduler::{
-    NodeState, Peer, PeerId, PeerRole, Queries, RegionEpoch, RegionId, RegionMeta, SlowTrend, StoreId,
-    StoreLabel, StoreMeta, StoreStats, StoreTraffic, Traffic,
+    NodeState, Peer, PeerId, PeerRole, Queries, RegionEpoch, RegionId, RegionMeta, SlowTrend, SnapshotTime,
+    StoreId, StoreLabel, StoreMeta, StoreStats, StoreTraffic, Traffic,
 };
 
 use crate::stores::{QueryStats, StoreHeartbeat};
@@ -87,6 +87,15 @@ pub(crate) fn store_stats(stats: &StoreHeartbeat) -> StoreStats {
 /// The scores of a store for its connections to other stores.
 pub(crate) fn network_scores(stats: &StoreHeartbeat) -> Vec<(StoreId, u64)> {
     stats.network_slow_scores.iter().map(|(store, score)| (StoreId(*store), *score)).collect()
+}
+
+/// The snapshots that the store has sent since its last heartbeat.
+pub(crate) fn snapshot_times(stats: &StoreHeartbeat) -> Vec<SnapshotTime> {
+    let times = stats.snapshot_stats.iter().map(|stat| SnapshotTime {
+        work_s: stat.generate_duration_sec.saturating_add(stat.send_duration_sec),
+        total_s: stat.total_duration_sec,
+    });
+    times.collect()
 }
 
 /// The Regions whose replicas on the store have damaged data.

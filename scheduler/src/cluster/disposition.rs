@@ -7,7 +7,7 @@ use crate::model::{LimitKind, RegionView, StoreId, Time};
 use crate::operator::{Step, TargetRole};
 use crate::refusal::Refusal;
 
-/// A store may always send and receive this many replicas at a time. This keeps a disk busy.
+/// A store may always receive this many replicas at a time, and send as many with store limit v1. This keeps a disk busy.
 const MOVES_MIN: u64 = 4;
 /// A store may have more moves in flight while their total size is at most 64 MiB.
 const SMALL_MOVES_KIB: u64 = 64 << 10;
@@ -126,7 +126,7 @@ const FILTERS: [Filter; 12] = [
     },
     |cluster, store, weight_kib, _| {
         let i = cluster.influence_on(store.meta.id);
-        check_in_flight(cluster, store.meta.id, (i.incoming, i.incoming_kib), weight_kib)
+        check_in_flight(cluster, store.meta.id, (i.incoming, i.incoming_kib), MOVES_MIN, weight_kib)
     },
 ];
 
@@ -183,19 +183,8 @@ pub(crate) fn check_senders(
     for step in steps {
         match step {
             Step::TransferLeader { to, .. } => leader = to.store,
-            Step::AddLearner(peer) => {
-                let i = cluster.influence_on(leader);
-                check_in_flight(
-                    cluster,
-                    leader,
-                    (i.outgoing, i.outgoing_kib),
-                    cluster.peer_kib(peer, weight_kib),
-                )?;
-            }
-            Step::SwitchWitness(peer) if !peer.is_witness => {
-                let i = cluster.influence_on(leader);
-                check_in_flight(cluster, leader, (i.outgoing, i.outgoing_kib), weight_kib)?;
-            }
+            Step::AddLearner(peer) => check_sender(cluster, leader, cluster.peer_kib(peer, weight_kib))?,
+            Step::SwitchWitness(peer) if !peer.is_witness => check_sender(cluster, leader, weight_kib)?,
             Step::PromoteLearner(_)
             | Step::SwitchWitness(_)
             | Step::RemovePeer(_)
@@ -208,11 +197,22 @@ pub(crate) fn check_senders(
     Ok(())
 }
 
+fn check_sender(cluster: &Cluster, store: StoreId, weight_kib: u64) -> Result<(), Refusal> {
+    let i = cluster.influence_on(store);
+    check_in_flight(cluster, store, (i.outgoing, i.outgoing_kib), sends_max(cluster, store), weight_kib)
+}
+
+/// The number of snapshots of any size that the store may send at a time.
+fn sends_max(cluster: &Cluster, store: StoreId) -> u64 {
+    let paced = cluster.config.paces_by_snapshots.then(|| cluster.stores.get(store)).flatten();
+    paced.map_or(MOVES_MIN, |store| store.send_window.0)
+}
+
 /// True while the store sends so few snapshots, or such small ones, that a part of its bandwidth may be unused. A store
 /// that has enough to send lacks at most one snapshot, until the next one starts.
 pub(crate) fn sends_little(cluster: &Cluster, store: StoreId) -> bool {
     let influence = cluster.influence_on(store);
-    influence.outgoing < MOVES_MIN - 1 || influence.outgoing_kib <= SMALL_MOVES_KIB
+    influence.outgoing + 1 < sends_max(cluster, store) || influence.outgoing_kib <= SMALL_MOVES_KIB
 }
 
 /// Checks the number and the weight of the replicas that a store sends or receives.
@@ -220,12 +220,12 @@ fn check_in_flight(
     cluster: &Cluster,
     store: StoreId,
     (count, kib): (u64, u64),
+    limit: u64,
     weight_kib: u64,
 ) -> Result<(), Refusal> {
     let is_small = kib + weight_kib <= SMALL_MOVES_KIB && count < cluster.config.max_snapshot_count;
-    if count < MOVES_MIN || is_small {
+    if count < limit || is_small {
         return Ok(());
     }
-    let (limit, limit_bytes) = (MOVES_MIN, SMALL_MOVES_KIB << 10);
-    Err(Refusal::MovesInFlight { store, count, bytes: kib << 10, limit, limit_bytes })
+    Err(Refusal::MovesInFlight { store, count, bytes: kib << 10, limit, limit_bytes: SMALL_MOVES_KIB << 10 })
 }

@@ -17,6 +17,7 @@ mod repair_queue;
 mod scatter_groups;
 mod scatter_queue;
 mod scheduler_name;
+mod send_window;
 mod slow_network;
 mod slow_stores;
 mod stores;
@@ -632,6 +633,7 @@ impl Cluster {
     fn limit_rate(&self, store: StoreId, kind: LimitKind) -> Rate {
         let leaves = self.stores.get(store).is_some_and(|s| s.state() != StoreState::Up);
         match kind {
+            _ if self.config.paces_by_snapshots => Rate::UNLIMITED,
             LimitKind::RemovePeer if leaves => Rate::UNLIMITED,
             LimitKind::AddPeer | LimitKind::RemovePeer => self.config.store_limit(store).of(kind),
         }

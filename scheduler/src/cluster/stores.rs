@@ -1,6 +1,7 @@
 //! The state of each store, and the checks that decide whether it may get replicas or leaders.
 
 use super::crashes::Crashes;
+use super::send_window::SendWindow;
 use crate::config::Config;
 use crate::model::{
     NodeState, OnRecord, StoreHealth, StoreId, StoreLabel, StoreMeta, StoreState, StoreStats, StoreWeights,
@@ -59,6 +60,7 @@ pub(crate) struct Store {
     /// When the store's process restarted, if it did so since the planner started.
     pub restarted_at: Option<Time>,
     pub crashes: Crashes,
+    pub send_window: SendWindow,
     pub stream: Stream,
     /// When the planner began to wait for the first heartbeat. Without a record, the time without a heartbeat counts
     /// from here.
@@ -348,6 +350,7 @@ impl Stores {
                     recorded_heartbeat: None,
                     restarted_at: None,
                     crashes: Crashes::default(),
+                    send_window: SendWindow::default(),
                     stream: Stream::Unknown,
                     awaited_since: now,
                     is_lost: false,

@@ -216,3 +216,12 @@ pub struct SlowTrend {
     pub latency_rises: bool,
     pub throughput_falls: bool,
 }
+
+/// How long a store took for one snapshot that it has sent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SnapshotTime {
+    /// The time to generate and send it.
+    pub work_s: u64,
+    /// The same, plus the time in the store's queues.
+    pub total_s: u64,
+}

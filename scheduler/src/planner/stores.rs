@@ -11,8 +11,8 @@ use crate::config::KeyRange;
 use crate::effect::{Effect, StoreEvent};
 use crate::index::StoreLists;
 use crate::model::{
-    NodeState, RegionId, StoreHealth, StoreId, StoreMeta, StoreState, StoreStats, StoreTraffic, StoreWeights,
-    Time, is_tiflash_label,
+    NodeState, RegionId, SnapshotTime, StoreHealth, StoreId, StoreMeta, StoreState, StoreStats, StoreTraffic,
+    StoreWeights, Time, is_tiflash_label,
 };
 use crate::refusal::Refusal;
 
@@ -219,6 +219,15 @@ impl Planner {
         cluster.stores.get(store).ok_or(Refusal::UnknownStore(store))?;
         cluster.judge_network(store, scores, now);
         Ok(())
+    }
+
+    /// Handles the snapshots that a store has sent since its last heartbeat. Only store limit v2 uses them.
+    pub fn handle_snapshot_times(&mut self, _now: Time, store: StoreId, times: &[SnapshotTime]) {
+        let cluster = &mut self.control.cluster;
+        let sending = cluster.influence_on(store).outgoing;
+        if let Some(store) = cluster.stores.get_mut(store).filter(|_| cluster.config.paces_by_snapshots) {
+            store.send_window.adapt(times, sending);
+        }
     }
 
     /// Handles a boundary between the buckets of a Region that halves its load. The planner keeps it only for hot Regions,

@@ -26,6 +26,7 @@ mod rule_properties;
 mod rules;
 mod scatter;
 mod simulated;
+mod snapshot_pacing;
 mod stale_reports;
 mod step_check;
 mod switches;

@@ -351,6 +351,7 @@ impl Owner {
         let (reported, traffic) = (records::store_stats(&stats), records::store_traffic(&stats));
         let scores = records::network_scores(&stats);
         let damaged = records::damaged_regions(&stats);
+        let snapshots = records::snapshot_times(&stats);
         let state = self.records.heartbeat(guarded_ns(&self.wall), stats)?.meta.node_state();
         let taken = self
             .planner
@@ -361,6 +362,7 @@ impl Owner {
         if let Err(refusal) = taken {
             warn!(store = id, %refusal, "the planner and the store records disagree about a store");
         }
+        self.planner.handle_snapshot_times(now, reported.store, &snapshots);
         if self.records.heartbeat_is_due(id) {
             self.writes.push(StoreChange::Heartbeat(id));
         }

@@ -118,7 +118,7 @@ sections! {
         slow_store_evicting_affected_store_ratio_threshold: f64 = PLANNER.scheduler_settings.slow_stores_per_mille as f64 / 1_000.0, AtOnce,
             "maximum fraction of stores (but at least one store) whose leaders are evicted for slowness; evict-slow-trend also requires this fraction to be affected", range: "0..1";
         store_limit_version: String = "v1".into(), AtOnce,
-            "version of the store limit algorithm; the only effect of v2 is that limits can no longer be set", range: "v1|v2";
+            "v1 paces moves by the store limits; v2 ignores them and follows the snapshot times that stores report", range: "v1|v2";
         halt_scheduling: Flag = Flag(PLANNER.halt_scheduling), AtOnce, "stop creating operators, and reject splits";
         patrol_region_worker_count: i64 = 1, Unneeded, "number of checker threads", range: "1..8";
         max_affinity_merge_region_size: u64 = PLANNER.max_affinity_merge_region_kib >> 10, AtOnce,
@@ -357,6 +357,7 @@ impl ClusterConfig {
                 .iter()
                 .map(|(store, limit)| (StoreId(*store), rates(limit)))
                 .collect(),
+            paces_by_snapshots: schedule.store_limit_version == "v2",
             schedulers: schedule.schedulers_v2.iter().filter_map(runs).collect(),
             isolation_levels: location_labels.iter().position(is_isolation).map_or(0, |place| place + 1),
             location_labels,

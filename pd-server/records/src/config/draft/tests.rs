@@ -308,7 +308,6 @@ fn exactly_the_settings_that_act_at_once_reach_the_planner() {
         "schedule.hot-region-cache-hits-threshold",
         "schedule.hot-regions-write-interval",
         "schedule.hot-regions-reserved-days",
-        "schedule.store-limit-version",
         "replication.location-labels",
         // This setting has an effect only together with location labels.
         "replication.isolation-level",
@@ -325,9 +324,16 @@ fn exactly_the_settings_that_act_at_once_reach_the_planner() {
     for setting in catalog::replicated().filter(|setting| !is_elsewhere(setting.name.as_str())) {
         let name = setting.name.as_str();
         let mut draft = draft();
-        for other in
-            [json!(5), json!(0.9), json!(0.75), json!("true"), json!("false"), json!("61m"), json!("size")]
-        {
+        for other in [
+            json!(5),
+            json!(0.9),
+            json!(0.75),
+            json!("true"),
+            json!("false"),
+            json!("61m"),
+            json!("size"),
+            json!("v2"),
+        ] {
             let taken = draft.kept(name) != Some(&other) && draft.set(name, &other).is_ok();
             if taken && draft.touched().count() == 1 {
                 break;

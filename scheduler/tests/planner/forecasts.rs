@@ -144,7 +144,7 @@ fn a_join_moves_the_replicas_of_all_rules_unless_the_limit_is_zero() {
 fn hot_regions_stay_where_they_are() {
     let mut cluster = cluster_of(unlimited(), 3, 60);
     for region in 1..=30 {
-        cluster.loads.insert(RegionId(region), SimLoad { read: 1 << 20, written: 0 });
+        cluster.loads.insert(RegionId(region), SimLoad::reads(1 << 20));
     }
     cluster.run(30_000);
     let join = ClusterChange { joined: vec![Vec::new()], ..ClusterChange::default() };

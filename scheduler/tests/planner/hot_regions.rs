@@ -51,7 +51,7 @@ fn with_hot_reads() -> SimCluster {
     let led: Vec<u64> = (1..=300).filter(|id| cluster.region(*id).leader.store == StoreId(1)).collect();
     for (nth, id) in led.into_iter().enumerate() {
         let read = (1 + nth as u64 % 3) * MIB;
-        cluster.loads.insert(RegionId(id), SimLoad { read, written: 0 });
+        cluster.loads.insert(RegionId(id), SimLoad::reads(read));
     }
     cluster
 }
@@ -69,7 +69,7 @@ fn stores_with_hot_writes_give_replicas_away() {
     let held: Vec<u64> =
         (1..=300).filter(|id| cluster.region(*id).meta.peer_on(StoreId(1)).is_some()).collect();
     for id in held.into_iter().take(60) {
-        cluster.loads.insert(RegionId(id), SimLoad { read: 0, written: 2 * MIB });
+        cluster.loads.insert(RegionId(id), SimLoad::writes(2 * MIB));
     }
     relieved(&mut cluster, LoadKind::Write);
     assert!(cluster.sizes_even(), "{:?}", cluster.sizes_mib());
@@ -86,7 +86,7 @@ fn a_store_for_hot_regions_gets_only_their_replicas() {
         (1..=60).filter(|id| c.region(*id).meta.peer_on(StoreId(store)).is_some()).collect()
     };
     let hot: Vec<u64> = on(&cluster, 1).into_iter().take(12).collect();
-    cluster.loads.extend(hot.iter().map(|id| (RegionId(*id), SimLoad { read: 0, written: 2 * MIB })));
+    cluster.loads.extend(hot.iter().map(|id| (RegionId(*id), SimLoad::writes(2 * MIB))));
     cluster.run_until(600_000, "store 7 has a replica", |c| c.holds_any(7));
     cluster.run(120_000);
     assert!(on(&cluster, 7).iter().all(|id| hot.contains(id)) && !cluster.holds_any(8));
@@ -97,7 +97,7 @@ fn a_store_for_hot_regions_gets_only_their_leaders() {
     let mut cluster = SimCluster::new(Config { max_merge_region_kib: 0, ..Config::default() }, 7, 3);
     cluster.label(3, &[("specialUse", "hotRegion")]);
     cluster.add_regions(&vec![(vec![1, 2, 3], 20); 60]);
-    cluster.loads.extend((1..=12).map(|id| (RegionId(id), SimLoad { read: MIB, written: 0 })));
+    cluster.loads.extend((1..=12).map(|id| (RegionId(id), SimLoad::reads(MIB))));
     let is_led = |c: &SimCluster, id: u64| c.region(id).leader.store == StoreId(3);
     cluster.run_until(600_000, "store 3 leads a hot Region", |c| (1..=12).any(|id| is_led(c, id)));
     cluster.run(60_000);
@@ -108,7 +108,7 @@ fn a_store_for_hot_regions_gets_only_their_leaders() {
 fn with_one_hot_region(splits: bool, ms: u64) -> SimCluster {
     let mut cluster = cluster(Config::default(), 60);
     cluster.splits = splits;
-    cluster.loads.insert(RegionId(7), SimLoad { read: 60 * MIB, written: 0 });
+    cluster.loads.insert(RegionId(7), SimLoad::reads(60 * MIB));
     for _ in 0..ms / 10_000 {
         cluster.run(10_000);
         let hot: Vec<RegionId> = cluster.loads.keys().copied().collect();
@@ -142,7 +142,7 @@ fn a_split_that_the_store_refuses_is_tried_once() {
 fn noise_moves_nothing() {
     let mut cluster = cluster(Config::default(), 300);
     for id in 1..=300 {
-        cluster.loads.insert(RegionId(id), SimLoad { read: MIB, written: MIB });
+        cluster.loads.insert(RegionId(id), SimLoad { written: MIB, ..SimLoad::reads(MIB) });
     }
     cluster.noise_percent = 1;
     cluster.run(600_000);
@@ -313,7 +313,7 @@ fn hot_regions_do_not_merge() {
     let mut cluster = cluster(config, 24);
     let hot = [5, 12];
     for id in hot {
-        cluster.loads.insert(RegionId(id), SimLoad { read: 0, written: 2 * MIB });
+        cluster.loads.insert(RegionId(id), SimLoad::writes(2 * MIB));
     }
     let start_keys = |cluster: &SimCluster| hot.map(|id| cluster.region(id).meta.start_key.clone());
     let end_keys = |cluster: &SimCluster| hot.map(|id| cluster.region(id).meta.end_key.clone());
@@ -336,7 +336,7 @@ fn stores_that_take_load_end_near_the_mean() {
     };
     cluster.add_regions(&(0..30 * stores).map(placement).collect::<Vec<_>>());
     let is_read = |n: &u64| n / stores < if n.is_multiple_of(50) { 20 } else { 10 };
-    let load = |n: u64| (RegionId(n + 1), SimLoad { read: (1 + n / stores % 3) * MIB, written: 0 });
+    let load = |n: u64| (RegionId(n + 1), SimLoad::reads((1 + n / stores % 3) * MIB));
     cluster.loads = (0..30 * stores).filter(is_read).map(load).collect();
     cluster.run(300_000);
     let mut others = cluster.operator_log().filter(|event| event.kind != OperatorKind::HotRegion);
@@ -369,7 +369,7 @@ fn a_store_is_compared_with_the_stores_that_the_rules_allow() {
     let mut cluster = with_two_store_sets(true);
     // Store 4 has the mean load of all stores, and the whole load of its rule.
     let loaded = (1..=45).chain((151..178).step_by(3));
-    cluster.loads.extend(loaded.map(|id| (RegionId(id), SimLoad { read: 2 * MIB, written: 0 })));
+    cluster.loads.extend(loaded.map(|id| (RegionId(id), SimLoad::reads(2 * MIB))));
     cluster.run(600_000);
     let mib: Vec<u64> = cluster.store_loads(LoadKind::Read).iter().map(|load| load / MIB).collect();
     assert_eq!((mib, hot_operators(&cluster)), (vec![30, 30, 30, 6, 6, 6], 6));
@@ -379,7 +379,7 @@ fn a_store_is_compared_with_the_stores_that_the_rules_allow() {
 fn even_load_that_a_rule_keeps_on_some_stores_moves_nothing() {
     let mut cluster = with_two_store_sets(false);
     cluster.noise_percent = 3;
-    cluster.loads.extend((1..=150).map(|id| (RegionId(id), SimLoad { read: MIB, written: 0 })));
+    cluster.loads.extend((1..=150).map(|id| (RegionId(id), SimLoad::reads(MIB))));
     cluster.run(900_000);
     assert_eq!(hot_operators(&cluster), 0, "{:?}", cluster.store_loads(LoadKind::Read));
 }
@@ -400,7 +400,7 @@ fn with_hot_regions(config: Config, hot: &[u64]) -> SimCluster {
     let mut cluster = cluster(config, 60);
     cluster.splits = true;
     cluster.run(20_000);
-    cluster.loads.extend(hot.iter().map(|id| (RegionId(*id), SimLoad { read: MIB, written: 0 })));
+    cluster.loads.extend(hot.iter().map(|id| (RegionId(*id), SimLoad::reads(MIB))));
     cluster.run(10_000);
     cluster
 }
@@ -493,7 +493,7 @@ fn the_write_load_of_tiflash_is_the_sum_of_its_regions() {
     let rules = vec![PlacementRule::new("pd", "default", TargetRole::Voter, 3), learner];
     cluster.send(Input::Rules(PlacementRules::new(rules, Vec::new()).unwrap()));
     cluster.run_until(60_000, "TiFlash has all Regions", |c| c.all_hold(4));
-    cluster.loads.extend((1..=4).map(|id| (RegionId(id), SimLoad { read: 0, written: MIB })));
+    cluster.loads.extend((1..=4).map(|id| (RegionId(id), SimLoad::writes(MIB))));
     cluster.run(120_000);
     let written = Traffic { bytes: 5_000 * MIB, ..Traffic::default() };
     let traffic = StoreTraffic { store: StoreId(4), interval_s: 5, written, ..StoreTraffic::default() };

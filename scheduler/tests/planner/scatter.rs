@@ -258,7 +258,7 @@ fn a_scattered_region_that_becomes_hot_is_moved() {
     scatter_all(&mut cluster, 0);
     let led: Vec<u64> = (1..=REGIONS).filter(|id| cluster.region(*id).leader.store == StoreId(1)).collect();
     for id in led {
-        cluster.loads.insert(RegionId(id), SimLoad { read: 1 << 20, written: 0 });
+        cluster.loads.insert(RegionId(id), SimLoad::reads(1 << 20));
     }
     cluster.run_until(90_000, "the hot store is relieved", |c| {
         c.operator_log().any(|event| event.kind == OperatorKind::HotRegion)

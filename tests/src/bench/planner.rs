@@ -115,7 +115,7 @@ impl SimulatedRegions {
         let RegionPlace { leader, round, .. } = self.place(nth);
         let read_regions =
             if leader.is_multiple_of(STORES_PER_HOT) { 2 * READ_REGIONS } else { READ_REGIONS };
-        (round < read_regions).then_some(SimLoad { read: (1 + round % 3) << 19, written: 0 })
+        (round < read_regions).then_some(SimLoad::reads((1 + round % 3) << 19))
     }
 
     /// One rule for each class.

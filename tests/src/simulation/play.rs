@@ -405,7 +405,7 @@ fn put_load(cluster: &mut SimCluster, plan: &LoadPlan) {
     let regions = cluster.regions.range(RegionId(first)..=RegionId(last));
     let is_meant = |leader: StoreId| plan.led_by.is_none_or(|store| leader == StoreId(store));
     let regions = regions.filter(|(_, region)| is_meant(region.report.leader.store));
-    let load = SimLoad { read: plan.read_mib * MIB, written: plan.written_mib * MIB };
+    let load = SimLoad { written: plan.written_mib * MIB, ..SimLoad::reads(plan.read_mib * MIB) };
     let loads: Vec<(RegionId, SimLoad)> = regions.map(|(id, _)| (*id, load)).collect();
     cluster.loads.extend(loads);
 }

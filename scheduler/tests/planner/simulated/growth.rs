@@ -5,9 +5,6 @@ use scheduler::{RegionId, Time};
 
 use super::SimCluster;
 
-/// A store splits a Region from this size on. Both parts then have half of its data.
-const SPLIT_BYTES: u64 = 144 << 20;
-
 /// The new data of a Region.
 #[derive(Clone, Copy, Debug)]
 pub struct SimGrowth {
@@ -45,7 +42,7 @@ impl SimCluster {
                 continue;
             }
             region.report.size_bytes += growth.bytes_per_s;
-            if region.report.size_bytes >= SPLIT_BYTES {
+            if region.report.size_bytes >= self.split_bytes {
                 too_large.push(*id);
             }
         }

@@ -4,9 +4,10 @@
 #![allow(dead_code, reason = "each test file uses its own part of it")]
 #![allow(clippy::unwrap_used, clippy::panic, reason = "it fails like a test, also in benchmarks")]
 
+mod chance;
 mod faults;
 mod growth;
-mod load;
+pub mod load;
 mod raft_group;
 mod regions;
 mod state;
@@ -20,12 +21,11 @@ use scheduler::{
     StoreStats, Time,
 };
 
+pub use chance::Chance;
 pub use growth::SimGrowth;
 pub use load::SimLoad;
 pub use regions::{SimRegion, SimRegions};
 
-/// Time until an election after the store of a leader died, in ms.
-const ELECTION_MS: u64 = 5_000;
 /// A leader reports a silent peer as down after this time in ms.
 const DOWN_AFTER_MS: u64 = 20_000;
 /// A new leader reports all other peers as pending for this time in ms, because it does not know their progress yet.
@@ -46,6 +46,8 @@ pub struct SimStore {
     pub state: NodeState,
     pub alive: bool,
     pub died: Time,
+    /// When the process started, in seconds. 0: the store does not report it.
+    pub started_s: u64,
     pub heartbeat_at: Time,
     pub heard: Time,
     /// The disk has no free space.
@@ -64,6 +66,8 @@ pub struct SimStore {
     pub damaged: BTreeSet<PeerId>,
     /// Removed replicas that have not heard of their removal. The store still counts them.
     pub stale_replicas: u64,
+    /// With limited bandwidth, the store needs this many times as long as others to receive a snapshot.
+    pub slowness: u64,
     /// When the store will have received all its snapshots, if the bandwidth is limited.
     receives_until: Time,
     /// The same for the snapshots that it sends.
@@ -78,11 +82,21 @@ pub struct SimCluster {
     pub next_id: u64,
     pub effects: Vec<Effect>,
     pub moved_bytes: u64,
+    /// The part of `moved_bytes` that was sent to a store in another zone.
+    pub cross_zone_bytes: u64,
     pub transfers: u64,
+    /// Leaders that were elected because a store died.
+    pub elections: u64,
     pub tombstones: BTreeSet<StoreId>,
     outbox: VecDeque<Command>,
     /// Time between two Region heartbeats in ms.
     pub region_interval_ms: u64,
+    /// The same for store heartbeats.
+    pub store_interval_ms: u64,
+    /// Time until an election after the store of a leader died, in ms.
+    pub election_ms: u64,
+    /// A store splits a growing Region from this size on. Both parts then have half of its data.
+    pub split_bytes: u64,
     /// While true, commands are lost.
     pub deaf: bool,
     /// Stores split Regions when the planner commands it.
@@ -91,11 +105,15 @@ pub struct SimCluster {
     pub reports_stale_down_times: bool,
     /// The size estimates of Regions divided by the space that their data takes on disk.
     pub compression: u64,
+    /// Regions that take their full size on disk.
+    pub incompressible: BTreeSet<RegionId>,
     /// MiB per second that each store can send, and also receive. None: snapshots do not delay each other.
     pub bandwidth_mib: Option<u64>,
     /// The load of Regions. Without any, stores report no traffic.
     pub loads: BTreeMap<RegionId, SimLoad>,
-    known_loads: load::KnownLoads,
+    /// The real load of each Region wanders around its mean with this relative standard deviation.
+    pub wander: f64,
+    meters: load::Meters,
     stale_sizes: BTreeMap<RegionId, StaleSize>,
     /// The Regions that grow. All others keep their size.
     pub growth: BTreeMap<RegionId, SimGrowth>,
@@ -148,17 +166,24 @@ impl SimCluster {
             next_id: 1_000_000,
             effects: Vec::new(),
             moved_bytes: 0,
+            cross_zone_bytes: 0,
             transfers: 0,
+            elections: 0,
             tombstones: BTreeSet::new(),
             outbox: VecDeque::new(),
             region_interval_ms: 10_000,
+            store_interval_ms: 5_000,
+            election_ms: 5_000,
+            split_bytes: 144 << 20,
             deaf: false,
             splits: false,
             reports_stale_down_times: false,
             compression: 1,
+            incompressible: BTreeSet::new(),
             bandwidth_mib: None,
             loads: BTreeMap::new(),
-            known_loads: load::KnownLoads::default(),
+            wander: 0.0,
+            meters: load::Meters::new(seed),
             stale_sizes: BTreeMap::new(),
             growth: BTreeMap::new(),
             noise_percent: 0,
@@ -175,6 +200,7 @@ impl SimCluster {
             state: NodeState::Serving,
             alive: true,
             died: Time(0),
+            started_s: 0,
             heartbeat_at: self.now,
             heard: Time(0),
             is_full: false,
@@ -187,6 +213,7 @@ impl SimCluster {
             refuses_leaders: false,
             damaged: BTreeSet::new(),
             stale_replicas: 0,
+            slowness: 1,
             receives_until: Time(0),
             sends_until: Time(0),
         };
@@ -221,6 +248,9 @@ impl SimCluster {
     pub fn revive(&mut self, id: u64) {
         let store = self.stores.get_mut(&StoreId(id)).unwrap();
         store.alive = true;
+        if store.started_s > 0 {
+            store.started_s = self.now.0 / 1_000;
+        }
         store.heartbeat_at = self.now;
     }
 
@@ -305,6 +335,7 @@ impl SimCluster {
         self.now = self.now.after_ms(100);
         if self.now.0.is_multiple_of(1_000) {
             self.grow();
+            self.follow_loads();
         }
         self.store_heartbeats();
         self.elections();
@@ -331,15 +362,10 @@ impl SimCluster {
             .filter(|(_, s)| s.alive && s.heartbeat_at <= self.now && s.state != NodeState::Removed)
             .map(|(id, _)| *id)
             .collect();
-        if due.is_empty() {
-            return;
-        }
-        self.refresh_loads();
         for id in due {
-            let held = self.regions.held(id);
-            let used_bytes = held.bytes / self.compression;
+            let (held, used_bytes) = (self.regions.held(id), self.used_bytes(id));
             let store = self.stores.get_mut(&id).unwrap();
-            (store.heard, store.heartbeat_at) = (self.now, self.now.after_ms(5_000));
+            (store.heard, store.heartbeat_at) = (self.now, self.now.after_ms(self.store_interval_ms));
             let stats = StoreStats {
                 store: id,
                 capacity_bytes: store.capacity_bytes,
@@ -350,6 +376,7 @@ impl SimCluster {
                 },
                 used_bytes,
                 region_count: held.replicas + store.stale_replicas,
+                started_s: store.started_s,
                 is_stopping: store.is_stopping,
                 slow_score: store.slow_score,
                 slow_trend: store.slow_trend,
@@ -364,6 +391,13 @@ impl SimCluster {
         }
     }
 
+    /// The space that the replicas of a store take on its disk.
+    pub fn used_bytes(&mut self, store: StoreId) -> u64 {
+        let reports = self.incompressible.iter().filter_map(|id| Some(&self.regions.get(id)?.report));
+        let whole: u64 = reports.filter(|r| r.meta.peer_on(store).is_some()).map(|r| r.size_bytes).sum();
+        whole + (self.regions.held(store).bytes - whole) / self.compression
+    }
+
     fn alive(&self, store: StoreId) -> bool {
         self.stores[&store].alive
     }
@@ -376,7 +410,7 @@ impl SimCluster {
             return;
         }
         let lacks_leader = |region: &SimRegion| {
-            dead.get(&region.report.leader.store).is_some_and(|died| now.ms_since(*died) >= ELECTION_MS)
+            dead.get(&region.report.leader.store).is_some_and(|died| now.ms_since(*died) >= self.election_ms)
         };
         let leaderless = self.regions.iter().filter(|(_, region)| lacks_leader(region));
         let leaderless: Vec<RegionId> = leaderless.map(|(id, _)| *id).collect();
@@ -393,6 +427,7 @@ impl SimCluster {
             {
                 report.leader = *may_lead.find(|p| p.role != PeerRole::DemotingVoter).unwrap_or(first);
                 report.term += 1;
+                self.elections += 1;
                 region.heartbeat_at = now;
                 region.sure_at = Some(now.after_ms(UNSURE_MS));
             }
@@ -420,7 +455,9 @@ impl SimCluster {
                 (report.size_bytes, report.keys) = (stale.size_bytes, stale.keys);
             }
             let percent = load::noise(self.noise_percent, now, report.meta.id.0);
-            self.loads.get(&report.meta.id).copied().unwrap_or_default().report(&mut report, percent);
+            if let Some(load) = self.loads.get(&report.meta.id) {
+                self.meters.report(*load, &mut report, percent, now);
+            }
             let is_behind = |p: &&Peer| {
                 region.catching_up.contains_key(&p.id) || region.sure_at.is_some() && p.id != report.leader.id
             };

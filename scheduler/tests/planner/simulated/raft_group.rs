@@ -115,14 +115,17 @@ impl SimCluster {
             assert!(!uses_witnesses || !report.leader.is_witness, "a witness sends no snapshot");
             let bytes = data_bytes(report, &peer);
             self.moved_bytes += bytes;
+            let zone = |store| self.stores[&store].labels.iter().find(|label| label.key == "zone");
+            self.cross_zone_bytes += if zone(command.store) == zone(peer.store) { 0 } else { bytes };
             let arrived = match self.bandwidth_mib {
                 Some(per_s) => {
-                    let queue = |until: &mut Time| {
-                        *until = now.max(*until).after_ms((bytes >> 20) * 1_000 / per_s);
+                    let queue = |until: &mut Time, slowness: u64| {
+                        *until = now.max(*until).after_ms((bytes >> 20) * slowness * 1_000 / per_s);
                         *until
                     };
-                    let sent = queue(&mut self.stores.get_mut(&command.store).unwrap().sends_until);
-                    sent.max(queue(&mut self.stores.get_mut(&peer.store).unwrap().receives_until))
+                    let sent = queue(&mut self.stores.get_mut(&command.store).unwrap().sends_until, 1);
+                    let receiver = self.stores.get_mut(&peer.store).unwrap();
+                    sent.max(queue(&mut receiver.receives_until, receiver.slowness))
                 }
                 None => now.after_ms((bytes >> 20) * SNAPSHOT_MS_PER_MIB),
             };
@@ -194,13 +197,15 @@ impl SimCluster {
     }
 
     /// Splits a Region at these keys, with one entry of `ids` for each new Region. The last part keeps the ID, as in TiKV.
-    /// All parts have the same load.
+    /// All parts have the same load, unless the Region grows at its end.
     pub(super) fn split(&mut self, id: RegionId, keys: &[Bytes], ids: &[SplitIds]) {
         let mut start = self.regions[&id].report.meta.start_key.clone();
         let version = self.regions[&id].report.meta.epoch.version + keys.len() as u64;
         let parts = keys.len() as u64 + 1;
-        let load = self.loads.get(&id).copied();
-        let load = load.map(|load| SimLoad { read: load.read / parts, written: load.written / parts });
+        let is_appended = self.growth.get(&id).is_some_and(|growth| growth.at_end);
+        let load = self.loads.get(&id).copied().filter(|_| !is_appended);
+        let load =
+            load.map(|load| SimLoad { read: load.read / parts, written: load.written / parts, ..load });
         self.loads.extend(load.map(|load| (id, load)));
         let growth = self.growth.get(&id).copied().filter(|growth| !growth.at_end);
         let growth = growth.map(|growth| SimGrowth { bytes_per_s: growth.bytes_per_s / parts, ..growth });

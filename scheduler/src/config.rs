@@ -195,11 +195,16 @@ pub struct HotBalance {
     pub write_leader_priorities: Vec<LoadMeasure>,
 }
 
+impl HotBalance {
+    /// The default of both tolerances, per mille.
+    pub(crate) const USUAL_TOLERANCE: u64 = 1_050;
+}
+
 impl Default for HotBalance {
     fn default() -> Self {
         HotBalance {
-            source_tolerance_per_mille: 1_050,
-            target_tolerance_per_mille: 1_050,
+            source_tolerance_per_mille: Self::USUAL_TOLERANCE,
+            target_tolerance_per_mille: Self::USUAL_TOLERANCE,
             reports_after_change: 3,
             regions_max: 1_000,
             includes_tiflash: true,

@@ -53,7 +53,9 @@ pub use effect::{
     StoreEvent,
 };
 pub use event::Input;
-pub use explain::{Noted, RegionExplanation, StoreChoice, StoreExplanation, StoreFit, StoreSummary};
+pub use explain::{
+    LoadLevel, LoadVerdict, Noted, RegionExplanation, StoreChoice, StoreExplanation, StoreFit, StoreSummary,
+};
 pub use forecast::{
     CauseWork, ClusterChange, DurationBasis, Forecast, ForecastDuration, ForecastInput, StoreForecast,
     StoreLoad, UnplacedRegion,

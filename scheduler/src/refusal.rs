@@ -252,6 +252,21 @@ pub enum Refusal {
         /// Time until the balance may move the Region.
         left_ms: u64,
     },
+    /// The balance does not undo its own moves.
+    #[error("region {region} has just left store {store}, so the balance does not bring it back for {} more", Lasting(*left_ms))]
+    RecentlyLeft { region: RegionId, store: StoreId, left_ms: u64 },
+    #[error("region {region} was just changed for its load, and rests for {} more (max-zombie-rounds)", Lasting(*left_ms))]
+    Resting { region: RegionId, left_ms: u64 },
+    #[error(
+        "region {region} has {size_mib} MiB, the limit for moving it for its load is {limit_mib} MiB (max-movable-hot-peer-size)"
+    )]
+    TooLargeToMove { region: RegionId, size_mib: u64, limit_mib: u64 },
+    /// The balance of sizes has to make room before the store can take more load.
+    #[error("store {0} holds more than its target size, so it has no room for busy replicas")]
+    AboveTarget(StoreId),
+    /// The replicas of a Region are kept apart by this label, and the other stores have enough values for all of them.
+    #[error("store {store} has no {label} label, so no replica on it would count as apart from the others")]
+    LacksLabel { store: StoreId, label: String },
     /// The request was accepted, and its operator starts later.
     #[error("region {0} will be scattered as soon as the store limits allow it")]
     ScatterQueued(RegionId),
@@ -330,6 +345,7 @@ macro_rules! refusal_kinds {
 }
 
 refusal_kinds! {
+    RecentlyLeft Resting TooLargeToMove AboveTarget LacksLabel
     UnknownRegion UnknownStore BadReport StaleEpoch StaleTerm Halted SwitchedOff SchedulerRemoved SchedulerPaused
     CheckerPaused NotPrepared IdsLacking TooManySplits OperatorRuns NoOperator NothingToDo OperatorLimit Joint NoLeader
     HoldsReplica HoldsNoReplica StoreLeaves StoreSilent StoreUnreached StoreBusy StoreStopping StoreDamaged AlmostFull

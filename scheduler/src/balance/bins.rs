@@ -19,13 +19,16 @@ pub(super) struct Bin {
     pub before: i64,
     pub target: i64,
     pub count: i64,
+    /// Leaders that the store has beyond its share.
+    pub spare_leaders: i64,
 }
 
 impl Bin {
     /// The store after all running operators are done.
-    pub fn of(cluster: &Cluster, store: StoreId, target_kib: u64) -> Bin {
+    pub fn of(cluster: &Cluster, store: StoreId, target_kib: u64, leader_share: u64) -> Bin {
         let (load, count) = (signed(cluster.virtual_weight_kib(store)), signed(cluster.virtual_count(store)));
-        Bin { store, load, before: load, target: signed(target_kib), count }
+        let spare_leaders = signed(cluster.virtual_leaders(store)) - signed(leader_share);
+        Bin { store, load, before: load, target: signed(target_kib), count, spare_leaders }
     }
 
     pub fn excess(&self) -> i64 {
@@ -83,11 +86,12 @@ impl Bins {
     }
 
     /// Adds replicas to a store, or takes them away with negative numbers. Returns the store afterwards.
-    pub fn add(&mut self, store: StoreId, kib: i64, count: i64) -> Option<&Bin> {
+    pub fn add(&mut self, store: StoreId, kib: i64, count: i64, leaders: i64) -> Option<&Bin> {
         let at = self.all.binary_search_by_key(&store, |bin| bin.store).ok()?;
         let bin = &mut self.all[at];
         let old = bin.excess();
         (bin.load, bin.count) = (bin.load + kib, bin.count + count);
+        bin.spare_leaders += leaders;
         replace(&mut self.emptiest, (old, at), (bin.excess(), at));
         replace(&mut self.fullest, (Reverse(old), at), (Reverse(bin.excess()), at));
         Some(bin)
@@ -115,10 +119,10 @@ mod tests {
 
     #[test]
     fn sources_and_sinks_stay_in_order() {
-        let bin = |id| Bin { store: StoreId(id), load: 9, before: 9, target: 9, count: 1 };
+        let bin = |id| Bin { store: StoreId(id), load: 9, before: 9, target: 9, count: 1, spare_leaders: 0 };
         let mut bins = Bins::new((1..=7).map(bin).collect());
         for n in 0..200_u64 {
-            bins.add(StoreId(1 + n * n % 13 % 7), signed(n * 5 % 7) - 3, 0);
+            bins.add(StoreId(1 + n * n % 13 % 7), signed(n * 5 % 7) - 3, 0, 0);
             let sorted = |sign: i64| {
                 let mut all: Vec<_> = bins.all().iter().map(|b| (sign * b.excess(), b.store)).collect();
                 all.sort_unstable();

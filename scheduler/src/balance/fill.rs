@@ -2,16 +2,18 @@
 //! below theirs. No move overshoots a target, so each one reduces the remaining work by its full size.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use smallvec::SmallVec;
 
-use super::Targets;
 use super::bins::{Bin, Bins, Scales};
 use super::judge::{SizeChange, beyond_band, is_worth};
-use crate::cluster::{Cluster, check_move, comes_nearer};
+use super::merit::PlannedEffects;
+use super::{TableSpread, Targets};
+use crate::cluster::{Cluster, Counted, Merit, check_move, comes_nearer};
 use crate::index::{ListRole, RoleList, Slot, StoreSlot, flag, scattered};
 use crate::model::{RegionId, StoreId, Time};
+use crate::operator::Cause;
 use crate::rules::{ResolvedList, ResolvedRule};
 
 /// Moves per plan. This limits the time to compute a plan. A larger change takes several plans.
@@ -27,6 +29,8 @@ const CANDIDATES: usize = 2;
 const LOOKED_AT: usize = 32;
 /// Regions that are examined per role when no candidate fits.
 pub(super) const CANDIDATES_MAX: usize = 512;
+/// Regions of about the same size that are tried in place of one that does not improve its table, or harms the load.
+const ALTERNATIVES: usize = 8;
 /// Weight of the number of Regions when it is compared with their bytes.
 const COUNT_WEIGHT: f64 = 0.3;
 /// Maximum number of moves that are checked against the rules for one plan, or for as many moves of a large one. Without
@@ -42,6 +46,14 @@ pub(crate) struct Move {
     pub from: StoreId,
     pub to: StoreId,
     pub weight_kib: u64,
+    /// The replica leads its Region, and the new one takes over. The snapshot then stays within their zone.
+    pub with_leader: bool,
+}
+
+impl Move {
+    pub fn new(region: RegionId, from: StoreId, to: StoreId, weight_kib: u64) -> Move {
+        Move { region, from, to, weight_kib, with_leader: false }
+    }
 }
 
 /// A move, with the slot of its Region.
@@ -68,10 +80,15 @@ pub(crate) fn plan_sizes(
     unfinished: &mut BTreeSet<StoreId>,
     now: Time,
 ) -> Vec<Move> {
-    let bin = |(store, target): (StoreId, u64)| Bin::of(cluster, store, target);
+    let bin = |(store, target): (StoreId, u64)| {
+        // A slow store gets no replicas.
+        let most =
+            if cluster.slow.check(store).is_ok() { u64::MAX } else { cluster.virtual_weight_kib(store) };
+        Bin::of(cluster, store, target.min(most), targets.leader_share(store).unwrap_or(0))
+    };
     let pools = targets.by_pool(cluster, &relieved_stores(cluster), now).into_iter();
     let bins: Vec<Vec<Bin>> = pools.map(|pool| pool.into_iter().map(bin).collect()).collect();
-    let mut fill = Fill { cluster, now, moved: Vec::new(), lists: RefCell::default(), checked: Cell::new(0) };
+    let mut fill = Fill::new(cluster, targets, Cause::BalanceSize, now);
     let continued = std::mem::take(unfinished);
     let mut moves = Vec::new();
     for bins in bins {
@@ -82,6 +99,50 @@ pub(crate) fn plan_sizes(
         }
         moves.extend(planned);
     }
+    moves
+}
+
+/// Plans moves that spread a skewed table. They end where they have made the sizes uneven enough for [`plan_sizes`] to
+/// move other Regions back.
+pub(crate) fn plan_tables(
+    cluster: &Cluster,
+    targets: &Targets,
+    spread: &mut TableSpread,
+    now: Time,
+) -> Vec<Move> {
+    if cluster.tables.is_empty() {
+        return Vec::new();
+    }
+    let pools = targets.by_pool(cluster, &BTreeSet::new(), now).into_iter().flatten();
+    let mut bins: BTreeMap<StoreId, Bin> =
+        pools.map(|(store, kib)| (store, Bin::of(cluster, store, kib, 0))).collect();
+    let (mut fill, mut moves) = (Fill::new(cluster, targets, Cause::BalanceTable, now), Vec::new());
+    spread.plan(cluster, targets, Counted::Replicas, now, |slot, from, to| {
+        let mut wanted = Move::new(cluster.index.line(slot).id(), from, to, cluster.weight_kib(slot));
+        let helps = |(_, counts)| {
+            cluster.merit_for_table(counts, Counted::Leaders, (from, 0.0), (to, 0.0)) == Merit::Helps
+        };
+        wanted.with_leader = leads(cluster, &wanted) && cluster.large_table(slot).is_some_and(helps);
+        let weight = signed(wanted.weight_kib);
+        let has_slack = |store, sign: i64| {
+            bins.get(&store)
+                .is_some_and(|bin| sign * bin.excess() < 0 || beyond_band(bin.load, bin.target) <= weight)
+        };
+        let planned = bins.get(&to).map_or(0, |bin| unsigned(bin.load - bin.before + weight));
+        let is_possible = has_slack(from, -1)
+            && has_slack(to, 1)
+            && cluster.stores.get(to).is_some_and(|store| cluster.has_room(store, planned))
+            && fill.fits(slot, i64::MAX)
+            && fill.keeps_apart(slot, fill.rules_of(slot), from, to)
+            && fill.merits(slot, &wanted).is_some();
+        if is_possible {
+            bins.entry(from).and_modify(|bin| bin.load -= weight);
+            bins.entry(to).and_modify(|bin| bin.load += weight);
+            fill.note_moved(slot, &wanted);
+            moves.push(wanted);
+        }
+        is_possible
+    });
     moves
 }
 
@@ -119,12 +180,12 @@ fn plan_pool(fill: &mut Fill<'_>, bins: Vec<Bin>, size: PlanSize, continues: boo
         let rotation = scattered(cluster.rotation + moves.len());
         let filled = fill.next_move(&bins, rotation);
         let Some((slot, next)) = filled.or_else(|| fill.polish_move(bins.all(), rotation)) else { break };
-        let weight = signed(next.weight_kib);
-        let left = bins.add(next.from, -weight, -1).map_or(0, Bin::excess);
+        let (weight, leaders) = (signed(next.weight_kib), i64::from(next.with_leader));
+        let left = bins.add(next.from, -weight, -1, -leaders).map_or(0, Bin::excess);
         debug_assert!(filled.is_none() || left >= 0, "the fill takes no more than there is");
-        let over = bins.add(next.to, weight, 1).map_or(0, Bin::excess);
+        let over = bins.add(next.to, weight, 1, leaders).map_or(0, Bin::excess);
         debug_assert!(filled.is_none() || over <= 0, "the fill gives no more than is lacking");
-        fill.note_moved(slot);
+        fill.note_moved(slot, &next);
         moves.push(next);
         if moves.len().is_multiple_of(PLAN_MOVES_MAX) {
             let gave_much = |b: &Bin| (b.before - b.load) * LARGE_PLAN_PART > b.before;
@@ -157,7 +218,10 @@ pub(crate) fn leads(cluster: &Cluster, planned: &Move) -> bool {
 
 pub(super) struct Fill<'a> {
     pub cluster: &'a Cluster,
+    targets: &'a Targets,
+    cause: Cause,
     now: Time,
+    effects: PlannedEffects,
     /// One bit per slot, for the Regions that the plan moves.
     moved: Vec<u64>,
     /// By page number, for the pages that were looked at: the rules of all its Regions, or none if they differ. Reading the key
@@ -167,7 +231,12 @@ pub(super) struct Fill<'a> {
     checked: Cell<usize>,
 }
 
-impl Fill<'_> {
+impl<'a> Fill<'a> {
+    fn new(cluster: &'a Cluster, targets: &'a Targets, cause: Cause, now: Time) -> Fill<'a> {
+        let (effects, lists) = (PlannedEffects::default(), RefCell::default());
+        Fill { cluster, targets, cause, now, effects, moved: Vec::new(), lists, checked: Cell::new(0) }
+    }
+
     fn next_move(&self, bins: &Bins, rotation: usize) -> Option<Chosen> {
         let deepest = -bins.sinks().next()?.excess();
         let scales = &bins.scales;
@@ -175,9 +244,29 @@ impl Fill<'_> {
         bins.sources().filter(|source| !(are_sinks_close && source.is_close())).find_map(|source| {
             let bound = source.excess().min(deepest);
             let best = |role| self.best_from(source, &bins.sinks(), scales, role, bound, rotation);
-            // A leader has to transfer its leadership before it moves, so it only moves when no follower fits.
-            [ListRole::Follower, ListRole::Leader, ListRole::Learner].into_iter().find_map(best)
+            // A leader has to transfer its leadership when it moves, so it only moves if that is due anyway, or no follower fits.
+            self.leader_from(source, bins, rotation).or_else(|| {
+                [ListRole::Follower, ListRole::Leader, ListRole::Learner].into_iter().find_map(best)
+            })
         })
+    }
+
+    /// Moves a leader to a store that lacks leaders, if that is better than a later transfer: the leader can send the snapshot
+    /// within its zone, and where rules keep leaders in a zone with one replica, no transfer could reach the new store.
+    fn leader_from(&self, source: &Bin, bins: &Bins, rotation: usize) -> Option<Chosen> {
+        let cluster = self.cluster;
+        let is_bound = cluster.rules.limit_leaders();
+        if source.spare_leaders <= 0 || !is_bound && cluster.config.location_labels.is_empty() {
+            return None;
+        }
+        let takes_leader = |sink: &&Bin| {
+            sink.spare_leaders < 0 && (is_bound || cluster.share_zone(source.store, sink.store))
+        };
+        let sinks = bins.sinks().filter(takes_leader);
+        let bound = source.excess().min(-sinks.clone().next()?.excess());
+        let (slot, chosen) =
+            self.best_from(source, &sinks, &bins.scales, ListRole::Leader, bound, rotation)?;
+        Some((slot, Move { with_leader: true, ..chosen }))
     }
 
     fn best_from<'b>(
@@ -231,7 +320,46 @@ impl Fill<'_> {
             let sample = list.exceeds_sample().then(|| list.sample(rotation))?;
             best(&mut sample.filter(|s| !self.is_moved(*s) && self.fits(*s, bound)), true)
         });
-        found.map(|(slot, (.., chosen))| (slot, chosen))
+        found.and_then(|(slot, (.., chosen))| self.best_alternative(list, (slot, chosen), rotation))
+    }
+
+    /// The best for the load and for its table among a move and some others of about the same size between the same stores.
+    /// None if none of them may be made.
+    fn best_alternative(&self, list: &RoleList, (slot, first): Chosen, rotation: usize) -> Option<Chosen> {
+        let index = &self.cluster.index;
+        let wanted = if self.cluster.tables.is_empty() { Merit::Neutral } else { Merit::Helps };
+        let mut best = self.merits(slot, &first).map(|merits| (merits, (slot, first)));
+        for nth in 1..=ALTERNATIVES {
+            if best.is_some_and(|((load, table), _)| load != Merit::Harms && table <= wanted) {
+                break;
+            }
+            // Neighbours in the list usually belong to the same table.
+            let mut others =
+                self.unmoved(list, signed(first.weight_kib), scattered(rotation + nth)).take(LOOKED_AT);
+            let fits = |other: &Slot| {
+                index.role_on(*other, first.to).is_none()
+                    && index.weight_kib(*other) * 2 > first.weight_kib
+                    && self.fits(*other, signed(first.weight_kib))
+                    && self.keeps_apart(*other, self.rules_of(*other), first.from, first.to)
+            };
+            let Some(other) = others.find(fits) else { continue };
+            let chosen =
+                Move { region: index.line(other).id(), weight_kib: index.weight_kib(other), ..first };
+            let merits =
+                self.merits(other, &chosen).filter(|merits| best.is_none_or(|(best, _)| *merits < best));
+            best = merits.map(|merits| (merits, (other, chosen))).or(best);
+        }
+        best.map(|(_, chosen)| chosen)
+    }
+
+    /// The merits of a move for the load and for its table. None if it must not be made, because the Region has just left the
+    /// store, or because the balance of load would undo it.
+    pub(super) fn merits(&self, slot: Slot, wanted: &Move) -> Option<(Merit, Merit)> {
+        let cluster = self.cluster;
+        cluster.departures.check(wanted.region, wanted.to, self.cause, self.now).ok()?;
+        let merits = self.effects.merits(cluster, slot, wanted);
+        let is_forced = || self.targets.is_overfilled(cluster, wanted.from, wanted.weight_kib);
+        (merits.0 != Merit::Harms || self.cause == Cause::BalanceSize && is_forced()).then_some(merits)
     }
 
     /// The Regions of the list that may have up to `kib`, without those that the plan already moves.
@@ -239,7 +367,8 @@ impl Fill<'_> {
         list.up_to(unsigned(kib), rotation).filter(|slot| !self.is_moved(*slot))
     }
 
-    fn note_moved(&mut self, slot: Slot) {
+    fn note_moved(&mut self, slot: Slot, planned: &Move) {
+        self.effects.add(self.cluster, slot, planned);
         debug_assert!(!self.is_moved(slot), "no Region is moved twice in a plan");
         let word = slot.0 as usize / 64;
         self.moved.resize(self.moved.len().max(word + 1), 0);
@@ -288,12 +417,7 @@ impl Fill<'_> {
         let off = |b: &Bin| (real(b.count) - scales.count) / scales.count - real(b.excess()) / scales.load;
         let from = change * change - 2.0 * off(source) * change;
         let to = change * change + 2.0 * off(sink) * change;
-        let chosen = Move {
-            region: index.line(slot).id(),
-            from: source.store,
-            to: sink.store,
-            weight_kib: unsigned(weight),
-        };
+        let chosen = Move::new(index.line(slot).id(), source.store, sink.store, unsigned(weight));
         Some((COUNT_WEIGHT * (from + to), sink.excess(), chosen))
     }
 

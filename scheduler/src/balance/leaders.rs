@@ -9,8 +9,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
-use super::Targets;
-use crate::cluster::{Cluster, Store, check_has_leaders, may_give_leader, may_lead};
+use super::{TableSpread, Targets};
+use crate::cluster::{
+    Cluster, Counted, LEADER_RATIO_MIN, Merit, Store, check_has_leaders, may_give_leader, may_lead,
+};
 use crate::index::{ListRole, Slot, flag};
 use crate::model::{RegionId, RegionView, StoreHealth, StoreId, StoreState, Time, Weight};
 use crate::operator::TargetRole;
@@ -30,9 +32,9 @@ pub(crate) struct Transfer {
 /// Replicas that another plan will move.
 pub(crate) struct Planned<'a> {
     pub regions: &'a BTreeSet<RegionId>,
-    /// How many leaderships will leave each store together with their replicas. Each of them goes to the store that has the
-    /// fewest leaders when its move starts, so it counts for no store yet.
-    pub leaving: &'a BTreeMap<StoreId, u64>,
+    /// How many leaderships each store will gain together with their replicas, or lose. One that does not follow its replica
+    /// goes to the store that has the fewest leaders when its move starts, so it counts for no store yet.
+    pub leaders: &'a BTreeMap<StoreId, i64>,
     /// True while replicas are moving.
     pub is_moving: bool,
     pub targets: &'a Targets,
@@ -45,7 +47,7 @@ pub(crate) fn plan_leaders(cluster: &Cluster, planned: &Planned<'_>, now: Time) 
     let lead = |store: &Store| {
         let id = store.meta.id;
         let leaders =
-            cluster.virtual_leaders(id).saturating_sub(planned.leaving.get(&id).copied().unwrap_or(0));
+            cluster.virtual_leaders(id).saturating_add_signed(planned.leaders.get(&id).copied().unwrap_or(0));
         (id, LeaderLoad::of(leaders, store.weights.leader, planned.targets.leader_pool(id)))
     };
     let mut leads: StoreMap<LeaderLoad> = cluster.stores.iter().filter(takes_part).map(lead).collect();
@@ -60,7 +62,7 @@ pub(crate) fn plan_leaders(cluster: &Cluster, planned: &Planned<'_>, now: Time) 
     };
     let away: Vec<LeaderLoad> = cluster.stores.iter().filter(is_away).map(|store| lead(store).1).collect();
     let planned = &Planned { is_moving: planned.is_moving || !away.is_empty(), ..*planned };
-    let mean = mean_level(leads.values().chain(&away), planned.leaving.values().sum());
+    let mean = mean_level(leads.values().chain(&away), planned.leaders.values().sum::<i64>().unsigned_abs());
     let mut pools: BTreeMap<Option<usize>, LeaderPool> = BTreeMap::new();
     for (store, lead) in leads.iter_mut() {
         // Shares only count while replicas move.
@@ -85,6 +87,25 @@ pub(crate) fn plan_leaders(cluster: &Cluster, planned: &Planned<'_>, now: Time) 
     let mut search = Search { cluster, planned, leads: &leads, now, closed: BTreeSet::new() };
     std::iter::from_fn(|| sources.pop())
         .find_map(|(level, Reverse(source), pool)| search.chain_from(source, level, pools[&pool]))
+}
+
+/// Plans transfers that spread the leaders of a skewed table. [`plan_leaders`] then brings other leaders back.
+pub(crate) fn plan_table_leaders(
+    cluster: &Cluster,
+    targets: &Targets,
+    spread: &mut TableSpread,
+    now: Time,
+) -> Vec<Transfer> {
+    let mut transfers = Vec::new();
+    spread.plan(cluster, targets, Counted::Leaders, now, |slot, from, to| {
+        // A transfer changes the load at once, so only the first one of a plan may matter for it.
+        let of_load = merits(cluster, slot, from, to).0;
+        let is_possible = is_free(cluster, slot, now)
+            && (of_load == Merit::Neutral || of_load == Merit::Helps && transfers.is_empty());
+        transfers.extend(is_possible.then(|| Transfer { region: cluster.index.line(slot).id(), from, to }));
+        is_possible
+    });
+    transfers
 }
 
 /// The stores between which leaderships can move. A search that visits all their Regions takes long, so it ends as soon as
@@ -196,20 +217,21 @@ impl Search<'_> {
         !self.planned.is_moving || lead.now < lead.share
     }
 
-    /// For each store that can take a leadership from `from`, the first suitable Region. The search ends early at the best store
-    /// of the pool.
+    /// For each store that can take a leadership from `from`, the first suitable Region that harms neither load nor table, or else
+    /// the first suitable one. The search ends early at the best store of the pool.
     fn arcs(&self, from: StoreId, pool: LeaderPool) -> BTreeMap<StoreId, RegionId> {
         let mut found: BTreeMap<StoreId, RegionId> = BTreeMap::new();
         let index = &self.cluster.index;
-        let Some(lists) = index.store(from) else { return found };
+        let Some(lists) = index.store(from) else { return BTreeMap::new() };
         let rules = &self.cluster.rules;
         let limits_leaders = rules.limit_leaders();
         let mut has_best = false;
+        let mut makeshifts: BTreeMap<StoreId, RegionId> = BTreeMap::new();
         for slot in lists.role(ListRole::Leader).sample(self.cluster.rotation) {
-            if !self.is_free(slot) {
+            let region = index.line(slot).id();
+            if self.planned.regions.contains(&region) || !is_free(self.cluster, slot, self.now) {
                 continue;
             }
-            let region = index.line(slot).id();
             let is_limited = limits_leaders && rules.list_at(&index.start_key(slot)).limits_leaders;
             let limited = is_limited.then(|| index.view(slot));
             for (store, role) in index.replicas(slot) {
@@ -217,34 +239,54 @@ impl Search<'_> {
                 let Some(lead) = self.leads.get(store).filter(|_| role == ListRole::Follower) else {
                     continue;
                 };
-                if limited.as_ref().is_none_or(|region| self.fits(region, store)) {
-                    found.entry(store).or_insert(region);
-                    has_best |= store == pool.best && self.may_end_at(lead);
+                if found.contains_key(&store)
+                    || limited.as_ref().is_some_and(|region| !self.fits(region, store))
+                {
+                    continue;
+                }
+                match merits(self.cluster, slot, from, store) {
+                    // The balance of load would undo it.
+                    (Merit::Harms, _) if self.cluster.leader_ratio(store, from) >= LEADER_RATIO_MIN => {}
+                    (Merit::Harms, _) | (Merit::Neutral, Merit::Harms) => {
+                        drop(makeshifts.entry(store).or_insert(region))
+                    }
+                    (_, _) => {
+                        found.insert(store, region);
+                        has_best |= store == pool.best && self.may_end_at(lead);
+                    }
                 }
             }
             if has_best || found.len() + 1 >= pool.stores {
                 break;
             }
         }
-        found
+        makeshifts.append(&mut found);
+        makeshifts
     }
 
     /// True when the rules allow the peer on this store to lead.
     fn fits(&self, region: &RegionView, store: StoreId) -> bool {
         region.meta.peer_on(store).is_some_and(|peer| self.cluster.leader_fits(region, peer.id, self.now))
     }
+}
 
-    fn is_free(&self, slot: Slot) -> bool {
-        let line = self.cluster.index.line(slot);
-        let id = line.id();
-        !line.has(flag::UNHEALTHY_PEERS | flag::OPERATOR)
-            && !self.cluster.awaits_repair(id)
-            && !self.planned.regions.contains(&id)
-            && !self.cluster.scattered.holds(id, self.now)
-            && self.cluster.check_balance(slot).is_ok()
-            && !self.cluster.is_placed_by_load(slot)
-            && !self.cluster.is_in_spread_range(slot)
-    }
+fn is_free(cluster: &Cluster, slot: Slot, now: Time) -> bool {
+    let line = cluster.index.line(slot);
+    let id = line.id();
+    !line.has(flag::UNHEALTHY_PEERS | flag::OPERATOR)
+        && !cluster.awaits_repair(id)
+        && !cluster.scattered.holds(id, now)
+        && cluster.check_balance(slot).is_ok()
+        && !cluster.is_placed_by_load(slot)
+        && !cluster.is_in_spread_range(slot)
+}
+
+/// The merits of a transfer for the load and for the Region's table.
+fn merits(cluster: &Cluster, slot: Slot, from: StoreId, to: StoreId) -> (Merit, Merit) {
+    let shift = cluster.heat.footprint(slot, &cluster.index).map(|footprint| footprint.transfer(to));
+    let of_load = shift.map(|shift| cluster.merit_for_load(from, &shift, |_| Default::default()));
+    let of_table = |(_, counts)| cluster.merit_for_table(counts, Counted::Leaders, (from, 0.0), (to, 0.0));
+    (of_load.unwrap_or(Merit::Neutral), cluster.large_table(slot).map_or(Merit::Neutral, of_table))
 }
 
 fn chain_to(end: StoreId, source: StoreId, came_by: &BTreeMap<StoreId, Transfer>) -> Vec<Transfer> {

@@ -10,16 +10,22 @@
 //!
 //! Leaders: `leaders` transfers one leadership at a time while two stores differ by two or more. If no Region has
 //! voters on both stores, it uses a chain of transfers over other stores.
+//!
+//! Among Regions that serve equally well, both take those that are best for the load and for their table (`merit`). When
+//! nothing else is left to do, `tables` spreads a table that is still skewed.
 
 mod bins;
 mod contents;
 mod fill;
 mod judge;
 mod leaders;
+mod merit;
 mod polish;
+mod tables;
 mod targets;
 mod water_filling;
 
-pub(crate) use fill::{Move, PlanSize, leads, plan_sizes};
-pub(crate) use leaders::{Planned, Transfer, plan_leaders};
+pub(crate) use fill::{Move, PlanSize, leads, plan_sizes, plan_tables};
+pub(crate) use leaders::{Planned, Transfer, plan_leaders, plan_table_leaders};
+pub(crate) use tables::TableSpread;
 pub(crate) use targets::Targets;

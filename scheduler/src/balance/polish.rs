@@ -1,8 +1,10 @@
 //! Plans the moves that remain after the fill. These may overshoot a target, provided that they reduce the combined
 //! distance of both stores from their targets.
 
+use std::cmp::Reverse;
+
 use super::bins::Bin;
-use super::fill::{CANDIDATES_MAX, Chosen, Fill, Move, mean_region_kib, real, signed, unsigned};
+use super::fill::{CANDIDATES_MAX, Chosen, Fill, Move, mean_region_kib, real, signed};
 use crate::index::ListRole;
 
 /// A store this close to its target needs no polish, in per mille of the target.
@@ -57,15 +59,13 @@ impl Fill<'_> {
                 && index.role_on(*s, sink.store).is_none()
                 && self.keeps_apart(*s, self.rules_of(*s), source.store, sink.store)
         });
-        let scored = legal.map(|slot| {
-            let weight = signed(index.weight_kib(slot));
+        let scored = legal.filter_map(|slot| {
+            let wanted = Move::new(index.line(slot).id(), source.store, sink.store, index.weight_kib(slot));
+            let weight = signed(wanted.weight_kib);
             // How much the sum of the squared deviations falls, divided by the cost of the move.
-            let fall = real(weight) * real(gap - weight);
-            (fall / (real(weight) + MOVE_COST_KIB), index.line(slot).id(), weight, slot)
+            let fall = real(weight) * real(gap - weight) / (real(weight) + MOVE_COST_KIB);
+            Some((fall, Reverse((self.merits(slot, &wanted)?, wanted.region)), (slot, wanted)))
         });
-        let best = scored.max_by(|a, b| a.0.total_cmp(&b.0).then_with(|| b.1.cmp(&a.1)));
-        best.map(|(_, region, weight, slot)| {
-            (slot, Move { region, from: source.store, to: sink.store, weight_kib: unsigned(weight) })
-        })
+        scored.max_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1))).map(|(.., chosen)| chosen)
     }
 }

@@ -1,5 +1,5 @@
-//! Computes each store's balancing targets: the size of its data and, where rules restrict leaders, the number of its
-//! leaders.
+//! Computes each store's balancing targets: the size of its data, the number of its leaders, and the stores with which it
+//! exchanges them.
 //!
 //! The data of each rule is distributed over the stores that the rule allows, on top of the data of other rules, so that
 //! the stores fill up evenly. A store is limited to one replica of each Region and to the space on its disk, and a
@@ -12,16 +12,21 @@ use std::sync::Arc;
 use super::contents::contents;
 use super::judge::ENTER_PER_MILLE;
 use super::water_filling::{Demand, Recipient, share_out};
-use crate::cluster::{Cluster, check_has_leaders};
+use crate::cluster::{Capacity, Cluster, Counted, Peers, Store, check_has_leaders, may_lead};
 use crate::index::{ListRole, StoreSlot};
-use crate::model::{OnRecord, StoreHealth, StoreId, StoreState, Time, Weight};
+use crate::model::{OnRecord, StoreHealth, StoreId, StoreState, Time, Weight, is_tiflash_label};
 use crate::operator::TargetRole;
+use crate::refusal::Refusal;
 use crate::rules::{ResolvedList, ResolvedRule, ResolvedRules};
 use crate::store_map::StoreMap;
 
 /// Rule lists that count for the targets. This limits the time to compute them. Further lists are left out, those with the
 /// least data first.
 const LISTS_MAX: usize = 256;
+
+/// A store is overfilled beyond this ratio to its target size, plus this many Regions.
+const OVERFILLED_RATIO: f64 = 1.1;
+const OVERFILLED_REGIONS: f64 = 8.0;
 
 /// The targets of all stores. They are kept until the stores, the rule lists or the weights change, or more than
 /// 1 % of the data changes or gets another list.
@@ -53,7 +58,7 @@ struct Basis {
 struct Participant {
     id: StoreId,
     slot: StoreSlot,
-    /// False when the store is being removed, so that its data moves to others.
+    /// False when the store gets no part of the data, because it is being removed or is set aside for hot Regions.
     stays: bool,
     region_weight: Weight,
     leader_weight: Weight,
@@ -69,8 +74,10 @@ struct Goal {
     pool: usize,
     kib: f64,
     most_kib: f64,
-    /// Number of Regions that the store should lead. None when the rules do not limit the leaders.
-    leaders: Option<u64>,
+    /// Number of Regions that the store should lead.
+    leaders: u64,
+    /// The same number for all stores that exchange leaders. None if the rules want no leaders on the store.
+    leading_pool: Option<usize>,
 }
 
 /// Stores that exchange replicas.
@@ -107,7 +114,9 @@ impl Targets {
     ) -> Vec<Vec<(StoreId, u64)>> {
         let mut pools: BTreeMap<usize, Pool> = BTreeMap::new();
         for goal in &self.goals {
-            let Some(store) = cluster.stores.get(goal.store) else { continue };
+            let Some(store) = cluster.stores.get(goal.store).filter(|store| !is_set_aside(store)) else {
+                continue;
+            };
             let serves = store.check_serves(now, &cluster.config).is_ok() && !excluded.contains(&goal.store);
             let pool = pools.entry(goal.pool).or_default();
             if serves || store.state() != StoreState::Up {
@@ -129,8 +138,102 @@ impl Targets {
     /// Number of Regions that the store should lead. None when the rules do not limit the leaders, so that they are even by
     /// weight.
     pub fn leaders(&self, store: StoreId) -> Option<u64> {
-        let at = self.goals.binary_search_by_key(&store, |goal| goal.store).ok()?;
-        self.goals[at].leaders
+        self.leader_share(store).filter(|_| self.basis.rules.limit_leaders())
+    }
+
+    /// Like [`Targets::leaders`], whether or not the rules limit the leaders.
+    pub fn leader_share(&self, store: StoreId) -> Option<u64> {
+        self.goal(store).map(|goal| goal.leaders)
+    }
+
+    /// True when the store is clearly below its target size.
+    pub fn lacks_data(&self, cluster: &Cluster, store: StoreId) -> bool {
+        self.goal(store).is_some_and(|goal| cluster.virtual_weight_kib(store) < below_band(goal.kib as u64))
+    }
+
+    /// True when the store is so far above its target size that its size counts more than its load. `region_kib` is the size
+    /// of the Region in question, because a small store cannot be balanced more finely.
+    pub fn is_overfilled(&self, cluster: &Cluster, store: StoreId, region_kib: u64) -> bool {
+        let is_above = |goal: &Goal| {
+            let most = goal.kib * OVERFILLED_RATIO + region_kib as f64 * OVERFILLED_REGIONS;
+            cluster.virtual_weight_kib(store) as f64 > most
+        };
+        let known = cluster.stores.get(store).filter(|store| !is_set_aside(store));
+        known.is_some_and(|known| self.goal(store).is_some_and(is_above) || !cluster.has_room(known, 0))
+    }
+
+    /// The stores that share load, with their capacities. Load that follows the leaders is shared by the leader weights, and
+    /// all other load like the data, so that the balance of load agrees with those of leaders and sizes.
+    pub fn capacities(&self, cluster: &Cluster, now: Time) -> Vec<(StoreId, Capacity)> {
+        let includes_tiflash = cluster.config.scheduler_settings.hot_balance.includes_tiflash;
+        let mut of_pools: BTreeMap<usize, f64> = BTreeMap::new();
+        let capacity = |goal: &Goal| {
+            let store = cluster.stores.get(goal.store)?;
+            store.check_connected(now, &cluster.config).ok()?;
+            if !includes_tiflash && store.meta.labels.iter().any(|it| is_tiflash_label(&it.key, &it.value)) {
+                return None;
+            }
+            // A store for hot Regions has no target size, and counts like the largest of its pool.
+            let largest =
+                || self.goals.iter().filter(|it| it.pool == goal.pool).map(|it| it.kib).fold(0.0, f64::max);
+            let kib = if is_set_aside(store) {
+                *of_pools.entry(goal.pool).or_insert_with(largest)
+            } else {
+                goal.kib
+            };
+            let storing = (Peers::Holding(goal.pool), kib);
+            let leading = |pool| {
+                let weight = store.weights.leader.as_f64();
+                check_has_leaders(cluster, store).ok().map(|()| (Peers::Leading(pool), weight))
+            };
+            Some((
+                goal.store,
+                Capacity { serving: goal.leading_pool.map_or(Some(storing), leading), storing },
+            ))
+        };
+        self.goals.iter().filter_map(capacity).collect()
+    }
+
+    /// The stores over which tables are spread now, each with its pool and its weight.
+    pub(super) fn table_weights(
+        &self,
+        cluster: &Cluster,
+        counted: Counted,
+        now: Time,
+    ) -> Vec<(StoreId, usize, f64)> {
+        let weight = |goal: &Goal| {
+            let store = cluster.stores.get(goal.store).filter(|store| !is_set_aside(store))?;
+            match counted {
+                Counted::Replicas => {
+                    store
+                        .check_serves(now, &cluster.config)
+                        .and_then(|()| cluster.slow.check(goal.store))
+                        .ok()?;
+                    Some((goal.store, goal.pool, goal.kib))
+                }
+                Counted::Leaders => {
+                    may_lead(cluster, store, now).ok()?;
+                    Some((goal.store, goal.leading_pool?, store.weights.leader.as_f64()))
+                }
+            }
+        };
+        self.goals.iter().filter_map(weight).collect()
+    }
+
+    /// Why a store that serves has no target. None if it has one, or if the rules that allow it have no Regions.
+    pub fn exclusion(&self, cluster: &Cluster, store: &Store) -> Option<Refusal> {
+        let (id, slot) = (store.meta.id, cluster.index.slot_of(store.meta.id)?);
+        let lacked = |rule: &ResolvedRule| {
+            let lacks = rule.allows(slot) && rule.has_locations() && rule.location(slot).widest().is_empty();
+            lacks.then(|| Refusal::LacksLabel { store: id, label: rule.label(0) })
+        };
+        let allowed = store.check_general_use().and_then(|()| cluster.check_rules(store, &TargetRole::ALL));
+        let mut rules = cluster.rules.in_use().iter().flat_map(|list| &list.rules);
+        allowed.err().or_else(|| rules.find_map(lacked).filter(|_| self.goal(id).is_none()))
+    }
+
+    fn goal(&self, store: StoreId) -> Option<&Goal> {
+        Some(&self.goals[self.goals.binary_search_by_key(&store, |goal| goal.store).ok()?])
     }
 
     /// The same number for all stores between which the rules let leaderships move, directly or over other stores. None for a
@@ -153,7 +256,7 @@ impl Pool {
 
 impl Basis {
     fn of(cluster: &Cluster, now: Time) -> Basis {
-        let (config, density) = (&cluster.config, cluster.density());
+        let config = &cluster.config;
         let participants = cluster.stores.iter().filter_map(|store| {
             let id = store.meta.id;
             let stays = store.state() == StoreState::Up;
@@ -163,18 +266,18 @@ impl Basis {
                 store.health(now, config),
                 StoreHealth::Down | StoreHealth::DownOnRecord | StoreHealth::Awaited(OnRecord::Down)
             );
-            if stays && (is_down || store.check_general_use().is_err()) {
+            if stays && (is_down || is_set_aside(store) && !store.is_for_hot_regions()) {
                 return None;
             }
             let has_leaders = check_has_leaders(cluster, store).is_ok();
             Some(Participant {
                 id,
                 slot: cluster.index.slot_of(id)?,
-                stays,
+                stays: stays && !is_set_aside(store),
                 region_weight: store.weights.region,
                 leader_weight: if has_leaders { store.weights.leader } else { Weight(0) },
                 // The balance tolerates a store above its target within the band. The disk must not be too full even then.
-                disk_kib: cluster.disk_cap_kib(store, density).map_or(u64::MAX, below_band),
+                disk_kib: cluster.disk_cap_kib(store).map_or(u64::MAX, below_band),
             })
         });
         Basis {
@@ -229,6 +332,11 @@ impl Participant {
     }
 }
 
+/// True for a store in service that the label `specialUse` keeps out of the balance of sizes.
+fn is_set_aside(store: &Store) -> bool {
+    store.state() == StoreState::Up && store.check_general_use().is_err()
+}
+
 /// True when the values differ by at most 1 %.
 fn is_close(one: u64, other: u64) -> bool {
     one.abs_diff(other) <= other / 100
@@ -240,12 +348,13 @@ fn below_band(kib: u64) -> u64 {
 }
 
 fn goals(cluster: &Cluster, basis: &Basis) -> Vec<Goal> {
-    let (stores, limits_leaders) = (&basis.stores, basis.rules.limit_leaders());
+    let stores = &basis.stores;
     let mut lists = contents(cluster);
     lists.sort_by_key(|(_, content)| Reverse(content.kib));
     lists.truncate(LISTS_MAX);
     let mut pools: Vec<usize> = (0..stores.len()).collect();
-    let mut is_allowed = vec![false; stores.len()];
+    let mut leading_pools = pools.clone();
+    let (mut is_allowed, mut leads) = (vec![false; stores.len()], vec![false; stores.len()]);
     let (mut sizes, mut leaders) = (Vec::new(), Vec::new());
     for (list, content) in lists.iter().filter(|(_, content)| content.regions > 0) {
         for rule in &list.rules {
@@ -265,9 +374,14 @@ fn goals(cluster: &Cluster, basis: &Basis) -> Vec<Goal> {
             let kib = if rule.is_witness { witnesses_kib } else { content.kib };
             sizes.push(size_demand(rule, kib as f64, domains));
         }
-        if limits_leaders {
-            leaders.push(leader_demand(list, content.regions as f64, stores));
-        }
+        let mut leading: Vec<usize> =
+            (0..stores.len()).filter(|at| list.lets_lead(stores[*at].slot)).collect();
+        leading.iter().for_each(|at| leads[*at] = true);
+        join(&mut leading_pools, &leading);
+        leading.retain(|at| stores[*at].stays);
+        let regions = content.regions as f64;
+        let (most_per_store, per_domain) = (regions, (0.0, regions));
+        leaders.push(Demand { amount: regions, most_per_store, per_domain, domains: vec![leading] });
     }
     let of_size = |p: &Participant| Recipient { weight: p.region_weight.as_f64(), most: p.disk_kib as f64 };
     let of_leaders = |p: &Participant| Recipient { weight: p.leader_weight.as_f64(), most: f64::INFINITY };
@@ -278,7 +392,8 @@ fn goals(cluster: &Cluster, basis: &Basis) -> Vec<Goal> {
         pool: root(&pools, at),
         kib: sizes[at],
         most_kib: store.disk_kib.min(basis.kib) as f64,
-        leaders: limits_leaders.then(|| leaders[at].round() as u64),
+        leaders: leaders[at].round() as u64,
+        leading_pool: leads[at].then(|| root(&leading_pools, at)),
     };
     stores.iter().enumerate().filter(|(at, _)| is_allowed[*at]).map(goal).collect()
 }
@@ -351,23 +466,6 @@ fn size_demand(rule: &ResolvedRule, kib: f64, domains: Vec<Vec<usize>>) -> Deman
         most_per_store: kib,
         per_domain: (least as f64 * kib, most as f64 * kib),
         domains,
-    }
-}
-
-/// The leaders of all Regions with this list. The rules say which stores may have them.
-fn leader_demand(list: &ResolvedList, regions: f64, stores: &[Participant]) -> Demand {
-    let names_leader = list.rules.iter().any(|rule| rule.role == TargetRole::Leader);
-    let role = if names_leader { TargetRole::Leader } else { TargetRole::Voter };
-    let may_lead = |at: &usize| {
-        let store = stores[*at];
-        store.stays
-            && list.rules.iter().any(|rule| rule.role == role && !rule.is_witness && rule.allows(store.slot))
-    };
-    Demand {
-        amount: regions,
-        most_per_store: regions,
-        per_domain: (0.0, regions),
-        domains: vec![(0..stores.len()).filter(may_lead).collect()],
     }
 }
 

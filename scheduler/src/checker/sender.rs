@@ -1,5 +1,6 @@
 //! Spreads the sending of snapshots over the stores during a drain. A snapshot is sent by the Region's leader, so if a
 //! few stores lead most Regions of the drained store, their bandwidth would limit the drain while other stores are idle.
+//! Traffic between zones is billed, so the leaving store sends to its own zone as far as its bandwidth reaches.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -10,6 +11,9 @@ use crate::cluster::{
 use crate::index::flag;
 use crate::model::{Peer, PeerRole, RegionId, RegionView, StoreHealth, StoreState, Time};
 use crate::operator::Step;
+
+/// A smaller snapshot is not worth two leader transfers to keep it within its zone.
+const NEAR_SNAPSHOT_KIB_MIN: u64 = 20 << 10;
 
 /// Orders the Regions at the start of a turn that only wait for a drain. Regions whose stores all hold many of the others
 /// come first. A store that holds few of them can send no others, so it would be idle at the end if its Regions went first.
@@ -37,7 +41,8 @@ pub(super) fn order_for_senders(cluster: &Cluster, turn: &mut [RegionId]) {
     }
 }
 
-/// Changes the steps that replace `old` if its store is leaving, and the store that would send the snapshot is loaded.
+/// Changes the steps that replace `old` if its store is leaving, and the store that would send the snapshot is loaded or in
+/// another zone.
 pub(super) fn relieve_sender(
     cluster: &Cluster,
     now: Time,
@@ -45,9 +50,9 @@ pub(super) fn relieve_sender(
     old: Peer,
     steps: &mut Vec<Step>,
 ) {
-    let (sender, add_at) = match steps[..] {
-        [Step::AddLearner(_), ..] if view.leader.id != old.id => (view.leader.store, 0),
-        [Step::TransferLeader { to, .. }, Step::AddLearner(_), ..] => (to.store, 1),
+    let (sender, new, add_at) = match steps[..] {
+        [Step::AddLearner(new), ..] if view.leader.id != old.id => (view.leader.store, new, 0),
+        [Step::TransferLeader { to, .. }, Step::AddLearner(new), ..] => (to.store, new, 1),
         _ => return,
     };
     let leaving = cluster.stores.get(old.store).filter(|store| store.state() == StoreState::Offline);
@@ -61,7 +66,12 @@ pub(super) fn relieve_sender(
     };
     let is_healthy =
         || view.down.is_empty() && view.pending.is_empty() && view.meta.peers.iter().all(is_connected);
-    if sends_little(cluster, sender) || !is_healthy() {
+    let weight_kib = cluster.weight_kib(slot);
+    let is_nearer = cluster.share_zone(old.store, new.store)
+        && !cluster.share_zone(sender, new.store)
+        && cluster.peer_kib(&new, weight_kib) > NEAR_SNAPSHOT_KIB_MIN
+        && sends_little(cluster, old.store);
+    if sends_little(cluster, sender) && !is_nearer || !is_healthy() {
         return;
     }
     let can_send = !old.is_witness
@@ -74,37 +84,36 @@ pub(super) fn relieve_sender(
         // The leaving store sends the snapshot itself, and transfers its leadership afterwards.
         steps.swap(0, 1);
     }
-    let weight_kib = cluster.weight_kib(slot);
-    if check_senders(cluster, view, steps, weight_kib).is_ok() {
-        return;
-    }
-    // An additional transfer has to be undone by the balance of leaders. So it must save a noticeable time, and must not move
-    // a leader that was placed on purpose.
-    let may_transfer = add_at == 1
-        || cluster.has_slow_snapshots
-            && cluster.check_scheduler(SchedulerName::BalanceLeader, now).is_ok()
+    // An additional transfer interrupts clients, so it must not move a leader that was placed on purpose.
+    let may_transfer = || {
+        cluster.check_scheduler(SchedulerName::BalanceLeader, now).is_ok()
             && cluster.config.leader_schedule_limit > 0
             && cluster.stores.get(sender).is_some_and(|store| may_give_leader(cluster, store).is_ok())
             && cluster.check_balance(slot).is_ok()
             && !cluster.is_placed_by_load(slot)
             && !cluster.is_in_spread_range(slot)
-            && !cluster.scattered.holds(view.meta.id, now);
-    if !may_transfer {
-        return;
-    }
+            && !cluster.scattered.holds(view.meta.id, now)
+    };
+    let is_blocked = check_senders(cluster, view, steps, weight_kib).is_err();
+    // For bandwidth alone, it must save a noticeable time.
+    let needs_sender = is_blocked && (add_at == 1 || cluster.has_slow_snapshots && may_transfer());
     let from = view.leader.store;
     let to_leaving = Step::TransferLeader { from, to: old };
-    if let Some(to) = idle_voter(cluster, now, view) {
+    let idle = (needs_sender && !(is_nearer && can_send)).then(|| idle_voter(cluster, now, view)).flatten();
+    if let Some(to) = idle {
         steps.retain(|step| !matches!(step, Step::TransferLeader { .. }));
         steps.insert(0, Step::TransferLeader { from, to });
     } else if add_at == 0
+        && (needs_sender || is_nearer && may_transfer())
         && can_send
         && old.role == PeerRole::Voter
         && cluster.leader_weight(old.store).0 > 0
+        && leaving.check_accepts_leaders(now, &cluster.config).is_ok()
+        && cluster.stores.get(from).is_some_and(|store| may_lead(cluster, store, now).is_ok())
         && check_senders(cluster, view, &[to_leaving.clone(), steps[0].clone()], weight_kib).is_ok()
         && cluster.leader_fits(view, old.id, now)
     {
-        // Only the leaving store has bandwidth left. It leads while it sends the snapshot.
+        // The leaving store leads while it sends the snapshot.
         steps.insert(0, to_leaving);
         steps.insert(2, Step::TransferLeader { from: old.store, to: view.leader });
     }

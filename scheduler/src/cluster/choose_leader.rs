@@ -6,8 +6,8 @@ use crate::model::{Peer, PeerId, PeerRole, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
 
 /// Chooses the next leader when `leaving` stops leading: a healthy voter that the rules want to lead, if there is one.
-/// Among these, the store that will have the fewest leaders for its weight comes first. A store that may reject the
-/// leadership is the last resort. The error is `NoLeaderTarget`.
+/// Among these, the idlest store comes first if the Region has load, and then the one that will have the fewest leaders for its
+/// weight. A store that may reject the leadership is the last resort. The error is `NoLeaderTarget`.
 pub(crate) fn choose_leader(
     cluster: &Cluster,
     region: &RegionView,
@@ -29,7 +29,9 @@ pub(crate) fn is_good_leader(cluster: &Cluster, region: &RegionView, peer: &Peer
 pub(crate) fn equal_leaders(cluster: &Cluster, region: &RegionView, chosen: Peer, now: Time) -> Vec<Peer> {
     let fits = |peer: &Peer| cluster.leader_fits(region, peer.id, now);
     let others = candidates(cluster, region, region.leader.id, |store| may_lead(cluster, store, now).is_ok());
-    let others = others.filter(|peer| peer.id != chosen.id && (fits(peer) || !fits(&chosen)));
+    let rank = load_ranks(cluster, region);
+    let others = others
+        .filter(|peer| peer.id != chosen.id && (fits(peer) || !fits(&chosen)) && rank(peer) <= rank(&chosen));
     std::iter::once(chosen).chain(others).collect()
 }
 
@@ -82,13 +84,30 @@ fn leader_on(
     now: Time,
     may_lead: impl Fn(&Store) -> bool,
 ) -> Result<Peer, Refusal> {
+    let rank = load_ranks(cluster, region);
     let least = candidates(cluster, region, leaving, may_lead).min_by_key(|p| {
         // Among stores that may reject it, those with free space come first, and they take turns.
         let doubt = |store: &Store| (store.is_almost_full(&cluster.config), store.avoided_until(now));
         let doubt = cluster.stores.get(p.store).map(doubt);
-        (!cluster.leader_fits(region, p.id, now), doubt, leaders_after_one_more(cluster, p.store), p.store)
+        (
+            !cluster.leader_fits(region, p.id, now),
+            doubt,
+            rank(p),
+            leaders_after_one_more(cluster, p.store),
+            p.store,
+        )
     });
     least.ok_or(Refusal::NoLeaderTarget(region.meta.id))
+}
+
+/// Ranks the peers of a Region by the load that their stores would have if they led it.
+fn load_ranks(cluster: &Cluster, region: &RegionView) -> impl Fn(&Peer) -> u64 {
+    let slot = cluster.index.find(region.meta.id);
+    let footprint = slot.and_then(|slot| cluster.heat.footprint(slot, &cluster.index));
+    move |peer| {
+        let shift = footprint.iter().flat_map(|footprint| footprint.transfer(peer.store));
+        shift.filter(|(store, _)| *store == peer.store).map(|(store, by)| cluster.load_rank(store, by)).sum()
+    }
 }
 
 /// The healthy voters with data on stores that `may_lead` accepts.

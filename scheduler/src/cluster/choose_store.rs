@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Cluster, LastResort, Store, choose_leader, may_lead, may_take_as};
+use super::{Cluster, Counted, LastResort, Store, Table, choose_leader, may_lead, may_take_as};
 use crate::config::KeyRange;
 use crate::index::{ListRole, StoreSlot};
 use crate::model::{NodeState, RegionView, StoreId, StoreState, Time};
@@ -12,9 +12,13 @@ use crate::placement::{self, PeerFit, RegionFit};
 use crate::refusal::{Refusal, RefusalKind};
 use crate::rules::{ResolvedRule, RuleName};
 
-/// How good a store is for a new replica: the crowding of its location, a full disk, a store outside the affinity group, and
-/// its load after the move. The lowest rank is the best.
-type StoreRank = (u64, bool, bool, u64);
+/// How good a store is for a new replica: the crowding of its location, a full disk, a store outside the affinity group, its
+/// load with a hot Region, and its size after the move. The lowest rank is the best.
+type StoreRank = (u64, bool, bool, u64, u64);
+
+/// A store counts as larger by one Region for each replica of the Region's table that it has beyond the mean, up to this many.
+/// So the table decides among stores of about the same size.
+const TABLE_REGIONS_MAX: f64 = 2.0;
 
 /// Why a Region needs a new replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,8 +126,8 @@ fn shares_location(
 }
 
 /// Chooses the store for one more replica of the Region, among those that its rule allows. The least crowded
-/// location comes first, then stores whose disks have room, then those of the Region's affinity group, then the lowest load
-/// after the move. The reasons of refused stores are added to `refused`. Only with `NoTarget` does it name all stores.
+/// location comes first, then stores whose disks have room, then those of the Region's affinity group, then idle ones for a hot
+/// Region, and then the smallest. The reasons of refused stores are added to `refused`. Only with `NoTarget` does it name all stores.
 /// If no store may take the replica, even later, those of the [`LastResort`] are tried.
 ///
 /// # Errors
@@ -184,7 +188,7 @@ fn choose_as(
     let weight_kib = if rule.is_witness { ListRole::Witness.weight_kib(weight_kib) } else { weight_kib };
     let mut best: Option<(StoreRank, u64, StoreId)> = None;
     let mut later: Option<Refusal> = None;
-    let mut better: Option<(u64, Refusal)> = None;
+    let mut better: Option<((u64, u64), Refusal)> = None;
     let refused_before = refused.len();
     let fit = cluster.fit(region, &[], now);
     let others = others(cluster, &fit, vacancy);
@@ -193,6 +197,12 @@ fn choose_as(
     let range = KeyRange { start_key: region.meta.start_key.clone(), end_key: region.meta.end_key.clone() };
     let group = cluster.affinity_group(&range);
     let must_lead = must_lead(cluster, region, vacancy, now);
+    let new_load = cluster.new_replica_load(region.meta.id, vacancy.store());
+    let table_excess = table_excess(cluster, region, rule, vacancy);
+    // A drain can wait for an idler store, which saves moving a hot replica twice.
+    let wait_rank = |(crowding, _, _, busy, _): StoreRank| {
+        (crowding, if matches!(vacancy, Vacancy::Leaving(_)) { busy } else { 0 })
+    };
     for slot in rule.stores() {
         let id = cluster.index.store_id(slot);
         let Some(store) = cluster.stores.get(id).filter(|s| s.meta.node_state != NodeState::Removed) else {
@@ -200,12 +210,14 @@ fn choose_as(
         };
         let crowding = place.crowding(slot);
         let after = cluster.virtual_weight_kib(id).saturating_add(weight_kib);
-        let is_full = cluster.disk_cap_kib(store, cluster.recent_density).is_some_and(|cap| after > cap);
+        let is_full = !cluster.has_room(store, weight_kib);
         // Otherwise, the replica would move there later.
         let is_apart = group.is_some_and(|group| !group.stores.contains(&id));
         // Witnesses hardly change the size of a store, so the smallest store would get them all.
-        let load = if rule.is_witness { cluster.virtual_count(id) } else { after };
-        let rank = (crowding, is_full, is_apart, store.weights.region.scale(load));
+        let size = if rule.is_witness { cluster.virtual_count(id) } else { after };
+        let size =
+            store.weights.region.scale(size).saturating_add((table_excess(id) * weight_kib as f64) as u64);
+        let rank = (crowding, is_full, is_apart, cluster.load_rank(id, new_load), size);
         // The checks cost more than the rank, and most stores rank behind an earlier one.
         if best.is_some_and(|(best, ..)| best < rank) {
             continue;
@@ -227,17 +239,18 @@ fn choose_as(
                 if waits && later.as_ref().is_none_or(|l| refusal.refill_ms() <= l.refill_ms()) {
                     later = Some(refusal.clone());
                 }
-                if refusal.may_pass() && better.as_ref().is_none_or(|(c, _)| crowding < *c) {
-                    better = Some((crowding, refusal.clone()));
+                let rank = if waits && !is_full { wait_rank(rank) } else { (crowding, u64::MAX) };
+                if refusal.may_pass() && better.as_ref().is_none_or(|(known, _)| rank < *known) {
+                    better = Some((rank, refusal.clone()));
                 }
                 refused.push(refusal);
             }
         }
     }
     match (best, later) {
-        (Some(((crowding, ..), _, id)), _) => match better {
+        (Some((rank, _, id)), _) => match better {
             // Wait for the better location: a replica that is placed next to another one would stay there.
-            Some((less, refusal)) if less < crowding => Err(refusal),
+            Some((less, refusal)) if less < wait_rank(rank) => Err(refusal),
             Some(_) | None => Ok(id),
         },
         (None, Some(later)) => Err(later),
@@ -255,6 +268,37 @@ fn choose_as(
             let needs = (!is_any_store).then(|| needed_store(rule, &name, location));
             Err(Refusal::NoTarget { region: region.meta.id, stores, up, because, needs })
         }
+    }
+}
+
+/// By how many Regions each store counts as larger for the replicas that it has of the Region's table. Only the differences
+/// between stores matter.
+fn table_excess<'a>(
+    cluster: &'a Cluster,
+    region: &RegionView,
+    rule: &ResolvedRule,
+    vacancy: Vacancy,
+) -> impl Fn(StoreId) -> f64 + use<'a> {
+    let table = Table::of(&region.meta.start_key).filter(|_| !rule.is_witness);
+    let counts = table.and_then(|table| cluster.tables.get(&table));
+    let level = move |counts, store| cluster.table_level(counts, Counted::Replicas, store, 0.0);
+    let mean = counts.map_or(0.0, |counts| {
+        let stores = rule.stores().map(|slot| cluster.index.store_id(slot));
+        let has_weight = |id: &StoreId| {
+            cluster.stores.get(*id).is_some_and(|it| it.state() == StoreState::Up && it.weights.region.0 > 0)
+        };
+        let (sum, count) =
+            stores.filter(has_weight).fold((0.0, 0.0), |sum, id| (sum.0 + level(counts, id), sum.1 + 1.0));
+        sum / f64::max(count, 1.0)
+    });
+    // A table gets all its TiFlash replicas at once, so they would otherwise all go to the smallest store.
+    let is_new_on_tiflash = vacancy == Vacancy::Missing && rule.is_for_tiflash();
+    move |store| match counts {
+        Some(counts) if is_new_on_tiflash => level(counts, store) * cluster.index.len() as f64,
+        Some(counts) => {
+            (level(counts, store) - mean).clamp(-TABLE_REGIONS_MAX, TABLE_REGIONS_MAX) + TABLE_REGIONS_MAX
+        }
+        None => 0.0,
     }
 }
 

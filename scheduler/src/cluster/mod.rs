@@ -6,6 +6,8 @@ mod choose_leader;
 mod choose_store;
 mod crashes;
 mod damage;
+mod departures;
+mod disks;
 mod disposition;
 mod free_locations;
 mod hanging_stores;
@@ -18,10 +20,12 @@ mod scatter_groups;
 mod scatter_queue;
 mod scheduler_name;
 mod send_window;
+mod shares;
 mod slow_network;
 mod slow_stores;
 mod stores;
 mod substitutes;
+mod tables;
 mod witness_switches;
 
 use std::collections::BTreeSet;
@@ -39,6 +43,7 @@ pub(crate) use choose_leader::{
 pub(crate) use choose_store::{
     Opening, Vacancy, check_move, check_opening, choose_store, comes_nearer, last_resort,
 };
+pub(crate) use disks::Density;
 pub(crate) use disposition::{
     Disposition, all_refusals, check_has_leaders, check_leaders_allowed, check_senders, may_give_leader,
     may_give_replica, may_lead, may_lead_hot, may_take, may_take_as, may_take_hot, sends_little,
@@ -50,14 +55,16 @@ pub use pauses::{CheckerName, Pause, SchedulerState};
 pub(crate) use repair_queue::RepairQueue;
 pub(crate) use scatter_groups::{GroupShare, ScatterGroups};
 pub use scheduler_name::SchedulerName;
+pub(crate) use shares::{Capacity, LEADER_RATIO_MIN, Merit, Peers, Share};
 pub use slow_network::NetworkSlowStore;
 pub(crate) use slow_stores::SlowStores;
 pub use stores::{DISCONNECTED_MS, RECORD_MS_MAX};
 pub(crate) use stores::{LEARNING_MS_MAX, Store, Stores, Stream};
 pub(crate) use substitutes::substitutes;
+pub(crate) use tables::{Counted, Table, TableCounts};
 
 use crate::config::Config;
-use crate::heat::Heat;
+use crate::heat::{Heat, Measures};
 use crate::index::{Index, ListRole, Slot, StoreLists, StoreSlot, flag};
 use crate::model::{
     LimitKind, Peer, PeerId, PeerRole, Rate, RegionId, RegionMeta, RegionReport, RegionView, StoreHealth,
@@ -72,6 +79,7 @@ use crate::rules::{ConfiguredRule, PlacementRules, RegionLabels, ResolvedList, R
 use crate::store_map::StoreMap;
 use crate::survey::Unconfirmed;
 use damage::Damage;
+use departures::Departures;
 use hanging_stores::HangingStores;
 use limits::{Limits, mib};
 use missed_peers::MissedPeers;
@@ -82,7 +90,7 @@ use witness_switches::WitnessSwitches;
 pub(crate) const REGIONS_REPORT_MS: u64 = 90_000;
 
 /// How the running operators will still change a store.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Influence {
     pub weight_kib: i64,
     pub count: i64,
@@ -95,6 +103,7 @@ pub(crate) struct Influence {
     pub outgoing_kib: u64,
     /// Merges of Regions with a replica on this store.
     pub merges: u64,
+    pub load: Measures,
 }
 
 impl Influence {
@@ -107,6 +116,7 @@ impl Influence {
         self.outgoing += other.outgoing;
         self.outgoing_kib += other.outgoing_kib;
         self.merges += other.merges;
+        self.load += other.load;
     }
 
     fn take(&mut self, other: &Influence) {
@@ -118,6 +128,7 @@ impl Influence {
         self.outgoing -= other.outgoing;
         self.outgoing_kib -= other.outgoing_kib;
         self.merges -= other.merges;
+        self.load -= other.load;
     }
 }
 
@@ -142,6 +153,10 @@ pub(crate) struct Cluster {
     pub scattered: ScatterGroups,
     /// The load of the stores, and the hot Regions.
     pub heat: Heat,
+    /// How much of the load each store should have.
+    pub shares: shares::Shares,
+    pub tables: tables::Tables,
+    pub departures: Departures,
     /// Stores that get no leaders because they are slow.
     pub slow: SlowStores,
     pub hanging: HangingStores,
@@ -153,33 +168,10 @@ pub(crate) struct Cluster {
     pub witness_switches: WitnessSwitches,
     /// Where searches start. It changes, so that each of many equal candidates has its turn.
     pub rotation: usize,
-    /// [`Cluster::density`] at the last periodic work. Reading all stores for each new replica would take too long.
-    pub recent_density: Density,
+    /// The mean of all disks.
+    pub density: Density,
     influence: StoreMap<Influence>,
     limits: Limits,
-}
-
-/// Ratio between the sizes that Regions report and the space on disk. They differ because data on disk is compressed,
-/// and logs and garbage lie beside it.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Density {
-    regions_kib: u128,
-    disk_kib: u128,
-}
-
-impl Density {
-    const UNKNOWN: Density = Density { regions_kib: 1, disk_kib: 1 };
-
-    /// The weight in KiB of Regions that take this many bytes on disk.
-    fn weight_kib(self, disk_bytes: u64) -> u64 {
-        u64::try_from(u128::from(disk_bytes >> 10) * self.regions_kib / self.disk_kib).unwrap_or(u64::MAX)
-    }
-
-    /// The bytes on disk of Regions with this weight.
-    pub fn disk_bytes(self, weight_kib: u64) -> u64 {
-        let disk_kib = u128::from(weight_kib) * self.disk_kib / self.regions_kib;
-        u64::try_from(disk_kib << 10).unwrap_or(u64::MAX)
-    }
 }
 
 impl Cluster {
@@ -197,6 +189,9 @@ impl Cluster {
             has_slow_snapshots: false,
             scattered: ScatterGroups::default(),
             heat: Heat::default(),
+            shares: shares::Shares::default(),
+            tables: tables::Tables::default(),
+            departures: Departures::default(),
             slow: SlowStores::default(),
             hanging: HangingStores::default(),
             damage: Damage::default(),
@@ -204,7 +199,7 @@ impl Cluster {
             group_stores: GroupStores::default(),
             witness_switches: WitnessSwitches::default(),
             rotation,
-            recent_density: Density::UNKNOWN,
+            density: Density::UNKNOWN,
             influence: StoreMap::default(),
             limits: Limits::default(),
         };
@@ -322,10 +317,8 @@ impl Cluster {
     /// not merge.
     pub fn is_placed_by_load(&self, slot: Slot) -> bool {
         let by_load = [SchedulerName::BalanceHotRegion, SchedulerName::GrantHotRegion];
-        let line = self.index.line(slot);
-        let is_hot =
-            self.heat.was_moved(line.id()) || line.has(flag::HOT) && self.heat.is_hot(slot, &self.index);
-        is_hot && by_load.iter().any(|scheduler| self.config.schedulers.contains(scheduler))
+        self.heat.is_hot(slot, &self.index)
+            && by_load.iter().any(|scheduler| self.config.schedulers.contains(scheduler))
     }
 
     /// True when a scheduler spreads the Region with its key range. The balance then leaves it alone. Only the first job
@@ -562,6 +555,13 @@ impl Cluster {
         now.saturating_add_signed(self.influence_on(store).leaders)
     }
 
+    /// True when both stores have the same value of the widest location label.
+    pub fn share_zone(&self, one: StoreId, other: StoreId) -> bool {
+        let zone =
+            |id| self.stores.get(id).map(|store| store.location.widest()).filter(|zone| !zone.is_empty());
+        zone(one).is_some_and(|one| Some(one) == zone(other))
+    }
+
     /// The store's configured share of leaders, relative to other stores.
     pub fn leader_weight(&self, store: StoreId) -> Weight {
         self.stores.get(store).map_or_else(Weight::default, |s| s.weights.leader)
@@ -575,23 +575,6 @@ impl Cluster {
     /// The weight of a peer whose Region has this weight.
     pub fn peer_kib(&self, peer: &Peer, region_kib: u64) -> u64 {
         if self.config.is_witness(peer) { ListRole::Witness.weight_kib(region_kib) } else { region_kib }
-    }
-
-    /// The average over the whole cluster, so that a single disk that frees its space late hardly changes it.
-    pub fn density(&self) -> Density {
-        let known = |s: &&Store| s.stats.capacity_bytes > 0 && s.exclusive_label().is_none();
-        let mut all = Density { regions_kib: 0, disk_kib: 0 };
-        for store in self.stores.iter().filter(known) {
-            let weight = self.index.store(store.meta.id).map_or(0, StoreLists::weight_kib);
-            all.regions_kib += u128::from(weight);
-            all.disk_kib += u128::from(store.own_bytes() >> 10);
-        }
-        if all.regions_kib == 0 || all.disk_kib == 0 { Density::UNKNOWN } else { all }
-    }
-
-    /// The weight that the store's disk has room for, in KiB. None when the disk size is unknown.
-    pub fn disk_cap_kib(&self, store: &Store, density: Density) -> Option<u64> {
-        store.allowed_bytes(&self.config).map(|bytes| density.weight_kib(bytes))
     }
 
     /// The rate of a store limit, and what is left of it now. A store that is being removed has no `remove-peer` limit,

@@ -51,6 +51,8 @@ pub(crate) struct Store {
     /// Values of the location labels.
     pub location: Location,
     pub stats: StoreStats,
+    /// See [`Cluster::measure_disks`](super::Cluster::measure_disks).
+    pub disk_use: Option<super::disks::DiskUse>,
     /// The store's configured shares, relative to other stores.
     pub weights: StoreWeights,
     /// None when the store has sent no heartbeat since the planner started.
@@ -345,6 +347,7 @@ impl Stores {
                 let store = Store {
                     location,
                     stats,
+                    disk_use: None,
                     weights: StoreWeights::default(),
                     last_heartbeat: None,
                     recorded_heartbeat: None,

@@ -1,5 +1,6 @@
 //! Read-only queries that explain the planner's decisions, such as why a Region is not being repaired.
 
+mod load;
 mod notes;
 mod region;
 mod store;
@@ -7,6 +8,8 @@ mod survey_input;
 mod unfinished;
 mod why_not;
 
+pub(crate) use load::store_levels;
+pub use load::{LoadLevel, LoadVerdict};
 pub(crate) use notes::{Notes, Subject};
 pub(crate) use region::explain_region;
 pub(crate) use store::{explain_store, store_limits, store_summary};
@@ -38,6 +41,12 @@ pub struct RegionExplanation {
     /// Refusals that a check gives now, in the order in which they were found. For a healthy Region: how a replica shares
     /// its location although a less crowded one is free.
     pub now: Vec<Refusal>,
+    /// The Region's part of the load that the store of its leader should have.
+    pub levels: Vec<LoadLevel>,
+    /// True when only the balance of load moves the Region to balance anything.
+    pub is_hot: bool,
+    /// True when the load would be more even with the Region elsewhere.
+    pub is_worth_moving: bool,
     /// The running operator.
     pub operator: Option<OperatorView>,
     /// How earlier operators ended, oldest first.
@@ -53,6 +62,11 @@ pub struct StoreExplanation {
     /// Size that the balance aims for, in bytes. None before the balance may run, or when the store takes no part in
     /// it.
     pub target_size_bytes: Option<u64>,
+    /// Why the store has no target size although it serves. None if the rules that allow it have no Regions.
+    pub exclusion: Option<Refusal>,
+    /// Its reads and writes compared with its share. Empty without load, or while the store's load is not known.
+    pub levels: Vec<LoadLevel>,
+    pub verdict: LoadVerdict,
     /// The store's limits, and how much of each is left.
     pub limits: [LimitState; 2],
     /// Why each scheduler does not balance this store now. Empty when all of them may.

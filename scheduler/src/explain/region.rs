@@ -1,5 +1,6 @@
 //! Explains what the planner does with a Region, and why.
 
+use super::load::{is_worth_moving, region_levels};
 use super::{RegionExplanation, Subject};
 use crate::checker;
 use crate::cluster::FreeLocations;
@@ -31,6 +32,9 @@ pub(crate) fn explain_region(
         return Some(explanation);
     };
     let view = cluster.index.view(slot);
+    explanation.levels = region_levels(cluster, slot, view.leader.store);
+    explanation.is_worth_moving = is_worth_moving(cluster, slot);
+    explanation.is_hot = cluster.is_placed_by_load(slot);
     let Some(fix) = checker::next_fix(&view, cluster, now) else {
         explanation.is_healthy = true;
         let (balance, merge) = (cluster.check_balance(slot), cluster.check_merge(slot));

@@ -1,17 +1,18 @@
 //! Explains what the planner does with a store, and why.
 
-use super::{StoreExplanation, StoreSummary, Subject};
+use super::{StoreExplanation, StoreSummary, Subject, store_levels};
 use crate::cluster::{Cluster, Disposition, LimitState, SchedulerName};
 use crate::index::ListRole;
 use crate::model::{LimitKind, StoreId, Time};
 use crate::operator::OperatorController;
+use crate::schedulers::Schedulers;
 
 /// Explains the state of a store. None when the store is unknown.
 pub(crate) fn explain_store(
     control: &OperatorController,
+    schedulers: &Schedulers,
     now: Time,
     store: StoreId,
-    target_size_bytes: Option<u64>,
 ) -> Option<StoreExplanation> {
     let cluster = &control.cluster;
     let summary = store_summary(cluster, now, store)?;
@@ -19,9 +20,13 @@ pub(crate) fn explain_store(
     let notes = control.notes.about(Subject::Store(store));
     let balance = SchedulerName::BALANCE.into_iter();
     let disposition = Disposition::of(cluster, known, now);
+    let target_size_bytes = schedulers.target_bytes(cluster, store, now);
     Some(StoreExplanation {
         summary,
         target_size_bytes,
+        exclusion: schedulers.exclusion(cluster, store, now).filter(|_| target_size_bytes.is_none()),
+        levels: store_levels(cluster, store),
+        verdict: schedulers.load_verdict(control, now, store),
         limits: store_limits(control, now, store),
         refuses_balance: balance.filter_map(|name| cluster.check_scheduler(name, now).err()).collect(),
         refuses_leaders: disposition.receives_leaders.err().into_iter().collect(),

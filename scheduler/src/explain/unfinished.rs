@@ -231,6 +231,11 @@ fn lasts(refusal: &Refusal) -> bool {
         | Refusal::PeerUnhealthy(_)
         | Refusal::WitnessInterval { .. }
         | Refusal::RecentlyScattered { .. }
+        | Refusal::RecentlyLeft { .. }
+        | Refusal::Resting { .. }
+        | Refusal::TooLargeToMove { .. }
+        | Refusal::AboveTarget(_)
+        | Refusal::LacksLabel { .. }
         | Refusal::ScatterQueued(_)
         // A label stops no repair.
         | Refusal::LabelForbids { .. }

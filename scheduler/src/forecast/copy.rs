@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::{ClusterChange, ForecastInput};
 use crate::cluster::{SchedulerName, Store, Stores};
-use crate::config::Config;
+use crate::config::{Config, SchedulerSettings};
 use crate::index::RegionReader;
 use crate::model::{
     NodeState, Peer, PeerRole, Rate, RegionReport, RegionView, StoreId, StoreLimit, StoreMeta, StoreState,
@@ -44,21 +44,26 @@ pub(super) fn planner_after(input: &ForecastInput, change: &ClusterChange) -> Re
     cluster.slow = input.slow.clone();
     cluster.heat = input.heat.clone();
     cluster.heat.set_flags(&cluster.index);
+    for store in cluster.stores.iter().filter(|store| input.stores.get(store.meta.id).is_none()) {
+        cluster.heat.store_is_empty(store.meta.id, input.now);
+    }
     cluster.resolve_rules(Arc::clone(change.rules.as_ref().unwrap_or(&input.rules)));
     Ok(planner)
 }
 
 /// The configuration without limits that only delay operators.
 ///
-/// Merges and schedulers that never end are left out, because they would hide the effect of the change. Hot Regions stay
-/// where they are, unless the change concerns them: their load after it is not known.
+/// Merges and schedulers that never end are left out, because they would hide the effect of the change. So are
+/// splits of hot Regions, because the load of their parts is not known.
 fn unhindered(config: &Config) -> Config {
     let is_left_out = |scheduler: &SchedulerName| {
         SchedulerName::ENDLESS.contains(scheduler) || *scheduler == SchedulerName::SplitBucket
     };
+    let settings = SchedulerSettings { split_hot_per_mille: u64::MAX, ..*config.scheduler_settings.clone() };
     Config {
+        scheduler_settings: Box::new(settings),
         schedulers: config.schedulers.iter().copied().filter(|scheduler| !is_left_out(scheduler)).collect(),
-        hot_region_schedule_limit: 0,
+        hot_region_schedule_limit: config.hot_region_schedule_limit.min(OPERATORS_MAX),
         leader_schedule_limit: config.leader_schedule_limit.min(OPERATORS_MAX),
         region_schedule_limit: config.region_schedule_limit.min(OPERATORS_MAX),
         replica_schedule_limit: config.replica_schedule_limit.min(OPERATORS_MAX),
@@ -80,6 +85,7 @@ fn stores_after(input: &ForecastInput, change: &ClusterChange) -> Result<Stores,
         store.stats.is_busy = false;
         store.stats.is_stopping = false;
         store.held_until = None;
+        store.disk_use = None;
         store.stats.sending_snapshots = 0;
         store.stats.receiving_snapshots = 0;
         store.stats.applying_snapshots = 0;
@@ -123,7 +129,7 @@ fn regions_without(reader: &RegionReader, lost: &[StoreId]) -> (RegionIndex, u64
     let (mut last_id, mut next) = (0_u64, Some(Bytes::new()));
     while let Some(from) = next {
         next = reader.region_refs_of_page(&from, b"", |region| {
-            let report = settled(region.view(), lost);
+            let report = RegionReport { queries: region.queries(), ..settled(region.view(), lost) };
             last_id =
                 report.meta.peers.iter().map(|peer| peer.id.0).fold(last_id.max(report.meta.id.0), u64::max);
             // The planner has accepted the same Region, so this does not fail.
@@ -166,6 +172,8 @@ pub(super) fn report_of(view: RegionView) -> RegionReport {
         pending: view.pending,
         size_bytes: view.size_bytes,
         keys: view.keys,
+        flow: view.flow,
+        interval_s: view.interval_s,
         ..RegionReport::default()
     }
 }

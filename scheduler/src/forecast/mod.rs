@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use crate::cluster::{Cluster, SlowStores, Stores};
 use crate::config::Config;
+use crate::explain::{LoadLevel, store_levels};
 use crate::heat::Heat;
 use crate::index::{ListRole, RegionReader, StoreLists};
 use crate::model::{RegionId, StoreId, StoreLabel, Time};
@@ -80,6 +81,10 @@ pub struct Forecast {
     pub causes: BTreeMap<Cause, CauseWork>,
     /// None if nothing moves, or if nothing limits the speed.
     pub duration: Option<ForecastDuration>,
+    /// The idlest of the stores that join, in the end. None if none joins, or the cluster has no load.
+    pub joined_load: Option<LoadLevel>,
+    /// How long the store limits delay the moves that balance load, in ms. These moves come first.
+    pub load_ms: u64,
     /// Regions that do not satisfy their rules in the end, because a replica finds no place or a majority is lost.
     pub unplaced: u64,
     /// Those of them that have no majority. They can be neither read nor written.
@@ -174,6 +179,9 @@ impl ForecastInput {
         };
         let before: Vec<StoreLoad> = ids.iter().map(before).collect();
         let is_complete = trial.run(&mut may_go_on);
+        let joined = ids.iter().filter(|id| self.stores.get(**id).is_none());
+        let joined_load =
+            joined.flat_map(|id| store_levels(trial.cluster(), *id)).min_by_key(|level| level.percent);
         // From here on, limits and reasons are those of the real configuration.
         trial.restore_config(config);
         let after = ids.iter().map(|id| load(trial.cluster(), *id));
@@ -190,6 +198,8 @@ impl ForecastInput {
             leader_transfers: trial.sum(|work| work.leader_transfers),
             causes: trial.causes.clone(),
             duration: duration::of(trial.cluster(), &trial.work, measured),
+            joined_load,
+            load_ms: duration::of(trial.cluster(), &trial.work_for_load, None).map_or(0, |it| it.ms),
             unplaced: trial.cluster().unhealthy.len() as u64,
             without_majority: trial.without_majority(),
             fragile: trial.fragile(),

@@ -11,6 +11,7 @@ use crate::balance::Move;
 use crate::cluster::{Cluster, Density};
 use crate::config::Config;
 use crate::effect::{Effect, OperatorChange, OperatorEvent};
+use crate::heat::places;
 use crate::index::{PeerEdits, Slot};
 use crate::model::{Peer, PeerId, RegionId, RegionReport, RegionView, StoreId, Time};
 use crate::operator::{Cause, OperatorKind, OperatorView, Step, outcome};
@@ -32,12 +33,15 @@ pub(super) struct Trial {
     started: VecDeque<OperatorView>,
     pub causes: BTreeMap<Cause, CauseWork>,
     pub work: StoreMap<StoreWork>,
+    /// The part of the work that balances load, and therefore comes first.
+    pub work_for_load: StoreMap<StoreWork>,
 }
 
 impl Trial {
     /// `now` is the time of the planner that was copied. The `lost` stores are down from the start.
-    pub fn new(planner: Planner, now: Time, config: &Config, lost: &[StoreId]) -> Trial {
-        let density = planner.control.cluster.density();
+    pub fn new(mut planner: Planner, now: Time, config: &Config, lost: &[StoreId]) -> Trial {
+        planner.control.cluster.measure_disks(now);
+        let density = planner.control.cluster.density;
         let mut trial = Trial {
             planner,
             now,
@@ -45,6 +49,7 @@ impl Trial {
             started: VecDeque::new(),
             causes: BTreeMap::new(),
             work: StoreMap::default(),
+            work_for_load: StoreMap::default(),
         };
         trial.pass(AGE_MS.max(config.max_store_down_time_ms));
         for id in lost {
@@ -77,8 +82,9 @@ impl Trial {
             }
             self.planner.sweep.advance(&mut self.planner.control.cluster, self.now);
         }
+        self.planner.schedulers.count_tables(&mut self.planner.control, self.now);
         let mut quiet_ticks = 0;
-        while !self.planner.has_tried_all(quiet_ticks) {
+        while !self.planner.has_tried_all(quiet_ticks, self.now) {
             if !may_go_on() {
                 return false;
             }
@@ -156,7 +162,7 @@ impl Trial {
         if self.planner.control.may_start(OperatorKind::Region).is_err() {
             return true;
         }
-        let moves = self.planner.schedulers.take_moves();
+        let (cause, moves) = self.planner.schedulers.take_moves();
         let index = &self.cluster().index;
         let mut moves: Vec<(Slot, &Move)> =
             moves.iter().filter_map(|wanted| Some((index.find(wanted.region)?, wanted))).collect();
@@ -166,7 +172,7 @@ impl Trial {
         let is_complete = moves.into_iter().all(|(slot, wanted)| {
             let goes_on = may_go_on();
             if goes_on {
-                self.carry_out_move(&mut edits, slot, wanted);
+                self.carry_out_move(&mut edits, cause, slot, wanted);
             }
             goes_on
         });
@@ -175,17 +181,25 @@ impl Trial {
     }
 
     /// Skips a move that is refused. The next plan takes this into account.
-    fn carry_out_move(&mut self, edits: &mut PeerEdits, slot: Slot, wanted: &Move) {
+    fn carry_out_move(&mut self, edits: &mut PeerEdits, cause: Cause, slot: Slot, wanted: &Move) {
         let Ok(outcome) = move_outcome(self.cluster(), self.now, slot, wanted) else { return };
         let MoveOutcome { before, mut peers, leader } = outcome;
         let Some(old) = before.meta.peer_on(wanted.from) else { return };
         let Some(new) = peers.iter_mut().find(|peer| peer.store == wanted.to) else { return };
         let Some(id) = self.planner.control.ids.take() else { return };
         new.id = PeerId(id);
-        self.count_units(&[Step::AddLearner(*new), Step::RemovePeer(*old)], wanted.weight_kib);
-        self.count(Cause::BalanceSize, &before, (&peers, leader), wanted.weight_kib);
+        self.count_units(cause, &[Step::AddLearner(*new), Step::RemovePeer(*old)], wanted.weight_kib);
+        self.count(cause, &before, (&peers, leader), wanted.weight_kib);
         let leader = peers.iter().find(|peer| peer.store == leader).unwrap_or(&before.leader).id;
-        self.planner.control.cluster.index.replace_peers(edits, slot, &peers, leader);
+        let (cluster, places) = (&mut self.planner.control.cluster, places(&peers, leader));
+        cluster.count_move(slot, &places);
+        if let Some(before) = cluster.heat.footprint(slot, &cluster.index) {
+            cluster.heat.region_moved(slot, &before, &places, &cluster.index, self.now);
+        }
+        if cause == Cause::BalanceTable {
+            cluster.departures.note(wanted.region, wanted.from, cause, self.now);
+        }
+        cluster.index.replace_peers(edits, slot, &peers, leader);
     }
 
     /// Reports the Region as it is after all steps. This ends the operator, and the planner starts the next ones. Returns
@@ -195,7 +209,7 @@ impl Trial {
         let is_running = self.planner.control.kind(operator.region).is_some();
         let Some(slot) = cluster.index.find(operator.region).filter(|_| is_running) else { return false };
         let (view, weight_kib) = (cluster.index.view(slot), cluster.weight_kib(slot));
-        self.count_units(&operator.steps, weight_kib);
+        self.count_units(operator.cause, &operator.steps, weight_kib);
         if let Some(Step::SplitRegion { keys, .. }) = operator.steps.first() {
             self.causes.entry(operator.cause).or_default().operators += 1;
             self.split(view, keys);
@@ -212,12 +226,15 @@ impl Trial {
     }
 
     /// Counts what the steps cost of the store limits.
-    fn count_units(&mut self, steps: &[Step], weight_kib: u64) {
+    fn count_units(&mut self, cause: Cause, steps: &[Step], weight_kib: u64) {
         let cluster = &self.planner.control.cluster;
         for (store, kind, units) in
             steps.iter().filter_map(|step| cluster.load_of(step, weight_kib, self.now))
         {
             self.work.get_or_insert_with(store, StoreWork::default).add_units(kind, units);
+            if cause.kind() == OperatorKind::HotRegion {
+                self.work_for_load.get_or_insert_with(store, StoreWork::default).add_units(kind, units);
+            }
         }
     }
 

@@ -1,11 +1,15 @@
-//! The load of each store, and the hot Regions that cause most of it.
+//! The load of each store, and the Regions that cause it.
 //!
 //! Stores report their totals, and the Regions that are read most. Leaders of Regions report writes. A Region is hot
-//! when it has clearly more load than the mean Region, and enough to matter for a store. `balance-hot-region-scheduler`
-//! places hot Regions by their load. The balance of sizes and leaders places all others.
+//! when it has clearly more load than the mean Region, and enough to matter for a store. Only
+//! `balance-hot-region-scheduler` moves hot Regions to balance anything.
 
 mod average;
+mod following;
+mod footprint;
+mod gauge;
 mod hottest;
+mod measures;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -17,34 +21,37 @@ use crate::index::{Index, ListRole, Slot, StoreLists, flag};
 use crate::model::{
     Load, LoadKind, RegionId, RegionMeta, RegionReport, StoreId, StoreTraffic, Time, Traffic,
 };
-use average::Average;
+use crate::store_map::StoreMap;
+use following::Carried;
+pub(crate) use footprint::{Footprint, Places, Shift, places};
+pub(crate) use gauge::Gauge;
 use hottest::{HotRegion, Hottest};
+pub(crate) use measures::{MEASURES, Measures, is_replicated, meaning};
 
-/// A Region is hot from this ratio to the mean on. By default, a store has too much load from the same ratio on. If all
-/// stores have the same number of Regions, each store with too much load then has at least one hot Region.
-const HOT_RATIO: f64 = 1.15;
+/// A Region is hot from this ratio to the mean on.
+pub(crate) const HOT_RATIO: f64 = 1.15;
 /// A Region with a lower part of a store's mean load is never hot. This keeps the number of hot Regions low when there
 /// are many Regions with different loads.
-const STORE_PART_MIN: f64 = 0.001;
+pub(crate) const STORE_PART_MIN: f64 = 0.001;
 /// Number of reports after which a load counts.
 const REPORTS_MIN: u64 = 2;
-/// Intervals in seconds for which writes of a Region count. A shorter one says little. Leaders of idle Regions report
+/// Intervals in seconds for which the traffic in a Region heartbeat counts. A shorter one says little. Leaders of idle Regions report
 /// every few minutes. A longer interval comes from a new leader, and begins before it led.
-const WRITES_S: RangeInclusive<u64> = 5..=900;
+const INTERVALS_S: RangeInclusive<u64> = 3..=900;
 /// Default of the lowest load per second of hot Regions, as in tikv/pd.
 pub(crate) const HOT_RATES_MIN: Traffic = Traffic { bytes: 100, keys: 10, queries: 10, cpu_percent: 10 };
 /// The lowest loads of hot Regions are computed anew after one in this many stores has reported. With fewer stores, each
 /// report changes them.
 const STORES_PART: usize = 32;
-/// A Region counts as hot for this time in ms after it was moved for its load. Its new store has reported it twice by then.
-const MOVED_MS: u64 = 30_000;
+/// A store serves follower reads if its followers have more than this part of the reads that it lists.
+const FOLLOWER_PART_MIN: f64 = 0.25;
 /// No Region reaches this load.
 const UNREACHED: Traffic =
     Traffic { bytes: u64::MAX, keys: u64::MAX, queries: u64::MAX, cpu_percent: u64::MAX };
 
 #[derive(Clone, Debug)]
 pub(crate) struct Heat {
-    stores: BTreeMap<StoreId, StoreHeat>,
+    stores: StoreMap<StoreHeat>,
     /// The lowest load per second of hot Regions, as users set it.
     rates_min: Traffic,
     /// The same for the present loads of the stores.
@@ -52,26 +59,23 @@ pub(crate) struct Heat {
     least_written: Traffic,
     /// Number of reports that still leave these two as they are.
     least_stays_for: usize,
-    /// When operators last changed the loads of stores.
-    changed: Time,
     /// Keys at which hot Regions can be split. `None` after an attempt: if the store refuses the split, other changes get
     /// their turn. An entry lasts while the Region is hot and keeps its range.
     split_keys: BTreeMap<RegionId, Option<Bytes>>,
     /// The same for the keys and the hot degree of the hottest bucket.
     hot_buckets: BTreeMap<RegionId, Option<(KeyRange, u64)>>,
-    /// Regions that were moved for their load, with the last time at which they had an operator.
-    moved: BTreeMap<RegionId, Time>,
+    carried: BTreeMap<RegionId, Carried>,
 }
 
 /// The load of a store.
 #[derive(Clone, Debug, Default)]
 struct StoreHeat {
-    read: Average,
-    written: Average,
-    /// Start of the first interval in these means.
-    since: Time,
+    gauge: Gauge,
     reads: Hottest,
     writes: Hottest,
+    /// The CPU use for each byte per second that is read from a Region whose own CPU use is not known.
+    cpu_per_byte: f64,
+    follower_reads: bool,
 }
 
 /// A replica of a hot Region.
@@ -94,27 +98,19 @@ pub struct HotPeer {
 impl Default for Heat {
     fn default() -> Self {
         Heat {
-            stores: BTreeMap::new(),
+            stores: StoreMap::default(),
             rates_min: HOT_RATES_MIN,
             least_read: UNREACHED,
             least_written: UNREACHED,
             least_stays_for: 0,
-            changed: Time(0),
             split_keys: BTreeMap::new(),
             hot_buckets: BTreeMap::new(),
-            moved: BTreeMap::new(),
+            carried: BTreeMap::new(),
         }
     }
 }
 
 impl StoreHeat {
-    fn total(&self, kind: LoadKind) -> &Average {
-        match kind {
-            LoadKind::Read => &self.read,
-            LoadKind::Write => &self.written,
-        }
-    }
-
     fn hottest(&self, kind: LoadKind) -> &Hottest {
         match kind {
             LoadKind::Read => &self.reads,
@@ -134,64 +130,81 @@ impl Heat {
         self.rates_min
     }
 
-    /// An operator has changed the load of stores. Until each store has sent two reports about the time after this, its
-    /// load is unknown.
-    pub fn set_changed(&mut self, now: Time) {
-        self.changed = now;
+    /// The estimate of a store's load. None before its first report.
+    pub fn gauge(&self, store: StoreId) -> Option<&Gauge> {
+        self.stores.get(store).map(|heat| &heat.gauge).filter(|gauge| gauge.reports > 0)
     }
 
-    /// An operator has begun to move the Region or its leadership for its load.
-    pub fn set_moved(&mut self, region: RegionId, now: Time) {
-        self.moved.insert(region, now);
+    pub fn has_follower_reads(&self, store: StoreId) -> bool {
+        self.stores.get(store).is_some_and(|heat| heat.follower_reads)
     }
 
-    /// True for a Region whose new store may not have reported its load yet.
-    pub fn was_moved(&self, region: RegionId) -> bool {
-        self.moved.contains_key(&region)
+    /// A new store has no replicas, so its load is known without waiting for reports.
+    pub fn store_is_empty(&mut self, store: StoreId, now: Time) {
+        let gauge = &mut self.stores.get_or_insert_with(store, StoreHeat::default).gauge;
+        while gauge.reports < REPORTS_MIN {
+            gauge.report(Measures::default(), 0, now);
+        }
     }
 
-    /// Forgets the moves that have ended long enough ago.
-    pub fn forget_moves(&mut self, index: &Index, now: Time) {
-        self.moved.retain(|region, at| {
-            if index.find(*region).is_some_and(|slot| index.line(slot).has(flag::OPERATOR)) {
-                *at = now;
-            }
-            now.ms_since(*at) < MOVED_MS
-        });
-    }
-
-    /// Handles the totals of a store and the reads of its Regions.
-    pub fn store_reported(&mut self, traffic: &StoreTraffic, index: &Index, now: Time) {
-        let seconds = traffic.interval_s;
+    /// Handles the totals of a store and the reads of its Regions. `written` replaces the store's own figure.
+    pub fn store_reported(
+        &mut self,
+        traffic: &StoreTraffic,
+        written: Option<Load>,
+        index: &Index,
+        now: Time,
+    ) {
+        let (store, seconds) = (traffic.store, traffic.interval_s);
         if seconds == 0 {
             return;
         }
-        let heat = self.stores.entry(traffic.store).or_default();
-        if heat.read.reports == 0 || heat.since < self.changed {
-            heat.since = Time(now.0.saturating_sub(seconds.saturating_mul(1_000)));
-            heat.read.restart();
-            heat.written.restart();
+        let gauge = &mut self.stores.get_or_insert_with(store, StoreHeat::default).gauge;
+        if written.is_some() {
+            gauge.forget_changes(LoadKind::Write);
         }
-        heat.read.add(Load::of(traffic.read, seconds));
-        heat.written.add(Load::of(traffic.written, seconds));
+        let written = written.unwrap_or_else(|| Load::of(traffic.written, seconds));
+        gauge.report(Measures::of(Load::of(traffic.read, seconds), written), seconds, now);
         if self.least_stays_for == 0 {
             self.set_least(index);
-            self.least_stays_for = self.stores.len() / STORES_PART;
+            self.least_stays_for = self.stores.iter().count() / STORES_PART;
         } else {
             self.least_stays_for -= 1;
         }
-        let least = self.least_read;
-        let Some(heat) = self.stores.get_mut(&traffic.store) else { return };
-        let is_held = |region: RegionId| {
-            index.find(region).is_some_and(|slot| index.role_on(slot, traffic.store).is_some())
+        self.reads_reported(traffic, index, now);
+    }
+
+    fn reads_reported(&mut self, traffic: &StoreTraffic, index: &Index, now: Time) {
+        let (store, seconds, least) = (traffic.store, traffic.interval_s, self.least_read);
+        let Some(heat) = self.stores.get_mut(store) else { return };
+        let role = |region: RegionId| index.role_on(index.find(region)?, store);
+        let began = Time(now.0.saturating_sub(seconds.saturating_mul(1_000)));
+        let (mut loads, mut rest) = (BTreeMap::new(), Load::of(traffic.read, seconds));
+        let (mut of_followers, mut of_all) = (0.0, 0.0);
+        for (region, reads) in &traffic.regions {
+            let load = Load::of(*reads, seconds);
+            let Some(role) = role(*region) else { continue };
+            // The report of a Region that has moved meanwhile shows a part of its load in each of its roles.
+            if self.carried.get_mut(region).is_none_or(|carried| carried.reads_reported(store, load, began)) {
+                of_all += load.bytes;
+                of_followers += if role == ListRole::Leader { 0.0 } else { load.bytes };
+            }
+            if load.reaches(least) {
+                loads.insert(*region, load);
+                rest = if load.cpu_percent > 0.0 { rest.with(load, |rest, load| rest - load) } else { rest };
+            }
+        }
+        heat.cpu_per_byte = if rest.bytes >= 1.0 { rest.cpu_percent.max(0.0) / rest.bytes } else { 0.0 };
+        heat.follower_reads = of_followers > of_all * FOLLOWER_PART_MIN;
+        let is_over = |(region, hot): &(RegionId, &HotRegion)| {
+            !loads.contains_key(region)
+                && hot.load.mean.with(hot.load.mean, |mean, _| mean / 2.0).reaches(least)
         };
-        let loads = traffic.regions.iter().map(|(region, reads)| (*region, Load::of(*reads, seconds)));
-        let loads: BTreeMap<RegionId, Load> =
-            loads.filter(|(region, load)| load.reaches(least) && is_held(*region)).collect();
+        let ended: Vec<RegionId> = heat.reads.iter().filter(is_over).map(|(region, _)| region).collect();
         let mut changed: Vec<RegionId> =
             heat.reads.iter().chain(heat.writes.iter()).map(|(region, _)| region).collect();
         heat.reads.retain(|region| loads.contains_key(&region));
-        heat.writes.retain(is_held);
+        heat.writes.retain(|region| role(region).is_some());
         for (region, load) in loads {
             heat.reads.report(region, load, least, now);
             changed.push(region);
@@ -200,28 +213,15 @@ impl Heat {
         changed.sort_unstable();
         changed.dedup();
         changed.into_iter().for_each(|region| self.update_flag(region, index));
+        self.reads_ended(store, &ended, index, now);
     }
 
-    /// The writes to all learners on a store within `seconds`, by the reports of their leaders. This replaces the totals of
-    /// TiFlash, which counts in other units than the Regions that the balance of load moves.
-    pub fn writes_to_regions(&self, store: StoreId, seconds: u64, index: &Index) -> Traffic {
-        let load = |slot: Slot| {
-            let line = index.line(slot);
-            // The heartbeat after a move covers only a moment, so the mean of a hot Region is more reliable.
-            let mean =
-                || self.holders(slot, index).find_map(|heat| Some(heat.writes.get(line.id())?.load.mean));
-            line.has(flag::HOT).then(mean).flatten().unwrap_or_else(|| {
-                let flow = line.flow();
-                let written =
-                    Traffic { bytes: flow.bytes_written, keys: flow.keys_written, ..Traffic::default() };
-                Load::of(written, line.interval_s())
-            })
-        };
+    /// The present writes to all learners on a store, by the reports of their leaders. This replaces the totals of TiFlash,
+    /// which counts in other units than the Regions that the balance of load moves.
+    pub fn writes_to_learners(&self, store: StoreId, index: &Index) -> Load {
         let learners = index.store(store).into_iter().flat_map(|lists| lists.role(ListRole::Learner).all(0));
-        let sum =
-            learners.map(load).fold(Load::default(), |sum, load| sum.with(load, |sum, load| sum + load));
-        let during = |rate: f64| (rate * seconds as f64) as u64;
-        Traffic { bytes: during(sum.bytes), keys: during(sum.keys), ..Traffic::default() }
+        let loads = learners.filter_map(|slot| Some(self.footprint(slot, index)?.on(store)));
+        loads.fold(Measures::default(), |sum, load| sum + load).load(LoadKind::Write)
     }
 
     /// False when the heartbeat shows a hot Region. Most heartbeats need only this comparison.
@@ -234,7 +234,7 @@ impl Heat {
 
     /// Handles the writes of a Region that is hot, or was.
     pub fn region_reported(&mut self, report: &RegionReport, index: &Index, now: Time) {
-        if !WRITES_S.contains(&report.interval_s) {
+        if !INTERVALS_S.contains(&report.interval_s) {
             return;
         }
         let region = report.meta.id;
@@ -248,7 +248,7 @@ impl Heat {
         let mut changed = vec![region];
         // A witness stores no data.
         for peer in report.meta.peers.iter().filter(|peer| !peer.is_witness) {
-            let Some(heat) = self.stores.get_mut(&peer.store) else { continue };
+            let Some(heat) = self.stores.get_mut(peer.store) else { continue };
             if load.reaches(least) {
                 changed.extend(heat.writes.report(region, load, least, now));
             } else {
@@ -298,53 +298,56 @@ impl Heat {
         self.hot_buckets.insert(region, None);
     }
 
-    /// The Region was split or merged, so its load is unknown until two more reports.
+    /// The Region was split or merged. Its store reports the reads of the parts soon, but writes take minutes to show. So a
+    /// Region keeps its writes, as the end of a table with ascending keys does, unless the planner has split it to divide them.
     pub fn range_changed(&mut self, region: &RegionMeta) {
-        self.split_keys.remove(&region.id);
-        self.hot_buckets.remove(&region.id);
+        let was_asked = [
+            self.split_keys.remove(&region.id) == Some(None),
+            self.hot_buckets.remove(&region.id) == Some(None),
+        ];
         for peer in &region.peers {
-            if let Some(heat) = self.stores.get_mut(&peer.store) {
+            if let Some(heat) = self.stores.get_mut(peer.store) {
                 heat.reads.restart(region.id);
-                heat.writes.restart(region.id);
+                if was_asked.contains(&true) {
+                    heat.writes.restart(region.id);
+                    self.carried.remove(&region.id);
+                }
             }
         }
     }
 
-    /// True when the Region was hot on one of its stores in the last two reports.
+    /// True when the Region was hot on one of its stores in the last two reports, or before it moved a moment ago.
     pub fn is_hot(&self, slot: Slot, index: &Index) -> bool {
-        let region = index.line(slot).id();
-        self.holders(slot, index).any(|heat| {
-            let tables = [&heat.reads, &heat.writes].into_iter();
-            tables.filter_map(|table| table.get(region)).any(|hot| hot.load.reports >= REPORTS_MIN)
-        })
+        let line = index.line(slot);
+        let is_listed = |heat: &StoreHeat| {
+            [&heat.reads, &heat.writes]
+                .into_iter()
+                .filter_map(|table| table.get(line.id()))
+                .any(|it| self.counts(it))
+        };
+        self.carried.get(&line.id()).is_some_and(|carried| carried.was_hot)
+            || line.has(flag::HOT) && self.holders(slot, index).any(is_listed)
     }
 
-    /// The total load of a store. None until two reports show it as it is after the last changes.
-    pub fn total(&self, store: StoreId, kind: LoadKind) -> Option<&Average> {
-        let heat = self.stores.get(&store).filter(|heat| heat.since >= self.changed)?;
-        Some(heat.total(kind)).filter(|total| total.reports >= REPORTS_MIN)
+    fn counts(&self, hot: &HotRegion) -> bool {
+        hot.load.reports >= REPORTS_MIN && hot.load.mean.reaches(self.rates_min)
     }
 
-    /// The mean loads of all stores that have reported any, for reads and for writes, ordered by ID.
+    /// The loads of all stores that have reported any, for reads and for writes, ordered by ID.
     pub fn totals(&self) -> impl Iterator<Item = (StoreId, Load, Load)> + '_ {
-        self.stores.iter().map(|(store, heat)| (*store, heat.read.mean, heat.written.mean))
+        let loads = self.stores.iter().filter_map(|(store, _)| Some((store, self.gauge(store)?.load())));
+        loads.map(|(store, load)| (store, load.load(LoadKind::Read), load.load(LoadKind::Write)))
     }
 
     /// The hot Regions of a store whose load is known from at least two reports, ordered by ID.
     pub fn regions(&self, store: StoreId, kind: LoadKind) -> impl Iterator<Item = RegionId> + '_ {
-        let hottest = self.stores.get(&store).into_iter().flat_map(move |heat| heat.hottest(kind).iter());
-        hottest.filter(|(_, hot)| hot.load.reports >= REPORTS_MIN).map(|(region, _)| region)
-    }
-
-    /// The load that a Region causes on a store. 0 for a Region that is not hot.
-    pub fn load_of(&self, region: RegionId, store: StoreId, kind: LoadKind) -> Load {
-        let hot = self.stores.get(&store).and_then(|heat| heat.hottest(kind).get(region));
-        hot.map(|hot| hot.load.mean).unwrap_or_default()
+        let hottest = self.stores.get(store).into_iter().flat_map(move |heat| heat.hottest(kind).iter());
+        hottest.filter(|(_, hot)| self.counts(hot)).map(|(region, _)| region)
     }
 
     /// The hot Regions of a store for display, the one with the most bytes first.
     pub fn peers(&self, store: StoreId, kind: LoadKind, index: &Index) -> Vec<HotPeer> {
-        let Some(heat) = self.stores.get(&store) else { return Vec::new() };
+        let Some(heat) = self.stores.get(store) else { return Vec::new() };
         let peer = |(region, hot): (RegionId, &HotRegion)| {
             let slot = index.find(region)?;
             let role = index.role_on(slot, store)?;
@@ -359,14 +362,19 @@ impl Heat {
                 updated: hot.updated,
             })
         };
-        let mut peers: Vec<HotPeer> = heat.hottest(kind).iter().filter_map(peer).collect();
+        let mut peers: Vec<HotPeer> = heat
+            .hottest(kind)
+            .iter()
+            .filter(|(_, hot)| hot.load.mean.reaches(self.rates_min))
+            .filter_map(peer)
+            .collect();
         peers.sort_by(|a, b| b.load.bytes.total_cmp(&a.load.bytes).then(a.region.cmp(&b.region)));
         peers
     }
 
     /// Forgets a store that was removed.
     pub fn forget(&mut self, store: StoreId, index: &Index) {
-        let Some(heat) = self.stores.remove(&store) else { return };
+        let Some(heat) = self.stores.get_mut(store).map(std::mem::take) else { return };
         heat.reads.iter().chain(heat.writes.iter()).for_each(|(region, _)| self.update_flag(region, index));
     }
 
@@ -388,14 +396,13 @@ impl Heat {
 
     /// Computes from which load on a Region is hot. This reads all stores.
     fn set_least(&mut self, index: &Index) {
-        let sum = |kind: LoadKind| {
-            let totals = self.stores.values().map(|heat| heat.total(kind).mean);
-            totals.fold(Load::default(), |sum, load| sum.with(load, |sum, load| sum + load))
-        };
-        let (read, written, min) = (sum(LoadKind::Read), sum(LoadKind::Write), self.rates_min);
-        let replicas: u64 =
-            self.stores.keys().filter_map(|store| index.store(*store)).map(StoreLists::count).sum();
-        let (stores, regions) = (self.stores.len().max(1) as f64, index.len().max(1) as f64);
+        let (mut sum, mut stores, mut replicas) = (Measures::default(), 0_usize, 0);
+        for (store, read, written) in self.totals() {
+            (sum, stores) = (sum + Measures::of(read, written), stores + 1);
+            replicas += index.store(store).map_or(0, StoreLists::count);
+        }
+        let (read, written, min) = (sum.load(LoadKind::Read), sum.load(LoadKind::Write), self.rates_min);
+        let (stores, regions) = (stores.max(1) as f64, index.len().max(1) as f64);
         let least = |sum: f64, holders: f64, min: u64| {
             let hot = (sum / holders * HOT_RATIO).max(sum / stores * STORE_PART_MIN);
             (hot.ceil() as u64).max(min).max(1)
@@ -404,7 +411,8 @@ impl Heat {
             bytes: least(read.bytes, regions, min.bytes),
             keys: least(read.keys, regions, min.keys),
             queries: least(read.queries, regions, min.queries),
-            cpu_percent: least(read.cpu_percent, regions, min.cpu_percent),
+            // Only this list tells which Regions use the CPU, so it also has those that are not hot for that alone.
+            cpu_percent: least(read.cpu_percent, regions, 0),
         };
         // Every replica stores what is written. Only the leader executes the queries.
         let replicas = replicas.max(1) as f64;
@@ -437,6 +445,6 @@ impl Heat {
     /// The loads of the stores with a replica of the Region.
     fn holders<'a>(&'a self, slot: Slot, index: &'a Index) -> impl Iterator<Item = &'a StoreHeat> + 'a {
         let stores = index.replicas(slot).into_iter();
-        stores.filter_map(move |(store, _)| self.stores.get(&index.store_id(store)))
+        stores.filter_map(move |(store, _)| self.stores.get(index.store_id(store)))
     }
 }

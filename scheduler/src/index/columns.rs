@@ -302,6 +302,12 @@ impl Columns {
         self.free.push(slot);
     }
 
+    /// The queries in the Region's last heartbeat.
+    pub fn queries(&self, slot: Slot) -> Queries {
+        let (chunk, at) = place(slot);
+        self.chunks[chunk].queries[at].load()
+    }
+
     /// Stores the queries of a heartbeat. For a Region without queries, this costs only a comparison.
     pub fn set_queries(&self, slot: Slot, queries: Queries) {
         let (chunk, at) = place(slot);

@@ -246,6 +246,11 @@ impl Index {
         weight(self.line(slot).size_kib.load(Relaxed))
     }
 
+    /// The queries in the Region's last heartbeat.
+    pub fn queries(&self, slot: Slot) -> crate::model::Queries {
+        self.columns.queries(slot)
+    }
+
     /// Role of the Region's replica on this store. None when the store has no replica.
     pub fn role_on(&self, slot: Slot, store: StoreId) -> Option<ListRole> {
         let wanted = *self.store_slots.get(store)?;
@@ -300,10 +305,15 @@ impl Index {
         self.directory.page(no)
     }
 
+    /// The page whose range contains the key.
+    pub fn page_at(&self, key: &[u8]) -> &Page {
+        self.directory.page(self.fences.page_of(key))
+    }
+
     /// Slots of the Regions of one page in key order, from `key` on. Also returns the key at which to continue, or none
     /// at the end.
     pub fn page_from(&self, key: &[u8]) -> (Vec<Slot>, Option<bytes::Bytes>) {
-        let page = self.directory.page(self.fences.page_of(key));
+        let page = self.page_at(key);
         let from = page.find(key).unwrap_or(0);
         let slots = page.entries()[from..].iter().filter(|e| !e.is_hole()).map(|e| e.slot).collect();
         let end = page.end_key();

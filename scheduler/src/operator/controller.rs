@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::id_pool::IdPool;
-use super::outcome::check_outcome;
+use super::outcome::{check_outcome, outcome};
 use super::running::Operator;
 use super::table::{OperatorTable, Running};
 use super::{Cause, EndReason, Gain, OperatorKind, OperatorView, Step, merge};
@@ -11,6 +11,7 @@ use crate::checker::{self, PlacementFix};
 use crate::cluster::Cluster;
 use crate::effect::{Effect, OperatorChange, OperatorEvent};
 use crate::explain::{Notes, Subject};
+use crate::heat::places;
 use crate::index::{Index, Slot, flag};
 use crate::model::{OperatorId, RegionId, RegionView, StoreHealth, StoreId, Time};
 use crate::placement::{PeerFit, Place};
@@ -186,6 +187,10 @@ impl OperatorController {
         self.last_id += 1;
         let id = OperatorId(self.last_id);
         self.cluster.take_limits(&steps, weight_kib, now);
+        if !self.cluster.tables.is_empty() {
+            let (peers, leader) = outcome(view, &steps);
+            self.cluster.count_move(slot, &places(&peers, leader));
+        }
         let operator = Operator::new(id, cause, steps, gain, view, weight_kib, now);
         let created = OperatorChange::Created(operator.view());
         self.log(now, &operator, created);

@@ -89,17 +89,19 @@ pub enum Cause {
     ImproveLocation,
     /// The sizes of stores differ.
     BalanceSize,
+    /// Some stores have far more of a large table than others.
+    BalanceTable,
     /// The numbers of leaders differ.
     BalanceLeader,
-    /// A store has too many reads, and another store can lead one of its hot Regions.
+    /// The reads of two stores differ, and the idler one can lead a busy Region of the other.
     TransferHotReadLeader,
-    /// A store has too many reads, and a replica of one of its hot Regions can move.
+    /// The reads of two stores differ, and a busy replica can move between them.
     MoveHotReadRegion,
     /// A store has too many reads, and one of its hot Regions has too many of them to be placed well.
     SplitHotReadRegion,
-    /// A store executes too many writes, and another store can lead one of its hot Regions.
+    /// Two stores execute different numbers of writes, and the idler one can lead a busy Region of the other.
     TransferHotWriteLeader,
-    /// A store has too many writes, and a replica of one of its hot Regions can move.
+    /// The writes of two stores differ, and a busy replica can move between them.
     MoveHotWriteRegion,
     /// A store has too many writes, and one of its hot Regions has too many of them to be placed well.
     SplitHotWriteRegion,
@@ -205,6 +207,7 @@ impl Cause {
             | Cause::SplitAtRules => OperatorKind::Replica,
             Cause::ImproveLocation
             | Cause::BalanceSize
+            | Cause::BalanceTable
             | Cause::ShuffleRegion
             | Cause::ScatterRange
             | Cause::BalanceRange => OperatorKind::Region,
@@ -276,6 +279,7 @@ impl fmt::Display for Cause {
             Cause::SplitAtRules => "rule-split-region",
             Cause::ImproveLocation => "move-to-better-location",
             Cause::BalanceSize => "balance-region",
+            Cause::BalanceTable => "balance-table",
             Cause::BalanceLeader => "balance-leader",
             Cause::TransferHotReadLeader => "transfer-hot-read-leader",
             Cause::MoveHotReadRegion => "move-hot-read-region",

@@ -1,8 +1,9 @@
 //! A running operator: it completes steps, sends commands, and ends when a step becomes impossible.
 
-use super::{Cause, EndReason, Gain, OperatorKind, OperatorView, Step, guard};
+use super::{Cause, EndReason, Gain, OperatorKind, OperatorView, Step, guard, outcome};
 use crate::cluster::{Cluster, Influence, equal_leaders};
 use crate::effect::{Action, Command, OperatorChange, SplitPolicy};
+use crate::heat::places;
 use crate::model::{OperatorId, Peer, PeerId, RegionEpoch, RegionId, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
 
@@ -262,6 +263,14 @@ impl Operator {
                     all.extend(stores.map(|peer| (peer.store, merges)));
                 }
             }
+        }
+        let index = &cluster.index;
+        if let Some(now) = index.find(self.region).and_then(|slot| cluster.heat.footprint(slot, index)) {
+            let (peers, leader) = outcome(region, self.steps.get(self.current..).unwrap_or_default());
+            let shift = now.shift(&now.placed(&places(&peers, leader)));
+            all.extend(
+                shift.into_iter().map(|(store, load)| (store, Influence { load, ..Influence::default() })),
+            );
         }
         all
     }

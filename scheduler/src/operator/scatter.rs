@@ -3,7 +3,7 @@
 
 use super::{Step, build};
 use crate::checker;
-use crate::cluster::{Cluster, Density, GroupShare, Store, check_move, may_lead};
+use crate::cluster::{Cluster, GroupShare, Store, check_move, may_lead};
 use crate::model::{Peer, PeerId, PeerRole, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
 
@@ -32,7 +32,7 @@ pub(crate) fn scatter_steps(
         let text = format!("region {region} is not fully replicated, so it is repaired first");
         return Err(Refusal::BadRequest(text.into()));
     }
-    let mut plan = Plan { cluster, view, planned: view.clone(), scatter, density: cluster.density(), now };
+    let mut plan = Plan { cluster, view, planned: view.clone(), scatter, now };
     for old in view.meta.peers.iter().filter(|old| (scatter.moves)(old)) {
         if let Some(to) = plan.emptier_store(old.store) {
             plan.put(old.id, to);
@@ -74,7 +74,6 @@ struct Plan<'a> {
     /// earlier ones into account.
     planned: RegionView,
     scatter: &'a Scatter<'a>,
-    density: Density,
     now: Time,
 }
 
@@ -108,14 +107,23 @@ impl Plan<'_> {
     }
 
     /// The store with the fewest replicas of the group, if it has fewer than `from` and may take this replica. Among
-    /// equal ones, the store that leads the fewest of them comes first, then the one with the least data.
+    /// equal ones, the store that leads the fewest of them comes first, then an idle one for a hot Region, and then the one
+    /// with the least data.
     fn emptier_store(&self, from: StoreId) -> Option<StoreId> {
         let most = self.share(from).replicas;
+        let new_load = self.cluster.new_replica_load(self.view.meta.id, Some(from));
         let load = |store: &Store| {
             let id = store.meta.id;
             let weight = store.weights.region.scale(self.cluster.virtual_weight_kib(id));
             let share = self.share(id);
-            (share.replicas, share.leaders, weight, self.cluster.virtual_count(id), id)
+            (
+                share.replicas,
+                share.leaders,
+                self.cluster.load_rank(id, new_load),
+                weight,
+                self.cluster.virtual_count(id),
+                id,
+            )
         };
         let mut emptier: Vec<_> = self.free_stores().map(load).filter(|load| load.0 < most).collect();
         emptier.sort_unstable();
@@ -125,7 +133,6 @@ impl Plan<'_> {
     fn may_move(&self, from: StoreId, to: StoreId) -> bool {
         let (cluster, now) = (self.cluster, self.now);
         let Some(store) = cluster.stores.get(to) else { return false };
-        let after = cluster.virtual_weight_kib(to).saturating_add(self.view.size_bytes >> 10);
         // A store keeps the peer that it has, so that peer must be of the same kind as the one whose place it takes.
         let is_witness =
             |region: &RegionView, on| region.meta.peer_on(on).map(|p| cluster.config.is_witness(p));
@@ -133,7 +140,7 @@ impl Plan<'_> {
             && store.check_serves(now, &cluster.config).is_ok()
             && store.check_space(&cluster.config).is_ok()
             && cluster.slow.check(to).is_ok()
-            && cluster.disk_cap_kib(store, self.density).is_none_or(|cap| after <= cap)
+            && cluster.has_room(store, self.view.size_bytes >> 10)
             && check_move(cluster, &self.planned, from, to, now).is_ok()
     }
 

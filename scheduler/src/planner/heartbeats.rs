@@ -2,6 +2,7 @@
 
 use super::Planner;
 use crate::checker::check_region;
+use crate::heat::places;
 use crate::index::{Slot, fingerprint, flag};
 use crate::model::{NodeState, RegionReport, Time};
 use crate::refusal::Refusal;
@@ -53,7 +54,7 @@ impl Planner {
         let print = fingerprint(report);
         let Some(slot) = slot.filter(|slot| index.is_known(*slot, print, report.term)) else {
             return self
-                .take_changed(now, report, print)
+                .take_changed(now, report, print, slot)
                 .inspect_err(|refusal| self.control.notes.count(refusal, now));
         };
         index.put_counters(slot, report, now);
@@ -69,9 +70,16 @@ impl Planner {
     }
 
     /// Handles a heartbeat that changes more than counters.
-    fn take_changed(&mut self, now: Time, report: &RegionReport, print: u64) -> Result<(), Refusal> {
+    fn take_changed(
+        &mut self,
+        now: Time,
+        report: &RegionReport,
+        print: u64,
+        known: Option<Slot>,
+    ) -> Result<(), Refusal> {
         self.check_report(report)?;
         let cluster = &mut self.control.cluster;
+        let footprint = known.and_then(|slot| cluster.heat.footprint(slot, &cluster.index));
         let put = cluster.index.put(report, print, now)?;
         self.region_changes += 1;
         if put.range_changed {
@@ -80,10 +88,21 @@ impl Planner {
                 cluster.missed.forget(region, now);
             }
         }
-        cluster.note_writes(report, put.slot, now);
-        cluster.note_missed_peers(report, now);
         let meta = &report.meta;
-        // This heartbeat still reports writes to the former range, so it does not count either.
+        if let Some(before) = &footprint {
+            cluster.heat.region_moved(
+                put.slot,
+                before,
+                &places(&meta.peers, report.leader.id),
+                &cluster.index,
+                now,
+            );
+        }
+        // A new leader has not counted the traffic of its whole interval.
+        if footprint.is_none_or(|before| before.leader() == Some(report.leader.store)) {
+            cluster.note_writes(report, put.slot, now);
+        }
+        cluster.note_missed_peers(report, now);
         if put.range_changed && cluster.index.line(put.slot).has(flag::HOT) {
             cluster.heat.range_changed(meta);
         }

@@ -154,7 +154,7 @@ impl Planner {
         self.periodic_work_at = now.after_ms(PERIOD_MS);
         self.control.request_ids(now);
         self.watch_stores(now);
-        self.control.cluster.recent_density = self.control.cluster.density();
+        self.control.cluster.measure_disks(now);
         self.drains.sample(&self.control.cluster, now);
         self.sweep.advance(&mut self.control.cluster, now);
         self.control.note_slow_snapshots(now);
@@ -166,11 +166,11 @@ impl Planner {
 
     /// True if nothing can be repaired or balanced now. `quiet_ticks` is the number of calls of `tick` since the last
     /// operator has started.
-    pub(crate) fn has_tried_all(&self, quiet_ticks: usize) -> bool {
+    pub(crate) fn has_tried_all(&self, quiet_ticks: usize, now: Time) -> bool {
         quiet_ticks >= QUIET_TICKS_MIN
             && quiet_ticks * REPAIRS_PER_PERIOD >= self.control.cluster.unhealthy.len()
             && !self.is_checking_regions()
-            && !self.schedulers.is_searching(&self.control)
+            && !self.schedulers.is_searching(&self.control, now)
     }
 
     /// Starts new operators if others have ended.

@@ -191,7 +191,7 @@ impl Planner {
     /// Explains the state of a store. None when the store is unknown.
     #[must_use]
     pub fn explain_store(&self, now: Time, store: StoreId) -> Option<StoreExplanation> {
-        explain::explain_store(&self.control, now, store, self.target_bytes(now, store))
+        explain::explain_store(&self.control, &self.schedulers, now, store)
     }
 
     /// Checks whether the store would get a replica of the Region now, and lists all reasons against it. None when the

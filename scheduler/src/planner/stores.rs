@@ -198,12 +198,17 @@ impl Planner {
         if store.meta.node_state == NodeState::Removed {
             return Err(Refusal::StoreLeaves(traffic.store));
         }
-        if store.meta.labels.iter().any(|label| is_tiflash_label(&label.key, &label.value)) {
-            let written = cluster.heat.writes_to_regions(traffic.store, traffic.interval_s, &cluster.index);
-            cluster.heat.store_reported(&StoreTraffic { written, ..traffic.clone() }, &cluster.index, now);
-        } else {
-            cluster.heat.store_reported(traffic, &cluster.index, now);
+        let known = cluster.index.store(traffic.store).map_or(0, StoreLists::count);
+        if known == 0
+            && store.stats.region_count == 0
+            && traffic.read.bytes == 0
+            && traffic.written.bytes == 0
+        {
+            cluster.heat.store_is_empty(traffic.store, now);
         }
+        let is_tiflash = store.meta.labels.iter().any(|label| is_tiflash_label(&label.key, &label.value));
+        let written = is_tiflash.then(|| cluster.heat.writes_to_learners(traffic.store, &cluster.index));
+        cluster.heat.store_reported(traffic, written, &cluster.index, now);
         Ok(())
     }
 

@@ -13,6 +13,11 @@ fn example(kind: RefusalKind) -> Refusal {
     let (region, store, epoch) = (RegionId(7), StoreId(3), RegionEpoch { conf_ver: 2, version: 1 });
     let (count, limit, needed) = (9, 4, 5);
     match kind {
+        RefusalKind::RecentlyLeft => Refusal::RecentlyLeft { region, store, left_ms: SOME_MS },
+        RefusalKind::Resting => Refusal::Resting { region, left_ms: SOME_MS },
+        RefusalKind::TooLargeToMove => Refusal::TooLargeToMove { region, size_mib: 600, limit_mib: 512 },
+        RefusalKind::AboveTarget => Refusal::AboveTarget(store),
+        RefusalKind::LacksLabel => Refusal::LacksLabel { store, label: "zone".to_owned() },
         RefusalKind::UnknownRegion => Refusal::UnknownRegion(region),
         RefusalKind::UnknownStore => Refusal::UnknownStore(store),
         RefusalKind::BadReport => Refusal::BadReport { region, what: "its leader is none of its peers" },

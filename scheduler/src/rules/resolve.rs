@@ -266,6 +266,13 @@ impl ResolvedList {
         }
     }
 
+    /// True when the rules want leaders on this store.
+    pub fn lets_lead(&self, store: StoreSlot) -> bool {
+        let names_leader = self.rules.iter().any(|rule| rule.role == TargetRole::Leader);
+        let role = if names_leader { TargetRole::Leader } else { TargetRole::Voter };
+        self.rules.iter().any(|rule| rule.role == role && !rule.is_witness && rule.allows(store))
+    }
+
     /// True when a replica on this store can stay in a place of the rule.
     pub fn keeps(&self, rule: &ResolvedRule, store: Option<StoreSlot>) -> bool {
         self.is_configured || store.is_some_and(|store| rule.allows(store))

@@ -1,10 +1,10 @@
-//! Balances leaders, with one chain of transfers after another.
+//! Balances leaders, with one chain of transfers after another, and then spreads those of skewed tables.
 
 use std::collections::BTreeMap;
 
 use super::balance_region::BalanceRegion;
 use super::start::start_transfer;
-use crate::balance::{Planned, Targets, plan_leaders};
+use crate::balance::{Planned, TableSpread, Targets, plan_leaders, plan_table_leaders};
 use crate::cluster::SchedulerName;
 use crate::explain::Subject;
 use crate::model::Time;
@@ -22,11 +22,12 @@ pub(super) struct BalanceLeader {
     plan_at: Time,
     /// When the first search after a new store may start.
     stores_known_at: Time,
+    tables: TableSpread,
 }
 
 impl BalanceLeader {
     pub fn new(now: Time) -> BalanceLeader {
-        BalanceLeader { plan_at: now, stores_known_at: now }
+        BalanceLeader { plan_at: now, stores_known_at: now, tables: TableSpread::default() }
     }
 
     /// Searches again at once, because the cluster has changed.
@@ -47,6 +48,7 @@ impl BalanceLeader {
         now: Time,
         regions: &BalanceRegion,
         targets: &Targets,
+        is_quiet: bool,
     ) {
         let waits = now < self.stores_known_at;
         if waits || control.cluster.check_scheduler(SchedulerName::BalanceLeader, now).is_err() {
@@ -58,13 +60,14 @@ impl BalanceLeader {
         // Each chain reduces the remaining work. The batch and the limit of operators end the loop.
         while now >= self.plan_at && started < batch && control.may_start(OperatorKind::Leader).is_ok() {
             let cluster = &mut control.cluster;
-            let leaving = if is_moving { regions.leaving_leaders(cluster) } else { BTreeMap::new() };
-            let planned = Planned { regions: regions.planned(), leaving: &leaving, is_moving, targets };
+            let leaders = if is_moving { regions.planned_leaders(cluster) } else { BTreeMap::new() };
+            let planned = Planned { regions: regions.planned(), leaders: &leaders, is_moving, targets };
             let chain = plan_leaders(cluster, &planned, now);
             // The next search examines other Regions. Otherwise, only the unsuitable ones would be left among them.
             cluster.rotation = cluster.rotation.wrapping_add(1);
             let Some(chain) = chain else {
-                self.plan_at = now.after_ms(PLAN_IDLE_MS);
+                let has_spread = is_quiet && !is_moving && self.spread_table(control, now, targets);
+                self.plan_at = now.after_ms(if has_spread { 0 } else { PLAN_IDLE_MS });
                 return;
             };
             let running = control.count(OperatorKind::Leader);
@@ -87,5 +90,17 @@ impl BalanceLeader {
                 }
             }
         }
+    }
+
+    /// Starts transfers for a skewed table within the limit. Returns true if any has started.
+    fn spread_table(&mut self, control: &mut OperatorController, now: Time, targets: &Targets) -> bool {
+        let mut has_started = false;
+        for transfer in plan_table_leaders(&control.cluster, targets, &mut self.tables, now) {
+            let allowed = control.may_start(OperatorKind::Leader);
+            has_started |= allowed
+                .and_then(|()| start_transfer(control, now, &transfer, Cause::BalanceLeader, None))
+                .is_ok();
+        }
+        has_started
     }
 }

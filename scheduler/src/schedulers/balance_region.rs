@@ -1,9 +1,11 @@
-//! Balances sizes. It makes a new plan when the previous one is used up, and starts its moves as limits allow.
+//! Balances sizes, and then spreads skewed tables. It makes a new plan when the previous one is used up, and starts its moves as limits allow.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use super::balance_hot_region::BalanceHotRegion;
+use super::is_quiet;
 use super::start::start_move;
-use crate::balance::{Move, PlanSize, Targets, leads, plan_sizes};
+use crate::balance::{Move, PlanSize, TableSpread, Targets, leads, plan_sizes, plan_tables};
 use crate::cluster::{Cluster, SchedulerName};
 use crate::explain::Subject;
 use crate::model::{RegionId, StoreId, Time};
@@ -25,6 +27,8 @@ const SLOW_MOVE_MS: u64 = 45_000;
 pub(super) struct BalanceRegion {
     /// Moves of the current plan that have not started.
     moves: VecDeque<Move>,
+    cause: Cause,
+    tables: TableSpread,
     /// Regions that the leader balance must leave alone, because they will move soon.
     planned: BTreeSet<RegionId>,
     planned_at: Time,
@@ -43,6 +47,8 @@ impl BalanceRegion {
     pub fn new(now: Time) -> BalanceRegion {
         BalanceRegion {
             moves: VecDeque::new(),
+            cause: Cause::BalanceSize,
+            tables: TableSpread::default(),
             planned: BTreeSet::new(),
             planned_at: now,
             progress_at: now,
@@ -57,14 +63,25 @@ impl BalanceRegion {
         self.is_forecast = true;
     }
 
-    /// Returns the moves of the current plan, which ends.
-    pub fn take_moves(&mut self) -> VecDeque<Move> {
+    /// Returns the cause and the moves of the current plan, which ends.
+    pub fn take_moves(&mut self) -> (Cause, Vec<Move>) {
         self.planned.clear();
-        std::mem::take(&mut self.moves)
+        (self.cause, std::mem::take(&mut self.moves).into())
     }
 
     /// Makes a new plan if one is due, and starts moves.
-    pub fn run(&mut self, control: &mut OperatorController, now: Time, targets: &Targets) {
+    pub fn run(
+        &mut self,
+        control: &mut OperatorController,
+        now: Time,
+        targets: &Targets,
+        load: &BalanceHotRegion,
+    ) {
+        // A forecast carries out a whole plan in no time, so the moves for load, which go first, have to be done.
+        if self.is_forecast && load.is_deciding(control, now) {
+            return;
+        }
+        let is_quiet = control.count(OperatorKind::Region) == 0 && is_quiet(control, load);
         // Repairs change the sizes of the stores, so plans stay small until they have ended.
         let is_large = self.is_forecast && control.count(OperatorKind::Replica) == 0;
         let size = if is_large { PlanSize::Large } else { PlanSize::Small };
@@ -76,14 +93,19 @@ impl BalanceRegion {
             self.planned.clear();
         }
         if may_plan && self.moves.is_empty() && now >= self.plan_at {
-            let moves = plan_sizes(cluster, targets, size, &mut self.unfinished, now);
+            let mut moves = plan_sizes(cluster, targets, size, &mut self.unfinished, now);
+            self.cause = Cause::BalanceSize;
+            if moves.is_empty() && is_quiet {
+                (self.cause, moves) =
+                    (Cause::BalanceTable, plan_tables(cluster, targets, &mut self.tables, now));
+            }
             self.plan_at = now.after_ms(if moves.is_empty() { PLAN_IDLE_MS } else { PLAN_MS });
             cluster.rotation = cluster.rotation.wrapping_add(moves.len());
             (self.planned_at, self.progress_at) = (now, now);
             self.planned = moves.iter().map(|m| m.region).collect();
             self.moves = moves.into();
         }
-        self.start_moves(control, now);
+        self.start_moves(control, now, load);
     }
 
     /// Drops the current plan, because the cluster has changed. Running moves continue.
@@ -107,17 +129,18 @@ impl BalanceRegion {
             || age_ms < SLOW_MOVE_MS && control.count(OperatorKind::Region) > 0
     }
 
-    /// How many leaderships will leave each store, because the plan moves their replicas away.
-    pub fn leaving_leaders(&self, cluster: &Cluster) -> BTreeMap<StoreId, u64> {
-        let mut leaving = BTreeMap::new();
+    /// See [`Planned::leaders`](crate::balance::Planned::leaders).
+    pub fn planned_leaders(&self, cluster: &Cluster) -> BTreeMap<StoreId, i64> {
+        let mut leaders = BTreeMap::new();
         for planned in self.moves.iter().filter(|planned| leads(cluster, planned)) {
-            *leaving.entry(planned.from).or_default() += 1;
+            *leaders.entry(planned.from).or_default() -= 1;
+            *leaders.entry(planned.to).or_default() += i64::from(planned.with_leader);
         }
-        leaving
+        leaders
     }
 
-    /// Starts the moves for which both stores have capacity.
-    pub fn start_moves(&mut self, control: &mut OperatorController, now: Time) {
+    /// Starts the moves for which both stores have capacity that the balance of load is not waiting for.
+    pub fn start_moves(&mut self, control: &mut OperatorController, now: Time, load: &BalanceHotRegion) {
         let scheduler = SchedulerName::BalanceRegion;
         if self.is_forecast
             || self.moves.is_empty()
@@ -131,8 +154,14 @@ impl BalanceRegion {
                 kept.push_back(next);
                 break;
             }
-            match start_move(control, now, &next, Cause::BalanceSize) {
+            if load.reserved().contains(&next.from) || load.reserved().contains(&next.to) {
+                self.planned.remove(&next.region);
+                kept.push_back(next);
+                continue;
+            }
+            match start_move(control, now, &next, self.cause) {
                 Ok(()) => {
+                    control.cluster.departures.note(next.region, next.from, self.cause, now);
                     if self.planned.remove(&next.region) {
                         self.progress_at = now;
                     }

@@ -125,7 +125,7 @@ impl BalanceWitness {
         let weight_kib = control.cluster.weight_kib(slot);
         let mut last = None;
         for (has, to) in targets {
-            let wanted = Move { region: view.meta.id, from, to, weight_kib };
+            let wanted = Move::new(view.meta.id, from, to, weight_kib);
             match start_move(control, now, &wanted, Cause::BalanceWitness) {
                 Ok(()) => {
                     self.counts.extend([(from, count - 1), (to, has + 1)]);

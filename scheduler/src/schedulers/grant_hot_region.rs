@@ -67,7 +67,7 @@ fn next_change(cluster: &Cluster, region: RegionId, now: Time) -> Option<Change>
     // If no store takes the replica now, the first one says why.
     let to = free().find(takes_replica).or_else(|| free().next());
     if let (Some(from), Some(to)) = (outside.next(), to) {
-        return Some(Change::Move(Move { region, from, to, weight_kib }));
+        return Some(Change::Move(Move::new(region, from, to, weight_kib)));
     }
     let to = *named.first()?;
     let takes_leaders = cluster.stores.get(to).is_some_and(|store| may_lead(cluster, store, now).is_ok());

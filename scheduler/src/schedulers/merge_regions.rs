@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 
-use crate::cluster::{Availability, CheckerName, Cluster};
+use crate::cluster::{Availability, CheckerName, Cluster, Table};
 use crate::config::Config;
 use crate::explain::Subject;
 use crate::index::{Index, Slot, flag};
@@ -303,17 +303,11 @@ fn merge_into(
 fn check_tables(cluster: &Cluster, one: Slot, other: Slot) -> Result<(), Refusal> {
     let index = &cluster.index;
     if !cluster.config.enable_cross_table_merge
-        && table_of(&index.start_key(one)) != table_of(&index.start_key(other))
+        && Table::of(&index.start_key(one)) != Table::of(&index.start_key(other))
     {
         return Err(Refusal::SwitchedOff("enable-cross-table-merge"));
     }
     Ok(())
-}
-
-/// The first bytes of a key of TiDB that name its table. None for other keys.
-fn table_of(key: &[u8]) -> Option<&[u8]> {
-    // `t` and the ID of the table have 9 bytes. The keys are encoded in groups of 8 bytes with a marker after each.
-    key.get(..10).filter(|start| start[0] == b't' && start[8] == 0xFF)
 }
 
 /// Separates Regions that exist for some time from newer ones. IDs rise, so a few marks are enough for all Regions. A Region
@@ -362,13 +356,5 @@ mod tests {
         assert!(ages.marks.len() <= AGE_PARTS as usize + 2);
         ages.note(Some(90), 0, Time(4_000));
         assert_eq!(ages.settled_below(0, Time(4_000)), Some(90), "without an interval, none is new");
-    }
-
-    #[test]
-    fn the_keys_of_a_table_have_the_same_first_bytes() {
-        let key = |id: u8, rest: &[u8]| [&[b't', 0x80, 0, 0, 0, 0, 0, 0, 0xFF, id][..], rest].concat();
-        assert_eq!(table_of(&key(5, b"_r")), table_of(&key(5, b"_i1")));
-        assert_ne!(table_of(&key(5, b"_r")), table_of(&key(6, b"_r")));
-        assert_eq!((table_of(b"t"), table_of(b"user-key-1234")), (None, None));
     }
 }

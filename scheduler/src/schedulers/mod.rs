@@ -6,6 +6,7 @@ mod balance_hot_region;
 mod balance_leader;
 mod balance_region;
 mod balance_witness;
+mod census;
 mod evict_leader;
 mod gather_groups;
 mod grant_hot_region;
@@ -23,6 +24,7 @@ use balance_hot_region::BalanceHotRegion;
 use balance_leader::BalanceLeader;
 use balance_region::BalanceRegion;
 use balance_witness::BalanceWitness;
+use census::Census;
 pub(crate) use evict_leader::evictions_by_own_state;
 use evict_leader::{evict_leaders, evictions};
 use gather_groups::GatherGroups;
@@ -40,14 +42,17 @@ use transfer_witness_leader::TransferWitnessLeader;
 
 use crate::balance::{Move, Targets};
 use crate::cluster::Cluster;
+use crate::explain::LoadVerdict;
 use crate::model::{RegionId, StoreId, Time};
-use crate::operator::{OperatorController, OperatorKind};
+use crate::operator::{Cause, OperatorController, OperatorKind};
+use crate::refusal::Refusal;
 
 /// The state of all schedulers.
 #[derive(Debug)]
 pub(crate) struct Schedulers {
     preparation: Preparation,
     targets: Targets,
+    census: Census,
     /// The last run has found stores that must lose their leaders. Reading all stores again after each operator would take
     /// too long.
     has_evictions: bool,
@@ -68,6 +73,7 @@ impl Schedulers {
         Schedulers {
             preparation: Preparation::default(),
             targets: Targets::default(),
+            census: Census::default(),
             has_evictions: false,
             witness_leaders: TransferWitnessLeader::default(),
             witnesses: BalanceWitness::default(),
@@ -78,7 +84,7 @@ impl Schedulers {
             regions: BalanceRegion::new(now),
             leaders: BalanceLeader::new(now),
             merges: MergeRegions::default(),
-            hot: BalanceHotRegion::new(now),
+            hot: BalanceHotRegion::default(),
         }
     }
 
@@ -88,10 +94,11 @@ impl Schedulers {
     }
 
     /// True while a scheduler has not looked at all Regions yet. Without a place for its operators, it does not go on.
-    pub fn is_searching(&self, control: &OperatorController) -> bool {
+    pub fn is_searching(&self, control: &OperatorController, now: Time) -> bool {
         let may_start = |kind| control.may_start(kind).is_ok();
         may_start(OperatorKind::Region) && (self.spread.is_under_way() || self.ranges.is_under_way())
             || may_start(OperatorKind::Affinity) && self.groups.is_under_way()
+            || self.hot.is_deciding(control, now)
     }
 
     /// See [`SpreadRange::resume_job`].
@@ -104,9 +111,11 @@ impl Schedulers {
         self.preparation.advance(control, now);
         control.cluster.judge_slow_stores(now);
         control.cluster.judge_group_stores(now);
-        control.cluster.heat.forget_moves(&control.cluster.index, now);
+        control.cluster.heat.forget_moves(now);
         if self.is_prepared() {
             self.targets.refresh(&control.cluster, now);
+            self.hot.judge(&mut control.cluster, now, &self.targets);
+            self.census.run(control, now);
         }
         self.has_evictions = !evictions(&control.cluster).is_empty();
         evict_leaders(control, now);
@@ -117,11 +126,13 @@ impl Schedulers {
             self.ranges.run(control, now);
             self.groups.run(control, now);
             self.witnesses.run(control, now);
-            self.regions.run(control, now, &self.targets);
-            self.leaders.run(control, now, &self.regions, &self.targets);
+            if self.hot.run(control, now, &self.targets) {
+                self.regions.drop_plan();
+            }
+            self.regions.run(control, now, &self.targets, &self.hot);
+            self.balance_leaders(control, now);
             self.merges.run(control, now);
             split_buckets(control, now);
-            self.hot.run(control, now);
             grant_hot_regions(control, now);
             self.shuffle.run(control, now);
         }
@@ -129,16 +140,28 @@ impl Schedulers {
 
     /// Starts planned operators after others have ended.
     pub fn use_free_places(&mut self, control: &mut OperatorController, now: Time) {
-        self.regions.start_moves(control, now);
-        self.hot.start_changes(control, now);
+        if self.hot.start_changes(control, now, &self.targets) {
+            self.regions.drop_plan();
+        }
+        self.regions.start_moves(control, now, &self.hot);
         if self.has_evictions {
             evict_leaders(control, now);
         }
         grant_leaders(control, now);
         if self.is_prepared() {
-            self.leaders.run(control, now, &self.regions, &self.targets);
+            self.balance_leaders(control, now);
             self.shuffle.run(control, now);
         }
+    }
+
+    fn balance_leaders(&mut self, control: &mut OperatorController, now: Time) {
+        let is_quiet = is_quiet(control, &self.hot);
+        self.leaders.run(control, now, &self.regions, &self.targets, is_quiet);
+    }
+
+    /// Counts all tables without a pause. A forecast does so before it plans anything.
+    pub fn count_tables(&mut self, control: &mut OperatorController, now: Time) {
+        while !self.census.run(control, now) {}
     }
 
     /// From now on, the balance of sizes starts no operators. A forecast calls [`Schedulers::take_moves`] after each run.
@@ -146,9 +169,9 @@ impl Schedulers {
         self.regions.keep_moves();
     }
 
-    /// Returns the planned moves of the balance of sizes, and ends their plan.
-    pub fn take_moves(&mut self) -> Vec<Move> {
-        self.regions.take_moves().into()
+    /// Returns the planned moves of the balance of sizes with their cause, and ends their plan.
+    pub fn take_moves(&mut self) -> (Cause, Vec<Move>) {
+        self.regions.take_moves()
     }
 
     /// A new store has sent its first heartbeat, and others may follow.
@@ -183,4 +206,25 @@ impl Schedulers {
     pub fn target_bytes(&self, cluster: &Cluster, store: StoreId, now: Time) -> Option<u64> {
         self.targets.kib(cluster, store, now).map(|kib| kib << 10)
     }
+
+    /// Why the balance of sizes leaves out a store that serves.
+    pub fn exclusion(&self, cluster: &Cluster, store: StoreId, now: Time) -> Option<Refusal> {
+        if !self.is_prepared() {
+            return preparation::awaited(cluster, now).map(|(_, refusal)| refusal);
+        }
+        self.targets.exclusion(cluster, cluster.stores.get(store)?)
+    }
+
+    /// What the balance of load does about a store that has a share.
+    pub fn load_verdict(&self, control: &OperatorController, now: Time, store: StoreId) -> LoadVerdict {
+        self.hot.verdict(control, now, store)
+    }
+}
+
+/// True when no repair and no change for load runs or waits for a limit. Only then are tables spread.
+fn is_quiet(control: &OperatorController, load: &BalanceHotRegion) -> bool {
+    let unhealthy = &control.cluster.unhealthy;
+    control.count(OperatorKind::Replica) + control.count(OperatorKind::HotRegion) == 0
+        && load.reserved().is_empty()
+        && unhealthy.turn().next().is_none_or(|region| !control.cluster.awaits_repair(region))
 }

@@ -41,7 +41,7 @@ impl Preparation {
 }
 
 /// The first store without a heartbeat, or with replicas that are not known yet.
-fn awaited(cluster: &Cluster, now: Time) -> Option<(StoreId, Refusal)> {
+pub(super) fn awaited(cluster: &Cluster, now: Time) -> Option<(StoreId, Refusal)> {
     let is_complete = cluster.index.is_complete();
     let mut up = cluster.stores.iter().filter(|s| s.state() == StoreState::Up);
     up.find_map(|s| {

@@ -147,7 +147,7 @@ fn move_off(
         if control.cluster.index.role_on(slot, *to).is_some() {
             continue;
         }
-        let wanted = Move { region, from, to: *to, weight_kib };
+        let wanted = Move::new(region, from, *to, weight_kib);
         match start_move(control, now, &wanted, cause) {
             Ok(()) => return,
             Err(refusal) => last = Some(refusal),

@@ -51,7 +51,7 @@ pub(super) fn start_move(
     let slot = cluster.index.find(wanted.region).ok_or(Refusal::UnknownRegion(wanted.region))?;
     let new = new_peer(cluster, slot, wanted, cause);
     let (view, old) = movable(cluster, now, slot, wanted, &new)?;
-    let steps = move_steps(cluster, now, &view, old, new)?;
+    let steps = move_steps(cluster, now, &view, old, new, wanted)?;
     let score = |store| (store, cluster.virtual_weight_kib(store) << 10);
     let bytes = cluster.peer_kib(&new, cluster.weight_kib(slot)) << 10;
     let gain = (cause == Cause::BalanceSize)
@@ -80,13 +80,13 @@ pub(crate) fn move_outcome(
     let (before, old) = movable(cluster, now, slot, wanted, &new)?;
     cluster.check_balance(slot)?;
     let by_steps = || {
-        let steps = move_steps(cluster, now, &before, old, new)?;
+        let steps = move_steps(cluster, now, &before, old, new, wanted)?;
         check_outcome(Cause::BalanceSize, &steps, &before, cluster, now)?;
         let (peers, leader) = outcome(&before, &steps);
         let leader = peers.iter().find(|peer| peer.id == leader).map_or(wanted.to, |peer| peer.store);
         Ok::<_, Refusal>((peers, leader))
     };
-    let (peers, leader) = match plain_outcome(cluster, now, &before, old, wanted.to) {
+    let (peers, leader) = match plain_outcome(cluster, now, &before, old, wanted) {
         Some(plain) => {
             debug_assert_eq!(by_steps().as_ref(), Ok(&plain), "the shortcut agrees with the steps");
             plain
@@ -103,9 +103,9 @@ fn plain_outcome(
     now: Time,
     view: &RegionView,
     old: Peer,
-    to: StoreId,
+    wanted: &Move,
 ) -> Option<(Vec<Peer>, StoreId)> {
-    let (index, list) = (&cluster.index, cluster.rules_of(view));
+    let (index, list, to) = (&cluster.index, cluster.rules_of(view), wanted.to);
     let (rule, ends) = (list.plain_rule()?, (index.slot_of(old.store)?, index.slot_of(to)?));
     let voters = view.meta.peers.iter().filter(|peer| peer.role == PeerRole::Voter && !peer.is_witness);
     let voters: SmallVec<[_; 4]> = voters.filter_map(|peer| index.slot_of(peer.store)).collect();
@@ -116,7 +116,7 @@ fn plain_outcome(
     if !is_plain {
         return None;
     }
-    let leader = match next_leader(cluster, now, view, old, to) {
+    let leader = match next_leader(cluster, now, view, old, wanted) {
         Some(next) => next.store,
         None if view.leader.id == old.id => {
             may_lead(cluster, cluster.stores.get(to)?, now).ok().map(|()| to)?
@@ -176,6 +176,7 @@ fn move_steps(
     view: &RegionView,
     old: Peer,
     new: Peer,
+    wanted: &Move,
 ) -> Result<Vec<Step>, Refusal> {
     check_move(cluster, view, old.store, new.store, now)?;
     replace_steps(
@@ -184,18 +185,20 @@ fn move_steps(
         view,
         old,
         IncomingPeer::New(new),
-        next_leader(cluster, now, view, old, new.store),
+        next_leader(cluster, now, view, old, wanted),
     )
 }
 
-/// The remaining replica that leads after `old` has moved to the store `to`. None if `old` does not lead, or if only the new
-/// replica is a good leader. The leadership then has to move inside the joint state, which not all stores support.
-fn next_leader(cluster: &Cluster, now: Time, view: &RegionView, old: Peer, to: StoreId) -> Option<Peer> {
+/// The remaining replica that leads after `old` has moved. None if `old` does not lead, or if the new replica takes over: as
+/// planned, or because it is the only good leader.
+fn next_leader(cluster: &Cluster, now: Time, view: &RegionView, old: Peer, wanted: &Move) -> Option<Peer> {
     let next = choose_next_leader(cluster, view, old.id, now).unwrap_or_default();
-    next.filter(|next| {
-        is_good_leader(cluster, view, next, now)
-            || cluster.stores.get(to).is_none_or(|store| may_lead(cluster, store, now).is_err())
-    })
+    let may_take_over = || {
+        let is_wanted =
+            cluster.index.slot_of(wanted.to).is_some_and(|to| cluster.rules_of(view).lets_lead(to));
+        is_wanted && cluster.stores.get(wanted.to).is_some_and(|store| may_lead(cluster, store, now).is_ok())
+    };
+    next.filter(|next| !wanted.with_leader && is_good_leader(cluster, view, next, now) || !may_take_over())
 }
 
 #[cfg(test)]
@@ -213,7 +216,7 @@ mod tests {
         control.ids.add(IdRange { first: 1_000, count: 10 });
         let sends = Influence { outgoing: 4, outgoing_kib: 1 << 20, ..Influence::default() };
         control.cluster.change_influence(&[], &[(StoreId(sender), sends)]);
-        let wanted = Move { region: RegionId(1), from: StoreId(1), to: StoreId(4), weight_kib: 10 << 10 };
+        let wanted = Move::new(RegionId(1), StoreId(1), StoreId(4), 10 << 10);
         start_move(&mut control, Time(0), &wanted, Cause::BalanceSize)
     }
 

@@ -141,19 +141,19 @@ fn a_join_moves_the_replicas_of_all_rules_unless_the_limit_is_zero() {
 }
 
 #[test]
-fn hot_regions_stay_where_they_are() {
-    let mut cluster = cluster_of(unlimited(), 3, 60);
+fn a_join_says_when_the_new_store_carries_its_share_of_the_load() {
+    let mut cluster = cluster_of(Config::default(), 3, 600);
     for region in 1..=30 {
         cluster.loads.insert(RegionId(region), SimLoad::reads(1 << 20));
     }
-    cluster.run(30_000);
+    cluster.run(90_000);
     let join = ClusterChange { joined: vec![Vec::new()], ..ClusterChange::default() };
     let joined = forecast(&cluster, &join);
-    // The new store gets at most one replica of each other Region.
-    assert!((1..=30).contains(&joined.moves), "{joined:?}");
-    let drain =
-        ClusterChange { drained: vec![StoreId(3)], joined: vec![Vec::new()], ..ClusterChange::default() };
-    assert_eq!(forecast(&cluster, &drain).moves, 60, "a drain also moves the hot ones");
+    let level = joined.joined_load.unwrap();
+    assert!((90..=110).contains(&level.percent), "{level:?}");
+    // A quarter of the reads needs 7 or 8 of the 450 replicas that the store gets.
+    let all_ms = joined.duration.unwrap().ms;
+    assert!((1..all_ms / 10).contains(&joined.load_ms), "{} of {all_ms} ms", joined.load_ms);
 }
 
 #[test]

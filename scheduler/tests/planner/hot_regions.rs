@@ -38,6 +38,8 @@ fn relieved(cluster: &mut SimCluster, kind: LoadKind) {
     cluster.run_until(600_000, "the load is even", |c| {
         highest_percent(c, kind) <= 110 && c.planner.operators().next().is_none()
     });
+    // The planner goes on to 105 %, and waits for reports that confirm it.
+    cluster.run(120_000);
     let before = hot_operators(cluster);
     cluster.run(300_000);
     assert!(highest_percent(cluster, kind) <= 110, "{:?}", cluster.store_loads(kind));
@@ -494,7 +496,7 @@ fn the_write_load_of_tiflash_is_the_sum_of_its_regions() {
     cluster.send(Input::Rules(PlacementRules::new(rules, Vec::new()).unwrap()));
     cluster.run_until(60_000, "TiFlash has all Regions", |c| c.all_hold(4));
     cluster.loads.extend((1..=4).map(|id| (RegionId(id), SimLoad::writes(MIB))));
-    cluster.run(120_000);
+    cluster.run(300_000);
     let written = Traffic { bytes: 5_000 * MIB, ..Traffic::default() };
     let traffic = StoreTraffic { store: StoreId(4), interval_s: 5, written, ..StoreTraffic::default() };
     cluster.send(Input::StoreTraffic(traffic));

@@ -5,6 +5,7 @@
 mod affinity;
 mod balance;
 mod by_hand;
+mod closed_loop;
 mod conversation;
 mod crashes;
 mod damage;

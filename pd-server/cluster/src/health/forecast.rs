@@ -6,6 +6,7 @@ use scheduler::{
     Cause, CauseWork, DurationBasis, Forecast, ForecastDuration, StoreForecast, StoreLoad, UnplacedRegion,
 };
 
+use super::why::load::level_text;
 use crate::StoreTable;
 
 /// Converts the planner's forecast and adds a sentence.
@@ -97,6 +98,16 @@ fn summary(forecast: &Forecast) -> String {
         };
         text += &format!(" in about {}, {basis}", duration(ms));
     }
+    if let Some(level) = &forecast.joined_load {
+        let when = match forecast.load_ms {
+            ..60_000 => "within a minute".to_owned(),
+            ms => format!("after about {}", duration(ms)),
+        };
+        text += &format!(
+            "; busy regions move first, so {when} each new store has at least {}",
+            level_text(level, "its")
+        );
+    }
     if forecast.recently_scattered > 0 {
         let regions = count(forecast.recently_scattered, "recently scattered region");
         text += &format!("; balancing waits up to 3 min before it moves {regions}");
@@ -119,7 +130,7 @@ fn summary(forecast: &Forecast) -> String {
 
 #[cfg(test)]
 mod tests {
-    use scheduler::{Refusal, RegionId, StoreId};
+    use scheduler::{LoadKind, LoadLevel, LoadMeasure, Refusal, RegionId, StoreId};
 
     use super::*;
 
@@ -137,6 +148,8 @@ mod tests {
             leader_transfers: 0,
             causes: std::collections::BTreeMap::new(),
             duration: None,
+            joined_load: None,
+            load_ms: 0,
             unplaced: 0,
             without_majority: 0,
             fragile: None,
@@ -158,6 +171,12 @@ mod tests {
             held,
             format!("{moved}; balancing waits up to 3 min before it moves 2 recently scattered regions")
         );
+        let idlest =
+            LoadLevel { store: StoreId(4), kind: LoadKind::Read, measure: LoadMeasure::Cpu, percent: 96 };
+        let busy = to_api(&Forecast { joined_load: Some(idlest), load_ms: 80_000, ..moving.clone() }).summary;
+        let share =
+            "after about 1 m 20 s each new store has at least 96 % of its share of the reads (in CPU time)";
+        assert_eq!(busy, format!("{moved}; busy regions move first, so {share}"));
         let stuck = to_api(&Forecast { unplaced: 1, ..moving.clone() }).summary;
         assert_eq!(stuck, format!("{moved}; 1 region cannot satisfy the placement rules"));
         let ended = to_api(&Forecast { is_complete: false, unplaced: 9, ..moving }).summary;

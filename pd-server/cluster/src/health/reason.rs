@@ -44,6 +44,7 @@ fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
         Refusal::NoTarget { stores, up, .. } => (*up as u64, *stores as u64),
         Refusal::NotPrepared { reported, known, .. } => (*known, *reported),
         Refusal::StaleTerm { given, known, .. } => (*given, *known),
+        Refusal::TooLargeToMove { size_mib, limit_mib, .. } => (*size_mib, *limit_mib),
         Refusal::StoreSilent { silent_ms, .. } => return (Some(*silent_ms), None),
         Refusal::TimesOut { times, .. } | Refusal::KeepsCrashing { times, .. } => {
             return (Some(*times), None);
@@ -88,6 +89,10 @@ fn numbers(refusal: &Refusal) -> (Option<u64>, Option<u64>) {
         | Refusal::NotVoter(_)
         | Refusal::WitnessInterval { .. }
         | Refusal::RecentlyScattered { .. }
+        | Refusal::RecentlyLeft { .. }
+        | Refusal::Resting { .. }
+        | Refusal::AboveTarget(_)
+        | Refusal::LacksLabel { .. }
         | Refusal::ScatterQueued(_)
         | Refusal::NoLeaderTarget(_)
         | Refusal::BadRequest(_) => return (None, None),
@@ -126,6 +131,8 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::PendingPeers { store, .. }
         | Refusal::MovesInFlight { store, .. }
         | Refusal::StoreLimit { store, .. }
+        | Refusal::AboveTarget(store)
+        | Refusal::LacksLabel { store, .. }
         | Refusal::NotPrepared { store, .. } => (Some(*store), None),
         Refusal::UnknownRegion(region)
         | Refusal::OperatorRuns(region)
@@ -143,6 +150,9 @@ fn about(refusal: &Refusal) -> Option<Subject> {
         | Refusal::TooFewHealthy { region, .. }
         | Refusal::WitnessInterval { region, .. }
         | Refusal::RecentlyScattered { region, .. }
+        | Refusal::RecentlyLeft { region, .. }
+        | Refusal::Resting { region, .. }
+        | Refusal::TooLargeToMove { region, .. }
         | Refusal::ScatterQueued(region)
         | Refusal::TimesOut { region, .. } => (None, Some(*region)),
         Refusal::Halted
@@ -187,6 +197,7 @@ pub fn remedies(refusals: &[Refusal]) -> Vec<String> {
         Refusal::PendingPeers { limit, .. } => usual("max-pending-peer-count", *limit),
         Refusal::TimesOut { region, .. } => Some(format!("pd-ctl operator check {region}")),
         Refusal::LabelForbids { .. } => Some("pd-ctl config region-label show".to_owned()),
+        Refusal::LacksLabel { store, label } => Some(format!("pd-ctl store label {store} {label}=VALUE")),
         // The numbers explain the other refusals. No single command helps against them.
         _ => None,
     };

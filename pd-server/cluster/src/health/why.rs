@@ -1,8 +1,8 @@
 use api::{Check, Code, Health, Reason, Subject, Why, WhyLimit, WhyLoad, WhyOperator, WhyRegion, WhyStore};
 use input::number_text::{bytes, count, duration};
 use scheduler::{
-    Drain, LimitState, MergeObstacle, NodeState, OperatorView, PeerFit, PeerRole, PeerState, Planner,
-    REGION_SILENT_MS, Refusal, RegionExplanation, RegionFit, RegionId, RegionView, StoreExplanation,
+    Drain, LimitState, LoadVerdict, MergeObstacle, NodeState, OperatorView, PeerFit, PeerRole, PeerState,
+    Planner, REGION_SILENT_MS, Refusal, RegionExplanation, RegionFit, RegionId, RegionView, StoreExplanation,
     StoreHealth, StoreId, StoreStatus, StoreTrouble, SurveyStore, Time, Unconfirmed, Voters, leaderless_ms,
 };
 
@@ -112,6 +112,12 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
         (None, Some(ms)) => without_leader(view, ms),
         (None, None) => region_summary(id, &explanation, healthy, voters, fit.wanted, &lines),
     };
+    if let Some(line) =
+        load::region_line(&explanation.levels).filter(|_| explanation.is_hot && lost.is_none())
+    {
+        lines.push(line);
+        next.push(format!("pd-ctl why store {}", view.leader.store));
+    }
     // A repair or another operator comes before any merge.
     if healthy && explanation.operator.is_none() {
         lines.extend(merge_obstacles.iter().filter_map(|obstacle| merge_line(obstacle, &explanation.now)));
@@ -353,6 +359,11 @@ pub fn store(
             lines.push(line);
         }
     }
+    let exclusion = explanation.exclusion.as_ref().filter(|_| explanation.refuses_peers.is_empty());
+    lines.extend(exclusion.map(reason));
+    // The summary quotes the first of the lines so far, so the load, which is seldom a problem, stays out of it.
+    let about_load = lines.len();
+    lines.extend(load::store_line(&explanation.levels, &explanation.verdict));
     // The whole answer is about this store, so its lines need no link to it.
     for line in lines.iter_mut().filter(|line| line.subject == Some(Subject::Store(id.0))) {
         line.subject = None;
@@ -369,6 +380,10 @@ pub fn store(
     next.extend(remedies(&explanation.refuses_leaders));
     next.extend(remedies(&explanation.refuses_balance));
     next.extend(remedies(&explanation.keeps_leaders));
+    next.extend(remedies(explanation.exclusion.as_slice()));
+    if let LoadVerdict::Waiting(refusal) | LoadVerdict::Blocked(refusal) = &explanation.verdict {
+        next.extend(remedies(std::slice::from_ref(refusal)));
+    }
     if let Some(stop) = drain.as_ref().and_then(|d| d.stopped.as_ref()) {
         next.extend(stop.regions.iter().take(3).map(|region| format!("pd-ctl why region {region}")));
         next.extend(remedies(std::slice::from_ref(&stop.refusal)));
@@ -388,7 +403,7 @@ pub fn store(
             &surveyed,
             (drain.as_ref(), without_tombstone),
             is_stuck,
-            &lines,
+            &lines[..about_load],
         ),
         healthy,
         may_take: None,
@@ -475,9 +490,10 @@ fn store_summary(
             let why = lines.first().map_or(String::new(), |line| format!("; {}", line.text));
             format!("store {id} holds {holds}, {held} of its target size of {}{why}", bytes(target))
         }
-        (None, None) => {
-            format!("store {id} holds {holds}; balancing has not started yet, or it excludes this store")
-        }
+        (None, None) => match &explanation.exclusion {
+            Some(refusal) => format!("store {id} holds {holds}, and balancing gives it none: {refusal}"),
+            None => format!("store {id} holds {holds}, and no region's placement rules ask for more on it"),
+        },
     }
 }
 

@@ -209,7 +209,7 @@ impl Operators {
 fn scheduler_of(cause: Cause) -> Option<SchedulerName> {
     match cause {
         Cause::BalanceLeader => Some(SchedulerName::BalanceLeader),
-        Cause::BalanceSize => Some(SchedulerName::BalanceRegion),
+        Cause::BalanceSize | Cause::BalanceTable => Some(SchedulerName::BalanceRegion),
         Cause::TransferHotReadLeader
         | Cause::MoveHotReadRegion
         | Cause::SplitHotReadRegion

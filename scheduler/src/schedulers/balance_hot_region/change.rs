@@ -1,17 +1,18 @@
-//! A change to one hot Region: a leader transfer, the move of a replica, or a split.
+//! A change to one Region for its load: a leader transfer, the move of a replica, or a split.
 
+use crate::balance::Targets;
 use crate::cluster::{Cluster, check_move, may_give_leader, may_lead_hot, may_take_hot};
 use crate::effect::SplitPolicy;
 use crate::index::{Slot, flag};
 use crate::model::{LoadKind, Peer, PeerId, PeerRole, RegionId, RegionView, StoreId, Time};
 use crate::operator::build::{self, IncomingPeer};
-use crate::operator::{Cause, Step, check_outcome};
+use crate::operator::{Cause, OperatorController, OperatorKind, OperatorPlan, Step, check_outcome};
 use crate::refusal::Refusal;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct HotChange {
     pub region: RegionId,
-    /// The kind of load of which `from` has too much.
+    /// The kind of load that the change evens out.
     pub kind: LoadKind,
     pub from: StoreId,
     /// The same store for a split, because both parts stay there.
@@ -28,7 +29,57 @@ pub(super) enum HotAction {
 }
 
 impl HotChange {
-    pub fn cause(&self) -> Cause {
+    /// The other store of the change.
+    pub fn other_than(&self, store: StoreId) -> StoreId {
+        if self.from == store { self.to } else { self.from }
+    }
+
+    pub fn moves_replica(&self) -> bool {
+        self.action == HotAction::MoveReplica
+    }
+
+    /// Starts the operator. The error says why the change is not possible now. Limits, for which it only has to wait, are
+    /// checked last.
+    pub fn start(
+        &self,
+        control: &mut OperatorController,
+        targets: &Targets,
+        now: Time,
+    ) -> Result<(), Refusal> {
+        let cluster = &control.cluster;
+        let (slot, view, steps) = self.steps(cluster, now)?;
+        if self.moves_replica() {
+            let (size_mib, limit_mib) = (view.size_mib(), cluster.config.max_movable_hot_peer_mib);
+            if size_mib > limit_mib {
+                return Err(Refusal::TooLargeToMove { region: self.region, size_mib, limit_mib });
+            }
+            cluster.departures.check(self.region, self.to, self.cause(), now)?;
+            let store = cluster.stores.get(self.to).ok_or(Refusal::UnknownStore(self.to))?;
+            let weight_kib = cluster.weight_kib(slot);
+            store.check_space(&cluster.config)?;
+            if !cluster.has_room(store, weight_kib) || targets.is_overfilled(cluster, self.to, weight_kib) {
+                return Err(Refusal::AboveTarget(self.to));
+            }
+            may_take_hot(cluster, store, weight_kib, now)?;
+            // Snapshots can take minutes, so one place stays free for leader transfers.
+            let limit = cluster.config.hot_region_schedule_limit;
+            let running = control.count(OperatorKind::HotRegion);
+            if running >= limit.saturating_sub(1).max(1) {
+                return Err(Refusal::OperatorLimit { item: "hot-region-schedule-limit", running, limit });
+            }
+        }
+        control.start(now, slot, &view, OperatorPlan::new(self.cause(), steps))?;
+        match self.action {
+            HotAction::Split => control.cluster.heat.set_split_tried(self.region),
+            HotAction::MoveReplica => {
+                control.cluster.departures.note(self.region, self.from, self.cause(), now)
+            }
+            HotAction::TransferLeader => {}
+        }
+        Ok(())
+    }
+
+    fn cause(&self) -> Cause {
         match (self.kind, self.action) {
             (LoadKind::Read, HotAction::TransferLeader) => Cause::TransferHotReadLeader,
             (LoadKind::Read, HotAction::MoveReplica) => Cause::MoveHotReadRegion,
@@ -39,9 +90,8 @@ impl HotChange {
         }
     }
 
-    /// The Region and the steps that change it. A new peer still has ID 0. The error says why the change is not
-    /// possible now. The checks for which it only has to wait come last.
-    pub fn steps(&self, cluster: &Cluster, now: Time) -> Result<(Slot, RegionView, Vec<Step>), Refusal> {
+    /// The Region and the steps that change it. A new peer still has ID 0.
+    fn steps(&self, cluster: &Cluster, now: Time) -> Result<(Slot, RegionView, Vec<Step>), Refusal> {
         let slot = cluster.index.find(self.region).ok_or(Refusal::UnknownRegion(self.region))?;
         if cluster.index.line(slot).has(flag::OPERATOR) {
             return Err(Refusal::OperatorRuns(self.region));
@@ -64,10 +114,7 @@ impl HotChange {
             HotAction::Split => vec![self.split(cluster, &view)?],
         };
         check_outcome(self.cause(), &steps, &view, cluster, now)?;
-        if self.action == HotAction::MoveReplica {
-            let store = cluster.stores.get(self.to).ok_or(Refusal::UnknownStore(self.to))?;
-            may_take_hot(cluster, store, cluster.weight_kib(slot), now)?;
-        }
+        cluster.check_balance(slot)?;
         Ok((slot, view, steps))
     }
 
@@ -106,7 +153,7 @@ impl HotChange {
             return Err(Refusal::HoldsReplica(self.to));
         }
         check_move(cluster, view, self.from, self.to, now)?;
-        // The plan counts on the whole load of the replica, so no other replica may take over the leadership.
+        // The change counts on the whole load of the replica, so no other replica may take over the leadership.
         if view.leader.id == old.id {
             let store = cluster.stores.get(self.to).ok_or(Refusal::UnknownStore(self.to))?;
             may_lead_hot(cluster, store, now)?;
@@ -114,9 +161,4 @@ impl HotChange {
         let new = IncomingPeer::New(Peer::learner(PeerId(0), self.to));
         Ok(build::replace(view, old, new, None))
     }
-}
-
-/// True when a change is possible as soon as other operators have ended or time has passed.
-pub(super) fn has_to_wait(refusal: &Refusal) -> bool {
-    matches!(refusal, Refusal::MovesInFlight { .. } | Refusal::StoreLimit { .. } | Refusal::IdsLacking { .. })
 }

@@ -1,97 +1,135 @@
-//! Balances the load of reads and writes. It plans for the whole cluster, starts the changes as limits allow, and plans
-//! again when the stores have reported their new loads.
+//! Balances the load of reads and writes. A store that is busier or idler than its share gets a [`Case`], which starts the
+//! best change that is possible now, until the store is even. Running operators already count for the load of their stores, so
+//! no change waits for the effect of another one.
 
+mod case;
 mod change;
-mod relief;
+mod search;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cluster::SchedulerName;
-use crate::explain::Subject;
-use crate::model::{StoreId, Time};
-use crate::operator::{OperatorController, OperatorKind, OperatorPlan};
+use crate::balance::Targets;
+use crate::cluster::{Cluster, SchedulerName};
+use crate::explain::LoadVerdict;
+use crate::model::{RegionId, StoreId, Time};
+use crate::operator::{OperatorController, OperatorKind};
 use crate::refusal::Refusal;
-use change::{HotAction, HotChange, has_to_wait};
+use case::{Case, Outcome};
 
-/// Time between two plans in ms.
-const PLAN_MS: u64 = 1_000;
-/// Changes that still wait for limits after this time in ms are dropped. The loads may have changed meanwhile.
-const PLAN_AGE_MS: u64 = 60_000;
+/// Time between two judgements of all stores in ms.
+const JUDGE_MS: u64 = 1_000;
+/// The searches of one run look at about this many Regions, because heartbeats wait meanwhile.
+const REGIONS_PER_RUN: usize = 32_768;
+/// Time between two heartbeats of a store in ms.
+const REPORT_MS: u64 = 10_000;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct BalanceHotRegion {
-    /// Planned changes that have not started.
-    changes: VecDeque<HotChange>,
-    planned_at: Time,
-    /// See [`relief::plan`].
-    unfinished: BTreeSet<StoreId>,
+    cases: BTreeMap<StoreId, Case>,
+    /// The stores whose cases may still start changes in this run, the least even first.
+    active: Vec<StoreId>,
+    /// Regions that were changed, and until when they rest.
+    resting: BTreeMap<RegionId, Time>,
+    /// The stores for whose limits a change waits.
+    reserved: BTreeSet<StoreId>,
+    judge_at: Time,
 }
 
 impl BalanceHotRegion {
-    pub fn new(now: Time) -> BalanceHotRegion {
-        BalanceHotRegion { changes: VecDeque::new(), planned_at: now, unfinished: BTreeSet::new() }
-    }
-
-    /// Plans if the last plan is done and its effect is known, and starts changes.
-    pub fn run(&mut self, control: &mut OperatorController, now: Time) {
-        let is_changing = control.count(OperatorKind::HotRegion) > 0;
-        if is_changing {
-            control.cluster.heat.set_changed(now);
-        }
-        // A user who names the stores of hot Regions does not want them spread, even while that scheduler is paused.
-        let is_granted = control.cluster.config.schedulers.contains(&SchedulerName::GrantHotRegion);
-        let may_plan =
-            !is_granted && control.cluster.check_scheduler(SchedulerName::BalanceHotRegion, now).is_ok();
-        let age_ms = now.ms_since(self.planned_at);
-        if !may_plan || age_ms >= PLAN_AGE_MS {
-            self.changes.clear();
-        }
-        let may_start = control.may_start(OperatorKind::HotRegion).is_ok();
-        if may_plan && may_start && !is_changing && self.changes.is_empty() && age_ms >= PLAN_MS {
-            self.changes = relief::plan(&control.cluster, &mut self.unfinished, now).into();
-            self.planned_at = now;
-        }
-        self.start_changes(control, now);
-    }
-
-    /// Drops the current plan, because the cluster has changed. Running operators continue.
-    pub fn drop_plan(&mut self) {
-        self.changes.clear();
-    }
-
-    /// Starts planned changes within the limits.
-    pub fn start_changes(&mut self, control: &mut OperatorController, now: Time) {
-        let scheduler = SchedulerName::BalanceHotRegion;
-        if self.changes.is_empty() || control.cluster.check_scheduler(scheduler, now).is_err() {
+    /// Brings the shares of all stores up to date. Other decisions use them too, so this does not depend on the scheduler.
+    pub fn judge(&mut self, cluster: &mut Cluster, now: Time, targets: &Targets) {
+        if now < self.judge_at {
             return;
         }
-        let mut kept = VecDeque::new();
-        while let Some(next) = self.changes.pop_front() {
-            if control.may_start(OperatorKind::HotRegion).is_err() {
-                kept.push_back(next);
-                break;
-            }
-            match start_change(control, now, &next) {
-                Ok(()) => control.cluster.heat.set_changed(now),
-                Err(refusal) if has_to_wait(&refusal) => {
-                    control.notes.count(&refusal, now);
-                    kept.push_back(next);
-                }
-                Err(refusal) => control.notes.refused(Subject::Region(next.region), refusal, now),
+        self.judge_at = now.after_ms(JUDGE_MS);
+        cluster.share_load(targets.capacities(cluster, now).into_iter());
+        self.resting.retain(|_, until| now < *until);
+        let mut known = std::mem::take(&mut self.cases);
+        let case = |(store, _)| Some((store, Case::judged(cluster, store, known.remove(&store), now)?));
+        self.cases = cluster.shares.iter().filter_map(case).collect();
+    }
+
+    /// Searches changes for the stores that are due, and starts them. Returns true if a replica has begun to move.
+    pub fn run(&mut self, control: &mut OperatorController, now: Time, targets: &Targets) -> bool {
+        self.active.clear();
+        self.reserved.clear();
+        if check_runs(control, now).is_err() {
+            return false;
+        }
+        let due = self.cases.iter_mut().filter(|(_, case)| case.is_due(now));
+        let mut due: Vec<(&StoreId, &mut Case)> = due.collect();
+        due.sort_by(|a, b| b.1.urgency.total_cmp(&a.1.urgency));
+        let mut budget = REGIONS_PER_RUN;
+        for (store, case) in due {
+            if case.search(&control.cluster, &mut budget, now) {
+                self.active.push(*store);
             }
         }
-        kept.append(&mut self.changes);
-        self.changes = kept;
+        control.cluster.rotation =
+            control.cluster.rotation.wrapping_add(usize::from(budget < REGIONS_PER_RUN));
+        self.start_changes(control, now, targets)
+    }
+
+    /// Lets the cases take turns in starting a change, within the limits. Returns true if a replica has begun to move.
+    pub fn start_changes(&mut self, control: &mut OperatorController, now: Time, targets: &Targets) -> bool {
+        let mut has_moved = false;
+        while !self.active.is_empty()
+            && check_runs(control, now).and_then(|()| control.may_start(OperatorKind::HotRegion)).is_ok()
+        {
+            let store = self.active.remove(0);
+            let Some(mut case) = self.cases.remove(&store) else { continue };
+            match case.advance(control, targets, &self.resting, &self.cases, now) {
+                Outcome::Started(change) => {
+                    let reports = control.cluster.config.scheduler_settings.hot_balance.reports_after_change;
+                    self.resting.insert(change.region, now.after_ms(reports.saturating_mul(REPORT_MS)));
+                    has_moved |= change.moves_replica();
+                    Case::involve(&mut self.cases, change.other_than(store), case.sides(), now);
+                    self.active.push(store);
+                }
+                Outcome::WaitsFor(stores) => self.reserved.extend(stores),
+                Outcome::Nothing => {}
+            }
+            self.cases.insert(store, case);
+        }
+        has_moved
+    }
+
+    /// The stores whose limits the balance of sizes must leave to the balance of load for now.
+    pub fn reserved(&self) -> &BTreeSet<StoreId> {
+        &self.reserved
+    }
+
+    /// True while a change may start without any news from the stores.
+    pub fn is_deciding(&self, control: &OperatorController, now: Time) -> bool {
+        check_runs(control, now).is_ok() && self.cases.values().any(Case::is_undecided)
+    }
+
+    /// Judges and searches again immediately, because the cluster has changed. Running operators continue.
+    pub fn drop_plan(&mut self) {
+        self.judge_at = Time(0);
+        self.cases.values_mut().for_each(Case::search_again);
+    }
+
+    /// What the scheduler does about the load of a store that has a share.
+    pub fn verdict(&self, control: &OperatorController, now: Time, store: StoreId) -> LoadVerdict {
+        let Some(case) = self.cases.get(&store) else { return LoadVerdict::Even };
+        match check_runs(control, now) {
+            Ok(()) => case.verdict(),
+            Err(refusal) => LoadVerdict::Blocked(refusal),
+        }
     }
 }
 
-fn start_change(control: &mut OperatorController, now: Time, change: &HotChange) -> Result<(), Refusal> {
-    let (slot, view, steps) = change.steps(&control.cluster, now)?;
-    control.start(now, slot, &view, OperatorPlan::new(change.cause(), steps))?;
-    if change.action == HotAction::Split {
-        control.cluster.heat.set_split_tried(change.region);
-    } else {
-        control.cluster.heat.set_moved(change.region, now);
+/// Checks that the scheduler may start operators at all.
+fn check_runs(control: &OperatorController, now: Time) -> Result<(), Refusal> {
+    let cluster = &control.cluster;
+    cluster.check_scheduler(SchedulerName::BalanceHotRegion, now)?;
+    // A user who names the stores of hot Regions does not want them spread, even while that scheduler is paused.
+    if cluster.config.schedulers.contains(&SchedulerName::GrantHotRegion) {
+        return Err(Refusal::BadRequest("grant-hot-region-scheduler places the hot regions".into()));
     }
-    Ok(())
+    match control.may_start(OperatorKind::HotRegion) {
+        Err(refusal @ Refusal::OperatorLimit { limit: 0, .. }) => Err(refusal),
+        Ok(()) | Err(_) => Ok(()),
+    }
 }

@@ -1,9 +1,13 @@
-//! The load of a Region, and whether moving or splitting it would help.
+//! The load of a store or Region, what the planner does about it, and whether moving or splitting a Region would help.
 
 use api::{Reason, Why, WhyLoad};
 use input::key_text::{Table, is_row};
 use input::number_text::{bytes, grouped};
-use scheduler::{Load, Planner, RegionRef, RegionView, StoreId, Time};
+use scheduler::{
+    Load, LoadKind, LoadLevel, LoadMeasure, LoadVerdict, Planner, RegionRef, RegionView, StoreId, Time,
+};
+
+use crate::health::reason::reason;
 
 /// A Region is compared with this many on each side.
 const NEIGHBOURS: usize = 8;
@@ -11,18 +15,13 @@ const NEIGHBOURS: usize = 8;
 const HOT_RATIO: f32 = 10.0;
 /// but only from these written bytes, read bytes or queries per second.
 const HOT_RATES_MIN: [f32; 3] = [65_536.0, 65_536.0, 100.0];
-/// A move must lower the load of the busiest store by this part.
-const GAIN_MIN: f32 = 0.05;
 
 /// Each array has the written bytes, read bytes and queries per second.
 #[derive(Debug, Default)]
 pub struct LoadFacts {
     region: [f32; 3],
     neighbours: [f32; 3],
-    /// The store of the Region's leader.
-    store: [f32; 3],
-    /// The lowest load of any other store.
-    least: [f32; 3],
+    is_worth_moving: bool,
 }
 
 fn rates(read: Load, written: Load) -> [f32; 3] {
@@ -35,6 +34,47 @@ fn to_api([written, read, queries]: [f32; 3]) -> WhyLoad {
 
 pub(super) fn of_store(planner: &Planner, store: StoreId) -> Option<WhyLoad> {
     planner.store_loads().find(|(id, ..)| *id == store).map(|(_, read, written)| to_api(rates(read, written)))
+}
+
+/// For example `42 % of its share of the reads (in bytes)`.
+pub fn level_text(level: &LoadLevel, whose: &str) -> String {
+    let kind = if level.kind == LoadKind::Read { "reads" } else { "writes" };
+    let measure = match level.measure {
+        LoadMeasure::Bytes => "bytes",
+        LoadMeasure::Keys => "keys",
+        LoadMeasure::Queries => "queries",
+        LoadMeasure::Cpu => "CPU time",
+    };
+    format!("{} % of {whose} share of the {kind} (in {measure})", level.percent)
+}
+
+fn levels_text(levels: &[LoadLevel], whose: &str) -> String {
+    levels.iter().map(|level| level_text(level, whose)).collect::<Vec<_>>().join(" and ")
+}
+
+/// Compares a store's load with its share, and says what the planner does about it. None without load.
+pub(super) fn store_line(levels: &[LoadLevel], verdict: &LoadVerdict) -> Option<Reason> {
+    let (store, own) = (levels.first()?.store, Reason::default());
+    let (action, line) = match verdict {
+        LoadVerdict::Even => ("that is even, given the noise of its reports".to_owned(), own),
+        LoadVerdict::Watching => {
+            ("PD is checking whether that lasts, and which regions would even it out".to_owned(), own)
+        }
+        LoadVerdict::Moving => ("PD is moving leaders or replicas to even that out".to_owned(), own),
+        LoadVerdict::NothingHelps => {
+            ("no region that PD may move would make two stores more even".to_owned(), own)
+        }
+        LoadVerdict::Waiting(why) => (format!("the next change for that is waiting: {why}"), reason(why)),
+        LoadVerdict::Blocked(why) => (format!("PD cannot even that out: {why}"), reason(why)),
+    };
+    Some(Reason { text: format!("store {store} has {}; {action}", levels_text(levels, "its")), ..line })
+}
+
+/// Says how much a hot Region weighs on the store of its leader.
+pub(super) fn region_line(levels: &[LoadLevel]) -> Option<Reason> {
+    let levels = levels_text(levels, &format!("store {}'s", levels.first()?.store));
+    let text = format!("the region has {levels}, so it is placed by its load, not by size or leader count");
+    Some(Reason { text, ..Reason::default() })
 }
 
 impl LoadFacts {
@@ -57,21 +97,11 @@ impl LoadFacts {
             around.sort_by(|a, b| a[measure].total_cmp(&b[measure]));
             around.get(around.len() / 2).map_or(0.0, |rates| rates[measure])
         };
-        let mut facts = LoadFacts {
+        LoadFacts {
             region: reader.region_ref_by_id(region.meta.id, |it| it.rates(now)).unwrap_or_default(),
             neighbours: [0, 1, 2].map(median),
-            store: [0.0; 3],
-            least: [f32::INFINITY; 3],
-        };
-        for (store, read, written) in planner.store_loads() {
-            let load = rates(read, written);
-            if store == region.leader.store {
-                facts.store = load;
-            } else {
-                facts.least = [0, 1, 2].map(|measure| facts.least[measure].min(load[measure]));
-            }
+            is_worth_moving: planner.explain_region(now, region.meta.id).is_some_and(|it| it.is_worth_moving),
         }
-        facts
     }
 
     /// Adds the load to an explanation, with advice if the Region is hot. `has_buckets` says whether PD could split it by load.
@@ -82,7 +112,7 @@ impl LoadFacts {
         let is_hot =
             |at: &usize| self.region[*at] >= HOT_RATES_MIN[*at].max(HOT_RATIO * self.neighbours[*at]);
         let Some(measure) = (0..3).find(is_hot) else { return };
-        let (id, rate, store) = (view.meta.id, self.region[measure], view.leader.store);
+        let (id, rate) = (view.meta.id, self.region[measure]);
         let mut load = match measure {
             0 => format!("it writes {}/s", bytes(rate as u64)),
             1 => format!("it reads {}/s", bytes(rate as u64)),
@@ -92,14 +122,10 @@ impl LoadFacts {
             0.0 => ", while its neighbours are idle".to_owned(),
             usual => format!(", {} times as much as its neighbours", grouped((rate / usual) as u64)),
         };
-        let moving = if self.least[measure] + rate < self.store[measure] * (1.0 - GAIN_MIN) {
-            format!(
-                "moving it would help, because store {store} has more load than another store would have with it"
-            )
+        let moving = if self.is_worth_moving {
+            "moving it would help, because the load of the stores would then be more even"
         } else {
-            format!(
-                "moving it would not help, because any other store would then be as busy as store {store}"
-            )
+            "moving it would not help, because no other store could take it without becoming as busy"
         };
         let (start, end) = (&view.meta.start_key, &view.meta.end_key);
         let is_last_of_table = is_row(start) && Table::of(start) != Table::of(end);
@@ -114,7 +140,8 @@ impl LoadFacts {
         if let Some(placed) = why.summary.strip_suffix(", nothing to do") {
             why.summary = format!("{placed}, but it is hot");
         }
-        why.lines
-            .extend([load, moving, splitting.to_owned()].map(|text| Reason { text, ..Reason::default() }));
+        why.lines.extend(
+            [load, moving.to_owned(), splitting.to_owned()].map(|text| Reason { text, ..Reason::default() }),
+        );
     }
 }

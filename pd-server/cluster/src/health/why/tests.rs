@@ -2,7 +2,7 @@
 
 use scheduler::{
     Config, LabelConstraint, NodeState, Peer, PlacementRule, PlacementRules, RegionEpoch, RegionMeta,
-    RegionReport, StoreLabel, StoreMeta, StoreStats, TargetRole,
+    RegionReport, SchedulerName, StoreLabel, StoreMeta, StoreStats, StoreTraffic, TargetRole, Traffic,
 };
 
 use super::*;
@@ -68,6 +68,51 @@ fn region_why(planner: &Planner, now: Time) -> Why {
 
 fn store_why(planner: &Planner, now: Time, id: u64) -> Why {
     store(StoreFacts::ask(planner, now, StoreId(id)).unwrap(), None, &[], 1_000_000 + now.0)
+}
+
+#[test]
+fn the_load_of_a_store_is_compared_with_its_share() {
+    let mut planner = planner();
+    let mut report_reads = |now| {
+        beat_all(&mut planner, &[1, 2, 3], now);
+        for store in (1..=3).map(StoreId) {
+            let read = Traffic { bytes: if store.0 == 1 { 30 << 20 } else { 0 }, ..Traffic::default() };
+            let regions = vec![(RegionId(7), read)];
+            let traffic = StoreTraffic { store, interval_s: 10, read, regions, ..StoreTraffic::default() };
+            planner.handle_store_traffic(now, &traffic).unwrap();
+        }
+        planner.tick(now);
+    };
+    [10_000, 20_000, 30_000].map(Time).into_iter().for_each(&mut report_reads);
+    let has = "store 1 has 300 % of its share of the reads (in bytes)";
+    let why = store_why(&planner, Time(30_000), 1);
+    assert_eq!(
+        why.lines[0].text,
+        format!("{has}; no region that PD may move would make two stores more even")
+    );
+    assert!(why.healthy && !why.summary.contains("reads"), "{why:?}");
+    planner.pause_scheduler(Time(30_000), SchedulerName::BalanceHotRegion, 60_000);
+    let why = store_why(&planner, Time(30_000), 1);
+    let paused = "PD cannot even that out: balance-hot-region-scheduler is paused for 1 m more";
+    assert_eq!(why.lines.last().unwrap().text, format!("{has}; {paused}"));
+    assert!(why.next.contains(&"pd-ctl scheduler resume balance-hot-region-scheduler".to_owned()), "{why:?}");
+}
+
+#[test]
+fn a_store_without_the_location_label_is_told_which_one_it_lacks() {
+    let mut planner = planner();
+    planner.handle_config(Time(0), Config { location_labels: vec!["zone".to_owned()], ..Config::default() });
+    for id in 1..=4 {
+        let zone = (id < 4).then(|| StoreLabel { key: "zone".to_owned(), value: format!("z{id}") });
+        let meta =
+            StoreMeta { id: StoreId(id), node_state: NodeState::Serving, labels: zone.into_iter().collect() };
+        planner.handle_store_meta(Time(0), meta).unwrap();
+        beat(&mut planner, id, Time(0), 1 << 39);
+    }
+    planner.tick(Time(0));
+    let why = store_why(&planner, Time(0), 4);
+    assert!(why.summary.contains("balancing gives it none: store 4 has no zone label"), "{why:?}");
+    assert_eq!(why.next[0], "pd-ctl store label 4 zone=VALUE");
 }
 
 #[test]

@@ -115,7 +115,7 @@ pub(in crate::config) fn table(scheduler: SchedulerName) -> Vec<Row> {
 fn balance_hot_region(defaults: &SchedulerSettings) -> Vec<Row> {
     const EXACT: &str = "PD compares the exact loads";
     const FORMULA_V1: &str = "only the formula v1 of tikv/pd uses it";
-    const HISTORY: &str = "PD judges a load by its last three reports, and by how much they differ";
+    const HISTORY: &str = "PD averages a load over up to 3 min, and starts anew when it changes";
     let (rates, balance) = (&defaults.hot_rates_min, &defaults.hot_balance);
     let ratio = |per_mille: u64| per_mille as f64 / 1_000.0;
     let rate = |name, default: u64| row(name, default, accept::number);
@@ -126,8 +126,7 @@ fn balance_hot_region(defaults: &SchedulerSettings) -> Vec<Row> {
         rate("min-hot-cpu-rate", rates.cpu_percent).sets(|s, v| s.hot_rates_min.cpu_percent = ceil(v)),
         row("max-zombie-rounds", balance.reports_after_change, accept::number)
             .sets(|s, v| s.hot_balance.reports_after_change = number(v) as u64),
-        row("pending-weight", 1, accept::number)
-            .ignored("PD plans again only after it has measured the effect of the last changes"),
+        row("pending-weight", 1, accept::number).ignored("PD counts the whole load of each running operator"),
         row("max-peer-number", balance.regions_max, accept::number)
             .sets(|s, v| s.hot_balance.regions_max = count(v)),
         row("byte-rate-rank-step-ratio", 0.05, accept::number).ignored(EXACT),
@@ -152,7 +151,7 @@ fn balance_hot_region(defaults: &SchedulerSettings) -> Vec<Row> {
         row("enable-for-tiflash", balance.includes_tiflash.to_string(), accept::boolean_text)
             .sets(|s, v| s.hot_balance.includes_tiflash = v == "true"),
         row("rank-formula-version", "v2", accept::formula_version)
-            .ignored("PD ranks no single moves: it makes one plan for all stores"),
+            .ignored("PD ranks changes by how much more even they make two stores"),
         row("forbid-rw-type", Value::Null, accept::load_kind).sets(|s, v| {
             s.hot_balance.left_out = match v.as_str() {
                 Some("read") => Some(LoadKind::Read),

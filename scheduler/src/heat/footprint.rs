@@ -1,0 +1,138 @@
+//! The load that one Region causes on each of its stores, and how that changes if its replicas or its leader move.
+
+use smallvec::SmallVec;
+
+use super::measures::Measures;
+use crate::index::ListRole;
+use crate::model::{Load, Peer, PeerId, StoreId};
+
+/// The stores of a Region's replicas with their roles. The newest replica comes last.
+pub(crate) type Places = SmallVec<[(StoreId, ListRole); 4]>;
+
+/// How the load of each store changes.
+pub(crate) type Shift = SmallVec<[(StoreId, Measures); 2]>;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Footprint {
+    pub(super) written: Load,
+    /// The replicas, with what is read from each.
+    pub(super) replicas: SmallVec<[(StoreId, ListRole, Load); 4]>,
+}
+
+pub(crate) fn places(peers: &[Peer], leader: PeerId) -> Places {
+    peers.iter().map(|peer| (peer.store, ListRole::of(peer, leader, true))).collect()
+}
+
+impl Footprint {
+    /// The load on a store. It is 0 if the store has no replica.
+    pub fn on(&self, store: StoreId) -> Measures {
+        match self.replicas.iter().find(|(on, ..)| *on == store) {
+            Some((_, ListRole::Leader, read)) => Measures::of(*read, self.written),
+            Some((_, ListRole::Follower | ListRole::Learner, read)) => self.of_follower(*read),
+            Some((_, ListRole::Witness, _)) | None => Measures::default(),
+        }
+    }
+
+    /// The load of a new follower or learner, which takes the reads of the one that it replaces.
+    pub fn of_new_replica(&self, replaced: Option<StoreId>) -> Measures {
+        let old = self
+            .replicas
+            .iter()
+            .find(|(store, role, _)| Some(*store) == replaced && *role != ListRole::Leader);
+        self.of_follower(old.map(|(.., read)| *read).unwrap_or_default())
+    }
+
+    /// Each replica stores what is written, and only the leader executes the queries.
+    fn of_follower(&self, read: Load) -> Measures {
+        Measures::of(read, Load { queries: 0.0, cpu_percent: 0.0, ..self.written })
+    }
+
+    pub fn places(&self) -> impl Iterator<Item = (StoreId, ListRole)> + '_ {
+        self.replicas.iter().map(|(store, role, _)| (*store, *role))
+    }
+
+    pub fn leader(&self) -> Option<StoreId> {
+        self.places().find(|(_, role)| *role == ListRole::Leader).map(|(store, _)| store)
+    }
+
+    /// The shift if another voter leads.
+    pub fn transfer(&self, to: StoreId) -> Shift {
+        let role = |(store, role)| match role {
+            _ if store == to => (store, ListRole::Leader),
+            ListRole::Leader => (store, ListRole::Follower),
+            role => (store, role),
+        };
+        self.shift(&self.placed(&self.places().map(role).collect()))
+    }
+
+    /// The shift if a replica moves and keeps its role.
+    pub fn relocation(&self, from: StoreId, to: StoreId) -> Shift {
+        let load = self.on(from);
+        [(from, load * -1.0), (to, load)].into()
+    }
+
+    /// The same Region with other replicas or another leader.
+    pub fn placed(&self, places: &Places) -> Footprint {
+        let read =
+            |store| self.replicas.iter().find(|(on, ..)| *on == store).map_or_else(Load::default, |it| it.2);
+        let leader = places.iter().find(|(_, role)| *role == ListRole::Leader).map(|(store, _)| *store);
+        // If the new leader already serves about as many reads as the old one, clients read from followers.
+        let swapped =
+            self.leader().zip(leader).filter(|(old, new)| read(*new).bytes * 2.0 <= read(*old).bytes);
+        let read = |store| match swapped {
+            Some((old, new)) if store == old => read(new),
+            Some((old, new)) if store == new => read(old),
+            Some(_) | None => read(store),
+        };
+        let replicas = places.iter().map(|(store, role)| (*store, *role, read(*store)));
+        let mut placed = Footprint { written: self.written, replicas: replicas.collect() };
+        if let Some((.., newest)) = placed.replicas.last_mut() {
+            let gone = self.places().filter(|(store, _)| !places.iter().any(|(stays, _)| stays == store));
+            *newest = gone.fold(*newest, |sum, (store, _)| sum.with(read(store), |sum, read| sum + read));
+        }
+        placed
+    }
+
+    /// The differences between this footprint and a later one.
+    pub fn shift(&self, after: &Footprint) -> Shift {
+        let new = after.places().filter(|(store, _)| !self.places().any(|(known, _)| known == *store));
+        let changes = self.places().chain(new).map(|(store, _)| (store, after.on(store) - self.on(store)));
+        changes.filter(|(_, by)| *by != Measures::default()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ListRole::{Follower, Leader};
+
+    /// Store 1 leads, and 10 bytes are written with 1 query.
+    fn footprint(reads: [f64; 3]) -> Footprint {
+        let replica = |(store, bytes)| {
+            (StoreId(store), if store == 1 { Leader } else { Follower }, Load { bytes, ..Load::default() })
+        };
+        let written = Load { bytes: 10.0, queries: 1.0, ..Load::default() };
+        Footprint { written, replicas: (1..).zip(reads).map(replica).collect() }
+    }
+
+    /// The store, and the change of its read bytes, written bytes and writing queries.
+    fn numbers(shift: &Shift) -> Vec<(u64, [f64; 3])> {
+        shift.iter().map(|(store, by)| (store.0, [by[0], by[4], by[6]])).collect()
+    }
+
+    #[test]
+    fn a_transfer_moves_the_reads_unless_followers_serve_them_too() {
+        let transfer = |reads| numbers(&footprint(reads).transfer(StoreId(2)));
+        assert_eq!(transfer([90.0, 0.0, 0.0]), [(1, [-90.0, 0.0, -1.0]), (2, [90.0, 0.0, 1.0])]);
+        assert_eq!(transfer([33.0, 27.0, 30.0]), [(1, [0.0, 0.0, -1.0]), (2, [0.0, 0.0, 1.0])]);
+    }
+
+    #[test]
+    fn a_new_replica_takes_the_load_of_the_one_that_it_replaces() {
+        let before = footprint([30.0; 3]);
+        let after = [(1, Leader), (3, Follower), (4, Follower)].map(|(store, role)| (StoreId(store), role));
+        let shift = before.shift(&before.placed(&after.into_iter().collect()));
+        assert_eq!(numbers(&shift), [(2, [-30.0, -10.0, 0.0]), (4, [30.0, 10.0, 0.0])]);
+        assert_eq!(shift, before.relocation(StoreId(2), StoreId(4)));
+    }
+}

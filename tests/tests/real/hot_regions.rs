@@ -1,8 +1,9 @@
-//! A steady load reads a table whose Regions are all led by one store at first.
+//! Steady, uneven reads: of a table whose Regions are all led by one store at first, and while a store joins.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use tests::cluster::http;
 use tests::real::Scenario;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -54,6 +55,69 @@ async fn a_hot_table_is_named_even_after_its_load_has_ended() -> Result<()> {
     sleep(Duration::from_secs(150)).await;
     is_named(&scenario, "heat queries --table test.accounts").await?;
     scenario.finish().await
+}
+
+/// A sixth of the table's Regions get all reads.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs real programs"]
+async fn a_fourth_store_serves_its_share_of_skewed_reads_within_five_minutes() -> Result<()> {
+    const WINDOW: Duration = Duration::from_secs(30);
+    let mut options = Scenario::options(1, 3)?;
+    options.tidb_toml = "tikv-client.copr-cache.capacity-mb = 0.0".into();
+    let mut scenario = Scenario::start_with(options).await?;
+    let sql = scenario.sql();
+    sql.create_table("hot", 600 * REGIONS).await?;
+    sql.split_table("hot", 6 * REGIONS).await?;
+    scenario.settled(3).await?;
+    scenario.pd.run("store limit all 15").await?;
+    let mut readers = JoinSet::new();
+    readers.spawn(async move {
+        let mut ticks = tokio::time::interval(Duration::from_millis(250));
+        loop {
+            ticks.tick().await;
+            sql.run(&format!("SELECT SUM(a) FROM hot WHERE id < {}", 100_000 * REGIONS)).await?;
+        }
+    });
+    sleep(3 * WINDOW).await;
+    let joined = Instant::now();
+    scenario.add_tikv(&[""]).await?;
+    loop {
+        let before = scans(&scenario).await?;
+        sleep(WINDOW).await;
+        if let Some(ended) = readers.try_join_next() {
+            return ended?.context("the load has failed");
+        }
+        let served: Vec<u64> =
+            scans(&scenario).await?.iter().zip(before).map(|(now, then)| now - then).collect();
+        let percent = served[3] * 400 / served.iter().sum::<u64>().max(1);
+        eprintln!(
+            "after {:.0?}, the stores have served {served:?}: {percent} % of the mean",
+            joined.elapsed()
+        );
+        ensure!(joined.elapsed() <= Duration::from_secs(300), "the new store serves {percent} % of the mean");
+        if percent >= 70 {
+            break;
+        }
+    }
+    if scenario.is_ours() {
+        eprintln!("{}", scenario.pd.run(&format!("why store {}", scenario.store_id(3).await?)).await?);
+    }
+    readers.abort_all();
+    scenario.finish().await
+}
+
+/// The number of coprocessor requests that each TiKV has served, by its own metrics.
+async fn scans(scenario: &Scenario) -> Result<Vec<u64>> {
+    let mut counts = Vec::new();
+    for tikv in &scenario.tikv {
+        let metrics = http::get(&format!("http://127.0.0.1:{}/metrics", tikv.status_port)).await?;
+        let metrics = String::from_utf8_lossy(&metrics).into_owned();
+        let lines = metrics
+            .lines()
+            .filter(|line| line.starts_with("tikv_coprocessor_request_duration_seconds_count"));
+        counts.push(lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum());
+    }
+    Ok(counts)
 }
 
 /// Starts the load, and waits until the first store has given away a third of its leaders.

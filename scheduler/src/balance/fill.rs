@@ -2,15 +2,15 @@
 //! below theirs. No move overshoots a target, so each one reduces the remaining work by its full size.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use smallvec::SmallVec;
 
+use super::Targets;
 use super::bins::{Bin, Bins, Scales};
 use super::judge::{SizeChange, beyond_band, is_worth};
 use super::merit::PlannedEffects;
-use super::{TableSpread, Targets};
-use crate::cluster::{Cluster, Counted, Merit, check_move, comes_nearer};
+use crate::cluster::{Cluster, Merit, check_move, comes_nearer};
 use crate::index::{ListRole, RoleList, Slot, StoreSlot, flag, scattered};
 use crate::model::{RegionId, StoreId, Time};
 use crate::operator::Cause;
@@ -102,50 +102,6 @@ pub(crate) fn plan_sizes(
     moves
 }
 
-/// Plans moves that spread a skewed table. They end where they have made the sizes uneven enough for [`plan_sizes`] to
-/// move other Regions back.
-pub(crate) fn plan_tables(
-    cluster: &Cluster,
-    targets: &Targets,
-    spread: &mut TableSpread,
-    now: Time,
-) -> Vec<Move> {
-    if cluster.tables.is_empty() {
-        return Vec::new();
-    }
-    let pools = targets.by_pool(cluster, &BTreeSet::new(), now).into_iter().flatten();
-    let mut bins: BTreeMap<StoreId, Bin> =
-        pools.map(|(store, kib)| (store, Bin::of(cluster, store, kib, 0))).collect();
-    let (mut fill, mut moves) = (Fill::new(cluster, targets, Cause::BalanceTable, now), Vec::new());
-    spread.plan(cluster, targets, Counted::Replicas, now, |slot, from, to| {
-        let mut wanted = Move::new(cluster.index.line(slot).id(), from, to, cluster.weight_kib(slot));
-        let helps = |(_, counts)| {
-            cluster.merit_for_table(counts, Counted::Leaders, (from, 0.0), (to, 0.0)) == Merit::Helps
-        };
-        wanted.with_leader = leads(cluster, &wanted) && cluster.large_table(slot).is_some_and(helps);
-        let weight = signed(wanted.weight_kib);
-        let has_slack = |store, sign: i64| {
-            bins.get(&store)
-                .is_some_and(|bin| sign * bin.excess() < 0 || beyond_band(bin.load, bin.target) <= weight)
-        };
-        let planned = bins.get(&to).map_or(0, |bin| unsigned(bin.load - bin.before + weight));
-        let is_possible = has_slack(from, -1)
-            && has_slack(to, 1)
-            && cluster.stores.get(to).is_some_and(|store| cluster.has_room(store, planned))
-            && fill.fits(slot, i64::MAX)
-            && fill.keeps_apart(slot, fill.rules_of(slot), from, to)
-            && fill.merits(slot, &wanted).is_some();
-        if is_possible {
-            bins.entry(from).and_modify(|bin| bin.load -= weight);
-            bins.entry(to).and_modify(|bin| bin.load += weight);
-            fill.note_moved(slot, &wanted);
-            moves.push(wanted);
-        }
-        is_possible
-    });
-    moves
-}
-
 /// Stores that repairs will relieve, because they hold replicas that the rules do not allow there. They take part in the
 /// balance after that. Other replicas that the balance took from them now would have to come back later.
 fn relieved_stores(cluster: &Cluster) -> BTreeSet<StoreId> {
@@ -232,7 +188,7 @@ pub(super) struct Fill<'a> {
 }
 
 impl<'a> Fill<'a> {
-    fn new(cluster: &'a Cluster, targets: &'a Targets, cause: Cause, now: Time) -> Fill<'a> {
+    pub(super) fn new(cluster: &'a Cluster, targets: &'a Targets, cause: Cause, now: Time) -> Fill<'a> {
         let (effects, lists) = (PlannedEffects::default(), RefCell::default());
         Fill { cluster, targets, cause, now, effects, moved: Vec::new(), lists, checked: Cell::new(0) }
     }
@@ -367,7 +323,7 @@ impl<'a> Fill<'a> {
         list.up_to(unsigned(kib), rotation).filter(|slot| !self.is_moved(*slot))
     }
 
-    fn note_moved(&mut self, slot: Slot, planned: &Move) {
+    pub(super) fn note_moved(&mut self, slot: Slot, planned: &Move) {
         self.effects.add(self.cluster, slot, planned);
         debug_assert!(!self.is_moved(slot), "no Region is moved twice in a plan");
         let word = slot.0 as usize / 64;
@@ -375,7 +331,7 @@ impl<'a> Fill<'a> {
         self.moved[word] |= 1 << (slot.0 % 64);
     }
 
-    fn is_moved(&self, slot: Slot) -> bool {
+    pub(super) fn is_moved(&self, slot: Slot) -> bool {
         self.moved.get(slot.0 as usize / 64).is_some_and(|word| word & 1 << (slot.0 % 64) != 0)
     }
 

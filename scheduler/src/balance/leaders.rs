@@ -89,23 +89,40 @@ pub(crate) fn plan_leaders(cluster: &Cluster, planned: &Planned<'_>, now: Time) 
         .find_map(|(level, Reverse(source), pool)| search.chain_from(source, level, pools[&pool]))
 }
 
-/// Plans transfers that spread the leaders of a skewed table. [`plan_leaders`] then brings other leaders back.
+/// Plans pairs of transfers that spread the leaders of a skewed table. The second one brings back a leader of another table, so
+/// [`plan_leaders`] has nothing to undo.
 pub(crate) fn plan_table_leaders(
     cluster: &Cluster,
     targets: &Targets,
     spread: &mut TableSpread,
     now: Time,
-) -> Vec<Transfer> {
-    let mut transfers = Vec::new();
-    spread.plan(cluster, targets, Counted::Leaders, now, |slot, from, to| {
-        // A transfer changes the load at once, so only the first one of a plan may matter for it.
-        let of_load = merits(cluster, slot, from, to).0;
-        let is_possible = is_free(cluster, slot, now)
-            && (of_load == Merit::Neutral || of_load == Merit::Helps && transfers.is_empty());
-        transfers.extend(is_possible.then(|| Transfer { region: cluster.index.line(slot).id(), from, to }));
-        is_possible
+) -> Vec<[Transfer; 2]> {
+    let mut pairs: Vec<[Transfer; 2]> = Vec::new();
+    let index = &cluster.index;
+    let transfer = |slot: Slot, from, to, pairs: &[[Transfer; 2]]| {
+        let (region, of_load) = (index.line(slot).id(), merits(cluster, slot, from, to).0);
+        let is_possible = index.role_on(slot, to) == Some(ListRole::Follower)
+            && is_free(cluster, slot, now)
+            && pairs.as_flattened().iter().all(|planned| planned.region != region)
+            // A transfer changes the load at once, so only the first pair of a plan may matter for it.
+            && (of_load == Merit::Neutral || of_load == Merit::Helps && pairs.is_empty());
+        is_possible.then_some(Transfer { region, from, to })
+    };
+    spread.plan(cluster, targets, Counted::Leaders, now, |slots, from, to| {
+        let table = cluster.large_table(*slots.first()?)?.0;
+        let is_other = |slot: &Slot| {
+            index.role_on(*slot, from).is_some()
+                && cluster.large_table(*slot).is_none_or(|(other, _)| other != table)
+                && merits(cluster, *slot, to, from).1 != Merit::Harms
+        };
+        let mut others = index.store(to)?.role(ListRole::Leader).sample(cluster.rotation).filter(is_other);
+        let back = others.find_map(|slot| transfer(slot, to, from, &pairs))?;
+        let mut led = slots.iter().filter(|slot| index.role_on(**slot, from) == Some(ListRole::Leader));
+        let (slot, given) = led.find_map(|slot| Some((*slot, transfer(*slot, from, to, &pairs)?)))?;
+        pairs.push([given, back]);
+        Some(slot)
     });
-    transfers
+    pairs
 }
 
 /// The stores between which leaderships can move. A search that visits all their Regions takes long, so it ends as soon as
@@ -248,7 +265,7 @@ impl Search<'_> {
                     // The balance of load would undo it.
                     (Merit::Harms, _) if self.cluster.leader_ratio(store, from) >= LEADER_RATIO_MIN => {}
                     (Merit::Harms, _) | (Merit::Neutral, Merit::Harms) => {
-                        drop(makeshifts.entry(store).or_insert(region))
+                        makeshifts.entry(store).or_insert(region);
                     }
                     (_, _) => {
                         found.insert(store, region);

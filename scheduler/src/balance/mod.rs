@@ -12,10 +12,11 @@
 //! voters on both stores, it uses a chain of transfers over other stores.
 //!
 //! Among Regions that serve equally well, both take those that are best for the load and for their table (`merit`). When
-//! nothing else is left to do, `tables` spreads a table that is still skewed.
+//! nothing else is left to do, `tables` finds a table that is still skewed, and `exchange` and `leaders` spread it.
 
 mod bins;
 mod contents;
+mod exchange;
 mod fill;
 mod judge;
 mod leaders;
@@ -25,7 +26,8 @@ mod tables;
 mod targets;
 mod water_filling;
 
-pub(crate) use fill::{Move, PlanSize, leads, plan_sizes, plan_tables};
+pub(crate) use exchange::plan_tables;
+pub(crate) use fill::{Move, PlanSize, leads, plan_sizes};
 pub(crate) use leaders::{Planned, Transfer, plan_leaders, plan_table_leaders};
 pub(crate) use tables::TableSpread;
 pub(crate) use targets::Targets;

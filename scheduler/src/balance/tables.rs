@@ -1,13 +1,13 @@
 //! Spreads a large table that is clearly skewed. Lesser skew is left to the moves that happen anyway, which prefer the
 //! Regions whose table they improve.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
 use super::Targets;
 use crate::cluster::{Cluster, Counted, Table, TableCounts};
-use crate::index::{ListRole, Slot};
+use crate::index::Slot;
 use crate::model::{StoreId, Time, is_tiflash_label};
 
 /// A table is skewed if a store is off its share by this part, and by this many standard deviations of a random placement.
@@ -40,15 +40,15 @@ struct Part {
 }
 
 impl TableSpread {
-    /// Plans changes for the first skewed table for which any are possible. `plan` gets a Region with the store that gives up
-    /// its replica or leadership and the one that takes it, and returns whether it has planned that.
+    /// Plans changes for the first skewed table for which any are possible. `plan` gets Regions of the table, the store that
+    /// has too many of their replicas or leaders, and the one that has too few. It returns the Region that it has chosen.
     pub(super) fn plan(
         &mut self,
         cluster: &Cluster,
         targets: &Targets,
         counted: Counted,
         now: Time,
-        mut plan: impl FnMut(Slot, StoreId, StoreId) -> bool,
+        mut plan: impl FnMut(&[Slot], StoreId, StoreId) -> Option<Slot>,
     ) {
         if cluster.tables.is_empty() {
             return;
@@ -74,8 +74,7 @@ impl TableSpread {
             }
             let (mut slots, next) = regions_from(cluster, *table, continued);
             judged += slots.len() * STORES_TRIED;
-            let changes: usize =
-                pools.iter_mut().map(|parts| spread(cluster, counted, parts, &mut slots, &mut plan)).sum();
+            let changes: usize = pools.iter_mut().map(|parts| spread(parts, &mut slots, &mut plan)).sum();
             if changes > 0 || next.is_some() {
                 self.skewed =
                     Some((*table, next.unwrap_or_else(|| Bytes::copy_from_slice(table.start_key()))));
@@ -146,18 +145,11 @@ fn regions_from(cluster: &Cluster, table: Table, key: Option<Bytes>) -> (Vec<Slo
 
 /// Plans changes from the fullest to the emptiest stores with some of these Regions. Returns their number.
 fn spread(
-    cluster: &Cluster,
-    counted: Counted,
     parts: &mut [Part],
     slots: &mut Vec<Slot>,
-    plan: &mut impl FnMut(Slot, StoreId, StoreId) -> bool,
+    plan: &mut impl FnMut(&[Slot], StoreId, StoreId) -> Option<Slot>,
 ) -> usize {
-    let may_change =
-        |slot: Slot, from, to| match (cluster.index.role_on(slot, from), cluster.index.role_on(slot, to)) {
-            (Some(ListRole::Leader), Some(ListRole::Follower)) => counted == Counted::Leaders,
-            (Some(role), None) => counted == Counted::Replicas && role != ListRole::Witness,
-            (_, _) => false,
-        };
+    let mut failed = BTreeSet::new();
     for changes in 0..CHANGES_MAX {
         parts.sort_by(|a, b| b.excess().total_cmp(&a.excess()));
         let tried = STORES_TRIED.min(parts.len());
@@ -165,13 +157,13 @@ fn spread(
         let found = pairs.map(|(from, to)| (from, parts.len() - to)).find_map(|(from, to)| {
             let (giver, taker) = (&parts[from], &parts[to]);
             let helps = giver.excess() - taker.excess() >= 1.5 && (giver.is_off() || taker.is_off());
-            let is_planned = |slot: &Slot| {
-                may_change(*slot, giver.store, taker.store) && plan(*slot, giver.store, taker.store)
-            };
-            Some((from, to, helps.then(|| slots.iter().position(is_planned))??))
+            let stores = (giver.store, taker.store);
+            let slot = (helps && failed.insert(stores)).then(|| plan(slots, giver.store, taker.store))??;
+            failed.remove(&stores);
+            Some((from, to, slot))
         });
-        let Some((from, to, at)) = found else { return changes };
-        slots.swap_remove(at);
+        let Some((from, to, chosen)) = found else { return changes };
+        slots.retain(|slot| *slot != chosen);
         parts[from].count -= 1.0;
         parts[to].count += 1.0;
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::balance_region::BalanceRegion;
 use super::start::start_transfer;
-use crate::balance::{Planned, TableSpread, Targets, plan_leaders, plan_table_leaders};
+use crate::balance::{Planned, TableSpread, Targets, Transfer, plan_leaders, plan_table_leaders};
 use crate::cluster::SchedulerName;
 use crate::explain::Subject;
 use crate::model::Time;
@@ -70,8 +70,7 @@ impl BalanceLeader {
                 self.plan_at = now.after_ms(if has_spread { 0 } else { PLAN_IDLE_MS });
                 return;
             };
-            let running = control.count(OperatorKind::Leader);
-            if running > 0 && chain.len() > control.cluster.config.leader_schedule_limit - running {
+            if !has_room(control, &chain) {
                 return;
             }
             // A chain changes the number of leaders only at its two ends. The stores between them pass one leadership
@@ -95,12 +94,19 @@ impl BalanceLeader {
     /// Starts transfers for a skewed table within the limit. Returns true if any has started.
     fn spread_table(&mut self, control: &mut OperatorController, now: Time, targets: &Targets) -> bool {
         let mut has_started = false;
-        for transfer in plan_table_leaders(&control.cluster, targets, &mut self.tables, now) {
-            let allowed = control.may_start(OperatorKind::Leader);
-            has_started |= allowed
-                .and_then(|()| start_transfer(control, now, &transfer, Cause::BalanceLeader, None))
-                .is_ok();
+        for pair in plan_table_leaders(&control.cluster, targets, &mut self.tables, now) {
+            if !has_room(control, &pair) {
+                break;
+            }
+            let start = |transfer| start_transfer(control, now, transfer, Cause::BalanceLeader, None);
+            has_started |= pair.iter().try_for_each(start).is_ok();
         }
         has_started
     }
+}
+
+/// True if the limit of operators allows these transfers together. More than the limit may start while nothing else runs.
+fn has_room(control: &OperatorController, transfers: &[Transfer]) -> bool {
+    let running = control.count(OperatorKind::Leader);
+    running == 0 || running + transfers.len() <= control.cluster.config.leader_schedule_limit
 }

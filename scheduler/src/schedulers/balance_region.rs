@@ -125,7 +125,8 @@ impl BalanceRegion {
         // In a forecast, no operator runs between two plans.
         let continues = self.is_forecast && !self.unfinished.is_empty();
         let age_ms = now.ms_since(self.progress_at);
-        age_ms < MOVING_MS && (continues || !self.moves.is_empty())
+        let may_start = control.cluster.config.region_schedule_limit > 0;
+        age_ms < MOVING_MS && (continues || may_start && !self.moves.is_empty())
             || age_ms < SLOW_MOVE_MS && control.count(OperatorKind::Region) > 0
     }
 

@@ -1,6 +1,6 @@
 //! Disks and tables.
 
-use scheduler::{LabelConstraint, PlacementRule, RegionId, TargetRole, Time};
+use scheduler::{Input, LabelConstraint, PlacementRule, PlacementRules, RegionId, TargetRole, Time};
 
 use super::layout::{FIRST_TABLE, Layout, add_stores, table_key};
 use super::{check, set_rules};
@@ -38,11 +38,59 @@ fn a_disk_is_relieved_if_its_data_compresses_badly() {
             layout.regions[at].on.rotate_left(at % 3);
             layout.cluster.incompressible.insert(RegionId(nth + 1));
         }
-        layout.tables(1, 800 * scale - 340);
+        layout.tables(200 * scale - 85, 4);
         layout.deal(&stores);
         layout.boot().finish(420)
     };
     check(scenario, |it, _| it.disk_peak > 0.9 && it.disk_end <= 0.82 && it.replicas <= 105);
+}
+
+/// A rule fills three stores with one table, so the other one cannot be spread over them without making the sizes uneven.
+#[test]
+fn a_table_that_cannot_be_spread_stays_where_it_is() {
+    let scenario = |mut layout: Layout| {
+        let (kept, others) = (layout.stores(3), layout.stores(3));
+        kept.iter().for_each(|store| layout.cluster.label(*store, &[("disk", "ssd")]));
+        let (bound, free) = (layout.tables(1, 300), layout.tables(1, 300));
+        layout.deal_with(bound, &kept, &kept, false);
+        layout.deal_with(free, &others, &others, false);
+        let voters = |id| PlacementRule::new("pd", id, TargetRole::Voter, 3);
+        let border = table_key(FIRST_TABLE + 1, None);
+        let label_constraints = vec![LabelConstraint::is("disk", "ssd")];
+        let on_ssd = PlacementRule { end_key: border.clone(), label_constraints, ..voters("ssd") };
+        let rules = vec![on_ssd, PlacementRule { start_key: border, ..voters("default") }];
+        layout.cluster.send(Input::Rules(PlacementRules::new(rules, Vec::new()).unwrap()));
+        let mut run = layout.boot();
+        run.until(60);
+        run.begin();
+        run.finish(600)
+    };
+    check(scenario, |it, _| it.replicas == 0 && it.transfers == 0);
+}
+
+/// The first store follows almost only Regions of one table, so it can lead its share of all Regions only if it leads too many
+/// of that table.
+#[test]
+fn leaders_that_cannot_be_spread_come_to_rest() {
+    let scenario = |mut layout: Layout| {
+        let stores = layout.stores(6);
+        let others = stores.len() as u64 - 1;
+        layout.scale = 1;
+        for at in layout.tables(1, 380) {
+            let nth = at as u64;
+            layout.regions[at].on =
+                vec![1, 2 + nth % others, 2 + (nth + 1 + nth / others % (others - 1)) % others];
+            layout.regions[at].on.rotate_left(at % 3);
+        }
+        layout.tables(1, stores.len() * 400 / 3 - 380);
+        layout.deal(&stores);
+        let mut run = layout.boot();
+        run.configure(|config| config.region_schedule_limit = 0);
+        run.until(300);
+        run.begin();
+        run.finish(300)
+    };
+    check(scenario, |it, _| it.transfers == 0);
 }
 
 #[test]

@@ -178,8 +178,7 @@ pub struct HotBalance {
     pub source_tolerance_per_mille: u64,
     /// The higher this is, the less load a store takes from others. In per mille, at least 1050.
     pub target_tolerance_per_mille: u64,
-    /// After a change, each store must send this many reports before the next plan. At least 3, because the first one
-    /// still covers the time before the change.
+    /// After a change to a Region, its leader stays for the time of this many reports.
     pub reports_after_change: u64,
     /// At most this many hot Regions of a store are considered for each measure.
     pub regions_max: usize,

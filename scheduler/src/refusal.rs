@@ -370,6 +370,13 @@ impl Refusal {
         }
     }
 
+    /// True for a limit that lets the next replica pass so soon that a better move is worth waiting for. A user who throttles
+    /// one store does not want the others to wait for it.
+    pub(crate) fn is_worth_waiting(&self) -> bool {
+        const WAIT_MS_MAX: u64 = 15_000;
+        matches!(self, Refusal::MovesInFlight { .. }) || self.refill_ms().is_some_and(|ms| ms <= WAIT_MS_MAX)
+    }
+
     /// Time in ms in which an empty bucket of the store limit fills up to the units needed. None for other refusals:
     /// waiting alone does not end them.
     pub(crate) const fn refill_ms(&self) -> Option<u64> {

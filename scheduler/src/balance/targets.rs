@@ -94,7 +94,7 @@ impl Targets {
     pub fn refresh(&mut self, cluster: &Cluster, now: Time) {
         self.basis.follow_rules(cluster);
         let basis = Basis::of(cluster, now);
-        if !basis.is_like(&self.basis) {
+        if !basis.is_like(&self.basis, |store| self.goal(store).map_or(0, |goal| goal.kib as u64)) {
             self.goals = goals(cluster, &basis);
             self.leader_pools = leader_pools(&basis);
             self.basis = basis;
@@ -311,8 +311,8 @@ impl Basis {
         self.rules = Arc::clone(&cluster.rules);
     }
 
-    /// True when the targets of the other basis still apply.
-    fn is_like(&self, other: &Basis) -> bool {
+    /// True when the targets of the other basis, which `target_kib` returns, still apply.
+    fn is_like(&self, other: &Basis, target_kib: impl Fn(StoreId) -> u64) -> bool {
         // The room on a nearly full disk changes all the time. 1 % of what a store holds is too little to matter.
         let crumb_kib = other.kib / 100 / other.stores.len().max(1) as u64;
         Arc::ptr_eq(&self.rules, &other.rules)
@@ -320,15 +320,21 @@ impl Basis {
             && is_close(self.regions, other.regions)
             && is_close(self.kib, other.kib)
             && self.stores.len() == other.stores.len()
-            && self.stores.iter().zip(&other.stores).all(|(one, other)| one.is_like(other, crumb_kib))
+            && self
+                .stores
+                .iter()
+                .zip(&other.stores)
+                .all(|(one, other)| one.is_like(other, crumb_kib, target_kib(one.id)))
     }
 }
 
 impl Participant {
-    fn is_like(&self, other: &Participant, crumb_kib: u64) -> bool {
+    fn is_like(&self, other: &Participant, crumb_kib: u64, target_kib: u64) -> bool {
         let key = |p: &Participant| (p.id, p.stays, p.region_weight, p.leader_weight);
         let is_same_room = self.disk_kib.abs_diff(other.disk_kib) <= crumb_kib;
-        key(self) == key(other) && (is_same_room || is_close(self.disk_kib, other.disk_kib))
+        // Compactions change the room on every disk. That only matters where the room is about to limit the target.
+        let is_ample = below_band(self.disk_kib.min(other.disk_kib)) > target_kib;
+        key(self) == key(other) && (is_ample || is_same_room || is_close(self.disk_kib, other.disk_kib))
     }
 }
 

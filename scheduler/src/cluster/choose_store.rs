@@ -239,7 +239,11 @@ fn choose_as(
                 if waits && later.as_ref().is_none_or(|l| refusal.refill_ms() <= l.refill_ms()) {
                     later = Some(refusal.clone());
                 }
-                let rank = if waits && !is_full { wait_rank(rank) } else { (crowding, u64::MAX) };
+                let rank = if refusal.is_worth_waiting() && !is_full {
+                    wait_rank(rank)
+                } else {
+                    (crowding, u64::MAX)
+                };
                 if refusal.may_pass() && better.as_ref().is_none_or(|(known, _)| rank < *known) {
                     better = Some((rank, refusal.clone()));
                 }

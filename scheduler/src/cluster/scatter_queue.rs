@@ -48,11 +48,14 @@ impl ScatterQueue {
         self.groups.clear();
     }
 
+    /// Empties the queue if it has made no progress for too long, and returns the Regions that it had.
+    pub fn drop_if_stuck(&mut self, now: Time) -> Vec<RegionId> {
+        let is_stuck = now.ms_since(self.progress_at) >= STUCK_MS;
+        if is_stuck { std::mem::take(&mut self.groups).into_keys().collect() } else { Vec::new() }
+    }
+
     /// The next `count` Regions with their groups. They take turns, so that one busy store does not hold up the others.
-    pub fn turn(&mut self, count: usize, now: Time) -> Vec<(RegionId, String)> {
-        if now.ms_since(self.progress_at) >= STUCK_MS {
-            self.clear();
-        }
+    pub fn turn(&mut self, count: usize) -> Vec<(RegionId, String)> {
         let later = self.groups.range(self.last..).filter(|(region, _)| **region != self.last);
         let all = later.chain(self.groups.range(..=self.last));
         let turn: Vec<_> = all.take(count).map(|(region, group)| (*region, group.clone())).collect();
@@ -70,8 +73,10 @@ mod tests {
         let mut queue = ScatterQueue::default();
         let accepted = (1..).take_while(|id| queue.insert(RegionId(*id), "t", Time(5))).count();
         assert_eq!(accepted, REGIONS_MAX);
-        assert_eq!(queue.turn(1, Time(5))[0].0, RegionId(1));
-        assert_eq!(queue.turn(1, Time(STUCK_MS))[0].0, RegionId(2));
-        assert_eq!(queue.turn(1, Time(STUCK_MS + 5)), []);
+        assert_eq!(queue.turn(1)[0].0, RegionId(1));
+        assert_eq!(queue.drop_if_stuck(Time(STUCK_MS)), []);
+        assert_eq!(queue.turn(1)[0].0, RegionId(2));
+        assert_eq!(queue.drop_if_stuck(Time(STUCK_MS + 5)).len(), REGIONS_MAX);
+        assert_eq!(queue.turn(1), []);
     }
 }

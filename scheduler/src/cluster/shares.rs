@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use super::Cluster;
+use super::{Cluster, SchedulerName};
 use crate::config::HotBalance;
-use crate::heat::{HOT_RATIO, MEASURES, Measures, STORE_PART_MIN, Shift, is_replicated, meaning};
+use crate::heat::{
+    HOT_RATIO, MEASURES, Measures, REPORTS_MIN, STORE_PART_MIN, Shift, is_replicated, meaning,
+};
 use crate::index::{ListRole, Slot};
 use crate::model::{Load, LoadKind, RegionId, StoreId};
 use crate::store_map::StoreMap;
@@ -139,8 +141,7 @@ impl Cluster {
     pub fn share_load(&mut self, stores: impl Iterator<Item = (StoreId, Capacity)>) {
         let settings = &self.config.scheduler_settings.hot_balance;
         let known = |(store, capacity)| {
-            let gauge =
-                self.heat.gauge(store).filter(|it| it.reports + 1 >= settings.reports_after_change)?;
+            let gauge = self.heat.gauge(store).filter(|it| it.reports >= REPORTS_MIN)?;
             Some((store, capacity, gauge.noise()))
         };
         let stores: Vec<(StoreId, Capacity, Measures)> = stores.filter_map(known).collect();
@@ -233,7 +234,8 @@ impl Cluster {
                     && (before.max(after) > even || before.min(after) < 1.0 / even)
             })
         };
-        if !shift.iter().any(is_uneven) {
+        if !self.config.schedulers.contains(&SchedulerName::BalanceHotRegion) || !shift.iter().any(is_uneven)
+        {
             return Merit::Neutral;
         }
         let strain: f64 =

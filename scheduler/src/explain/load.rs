@@ -1,9 +1,9 @@
 //! Explains the load of stores and Regions with the model that the decisions use.
 
-use crate::cluster::{Cluster, Share};
+use crate::cluster::{Cluster, Share, check_move};
 use crate::heat::{Measures, Shift, meaning};
 use crate::index::{ListRole, Slot};
-use crate::model::{LoadKind, LoadMeasure, StoreId};
+use crate::model::{LoadKind, LoadMeasure, StoreId, Time};
 use crate::refusal::Refusal;
 
 /// A smaller fall of the strain is only a rounding error or noise.
@@ -48,9 +48,11 @@ pub(super) fn region_levels(cluster: &Cluster, slot: Slot, store: StoreId) -> Ve
     standing_out(store, levels.filter(|(_, level)| *level > 0.0).collect(), 0.0)
 }
 
-/// True if the stores would be more even with one of the Region's replicas on another store, or with another leader.
-pub(super) fn is_worth_moving(cluster: &Cluster, slot: Slot) -> bool {
+/// True if the stores would be more even with another leader, or with one of the Region's replicas on another store that its
+/// rules allow.
+pub(super) fn is_worth_moving(cluster: &Cluster, slot: Slot, now: Time) -> bool {
     let Some(footprint) = cluster.heat.footprint(slot, &cluster.index) else { return false };
+    let view = cluster.index.view(slot);
     let gains = |shift: Shift| {
         let strain = shift.iter().map(|(store, by)| cluster.added_strain(*store, by, Measures::default()));
         shift.iter().all(|(store, _)| cluster.shares.get(*store).is_some()) && strain.sum::<f64>() < -GAIN_MIN
@@ -61,7 +63,9 @@ pub(super) fn is_worth_moving(cluster: &Cluster, slot: Slot) -> bool {
                 && cluster.shares.get(from).is_some_and(|own| own.exchanges_replicas(share))
         };
         role == ListRole::Follower && gains(footprint.transfer(from))
-            || cluster.shares.iter().filter(is_free).any(|(to, _)| gains(footprint.relocation(from, to)))
+            || cluster.shares.iter().filter(is_free).any(|(to, _)| {
+                gains(footprint.relocation(from, to)) && check_move(cluster, &view, from, to, now).is_ok()
+            })
     })
 }
 

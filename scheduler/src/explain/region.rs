@@ -33,7 +33,7 @@ pub(crate) fn explain_region(
     };
     let view = cluster.index.view(slot);
     explanation.levels = region_levels(cluster, slot, view.leader.store);
-    explanation.is_worth_moving = is_worth_moving(cluster, slot);
+    explanation.is_worth_moving = is_worth_moving(cluster, slot, now);
     explanation.is_hot = cluster.is_placed_by_load(slot);
     let Some(fix) = checker::next_fix(&view, cluster, now) else {
         explanation.is_healthy = true;

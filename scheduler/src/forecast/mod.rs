@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use crate::cluster::{Cluster, SlowStores, Stores};
 use crate::config::Config;
-use crate::explain::{LoadLevel, store_levels};
+use crate::explain::LoadLevel;
 use crate::heat::Heat;
 use crate::index::{ListRole, RegionReader, StoreLists};
 use crate::model::{RegionId, StoreId, StoreLabel, Time};
@@ -81,10 +81,10 @@ pub struct Forecast {
     pub causes: BTreeMap<Cause, CauseWork>,
     /// None if nothing moves, or if nothing limits the speed.
     pub duration: Option<ForecastDuration>,
-    /// The idlest of the stores that join, in the end. None if none joins, or the cluster has no load.
+    /// The idlest of the stores that join, after the moves that balance load. None if there are no such moves.
     pub joined_load: Option<LoadLevel>,
-    /// How long the store limits delay the moves that balance load, in ms. These moves come first.
-    pub load_ms: u64,
+    /// How long the store limits delay the moves that balance load, in ms. These moves come first. None if no limit does.
+    pub load_ms: Option<u64>,
     /// Regions that do not satisfy their rules in the end, because a replica finds no place or a majority is lost.
     pub unplaced: u64,
     /// Those of them that have no majority. They can be neither read nor written.
@@ -179,9 +179,8 @@ impl ForecastInput {
         };
         let before: Vec<StoreLoad> = ids.iter().map(before).collect();
         let is_complete = trial.run(&mut may_go_on);
-        let joined = ids.iter().filter(|id| self.stores.get(**id).is_none());
-        let joined_load =
-            joined.flat_map(|id| store_levels(trial.cluster(), *id)).min_by_key(|level| level.percent);
+        let joined = trial.levels_for_load.iter().filter(|level| self.stores.get(level.store).is_none());
+        let joined_load = joined.min_by_key(|level| level.percent).copied();
         // From here on, limits and reasons are those of the real configuration.
         trial.restore_config(config);
         let after = ids.iter().map(|id| load(trial.cluster(), *id));
@@ -199,7 +198,7 @@ impl ForecastInput {
             causes: trial.causes.clone(),
             duration: duration::of(trial.cluster(), &trial.work, measured),
             joined_load,
-            load_ms: duration::of(trial.cluster(), &trial.work_for_load, None).map_or(0, |it| it.ms),
+            load_ms: duration::of(trial.cluster(), &trial.work_for_load, None).map(|it| it.ms),
             unplaced: trial.cluster().unhealthy.len() as u64,
             without_majority: trial.without_majority(),
             fragile: trial.fragile(),

@@ -11,6 +11,7 @@ use crate::balance::Move;
 use crate::cluster::{Cluster, Density};
 use crate::config::Config;
 use crate::effect::{Effect, OperatorChange, OperatorEvent};
+use crate::explain::{LoadLevel, store_levels};
 use crate::heat::places;
 use crate::index::{PeerEdits, Slot};
 use crate::model::{Peer, PeerId, RegionId, RegionReport, RegionView, StoreId, Time};
@@ -35,6 +36,8 @@ pub(super) struct Trial {
     pub work: StoreMap<StoreWork>,
     /// The part of the work that balances load, and therefore comes first.
     pub work_for_load: StoreMap<StoreWork>,
+    /// The loads of the stores after that work. Empty without any.
+    pub levels_for_load: Vec<LoadLevel>,
 }
 
 impl Trial {
@@ -50,6 +53,7 @@ impl Trial {
             causes: BTreeMap::new(),
             work: StoreMap::default(),
             work_for_load: StoreMap::default(),
+            levels_for_load: Vec::new(),
         };
         trial.pass(AGE_MS.max(config.max_store_down_time_ms));
         for id in lost {
@@ -95,13 +99,20 @@ impl Trial {
                 return false;
             }
             quiet_ticks = if self.sum(|work| work.moves) > moves { 0 } else { quiet_ticks + 1 };
+            let mut has_moved_load = false;
             while let Some(operator) = self.next_started() {
                 if !may_go_on() {
                     return false;
                 }
                 if self.carry_out(&operator) {
                     quiet_ticks = 0;
+                    has_moved_load |= operator.cause.kind() == OperatorKind::HotRegion;
                 }
+            }
+            if has_moved_load {
+                let cluster = self.cluster();
+                self.levels_for_load =
+                    cluster.shares.iter().flat_map(|(id, _)| store_levels(cluster, id)).collect();
             }
         }
         true

@@ -98,7 +98,7 @@ impl Estimate {
         }
         // As in a Kalman filter, the earlier reports count the less, the larger the doubt is compared with the noise.
         if doubt > 0.0 {
-            let variance = self.variance + (OUTLIER_PART * self.mean).powi(2);
+            let variance = self.variance + (OUTLIER_PART * self.mean).powi(2) + f64::EPSILON;
             self.weight *= variance / (variance + self.weight * doubt * doubt);
         }
         // A single outlier counts fully once it has proved to be a burst.
@@ -137,6 +137,14 @@ mod tests {
         gauge.report(all(120.0), 10, Time(70_000));
         gauge.report(all(150.0), 10, Time(80_000));
         assert_eq!((gauge.load(), gauge.noise()), (all(150.0), all(0.0)));
+    }
+
+    #[test]
+    fn a_region_that_leaves_before_the_first_report_does_no_harm() {
+        let mut gauge = Gauge::default();
+        gauge.change(all(-50.0), Time(1_000));
+        [20_000, 30_000, 40_000].into_iter().for_each(|at| gauge.report(all(100.0), 10, Time(at)));
+        assert_eq!((gauge.load(), gauge.noise()), (all(100.0), all(0.0)));
     }
 
     #[test]

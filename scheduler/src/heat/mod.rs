@@ -34,7 +34,7 @@ pub(crate) const HOT_RATIO: f64 = 1.15;
 /// are many Regions with different loads.
 pub(crate) const STORE_PART_MIN: f64 = 0.001;
 /// Number of reports after which a load counts.
-const REPORTS_MIN: u64 = 2;
+pub(crate) const REPORTS_MIN: u64 = 2;
 /// Intervals in seconds for which the traffic in a Region heartbeat counts. A shorter one says little. Leaders of idle Regions report
 /// every few minutes. A longer interval comes from a new leader, and begins before it led.
 const INTERVALS_S: RangeInclusive<u64> = 3..=900;

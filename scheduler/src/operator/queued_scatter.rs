@@ -1,7 +1,7 @@
 //! Paces scatters. A request that the store limits do not allow yet waits for them, because not every client asks again. Its
 //! stores are chosen only when it starts, so a waiting Region reserves nothing and delays no repair.
 
-use super::{OperatorController, OperatorRequest, start_requested};
+use super::{Cause, OperatorController, OperatorRequest, start_requested};
 use crate::explain::Subject;
 use crate::model::{OperatorId, Time};
 use crate::refusal::Refusal;
@@ -36,7 +36,14 @@ pub(crate) fn start_or_queue(
 
 /// Tries to start the next `count` queued scatters. A Region that is being repaired keeps its place.
 pub(crate) fn scatter_next(control: &mut OperatorController, now: Time, count: usize) {
-    let turn = control.cluster.scattered.queue.turn(count, now);
+    for region in control.cluster.scattered.queue.drop_if_stuck(now) {
+        control.notes.ended(
+            region,
+            format!("{}: dropped, because no queued scatter could start", Cause::ScatterRegion),
+            now,
+        );
+    }
+    let turn = control.cluster.scattered.queue.turn(count);
     if control.cluster.config.halt_scheduling {
         return;
     }

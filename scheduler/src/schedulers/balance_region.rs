@@ -77,8 +77,7 @@ impl BalanceRegion {
         targets: &Targets,
         load: &BalanceHotRegion,
     ) {
-        // A forecast carries out a whole plan in no time, so the moves for load, which go first, have to be done.
-        if self.is_forecast && load.is_deciding(control, now) {
+        if self.waits_for_load(control, now, load) {
             return;
         }
         let is_quiet = control.count(OperatorKind::Region) == 0 && is_quiet(control, load);
@@ -106,6 +105,11 @@ impl BalanceRegion {
             self.moves = moves.into();
         }
         self.start_moves(control, now, load);
+    }
+
+    /// A forecast carries out a whole plan in no time, so sizes and leaders wait until the moves for load, which go first, are done.
+    pub fn waits_for_load(&self, control: &OperatorController, now: Time, load: &BalanceHotRegion) -> bool {
+        self.is_forecast && load.is_deciding(control, now)
     }
 
     /// Drops the current plan, because the cluster has changed. Running moves continue.

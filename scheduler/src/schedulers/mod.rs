@@ -155,6 +155,9 @@ impl Schedulers {
     }
 
     fn balance_leaders(&mut self, control: &mut OperatorController, now: Time) {
+        if self.regions.waits_for_load(control, now, &self.hot) {
+            return;
+        }
         let is_quiet = is_quiet(control, &self.hot);
         self.leaders.run(control, now, &self.regions, &self.targets, is_quiet);
     }

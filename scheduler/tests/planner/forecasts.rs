@@ -153,7 +153,12 @@ fn a_join_says_when_the_new_store_carries_its_share_of_the_load() {
     assert!((90..=110).contains(&level.percent), "{level:?}");
     // A quarter of the reads needs 7 or 8 of the 450 replicas that the store gets.
     let all_ms = joined.duration.unwrap().ms;
-    assert!((1..all_ms / 10).contains(&joined.load_ms), "{} of {all_ms} ms", joined.load_ms);
+    assert!(joined.load_ms.is_some_and(|ms| ms < all_ms / 10), "{:?} of {all_ms} ms", joined.load_ms);
+
+    let mut config = cluster.planner.config().clone();
+    config.schedulers.retain(|scheduler| *scheduler != SchedulerName::BalanceHotRegion);
+    cluster.send(Input::Config(config));
+    assert_eq!(forecast(&cluster, &join).joined_load, None, "nothing moves busy Regions first");
 }
 
 #[test]

@@ -2,9 +2,9 @@
 
 use crate::simulated::{SimCluster, SimLoad, key};
 use scheduler::{
-    Config, HotBalance, Input, KeyRange, LabelConstraint, LabelRule, LoadKind, LoadMeasure, OperatorChange,
-    OperatorKind, PlacementRule, PlacementRules, Rate, Refusal, RegionId, RegionLabel, RegionLabels,
-    SchedulerName, SchedulerSettings, StoreId, StoreLimit, StoreTraffic, TargetRole, Traffic,
+    Cause, Config, HotBalance, Input, KeyRange, LabelConstraint, LabelRule, LoadKind, LoadMeasure,
+    OperatorChange, OperatorKind, PlacementRule, PlacementRules, Rate, Refusal, RegionId, RegionLabel,
+    RegionLabels, SchedulerName, SchedulerSettings, StoreId, StoreLimit, StoreTraffic, TargetRole, Traffic,
 };
 
 const MIB: u64 = 1 << 20;
@@ -194,17 +194,49 @@ fn with_hot_balance(change: impl Fn(&mut HotBalance)) -> SimCluster {
     cluster
 }
 
+#[test]
+fn a_changed_region_rests_for_as_many_reports_as_the_settings_say() {
+    let mut cluster = with_hot_balance(|hot| hot.reports_after_change = 1_000);
+    cluster.run(120_000);
+    let on_second: Vec<RegionId> =
+        cluster.loads.keys().copied().filter(|id| cluster.region(id.0).leader.store == StoreId(2)).collect();
+    assert!(!on_second.is_empty());
+    on_second.iter().for_each(|id| cluster.loads.get_mut(id).unwrap().read *= 3);
+    cluster.run(120_000);
+    let transfers = cluster.operator_log().filter(|event| {
+        on_second.contains(&event.region)
+            && matches!(&event.what, OperatorChange::Created(it) if it.cause == Cause::TransferHotReadLeader)
+    });
+    assert!(transfers.count() <= on_second.len());
+}
+
+#[test]
+fn load_does_not_hold_up_the_balance_of_leaders_without_its_scheduler() {
+    let mut config = Config::default();
+    config.schedulers.remove(&SchedulerName::BalanceHotRegion);
+    let mut cluster = SimCluster::new(Config { leader_schedule_limit: 0, ..config.clone() }, 7, 3);
+    let leader = |n: u64| if n < 34 { 0 } else { 1 + n % 2 };
+    cluster.add_regions(
+        &(0..120).map(|n| ((0..3).map(|nth| (leader(n) + nth) % 3 + 1).collect(), 20)).collect::<Vec<_>>(),
+    );
+    cluster
+        .loads
+        .extend((0..120).map(|n| (RegionId(n + 1), SimLoad::reads(if n < 34 { 4 * MIB } else { 2 * MIB }))));
+    cluster.run(90_000);
+    cluster.send(Input::Config(config));
+    cluster.run_until(60_000, "the leaders are even", SimCluster::leaders_within_one);
+}
+
 type SettingsChange = fn(&mut HotBalance);
 
 #[test]
 fn loads_that_the_settings_leave_out_move_nothing() {
-    let settings: [(&str, SettingsChange); 6] = [
+    let settings: [(&str, SettingsChange); 5] = [
         ("reads are left out", |hot| hot.left_out = Some(LoadKind::Read)),
         ("only CPU time counts", |hot| hot.read_priorities = vec![LoadMeasure::Cpu]),
         ("no Region is considered", |hot| hot.regions_max = 0),
         ("seven times the mean is tolerated", |hot| hot.source_tolerance_per_mille = 7_000),
         ("each store counts as hot", |hot| hot.target_tolerance_per_mille = 1_000_000),
-        ("many reports must arrive first", |hot| hot.reports_after_change = 1_000),
     ];
     for (what, change) in settings {
         let mut cluster = with_hot_balance(change);

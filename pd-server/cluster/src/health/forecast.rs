@@ -100,8 +100,9 @@ fn summary(forecast: &Forecast) -> String {
     }
     if let Some(level) = &forecast.joined_load {
         let when = match forecast.load_ms {
-            ..60_000 => "within a minute".to_owned(),
-            ms => format!("after about {}", duration(ms)),
+            None => "once they have moved,".to_owned(),
+            Some(..60_000) => "within a minute".to_owned(),
+            Some(ms) => format!("after about {}", duration(ms)),
         };
         text += &format!(
             "; busy regions move first, so {when} each new store has at least {}",
@@ -149,7 +150,7 @@ mod tests {
             causes: std::collections::BTreeMap::new(),
             duration: None,
             joined_load: None,
-            load_ms: 0,
+            load_ms: None,
             unplaced: 0,
             without_majority: 0,
             fragile: None,
@@ -173,7 +174,8 @@ mod tests {
         );
         let idlest =
             LoadLevel { store: StoreId(4), kind: LoadKind::Read, measure: LoadMeasure::Cpu, percent: 96 };
-        let busy = to_api(&Forecast { joined_load: Some(idlest), load_ms: 80_000, ..moving.clone() }).summary;
+        let busy =
+            to_api(&Forecast { joined_load: Some(idlest), load_ms: Some(80_000), ..moving.clone() }).summary;
         let share =
             "after about 1 m 20 s each new store has at least 96 % of its share of the reads (in CPU time)";
         assert_eq!(busy, format!("{moved}; busy regions move first, so {share}"));

@@ -70,7 +70,9 @@ async fn region(
         let asked = view.clone();
         let facts = cluster.plan(move |planner, now| {
             let fit = store.map(|store| planner.why_not_store(now, &asked, store));
-            (RegionFacts::ask(planner, now, &asked), LoadFacts::ask(planner, now, &asked), fit)
+            let facts = RegionFacts::ask(planner, now, &asked);
+            let load = LoadFacts::ask(planner, now, &asked, facts.as_ref());
+            (facts, load, fit)
         });
         let (facts, load, fit) = facts.await.map_err(|_| ErrorResponse::NotLeader)?;
         let mut why = why::region(facts.ok_or_else(unknown)?, &view, now_ms());

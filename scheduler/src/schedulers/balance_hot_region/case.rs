@@ -90,6 +90,8 @@ struct Obstacles {
     waiting: Option<(f64, [StoreId; 2])>,
     /// The stores whose limits are used up.
     exhausted: SmallVec<[StoreId; 4]>,
+    /// The first of their limits that is too low to wait for.
+    throttled: Option<Refusal>,
     /// A leader transfer is possible soon, so a copy would be wasted.
     awaits_transfer: bool,
 }
@@ -226,7 +228,7 @@ impl Case {
         // The other Regions of the store may help more than those that are left from this search.
         let had_success = self.verdict == Some(LoadVerdict::Moving);
         let waits = obstacles.waiting.is_some();
-        self.verdict = Some(match obstacles.first {
+        self.verdict = Some(match obstacles.first.or(obstacles.throttled) {
             Some(refusal) if waits => LoadVerdict::Waiting(refusal),
             _ if is_watching || had_success => LoadVerdict::Watching,
             Some(refusal) => LoadVerdict::Blocked(refusal),
@@ -241,8 +243,10 @@ impl Case {
             }
         }
         // While only the limit of operators is used up, the balance of sizes may as well use the stores.
-        let waiting = obstacles.waiting.filter(|_| !obstacles.exhausted.is_empty());
-        waiting.map_or(Outcome::Nothing, |(_, stores)| Outcome::WaitsFor(stores))
+        let stores = obstacles.waiting.map(|(_, stores)| stores);
+        stores
+            .filter(|stores| stores.iter().any(|it| obstacles.exhausted.contains(it)))
+            .map_or(Outcome::Nothing, Outcome::WaitsFor)
     }
 
     /// True once the case has waited long enough for cheaper changes than this copy.
@@ -349,7 +353,11 @@ impl Obstacles {
             match refusal {
                 Refusal::StoreLimit { store, .. } | Refusal::MovesInFlight { store, .. } => {
                     self.exhausted.push(store);
-                    self.wait(control, change, *gain, refusal, now);
+                    if refusal.is_worth_waiting() {
+                        self.wait(control, change, *gain, refusal, now);
+                    } else {
+                        self.throttled.get_or_insert(refusal);
+                    }
                 }
                 Refusal::OperatorLimit { .. } | Refusal::IdsLacking { .. } => {
                     self.wait(control, change, *gain, refusal, now);

@@ -22,6 +22,8 @@ const JUDGE_MS: u64 = 1_000;
 const REGIONS_PER_RUN: usize = 32_768;
 /// Time between two heartbeats of a store in ms.
 const REPORT_MS: u64 = 10_000;
+/// The first report after a change still covers the time before it, and a Region's load needs two.
+const RESTING_REPORTS_MIN: u64 = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct BalanceHotRegion {
@@ -81,7 +83,10 @@ impl BalanceHotRegion {
             match case.advance(control, targets, &self.resting, &self.cases, now) {
                 Outcome::Started(change) => {
                     let reports = control.cluster.config.scheduler_settings.hot_balance.reports_after_change;
-                    self.resting.insert(change.region, now.after_ms(reports.saturating_mul(REPORT_MS)));
+                    self.resting.insert(
+                        change.region,
+                        now.after_ms(reports.max(RESTING_REPORTS_MIN).saturating_mul(REPORT_MS)),
+                    );
                     has_moved |= change.moves_replica();
                     Case::involve(&mut self.cases, change.other_than(store), case.sides(), now);
                     self.active.push(store);

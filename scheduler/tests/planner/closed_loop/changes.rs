@@ -1,9 +1,9 @@
 //! Stores join, leave and restart under load.
 
-use scheduler::{ConstraintOp, PlacementRule, StoreId, TargetRole};
+use scheduler::{ConstraintOp, PlacementRule, Rate, StoreId, StoreLimit, TargetRole};
 
 use super::layout::{FIRST_TABLE, Layout, add_stores, table_key};
-use super::run::{EVEN, Outcome};
+use super::run::{EVEN, Outcome, Run};
 use super::{check, set_rules, skewed, zone_rule};
 use crate::simulated::SimCluster;
 
@@ -54,6 +54,40 @@ fn a_drain_keeps_the_load_even_and_copies_within_zones() {
     check(scenario, |it, scale| {
         it.read.peak <= EVEN && it.wasted <= 10 * scale && it.cross_zone_percent <= 50
     });
+}
+
+/// Adds an empty store that may take almost no replicas, and therefore stays the idlest.
+fn add_throttled_store(run: &mut Run) {
+    let store = StoreId(add_stores(&mut run.cluster, 1)[0]);
+    let limit = StoreLimit { add_peer: Rate::per_minute(0.001), ..StoreLimit::default() };
+    run.configure(|config| config.store_limits = [(store, limit)].into());
+}
+
+#[test]
+fn a_drain_does_not_wait_for_a_throttled_store() {
+    let scenario = |mut layout: Layout| {
+        let stores = layout.stores(6);
+        let mut run = skewed(layout, &stores, 200, 60, 500);
+        add_throttled_store(&mut run);
+        run.remove(&[1]);
+        let outcome = run.finish(300);
+        assert!(!run.cluster.holds_any(1));
+        outcome
+    };
+    check(scenario, |it, _| it.wasted <= 10);
+}
+
+#[test]
+fn a_join_does_not_wait_for_a_throttled_store() {
+    let scenario = |mut layout: Layout| {
+        let stores = layout.stores(6);
+        let mut run = skewed(layout, &stores, 600, 60, 500);
+        add_throttled_store(&mut run);
+        add_stores(&mut run.cluster, 1);
+        run.finish(600)
+    };
+    // The other new store takes 15 replicas a minute.
+    check(scenario, |it, _| it.replicas >= 140);
 }
 
 #[test]

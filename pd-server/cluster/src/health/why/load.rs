@@ -7,6 +7,7 @@ use scheduler::{
     Load, LoadKind, LoadLevel, LoadMeasure, LoadVerdict, Planner, RegionRef, RegionView, StoreId, Time,
 };
 
+use super::RegionFacts;
 use crate::health::reason::reason;
 
 /// A Region is compared with this many on each side.
@@ -79,7 +80,7 @@ pub(super) fn region_line(levels: &[LoadLevel]) -> Option<Reason> {
 
 impl LoadFacts {
     /// Reads the planner. Runs on the owner's thread.
-    pub fn ask(planner: &Planner, now: Time, region: &RegionView) -> LoadFacts {
+    pub fn ask(planner: &Planner, now: Time, region: &RegionView, facts: Option<&RegionFacts>) -> LoadFacts {
         let (reader, mut around) = (planner.reader(), Vec::new());
         let look = |it: &RegionRef<'_>| (it.start_key(), it.end_key(), it.rates(now));
         let (mut start, mut end) = (region.meta.start_key.clone(), region.meta.end_key.clone());
@@ -100,7 +101,7 @@ impl LoadFacts {
         LoadFacts {
             region: reader.region_ref_by_id(region.meta.id, |it| it.rates(now)).unwrap_or_default(),
             neighbours: [0, 1, 2].map(median),
-            is_worth_moving: planner.explain_region(now, region.meta.id).is_some_and(|it| it.is_worth_moving),
+            is_worth_moving: facts.is_some_and(|it| it.explanation.is_worth_moving),
         }
     }
 

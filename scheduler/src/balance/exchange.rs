@@ -9,7 +9,7 @@ use super::judge::beyond_band;
 use super::{TableSpread, Targets};
 use crate::cluster::{Cluster, Counted, Merit};
 use crate::index::{ListRole, Slot};
-use crate::model::{StoreId, Time};
+use crate::model::{LimitKind, StoreId, Time};
 use crate::operator::Cause;
 
 pub(crate) fn plan_tables(
@@ -38,6 +38,13 @@ struct Exchange<'a> {
 impl Exchange<'_> {
     /// Plans the move of one of these Regions of a table, and returns it.
     fn plan(&mut self, slots: &[Slot], from: StoreId, to: StoreId) -> Option<Slot> {
+        // One of the two moves would start without the other.
+        if [from, to]
+            .iter()
+            .any(|store| LimitKind::ALL.iter().any(|kind| self.fill.cluster.is_throttled(*store, *kind)))
+        {
+            return None;
+        }
         let possible = || slots.iter().filter_map(|slot| self.possible(*slot, from, to));
         // A leader that does not follow its replica costs two transfers.
         let is_cheap =

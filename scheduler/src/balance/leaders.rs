@@ -103,6 +103,8 @@ pub(crate) fn plan_table_leaders(
         let (region, of_load) = (index.line(slot).id(), merits(cluster, slot, from, to).0);
         let is_possible = index.role_on(slot, to) == Some(ListRole::Follower)
             && is_free(cluster, slot, now)
+            && cluster.stores.get(from).is_some_and(|store| may_give_leader(cluster, store).is_ok())
+            && (!cluster.rules.limit_leaders() || fits(cluster, &index.view(slot), to, now))
             && pairs.as_flattened().iter().all(|planned| planned.region != region)
             // A transfer changes the load at once, so only the first pair of a plan may matter for it.
             && (of_load == Merit::Neutral || of_load == Merit::Helps && pairs.is_empty());
@@ -257,7 +259,7 @@ impl Search<'_> {
                     continue;
                 };
                 if found.contains_key(&store)
-                    || limited.as_ref().is_some_and(|region| !self.fits(region, store))
+                    || limited.as_ref().is_some_and(|region| !fits(self.cluster, region, store, self.now))
                 {
                     continue;
                 }
@@ -280,11 +282,11 @@ impl Search<'_> {
         makeshifts.append(&mut found);
         makeshifts
     }
+}
 
-    /// True when the rules allow the peer on this store to lead.
-    fn fits(&self, region: &RegionView, store: StoreId) -> bool {
-        region.meta.peer_on(store).is_some_and(|peer| self.cluster.leader_fits(region, peer.id, self.now))
-    }
+/// True when the rules allow the peer on this store to lead.
+fn fits(cluster: &Cluster, region: &RegionView, store: StoreId, now: Time) -> bool {
+    region.meta.peer_on(store).is_some_and(|peer| cluster.leader_fits(region, peer.id, now))
 }
 
 fn is_free(cluster: &Cluster, slot: Slot, now: Time) -> bool {

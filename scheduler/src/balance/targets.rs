@@ -644,9 +644,18 @@ mod tests {
     fn the_targets_stay_while_little_changes() {
         let cluster = test_cluster(&[1, 2, 3], &regions(6, &[1]));
         let basis = |kib| Basis { kib, ..Basis::of(&cluster, Time(0)) };
-        assert!(basis(10_000).is_like(&basis(10_100)) && !basis(10_000).is_like(&basis(10_200)));
+        assert!(
+            basis(10_000).is_like(&basis(10_100), |_| 0) && !basis(10_000).is_like(&basis(10_200), |_| 0)
+        );
         let mut other = basis(10_000);
         other.stores[0].region_weight = Weight(2_000);
-        assert!(!other.is_like(&basis(10_000)));
+        assert!(!other.is_like(&basis(10_000), |_| 0));
+        let with_room = |disk_kib| {
+            let mut basis = basis(10_000);
+            basis.stores[0].disk_kib = disk_kib;
+            basis
+        };
+        let stays = |target_kib| with_room(9_000).is_like(&with_room(8_000), |_| target_kib);
+        assert!(stays(3_000) && !stays(8_000), "the room on a disk only counts near the target");
     }
 }

@@ -584,6 +584,12 @@ impl Cluster {
         (rate, self.limits.available(store, kind, rate, now))
     }
 
+    /// True if a user has limited this store in particular to less than one replica a minute. Moves that could use another store avoid it.
+    pub fn is_throttled(&self, store: StoreId, kind: LimitKind) -> bool {
+        self.limit_rate(store, kind).0
+            < Rate::per_minute(1.0).0.min(self.config.default_store_limit.of(kind).0)
+    }
+
     /// Checks the steps against the limits of all stores that they load, including those that send snapshots. The error
     /// is `StoreLimit` or `MovesInFlight`.
     pub fn check_limits(

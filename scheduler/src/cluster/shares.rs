@@ -234,8 +234,9 @@ impl Cluster {
                     && (before.max(after) > even || before.min(after) < 1.0 / even)
             })
         };
-        if !self.config.schedulers.contains(&SchedulerName::BalanceHotRegion) || !shift.iter().any(is_uneven)
-        {
+        let is_balanced = self.config.schedulers.contains(&SchedulerName::BalanceHotRegion)
+            && self.config.hot_region_schedule_limit > 0;
+        if !is_balanced || !shift.iter().any(is_uneven) {
             return Merit::Neutral;
         }
         let strain: f64 =

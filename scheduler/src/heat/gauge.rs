@@ -93,6 +93,8 @@ impl Estimate {
         let is_outlier = reports > 3.0 && off.abs() > usual;
         let last = std::mem::replace(&mut self.outlier, if is_outlier { off } else { 0.0 });
         if is_outlier && off * last > 0.0 {
+            // Less load has less noise.
+            self.variance *= if load < self.mean { (load / self.mean).powi(2) } else { 1.0 };
             (self.mean, self.weight, self.outlier) = (load, 1.0, 0.0);
             return;
         }
@@ -145,6 +147,12 @@ mod tests {
         gauge.change(all(-50.0), Time(1_000));
         [20_000, 30_000, 40_000].into_iter().for_each(|at| gauge.report(all(100.0), 10, Time(at)));
         assert_eq!((gauge.load(), gauge.noise()), (all(100.0), all(0.0)));
+    }
+
+    #[test]
+    fn the_noise_of_a_high_load_ends_with_it() {
+        let gauge = gauge_after(&[&[900.0, 1_100.0].repeat(9)[..], &[50.0; 2]].concat());
+        assert!(gauge.load()[0] == 50.0 && gauge.noise()[0] < 10.0, "{gauge:?}");
     }
 
     #[test]

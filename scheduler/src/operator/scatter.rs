@@ -4,7 +4,7 @@
 use super::{Step, build};
 use crate::checker;
 use crate::cluster::{Cluster, GroupShare, Store, check_move, may_lead};
-use crate::model::{Peer, PeerId, PeerRole, RegionView, StoreId, Time};
+use crate::model::{LimitKind, Peer, PeerId, PeerRole, RegionView, StoreId, Time};
 use crate::refusal::Refusal;
 
 /// What is spread, and where the group is now.
@@ -63,7 +63,11 @@ pub(super) fn check_scatter_limits(
     steps: &[Step],
     now: Time,
 ) -> Result<(), Refusal> {
-    if view.size_mib() <= 1 { Ok(()) } else { cluster.check_limits(view, steps, view.size_bytes >> 10, now) }
+    if has_data(view) { cluster.check_limits(view, steps, view.size_bytes >> 10, now) } else { Ok(()) }
+}
+
+fn has_data(view: &RegionView) -> bool {
+    view.size_mib() > 1
 }
 
 /// The new places of a Region while they are chosen.
@@ -140,6 +144,9 @@ impl Plan<'_> {
             && store.check_serves(now, &cluster.config).is_ok()
             && store.check_space(&cluster.config).is_ok()
             && cluster.slow.check(to).is_ok()
+            && !(has_data(self.view)
+                && (cluster.is_throttled(to, LimitKind::AddPeer)
+                    || cluster.is_throttled(from, LimitKind::RemovePeer)))
             && cluster.has_room(store, self.view.size_bytes >> 10)
             && check_move(cluster, &self.planned, from, to, now).is_ok()
     }

@@ -78,7 +78,7 @@ impl Census {
                 }
             }
             None => {
-                index.replicas(slot).into_iter().for_each(|(store, role)| self.counts.add(store, role, 1))
+                index.replicas(slot).into_iter().for_each(|(store, role)| self.counts.add(store, role, 1));
             }
         }
     }

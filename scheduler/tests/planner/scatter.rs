@@ -224,6 +224,13 @@ fn regions_with_data_are_scattered_at_the_pace_of_the_store_limits() {
 }
 
 #[test]
+fn a_throttled_store_does_not_hold_up_the_queue() {
+    let throttled = StoreLimit { add_peer: Rate::per_minute(0.001), ..StoreLimit::default() };
+    let mut cluster = queued(Config { store_limits: [(StoreId(6), throttled)].into(), ..quiet() });
+    cluster.run_until(300_000, "all Regions are scattered", is_over);
+}
+
+#[test]
 fn queued_scatters_wait_during_a_halt_and_can_be_cancelled() {
     let mut cluster = queued(Config { halt_scheduling: true, ..quiet() });
     let created = cluster.operators_created();

@@ -70,7 +70,7 @@ async fn a_fourth_store_serves_its_share_of_skewed_reads_within_five_minutes() -
     sql.split_table("hot", 6 * REGIONS).await?;
     scenario.settled(3).await?;
     scenario.pd.run("store limit all 15").await?;
-    let mut readers = JoinSet::new();
+    let mut readers: JoinSet<Result<()>> = JoinSet::new();
     readers.spawn(async move {
         let mut ticks = tokio::time::interval(Duration::from_millis(250));
         loop {

@@ -72,7 +72,7 @@ impl HotChange {
         match self.action {
             HotAction::Split => control.cluster.heat.set_split_tried(self.region),
             HotAction::MoveReplica => {
-                control.cluster.departures.note(self.region, self.from, self.cause(), now)
+                control.cluster.departures.note(self.region, self.from, self.cause(), now);
             }
             HotAction::TransferLeader => {}
         }

@@ -1,9 +1,9 @@
 //! Disks and tables.
 
-use scheduler::{Input, LabelConstraint, PlacementRule, PlacementRules, RegionId, TargetRole, Time};
+use scheduler::{ConstraintOp, LabelConstraint, PlacementRule, RegionId, TargetRole, Time};
 
 use super::layout::{FIRST_TABLE, Layout, add_stores, table_key};
-use super::{check, set_rules};
+use super::{check, set_rules, zone_rule};
 use crate::simulated::SimGrowth;
 
 #[test]
@@ -58,8 +58,8 @@ fn a_table_that_cannot_be_spread_stays_where_it_is() {
         let border = table_key(FIRST_TABLE + 1, None);
         let label_constraints = vec![LabelConstraint::is("disk", "ssd")];
         let on_ssd = PlacementRule { end_key: border.clone(), label_constraints, ..voters("ssd") };
-        let rules = vec![on_ssd, PlacementRule { start_key: border, ..voters("default") }];
-        layout.cluster.send(Input::Rules(PlacementRules::new(rules, Vec::new()).unwrap()));
+        let rules = [on_ssd, PlacementRule { start_key: border, ..voters("default") }];
+        set_rules(&mut layout.cluster, &rules);
         let mut run = layout.boot();
         run.until(60);
         run.begin();
@@ -89,6 +89,37 @@ fn leaders_that_cannot_be_spread_come_to_rest() {
         run.until(300);
         run.begin();
         run.finish(300)
+    };
+    check(scenario, |it, _| it.transfers == 0);
+}
+
+/// The first zone leads one table, so it has no room for its part of the leaders of the other.
+#[test]
+fn leaders_that_a_rule_binds_are_not_exchanged() {
+    let scenario = |mut layout: Layout| {
+        let stores = layout.stores_in_zones(3);
+        layout.tables(1, 150);
+        layout.tables(1, 300);
+        layout.deal(&stores);
+        let border = table_key(FIRST_TABLE + 1, None);
+        let bound = |id, role, count, op| PlacementRule {
+            end_key: border.clone(),
+            ..zone_rule(id, role, count, op, "z0")
+        };
+        let free = PlacementRule {
+            start_key: border.clone(),
+            ..zone_rule("default", TargetRole::Voter, 3, ConstraintOp::NotIn, "none")
+        };
+        let rules = [
+            bound("leader", TargetRole::Leader, 1, ConstraintOp::In),
+            bound("others", TargetRole::Follower, 2, ConstraintOp::NotIn),
+            free,
+        ];
+        set_rules(&mut layout.cluster, &rules);
+        let mut run = layout.boot();
+        run.until(200);
+        run.begin();
+        run.finish(200)
     };
     check(scenario, |it, _| it.transfers == 0);
 }

@@ -11,6 +11,8 @@ const REPORTS_MAX: f64 = 18.0;
 /// same side show that the load has changed.
 const OUTLIER_DEVIATIONS: f64 = 3.0;
 const OUTLIER_PART: f64 = 0.05;
+/// The same for the first reports, which say too little about the noise.
+const EARLY_OUTLIER_PART: f64 = 0.3;
 /// The load of a Region is only roughly known, so a change may be wrong by this part.
 const CHANGE_DOUBT: f64 = 0.3;
 /// The noise of an estimate is this many times its standard error.
@@ -88,9 +90,9 @@ impl Gauge {
 impl Estimate {
     fn add(&mut self, load: f64, reports: f64) {
         let (off, doubt) = (load - self.mean, std::mem::take(&mut self.doubt));
-        let usual = OUTLIER_DEVIATIONS * self.variance.sqrt().hypot(doubt) + OUTLIER_PART * self.mean;
-        // The first reports say too little about the noise.
-        let is_outlier = reports > 3.0 && off.abs() > usual;
+        let part = if reports > 3.0 { OUTLIER_PART } else { EARLY_OUTLIER_PART };
+        let usual = OUTLIER_DEVIATIONS * self.variance.sqrt().hypot(doubt) + part * self.mean;
+        let is_outlier = reports > 1.0 && off.abs() > usual;
         let last = std::mem::replace(&mut self.outlier, if is_outlier { off } else { 0.0 });
         if is_outlier && off * last > 0.0 {
             // Less load has less noise.
@@ -153,6 +155,14 @@ mod tests {
     fn the_noise_of_a_high_load_ends_with_it() {
         let gauge = gauge_after(&[&[900.0, 1_100.0].repeat(9)[..], &[50.0; 2]].concat());
         assert!(gauge.load()[0] == 50.0 && gauge.noise()[0] < 10.0, "{gauge:?}");
+    }
+
+    #[test]
+    fn load_that_begins_during_the_first_reports_is_not_noise() {
+        for reports in [[0.0, 0.0, 100.0, 100.0], [0.0, 40.0, 100.0, 100.0], [40.0, 100.0, 100.0, 100.0]] {
+            let gauge = gauge_after(&reports);
+            assert_eq!((gauge.load()[0], gauge.noise()[0]), (100.0, 0.0), "{reports:?}");
+        }
     }
 
     #[test]

@@ -180,8 +180,7 @@ async fn drain_as_forecast(loaded: &LoadedCluster) -> Result<()> {
 }
 
 async fn merge_an_emptied_range(loaded: &LoadedCluster) -> Result<()> {
-    let starts = |regions: &[PlacedRegion]| regions.iter().map(|r| r.start_key.clone()).collect::<Vec<_>>();
-    let before = starts(&loaded.wait("the Regions", |_| true).await?);
+    let before = loaded.wait("the Regions", |_| true).await?;
     let keys = loaded.fill(300).await?;
     loaded.wait("the stores split the range", |regions| regions.len() >= before.len() + 3).await?;
     let client = stock_raw_client(&loaded.cluster.endpoints()).await?;
@@ -197,9 +196,11 @@ async fn merge_an_emptied_range(loaded: &LoadedCluster) -> Result<()> {
     // it is hot.
     let merges = json!({"max-merge-region-keys": 2, "split-merge-interval": "1s"});
     loaded.ask(Method::POST, "v1/config", merges).await?;
-    let of_writers: Vec<_> = before.into_iter().filter(|start| start != b"x").collect();
+    // Only the small parts that PD may have split off for their load merge again.
     let is_merged = |regions: &[PlacedRegion]| {
-        starts(regions).starts_with(&of_writers) && regions.len() <= of_writers.len() + 1
+        let of_writers =
+            regions.iter().filter(|region| region.start_key.as_slice() < b"x".as_slice()).count();
+        of_writers >= SPLIT_KEYS.len() && regions.len() <= of_writers + 1
     };
     loaded.wait("at most one Region beside those of the writers", is_merged).await?;
     Ok(())

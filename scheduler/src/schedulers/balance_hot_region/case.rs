@@ -13,7 +13,7 @@ use super::search::{self, Choice, Sides};
 use crate::balance::Targets;
 use crate::cluster::Cluster;
 use crate::explain::{LoadVerdict, Subject};
-use crate::heat::{MEASURES, Measures, meaning};
+use crate::heat::{MEASURES, Measures, is_replicated, meaning};
 use crate::model::{LoadKind, RegionId, StoreId, Time};
 use crate::operator::{OperatorController, OperatorKind};
 use crate::refusal::Refusal;
@@ -297,6 +297,17 @@ impl Case {
             Some(side == is_busy && off > margin && (helps || change.action == HotAction::Split))
         };
         let measure = (0..MEASURES).find(|m| serves(*m) == Some(true) && !choice.upsets_counts(cluster))?;
+        // The queries that write follow the leader. A copy for their sake must not overload its store with the written data.
+        let overloads = |m: usize| {
+            is_replicated(m)
+                && taker
+                    .level(&(taken + *load), m)
+                    .is_some_and(|level| level > settings.even_level() + COPY_MARGIN)
+        };
+        let is_for_queries = meaning(measure).0 == LoadKind::Write && !is_replicated(measure);
+        if change.moves_replica() && is_for_queries && (0..MEASURES).any(overloads) {
+            return None;
+        }
         let strain = |store, by: Measures| cluster.added_strain(store, &by, Measures::default());
         let gain = match change.action {
             HotAction::Split => load[measure],

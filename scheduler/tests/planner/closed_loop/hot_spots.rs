@@ -56,12 +56,12 @@ fn appending(mut layout: Layout, kib_per_s: u64) -> Outcome {
 
 #[test]
 fn writes_to_regions_that_split_every_minute_are_spread() {
-    check(|layout| appending(layout, 3 << 10), |it, _| it.written.peak <= 1.3);
+    check(|layout| appending(layout, 3 << 10), |it, _| it.written.peak <= EVEN);
 }
 
 #[test]
 fn writes_to_regions_that_seldom_split_are_spread() {
-    check(|layout| appending(layout, 512), |it, _| it.written.peak <= 1.3);
+    check(|layout| appending(layout, 512), |it, _| it.written.peak <= EVEN);
 }
 
 #[test]

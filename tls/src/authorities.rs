@@ -3,6 +3,9 @@
 //! A certificate is accepted if webpki, the verifier of `rustls`, or OpenSSL accepts it, because each of them rejects some
 //! that Go, and so tikv/pd, accepts. webpki is asked first, because it is much faster. It rejects X.509 version 1, a CA's
 //! certificate used by a server, and P-521, among others. The CAs of the system are never loaded.
+//!
+//! webpki ignores the `keyUsage` of every CA, and whether a trusted certificate is a CA at all, so it receives only the
+//! certificates that may issue others.
 
 use std::sync::Arc;
 
@@ -20,6 +23,7 @@ use rustls::{CertificateError, DistinguishedName, RootCertStore};
 
 use crate::certificate;
 use crate::explanation::{self, fault};
+use crate::issuer::{CLIENT_AUTH, SERVER_AUTH, may_issue};
 use crate::signatures::public_key;
 
 /// How many certificates after the first one OpenSSL reads. Anyone who connects can send hundreds, and parsing them is slow.
@@ -48,13 +52,40 @@ pub enum Usage<'a> {
     Server(&'a ServerName<'a>),
 }
 
-/// The trusted CAs. As in Go, each of them is trusted on its own, even if it is not self-signed.
+impl Usage<'_> {
+    fn purpose(self) -> &'static [u8] {
+        match self {
+            Self::Client => CLIENT_AUTH,
+            Self::Server(_) => SERVER_AUTH,
+        }
+    }
+}
+
+/// The certificates at which webpki may end a chain.
 #[derive(Debug)]
-pub struct Authorities {
-    /// The CAs that webpki can read.
+struct Anchors {
     roots: Arc<RootCertStore>,
     /// webpki's verifier for clients, which needs at least one CA in `roots`.
     clients: Option<Arc<dyn ClientCertVerifier>>,
+}
+
+impl Anchors {
+    fn new(roots: RootCertStore, provider: &Arc<CryptoProvider>) -> Self {
+        let roots = Arc::new(roots);
+        let clients =
+            WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build().ok();
+        Self { roots, clients }
+    }
+}
+
+/// The trusted CAs. As in Go, each of them is trusted on its own, even if it is not self-signed.
+#[derive(Debug)]
+pub struct Authorities {
+    file: Vec<CertificateDer<'static>>,
+    /// All certificates that webpki can read. As in Go, each is valid for itself, even if it may not issue others.
+    all: Anchors,
+    client_issuers: Anchors,
+    server_issuers: Anchors,
     /// The kinds of signatures that webpki verifies.
     pub algorithms: WebPkiSupportedAlgorithms,
     /// The CAs that OpenSSL can read.
@@ -64,7 +95,7 @@ pub struct Authorities {
 
 impl Authorities {
     /// Returns `None` if a certificate is so damaged that neither verifier can read it.
-    pub fn parse(file: &[CertificateDer<'_>], provider: &Arc<CryptoProvider>) -> Option<Self> {
+    pub fn parse(file: &[CertificateDer<'static>], provider: &Arc<CryptoProvider>) -> Option<Self> {
         let (mut roots, mut certificates, mut subjects) = (RootCertStore::empty(), Vec::new(), Vec::new());
         for der in file {
             let parsed = certificate::parse(der).ok();
@@ -74,12 +105,16 @@ impl Authorities {
             certificates.extend(parsed);
         }
         subjects.extend(roots.subjects());
-        let roots = Arc::new(roots);
-        let clients =
-            WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build().ok();
+        let issuers = |purpose| {
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(file.iter().filter(|der| may_issue(der, purpose)).cloned());
+            Anchors::new(roots, provider)
+        };
         Some(Self {
-            roots,
-            clients,
+            file: file.to_vec(),
+            all: Anchors::new(roots, provider),
+            client_issuers: issuers(CLIENT_AUTH),
+            server_issuers: issuers(SERVER_AUTH),
             algorithms: provider.signature_verification_algorithms,
             certificates,
             subjects,
@@ -114,15 +149,21 @@ impl Authorities {
         usage: Usage<'_>,
         at: UnixTime,
     ) -> Result<(), CertificateError> {
+        let anchors = match usage {
+            _ if self.file.contains(end_entity) => &self.all,
+            Usage::Client => &self.client_issuers,
+            Usage::Server(_) => &self.server_issuers,
+        };
+        let issuers: Vec<_> =
+            intermediates.iter().filter(|der| may_issue(der, usage.purpose())).cloned().collect();
         let is_accepted = match usage {
-            Usage::Client => self
+            Usage::Client => anchors
                 .clients
                 .as_ref()
-                .is_some_and(|clients| clients.verify_client_cert(end_entity, intermediates, at).is_ok()),
+                .is_some_and(|clients| clients.verify_client_cert(end_entity, &issuers, at).is_ok()),
             Usage::Server(host) => ParsedCertificate::try_from(end_entity).is_ok_and(|parsed| {
                 let all = self.algorithms.all;
-                verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, at, all)
-                    .is_ok()
+                verify_server_cert_signed_by_trust_anchor(&parsed, &anchors.roots, &issuers, at, all).is_ok()
                     && verify_server_name(&parsed, host).is_ok()
             }),
         };
@@ -223,7 +264,16 @@ fn check_keys_and_usage(chain: &[X509], usage: Usage<'_>) -> Result<(), Certific
         let listed = certificate.extended_key_usage();
         listed.is_none_or(|listed| listed.intersects(needed | X509ExtendedKeyUsage::ANYEKU))
     };
-    if chain.iter().all(allows) { Ok(()) } else { Err(CertificateError::InvalidPurpose) }
+    if !chain.iter().all(allows) {
+        return Err(CertificateError::InvalidPurpose);
+    }
+    // Unlike Go, OpenSSL lets a trusted certificate without `basicConstraints` issue others if it has `keyCertSign`.
+    if !chain.iter().skip(1).all(|ca| ca.to_der().is_ok_and(|der| may_issue(&der, usage.purpose()))) {
+        return Err(fault(
+            "the certificate's issuer is not a CA; reissue the issuer's certificate with CA:TRUE in basicConstraints",
+        ));
+    }
+    Ok(())
 }
 
 /// Why OpenSSL rejects a chain.

@@ -1,19 +1,13 @@
 //! Reads the common name of a certificate. `rustls` does not provide it, and OpenSSL 3.0 takes about as long to parse a
 //! certificate as a whole handshake takes.
 
+use crate::der::{VERSION, first};
+
 /// Tags of the elements that are looked for.
-const VERSION: u8 = 0xa0;
 const OBJECT_ID: u8 = 0x06;
 const TEXTS: [u8; 4] = [0x0c, 0x13, 0x14, 0x16];
 /// The object ID 2.5.4.3 of the common name.
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
-
-/// A part of a certificate: an element in DER, and what follows it.
-struct Element<'a> {
-    tag: u8,
-    content: &'a [u8],
-    rest: &'a [u8],
-}
 
 /// The common name of the certificate's subject. If there are several, the last one counts, as in Go. `None` if there is
 /// none or the certificate cannot be read.
@@ -46,22 +40,6 @@ pub fn common_name(certificate: &[u8]) -> Option<String> {
         }
     }
     found
-}
-
-fn first(input: &[u8]) -> Option<Element<'_>> {
-    let (&tag, rest) = input.split_first()?;
-    let (&length, rest) = rest.split_first()?;
-    let (length, rest) = match length {
-        0..=0x7f => (usize::from(length), rest),
-        // The length has bytes of its own. No certificate needs more than three.
-        0x81..=0x83 => {
-            let (bytes, rest) = rest.split_at_checked(usize::from(length & 0x7f))?;
-            (bytes.iter().fold(0_usize, |length, byte| (length << 8) | usize::from(*byte)), rest)
-        }
-        _ => return None,
-    };
-    let (content, rest) = rest.split_at_checked(length)?;
-    Some(Element { tag, content, rest })
 }
 
 #[cfg(test)]

@@ -180,7 +180,7 @@ impl Configs {
 
 /// The cryptography of all connections. Both sides get it explicitly, because a default for the process could be missing.
 #[expect(deprecated, reason = "the provider with post-quantum algorithms needs a large C library")]
-fn provider() -> CryptoProvider {
+pub fn provider() -> CryptoProvider {
     // A client uses the first group. By default that is P-384, the most expensive of the three.
     let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
     CryptoProvider { kx_groups, ..ring::default_provider() }

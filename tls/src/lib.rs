@@ -13,14 +13,18 @@
 
 mod accept;
 mod authorities;
+#[cfg(test)]
+mod authorities_tests;
 mod certificate;
 mod common_name;
 mod configs;
 mod connect;
+mod der;
 mod dial;
 mod distrust;
 mod explanation;
 mod follow_files;
+mod issuer;
 mod listen;
 mod log_throttle;
 mod settings;

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::{PING, REQUEST_MAX, TIMEOUT, eventually, get, prepare, run};
 
 /// Pairs of a CA file and a certificate that a member, a store and a client can use.
-const ACCEPTED: [(&str, &str); 15] = [
+const ACCEPTED: [(&str, &str); 13] = [
     ("for-everything", "for-everything"),
     ("p521-ca", "p521"),
     ("ca", "sha512"),
@@ -28,12 +28,12 @@ const ACCEPTED: [(&str, &str); 15] = [
     ("renewed-ca", "names-serial"),
     ("other-id-ca", "usual"),
     ("constrained-ca", "john.doe"),
-    ("ca", "below-non-signer"),
-    ("unconstrained-ca", "below-unconstrained"),
 ];
 
 /// A CA file, a certificate that is rejected for servers and for clients, and a part of the reason.
-const REJECTED: [(&str, &str, &str); 15] = [
+const REJECTED: [(&str, &str, &str); 17] = [
+    ("ca", "below-non-signer", "invalid CA certificate"),
+    ("unconstrained-ca", "below-unconstrained", "invalid CA certificate"),
     ("ca", "expired", "the certificate has expired; renew it"),
     ("ca", "foreign", "is not signed by a trusted CA"),
     ("ca", "for-everything", "is not signed by a trusted CA"),

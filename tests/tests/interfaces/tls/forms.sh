@@ -68,11 +68,11 @@ cp ca.key other-id-ca.key
 CN=ca self_signed other-id-ca -addext subjectKeyIdentifier=01:02 -addext authorityKeyIdentifier=none
 self_signed constrained-ca -addext 'nameConstraints=critical,permitted;DNS:example'
 issue john.doe constrained-ca "$HOST"
+
 through_intermediate below-non-signer "$CA\nkeyUsage=digitalSignature"
 curve unconstrained-ca P-256
 issue unconstrained-ca ca 'subjectKeyIdentifier=hash'
 issue below-unconstrained unconstrained-ca "$HOST"
-
 issue expired ca "$HOST" -days -1
 issue foreign namesake-ca ''
 issue sha1 ca "$HOST" -sha1

@@ -59,12 +59,16 @@ impl Action {
     }
 }
 
-/// Parses a response of the heartbeat stream. Returns `None` for a keepalive.
+/// Parses a response of the heartbeat stream. Returns `None` for a keepalive or a report that was overtaken.
 ///
 /// # Errors
 ///
 /// If the response has an error, lacks a part of a command, or has a command that the simulated stores do not support.
 pub fn read(answer: &Value) -> Result<Option<Command>> {
+    // Each store has its own stream, so the first report of a new leader can overtake the last one of the old leader.
+    if answer["header"]["error"]["message"].as_str().is_some_and(|error| error.contains("is stale: term")) {
+        return Ok(None);
+    }
     ensure!(answer["header"].get("error").is_none(), "an error on the heartbeat stream: {answer}");
     let known = ["change_peer", "change_peer_v2", "transfer_leader", "split_region"];
     let fields = answer.as_object().context("an answer")?;

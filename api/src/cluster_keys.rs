@@ -20,6 +20,12 @@ impl ClusterKeys {
         self.under("alloc_id")
     }
 
+    /// The last ID that was given to a keyspace: 8 bytes big-endian.
+    #[must_use]
+    pub fn keyspace_alloc_id(&self) -> String {
+        self.under("keyspaces/alloc_id")
+    }
+
     /// Upper bound of timestamps, in nanoseconds of wall time: 8 bytes big-endian.
     #[must_use]
     pub fn timestamp(&self) -> String {

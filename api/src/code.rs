@@ -172,6 +172,14 @@ codes! {
         "This group has stopped for good, so that a tikv/pd can have its cluster.",
         "Immediately.",
         "If `pd-ctl hand-back` has not reported success, run it again. Afterwards, stop these members.";
+    SwitchBlocked, "SWITCH_BLOCKED", Down,
+        "The etcd of tikv/pd has lost its quorum in the middle of a switch, and too few of its members are replaced to take its place. etcd's API is not served. After a restart of the leader, neither are timestamps.",
+        "After 5 s without a response from that etcd.",
+        "Start the members that the message names on their data directories. If tikv/pd exits with `corrupt cluster`, stop this member, and start one with an empty directory and `--take-over`. If the old directories are lost for good, `pd-ctl adopt --accept-loss` goes on without the last writes to the old etcd.";
+    TwoEtcds, "TWO_ETCDS", Down,
+        "The etcd of tikv/pd has a quorum again although this group has taken its place, because a member was restored from a copy or started empty. What clients write there is lost, and a lock can have two holders.",
+        "As soon as a member of tikv/pd serves a linearizable read.",
+        "Stop every tikv/pd, and restart TiDB and TiCDC.";
     NoTimestamps, "NO_TIMESTAMPS", Down,
         "The leader is not serving timestamps.",
         "While it lacks its lease or its timestamp bound, which is normal for a moment after an election.",
@@ -213,9 +221,9 @@ codes! {
         "After 3 s without a response.",
         "Run `pd-ctl member leader resign` so that another member takes over, or restart the member if it is the only one. Keep the old leader's log.";
     SwitchUnfinished, "SWITCH_UNFINISHED", Degraded,
-        "This group has taken the cluster over in place, but most members still run tikv/pd, whose etcd keeps serving TiDB and its tools.",
+        "Members of tikv/pd remain after a switch. While most of them do, their etcd keeps serving TiDB and its tools, and garbage collection waits.",
         "Immediately.",
-        "Replace the next members. If their machines are lost, let members with their names join elsewhere, with peer URLs in `--join`.";
+        "Replace the next member, or go back with `pd-ctl adopt --abandon`. Once most members are replaced, remove one whose machine is lost with `pd-ctl member delete name NAME`. After `--adopt`, stop the old members.";
     ShadowOutdated, "SHADOW_OUTDATED", Degraded,
         "This shadow cannot read its tikv/pd, so it still shows the cluster as it was at the last attempt that succeeded.",
         "When the data is 30 s old.",

@@ -34,6 +34,21 @@ pub struct HandedBack {
     pub urls: Vec<String>,
     /// Clients have used the etcd of tikv/pd all the time, so their keys there are the current ones.
     pub keeps_etcd: bool,
+    /// Set if each member writes the last state into the files of the tikv/pd that it has replaced.
+    #[serde(default)]
+    pub etcd_log: Option<EtcdLog>,
+    /// The group has stopped by itself, because its fence was removed. tikv/pd has gone on without its records.
+    #[serde(default)]
+    pub abandoned: bool,
+}
+
+/// The position in the Raft log of an etcd at which its members continue after a hand-back.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EtcdLog {
+    /// The ID of that etcd, which is not the ID of the cluster.
+    pub cluster_id: String,
+    pub term: u64,
+    pub index: u64,
 }
 
 impl HandedBack {
@@ -54,10 +69,16 @@ pub struct HandBack {
     pub others: Vec<NamedMember>,
     /// This group has replaced a tikv/pd in place, most of whose members it still has, and this member has not lost its old data.
     pub has_old_group: bool,
+    /// The etcd of a tikv/pd still owns the keys of other programs, so only that tikv/pd can get the cluster.
+    #[serde(default)]
+    pub keeps_etcd: bool,
+    /// The client URLs of the members of the tikv/pd from which this group has taken the cluster, as far as it still knows them.
+    #[serde(default)]
+    pub old_urls: Vec<String>,
     /// Everything that prevents a hand-back now.
     pub obstacles: Vec<String>,
     /// What would be lost, because tikv/pd does not have it.
     pub warnings: Vec<String>,
-    /// Set once this member serves no more, and its snapshot has the last records.
+    /// Set once this member serves no more, and its snapshot has the last records. In place, tikv/pd can then start on its directory.
     pub handed_back: Option<HandedBack>,
 }

@@ -11,8 +11,10 @@
 pub mod codec;
 mod headers;
 pub mod methods;
+mod permit;
 
 pub use headers::{RequestWithHeader, ResponseWithHeader};
+pub use permit::Permit;
 
 include!(concat!(env!("OUT_DIR"), "/mod.rs"));
 

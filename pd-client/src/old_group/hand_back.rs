@@ -5,21 +5,22 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{DeleteRangeRequest, RequestOp};
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::{Compare, RequestOp};
 use proto::mvccpb::KeyValue;
 use proto::pdpb::Member;
 use tonic::Code;
 
-use super::{CLUSTER_ID, Holder, Kind, OldGroup, put, refused, unchanged};
+use super::{CLUSTER_ID, Holder, Kind, OldGroup, delete, put, refused, unchanged};
 use crate::Result;
 
 /// Most operations and bytes of one transaction. etcd's defaults allow 128 and 1.5 MiB.
 const PART_MAX: (usize, usize) = (100, 1 << 20);
 /// Paths of the records that only this PD has, below the root of the cluster.
-const NOT_FOR_TIKV_PD: [&str; 4] = ["config/record", "health/", "staged/", "users"];
+const NOT_FOR_TIKV_PD: [&str; 7] =
+    ["config/record", "health/", "lease/", "member_name/", "removed_member/", "staged/", "users"];
 /// The path of the record that ends a hand-back. It has the last revision of the group that had the cluster, in decimal.
-const RETURNED: &str = "switch/returned";
+pub const RETURNED: &str = "switch/returned";
 
 /// What a tikv/pd is to a cluster that it should receive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +73,7 @@ impl OldGroup {
     pub async fn reserve_for(&self, cluster_id: u64, owner: &Member) -> Result<()> {
         let has_no_stores = unchanged(format!("/pd/{}/raft", self.cluster_id), 0);
         let fence = put(format!("/pd/{cluster_id}/leader"), owner.encode_to_vec());
-        self.txn(has_no_stores, vec![fence, put(CLUSTER_ID, cluster_id.to_be_bytes().to_vec())])
+        self.txn([has_no_stores], vec![fence, put(CLUSTER_ID, cluster_id.to_be_bytes().to_vec())])
             .await
             .map(drop)
     }
@@ -107,52 +108,66 @@ impl OldGroup {
                 ));
             }
         }
-        let own = NOT_FOR_TIKV_PD.map(|path| self.under(path));
-        records.retain(|key, _| {
-            is_handed_back(key, 0) && !own.iter().any(|own| key.starts_with(own.as_bytes()))
-        });
-        let mut changes = Vec::new();
+        records.retain(|key, _| is_handed_back(key, 0) && is_for_tikv_pd(self.cluster_id, key));
+        // Each change has the condition that its key is still as it was read.
+        let (mut changes, mut revisions) = (Vec::new(), BTreeMap::new());
         for known in present.into_iter().filter(|record| is_handed_back(&record.key, record.lease)) {
             match records.get(&known.key) {
                 Some(value) if *value == known.value => drop(records.remove(&known.key)),
-                Some(_) => {}
-                None => changes.push(delete(known.key)),
+                Some(_) => drop(revisions.insert(known.key, known.mod_revision)),
+                None => changes.push((unchanged(known.key.clone(), known.mod_revision), delete(known.key))),
             }
         }
-        changes.extend(records.into_iter().map(|(key, value)| put(key, value)));
+        let read_at = |key: &Bytes| revisions.get(key).copied().unwrap_or(0);
+        changes.extend(
+            records.into_iter().map(|(key, value)| (unchanged(key.clone(), read_at(&key)), put(key, value))),
+        );
         let changed = changes.len();
+        let is_fenced = || unchanged(self.leader_key(), fence);
+        self.alarm(AlarmAction::Deactivate).await?;
+        for part in in_parts(changes) {
+            let (conditions, writes): (Vec<_>, Vec<_>) = part.iter().cloned().unzip();
+            if !self.txn(conditions.into_iter().chain([is_fenced()]), writes).await? {
+                // A client has written one of these keys meanwhile, and its write is the newer one.
+                for (condition, write) in part {
+                    self.txn([condition, is_fenced()], vec![write]).await?;
+                }
+            }
+        }
         let last = vec![
             put(self.under(RETURNED), revision.to_string()),
             delete(self.permit_key()),
             delete(self.leader_key()),
         ];
-        for part in in_parts(changes).into_iter().chain([last]) {
-            if !self.txn(unchanged(self.leader_key(), fence), part).await? {
-                return Err(failed(is_unfenced));
-            }
+        if !self.txn([is_fenced()], last).await? {
+            return Err(failed(is_unfenced));
         }
         Ok(changed)
     }
+}
+
+/// Whether a tikv/pd that gets the cluster with this ID should have this key.
+pub fn is_for_tikv_pd(cluster_id: u64, key: &Bytes) -> bool {
+    let record = KeyValue { key: key.clone(), ..KeyValue::default() };
+    let path = key.strip_prefix(format!("/pd/{cluster_id}/").as_bytes()).unwrap_or_default();
+    Kind::of(cluster_id, &record).left_out.is_none()
+        && !NOT_FOR_TIKV_PD.iter().any(|own| path.starts_with(own.as_bytes()))
 }
 
 fn number(value: &[u8]) -> Option<u64> {
     value.try_into().ok().map(u64::from_be_bytes)
 }
 
-fn delete(key: impl Into<Bytes>) -> RequestOp {
-    let delete = DeleteRangeRequest { key: key.into(), ..DeleteRangeRequest::default() };
-    RequestOp { request: Some(Request::RequestDeleteRange(delete)) }
-}
-
-fn in_parts(operations: Vec<RequestOp>) -> Vec<Vec<RequestOp>> {
-    let (mut parts, mut bytes) = (Vec::<Vec<RequestOp>>::new(), 0);
-    for operation in operations {
-        bytes += operation.encoded_len();
+fn in_parts(changes: Vec<(Compare, RequestOp)>) -> Vec<Vec<(Compare, RequestOp)>> {
+    let (mut parts, mut bytes) = (Vec::<Vec<_>>::new(), 0);
+    for change in changes {
+        let size = change.0.encoded_len() + change.1.encoded_len();
+        bytes += size;
         match parts.last_mut() {
-            Some(part) if part.len() < PART_MAX.0 && bytes <= PART_MAX.1 => part.push(operation),
+            Some(part) if part.len() < PART_MAX.0 && bytes <= PART_MAX.1 => part.push(change),
             Some(_) | None => {
-                bytes = operation.encoded_len();
-                parts.push(vec![operation]);
+                bytes = size;
+                parts.push(vec![change]);
             }
         }
     }

@@ -6,6 +6,7 @@
 //! then on, the old leader reserves no IDs. Newer versions reserve no timestamps either, and older ones go on until their
 //! lease is over.
 
+mod etcd;
 mod hand_back;
 mod kind;
 mod permit;
@@ -22,7 +23,9 @@ use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{Compare, LeaseRevokeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use proto::etcdserverpb::{
+    Compare, DeleteRangeRequest, LeaseRevokeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
 use proto::metapb::Store;
 use proto::mvccpb::KeyValue;
 use proto::pdpb::pd_client::PdClient;
@@ -38,9 +41,10 @@ use crate::endpoint::Address;
 use crate::retry::says_not_leader;
 use crate::{Error, Result, header};
 
-pub use hand_back::Recipient;
+pub use etcd::{FOR_TIKV_PD, for_tikv_pd, members_at};
+pub use hand_back::{RETURNED, Recipient, is_for_tikv_pd};
 pub use kind::{KINDS, Kind};
-pub use permit::Permit;
+pub use proto::Permit;
 
 /// Most bytes of one record, which must fit into a transaction of the new group. The label rule of a table with 8,192
 /// partitions has about 810 KiB.
@@ -60,8 +64,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 const TIMESTAMP_MAX: Duration = Duration::from_secs(1);
 /// Attempts to replace the record of the leader. One fails if the leader changes at this moment.
 const FENCE_TRIES: u32 = 10;
-/// Most stores that are read concurrently.
-const STORES_AT_ONCE: usize = 16;
+/// Most stores or leases that are read concurrently.
+const READS_AT_ONCE: usize = 16;
 /// The first key, and as the end of a range: all keys from the start on.
 const ZERO: Bytes = Bytes::from_static(&[0]);
 
@@ -118,7 +122,20 @@ impl OldGroup {
             return Err(malformed("it names no members"));
         }
         let leader_url = answer.leader.and_then(|leader| leader.client_urls.into_iter().next());
-        Ok(OldGroup { tls, address, channel, cluster_id, members: answer.members, leader_url })
+        // tikv/pd gets its list from any member, so it can be that of a new group, without the members that are not replaced.
+        let described = |listed: Member| {
+            answer
+                .members
+                .iter()
+                .find(|member| member.member_id == listed.member_id)
+                .cloned()
+                .unwrap_or(listed)
+        };
+        let members = match etcd::members(channel.clone()).await {
+            Some(listed) => listed.into_iter().map(described).collect(),
+            None => answer.members,
+        };
+        Ok(OldGroup { tls, address, channel, cluster_id, members, leader_url })
     }
 
     /// The group at one of its members, which is not asked for anything yet and may have lost its quorum. `None` if no client
@@ -245,7 +262,7 @@ impl OldGroup {
                 Ok((found.store.unwrap_or(listed), stats))
             }
         });
-        read.buffered(STORES_AT_ONCE).try_collect().await
+        read.buffered(READS_AT_ONCE).try_collect().await
     }
 
     fn check(&self, call: &'static str, header: Option<ResponseHeader>) -> Result<()> {
@@ -312,7 +329,8 @@ impl OldGroup {
             if let Some(leader) = &leader {
                 // This also removes the record. A leader whose lease is over already is not found.
                 let revoke = LeaseRevokeRequest { id: leader.lease };
-                match ask(&self.address, "LeaseRevoke", self.lease().lease_revoke(revoke)).await {
+                match ask(&self.address, "LeaseRevoke", self.lease().lease_revoke(for_tikv_pd(revoke))).await
+                {
                     Err(Error::Refused { code: Code::NotFound, .. }) | Ok(_) => {}
                     Err(error) => return Err(error),
                 }
@@ -320,7 +338,7 @@ impl OldGroup {
             // The condition: the old group has not elected another leader.
             let (is_free, put) = (unchanged(key.clone(), 0), put(key, owner.encode_to_vec()));
             // The next round reads the result.
-            self.txn(is_free, vec![put]).await?;
+            self.txn([is_free], vec![put]).await?;
         }
         Err(refused(&self.address, "Txn", Code::Aborted, "the leader changes again and again"))
     }
@@ -345,7 +363,7 @@ impl OldGroup {
                 continue;
             }
             return match timeout(TIMESTAMP_MAX, self.timestamp_at(&address)).await {
-                Ok(Ok(())) => Timestamps::Given(member.name.clone()),
+                Ok(Ok(_)) => Timestamps::Given(member.name.clone()),
                 Ok(Err(status)) if says_not_leader(status.message()) => Timestamps::Refused,
                 // A member that has replaced an old one in place responds like this, too.
                 Ok(Err(status)) if status.message().contains("server not started") => Timestamps::Refused,
@@ -356,7 +374,16 @@ impl OldGroup {
         Timestamps::Refused
     }
 
-    async fn timestamp_at(&self, address: &Address) -> std::result::Result<(), Status> {
+    /// The time of the leader's timestamps, in ms since 1970. `None` if no member gives one out.
+    pub async fn time_ms(&self) -> Option<i64> {
+        let urls = self.members.iter().flat_map(|member| &member.client_urls);
+        let asked = urls.map(async |url| {
+            timeout(TIMESTAMP_MAX, self.timestamp_at(&Address::parse(url, &self.tls).ok()?)).await.ok()?.ok()
+        });
+        join_all(asked).await.into_iter().flatten().max()
+    }
+
+    async fn timestamp_at(&self, address: &Address) -> std::result::Result<i64, Status> {
         let request =
             TsoRequest { header: header::request_header(self.cluster_id), count: 1, ..Default::default() };
         let answers = PdClient::new(dial(address, &self.tls)).tso(tokio_stream::iter([request])).await;
@@ -364,7 +391,7 @@ impl OldGroup {
         let answer = answer.ok_or_else(|| Status::unavailable("the stream ended"))?;
         match answer.header.and_then(|header| header.error) {
             Some(error) => Err(Status::unknown(error.message)),
-            None => Ok(()),
+            None => Ok(answer.timestamp.unwrap_or_default().physical),
         }
     }
 
@@ -377,14 +404,18 @@ impl OldGroup {
         Ok(self.range(request).await?.kvs.into_iter().next())
     }
 
-    /// Returns whether the condition held.
-    async fn txn(&self, condition: Compare, success: Vec<RequestOp>) -> Result<bool> {
-        let txn = TxnRequest { compare: vec![condition], success, ..Default::default() };
-        Ok(ask(&self.address, "Txn", self.kv().txn(txn)).await?.succeeded)
+    /// Returns whether the conditions held.
+    async fn txn(
+        &self,
+        conditions: impl IntoIterator<Item = Compare>,
+        success: Vec<RequestOp>,
+    ) -> Result<bool> {
+        let txn = TxnRequest { compare: conditions.into_iter().collect(), success, ..Default::default() };
+        Ok(ask(&self.address, "Txn", self.kv().txn(for_tikv_pd(txn))).await?.succeeded)
     }
 
     async fn range(&self, request: RangeRequest) -> Result<proto::etcdserverpb::RangeResponse> {
-        ask(&self.address, "Range", self.kv().range(request)).await
+        ask(&self.address, "Range", self.kv().range(for_tikv_pd(request))).await
     }
 
     fn lease(&self) -> LeaseClient<Channel> {
@@ -420,6 +451,11 @@ fn unchanged(key: impl Into<Bytes>, revision: i64) -> Compare {
 fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> RequestOp {
     let put = PutRequest { key: key.into(), value: value.into(), ..Default::default() };
     RequestOp { request: Some(Request::RequestPut(put)) }
+}
+
+fn delete(key: impl Into<Bytes>) -> RequestOp {
+    let delete = DeleteRangeRequest { key: key.into(), ..DeleteRangeRequest::default() };
+    RequestOp { request: Some(Request::RequestDeleteRange(delete)) }
 }
 
 fn dial(address: &Address, tls: &Tls) -> Channel {

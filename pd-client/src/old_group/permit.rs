@@ -4,33 +4,14 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use prost::Message;
-use proto::pdpb::Member;
+use proto::Permit;
 use tonic::Code;
 
-use super::{OldGroup, put, refused, unchanged};
+use super::{OldGroup, delete, put, refused, unchanged};
 use crate::{Error, Result};
 
 /// With fewer members, the old group would lose its quorum with the first replaced one, and could not be fenced.
 const MEMBERS_MIN: usize = 3;
-
-/// Allows the members of a tikv/pd to be replaced in place. It is stored, so fields may be added but never changed.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Permit {
-    /// When it was given, in ms since 1970. This tells two switches of one cluster apart.
-    #[prost(uint64, tag = "1")]
-    pub given_ms: u64,
-    /// The ID of the cluster.
-    #[prost(uint64, tag = "2")]
-    pub cluster_id: u64,
-    /// The members of the old group.
-    #[prost(message, repeated, tag = "3")]
-    pub members: Vec<Member>,
-}
-
-impl Permit {
-    /// The path of its record, below the root of the cluster.
-    pub const PATH: &str = "switch/permit";
-}
 
 impl OldGroup {
     /// The permit that this group has, if any.
@@ -66,13 +47,23 @@ impl OldGroup {
             self.leader().await?.filter(|leader| leader.lease != 0).map(|leader| leader.mod_revision);
         let write = vec![put(self.permit_key(), permit.encode_to_vec())];
         // No record has a negative revision.
-        if !self.txn(unchanged(self.leader_key(), elected.unwrap_or(-1)), write).await? {
+        if !self.txn([unchanged(self.leader_key(), elected.unwrap_or(-1))], write).await? {
             return Err(refused(&self.address, "Txn", Code::Aborted, "its leader has changed; try again"));
         }
         for index in 0..self.members.len() {
             self.at_member(index).permit().await?;
         }
         Ok(())
+    }
+
+    /// Removes the permit, so that no member can be replaced. Returns false if the group is fenced.
+    pub async fn withdraw_permit(&self) -> Result<bool> {
+        let leader = self.leader().await?;
+        if leader.as_ref().is_some_and(|leader| leader.lease == 0) {
+            return Ok(false);
+        }
+        let elected = unchanged(self.leader_key(), leader.map_or(0, |leader| leader.mod_revision));
+        self.txn([elected], vec![delete(self.permit_key())]).await
     }
 
     pub(super) fn permit_key(&self) -> String {

@@ -13,7 +13,6 @@ use pd_member::pd::Pd;
 use pd_member::region_sync::Loan;
 use pd_records::config::ReplicatedConfig;
 use pd_records::tso::WallClock;
-use prost::Message;
 use proto::metapb;
 use scheduler::{
     Placement, Planner, RegionEpoch, RegionId, RegionIndex, RegionSummaries, SplitGrant, StoreId,
@@ -322,7 +321,7 @@ async fn follow_configuration(
 fn load_stores(kv: &Kv, keys: &Keys) -> Result<Vec<metapb::Store>, KvError> {
     let found = kv.range(&KeyRange::between(keys.stores(), keys.stores_end()), 0, None)?;
     let decode = |kv: pd_kv::state::KeyValue| {
-        metapb::Store::decode(kv.value)
+        pd_records::stores::decode(kv.value)
             .map_err(|error| KvError::Storage(format!("{}: {error}", String::from_utf8_lossy(&kv.key))))
     };
     found.kvs.into_iter().map(decode).collect()

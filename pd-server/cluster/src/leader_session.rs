@@ -165,6 +165,10 @@ impl LeaderSession {
         // returns.
         let etcd = Etcd::begin(writer.clone(), keys.clone(), pd.limits.transactions.clone())?;
         tokio::spawn(over.clone().run_until_cancelled_owned(etcd.clone().expire()));
+        tokio::spawn(
+            over.clone()
+                .run_until_cancelled_owned(Arc::clone(&pd.migration).lead(writer.clone(), etcd.clone())),
+        );
         let resource_groups = ResourceGroups::new(pd.kv.clone(), keys.clone(), etcd.clone(), groups);
         tokio::spawn(over.clone().run_until_cancelled_owned(resource_groups.save_consumption()));
         failed.disarm();

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use pd_kv::keys::is_about_placement;
-use pd_kv::takeover::in_parts;
+use pd_kv::state::{Op, in_parts};
 use pd_kv::wall_clock::now_ms;
-use pd_member::shadow::{Part, REST, Shadow};
+use pd_member::migration::shadow::{Part, REST, Shadow};
 use scheduler::{Planner, RegionReport, Time};
 use tokio::time::sleep;
 
@@ -74,14 +74,15 @@ impl ShadowCopy {
         let (new, old) = (self.shadow.read_records().await?.records, self.shadow.copied());
         let changed = new.iter().filter(|(key, value)| old.get(*key) != Some(value));
         let deleted = old.keys().filter(|key| !new.contains_key(*key));
-        let changes = changed.map(|(key, value)| (key, Some(value))).chain(deleted.map(|key| (key, None)));
-        let changes: Vec<_> = changes.collect();
+        let puts = changed.map(|(key, value)| Op::put(key.clone(), value.clone()));
+        let changes: Vec<_> = puts.chain(deleted.cloned().map(Op::delete)).collect();
+        let changes_placement = changes.iter().any(|change| is_about_placement(change.key()));
         let (session, _) = self.running().await;
-        for part in in_parts(changes.iter().copied()) {
+        for part in in_parts(changes) {
             session.writer.run(part).await.map_err(|error| format!("cannot store its records: {error}"))?;
         }
         // The owner follows the configuration by itself, but reads these records only when it starts.
-        if changes.iter().any(|(key, _)| is_about_placement(key)) {
+        if changes_placement {
             session.restart();
         }
         self.shadow.set_copied(new);

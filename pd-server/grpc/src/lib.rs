@@ -11,6 +11,7 @@ mod etcd;
 mod health;
 mod keyspace;
 mod meta_storage;
+mod old_etcd;
 mod pd;
 mod ranges;
 mod resource_manager;

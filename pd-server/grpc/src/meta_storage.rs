@@ -8,7 +8,9 @@ use bytes::Bytes;
 use pd_cluster::LeaderSession;
 use pd_front::Policy;
 use pd_kv::etcd::{Operation, Put, Transaction, TransactionError};
-use pd_kv::state::{Event, EventKind, KeyRange, KeyValue, KvError, OpResult, Revision, WatchBatch};
+use pd_kv::state::{
+    Event, EventKind, KeyRange, KeyValue, KvError, Op, OpResult, RangeResult, Revision, WatchBatch,
+};
 use pd_member::leadership::NotLeader;
 use proto::meta_storagepb as wire;
 use proto::methods::metastorage as method;
@@ -19,6 +21,7 @@ use crate::dispatch::call::Call;
 use crate::dispatch::header::PdError;
 use crate::dispatch::rpcs::{RpcResult, Rpcs};
 use crate::dispatch::words::{KeyChanges, NamedLeader, Never, Normal, Operate, Read};
+use crate::old_etcd::OldEtcd;
 use crate::ranges::{self, CarriesKeys, RangeQuery, ReadError, signed};
 use crate::watches::{self, WatchMessage};
 
@@ -37,6 +40,9 @@ async fn watch(
     let asked = request.into_inner();
     let (range, from) = (range(asked.key, asked.range_end)?, ranges::revision(asked.start_revision));
     let session = call.leader().open_stream().await?;
+    if let Some(old) = OldEtcd::owning(&call, &range).await? {
+        return old.watch(session, range, from, asked.prev_kv).await;
+    }
     watches::open(call, session, range, from, asked.prev_kv)
 }
 
@@ -49,6 +55,11 @@ async fn get(call: Call, request: Request<wire::GetRequest>) -> RpcResult<wire::
             revision: ranges::revision(asked.revision),
             keys_only: false,
         };
+        if let Some(old) = OldEtcd::owning(call, &wanted.range).await? {
+            let RangeResult { revision, kvs, count, more } = old.read(wanted).await?;
+            let (header, kvs) = (Some(header_at(&session, revision)), kvs.into_iter().map(plain).collect());
+            return Ok(Response::new(wire::GetResponse { header, kvs, count: signed(count), more }));
+        }
         session.kv().catch_up().await.map_err(|_| NotLeader)?;
         match session.during(ranges::read::<wire::GetResponse>(call, wanted)).await? {
             Ok(found) => {
@@ -72,37 +83,33 @@ async fn get(call: Call, request: Request<wire::GetRequest>) -> RpcResult<wire::
 }
 
 async fn put(call: Call, request: Request<wire::PutRequest>) -> RpcResult<wire::PutResponse> {
-    let asked = request.into_inner();
+    let (call, wire::PutRequest { key, value, lease, prev_kv, .. }) = (&call, request.into_inner());
     let work = |session: Arc<LeaderSession>| async move {
-        let put = Put {
-            key: asked.key,
-            value: Some(asked.value),
-            lease: Some(asked.lease.cast_unsigned()),
-            prev_kv: asked.prev_kv,
-        };
-        let (revision, result) = write(&session, Operation::Put(put)).await?;
-        let previous = match result {
-            Some(OpResult::Put { previous }) => previous,
-            Some(OpResult::Delete { .. } | OpResult::Range(_)) | None => None,
+        let lease = lease.cast_unsigned();
+        let (revision, mut previous) = match OldEtcd::owning(call, &KeyRange::single(key.clone())).await? {
+            Some(old) => old.write(vec![Op::Put { key, value, lease, prev_kv }]).await?,
+            None => {
+                write(&session, Operation::Put(Put { key, value: Some(value), lease: Some(lease), prev_kv }))
+                    .await?
+            }
         };
         let header = Some(header_at(&session, revision));
-        Ok(Response::new(wire::PutResponse { header, prev_kv: previous.map(plain) }))
+        Ok(Response::new(wire::PutResponse { header, prev_kv: previous.pop().map(plain) }))
     };
     call.leader().respond(work).await
 }
 
 /// Deletes exactly one key. The end of a range is ignored.
 async fn delete(call: Call, request: Request<wire::DeleteRequest>) -> RpcResult<wire::DeleteResponse> {
-    let asked = request.into_inner();
+    let (call, wire::DeleteRequest { key, prev_kv, .. }) = (&call, request.into_inner());
     let work = |session: Arc<LeaderSession>| async move {
-        if asked.key.is_empty() {
+        if key.is_empty() {
             return Err(Status::invalid_argument("key is not provided"));
         }
-        let delete = Operation::Delete { range: KeyRange::single(asked.key), prev_kv: asked.prev_kv };
-        let (revision, result) = write(&session, delete).await?;
-        let previous = match result {
-            Some(OpResult::Delete { previous, .. }) => previous,
-            Some(OpResult::Put { .. } | OpResult::Range(_)) | None => Vec::new(),
+        let range = KeyRange::single(key);
+        let (revision, previous) = match OldEtcd::owning(call, &range).await? {
+            Some(old) => old.write(vec![Op::Delete { range, prev_kv }]).await?,
+            None => write(&session, Operation::Delete { range, prev_kv }).await?,
         };
         Ok(Response::new(wire::DeleteResponse {
             header: Some(header_at(&session, revision)),
@@ -144,14 +151,15 @@ impl WatchMessage for wire::WatchResponse {
     }
 }
 
-/// Executes one operation and returns the revision after it.
-async fn write(
-    session: &LeaderSession,
-    operation: Operation,
-) -> Result<(Revision, Option<OpResult>), Status> {
+/// Executes one operation and returns the revision after it, and the previous values that it has asked for.
+async fn write(session: &LeaderSession, operation: Operation) -> Result<(Revision, Vec<KeyValue>), Status> {
     let text = |error: &TransactionError| error.to_string();
     match session.etcd.txn(Transaction::of(vec![operation])).await {
-        Ok(mut done) => Ok((done.revision, done.take_last())),
+        Ok(mut done) => Ok(match done.take_last() {
+            Some(OpResult::Put { previous }) => (done.revision, Vec::from_iter(previous)),
+            Some(OpResult::Delete { previous, .. }) => (done.revision, previous),
+            Some(OpResult::Range(_)) | None => (done.revision, Vec::new()),
+        }),
         Err(TransactionError::State(error)) => Err(PdError::from(error).into()),
         Err(error @ TransactionError::OwnRecord(_)) => Err(Status::permission_denied(text(&error))),
         Err(error @ TransactionError::LeaseNotFound) => Err(Status::not_found(text(&error))),

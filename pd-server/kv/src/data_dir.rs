@@ -25,8 +25,6 @@ use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
-use crate::takeover;
-
 const LOCK: &str = "LOCK";
 const RECORD: &str = "member.json";
 const RECORD_DRAFT: &str = "member.json.draft";
@@ -192,7 +190,7 @@ impl DataDir {
         let record = match fs::read(path.join(RECORD)) {
             Ok(bytes) => parse(&path.join(RECORD), &bytes)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                if takeover::is_of_tikv_pd(path) {
+                if etcd_files::exists(path) {
                     return Err(DataDirError::OfTikvPd(path.to_path_buf()));
                 }
                 refuse_foreign(path)?;

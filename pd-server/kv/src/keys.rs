@@ -6,11 +6,9 @@
 use std::ops::Range;
 
 use api::ClusterKeys;
+pub use api::KEYSPACES_MAX;
 use bytes::Bytes;
-use pd_client::old_group::Permit;
-
-/// Limit for the number of keyspaces. A restore skips as many of their IDs, and some responses list all of them.
-pub const KEYSPACES_MAX: usize = 200_000;
+use proto::Permit;
 
 /// The cluster ID: 8 bytes big-endian. This is the only key of PD outside `/pd/{cluster id}`.
 pub const CLUSTER_ID: &[u8] = b"/pd/cluster_id";
@@ -44,6 +42,15 @@ pub fn own_in(start: &[u8], end: Option<&[u8]>) -> Option<Bytes> {
         let first = start.max(own.start);
         (first < own.end && end.is_none_or(|end| first < end)).then(|| Bytes::copy_from_slice(first))
     })
+}
+
+pub fn is_own_key(key: &[u8]) -> bool {
+    OWN.iter().any(|own| own.contains(&key))
+}
+
+/// Whether a range has only keys that are reserved for PD itself.
+pub fn is_own(range: &crate::state::KeyRange) -> bool {
+    OWN.iter().any(|own| range.start >= own.start && range.end.as_ref().is_some_and(|end| end <= own.end))
 }
 
 /// Root of the global configuration, which TiDB shares with stores and tools. Each setting has one key, with any bytes
@@ -304,6 +311,11 @@ impl Keys {
         self.under(OLD_ETCD)
     }
 
+    /// The members of that tikv/pd that may still run, and the revision of the fence: protobuf. It does not exist once all are replaced or gone.
+    pub fn old_members(&self) -> Bytes {
+        self.under("switch/old_members")
+    }
+
     /// Exists once this group has stopped for good: JSON [`api::HandedBack`].
     pub fn handed_back(&self) -> Bytes {
         self.under(HANDED_BACK)
@@ -322,7 +334,7 @@ impl Keys {
     }
 
     /// The ID in the path of a lease's record.
-    pub(crate) fn lease_id(&self, key: &[u8]) -> Option<i64> {
+    pub fn lease_id(&self, key: &[u8]) -> Option<i64> {
         let id = std::str::from_utf8(key.strip_prefix(self.leases().as_ref())?).ok()?;
         u64::from_str_radix(id, 16).ok().map(u64::cast_signed)
     }
@@ -363,7 +375,7 @@ impl Keys {
 
     /// The last ID that was given to a keyspace: 8 bytes big-endian.
     pub fn keyspace_alloc_id(&self) -> Bytes {
-        self.under("keyspaces/alloc_id")
+        self.shared.keyspace_alloc_id().into()
     }
 
     pub fn keyspace_metas(&self) -> Bytes {

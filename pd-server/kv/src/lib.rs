@@ -1,5 +1,5 @@
 //! A member's replicated key-value state, with etcd's data model: the Raft state machine and its files, the names of PD's
-//! keys, leases and transactions of etcd clients, and the import of a snapshot or of a tikv/pd data directory.
+//! keys, leases and transactions of etcd clients, and the import of a snapshot.
 //!
 //! This crate does not know who leads, which members exist, or how requests arrive. A caller proves its leadership with the
 //! term of its [`state::Writer`].
@@ -11,7 +11,6 @@ pub mod keys;
 pub mod redaction;
 pub mod restore;
 pub mod state;
-pub mod takeover;
 pub mod term;
 pub mod wall_clock;
 

@@ -3,16 +3,13 @@
 //!
 //! The old group went on after the snapshot. So IDs and revisions continue far above those of the snapshot, and scheduling
 //! is halted until somebody has compared the stores and the configuration with the cluster.
-//!
-//! The snapshot may also have been restored before, by a group that has left no other trace. Only the clock tells the two
-//! restores apart, so IDs and revisions continue at a value that grows with it ([`continue_above`]).
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 
-use api::{RESTORED_FILE, SnapshotReader};
+use api::{IDS_SKIPPED, RESTORED_FILE, SnapshotReader, continue_above};
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
 use tracing::{info, warn};
@@ -21,20 +18,8 @@ use crate::keys::{self, Keys};
 use crate::state::{Op, Revision, TXN_BYTES_MAX, TXN_OPERATIONS_MAX};
 use crate::wall_clock;
 
-/// Number of IDs to skip if the clock is of no use, because a group may have allocated IDs after its records were copied.
-/// `pd-recover` of tikv/pd skips as many.
-const IDS_SKIPPED: u64 = 100_000_000;
-/// Number of keyspace IDs to skip. There are only 16 million of them, so this number cannot grow with the clock.
-const KEYSPACE_IDS_SKIPPED: u64 = keys::KEYSPACES_MAX as u64;
 /// Number of revisions to skip if the clock is of no use, so that clients do not wait for a revision of the old group.
 const REVISIONS_SKIPPED: u64 = 1_000_000_000;
-/// IDs and revisions that are skipped for each millisecond. No group uses as many on average, and yet they stay below 2^53
-/// for 2,800 years, so that readers of JSON such as JavaScript represent them exactly.
-const SKIPPED_PER_MS: u64 = 100;
-/// The time from which they are counted, in ms since 1970: the start of 2020.
-const EPOCH_MS: u64 = 1_577_836_800_000;
-/// A copy counts as this much older than its timestamp bound, because a leader keeps the bound some seconds ahead.
-const BOUND_AHEAD_NS: u64 = 10_000_000_000;
 /// Highest revision of a snapshot. etcd's API has signed revisions, and the new group needs room above it.
 const REVISION_MAX: u64 = 1 << 62;
 
@@ -172,10 +157,11 @@ impl Parts {
 }
 
 /// The records of the last IDs, raised above all IDs that other groups may have allocated since `records` were copied.
-pub(crate) fn skip_ids(keys: &Keys, records: &BTreeMap<Bytes, Bytes>) -> io::Result<[(Bytes, Bytes); 2]> {
+pub fn skip_ids(keys: &Keys, records: &BTreeMap<Bytes, Bytes>) -> io::Result<[(Bytes, Bytes); 2]> {
     let last_id =
         continue_above(number(records, &keys.alloc_id())?, IDS_SKIPPED, bound_ns(keys, records)?, now_ns());
-    let last_keyspace_id = number(records, &keys.keyspace_alloc_id())?.saturating_add(KEYSPACE_IDS_SKIPPED);
+    let last_keyspace_id =
+        number(records, &keys.keyspace_alloc_id())?.saturating_add(keys::KEYSPACES_MAX as u64);
     Ok([
         (keys.alloc_id(), keys::encode_be(last_id)),
         (keys.keyspace_alloc_id(), keys::encode_be(last_keyspace_id)),
@@ -186,24 +172,6 @@ pub(crate) fn skip_ids(keys: &Keys, records: &BTreeMap<Bytes, Bytes>) -> io::Res
 /// which is 0 if it is unknown.
 pub fn first_revision(old: Revision, bound_ns: u64) -> Revision {
     Revision(continue_above(old.0, REVISIONS_SKIPPED, bound_ns, now_ns()))
-}
-
-/// The value at which a counter of a new group continues, if it was at `old` in the copy.
-///
-/// Normally the value depends only on the clock. It grows faster than any group counts, so it is above the counters of
-/// earlier restores, whichever copy they started from. If the counter is already above it, because a tool has raised the
-/// counter or the clock is behind, the new group skips `skipped` values and those for the age of the copy.
-fn continue_above(old: u64, skipped: u64, bound_ns: u64, now_ns: u64) -> u64 {
-    let count_at = |ns: u64| (ns / 1_000_000).saturating_sub(EPOCH_MS) * SKIPPED_PER_MS;
-    if old < count_at(now_ns) {
-        return count_at(now_ns);
-    }
-    let since_copy = match count_at(bound_ns.saturating_sub(BOUND_AHEAD_NS)) {
-        // The age is unknown, because `pd-ctl recover` has found no timestamp.
-        0 => 0,
-        at_copy => count_at(now_ns).saturating_sub(at_copy),
-    };
-    old.saturating_add(skipped).saturating_add(since_copy)
 }
 
 /// The system's clock is enough, because the member that restores or takes over a cluster has no others to compare it with.

@@ -150,7 +150,7 @@ async fn believes(leader: Option<u64>, refusal: impl Fn(&TestMember) -> (String,
     };
     go.send(()).unwrap();
     let routes = Routes::new(service(Arc::new(Nowhere), Arc::new(other))).prepare();
-    let serving = tokio::spawn(listen::accept(listener, Tls::default(), None, routes));
+    let serving = tokio::spawn(listen::accept(listener, Tls::default(), None, routes.into()));
     assert!(!handshake_with(&here.directory, &here.other).await);
     serving.abort();
     here.is_removed()
@@ -170,7 +170,7 @@ async fn a_member_that_applies_a_removal_during_a_handshake_is_not_removed_itsel
     let response = identity_of(&other).to_bytes();
     let peer = OtherMemberServer { response, refusal: None, asked, go_on: Mutex::new(go_on) };
     let routes = Routes::new(service(Arc::new(Nowhere), Arc::new(peer))).prepare();
-    let serving = tokio::spawn(listen::accept(listener, Tls::default(), None, routes));
+    let serving = tokio::spawn(listen::accept(listener, Tls::default(), None, routes.into()));
     let greeting = tokio::spawn({
         let (directory, other) = (Arc::clone(&directory), other.clone());
         async move { handshake_with(&directory, &other).await }

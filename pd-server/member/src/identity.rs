@@ -71,6 +71,9 @@ pub struct MemberIdentity {
     /// The sender stops serving when its group hands the cluster back. The first releases would go on.
     #[prost(bool, tag = "21")]
     pub knows_hand_back: bool,
+    /// The sender can apply the import of a key from another etcd. The first releases would stop at that entry.
+    #[prost(bool, tag = "22")]
+    pub knows_import: bool,
 }
 
 /// Identifies one of the members that have agreed to begin the group.

@@ -1,16 +1,14 @@
-//! One member of a PD group ([`pd::Pd`]): its startup, the discovery of other members, membership changes, leadership, and
-//! the copy of the Regions that followers keep.
+//! One member of a PD group ([`pd::Pd`]): its startup, the discovery of other members, membership changes, leadership, the
+//! copy of the Regions that followers keep, and the [`migration`] from and to tikv/pd.
 //!
 //! This crate serves only the peer port. It does not know the client port, the stores or the running planner.
 
-mod adopt;
 mod change_error;
 mod changes;
 mod clock_check;
 mod discovery;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
-pub mod hand_back;
 mod identity;
 mod joining;
 mod leader_duties;
@@ -21,6 +19,7 @@ mod member_directory;
 mod member_records;
 mod members;
 mod membership_end;
+pub mod migration;
 mod newcomer;
 pub mod pd;
 mod ping;
@@ -30,7 +29,6 @@ pub mod region_sync;
 #[cfg(test)]
 mod released_tests;
 mod service;
-pub mod shadow;
 mod start_error;
 mod startup;
 mod transfer;

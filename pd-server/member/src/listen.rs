@@ -6,8 +6,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::server::conn::http2;
+use futures::TryFutureExt;
+use futures::future::{Either, ready};
+use hyper::body::Incoming;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use pd_limits::connection::{Accepting, LogThrottle, MinReadRate};
@@ -62,6 +66,23 @@ async fn bind_beside(url: &ServerUrl, own: &[SocketAddr], kind: &str) -> io::Res
     }
 }
 
+/// The services at the peer URLs.
+#[derive(Clone)]
+pub(super) struct Services {
+    grpc: Routes,
+    /// Members speak HTTP/2, so this is for requests of a tikv/pd.
+    http1: Arc<Http1Handler>,
+}
+
+#[cfg(test)]
+impl From<Routes> for Services {
+    fn from(grpc: Routes) -> Self {
+        Self { grpc, http1: Arc::new(|_| http::Response::default()) }
+    }
+}
+
+pub(crate) type Http1Handler = dyn Fn(&http::Request<Incoming>) -> http::Response<String> + Send + Sync;
+
 pub struct PeerListeners {
     listeners: Vec<(ServerUrl, TcpListener)>,
 }
@@ -85,11 +106,11 @@ impl PeerListeners {
         handshake: &Arc<dyn Handshake>,
         rules: Option<&Arc<Rules>>,
         cluster: ClusterService,
-        others: Routes,
+        (others, http1): (Routes, Arc<Http1Handler>),
     ) -> JoinSet<()> {
         let service = net::service(Arc::new(raft.clone()), Arc::clone(handshake));
         let routes = others.add_service(service).add_service(cluster.clone().reads_server());
-        let routes = routes.add_service(cluster.server()).prepare();
+        let routes = Services { grpc: routes.add_service(cluster.server()).prepare(), http1 };
         let mut accepting = JoinSet::new();
         for (url, listener) in self.listeners {
             info!(%url, "serving members");
@@ -104,7 +125,7 @@ type Opened = (Stream, Instant);
 
 /// Accepts connections until the task is dropped. Connections that are not authenticated yet have their own limit, so they
 /// cannot keep members out. At that limit, the oldest of them is closed.
-pub(super) async fn accept(listener: TcpListener, tls: Tls, rules: Option<Arc<Rules>>, routes: Routes) {
+pub(super) async fn accept(listener: TcpListener, tls: Tls, rules: Option<Arc<Rules>>, routes: Services) {
     let mut accepting = Accepting::default();
     let mut opening = JoinSet::<Option<Opened>>::new();
     // Connections that are not authenticated yet, the oldest first.
@@ -154,13 +175,19 @@ async fn open(
     Some((stream, opened))
 }
 
-async fn serve_connection(stream: Stream, opened: Instant, tls: Tls, routes: Routes) {
+async fn serve_connection(stream: Stream, opened: Instant, tls: Tls, Services { grpc, http1 }: Services) {
     let distrust = tls.distrust(&stream);
-    let serving = http2::Builder::new(TokioExecutor::new())
-        .timer(TokioTimer::new())
-        .keep_alive_interval(KEEPALIVE)
-        .keep_alive_timeout(KEEPALIVE)
-        .serve_connection(TokioIo::new(MinReadRate::new(stream, opened)), TowerToHyperService::new(routes));
+    let grpc = TowerToHyperService::new(grpc);
+    let service = service_fn(move |request: http::Request<Incoming>| match request.version() {
+        http::Version::HTTP_2 => Either::Left(grpc.call(request)),
+        _ => {
+            Either::Right(ready(Ok(http1(&request))).map_ok(|response| response.map(tonic::body::Body::new)))
+        }
+    });
+    let mut builder = auto::Builder::new(TokioExecutor::new());
+    builder.http1().keep_alive(false);
+    builder.http2().timer(TokioTimer::new()).keep_alive_interval(KEEPALIVE).keep_alive_timeout(KEEPALIVE);
+    let serving = builder.serve_connection(TokioIo::new(MinReadRate::new(stream, opened)), service);
     let ended = tokio::select! {
         ended = serving => ended,
         // A member connects again immediately, and then shows its present certificate.
@@ -187,7 +214,7 @@ mod tests {
     async fn silent_connections_do_not_keep_members_out() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let serving = tokio::spawn(accept(listener, Tls::default(), None, Routes::default()));
+        let serving = tokio::spawn(accept(listener, Tls::default(), None, Routes::default().into()));
         let mut silent = Vec::new();
         for _ in 0..=OPENING_CONNECTIONS_MAX {
             silent.push(TcpStream::connect(address).await.unwrap());

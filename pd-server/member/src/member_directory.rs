@@ -184,6 +184,7 @@ impl MemberDirectory {
             removed_ids: self.recorded.load().removed.keys().take(REMOVED_IDS_MAX).map(|id| id.0).collect(),
             has_staged_writes: true,
             knows_hand_back: true,
+            knows_import: true,
         }
     }
 

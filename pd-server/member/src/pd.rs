@@ -12,8 +12,7 @@ use pd_kv::PD_GROUP;
 use pd_kv::data_dir::DataDir;
 use pd_kv::keys::{self, Keys};
 use pd_kv::restore::RestoredSnapshot;
-use pd_kv::state::{Kv, Machine, Phase, Revision, StateView};
-use pd_kv::takeover::{Inheritance, Origin};
+use pd_kv::state::{Kv, Machine, Revision, StateView};
 use pd_kv::term::Term;
 use pd_limits::{Limits, SideRuntime};
 use pd_records::config::{Config, ReplicatedConfig};
@@ -32,15 +31,18 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tracing::{debug, info, warn};
 
-use crate::adopt::in_place::{self, Replaced};
-use crate::adopt::old_etcd;
 use crate::clock_check::Facts;
 use crate::leadership::{Leadership, lease_holds};
+use crate::migration::fence::{self, Taker};
+use crate::migration::in_place::{self, Replaced};
+use crate::migration::inheritance::{Inheritance, Origin};
+use crate::migration::old_files::OldFilesService;
+use crate::migration::shadow::Shadow;
+use crate::migration::{Migration, keep_out};
 use crate::region_sync::{Regions, RegionsService, RegionsThread};
-use crate::shadow::Shadow;
 use crate::{
     ClusterService, MemberDirectory, Members, Membership, PeerListeners, RaftDirectory, StartError, Waiting,
-    adopt, region_sync,
+    region_sync,
 };
 
 /// Interval of the checks whether this member has caught up.
@@ -69,6 +71,7 @@ pub struct Pd {
     pub raft: raft_core::Handle,
     /// The connections to other members, while this member runs.
     pub peers: Weak<Peers>,
+    pub migration: Arc<Migration>,
     /// Set if this member only watches the cluster of a tikv/pd.
     pub shadow: Option<Arc<Shadow>>,
     running: Mutex<Option<Running>>,
@@ -120,9 +123,7 @@ impl Pd {
     async fn assemble(mut config: Config, clock: WallClock, waiting: &Waiting) -> Result<Self, StartError> {
         let replaced = in_place::prepare(&mut config, waiting).await?;
         let pd = Self::assemble_parts(config, replaced.as_ref(), clock, waiting).await?;
-        if replaced.is_some() {
-            old_etcd::wait_for_copy(&pd.kv, &pd.members, waiting).await.map_err(io::Error::other)?;
-        }
+        pd.migration.wait_for_cluster(&pd.leadership, waiting).await?;
         Ok(pd)
     }
 
@@ -146,6 +147,9 @@ impl Pd {
         // This blocks: it waits for space on a full disk, and converts a state of format 1.
         let opened = tokio::task::spawn_blocking(move || Machine::open(state, &space)).await;
         let (machine, view) = opened.map_err(io::Error::other)?.map_err(StartError::of_state)?;
+        if let Some(replaced) = replaced {
+            replaced.check_place(&config, &view, waiting).await?;
+        }
         let clock = Arc::new(clock);
         let directory =
             Arc::new(MemberDirectory::new(&config, Arc::clone(&data_dir), view.clone(), Arc::clone(&clock)));
@@ -162,13 +166,6 @@ impl Pd {
 
         log_unusual_settings(&config, &directory);
 
-        let (shadow, origin) = match &config.shadow {
-            Some(url) => {
-                let (shadow, records) = Shadow::start(url, &config.tls, &regions, waiting).await?;
-                (Some(Arc::new(shadow)), Origin::TakenOver(Arc::new(records)))
-            }
-            None => (None, origin(&config, replaced, &view, &directory, &regions, waiting, &clock).await?),
-        };
         // Raft messages must not share the queues of the threads that serve clients.
         let peer_runtime =
             SideRuntime::start(Builder::new_multi_thread().worker_threads(1).thread_name("members"))?;
@@ -187,16 +184,35 @@ impl Pd {
         let stop = CancellationToken::new();
         let cluster_service = ClusterService::default();
         let regions_service = RegionsService::default();
+        let files = replaced.map(|replaced| Arc::clone(&replaced.files));
+        let old_files = OldFilesService { files: files.clone(), view: view.clone() };
+        let routes = Routes::new(regions_service.clone().server()).add_service(old_files.server());
+        let known = (view.clone(), members.clone());
         let listening = listeners.serve(
             peer_runtime.handle(),
             &raft,
             &handshake,
             config.rules.as_ref(),
             cluster_service.clone(),
-            Routes::new(regions_service.clone().server()),
+            (routes, Arc::new(move |request| keep_out::respond(request, &known.0, &known.1))),
         );
 
-        crate::begin(&config, &directory, &data_dir, &runtime, machine, waiting).await?;
+        // The fence leaves the cluster without a PD, so it comes after the steps that are likely to fail.
+        let taker =
+            Taker { config: &config, directory: &directory, regions: &regions, clock: &clock, waiting };
+        let (shadow, origin) = match &config.shadow {
+            Some(url) => {
+                let (shadow, records) = Shadow::start(url, &config.tls, &regions, waiting).await?;
+                (Some(Arc::new(shadow)), Origin::TakenOver(Arc::new(records)))
+            }
+            None => (None, origin(replaced, &view, taker).await?),
+        };
+        let old_urls = replaced.map(Replaced::old_urls).or(config.adopt.as_ref().map(ToString::to_string));
+        let begun = crate::begin(&config, &directory, &data_dir, &runtime, machine, waiting).await;
+        begun.map_err(|error| match old_urls.filter(|_| matches!(origin, Origin::TakenOver(_))) {
+            Some(urls) => StartError::AfterFence(Box::new(error), fence::after_fence(&urls, &config.tls)),
+            None => error,
+        })?;
         let gone = || StartError::Raft(raft_core::Error::NoGroup(PD_GROUP));
         let status = raft.status(PD_GROUP).ok_or_else(gone)?;
         let lease = raft.lease(PD_GROUP).ok_or_else(gone)?;
@@ -219,6 +235,7 @@ impl Pd {
         let leadership =
             Leadership::new(raft.clone(), status, lease, kv.announced(), members.clone(), origin);
         let membership = Membership::new(kv.clone(), leadership.clone(), members.clone());
+        let migration = Migration::new(kv.clone(), members.clone(), files);
         cluster_service.open(membership.clone());
         let cluster_id = {
             let kv = kv.clone();
@@ -235,6 +252,7 @@ impl Pd {
         });
         tasks.spawn(leadership.clone().follow(
             membership.clone(),
+            Arc::clone(&migration),
             kv.clone(),
             tso.clone(),
             Arc::clone(&clock),
@@ -248,6 +266,7 @@ impl Pd {
                     .await;
             }
         });
+        tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&migration).follow()).map(drop));
         let (stopped, directory_raft) = (stop.clone(), raft.clone());
         tasks.spawn(async move {
             let followed = async {
@@ -276,6 +295,7 @@ impl Pd {
             clock,
             raft,
             peers: Arc::downgrade(&peers),
+            migration,
             shadow,
             running: Mutex::new(Some(Running {
                 stop,
@@ -331,7 +351,7 @@ impl Running {
 async fn check_origin(config: &Config, clock: &WallClock) -> Result<(), StartError> {
     restored(config, clock).await?;
     if let Some(url) = &config.adopt {
-        adopt::check(url, &config.tls).await?;
+        fence::check(url, &config.tls).await?;
     }
     match &config.take_over {
         Some(path) => read_data_dir(path).await.map(drop),
@@ -342,20 +362,13 @@ async fn check_origin(config: &Config, clock: &WallClock) -> Result<(), StartErr
 /// Takes the cluster of tikv/pd over, if the command line asks for it and the group has no cluster yet. An earlier start
 /// may have been interrupted.
 async fn origin(
-    config: &Config,
     replaced: Option<&Replaced>,
     view: &StateView,
-    directory: &MemberDirectory,
-    regions: &Arc<Regions>,
-    waiting: &Waiting,
-    clock: &WallClock,
+    taker: Taker<'_>,
 ) -> Result<Origin, StartError> {
+    let Taker { config, directory, clock, .. } = taker;
     // After a power cut, the log can have a cluster that the state lacks.
     let has_begun = directory.agreement().is_some_and(|agreement| agreement.started);
-    let is_unfinished = view.cluster_id().is_none() || view.phase() == Phase::OldEtcdServes;
-    if let Some(replaced) = replaced.filter(|_| has_begun && is_unfinished) {
-        replaced.check_fence(directory.tls()).await?;
-    }
     if view.cluster_id().is_some() {
         RestoredSnapshot::remove_from(&config.data_dir);
         return Ok(Origin::Own);
@@ -365,8 +378,8 @@ async fn origin(
     }
     let first = replaced.filter(|_| config.join.is_empty() && !directory.joins());
     let read = match (first, &config.adopt, &config.take_over) {
-        (Some(replaced), ..) => replaced.adopt(directory, regions, waiting).await,
-        (None, Some(url), _) => adopt::adopt(url, directory, regions, waiting).await,
+        (Some(replaced), ..) => replaced.adopt(taker).await,
+        (None, Some(url), _) => fence::adopt(url, None, taker).await,
         (None, None, Some(path)) => read_data_dir(path).await,
         (None, None, None) => return Ok(Origin::Own),
     };

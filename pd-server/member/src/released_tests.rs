@@ -81,7 +81,12 @@ fn the_released_version_gets_the_bytes_that_it_would_send_itself() {
         let MemberIdentity { wall_ms, binary_version, program_version, deploy_path, .. } =
             MemberIdentity::parse(&released).unwrap();
         // The released version skips these fields, because it does not know them.
-        let own = MemberIdentity { has_staged_writes: false, knows_hand_back: false, ..directory.identity() };
+        let own = MemberIdentity {
+            has_staged_writes: false,
+            knows_hand_back: false,
+            knows_import: false,
+            ..directory.identity()
+        };
         MemberIdentity { wall_ms, binary_version, program_version, deploy_path, ..own }.to_bytes()
     };
     assert_eq!(handshake(), released);

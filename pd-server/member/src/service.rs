@@ -131,6 +131,9 @@ impl Cluster for ClusterService {
         _request: Request<MemberListRequest>,
     ) -> Result<Response<MemberListResponse>, Status> {
         let membership = self.membership()?;
+        if membership.leadership().state().has_retired {
+            return Err(Status::unavailable("this group has stopped for good"));
+        }
         Ok(Response::new(MemberListResponse {
             header: Some(header(membership)),
             members: members(membership),

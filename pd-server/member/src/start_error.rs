@@ -47,6 +47,9 @@ pub enum StartError {
     /// The member of tikv/pd whose data directory this is cannot be replaced.
     #[error("data directory {} belongs to tikv/pd: {reason}", path.display())]
     InPlace { path: PathBuf, reason: String },
+    /// A step has failed after the fence. The text says how to get a PD again.
+    #[error("{0}. {1}")]
+    AfterFence(Box<StartError>, String),
     /// The cluster of a running tikv/pd cannot be read.
     #[error("--shadow {url}: {reason}")]
     Shadow { url: String, reason: String },
@@ -90,6 +93,7 @@ impl StartError {
             | Self::Takeover { .. }
             | Self::Adopt { .. }
             | Self::InPlace { .. }
+            | Self::AfterFence(..)
             | Self::Shadow { .. }
             | Self::Clock(_) => false,
         }

@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use pd_kv::takeover::is_of_tikv_pd;
 
 /// The text of what the member waits for. Cheap to clone. It grows only with the members named on the command line.
 #[derive(Clone)]
@@ -23,7 +22,7 @@ impl Default for Waiting {
 impl Waiting {
     /// For a member that starts on this data directory.
     pub fn on(data_dir: &Path) -> Self {
-        Self { replaces_tikv_pd: is_of_tikv_pd(data_dir), ..Self::default() }
+        Self { replaces_tikv_pd: etcd_files::exists(data_dir), ..Self::default() }
     }
 
     /// Sets the text: what the member waits for, and the last failure with each other member.

@@ -19,6 +19,7 @@ pub mod region_labels;
 pub mod resource_control;
 mod revisions;
 pub mod service_middleware;
+pub mod stores;
 pub mod tso;
 
 /// The version of tikv/pd whose protocol this program implements. Clients are told the cluster version instead, as soon

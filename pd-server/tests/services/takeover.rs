@@ -11,7 +11,7 @@ use crate::skewed_group::SkewedGroup;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_takeover_keeps_no_records_of_the_interrupted_one() {
     let (source, mut database) = (tempfile::tempdir().unwrap(), Vec::new());
-    let packed = include_bytes!("../../kv/src/takeover/member-snap-db.gz");
+    let packed = include_bytes!("../../member/src/migration/inheritance/member-snap-db.gz");
     flate2::read::GzDecoder::new(&packed[..]).read_to_end(&mut database).unwrap();
     ports::move_store(&mut database, "127.0.0.1:20160").unwrap();
     std::fs::create_dir_all(source.path().join("member/snap")).unwrap();

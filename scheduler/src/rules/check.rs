@@ -37,8 +37,8 @@ impl PlacementRule {
         Ok(())
     }
 
-    /// Checks the number of witnesses against `max-replicas`. tikv/pd does this only when a rule is set, so a later
-    /// change of `max-replicas` does not make the rule invalid.
+    /// Checks the number of witnesses against `max-replicas`. A later change of `max-replicas` does not make
+    /// a stored rule invalid.
     pub fn check_witnesses(&self, max_replicas: usize) -> Result<(), RuleError> {
         let limit = i64::try_from(max_replicas / 2).unwrap_or(i64::MAX);
         if self.is_witness && self.count > limit {

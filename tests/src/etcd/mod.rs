@@ -15,7 +15,7 @@ use crate::cluster::{Process, Start, TIMEOUT, eventually, ports};
 
 /// A process of a real etcd. It is killed when dropped.
 pub struct RealEtcd {
-    process: Process,
+    pub process: Process,
     pub url: String,
 }
 

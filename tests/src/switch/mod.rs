@@ -1,6 +1,8 @@
 //! Tests of the switch from tikv/pd and of the way back. CI runs them with the tikv/pd of [`crate::tikv_pd`], and
 //! `make test-real` with the real program.
 
+mod clients;
+pub mod faults;
 mod sites;
 
 use std::path::{Path, PathBuf};
@@ -15,7 +17,8 @@ use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{Member, RequestHeader, UpdateServiceGcSafePointRequest};
 use serde_json::json;
 
-use self::sites::Sites;
+pub use self::clients::Clients;
+pub use self::sites::Sites;
 use crate::cluster::{Cluster, Process, Setup, Start, TIMEOUT, binaries, eventually, http};
 use crate::timestamp_clients::TimestampClients;
 use crate::writes::{WritePlan, Writers};
@@ -144,11 +147,8 @@ async fn switch(sites: &mut Sites, round: usize) -> Result<()> {
     }
 
     // There is only one etcd at a time, and no write to it is lost.
-    let rejected = read(&sites.url(first), &gone).await;
-    ensure!(
-        rejected.as_ref().is_err_and(|error| format!("{error:#}").contains("not supported for learner")),
-        "{rejected:?}"
-    );
+    write_after_fence(&sites.url(first), &gone, Some("2")).await?;
+    ensure!(read(&sites.url(last), &gone).await?.as_deref() == Some("2"), "the call was not passed on");
     // The status is worse while new Regions still lack replicas.
     eventually("the status", TIMEOUT, async || ctl(&sites.url(first), &["status"], 1, "SWITCH_UNFINISHED"))
         .await?;
@@ -177,7 +177,7 @@ async fn go_back(sites: &mut Sites, kills: bool) -> Result<()> {
         ctl(&urls, &["hand-back", "--in-place", "--check"], 0, "can be handed back")
     })
     .await?;
-    let (old_data, moved) = (sites.cluster.members()[2].data().join("member"), folder.join("moved"));
+    let (old_data, moved) = (sites.cluster.members()[2].data().join("member/snap"), folder.join("moved"));
     std::fs::rename(&old_data, &moved)?;
     ctl(&urls, &["hand-back", "--in-place"], 1, "pd-3 does not respond, or has lost its old data")?;
     std::fs::rename(&moved, &old_data)?;
@@ -201,12 +201,6 @@ async fn go_back(sites: &mut Sites, kills: bool) -> Result<()> {
     (0..3).try_for_each(|index| sites.stop(index))?;
     (0..3).try_for_each(|index| sites.start_old(index))?;
     if kills {
-        let fenced = || async { anyhow::Ok(OldGroup::connect(&sites.url(0)).await?.holder().await?) };
-        eventually("the old group", TIMEOUT, fenced).await?;
-        ensure!(
-            timestamps(&sites.url(0)).await? == Timestamps::Refused,
-            "the old group leads without the new records"
-        );
         run_until(&mut command, true, |command| Ok(!command.is_running())).await?;
     }
     finished(&mut command)?;
@@ -306,6 +300,30 @@ pub async fn to_a_new_group(program: PathBuf) -> Result<()> {
     new.cluster.passed().and(ours.passed())
 }
 
+/// The server of an earlier release replaces the first members. Then each is upgraded, the switch is finished, and the cluster goes back.
+pub async fn after_an_upgrade(program: PathBuf, released: &Path, replaced: usize) -> Result<()> {
+    let mut sites = Sites::start(3, 0, Some(program)).await?;
+    sites.bootstrap().await?;
+    allow(&sites.url(2)).await?;
+    for index in 0..replaced {
+        sites.stop_old(index).await?;
+        sites.process(index).start_mut().program = released.to_owned();
+        sites.process(index).start()?;
+        sites.wait_for_ping(index).await?;
+    }
+    // Until most members are replaced, that release rejects etcd's API.
+    write_after_fence(&sites.url(if replaced == 1 { 2 } else { 0 }), "/before", Some("1")).await?;
+    for index in 0..3 {
+        sites.replace(index, &[]).await?;
+    }
+    write_after_fence(&sites.url(2), "/after", Some("1")).await?;
+    go_back(&mut sites, false).await?;
+    for key in ["/before", "/after"] {
+        ensure!(read(&sites.url(0), key).await?.is_some(), "{key} is lost after {replaced} members");
+    }
+    sites.cluster.passed()
+}
+
 /// Changes records of many kinds, and more keys than fit into one transaction.
 async fn change(url: &str, round: usize) -> Result<()> {
     let name = format!("round{round}");
@@ -383,7 +401,12 @@ async fn check_changes(url: &str, round: usize, is_real: bool) -> Result<()> {
 }
 
 fn hand_back(folder: &Path, ours: &str, target: &str) -> Result<Process> {
-    let arguments = ["-u", ours, "hand-back", target].map(str::to_owned).to_vec();
+    command(folder, &["-u", ours, "hand-back", target])
+}
+
+/// A `pd-ctl` that keeps its file in `folder`.
+fn command(folder: &Path, arguments: &[&str]) -> Result<Process> {
+    let arguments = arguments.iter().copied().map(str::to_owned).collect();
     let log = folder.join("hand-back.log");
     std::fs::write(&log, "")?;
     Ok(Process::new(

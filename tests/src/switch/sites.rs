@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use proto::metapb::{Peer, Region, RegionEpoch, Store};
 
-use crate::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually, http};
+use crate::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually, http, ports};
 use crate::tikv_pd::TikvPd;
 
 pub struct Sites {
@@ -18,14 +19,16 @@ enum Old {
     Mock(Box<TikvPd>),
 }
 
+fn listed(cluster: &Cluster) -> Vec<(&str, String, String)> {
+    cluster.members().iter().map(|it| (it.name(), it.client_url(), it.peer_url())).collect()
+}
+
 impl Sites {
     /// Starts tikv/pd on all of them, and the stores. Without a program, that is the one of [`crate::tikv_pd`].
     pub async fn start(members: usize, stores: usize, program: Option<PathBuf>) -> Result<Sites> {
         let cluster = Cluster::prepare(Setup::of_a_test(members, stores))?;
-        let listed: Vec<_> =
-            cluster.members().iter().map(|it| (it.name(), it.client_url(), it.peer_url())).collect();
         let old = program.map_or_else(
-            || TikvPd::prepare(&listed).map(Box::new).map(Old::Mock),
+            || TikvPd::prepare(&listed(&cluster)).map(Box::new).map(Old::Mock),
             |program| Ok(Old::Real(program)),
         )?;
         let mut sites = Sites { cluster, old };
@@ -53,7 +56,7 @@ impl Sites {
 
     pub fn start_old(&mut self, index: usize) -> Result<()> {
         match &mut self.old {
-            Old::Mock(old) => old.start_member(index),
+            Old::Mock(old) => old.start_member_on(index, self.cluster.members()[index].data()),
             Old::Real(program) => {
                 self.cluster.member(index).process_mut().start_mut().program = program.clone();
                 self.process(index).start()
@@ -66,6 +69,60 @@ impl Sites {
             Old::Mock(old) => old.stop_member(index, self.cluster.members()[index].data()).await,
             Old::Real(_) => self.stop(index),
         }
+    }
+
+    /// Starts a tikv/pd that must fail, and returns its error.
+    pub fn refusal_of_old(&mut self, index: usize) -> Result<String> {
+        let Old::Real(program) = &self.old else {
+            return self.start_old(index).err().map(|error| error.to_string()).context("it has started");
+        };
+        self.cluster.member(index).process_mut().start_mut().program = program.clone();
+        super::faults::refusal(self.process(index))
+    }
+
+    /// Kills these members of tikv/pd at the same moment.
+    pub async fn kill_old(&mut self, members: &[usize]) -> Result<()> {
+        if self.is_real() {
+            members.iter().try_for_each(|index| self.process(*index).pause())?;
+            return members.iter().try_for_each(|index| self.process(*index).kill());
+        }
+        for index in members {
+            self.stop_old(*index).await?;
+        }
+        Ok(())
+    }
+
+    /// Starts a tikv/pd of one member again with an empty directory.
+    pub async fn lose_old_group(&mut self) -> Result<()> {
+        self.stop_old(0).await?;
+        std::fs::remove_dir_all(self.cluster.members()[0].data())?;
+        if let Old::Mock(old) = &mut self.old {
+            **old = TikvPd::prepare_cluster(&listed(&self.cluster), rand::random::<u64>() >> 1)?;
+        }
+        self.start_old(0)?;
+        self.cluster.wait_for_pd_leader().await.map(drop)
+    }
+
+    /// Registers a store that does not run, because only a cluster with a store is complete.
+    pub async fn bootstrap(&self) -> Result<()> {
+        let client = self.cluster.client().await?;
+        let (store_id, id, peer) =
+            (client.alloc_id().await?, client.alloc_id().await?, client.alloc_id().await?);
+        let store = Store {
+            id: store_id,
+            address: ports::store_address(1)?,
+            version: "8.5.0".into(),
+            ..Store::default()
+        };
+        let peers = vec![Peer { id: peer, store_id, ..Peer::default() }];
+        let region = Region {
+            id,
+            peers,
+            region_epoch: Some(RegionEpoch { conf_ver: 1, version: 1 }),
+            ..Region::default()
+        };
+        client.bootstrap(store, region).await?;
+        Ok(())
     }
 
     pub fn start_ours(&mut self, index: usize) -> Result<()> {
@@ -100,7 +157,9 @@ impl Sites {
 
     /// The two checks of tiup after a restart.
     pub async fn wait_for_ping(&self, index: usize) -> Result<()> {
-        for route in ["pd/ping", "pd/api/v2/ready"] {
+        // The second one waits for the reports of stores.
+        let routes = ["pd/ping", "pd/api/v2/ready"].into_iter().take(1 + self.cluster.stores().len());
+        for route in routes {
             let url = format!("{}/{route}", self.url(index));
             let passed = eventually(route, TIMEOUT, async || http::get(&url).await).await;
             passed.map_err(|error| error.context(self.cluster.members()[index].process().log_tail()))?;

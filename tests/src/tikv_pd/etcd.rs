@@ -1,19 +1,22 @@
-//! The part of etcd's API that a takeover uses: ranges, transactions that compare revisions, and the end of a lease.
+//! The part of etcd's API that a takeover uses: ranges, transactions that compare revisions, leases that never expire, and
+//! the alarm that rejects all writes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::time::Instant;
 
 use bytes::Bytes;
+use etcd_files::Contents;
+use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::compare::{CompareResult, TargetUnion};
 use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::lease_server::Lease;
+use proto::etcdserverpb::maintenance_server::Maintenance;
 use proto::etcdserverpb::request_op::Request as Operation;
 use proto::etcdserverpb::{
     self as wire, Compare, PutRequest, RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse,
 };
 use proto::mvccpb::KeyValue;
-use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
 use super::{LEADER_LEASE, LEASE_LEFT, Shared};
@@ -22,6 +25,8 @@ use super::{LEADER_LEASE, LEASE_LEFT, Shared};
 const PAST_MAX: usize = 64;
 /// The default of etcd.
 const OPERATIONS_MAX: usize = 128;
+/// The time to live of a lease that was not granted before its first key.
+const TTL_S: i64 = 3_600;
 
 type Records = BTreeMap<Bytes, KeyValue>;
 
@@ -29,11 +34,26 @@ type Records = BTreeMap<Bytes, KeyValue>;
 pub struct Etcd {
     records: Records,
     revision: i64,
+    /// The term in the logs of its members.
+    pub term: u64,
+    leases: BTreeMap<i64, i64>,
+    is_frozen: bool,
     /// Revisions with their records, the oldest first.
     past: VecDeque<(i64, Records)>,
 }
 
 impl Etcd {
+    pub fn of(Contents { revision, records, leases }: Contents, term: u64) -> Etcd {
+        Etcd { records, revision, term, leases, ..Etcd::default() }
+    }
+
+    pub fn contents(&self) -> (Contents, u64) {
+        (
+            Contents { revision: self.revision, records: self.records.clone(), leases: self.leases.clone() },
+            self.term,
+        )
+    }
+
     pub fn get(&self, key: &[u8]) -> Option<&KeyValue> {
         self.records.get(key)
     }
@@ -77,6 +97,9 @@ impl Etcd {
     }
 
     fn insert(&mut self, PutRequest { key, value, lease, .. }: PutRequest) {
+        if lease != 0 {
+            self.leases.entry(lease).or_insert(TTL_S);
+        }
         let before = self.records.get(&key);
         let create_revision = before.map_or(self.revision, |before| before.create_revision);
         let version = before.map_or(1, |before| before.version + 1);
@@ -96,13 +119,13 @@ impl Etcd {
         self.records.remove(key);
     }
 
-    /// Ends a lease and removes its records. False if it has none.
+    /// Ends a lease and removes its records. False if it does not exist.
     fn revoke(&mut self, lease: i64) -> bool {
         let of_lease = |record: &&KeyValue| record.lease == lease;
         let keys: Vec<Bytes> =
             self.records.values().filter(of_lease).map(|record| record.key.clone()).collect();
         keys.iter().for_each(|key| self.delete(key));
-        !keys.is_empty()
+        self.leases.remove(&lease).is_some()
     }
 
     /// As in etcd, the header has the newest revision, even in the response to a read of an older one.
@@ -156,11 +179,21 @@ impl Kv for Shared {
         }))
     }
 
+    async fn put(&self, request: Request<PutRequest>) -> Result<Response<wire::PutResponse>, Status> {
+        let success = vec![wire::RequestOp { request: Some(Operation::RequestPut(request.into_inner())) }];
+        let header =
+            self.txn(Request::new(TxnRequest { success, ..Default::default() })).await?.into_inner().header;
+        Ok(Response::new(wire::PutResponse { header, prev_kv: None }))
+    }
+
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let request = request.into_inner();
         let mut state = self.state();
         if state.lacks_quorum {
             return Err(no_leader());
+        }
+        if state.etcd.is_frozen {
+            return Err(Status::data_loss("etcdserver: corrupt cluster"));
         }
         if request.success.len() > OPERATIONS_MAX {
             return Err(Status::invalid_argument("etcdserver: too many operations in txn request"));
@@ -209,37 +242,42 @@ impl Lease for Shared {
 
     async fn lease_grant(
         &self,
-        _: Request<wire::LeaseGrantRequest>,
+        request: Request<wire::LeaseGrantRequest>,
     ) -> Result<Response<wire::LeaseGrantResponse>, Status> {
-        Err(unserved())
-    }
-
-    async fn lease_keep_alive(
-        &self,
-        _: Request<tonic::Streaming<wire::LeaseKeepAliveRequest>>,
-    ) -> Result<Response<BoxStream<wire::LeaseKeepAliveResponse>>, Status> {
-        Err(unserved())
+        let (id, ttl) = (rand::random_range(1_000..i64::MAX), request.into_inner().ttl);
+        self.state().etcd.leases.insert(id, ttl);
+        Ok(Response::new(wire::LeaseGrantResponse { id, ttl, ..Default::default() }))
     }
 
     async fn lease_time_to_live(
         &self,
-        _: Request<wire::LeaseTimeToLiveRequest>,
+        request: Request<wire::LeaseTimeToLiveRequest>,
     ) -> Result<Response<wire::LeaseTimeToLiveResponse>, Status> {
-        Err(unserved())
+        let id = request.into_inner().id;
+        let ttl = self.state().etcd.leases.get(&id).copied().unwrap_or(-1);
+        Ok(Response::new(wire::LeaseTimeToLiveResponse { id, ttl, granted_ttl: ttl, ..Default::default() }))
     }
 
     async fn lease_leases(
         &self,
         _: Request<wire::LeaseLeasesRequest>,
     ) -> Result<Response<wire::LeaseLeasesResponse>, Status> {
-        Err(unserved())
+        let leases = self.state().etcd.leases.keys().map(|id| wire::LeaseStatus { id: *id }).collect();
+        Ok(Response::new(wire::LeaseLeasesResponse { header: None, leases }))
+    }
+}
+
+#[tonic::async_trait]
+impl Maintenance for Shared {
+    async fn alarm(
+        &self,
+        request: Request<wire::AlarmRequest>,
+    ) -> Result<Response<wire::AlarmResponse>, Status> {
+        self.state().etcd.is_frozen = request.into_inner().action() == AlarmAction::Activate;
+        Ok(Response::new(wire::AlarmResponse::default()))
     }
 }
 
 fn no_leader() -> Status {
     Status::unavailable("etcdserver: no leader")
-}
-
-fn unserved() -> Status {
-    Status::unimplemented("only the end of a lease is served here")
 }

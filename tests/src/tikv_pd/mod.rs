@@ -9,7 +9,6 @@
 //!
 //! It gives each Region three replicas, and never balances.
 
-mod data_dir;
 mod etcd;
 mod http;
 mod pd;
@@ -19,12 +18,13 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::PutRequest;
 use proto::etcdserverpb::kv_server::KvServer;
 use proto::etcdserverpb::lease_server::LeaseServer;
+use proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use proto::mvccpb::KeyValue;
 use proto::pdpb::pd_server::PdServer;
 use proto::{metapb, pdpb};
@@ -76,6 +76,7 @@ struct PdState {
     /// By start key.
     regions: BTreeMap<Bytes, pdpb::RegionHeartbeatRequest>,
     stats: BTreeMap<u64, pdpb::StoreStats>,
+    clock_behind: Duration,
     /// The client URL in the list of members, if it is not the true one.
     advertised_url: Option<String>,
     /// Reads of its etcd that will fail after the leader has stopped.
@@ -95,6 +96,10 @@ impl TikvPd {
 
     /// A group whose members do not run yet. Each has a name, a client URL and a peer URL.
     pub fn prepare(members: &[(&str, String, String)]) -> Result<TikvPd> {
+        Self::prepare_cluster(members, record::RECORDED_CLUSTER_ID)
+    }
+
+    pub fn prepare_cluster(members: &[(&str, String, String)], cluster_id: u64) -> Result<TikvPd> {
         let runtimes = members.iter().map(|_| None).collect();
         let mut members =
             members.iter().zip(4_711..).map(|((name, client_url, peer_url), member_id)| pdpb::Member {
@@ -104,7 +109,7 @@ impl TikvPd {
                 peer_urls: vec![peer_url.clone()],
                 ..Default::default()
             });
-        let (own, cluster_id) = (members.next().context("no members")?, record::RECORDED_CLUSTER_ID);
+        let own = members.next().context("no members")?;
         let state = PdState { etcd: first_records(cluster_id, &own)?, leads: true, ..PdState::default() };
         let url = own.client_urls[0].clone();
         Ok(TikvPd {
@@ -114,11 +119,33 @@ impl TikvPd {
         })
     }
 
-    pub fn start_member(&mut self, index: usize) -> Result<()> {
+    /// Starts a member on its data directory. If a hand-back has written that, the group continues from it.
+    pub fn start_member_on(&mut self, index: usize, data: &Path) -> Result<()> {
+        if let Some(seal) = etcd_files::seal_of(data) {
+            bail!("{seal} is a directory");
+        }
+        if etcd_files::exists(data)
+            && let (contents, Some(log)) = etcd_files::read(data, |_| true)?
+            && log.term > self.shared.state().etcd.term
+        {
+            let mut state = self.shared.state();
+            state.etcd = Etcd::of(contents, log.term);
+            self.shared.campaign(&mut state);
+        }
+        let stored = self.get("/pd/cluster_id").map(|record| number(&record.value));
+        if let Some(cluster_id) = stored.filter(|stored| *stored != self.shared.cluster_id) {
+            self.shared.cluster_id = cluster_id;
+            self.shared.state().leads = false;
+        }
+        self.start_member(index)
+    }
+
+    fn start_member(&mut self, index: usize) -> Result<()> {
         let shared = &self.shared;
         let services = Routes::new(PdServer::new(shared.clone()))
             .add_service(KvServer::new(shared.clone()))
-            .add_service(LeaseServer::new(shared.clone()));
+            .add_service(LeaseServer::new(shared.clone()))
+            .add_service(MaintenanceServer::new(shared.clone()));
         let router = services.into_axum_router().merge(http::routes(shared.clone()));
         // All its connections end with its own runtime.
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
@@ -139,7 +166,16 @@ impl TikvPd {
         let runtime = self.runtimes[index].take();
         self.count_quorum();
         tokio::task::spawn_blocking(move || drop(runtime)).await?;
-        data_dir::write(data, self.shared.state().etcd.range(&Bytes::new(), &Bytes::from_static(&[0])))
+        let members: Vec<_> =
+            [self.shared.own.clone()].into_iter().chain(self.shared.others.clone()).collect();
+        let (contents, term) = self.shared.state().etcd.contents();
+        let (member_id, index) = (members[index].member_id, contents.revision.unsigned_abs());
+        Ok(etcd_files::write(
+            data,
+            &etcd_files::Log { cluster_id: 1, member_id, term, index },
+            &members,
+            &contents,
+        )?)
     }
 
     fn count_quorum(&self) {
@@ -186,14 +222,14 @@ impl TikvPd {
         self.shared.state().failing_reads = reads;
     }
 
+    /// Sets its clock back, before it gives out its first timestamp.
+    pub fn set_clock_behind(&self, behind: Duration) {
+        self.shared.state().clock_behind = behind;
+    }
+
     /// Whether another group has the record of the leader.
     pub fn is_fenced(&self) -> bool {
         self.shared.state().etcd.get(&self.shared.key("leader")).is_none_or(|leader| leader.lease == 0)
-    }
-
-    /// Campaigns again, as tikv/pd does when the record of the leader is gone.
-    pub fn campaign(&self) -> bool {
-        self.shared.campaign(&mut self.shared.state())
     }
 
     /// The number of Regions that it knows.
@@ -350,7 +386,9 @@ impl Shared {
         if !state.leads {
             return None;
         }
-        let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as u64);
+        let now_ms = (SystemTime::now() - state.clock_behind)
+            .duration_since(UNIX_EPOCH)
+            .map_or(0, |now| now.as_millis() as u64);
         let (mut physical, mut logical) = state.timestamp;
         if now_ms > physical {
             (physical, logical) = (now_ms, 0);

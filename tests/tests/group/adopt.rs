@@ -8,6 +8,8 @@ use pd_client::Client;
 use prost::Message;
 use proto::etcdserverpb::RangeRequest;
 use proto::keyspacepb::{KeyspaceMeta, keyspace_meta};
+use proto::metapb::Store;
+use proto::mvccpb::KeyValue;
 use proto::resource_manager::{GroupMode, ResourceGroup};
 use serde_json::{Value, json};
 use tests::cluster::{Cluster, Process, Setup, Start, TIMEOUT, binaries, eventually, http, ports, stores_up};
@@ -145,8 +147,8 @@ async fn everything_goes_along_and_only_once() -> Result<()> {
     let (regions, stores) = (count("goes_along", "Regions"), count("goes_along", "stores"));
     ensure!(is_good && report["obstacle"].is_null(), "{report}");
     ensure!((regions, stores) == (old.regions() as u64, old.stores() as u64), "{report}");
-    ensure!(count("goes_along", "keys of other programs") == 250, "{report}");
-    ensure!(count("stays_behind", "records with a lease") == 2, "the leader's and the client's: {report}");
+    ensure!(count("goes_along", "keys of other programs") == 251, "{report}");
+    ensure!(count("stays_behind", "records with a lease") == 1, "the leader's: {report}");
     ensure!(!old.is_fenced(), "the check changes something");
 
     let mut cluster = new_member(Setup::of_a_test(1, 0), &old)?;
@@ -168,7 +170,7 @@ async fn everything_goes_along_and_only_once() -> Result<()> {
     let url = cluster.endpoints().remove(0);
     check_settings(&url).await?;
     let mut etcd = EtcdClient::connect(&url).await?.kv();
-    for (key, expected) in [("/tidb/stats/249", Some("kept")), ("/topology/tidb/a/ttl", None)] {
+    for (key, expected) in [("/tidb/stats/249", Some("kept")), ("/topology/tidb/a/ttl", Some("1"))] {
         let found = etcd.range(RangeRequest { key: key.into(), ..Default::default() }).await?.into_inner();
         let value = found.kvs.first().map(|record| record.value.as_ref());
         ensure!(value == expected.map(str::as_bytes), "{key}: {value:?}");
@@ -193,10 +195,11 @@ async fn everything_goes_along_and_only_once() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transaction_between_two_pages_is_not_copied_in_part() -> Result<()> {
     let old = TikvPd::start()?;
+    // These are records of PD, because the keys of other programs are copied again later.
     for n in 0..300 {
-        old.put(&format!("/tidb/{n:03}"), "before", 0);
+        old.put(&format!("/pd/other/{n:03}"), "before", 0);
     }
-    let keys = ["/tidb/000", "/tidb/299"];
+    let keys = ["/pd/other/000", "/pd/other/299"];
     old.put_between_pages(&keys, "after");
     let mut cluster = new_member(Setup::of_a_test(1, 0), &old)?;
     cluster.start_members()?;
@@ -309,9 +312,84 @@ async fn before_the_fence_nothing_changes_and_after_it_one_can_go_back() -> Resu
     })
     .await?;
     cluster.member(0).kill()?;
-    // As the page in the docs says: remove the record, and the old group elects a leader.
-    old.delete(&format!("/pd/{}/leader", old.cluster_id()));
-    ensure!(old.campaign(), "no leader");
+    let abandoned = binaries::run_pd_ctl(&["adopt", "--abandon", &old.url, "--accept-loss"])?;
+    ensure!(abandoned.status.success(), "{}", binaries::printed(&abandoned));
     Client::connect([&old.url]).await?.get_timestamp().await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clock_far_ahead_of_the_old_timestamps_needs_consent() -> Result<()> {
+    let old = TikvPd::start()?;
+    old.set_clock_behind(Duration::from_secs(365 * 24 * 3_600));
+    let mut cluster = new_member(Setup::of_a_test(1, 0), &old)?;
+    let said = refusal(cluster.member(0).process_mut())?;
+    ensure!(said.contains("ahead of its timestamps") && !old.is_fenced(), "{said}");
+    cluster.member(0).process_mut().start_mut().arguments.push("--accept-clock".to_owned());
+    cluster.start_members()?;
+    cluster.wait_for_pd_leader().await?;
+    cluster.passed()
+}
+
+/// The expected values are the responses of tikv/pd v8.5.6 after an upgrade from the same records.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_from_v5_and_v6_mean_what_they_would_after_an_upgrade() -> Result<()> {
+    let (mut cluster, mut contents) =
+        (Cluster::prepare(Setup::of_a_test(1, 0))?, etcd_files::Contents::default());
+    for (key, value) in
+        include_str!("../../data/records-of-v6.5.tsv").lines().filter_map(|line| line.split_once('\t'))
+    {
+        let mut value = value.strip_prefix("hex:").map_or(Ok(value.into()), hex::decode)?;
+        if key.contains("/raft/s/") {
+            let store = Store::decode(value.as_slice())?;
+            let port = store.address.rsplit(':').next().context("no port")?.parse()?;
+            value = Store { address: ports::store_address(port)?, ..store }.encode_to_vec();
+        }
+        let record = KeyValue {
+            key: key.into(),
+            value: value.into(),
+            mod_revision: 1,
+            version: 1,
+            ..Default::default()
+        };
+        contents.records.insert(record.key.clone(), record);
+    }
+    let old = cluster.folder().join("old");
+    etcd_files::write(&old, &etcd_files::Log::default(), &[], &contents)?;
+    cluster
+        .member(0)
+        .process_mut()
+        .start_mut()
+        .arguments
+        .extend(["--take-over".into(), old.display().to_string()]);
+    cluster.start_members()?;
+    cluster.wait_for_pd_leader().await?;
+    let url = cluster.endpoints().remove(0);
+    for (route, field, expected) in [
+        ("store/5", "/store/state_name", json!("Tombstone")),
+        ("config/schedule", "/leader-schedule-limit", json!(8)),
+        ("config/schedule", "/store-limit/2/add-peer", json!(40)),
+        ("config/label-property", "/reject-leader/0/value", json!("z3")),
+        ("store/2", "/status/leader_weight", json!(2)),
+        ("scheduler-config/balance-leader-scheduler/list", "/batch", json!(6)),
+        ("scheduler-config/evict-leader-scheduler/list", "/store-id-ranges/7/0/start-key", json!("")),
+        ("scheduler-config/scatter-range-scheduler-two/list", "/start-key", json!(hex::encode_upper("n"))),
+        ("config/rule/tiflash/table-45-r", "/role", json!("learner")),
+        ("config/region-label/rule/with-ttl", "/labels/0/value", json!("deny")),
+        ("gc/safepoint", "/gc_safe_point", json!(900)),
+    ] {
+        let response =
+            eventually(route, TIMEOUT, async || http::get_json(&format!("{url}/pd/api/v1/{route}")).await)
+                .await?;
+        ensure!(response.pointer(field) == Some(&expected), "{route}: {response}");
+    }
+    let schedulers = http::get_json(&format!("{url}/pd/api/v1/schedulers")).await?.to_string();
+    ensure!(
+        schedulers.contains("evict-slow-store") && !schedulers.contains("balance-region"),
+        "{schedulers}"
+    );
+    // Store 7 has the address of the tombstone, which v5 has left without `node_state`.
+    let client = cluster.client().await?;
+    client.put_store(client.get_store(7).await?.0).await?;
     cluster.passed()
 }

@@ -11,3 +11,5 @@ async fn a_cluster_is_switched_in_place_and_handed_back_twice_although_each_step
 async fn an_adopted_cluster_is_handed_back_to_the_fenced_group() -> Result<()> {
     tests::switch::back_to_the_fenced_group(None).await
 }
+
+tests::tests_of_mistakes!(None);

@@ -184,7 +184,7 @@ async fn the_cluster_of_a_tikv_pd_is_taken_over() -> Result<()> {
     const CLUSTER_ID: u64 = 7_711_470_341_570_131_228;
     let mut pd = Pd::new(&["--name", "pd", "--data-dir", "old"])?;
     let mut database = Vec::new();
-    let packed = include_bytes!("../../../pd-server/kv/src/takeover/member-snap-db.gz");
+    let packed = include_bytes!("../../../pd-server/member/src/migration/inheritance/member-snap-db.gz");
     flate2::read::GzDecoder::new(&packed[..]).read_to_end(&mut database)?;
     let address = ports::move_store(&mut database, "127.0.0.1:20160")?;
     let old = pd.folder.path().join("old/member/snap");

@@ -9,6 +9,7 @@ mod config;
 mod dashboard;
 mod etcd;
 mod etcd_compare;
+mod etcd_directory;
 mod forwarded_calls;
 mod go_clients;
 mod health;

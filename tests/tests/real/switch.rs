@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use tests::real::{Program, Scenario};
 
-fn tikv_pd() -> Result<PathBuf> {
+pub fn tikv_pd() -> Result<PathBuf> {
     Scenario::options(3, 0)?.programs.path(Program::TikvPd)
 }
 
@@ -25,4 +25,20 @@ async fn a_fenced_tikv_pd_gets_its_cluster_back() -> Result<()> {
 #[ignore = "needs real programs"]
 async fn a_new_tikv_pd_gets_a_cluster_that_never_had_one() -> Result<()> {
     tests::switch::to_a_new_group(tikv_pd()?).await
+}
+
+tests::tests_of_mistakes!(Some(tikv_pd()?), #[ignore = "needs real programs"]);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs real programs"]
+async fn a_switch_that_an_earlier_release_has_begun_is_finished_and_taken_back() -> Result<()> {
+    let Some(directory) = std::env::var_os("OLD_PROGRAMS") else {
+        eprintln!("skipped: OLD_PROGRAMS does not name the directory with the pd-server of the last release");
+        return Ok(());
+    };
+    for replaced in 1..=3 {
+        tests::switch::after_an_upgrade(tikv_pd()?, &PathBuf::from(&directory).join("pd-server"), replaced)
+            .await?;
+    }
+    Ok(())
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use pd_kv::PD_GROUP;
 use pd_kv::keys::Keys;
+use pd_kv::state::Phase;
 use pd_kv::wall_clock::now_ms;
 use pd_member::pd::Pd;
 use pd_member::{MemberId, MemberState, answers};
@@ -59,7 +60,8 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
             None => None,
         }
     };
-    let (bootstrapped, (), gc_need) = tokio::join!(bootstrapped(monitor, cluster_id), asked, gc_need);
+    let (bootstrapped, (), gc_need, switch) =
+        tokio::join!(bootstrapped(monitor, cluster_id), asked, gc_need, pd.migration.progress());
     let ahead_ms = pd.clock.unguarded_ms().saturating_sub(pd.clock.now_ms());
     let counters = pd.tso.counters();
     let newest_ms = counters.physical_ms.load(Relaxed).max(counters.first_ms.load(Relaxed));
@@ -97,7 +99,11 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         unapplied: pd.replicated_config.now().unapplied(),
         gc_need,
         shadow: pd.shadow.as_ref().map(|shadow| shadow.state()),
-        phase: pd.kv.phase(),
+        handed_back: match pd.kv.phase() {
+            Phase::HandedBack(record) => Some(record),
+            Phase::Serving | Phase::OldEtcdServes => None,
+        },
+        switch,
     }
 }
 

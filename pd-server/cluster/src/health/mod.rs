@@ -17,6 +17,7 @@ mod rule_list;
 mod schedule_denied;
 mod security;
 pub mod status;
+mod switch;
 mod unreached_stores;
 pub mod why;
 mod work;

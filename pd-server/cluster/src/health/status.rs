@@ -8,14 +8,14 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use api::{Check, Code, HandedBack, Health, ReportProgress, Severity, ShadowState, Subject};
 use input::number_text::{bytes, count, duration};
-use pd_kv::state::Phase;
+use pd_member::migration::Progress;
 use pd_member::{MemberState, WrongUrl};
 use pd_records::config::Unapplied;
 use scheduler::{ClusterHealth, FindingKind, Survives, Time};
 
 use super::failed_tombstones::{self, FailedTombstone};
 use super::security::{self, MemberSecurity};
-use super::{dr_auto_sync, filling_stores, findings, garbage, schedule_denied, unreached_stores};
+use super::{dr_auto_sync, filling_stores, findings, garbage, schedule_denied, switch, unreached_stores};
 use crate::{DrStatus, UnreachedStore};
 
 #[cfg(test)]
@@ -114,7 +114,9 @@ pub struct MemberPart {
     /// Set if this member leads and announces a URL that does not work.
     pub wrong_url: Option<WrongUrl>,
     pub shadow: Option<ShadowState>,
-    pub phase: Phase,
+    /// Set once this group has stopped for good.
+    pub handed_back: Option<Arc<HandedBack>>,
+    pub switch: Progress,
 }
 
 /// Computes the health status. `cluster` is set on a leader that may answer, once the cluster is bootstrapped.
@@ -156,14 +158,13 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
     found.extend(security::checks(&member.security));
     found.extend(clock(member));
     found.extend(outdated_shadow(member));
-    match &member.phase {
-        Phase::Serving => {}
-        Phase::OldEtcdServes => {
-            let summary = "most members still run tikv/pd; replace the next one".to_owned();
-            found.push(single(Code::SwitchUnfinished, summary, "pd-ctl member"));
-        }
-        // The other checks would advise repairs of a group that must not serve again.
-        Phase::HandedBack(record) => found = vec![handed_back(record)],
+    found.extend(switch::check(member));
+    // A restart would not help a leader that waits for the old etcd.
+    if found.iter().any(|check| check.code == Code::SwitchBlocked) {
+        found.retain(|check| check.code != Code::NoTimestamps);
+    }
+    if let Some(stopped) = switch::stopped(member.handed_back.as_deref(), &member.switch) {
+        found = vec![stopped];
     }
     found.sort_by_key(|check| (check.severity, check.code));
     Health {
@@ -199,11 +200,6 @@ fn survives(cluster: &ClusterPart) -> Option<String> {
         Survives::Store => "the loss of any one store".to_owned(),
         Survives::Nothing => "not even the loss of one store".to_owned(),
     })
-}
-
-fn handed_back(record: &HandedBack) -> Check {
-    let summary = "this group has stopped for good, to hand its cluster back to tikv/pd".to_owned();
-    single(Code::HandedBack, summary, format!("pd-ctl hand-back {}", record.target()))
 }
 
 fn outdated_shadow(member: &MemberPart) -> Option<Check> {
@@ -466,7 +462,7 @@ fn is_plain(text: &str) -> bool {
 /// An even number of members tolerates no more failures than one member less.
 fn even(member: &MemberPart) -> Option<Check> {
     let members = 1 + member.others.len();
-    if !members.is_multiple_of(2) {
+    if !members.is_multiple_of(2) || !member.switch.unreplaced.is_empty() {
         return None;
     }
     let learners: Vec<&str> =

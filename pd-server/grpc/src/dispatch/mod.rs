@@ -13,6 +13,7 @@ mod request_body;
 pub mod response_memory;
 pub mod rpcs;
 mod small_writes;
+mod switching;
 mod unserved;
 
 /// The words of a [`Policy`], so that each registration fits on one line.
@@ -31,6 +32,7 @@ use futures::future::BoxFuture;
 use http::{Request, Response};
 use pd_cluster::app_state::AppState;
 use pd_front::{Api, Endpoint, Policy, Rejection, RequestContext, Responder};
+use pd_kv::state::Phase;
 use pd_limits::{MESSAGE_BYTES_MAX, REPORT_BYTES_MAX};
 use tonic::Status;
 
@@ -118,7 +120,11 @@ async fn dispatch(
     call: &Call,
     mut request: Request<Body>,
 ) -> Result<Response<tonic::body::Body>, Status> {
-    unserved::check_phase(call.pd(), rpc.path)?;
+    if call.pd().kv.phase() != Phase::Serving
+        && let Some(url) = Box::pin(switching::target(call, rpc, request.headers())).await?
+    {
+        return Box::pin(switching::forward(call, rpc, request, &url)).await;
+    }
     let Services { follower_reads, forwarder, .. } = call.services();
     if rpc.policy.responder == Responder::LeaderOrLocal
         && let Some(revision) = follower_reads.revision_for(call).await

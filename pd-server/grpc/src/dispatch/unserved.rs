@@ -8,9 +8,7 @@ use futures::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Request, Response, StatusCode};
 use pd_front::{Api, Endpoint, Policy, Rejection, RequestContext};
-use pd_kv::state::Phase;
 use pd_member::Waiting;
-use pd_member::pd::Pd;
 use tonic::Status;
 
 use super::rpcs::Rpc;
@@ -53,13 +51,6 @@ impl Api for ShadowApi {
             "this server is only a shadow, which serves no stores or clients; use the URL of the real PD";
         Err(Box::new(Status::failed_precondition(text).into_http()))
     }
-}
-
-/// Rejects etcd's API while the etcd of a tikv/pd is the one that counts. Clients then try another member. They must not get
-/// the list of members either, because they would replace their endpoints with it.
-pub(super) fn check_phase(pd: &Pd, path: &str) -> Result<(), Status> {
-    let is_etcd = errors::apply_to(path) || path == "/etcdserverpb.Cluster/MemberList";
-    if is_etcd && pd.kv.phase() != Phase::Serving { Err(errors::ask_another_member()) } else { Ok(()) }
 }
 
 /// As in tikv/pd, HTTP/2 serves only gRPC. The limits for all other requests work only with HTTP/1.

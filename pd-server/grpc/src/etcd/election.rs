@@ -17,7 +17,7 @@ use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use super::{errors, header_of, newest_header, policy, range};
+use super::{errors, header_of, newest_header, policy};
 use crate::dispatch::access::{check_read, confirm_caller};
 use crate::dispatch::call::Call;
 use crate::dispatch::rpcs::{RpcResult, Rpcs};
@@ -86,7 +86,7 @@ async fn leader(call: Call, request: Request<LeaderRequest>) -> RpcResult<Leader
         session.kv().catch_up().await.map_err(errors::of_state)?;
         let head = queue.head(session.kv()).await.map_err(errors::of_state)?;
         let head = head.ok_or_else(|| Status::unknown("election: no leader"))?;
-        Ok(Response::new(LeaderResponse { header: newest_header(&session), kv: Some(range::to_wire(head)) }))
+        Ok(Response::new(LeaderResponse { header: newest_header(&session), kv: Some(head.into()) }))
     };
     call.etcd_leader().respond(leader).await
 }
@@ -104,8 +104,7 @@ async fn observe(call: Call, request: Request<LeaderRequest>) -> RpcResult<BoxSt
             confirm_caller(&call).await.map(|()| kv)
         };
         let kv = session.during(next).await.map_err(errors::leader_changed)??;
-        let response =
-            LeaderResponse { header: header_of(&session, kv.mod_revision), kv: Some(range::to_wire(kv)) };
+        let response = LeaderResponse { header: header_of(&session, kv.mod_revision), kv: Some(kv.into()) };
         Ok(Some((response, (observer, call, session))))
     });
     Ok(Response::new(Box::pin(responses)))

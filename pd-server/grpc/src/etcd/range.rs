@@ -6,7 +6,6 @@ use pd_kv::state::{KeyRange, KeyValue, KvError, RangeResult, Revision};
 use pd_member::pd::Pd;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
-use proto::mvccpb;
 use tokio::time::timeout;
 use tonic::{Response, Status};
 
@@ -129,7 +128,7 @@ impl RangeOptions {
         let kvs = if asked.count_only { Vec::new() } else { found.kvs };
         RangeResponse {
             header: None,
-            kvs: kvs.into_iter().map(to_wire).collect(),
+            kvs: kvs.into_iter().map(Into::into).collect(),
             more: found.more && !asked.count_only,
             count: signed(found.count),
         }
@@ -138,18 +137,7 @@ impl RangeOptions {
 
 impl CarriesKeys for RangeResponse {
     fn carry(&mut self, kvs: Vec<KeyValue>) {
-        self.kvs.extend(kvs.into_iter().map(to_wire));
-    }
-}
-
-pub fn to_wire(kv: KeyValue) -> mvccpb::KeyValue {
-    mvccpb::KeyValue {
-        create_revision: signed(kv.create_revision.0),
-        mod_revision: signed(kv.mod_revision.0),
-        version: signed(kv.version),
-        lease: kv.lease.cast_signed(),
-        key: kv.key,
-        value: kv.value,
+        self.kvs.extend(kvs.into_iter().map(Into::into));
     }
 }
 

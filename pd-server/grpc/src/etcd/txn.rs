@@ -11,7 +11,7 @@ use proto::etcdserverpb::{request_op, response_op};
 use tonic::Status;
 
 use super::errors;
-use super::range::{RangeOptions, to_wire};
+use super::range::RangeOptions;
 use crate::ranges::{self, signed};
 
 pub fn transaction(asked: &wire::TxnRequest) -> Result<Transaction, Status> {
@@ -179,7 +179,7 @@ impl Responses {
 }
 
 pub fn put_response(previous: Option<KeyValue>, header: Option<wire::ResponseHeader>) -> wire::PutResponse {
-    wire::PutResponse { header, prev_kv: previous.map(to_wire) }
+    wire::PutResponse { header, prev_kv: previous.map(Into::into) }
 }
 
 pub fn delete_response(
@@ -190,6 +190,6 @@ pub fn delete_response(
     wire::DeleteRangeResponse {
         header,
         deleted: signed(deleted),
-        prev_kvs: previous.into_iter().map(to_wire).collect(),
+        prev_kvs: previous.into_iter().map(Into::into).collect(),
     }
 }

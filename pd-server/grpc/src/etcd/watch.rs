@@ -22,7 +22,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Status, Streaming};
 
-use super::range::to_wire;
 use super::{errors, header, policy};
 use crate::dispatch::call::Call;
 use crate::dispatch::poll_on_wake::PollOnWake;
@@ -388,5 +387,5 @@ fn to_event(event: Event) -> mvccpb::Event {
         EventKind::Put => mvccpb::event::EventType::Put,
         EventKind::Delete => mvccpb::event::EventType::Delete,
     };
-    mvccpb::Event { r#type: kind.into(), kv: Some(to_wire(event.kv)), prev_kv: event.prev_kv.map(to_wire) }
+    mvccpb::Event { r#type: kind.into(), kv: Some(event.kv.into()), prev_kv: event.prev_kv.map(Into::into) }
 }

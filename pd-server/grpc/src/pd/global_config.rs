@@ -19,6 +19,7 @@ use crate::dispatch::call::Call;
 use crate::dispatch::header::{self, PdError};
 use crate::dispatch::rpcs::{RpcResult, Rpcs};
 use crate::dispatch::words::{KeyChanges, Leader, Never, Normal, Operate, Read};
+use crate::old_etcd::OldEtcd;
 use crate::ranges::{self, CarriesKeys, RangeQuery, ReadError, signed};
 use crate::watches::{self, WatchMessage};
 
@@ -39,10 +40,11 @@ async fn store(
     call: Call,
     request: Request<wire::StoreGlobalConfigRequest>,
 ) -> RpcResult<wire::StoreGlobalConfigResponse> {
-    call.leader().respond(|session| write(session, request.into_inner())).await
+    call.leader().respond(|session| write(&call, session, request.into_inner())).await
 }
 
 async fn write(
+    call: &Call,
     session: Arc<LeaderSession>,
     request: wire::StoreGlobalConfigRequest,
 ) -> RpcResult<wire::StoreGlobalConfigResponse> {
@@ -61,6 +63,9 @@ async fn write(
         })
     };
     let ops: Vec<Op> = request.changes.into_iter().map(change).collect::<Result<_, _>>()?;
+    if let Some(old) = OldEtcd::owning(call, &KeyRange::prefix(path.clone())).await? {
+        return old.write(ops).await.map(|_| Response::new(wire::StoreGlobalConfigResponse::default()));
+    }
     match session.etcd.plain_txn(Txn::of(ops)).await {
         Ok(_) => Ok(Response::new(wire::StoreGlobalConfigResponse::default())),
         Err(error) if error.is_callers_mistake() => Err(Status::invalid_argument(error.to_string())),
@@ -93,6 +98,13 @@ async fn load(
 async fn load_all(call: &Call, path: String) -> RpcResult<wire::LoadGlobalConfigResponse> {
     let range = KeyRange::prefix(path);
     let wanted = RangeQuery { range, limit: usize::MAX, revision: None, keys_only: false };
+    if let Some(old) = OldEtcd::owning(call, &wanted.range).await? {
+        let found = old.read(wanted).await?;
+        let mut response =
+            wire::LoadGlobalConfigResponse { revision: signed(found.revision.0), items: Vec::new() };
+        response.carry(found.kvs);
+        return Ok(Response::new(response));
+    }
     let found = ranges::read::<wire::LoadGlobalConfigResponse>(call, wanted).await.map_err(status)?;
     let revision = signed(found.revision.0);
     found.into_response(wire::LoadGlobalConfigResponse { revision, items: Vec::new() })
@@ -108,8 +120,21 @@ async fn load_named(
         let text = format!("names: {} settings in one call, at most {NAMES_MAX}", names.len());
         return Err(Status::invalid_argument(text));
     }
-    let keys = names.iter().map(|name| key(path, name).into()).collect();
-    let (found, memory) = ranges::get_all(call, keys).await.map_err(status)?;
+    let (keys, range) = (names.iter().map(|name| key(path, name).into()), KeyRange::prefix(path.to_owned()));
+    let (found, memory) = match OldEtcd::owning(call, &range).await? {
+        Some(old) => {
+            let all = old
+                .read(RangeQuery { range, limit: usize::MAX, revision: None, keys_only: false })
+                .await?
+                .kvs;
+            let find = |key: bytes::Bytes| all.iter().find(|kv| kv.key == key).cloned();
+            (keys.map(find).collect(), ResponseGuards::default())
+        }
+        None => {
+            let (found, memory) = ranges::get_all(call, keys.collect()).await.map_err(status)?;
+            (found, ResponseGuards::from(memory))
+        }
+    };
     let item = |(name, found): (String, Option<KeyValue>)| match found {
         Some(kv) => {
             let text = std::str::from_utf8(&kv.value).ok();
@@ -127,7 +152,7 @@ async fn load_named(
     };
     let items = names.into_iter().zip(found).map(item).collect();
     let mut response = Response::new(wire::LoadGlobalConfigResponse { items, revision: 0 });
-    response.extensions_mut().insert(ResponseGuards::from(memory));
+    response.extensions_mut().insert(memory);
     Ok(response)
 }
 
@@ -141,6 +166,9 @@ async fn watch(
     // With previous values, because the event of a deleted setting must contain its last value.
     let (range, from) = (KeyRange::prefix(path), ranges::revision(request.revision));
     let session = call.leader().open_stream().await?;
+    if let Some(old) = OldEtcd::owning(&call, &range).await? {
+        return old.watch(session, range, from, true).await;
+    }
     watches::open(call, session, range, from, true)
 }
 

@@ -10,10 +10,8 @@ use http::{Response, StatusCode};
 use pd_front::Need::{Admin, Read};
 use pd_front::RequestContext;
 use pd_front::Responder::{Leader, LeaderOrLocal, Local};
-use pd_kv::state::Kv;
-use pd_member::leadership::Leadership;
+use pd_member::pd::Pd;
 use pd_member::{Member, MemberChangeError, MemberId, MemberState, Members, Membership, answers};
-use pd_records::config::Config;
 use serde::Serialize;
 
 use crate::HttpResult;
@@ -49,25 +47,35 @@ struct MemberHealthView {
 
 /// The health of each member. The leader knows it from Raft, and other members ask each one. A member that clients
 /// cannot reach is unhealthy.
-async fn health(State(members): State<Members>, State(config): State<Arc<Config>>) -> Response<Body> {
+async fn health(State(pd): State<Arc<Pd>>) -> Response<Body> {
+    let (members, config) = (&pd.members, &pd.config);
     let own = members.own().id;
-    let check = |member: Member| {
-        let (members, config) = (&members, &config);
-        async move {
-            let health = match members.healthy(member.id) {
-                Some(healthy) => healthy && members.wrong_url(member.id).is_none(),
-                None => member.id == own || answers(&config.tls, &member.client_urls, PING_LIMIT).await,
-            };
-            MemberHealthView {
-                name: member.name,
-                member_id: member.id.0,
-                client_urls: member.client_urls,
-                health,
-            }
+    let check = |member: Member| async move {
+        let health = match members.get(member.id).and_then(|_| members.healthy(member.id)) {
+            Some(healthy) => healthy && members.wrong_url(member.id).is_none(),
+            None => member.id == own || answers(&config.tls, &member.client_urls, PING_LIMIT).await,
+        };
+        MemberHealthView {
+            name: member.name,
+            member_id: member.id.0,
+            client_urls: member.client_urls,
+            health,
         }
     };
-    let all = future::join_all(members.list().into_iter().map(check)).await;
+    let all = future::join_all(members.list().into_iter().chain(unreplaced(&pd).await).map(check)).await;
     json::ok(&all)
+}
+
+/// The members of tikv/pd that a switch in place has not replaced yet. Kubernetes operators would take them for failed if they were
+/// not listed, and would replace all of them together.
+async fn unreplaced(pd: &Pd) -> impl Iterator<Item = Member> {
+    pd.migration.progress().await.unreplaced.into_iter().map(|old| Member {
+        name: old.name,
+        id: MemberId(old.member_id),
+        peer_urls: old.peer_urls,
+        client_urls: old.client_urls,
+        ..Member::default()
+    })
 }
 
 #[derive(Serialize)]
@@ -123,17 +131,14 @@ impl From<&MemberState> for MemberView {
 }
 
 /// All members, and the leader if it can serve.
-async fn members(
-    State(members): State<Members>,
-    State(leadership): State<Leadership>,
-    State(kv): State<Kv>,
-) -> Response<Body> {
-    let leader = leadership.wait_for_leader().await;
-    let states = members.states();
+async fn members(State(pd): State<Arc<Pd>>) -> Response<Body> {
+    let leader = pd.leadership.wait_for_leader().await;
+    let mut states = pd.members.states();
+    states.extend(unreplaced(&pd).await.map(|member| MemberState { member, ..MemberState::default() }));
     let leader = leader.and_then(|leader| states.iter().find(|state| state.member.id == leader.id));
     let leader = leader.map(MemberView::from);
     json::ok(&MembersView {
-        header: HeaderView { cluster_id: kv.cluster_id().unwrap_or(0) },
+        header: HeaderView { cluster_id: pd.cluster_id() },
         members: states.iter().map(MemberView::from).collect(),
         etcd_leader: leader.clone(),
         leader,
@@ -141,11 +146,11 @@ async fn members(
 }
 
 /// Removes the member with this name. A member that is already removed gives the same response.
-async fn delete_by_name(
-    State(members): State<Members>,
-    State(membership): State<Membership>,
-    Path(name): Path<String>,
-) -> HttpResult {
+async fn delete_by_name(State(pd): State<Arc<Pd>>, Path(name): Path<String>) -> HttpResult {
+    let (members, membership) = (&pd.members, &pd.membership);
+    if unreplaced(&pd).await.any(|old| old.name == name) {
+        return forget(&pd, &name, &name).await;
+    }
     let found = members.list().into_iter().find(|member| member.name == name);
     let Some(id) = found.map(|member| member.id).or_else(|| members.removed_id(&name)) else {
         return Err(unknown(&name));
@@ -157,10 +162,25 @@ async fn delete_by_name(
     })
 }
 
-async fn delete_by_id(State(membership): State<Membership>, Path(text): Path<String>) -> HttpResult {
+async fn delete_by_id(State(pd): State<Arc<Pd>>, Path(text): Path<String>) -> HttpResult {
     let id = query::id(&text).map_err(json::bad_request)?;
-    membership.remove(MemberId(id)).await.map_err(|error| rejected(&error))?;
+    if let Some(old) = unreplaced(&pd).await.find(|old| old.id.0 == id) {
+        return forget(&pd, &old.name, &id.to_string()).await;
+    }
+    pd.membership.remove(MemberId(id)).await.map_err(|error| rejected(&error))?;
     Ok(json::ok(&format!("removed, pd: {id}")))
+}
+
+/// Removes a member of tikv/pd that will not be replaced. `shown` is how the request has named it.
+async fn forget(pd: &Pd, name: &str, shown: &str) -> HttpResult {
+    let term = pd.leadership.serve().await.map_err(|_| nothing_done())?;
+    match pd.migration.forget(&pd.kv.writer(term), name).await {
+        Ok(true) => Ok(json::ok(&format!("removed, pd: {shown}"))),
+        Ok(false) => Err(rejected(&MemberChangeError::Unwanted(format!(
+            "{name} belongs to the etcd of tikv/pd, which still serves; replace most members first"
+        )))),
+        Err(error) => Err(not_written(&error, &error.to_string())),
+    }
 }
 
 /// Sets the priority of a member as leader: `{"leader-priority": 3}`. Other properties are ignored, as in tikv/pd.

@@ -6,7 +6,7 @@ use http::{HeaderValue, Request, Response, StatusCode};
 use input::number_text::duration;
 use pd_front::{Need, Policy};
 use pd_kv::wall_clock::now_ms;
-use pd_member::shadow::Shadow;
+use pd_member::migration::shadow::Shadow;
 
 use super::rejection::rejection;
 

@@ -1,4 +1,4 @@
-//! `/pd/api/v2/hand-back`: the part of `pd-ctl hand-back` that stops this group.
+//! The requests of `pd-ctl hand-back` and `pd-ctl adopt` to this group.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use dashboard::response;
 use pd_front::Need::{Admin, Read};
 use pd_front::Responder::{Leader, Local};
-use pd_member::hand_back;
+use pd_member::migration::hand_back::{self, RetireError};
 use pd_member::pd::Pd;
 use pd_records::config::ServerUrl;
 
@@ -24,6 +24,8 @@ pub fn routes() -> Vec<Route> {
         Route::post("/pd/api/v2/hand-back", Admin, Leader, retire)
             .moves_leadership()
             .documented(annotation!(retire)),
+        Route::post("/pd/api/v2/switch/accept-loss", Admin, Local, accept_loss)
+            .documented(annotation!(accept_loss)),
     ]
 }
 
@@ -87,11 +89,31 @@ async fn retire(
         return Err(ErrorResponse::not_possible(obstacle));
     }
     match hand_back::retire(&pd, &session.writer, request).await {
-        Ok(true) => Ok(json::empty()),
-        Ok(false) => {
-            Err(ErrorResponse::busy("keyspaces, rules or settings are being changed; try again".to_owned()))
-        }
-        Err(error) if error.is_leadership_lost() => Err(ErrorResponse::NotLeader),
+        Ok(()) => Ok(json::empty()),
+        Err(RetireError::NotPossible(reason)) => Err(ErrorResponse::not_possible(reason)),
+        Err(RetireError::State(error)) if error.is_leadership_lost() => Err(ErrorResponse::NotLeader),
         Err(error) => Err(ErrorResponse::busy(error.to_string())),
+    }
+}
+
+/// Lets a switch that reports `SWITCH_BLOCKED` go on without the last writes to the etcd of tikv/pd. Send it to the member that reports this.
+#[utoipa::path(
+    post,
+    path = "/pd/api/v2/switch/accept-loss",
+    tag = "hand-back",
+    responses(
+        (status = 200, description = "The member goes on"),
+        (status = 400, description = "A parameter is unknown", body = ApiError),
+        (status = 403, description = "The request comes from a web page, which may only read", body = ApiError),
+        (status = 409, description = "This member does not wait for that etcd", body = ApiError),
+    )
+)]
+async fn accept_loss(State(pd): State<Arc<Pd>>, RawQuery(query): RawQuery) -> V2Result {
+    Parameters::parse(query.as_deref(), &[])?;
+    match pd.migration.accept_loss() {
+        true => Ok(json::empty()),
+        false => {
+            Err(ErrorResponse::not_possible("this member does not wait for the etcd of tikv/pd".to_owned()))
+        }
     }
 }

@@ -54,6 +54,10 @@ impl Leases {
         table.leases.insert(id, lease);
     }
 
+    pub(super) fn clear(&self) {
+        *self.0.lock() = LeaseTable::default();
+    }
+
     pub(super) fn remove(&self, id: i64) {
         let mut table = self.0.lock();
         if let Some(look) = table.leases.remove(&id).and_then(|lease| lease.look) {

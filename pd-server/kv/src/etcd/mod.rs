@@ -89,15 +89,45 @@ impl Etcd {
     /// Loads the leases. Each of them starts again with its full time to live, because its client may have found no leader
     /// for a while. A lease that the former leader has deleted in part expires immediately. Reads the disk.
     pub fn begin(writer: Writer, keys: Keys, memory: Budget) -> Result<Self, KvError> {
-        let (leases, now) = (Arc::<Leases>::default(), Instant::now());
-        for record in writer.range(&KeyRange::prefix(keys.leases()), 0, None)?.kvs {
+        let etcd = Self {
+            writer,
+            keys,
+            memory,
+            leases: Arc::default(),
+            queue_calls: Arc::default(),
+            writing: Arc::default(),
+        };
+        etcd.load_leases()?;
+        Ok(etcd)
+    }
+
+    fn load_leases(&self) -> Result<(), KvError> {
+        self.leases.clear();
+        let now = Instant::now();
+        for record in self.writer.range(&KeyRange::prefix(self.keys.leases()), 0, None)?.kvs {
             let ttl_s = keys::decode_decimal(&record.value).ok().and_then(|ttl_s| i64::try_from(ttl_s).ok());
-            match keys.lease_id(&record.key).zip(ttl_s) {
-                Some((id, ttl_s)) => leases.insert(id, ttl_s, now),
+            match self.keys.lease_id(&record.key).zip(ttl_s) {
+                Some((id, ttl_s)) => self.leases.insert(id, ttl_s, now),
                 None => warn!(key = %String::from_utf8_lossy(&record.key), "a lease's record cannot be read"),
             }
         }
-        Ok(Self { writer, keys, memory, leases, queue_calls: Arc::default(), writing: Arc::default() })
+        Ok(())
+    }
+
+    /// Writes the keys and the records of leases that `plan` returns, and then executes `last`. No lease ends in between, and by
+    /// then all of them can be renewed.
+    pub async fn import(
+        &self,
+        plan: impl FnOnce(&Kv) -> Result<Vec<Op>, KvError> + Send + 'static,
+        last: Vec<Op>,
+    ) -> Result<(), KvError> {
+        let _alone = self.writing.write().await;
+        for part in state::in_parts(self.writer.off_thread(plan).await?) {
+            self.writer.run(part).await?;
+        }
+        let etcd = self.clone();
+        self.writer.off_thread(move |_| etcd.load_leases()).await?;
+        self.writer.run(last).await.map(drop)
     }
 
     /// A handle for the same leases that notes its changes in `audit`.
@@ -137,7 +167,7 @@ impl Etcd {
 
     /// Grants the lease of a TiDB's server ID again if TiDB writes the ID with a lease that this group does not know.
     ///
-    /// Leases do not survive a restore or a takeover. TiDB replaces its other leases within a minute, but checks this one
+    /// Leases do not survive a restore. TiDB replaces its other leases within a minute, but checks this one
     /// only every 4 hours. If it started less than 5 minutes before the loss, it would reject all connections until then.
     async fn restore_server_id_lease(&self, txn: &Transaction) {
         let server_id = txn.attached().find(|(lease, key)| *lease != 0 && keys::is_tidb_server_id(key));

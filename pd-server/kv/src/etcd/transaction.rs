@@ -339,7 +339,7 @@ pub(super) fn resolve(
             let limit = usize::try_from(*limit).unwrap_or(usize::MAX);
             Some(kv.range(range, limit, Some(at)).map(OpResult::Range))
         }
-        Op::Put { .. } | Op::Delete { .. } => None,
+        Op::Put { .. } | Op::Delete { .. } | Op::Import(_) => None,
     };
     let results = ops.iter().filter_map(read).collect::<Result<_, _>>()?;
     Ok(TransactionStep::Done(response.with(TxnResult { succeeded: true, revision: at, results })))

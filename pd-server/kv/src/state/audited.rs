@@ -68,7 +68,7 @@ impl AuditedWrites {
                     (KeyRange::single(key.clone()), Some(value.clone()), prev_kv)
                 }
                 Op::Delete { range, prev_kv } => (range.clone(), None, prev_kv),
-                Op::Range { .. } => return None,
+                Op::Range { .. } | Op::Import(_) => return None,
             };
             let before = if !range.is_single() {
                 PreviousValue::Read(None)
@@ -125,7 +125,7 @@ impl OwnClusters {
     fn of(kv: &Kv, txn: &Txn) -> Self {
         let given = txn.then.iter().filter_map(|op| match op {
             Op::Put { key, value, .. } if *key == CLUSTER_ID => keys::decode_be(value).ok(),
-            Op::Put { .. } | Op::Delete { .. } | Op::Range { .. } => None,
+            Op::Put { .. } | Op::Delete { .. } | Op::Range { .. } | Op::Import(_) => None,
         });
         Self(kv.cluster_id().into_iter().chain(given).collect())
     }

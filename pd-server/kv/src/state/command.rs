@@ -120,6 +120,7 @@ mod tests {
             Op::Put { key: "a".into(), value: "1".into(), lease: 7, prev_kv: true },
             Op::Delete { range: KeyRange::prefix("b"), prev_kv: true },
             Op::Range { range: KeyRange { start: "c".into(), end: None }, limit: 3 },
+            Op::Import(KeyValue { key: "i".into(), create_revision: Revision(4), ..KeyValue::default() }),
         ])
         .otherwise(Op::get("d"))
         .when(Compare::value("v", "x"))

@@ -80,6 +80,15 @@ impl Evaluation<'_> {
                 self.put(key, value, *lease, previous.as_ref());
                 Ok(OpResult::Put { previous: previous.filter(|_| *prev_kv) })
             }
+            Op::Import(kv) => {
+                let lease_before = self.get(&kv.key)?.map_or(0, |kv| kv.lease);
+                // Version 0 would mark a deletion.
+                let kv =
+                    KeyValue { mod_revision: self.base.next(), version: kv.version.max(1), ..kv.clone() };
+                self.write(&kv.key, KeyVersion::of(&kv), lease_before);
+                self.unwritten.keys.insert(kv.key.clone(), Some(kv));
+                Ok(OpResult::Put { previous: None })
+            }
             Op::Delete { range, prev_kv } => {
                 let found = self.range(range, *prev_kv)?;
                 for kv in &found {

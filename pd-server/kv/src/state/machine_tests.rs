@@ -164,6 +164,7 @@ impl Model {
                     let deleted = gone.len() as u64;
                     OpResult::Delete { deleted, previous: if *prev_kv { gone } else { vec![] } }
                 }
+                Op::Import(_) => unreachable!("the model has no imports"),
                 Op::Range { range, limit } => {
                     let found: Vec<_> =
                         state.values().filter(|kv| range.contains(&kv.key)).cloned().collect();

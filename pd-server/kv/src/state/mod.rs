@@ -44,7 +44,9 @@ pub use staged::StagedWrites;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-pub use txn::{Compare, Op, OpResult, Relation, TXN_BYTES_MAX, TXN_OPERATIONS_MAX, Target, Txn, TxnResult};
+pub use txn::{
+    Compare, Op, OpResult, Relation, TXN_BYTES_MAX, TXN_OPERATIONS_MAX, Target, Txn, TxnResult, in_parts,
+};
 pub use view::{Announced, Phase, StateView, Watch};
 pub use watchers::WatchPosition;
 pub use writer::{Writer, run_to_completion};

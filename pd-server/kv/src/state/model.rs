@@ -42,6 +42,33 @@ impl KeyValue {
     }
 }
 
+impl From<proto::mvccpb::KeyValue> for KeyValue {
+    fn from(record: proto::mvccpb::KeyValue) -> Self {
+        Self {
+            key: record.key,
+            value: record.value,
+            create_revision: Revision(record.create_revision.unsigned_abs()),
+            mod_revision: Revision(record.mod_revision.unsigned_abs()),
+            version: record.version.unsigned_abs(),
+            lease: record.lease.cast_unsigned(),
+        }
+    }
+}
+
+impl From<KeyValue> for proto::mvccpb::KeyValue {
+    fn from(record: KeyValue) -> Self {
+        let signed = |number| i64::try_from(number).unwrap_or(i64::MAX);
+        Self {
+            key: record.key,
+            value: record.value,
+            create_revision: signed(record.create_revision.0),
+            mod_revision: signed(record.mod_revision.0),
+            version: signed(record.version),
+            lease: record.lease.cast_signed(),
+        }
+    }
+}
+
 impl KeyRange {
     pub fn single(key: impl Into<Bytes>) -> Self {
         let start = key.into();

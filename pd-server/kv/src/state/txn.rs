@@ -77,6 +77,8 @@ pub enum Op {
         /// Most keys to return, or 0 for all.
         limit: u64,
     },
+    /// Writes a key of another etcd with its lease, its version and the revision that created it, by which elections are decided.
+    Import(KeyValue),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -208,19 +210,37 @@ impl Op {
     /// The key of the operation, or the first key of its range.
     pub fn key(&self) -> &Bytes {
         match self {
-            Self::Put { key, .. } => key,
+            Self::Put { key, .. } | Self::Import(KeyValue { key, .. }) => key,
             Self::Delete { range, .. } | Self::Range { range, .. } => &range.start,
         }
     }
 
     pub(super) fn bytes(&self) -> usize {
         match self {
-            Self::Put { key, value, .. } => key.len() + value.len(),
+            Self::Put { key, value, .. } | Self::Import(KeyValue { key, value, .. }) => {
+                key.len() + value.len()
+            }
             Self::Delete { range, .. } | Self::Range { range, .. } => {
                 range.start.len() + range.end.as_ref().map_or(0, Bytes::len)
             }
         }
     }
+}
+
+/// Divides operations into parts that each fit into one transaction.
+pub fn in_parts(ops: impl IntoIterator<Item = Op>) -> Vec<Vec<Op>> {
+    let (mut parts, mut bytes) = (Vec::<Vec<Op>>::new(), 0);
+    for op in ops {
+        bytes += op.bytes();
+        match parts.last_mut() {
+            Some(part) if part.len() < TXN_OPERATIONS_MAX / 2 && bytes <= TXN_BYTES_MAX / 2 => part.push(op),
+            Some(_) | None => {
+                bytes = op.bytes();
+                parts.push(vec![op]);
+            }
+        }
+    }
+    parts
 }
 
 /// Rejects empty keys. As in etcd, a transaction may write a key only once, because otherwise the key's counters would
@@ -230,7 +250,7 @@ fn check_branch(ops: &[Op]) -> Result<(), KvError> {
     for op in ops {
         match op {
             Op::Put { key, .. } if key.is_empty() => return Err(KvError::EmptyKey),
-            Op::Put { key, .. } => {
+            Op::Put { key, .. } | Op::Import(KeyValue { key, .. }) => {
                 if !written.insert(key) {
                     return Err(KvError::DuplicateKey { key: key.clone() });
                 }

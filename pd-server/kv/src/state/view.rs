@@ -36,12 +36,12 @@ pub(super) struct SharedTables {
     pub(super) flushes: Durations,
 }
 
-/// How far a switch from or to tikv/pd has come.
+/// How far a switch from or to tikv/pd has come. The module `migration` of pd-member describes the steps.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
     #[default]
     Serving,
-    /// This group serves as PD, but clients of etcd must still use the tikv/pd that it replaces.
+    /// This group serves as PD, but the etcd of the tikv/pd that it replaces still owns the keys of other programs.
     OldEtcdServes,
     /// This group has stopped for good, and its state no longer changes.
     HandedBack(Arc<HandedBack>),

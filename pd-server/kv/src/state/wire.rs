@@ -72,6 +72,8 @@ pub(super) struct WireOp {
     pub prev_kv: bool,
     #[prost(uint64, tag = "7")]
     pub limit: u64,
+    #[prost(message, optional, tag = "8")]
+    pub imported: Option<WireKeyValue>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -151,6 +153,7 @@ pub(super) struct WireOpResult {
 pub(super) const PUT: u32 = 1;
 pub(super) const DELETE: u32 = 2;
 pub(super) const RANGE: u32 = 3;
+const IMPORT: u32 = 4;
 
 impl From<&txn::Txn> for WireTxn {
     fn from(txn: &txn::Txn) -> Self {
@@ -228,6 +231,7 @@ impl From<&txn::Op> for WireOp {
             txn::Op::Range { range, limit } => {
                 Self { kind: RANGE, key: range.start, range_end: range.end, limit, ..Self::default() }
             }
+            txn::Op::Import(kv) => Self { kind: IMPORT, imported: Some((&kv).into()), ..Self::default() },
         }
     }
 }
@@ -241,6 +245,7 @@ impl TryFrom<WireOp> for txn::Op {
             PUT => Ok(Self::Put { key: op.key, value: op.value, lease: op.lease, prev_kv: op.prev_kv }),
             DELETE => Ok(Self::Delete { range, prev_kv: op.prev_kv }),
             RANGE => Ok(Self::Range { range, limit: op.limit }),
+            IMPORT => Ok(Self::Import(op.imported.ok_or("an import without a key")?.into())),
             other => Err(format!("unknown operation {other}")),
         }
     }

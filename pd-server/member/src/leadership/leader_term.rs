@@ -8,7 +8,6 @@ use bytes::Bytes;
 use pd_kv::keys::{self, Keys};
 use pd_kv::restore::{RestoredSnapshot, first_revision};
 use pd_kv::state::{Compare, KeyRange, KvError, Op, Revision, Txn, Writer};
-use pd_kv::takeover::Origin;
 use pd_kv::term::Term;
 use pd_records::keyspaces::{DEFAULT_KEYSPACE, DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceState, NO_KEYSPACE_ID};
 use pd_records::resource_control::{DEFAULT_GROUP, default_group};
@@ -19,7 +18,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
 use super::Leadership;
-use crate::adopt::old_etcd;
+use crate::migration::Migration;
+use crate::migration::inheritance::Origin;
 use crate::{Members, Membership, member_records};
 
 /// Interval at which the timestamp bound is raised. The bound is three times as far ahead of the clock, so that one or
@@ -59,6 +59,7 @@ pub(super) struct LeaderTerm {
     pub(super) writer: Writer,
     pub(super) members: Members,
     pub(super) membership: Membership,
+    pub(super) migration: Arc<Migration>,
     pub(super) tso: TsoHandle,
     pub(super) clock: Arc<WallClock>,
 }
@@ -115,7 +116,6 @@ impl LeaderTerm {
             self.keep_records(keys),
             self.membership.run_duties(self.term),
             self.keep_history(),
-            old_etcd::succeed(&self.writer, &self.members, keys)
         );
     }
 
@@ -154,6 +154,7 @@ impl LeaderTerm {
         {
             RestoredSnapshot::remove_from(data_dir);
         }
+        self.migration.confirm_fence(&self.writer).await?;
         let keys = Keys::new(cluster_id);
         let bound = self.writer.raise_bound(keys.timestamp(), self.clock.now_ns()).await?;
         self.seed(keys::resource_group_settings(None, DEFAULT_GROUP), default_resource_group()).await?;

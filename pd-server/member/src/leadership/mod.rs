@@ -18,7 +18,6 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pd_kv::PD_GROUP;
 use pd_kv::state::{Announced, Kv, Phase, Revision};
-use pd_kv::takeover::Origin;
 use pd_kv::term::Term;
 use pd_records::tso::{TsoHandle, TsoState, WallClock};
 use raft_core::{BootTime, GroupStatus, Lease, ProposeError, Role};
@@ -31,6 +30,8 @@ use tracing::{debug, info, warn};
 pub use self::confirmed::Confirmed;
 pub(crate) use self::confirmed::lease_holds;
 use self::leader_term::LeaderTerm;
+use crate::migration::Migration;
+use crate::migration::inheritance::Origin;
 use crate::{Member, MemberId, Members, Membership};
 
 /// Longest time for which a call that needs a leader waits while this member leads and is not ready (rule 10). Stock
@@ -120,6 +121,10 @@ impl Leadership {
         origin: Origin,
     ) -> Self {
         Self { state: Arc::default(), status, announced, lease, raft, members, origin, past: Arc::default() }
+    }
+
+    pub(crate) fn origin(&self) -> &Origin {
+        &self.origin
     }
 
     pub fn state(&self) -> LeadershipState {
@@ -327,6 +332,7 @@ impl Leadership {
     pub async fn follow(
         self,
         membership: Membership,
+        migration: Arc<Migration>,
         kv: Kv,
         tso: TsoHandle,
         clock: Arc<WallClock>,
@@ -364,6 +370,7 @@ impl Leadership {
                     writer: kv.writer(term),
                     members: self.members.clone(),
                     membership: membership.clone(),
+                    migration: Arc::clone(&migration),
                     tso: tso.clone(),
                     clock: Arc::clone(&clock),
                 };

@@ -214,7 +214,7 @@ impl ReplicationMode {
     }
 
     /// The first setting that the selected mode still needs.
-    pub(super) fn missing_setting(&self) -> Option<&'static str> {
+    pub fn missing_setting(&self) -> Option<&'static str> {
         if self.replication_mode != "dr-auto-sync" {
             return None;
         }

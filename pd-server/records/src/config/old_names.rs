@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
 use super::kind::SettingKind;
 use super::setting::{Setting, SettingEffect};
@@ -67,6 +67,19 @@ pub(super) fn followed() -> impl Iterator<Item = (&'static str, String)> {
 
 fn opposite(old: &str) -> String {
     old.replace("disable-", "enable-")
+}
+
+/// Replaces old names in the section `schedule` of a stored configuration, as tikv/pd does when it loads one.
+pub fn upgrade_schedule(schedule: &mut Map<String, Value>) {
+    let name = |path: &'static str| path.trim_start_matches("schedule.");
+    for old in OPPOSITES.split(' ').map(name) {
+        if schedule.remove(old).is_some_and(|disabled| disabled == "true") {
+            schedule.insert(opposite(old), "false".into());
+        }
+    }
+    if let Some(rate) = schedule.remove(name(RATE.0)).filter(|rate| rate.as_f64() > Some(0.0)) {
+        schedule.insert("default-store-limit".to_owned(), json!({"add-peer": rate, "remove-peer": rate}));
+    }
 }
 
 /// Applies old names to the values of a file. If both names are given, the new one applies. Switches that contradict

@@ -49,7 +49,7 @@ pub struct LabelProperty {
 pub type LabelProperties = BTreeMap<String, Vec<LabelProperty>>;
 
 /// The default schedulers.
-pub(super) fn default_schedulers() -> Vec<SchedulerEntry> {
+pub fn default_schedulers() -> Vec<SchedulerEntry> {
     ["balance-region", "balance-leader", "hot-region", "evict-slow-store", "evict-stopping-store"]
         .map(|kind| SchedulerEntry { kind: kind.to_owned(), ..SchedulerEntry::default() })
         .into()

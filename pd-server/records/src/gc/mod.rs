@@ -23,7 +23,7 @@ pub use barrier::{BarrierScope, GcBarrier, ServiceSafePoint};
 pub use blocker::Blocker;
 use pd_kv::etcd::Etcd;
 use pd_kv::keys::Keys;
-use pd_kv::state::{Compare, Kv, KvError, Op, TXN_OPERATIONS_MAX, Txn, run_to_completion};
+use pd_kv::state::{Compare, Kv, KvError, Op, Phase, TXN_OPERATIONS_MAX, Txn, run_to_completion};
 pub use scope::{GcCaller, GcScope, GcState};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tracing::info;
@@ -191,7 +191,7 @@ impl SafePoints {
             if target < current {
                 return Err(GcError::TxnBack { current, given: target });
             }
-            let advance = state.advance(target, leader.now_s);
+            let advance = state.advance(self.reachable(state, target), leader.now_s);
             let mut ops = state.remove_expired(leader, scope);
             if advance.new > current {
                 ops.extend(scope.put_txn(leader.keys, advance.new));
@@ -203,6 +203,12 @@ impl SafePoints {
             info!(keyspace = scope.keyspace_id(), target, reached = advance.new, %blocker, "garbage collection is held back");
         }
         Ok(advance)
+    }
+
+    /// While the etcd of a tikv/pd owns the keys of other programs, this group does not see TiDB's running transactions. The
+    /// transaction safe point then stays where it is.
+    fn reachable(&self, state: &GcState, target: u64) -> u64 {
+        if self.kv.phase() == Phase::OldEtcdServes { state.txn_safe_point } else { target }
     }
 
     /// Moves the GC safe point forward to `target`, but not past a barrier. Returns the old and the new one.
@@ -234,7 +240,7 @@ impl SafePoints {
         let alone = self.alone().await;
         self.change(alone, leader, scope, |state| {
             let (gc, txn) = (state.gc_safe_point, state.txn_safe_point);
-            let readable_from = state.advance(target.max(txn), leader.now_s).new;
+            let readable_from = state.advance(self.reachable(state, target.max(txn)), leader.now_s).new;
             let reached = target.min(readable_from).min(state.oldest_barrier_ts(leader.now_s));
             if reached <= gc {
                 return Ok((Vec::new(), gc));
@@ -410,6 +416,12 @@ impl SafePoints {
         let keys = keys.clone();
         self.kv.off_thread(move |kv| Ok(read(kv, &keys))).await?
     }
+}
+
+/// The key and the value with which tikv/pd up to v8.5 stores the transaction safe point of a scope.
+pub fn worker_record(kv: &Kv, keys: &Keys, scope: GcScope) -> Result<(bytes::Bytes, bytes::Bytes), GcError> {
+    let (worker, scope) = (scope.read_safe_points(kv, keys)?.worker(), BarrierScope::One(scope));
+    Ok((scope.key(keys, GC_WORKER), scope.encode(&worker).into()))
 }
 
 /// The barrier or transaction that needs the oldest snapshots, over all keyspaces. `now_s` is in seconds since 1970.

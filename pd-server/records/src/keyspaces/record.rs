@@ -15,6 +15,7 @@ pub const KEYSPACE_ID_MAX: u32 = 0xff_ffff;
 /// Setting of a keyspace that says who collects its garbage, and the value for a keyspace that does it itself.
 const GC_MANAGEMENT: &str = "gc_management_type";
 const GC_BY_ITSELF: &str = "keyspace_level";
+const GC_BY_ITSELF_IN_V8: &str = "keyspace_level_gc";
 /// Setting of a keyspace that says which of its key ranges has Regions of its own.
 const REGION_BOUNDS: &str = "region_bound_type";
 
@@ -42,8 +43,20 @@ pub enum KeyspaceState {
 
 impl Keyspace {
     /// True if the keyspace has a garbage collector and safe points of its own.
-    pub(crate) fn collects_own_garbage(&self) -> bool {
+    pub fn collects_own_garbage(&self) -> bool {
         self.config.get(GC_MANAGEMENT).is_some_and(|by| by == GC_BY_ITSELF)
+    }
+
+    /// Gives an older keyspace with a garbage collector of its own the setting that says so. Returns whether it did.
+    pub fn note_own_garbage(&mut self, has_own_safe_point: bool) -> bool {
+        let is_own = match self.config.get(GC_MANAGEMENT) {
+            Some(by) => by == GC_BY_ITSELF_IN_V8,
+            None => has_own_safe_point || self.config.get("safe_point_version").is_some_and(|it| it == "v2"),
+        };
+        if is_own {
+            self.config.insert(GC_MANAGEMENT.to_owned(), GC_BY_ITSELF.to_owned());
+        }
+        is_own
     }
 
     /// Moves the keyspace to another state, if that may follow the present one.

@@ -4,7 +4,7 @@ use scheduler::{KeyRange, LabelRule, RegionLabel};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::unix_date;
-use crate::config::parse_duration;
+use crate::config::{format_duration, parse_duration};
 use crate::keyspaces::{self, DEFAULT_KEYSPACE_ID, KeyMode};
 use crate::placement_rules::{BadRule, check_encoding, hex_key, is_default, or_default};
 
@@ -78,6 +78,17 @@ impl LabelRuleRecord {
         for label in self.labels.iter_mut().filter(|label| !label.ttl.is_empty() && label.start_at.is_empty())
         {
             label.start_at = unix_date::format(now_ms / 1_000);
+        }
+        self
+    }
+
+    /// The same rule, with times that tikv/pd can read.
+    #[must_use]
+    pub fn spelled_as_in_go(mut self) -> LabelRuleRecord {
+        for label in &mut self.labels {
+            if let (Ok(ttl), Ok(start_s)) = (parse_duration(&label.ttl), unix_date::parse(&label.start_at)) {
+                (label.ttl, label.start_at) = (format_duration(ttl), unix_date::format(start_s));
+            }
         }
         self
     }

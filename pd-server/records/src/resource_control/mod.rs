@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 pub use consumption::{Consumed, Work};
-pub use group::{DEFAULT_GROUP, default_group, keyspace_id};
+pub use group::{DEFAULT_GROUP, default_group, keyspace_id, limits};
 use parking_lot::Mutex;
 use pd_kv::audit_record::AuditRecord;
 use pd_kv::etcd::Etcd;

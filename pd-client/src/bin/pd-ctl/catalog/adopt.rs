@@ -3,8 +3,10 @@
 
 use http::Method;
 use pd_client::old_group::{Holder, KINDS, Kind, OldGroup};
+use proto::mvccpb::KeyValue;
 use serde_json::{Value, json};
 
+use super::abandon;
 use crate::answer::Answer;
 use crate::client::{self, Http};
 use crate::command::{Args, Command, Flag, Work};
@@ -14,9 +16,9 @@ use crate::session::Session;
 pub fn command() -> Command {
     Command::new(
         "adopt",
-        "--check|--allow <url>",
-        "show what a takeover would migrate from a running tikv/pd, or allow one in place",
-        Work::Flow(|session, args| Box::pin(check(session, args))),
+        "--check|--allow|--abandon <url> | --accept-loss",
+        "show what a takeover would migrate from a running tikv/pd, allow one in place, or abandon one",
+        Work::Flow(|session, args| Box::pin(run(session, args))),
     )
     .flag(Flag::switch("check", None, "client URL of the running tikv/pd, which is only read"))
     .flag(Flag::switch(
@@ -24,6 +26,29 @@ pub fn command() -> Command {
         None,
         "after the check, let this PD start on the data directories of that tikv/pd",
     ))
+    .flag(Flag::switch("abandon", None, "give the cluster back to tikv/pd, at any step; takes the URL of any member"))
+    .flag(Flag::switch(
+        "accept-loss",
+        None,
+        "stop waiting for members that are lost for good: with --abandon the new ones, and otherwise the old ones",
+    ))
+}
+
+async fn run(session: Session, args: Args) -> Result<Answer, Failure> {
+    let (abandons, accepts_loss) = (args.is_set("abandon"), args.is_set("accept-loss"));
+    if (abandons || accepts_loss) && (args.is_set("check") || args.is_set("allow")) {
+        return Err(Failure::typed(
+            "--abandon and --accept-loss cannot be combined with --check or --allow\n",
+        ));
+    }
+    match (abandons, accepts_loss) {
+        (true, _) => abandon::abandon(&session, args.exactly::<1>()?[0], accepts_loss).await,
+        (false, true) => {
+            args.exactly::<0>()?;
+            abandon::accept_loss(&session.http).await
+        }
+        (false, false) => check(session, args).await,
+    }
 }
 
 /// Records of one kind, or the Regions.
@@ -48,10 +73,15 @@ async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
         Failure::local(format!("{error}\n")).advise("pass the client URL of a running member of tikv/pd")
     };
     let old = OldGroup::connect_with_tls(url, tls.clone()).await.map_err(failed)?;
+    // The keys of other programs keep their leases.
+    let kind_of = |record: &KeyValue| {
+        let lease = if record.key.starts_with(b"/pd/") { record.lease } else { 0 };
+        Kind::of(old.cluster_id(), &KeyValue { key: record.key.clone(), lease, ..KeyValue::default() })
+    };
     let records = old.records().await.map_err(failed)?;
     let obstacle = match old.holder().await.map_err(failed)? {
         Holder::NewGroup(member) => Some(format!(
-            "it already belongs to the group of {}, at {}",
+            "it already belongs to the group of {}, at {}. To go back, run `pd-ctl adopt --abandon {url}`",
             member.name,
             member.client_urls.join(",")
         )),
@@ -64,9 +94,12 @@ async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
         None if args.is_set("allow") => old.obstacle_in_place().await,
         obstacle => obstacle,
     };
-    let mut rows = vec![Row { name: "Regions", count: regions(&http).await?, left_out: None }];
+    // A fenced group has no leader that could count them.
+    let count =
+        regions(&http).await.or_else(|failure| if obstacle.is_some() { Ok(0) } else { Err(failure) })?;
+    let mut rows = vec![Row { name: "Regions", count, left_out: None }];
     rows.extend(KINDS.iter().map(|kind| {
-        let of_kind = records.iter().filter(|record| *Kind::of(old.cluster_id(), record) == *kind);
+        let of_kind = records.iter().filter(|record| kind_of(record) == kind);
         Row { name: kind.name, count: of_kind.count() as u64, left_out: kind.left_out }
     }));
     rows.retain(|row| row.count > 0);

@@ -2,18 +2,23 @@
 //!
 //! The tikv/pd stays fenced, this group stops for good, its last records go into a file and from there to the tikv/pd, and the
 //! fence is removed. Each step follows from the state of the two groups and the file, so the command can be repeated after any
-//! interruption. The file is needed because in place, both groups never run at the same time.
+//! interruption. In place, the members write the records into tikv/pd's files themselves, and the file is only a
+//! fallback.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufReader};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use api::{ClusterKeys, HandBack, HandBackRequest, HandedBack, NamedMember, SnapshotHead, SnapshotReader};
+use api::{
+    ClusterKeys, HandBack, HandBackRequest, HandedBack, IDS_SKIPPED, KEYSPACES_MAX, NamedMember,
+    SnapshotHead, SnapshotReader, continue_above,
+};
 use bytes::Bytes;
+use futures::future::join_all;
 use http::{Method, StatusCode};
-use pd_client::old_group::{OldGroup, Recipient, Timestamps};
+use pd_client::old_group::{Holder, OldGroup, Recipient, Timestamps};
 use proto::pdpb::Member;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
@@ -29,6 +34,9 @@ use crate::session::Session;
 use crate::{units, why};
 
 const ROUTE: &str = "/pd/api/v2/hand-back";
+pub const FILE: &str = "hand-back.snapshot";
+/// The name in the fence of a tikv/pd that was still empty after this group had stopped.
+const LATE_OWNER: &str = "hand-back";
 const PAUSE: Duration = Duration::from_millis(50);
 const RESTART_PAUSE: Duration = Duration::from_millis(250);
 const REPORT_PAUSE: Duration = Duration::from_secs(10);
@@ -39,8 +47,8 @@ const STEP_MAX: Duration = Duration::from_secs(60);
 const AGAIN: &str = "the cluster has no PD until the hand-back is complete, so run the same command again";
 const RESTARTS: &str = "Restart every TiDB, TiProxy and TiCDC now, and then one TiKV at a time: etcd's revisions have fallen, so their \
                         watches would miss changes.\n";
-const RESTART_IN_PLACE: &str = "Now restart all members together as tikv/pd, with their old data directories.\n  \
-    tiup: cluster stop -R pd, cluster patch --offline -R pd, cluster start -R pd\n  \
+const RESTART_IN_PLACE: &str = "Now restart all members together as tikv/pd, on the same data directories.\n  \
+    tiup: cluster stop -R pd, cluster patch --offline --overwrite -R pd, cluster start -R pd\n  \
     tidb-operator: set the old image and the annotation tidb.pingcap.com/force-upgrade, and delete the pods\n";
 const NO_OLD_GROUP: &str = "most members must have replaced a tikv/pd in place and still have its data; otherwise pass the URL of a \
                             running tikv/pd";
@@ -54,11 +62,7 @@ pub fn command() -> Command {
     )
     .flag(Flag::switch("in-place", None, "hand back to the tikv/pd whose members this group has replaced"))
     .flag(Flag::switch("check", None, "only show whether it is possible"))
-    .flag(Flag::text(
-        "file",
-        Some("hand-back.snapshot"),
-        "where the records are kept until tikv/pd has them",
-    ))
+    .flag(Flag::text("file", Some(FILE), "where the records are kept until tikv/pd has them"))
 }
 
 async fn run(session: Session, args: Args) -> Result<Answer, Failure> {
@@ -66,13 +70,27 @@ async fn run(session: Session, args: Args) -> Result<Answer, Failure> {
         true => args.exactly::<0>().map(|_| None)?,
         false => Some(client::endpoints(args.exactly::<1>()?[0])?),
     };
-    let (http, file) = (&session.http, Path::new(args.flag("file").unwrap_or("hand-back.snapshot")));
-    let state = why::read_answer::<HandBack>(&session, &ApiRequest::get(ROUTE)).await.map(|(_, state)| state);
     if args.is_set("check") {
-        return check(http, &state?, urls.as_deref()).await;
+        return check(&session.http, &state(&session).await?, urls.as_deref()).await;
     }
+    execute(&session, urls, Path::new(args.flag("file").unwrap_or(FILE))).await
+}
+
+async fn state(session: &Session) -> Result<HandBack, Failure> {
+    why::read_answer(session, &ApiRequest::get(ROUTE)).await.map(|(_, state)| state)
+}
+
+/// Hands the cluster back to the tikv/pd at `urls`, or else in place.
+pub async fn execute(session: &Session, urls: Option<Vec<String>>, file: &Path) -> Result<Answer, Failure> {
+    let http = &session.http;
     let targets = urls.as_deref().unwrap_or(http.endpoints());
-    match state {
+    match state(session).await {
+        Ok(HandBack { handed_back: Some(HandedBack { abandoned: true, .. }), .. }) => {
+            return Err(Failure::local(
+                "this group has stopped because its fence was removed, so its records are outdated\n",
+            )
+            .advise("tikv/pd has the cluster; start it in the place of these members"));
+        }
         Ok(HandBack { handed_back: Some(stopped), .. }) => {
             check_target(&stopped, urls.as_deref())?;
             save(http, file).await.map_err(|failure| failure.advise(AGAIN))?;
@@ -83,7 +101,7 @@ async fn run(session: Session, args: Args) -> Result<Answer, Failure> {
                 return Ok(checked);
             }
             state.warnings.iter().for_each(|warning| eprintln!("Warning: {}.", units::plain(warning)));
-            retire(&session, &state, urls.as_deref(), file).await?;
+            retire(session, &state, urls.as_deref(), file).await?;
             save(http, file).await.map_err(|failure| failure.advise(AGAIN))?;
         }
         Err(failure)
@@ -152,11 +170,11 @@ async fn check(http: &Http, state: &HandBack, urls: Option<&[String]>) -> Result
     }
     match urls {
         None if state.has_old_group => {
-            // The first replaced member's old data has no fence, so with the vote of an empty member it could lead.
+            // Each of them must make its directory usable for tikv/pd.
             for member in &state.others {
                 if !state_at(http, &member.client_urls).await.is_some_and(|(_, state)| state.has_old_group) {
                     obstacles
-                        .push(format!("member {} does not respond, or has lost its old data", member.name));
+                        .push(format!("member {0} does not respond, or has lost its old data; start it, or run `pd-ctl member delete name {0}`", member.name));
                 }
             }
             text += "All members must be restarted as tikv/pd on the way, and timestamps pause meanwhile.\n";
@@ -174,6 +192,12 @@ async fn check(http: &Http, state: &HandBack, urls: Option<&[String]>) -> Result
             {
                 obstacles.push(
                     "that URL belongs to this group; pass that of a tikv/pd, or use --in-place".to_owned(),
+                );
+            }
+            Ok((_, Recipient::Empty | Recipient::NeedsRestart)) if state.keeps_etcd => {
+                obstacles.push(
+                    "the old etcd still has the keys of other programs, so use `pd-ctl adopt --abandon`"
+                        .to_owned(),
                 );
             }
             Ok((_, Recipient::Empty | Recipient::NeedsRestart)) => {
@@ -261,19 +285,23 @@ async fn fence(http: &Http, state: &HandBack, urls: &[String]) -> Result<OldGrou
 /// Waits until this group gives out no more timestamps, and saves its last records.
 async fn save(http: &Http, file: &Path) -> Result<(), Failure> {
     let stopped = timeout(STEP_MAX, first_to_stop(http, http.endpoints())).await;
-    let (endpoint, record) =
+    let (endpoint, others, record) =
         stopped.map_err(|_| Failure::local("no member confirms that the group has stopped\n"))?;
-    let _ = timeout(LEADER_MAX, first_to_stop(http, &record.leader.client_urls)).await;
+    // In place, a member confirms only once tikv/pd can start on its directory.
+    let awaited = others.iter().filter(|member| record.to.is_empty() || member.id == record.leader.id);
+    let _ =
+        timeout(LEADER_MAX, join_all(awaited.map(|member| first_to_stop(http, &member.client_urls)))).await;
     snapshot::save_from(http, &endpoint, file).await
 }
 
-async fn first_to_stop(http: &Http, endpoints: &[String]) -> (String, HandedBack) {
+/// The first of these members that has stopped, with the other members and its record.
+async fn first_to_stop(http: &Http, endpoints: &[String]) -> (String, Vec<NamedMember>, HandedBack) {
     loop {
         for endpoint in endpoints.chunks(1) {
-            if let Some((endpoint, HandBack { handed_back: Some(record), .. })) =
+            if let Some((endpoint, HandBack { handed_back: Some(record), others, .. })) =
                 state_at(http, endpoint).await
             {
-                return (endpoint, record);
+                return (endpoint, others, record);
             }
         }
         sleep(PAUSE).await;
@@ -281,7 +309,7 @@ async fn first_to_stop(http: &Http, endpoints: &[String]) -> (String, HandedBack
 }
 
 /// The first of these endpoints that responds, with its response.
-async fn state_at(http: &Http, endpoints: &[String]) -> Option<(String, HandBack)> {
+pub async fn state_at(http: &Http, endpoints: &[String]) -> Option<(String, HandBack)> {
     for endpoint in endpoints {
         let reply = http.ask(endpoint, &Method::GET, ROUTE, None, true).await.ok();
         if let Some(state) = reply.and_then(|reply| serde_json::from_str(&reply.body).ok()) {
@@ -301,15 +329,37 @@ fn report_wait(reported: &mut Instant, reason: &str) {
 
 /// Waits for the tikv/pd, gives it the records of the file, and waits until it serves.
 async fn deliver(http: &Http, urls: &[String], last: LastRecords, file: &Path) -> Result<Answer, Failure> {
-    let LastRecords { head, records, stopped: HandedBack { keeps_etcd, .. } } = last;
+    let LastRecords { head, mut records, stopped: HandedBack { mut keeps_etcd, etcd_log, .. } } = last;
     let (mut reported, mut changed) = (Instant::now(), None);
     let old = loop {
         let reason = match recipient(http, urls, head.cluster_id).await {
             Ok((old, Recipient::Fenced)) => {
+                if matches!(old.holder().await.map_err(local)?, Holder::NewGroup(owner) if owner.name == LATE_OWNER)
+                {
+                    eprintln!(
+                        "Warning: that tikv/pd was empty. If it had the cluster before, what has changed since is lost."
+                    );
+                    skip_ids(head.cluster_id, &mut records);
+                    keeps_etcd = false;
+                }
                 changed = Some(old.receive(records, head.revision, keeps_etcd).await.map_err(local)?);
                 break old;
             }
             Ok((old, Recipient::Serving { returned })) if returned == Some(head.revision) => break old,
+            Ok((_, Recipient::Serving { returned: Some(_) })) => {
+                let text = format!(
+                    "tikv/pd has got the cluster back in another way, so {} is outdated\n",
+                    file.display()
+                );
+                return Err(Failure::local(text)
+                    .advise("Restart the replaced members as tikv/pd, and delete that file"));
+            }
+            Ok((_, Recipient::Serving { .. })) if keeps_etcd => {
+                return Err(Failure::local(
+                    "the fence was removed, and tikv/pd has gone on without these records\n",
+                )
+                .advise("Restart the replaced members as tikv/pd"));
+            }
             Ok((_, Recipient::Serving { .. } | Recipient::Taken)) => {
                 let text = format!("that tikv/pd serves a cluster, but not from {}\n", file.display());
                 return Err(Failure::local(text).advise(
@@ -320,7 +370,7 @@ async fn deliver(http: &Http, urls: &[String], last: LastRecords, file: &Path) -
             }
             Ok((old, Recipient::Empty)) => {
                 let owner = Member {
-                    name: "hand-back".to_owned(),
+                    name: LATE_OWNER.to_owned(),
                     member_id: 1,
                     client_urls: urls.to_vec(),
                     ..Member::default()
@@ -331,23 +381,25 @@ async fn deliver(http: &Http, urls: &[String], last: LastRecords, file: &Path) -
             Ok((_, Recipient::NeedsRestart)) => {
                 "it has been given the ID of the cluster, so restart its members".to_owned()
             }
-            Err(error) => error.to_string(),
+            Err(error) => format!("most of its members must run tikv/pd ({error})"),
         };
         report_wait(&mut reported, &reason);
         sleep(RESTART_PAUSE).await;
     };
-    let serves = async {
-        while !matches!(old.timestamps().await, Timestamps::Given(_)) {
-            sleep(PAUSE).await;
-        }
-    };
-    timeout(STEP_MAX, serves)
-        .await
-        .map_err(|_| Failure::local("tikv/pd has the cluster, but gives out no timestamps; see its log\n"))?;
+    let way_out = format!(
+        "see its log. If it cannot lead, stop all its members, run `pd-ctl snapshot restore {} --data-dir DIR`, and start the new \
+         pd-server on DIR",
+        file.display()
+    );
+    wait_for_timestamps(&old, &way_out).await?;
     let mut text = format!("tikv/pd serves cluster {}", head.cluster_id);
     text += &changed
         .map_or(".\n".to_owned(), |changed| format!(", and {changed} of its records were updated.\n"));
-    text += if keeps_etcd { "Restart the replaced members as tikv/pd now.\n" } else { RESTARTS };
+    text += match (keeps_etcd, etcd_log.is_some() && changed.is_none()) {
+        (true, _) => "Restart the replaced members as tikv/pd now.\n",
+        (false, true) => "",
+        (false, false) => RESTARTS,
+    };
     if !keeps_etcd && urls != http.endpoints() {
         text += "This group sends stores and clients to tikv/pd. Once all have its addresses in their configuration, stop it.\n";
     }
@@ -355,6 +407,35 @@ async fn deliver(http: &Http, urls: &[String], last: LastRecords, file: &Path) -
         text += &format!("Delete {}, which is no longer needed: {error}\n", file.display());
     }
     Ok(Answer::words(text))
+}
+
+pub async fn wait_for_timestamps(old: &OldGroup, advice: &str) -> Result<(), Failure> {
+    let serves = async {
+        while !matches!(old.timestamps().await, Timestamps::Given(_)) {
+            sleep(PAUSE).await;
+        }
+    };
+    let failed = |_| Failure::local("tikv/pd has the cluster, but gives out no timestamps\n").advise(advice);
+    timeout(STEP_MAX, serves).await.map_err(failed)
+}
+
+/// Raises the last IDs in these records above all that another PD may have allocated from them. Returns their timestamp bound.
+pub fn skip_ids(cluster_id: u64, records: &mut BTreeMap<Bytes, Bytes>) -> u64 {
+    let keys = ClusterKeys::new(cluster_id);
+    let number = |key: String| {
+        records
+            .get(key.as_bytes())
+            .and_then(|value| value.as_ref().try_into().ok())
+            .map_or(0, u64::from_be_bytes)
+    };
+    let now_ns = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_nanos() as u64);
+    let bound_ns = number(keys.timestamp());
+    let skipped = [
+        (keys.alloc_id(), continue_above(number(keys.alloc_id()), IDS_SKIPPED, bound_ns, now_ns)),
+        (keys.keyspace_alloc_id(), number(keys.keyspace_alloc_id()).saturating_add(KEYSPACES_MAX as u64)),
+    ];
+    records.extend(skipped.map(|(key, id)| (key.into(), id.to_be_bytes().to_vec().into())));
+    bound_ns
 }
 
 /// The result if there is neither this group nor the file, but a tikv/pd.
@@ -394,6 +475,6 @@ fn cluster_id(state: &HandBack) -> Result<u64, Failure> {
     state.cluster_id.parse().map_err(|_| Failure::local("the response has no cluster ID\n"))
 }
 
-fn local(error: pd_client::Error) -> Failure {
+pub fn local(error: pd_client::Error) -> Failure {
     Failure::local(format!("{error}\n"))
 }

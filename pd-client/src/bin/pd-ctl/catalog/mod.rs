@@ -1,6 +1,7 @@
 //! All commands, with one file per noun. The module `unsupported` lists the commands of tikv/pd's `pd-ctl` that are
 //! missing.
 
+mod abandon;
 mod adopt;
 mod affinity;
 mod audit;

@@ -1,6 +1,7 @@
 //! Checks the steps that the health status suggests. `next.txt` lists examples of all of them, and `tests/tests/repository/docs.rs`
 //! checks that `pd-ctl` has these commands.
 
+use pd_member::migration::Trouble;
 use pd_records::gc::{Blocker, GcBarrier};
 use scheduler::{
     CheckerName, DrState, Finding, FindingKind, FindingSubject, LimitKind, Rate, Refusal, RegionCause,
@@ -55,7 +56,7 @@ fn is_unknown(word: &str) -> bool {
 }
 
 /// Health statuses that together have all codes.
-fn statuses() -> [Health; 8] {
+fn statuses() -> [Health; 10] {
     let address = "10.0.0.1:2379".to_owned();
     let cluster = ClusterPart {
         health: ClusterHealth { learning: true, findings: findings(), ..ClusterHealth::default() },
@@ -105,6 +106,7 @@ fn statuses() -> [Health; 8] {
         gc_need: Some(Ok(Blocker::Barrier { barrier, is_global: false })),
         ..leader()
     };
+    let switching = |trouble| Progress { trouble: Some(trouble), ..Progress::default() };
     let alone = MemberPart {
         others: Vec::new(),
         gc_need: Some(Ok(Blocker::Transaction { server: "tidb-1".into(), start_ts: 1 })),
@@ -114,10 +116,16 @@ fn statuses() -> [Health; 8] {
             needed: disk::Free { bytes: 64 << 20, files: 64 },
         }),
         shadow: Some(ShadowState { of: "http://10.0.0.2:2379".into(), read_ms: 0, error: Some("no".into()) }),
-        phase: Phase::OldEtcdServes,
+        switch: switching(Trouble::Frozen("http://10.0.0.2:2379".into())),
         ..one_of_two.clone()
     };
-    let retired = MemberPart { phase: Phase::HandedBack(Default::default()), ..leader() };
+    let retired = MemberPart { handed_back: Some(Default::default()), ..leader() };
+    let blocked = MemberPart {
+        switch: switching(Trouble::Blocked { names: Vec::new(), is_in_place: true }),
+        ..leader()
+    };
+    let doubled =
+        MemberPart { switch: switching(Trouble::TwoEtcds("http://10.0.0.2:2379".into())), ..leader() };
     let empty = MemberPart { bootstrapped: Some(false), address, ..leader() };
     let lapsed = MemberPart { serves: false, no_leader_since_ms: Some(0), ..leader() };
     let follower = MemberPart { leading: false, serves: false, ..leader() };
@@ -127,6 +135,8 @@ fn statuses() -> [Health; 8] {
         health_status(Some(&recovering), &leader()),
         health_status(None, &alone),
         health_status(None, &retired),
+        health_status(None, &blocked),
+        health_status(None, &doubled),
         health_status(None, &empty),
         health_status(None, &lapsed),
         health_status(None, &follower),

@@ -5,7 +5,7 @@ mod accept;
 mod hex_range;
 mod leader_stores;
 mod range_jobs;
-pub(super) mod records;
+pub mod records;
 mod scatter_ranges;
 mod table;
 

@@ -34,7 +34,8 @@ impl ScatterRange {
                 },
                 _ => return Err(format!("args of {kind}: start key, end key and name are expected")),
             };
-            range.check()?;
+            // tikv/pd accepts any name.
+            range.planned()?;
             Ok(range)
         };
         entries.iter().filter(|entry| entry.kind == kind && !entry.disable).map(read).collect()

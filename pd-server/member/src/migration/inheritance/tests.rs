@@ -2,6 +2,8 @@
 
 use std::io::Read;
 
+use pd_kv::state::TXN_OPERATIONS_MAX;
+
 use super::*;
 
 const CLUSTER_ID: u64 = 7_711_470_341_570_131_228;
@@ -12,13 +14,17 @@ fn database() -> Vec<u8> {
     bytes
 }
 
-fn read(database: &[u8]) -> io::Result<Inheritance> {
+fn directory(database: &[u8]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
-    assert!(!is_of_tikv_pd(dir.path()));
+    assert!(!etcd_files::exists(dir.path()));
     std::fs::create_dir_all(dir.path().join("member/snap")).unwrap();
-    std::fs::write(dir.path().join(DATABASE), database).unwrap();
-    assert!(is_of_tikv_pd(dir.path()));
-    Inheritance::read(dir.path())
+    std::fs::write(dir.path().join("member/snap/db"), database).unwrap();
+    assert!(etcd_files::exists(dir.path()));
+    dir
+}
+
+fn read(database: &[u8]) -> io::Result<Inheritance> {
+    Inheritance::read(directory(database).path())
 }
 
 fn last_id(taken: &Inheritance) -> u64 {
@@ -76,8 +82,10 @@ fn the_newest_records_are_taken_and_nothing_that_belongs_to_the_old_members() {
     assert!(last_id(&taken) >= 100_005_000, "the second version, and some more");
     assert_eq!(record(&keys.timestamp()), Some(keys::encode_be(4_102_444_800_000_000_000)));
     assert!(record(&keys.cluster()).is_some() && record(&keys.store(4)).is_some());
-    let labels = taken.records.keys().filter(|key| key.starts_with(&keys.region_label("")));
-    assert_eq!(labels.count(), 120);
+    let is_label = |key: &[u8]| key.starts_with(&keys.region_label(""));
+    assert_eq!(etcd_files::read(directory(&database()).path(), is_label).unwrap().0.records.len(), 120);
+    let labels: Vec<_> = taken.records.keys().filter(|key| is_label(key)).collect();
+    assert_eq!(labels, [&keys.region_label("x")], "all of them have this ID");
     for gone in [keys.leader(), keys.member_binary_version(9), keys.region(2), "/tidb/gone".into()] {
         assert_eq!(record(&gone), None, "{gone:?}");
     }
@@ -85,20 +93,6 @@ fn the_newest_records_are_taken_and_nothing_that_belongs_to_the_old_members() {
     let parts = taken.parts();
     assert_eq!(parts.iter().map(Vec::len).sum::<usize>(), taken.records.len());
     assert!(parts.iter().all(|part| part.len() <= TXN_OPERATIONS_MAX / 2), "{}", parts.len());
-}
-
-#[test]
-fn only_the_newest_version_of_a_record_counts_towards_the_limit() {
-    let (mut records, mut bytes) = (Newest::new(), 0);
-    // This is the size of the label rule of a table with 8,192 partitions.
-    let record = KeyValue { key: "k".into(), value: vec![0; 830_000].into(), ..KeyValue::default() };
-    for _ in 0..3 {
-        take(&mut records, &mut bytes, &[0; REVISION_BYTES], &record.encode_to_vec()).unwrap();
-        assert_eq!(bytes, 830_001);
-    }
-    let deletion = KeyValue { key: record.key, ..KeyValue::default() };
-    take(&mut records, &mut bytes, &[0; REVISION_BYTES + 1], &deletion.encode_to_vec()).unwrap();
-    assert_eq!((records.len(), bytes), (0, 0));
 }
 
 #[test]
@@ -117,15 +111,4 @@ fn a_damaged_file_is_rejected() {
             }
         }
     }
-}
-
-#[test]
-fn a_directory_in_use_is_rejected() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::create_dir_all(dir.path().join("member/snap")).unwrap();
-    std::fs::write(dir.path().join(DATABASE), database()).unwrap();
-    let held = File::open(dir.path().join(DATABASE)).unwrap();
-    rustix::fs::flock(&held, FlockOperation::NonBlockingLockExclusive).unwrap();
-    let refused = Inheritance::read(dir.path()).unwrap_err().to_string();
-    assert!(refused.contains("stop it first"), "{refused}");
 }

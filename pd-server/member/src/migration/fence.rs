@@ -1,24 +1,25 @@
-//! Takes over the cluster of a running tikv/pd (`--adopt`), before this member begins its group.
+//! Fences a running tikv/pd and reads its records, before this member begins its group.
 //!
 //! Until the old group is fenced, nothing in it is changed. The fence is one transaction, see
 //! [`pd_client::old_group`]. Each step can be repeated, so a start that was interrupted is continued by the next one. The
 //! fence names this member, so no other new group can take over the same cluster.
 
-pub(crate) mod http;
-pub(crate) mod in_place;
-pub(crate) mod old_etcd;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use pd_client::old_group::{Holder, OldGroup, Timestamps};
-use pd_kv::takeover::Inheritance;
-use pd_records::config::ServerUrl;
+use pd_kv::keys::{self, Keys};
+use pd_records::config::{Config, ServerUrl};
+use pd_records::tso::WallClock;
+use prost::Message;
+use proto::Permit;
 use proto::mvccpb::KeyValue;
 use tls::{Settings, Tls};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
+use super::inheritance::Inheritance;
+use super::{OldMembers, old_http};
 use crate::member_records::to_record;
 use crate::region_sync::Regions;
 use crate::{MemberDirectory, StartError, Waiting};
@@ -38,6 +39,20 @@ const TRY_PAUSE: Duration = Duration::from_millis(500);
 /// Longest wait until the old leader has resigned. Its lease ends soon afterwards anyway.
 const RESIGN_MAX: Duration = Duration::from_secs(2);
 
+/// How far this member's clock may be ahead of the old group's timestamps, which could never return from a jump.
+const CLOCK_AHEAD_MAX: Duration = Duration::from_secs(60);
+
+/// The member that takes the cluster over.
+#[derive(Clone, Copy)]
+pub(crate) struct Taker<'a> {
+    pub config: &'a Config,
+    pub directory: &'a MemberDirectory,
+    /// Receives the Regions of the old group.
+    pub regions: &'a Arc<Regions>,
+    pub clock: &'a WallClock,
+    pub waiting: &'a Waiting,
+}
+
 /// Checks that the cluster can be taken over by a member with a new data directory. Changes nothing.
 pub async fn check(url: &ServerUrl, tls: &Tls) -> Result<(), StartError> {
     let failed = |reason: String| StartError::Adopt { url: url.to_string(), reason };
@@ -46,13 +61,13 @@ pub async fn check(url: &ServerUrl, tls: &Tls) -> Result<(), StartError> {
     check_group(&old).await.map_err(failed)
 }
 
-/// Stops the old group and reads its records. Its Regions go to `regions`.
+/// Stops the old group and reads its records. A switch in place has a `permit`.
 pub(crate) async fn adopt(
     url: &ServerUrl,
-    directory: &MemberDirectory,
-    regions: &Arc<Regions>,
-    waiting: &Waiting,
+    permit: Option<&Permit>,
+    taker: Taker<'_>,
 ) -> Result<Inheritance, StartError> {
+    let Taker { directory, regions, waiting, .. } = taker;
     let failed = |reason: String| StartError::Adopt { url: url.to_string(), reason };
     let tls = directory.tls();
     let old = OldGroup::connect_with_tls(&url.to_string(), tls.clone()).await;
@@ -62,30 +77,44 @@ pub(crate) async fn adopt(
     if !matches!(&holder, Holder::NewGroup(holder) if holder.member_id == own.member_id) {
         // The log of a group that has begun may have the cluster, and even its hand-back, before the state has.
         if directory.agreement().is_some_and(|agreement| agreement.started) {
-            return Err(failed(
-                "it is no longer fenced for this member; take it over with an empty --data-dir".to_owned(),
-            ));
+            let again =
+                permit.map_or("take it over with an empty --data-dir", |_| super::in_place::ALLOW_AGAIN);
+            return Err(failed(format!("it is no longer fenced for this member; {again}")));
         }
         check_group(&old).await.map_err(failed)?;
+        check_clock(&old, taker).await.map_err(failed)?;
         waiting.set("reading the Regions of the old group", std::iter::empty());
         // Only a leader of the old group knows the Regions, and there is no leader after the fence.
-        let known =
-            http::regions(http::RegionPages::new(tls, url, 0), regions, |_| {}).await.map_err(failed)?;
+        let known = old_http::regions(old_http::RegionPages::new(tls, url, 0), regions, |_| {})
+            .await
+            .map_err(failed)?;
         regions.written().await;
         info!(regions = known, "Regions of the old group read");
     }
-    let go_back = go_back(&old, url, tls);
     let (mut asked, mut tries, mut fenced_at) = (old.clone(), 1, None);
     loop {
-        let reason = match stop_and_read(&asked, directory, &go_back, &mut fenced_at, waiting).await {
-            Ok(inheritance) => return Ok(inheritance),
-            Err(Interruption::OtherOwner(reason)) => return Err(failed(reason)),
+        let reason = match stop_and_read(&asked, permit, taker, &mut fenced_at).await {
+            Ok(mut inheritance) => {
+                let (keys, members) = (Keys::new(inheritance.cluster_id), old.members().to_vec());
+                let fence = inheritance.fenced.0;
+                let listed = match permit.cloned() {
+                    // Members may have changed since the permit was given.
+                    Some(permit) => {
+                        (keys.switch_permit(), Permit { members, ..permit }.encode_to_vec().into())
+                    }
+                    None => (
+                        keys.old_members(),
+                        OldMembers { members, fence: fence.cast_signed() }.encode_to_vec().into(),
+                    ),
+                };
+                inheritance.records.extend([listed, (keys.old_etcd(), keys::encode_decimal(fence))]);
+                inheritance.start_at(pd_kv::wall_clock::now_ms());
+                return Ok(inheritance);
+            }
+            Err(Interruption::NotAllowed(reason)) => return Err(failed(reason)),
             Err(Interruption::Failed(reason)) if tries < TRIES => reason,
             Err(Interruption::Failed(reason) | Interruption::Unusable(reason)) => {
-                return Err(failed(format!(
-                    "{reason}. The old group may be without a leader now. Start this member again to continue. To go back, \
-                     {go_back}"
-                )));
+                return Err(failed(format!("{reason}. {}", after_fence(&url.to_string(), tls))));
             }
         };
         warn!(reason, "retrying the takeover with the next member of the old group");
@@ -96,8 +125,8 @@ pub(crate) async fn adopt(
 
 /// Why an attempt to stop the old group has ended early.
 enum Interruption {
-    /// A member of another new group has fenced it.
-    OtherOwner(String),
+    /// The permit is gone, or a member of another new group has fenced it.
+    NotAllowed(String),
     /// Another attempt may succeed.
     Failed(String),
     /// The records cannot be used.
@@ -110,7 +139,7 @@ impl From<pd_client::Error> for Interruption {
     }
 }
 
-async fn check_group(old: &OldGroup) -> Result<(), String> {
+pub(super) async fn check_group(old: &OldGroup) -> Result<(), String> {
     if let Holder::NewGroup(holder) = old.holder().await.map_err(|error| error.to_string())? {
         return Err(has_moved(old, &holder.name, &holder.client_urls));
     }
@@ -119,37 +148,60 @@ async fn check_group(old: &OldGroup) -> Result<(), String> {
     old.unreachable_leader().await.map_or(Ok(()), Err)
 }
 
-/// How an operator removes the fence.
-fn go_back(old: &OldGroup, url: &ServerUrl, tls: &Tls) -> String {
+/// A clock that is behind does no harm, because timestamps continue above the old ones.
+async fn check_clock(old: &OldGroup, Taker { config, clock, .. }: Taker<'_>) -> Result<(), String> {
+    let old_ms = old.time_ms().await.ok_or("it gives out no timestamp with which to compare the clock")?;
+    let ahead =
+        Duration::from_secs(clock.unguarded_ms().saturating_sub(old_ms).max(0).unsigned_abs() / 1_000);
+    if ahead <= CLOCK_AHEAD_MAX || config.accept_clock {
+        return Ok(());
+    }
+    Err(format!(
+        "this machine's clock is {} ahead of its timestamps, which could never go back. Nothing was changed. Correct the clock, \
+         or start once with --accept-clock if it is right",
+        humantime::format_duration(ahead)
+    ))
+}
+
+/// What an operator can do if the start has failed after the fence. `url` leads to the old group.
+pub(crate) fn after_fence(url: &str, tls: &Tls) -> String {
     let Settings { ca, cert, key, .. } = tls.settings();
     let files = match tls.is_on() {
         true => format!(" --cacert {} --cert {} --key {}", ca.display(), cert.display(), key.display()),
         false => String::new(),
     };
-    format!("stop this member and run `etcdctl --endpoints {url}{files} del {}`", old.leader_key())
+    format!(
+        "The old group may be without a leader now. Start this member again to continue, or go back with \
+         `pd-ctl{files} adopt --abandon {url} --accept-loss`"
+    )
 }
 
 /// Fences the old group for this member, waits until it has stopped, and reads its last records. `fenced_at` keeps the time
 /// of the fence for the next attempt.
 async fn stop_and_read(
     old: &OldGroup,
-    directory: &MemberDirectory,
-    go_back: &str,
+    permit: Option<&Permit>,
+    Taker { directory, waiting, .. }: Taker<'_>,
     fenced_at: &mut Option<Instant>,
-    waiting: &Waiting,
 ) -> Result<Inheritance, Interruption> {
     let (own, tls) = (to_record(directory.own()), directory.tls());
     if old.holder().await? == Holder::Elected {
         *fenced_at = None;
+        if permit.is_some() && old.permit().await?.map(|it| it.given_ms) != permit.map(|it| it.given_ms) {
+            return Err(Interruption::NotAllowed(format!(
+                "the switch was abandoned; {}",
+                super::in_place::ALLOW_AGAIN
+            )));
+        }
     }
     let holder = old.fence(&own).await?;
     if holder.member_id != own.member_id {
-        return Err(Interruption::OtherOwner(has_moved(old, &holder.name, &holder.client_urls)));
+        return Err(Interruption::NotAllowed(has_moved(old, &holder.name, &holder.client_urls)));
     }
-    info!(go_back, "the old group is fenced: it reserves no more IDs and timestamps, and elects no leader");
+    info!("the old group is fenced: it reserves no more IDs and timestamps, and elects no leader");
     // Other members would forward the request to the owner of the fence.
     if let Some(leader) = old.leader_url()
-        && let Ok(Err(reason)) = timeout(RESIGN_MAX, http::resign(tls, leader, old.members(), &own)).await
+        && let Ok(Err(reason)) = timeout(RESIGN_MAX, old_http::resign(tls, leader, old.members(), &own)).await
     {
         // The old leader stops anyway once it has used up its reserved timestamps.
         info!(reason, "the old leader was not asked to resign");
@@ -182,8 +234,10 @@ async fn stop_and_read(
 
 fn has_moved(old: &OldGroup, holder: &str, client_urls: &[String]) -> String {
     format!(
-        "cluster {} belongs to the group of {holder} already; start this member with --join {} instead of --adopt",
+        "cluster {} belongs to the group of {holder} already; start this member with --join {} instead of --adopt. If that \
+         group is lost, run `pd-ctl adopt --abandon {}` first",
         old.cluster_id(),
-        client_urls.join(",")
+        client_urls.join(","),
+        old.url()
     )
 }

@@ -14,7 +14,6 @@ use parking_lot::Mutex;
 use pd_client::old_group::OldGroup;
 use pd_kv::keys::Keys;
 use pd_kv::redaction::user_data;
-use pd_kv::takeover::Inheritance;
 use pd_kv::wall_clock::now_ms;
 use pd_records::config::ServerUrl;
 use prost::Message;
@@ -24,8 +23,9 @@ use scheduler::{PeerRole, RegionReport};
 use tls::Tls;
 use tracing::{info, warn};
 
-use crate::adopt::http;
-pub use crate::adopt::http::RegionPages;
+use super::inheritance::Inheritance;
+use super::old_http;
+pub use super::old_http::RegionPages;
 use crate::region_sync::Regions;
 use crate::{StartError, Waiting};
 
@@ -94,7 +94,7 @@ impl Shadow {
         waiting.set("reading the Regions of tikv/pd", std::iter::empty());
         info!(%url, cluster_id, "reading the Regions of tikv/pd, with pauses that spare it");
         let pages = shadow.region_pages().await.map_err(failed)?;
-        let regions = http::regions(pages, regions, assume_leader).await.map_err(failed)?;
+        let regions = old_http::regions(pages, regions, assume_leader).await.map_err(failed)?;
         shadow.read_heartbeats().await.map_err(failed)?;
         info!(regions, "the shadow has read the cluster");
         shadow.set_copied(inheritance.records.clone());

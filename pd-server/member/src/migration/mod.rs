@@ -1,0 +1,264 @@
+//! Moves a cluster from tikv/pd to this group, and back.
+//!
+//! Two things move, one after the other: PD's own work, above all timestamps and IDs, and the keys of other programs in etcd.
+//!
+//! ```text
+//!                                             timestamps, IDs   keys
+//!   +-> tikv/pd serves                        tikv/pd           tikv/pd
+//!   |     | fence
+//!   +-- fenced                                nobody            tikv/pd
+//!   |     | copy of PD's records
+//!   |   Phase::OldEtcdServes -------------+   this group        tikv/pd
+//!   |     | seal or freeze, then import   |
+//!   |   Phase::Serving                    |   this group        this group
+//!   |     | hand-back                     |
+//!   +-- Phase::HandedBack <---------------+   nobody            nobody, or still tikv/pd
+//! ```
+//! Each arrow first takes something away from its owner, durably, and only then gives it to the other side:
+//!
+//! - The [`fence`] is a record in the old etcd that keeps tikv/pd from leading. A new leader serves only once it has seen that the
+//!   fence still stands, and the group stops for good if its [`watch`] finds it gone.
+//! - The keys [move](key_move) when the old etcd can commit nothing more. In place, too many of its members have sealed their
+//!   [files](old_files) for a quorum, and the newest of their logs has every acknowledged write. After `--adopt`, the leader
+//!   freezes it. Until then, all members pass calls for those keys on to the [old etcd](old_etcd).
+//! - A [hand-back](hand_back) is one record, after which the state machine rejects every write.
+//!
+//! A member that gets no response concludes nothing from it. It waits, and its [`Progress`] says what for.
+
+pub(crate) mod fence;
+pub mod hand_back;
+pub(crate) mod in_place;
+pub(crate) mod inheritance;
+pub(crate) mod keep_out;
+mod key_changes;
+mod key_move;
+mod old_etcd;
+pub(crate) mod old_files;
+mod old_http;
+pub mod shadow;
+mod watch;
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use pd_client::old_group::OldGroup;
+use pd_kv::keys::{self, Keys};
+use pd_kv::state::{Compare, Kv, KvError, Op, Phase, Txn, Writer};
+use prost::Message;
+use proto::Permit;
+use proto::pdpb::Member;
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+
+use self::inheritance::Origin;
+use self::old_files::OldFiles;
+use crate::leadership::Leadership;
+use crate::{Members, StartError, Waiting};
+
+/// Longest wait for the disk when the progress is shown.
+const DISPLAY_MAX: Duration = Duration::from_millis(500);
+const LOOK_PAUSE: Duration = Duration::from_millis(20);
+/// After this time, a member that could not read the old group no longer expects the cluster from its own log.
+const START_MAX: Duration = Duration::from_secs(10);
+
+/// This member's part in a switch. Without one, it does nothing.
+pub struct Migration {
+    kv: Kv,
+    members: Members,
+    /// Set if this member has replaced one of tikv/pd in place.
+    files: Option<Arc<OldFiles>>,
+    /// The member of the old etcd that responded last.
+    reached: Mutex<Option<OldGroup>>,
+    trouble: Mutex<Option<Trouble>>,
+    /// An operator has told this member not to wait for the old etcd any longer.
+    accepts_loss: AtomicBool,
+    /// No member of tikv/pd is left, so the progress needs no disk.
+    is_over: AtomicBool,
+    /// The members of a switch in place as they were last read, for the progress while the disk is slow.
+    in_place: Mutex<Vec<Member>>,
+}
+
+/// How far a switch has come, as this member sees it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Progress {
+    /// The members of tikv/pd that are still to be replaced in place.
+    pub unreplaced: Vec<Member>,
+    pub old_etcd_serves: bool,
+    pub trouble: Option<Trouble>,
+}
+
+/// Something about the old group for which an operator must act.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    /// The old etcd owns the keys but does not respond, and the leader lacks the files of these old members.
+    Blocked { names: Vec<String>, is_in_place: bool },
+    /// The frozen etcd still runs at this URL.
+    Frozen(String),
+    /// The old etcd has a quorum at this URL, although the keys have moved.
+    TwoEtcds(String),
+    /// tikv/pd has the cluster again, and this member has missed the hand-back.
+    Returned,
+}
+
+/// The replicated records of a switch.
+struct Switch {
+    keys: Keys,
+    cluster_id: u64,
+    /// Set for a switch in place.
+    permit: Option<Permit>,
+    /// Whether the old etcd owns the keys of other programs.
+    owns_keys: bool,
+    /// The revision of the fence there, while it has members.
+    fence: i64,
+    /// The members of tikv/pd that may still run.
+    old_members: Vec<Member>,
+    /// The record of those members.
+    listed: Option<bytes::Bytes>,
+}
+
+/// The record of the members of tikv/pd that may still run. Its fields may be added to but never changed.
+#[derive(Clone, PartialEq, Message)]
+struct OldMembers {
+    #[prost(message, repeated, tag = "1")]
+    members: Vec<Member>,
+    #[prost(int64, tag = "2")]
+    fence: i64,
+}
+
+impl Switch {
+    /// Reads the disk.
+    fn read(kv: &Kv) -> Result<Self, KvError> {
+        let cluster_id = kv.cluster_id().unwrap_or(0);
+        let keys = Keys::new(cluster_id);
+        let damaged =
+            |error: &dyn std::fmt::Display| KvError::Storage(format!("a record of the switch: {error}"));
+        let get = |key: bytes::Bytes| kv.get(&key).map(|record| record.map(|record| record.value));
+        let owning = get(keys.old_etcd())?
+            .map(|it| keys::decode_decimal(&it))
+            .transpose()
+            .map_err(|it| damaged(&it))?;
+        let permit = get(keys.switch_permit())?.map(Permit::decode).transpose().map_err(|it| damaged(&it))?;
+        let listed = get(keys.old_members())?;
+        let decoded = listed.clone().map(OldMembers::decode).transpose().map_err(|it| damaged(&it))?;
+        let OldMembers { members: old_members, fence } = match (&permit, owning) {
+            // Until the keys have moved, tikv/pd can return to any member.
+            (Some(permit), Some(fence)) => {
+                OldMembers { members: permit.members.clone(), fence: fence.cast_signed() }
+            }
+            _ => decoded.unwrap_or_default(),
+        };
+        Ok(Self { keys, cluster_id, permit, owns_keys: owning.is_some(), fence, old_members, listed })
+    }
+
+    /// Leaves these as the old members, unless their record has changed since it was read.
+    async fn relist(&self, writer: &Writer, members: Vec<Member>) -> Result<bool, KvError> {
+        let unchanged = Compare::unchanged(self.keys.old_members(), self.listed.clone());
+        Ok(writer.txn(Txn::of(vec![self.keep_old_members(members)]).when(unchanged)).await?.succeeded)
+    }
+
+    /// The write that leaves these as the old members.
+    fn keep_old_members(&self, members: Vec<Member>) -> Op {
+        match members.is_empty() {
+            true => Op::delete(self.keys.old_members()),
+            false => {
+                Op::put(self.keys.old_members(), OldMembers { members, fence: self.fence }.encode_to_vec())
+            }
+        }
+    }
+}
+
+impl Migration {
+    pub(crate) fn new(kv: Kv, members: Members, files: Option<Arc<OldFiles>>) -> Arc<Self> {
+        let (reached, trouble, accepts_loss, is_over, in_place) = Default::default();
+        Arc::new(Self { kv, members, files, reached, trouble, accepts_loss, is_over, in_place })
+    }
+
+    /// Waits until a member that replaces one of tikv/pd has the cluster. Deployment tools stop the next old member afterwards.
+    pub(crate) async fn wait_for_cluster(
+        &self,
+        leadership: &Leadership,
+        waiting: &Waiting,
+    ) -> Result<(), StartError> {
+        let Some(files) = &self.files else { return Ok(()) };
+        let what =
+            "waiting for the records of the cluster; if the switch was abandoned, start tikv/pd here instead";
+        waiting.set(what, std::iter::empty());
+        let began = Instant::now();
+        while self.kv.cluster_id().is_none() {
+            if let Origin::Unreadable(reason) = leadership.origin()
+                && began.elapsed() >= START_MAX
+            {
+                return Err(io::Error::other(reason.clone()).into());
+            }
+            sleep(LOOK_PAUSE).await;
+        }
+        self.progress().await;
+        // A failure is reported and retried while the member runs.
+        let _ = self.adjust(files).await;
+        Ok(())
+    }
+
+    pub async fn progress(&self) -> Progress {
+        if !self.is_over.load(Relaxed)
+            && let Ok(switch) = self.kv.read_for_display(DISPLAY_MAX, Switch::read).await
+        {
+            self.is_over.store(switch.cluster_id != 0 && switch.old_members.is_empty(), Relaxed);
+            *self.in_place.lock() = switch.permit.map(|_| switch.old_members).unwrap_or_default();
+        }
+        let unreplaced = self.unreplaced(&self.in_place.lock());
+        Progress { unreplaced, old_etcd_serves: self.old_etcd_serves(), trouble: self.trouble.lock().clone() }
+    }
+
+    /// Lets a [`Trouble::Blocked`] leader go on with the keys that it can get. Returns false if it is not blocked.
+    pub fn accept_loss(&self) -> bool {
+        let is_blocked = matches!(*self.trouble.lock(), Some(Trouble::Blocked { .. }));
+        if is_blocked {
+            warn!("an operator has accepted the loss of the last writes to the etcd of tikv/pd");
+            self.accepts_loss.store(true, Relaxed);
+        }
+        is_blocked
+    }
+
+    /// Stops waiting for an old member to be replaced. Returns false and changes nothing while the old etcd owns the keys, because
+    /// the member counts for its quorum.
+    pub async fn forget(&self, writer: &Writer, name: &str) -> Result<bool, KvError> {
+        loop {
+            let switch = self.switch().await?;
+            let others = switch.old_members.iter().filter(|member| member.name != name).cloned().collect();
+            if switch.owns_keys || switch.relist(writer, others).await? {
+                return Ok(!switch.owns_keys);
+            }
+        }
+    }
+
+    /// Whether the etcd of tikv/pd owns the keys of other programs.
+    fn old_etcd_serves(&self) -> bool {
+        match self.kv.phase() {
+            Phase::Serving => false,
+            Phase::OldEtcdServes => true,
+            Phase::HandedBack(record) => record.keeps_etcd,
+        }
+    }
+
+    async fn switch(&self) -> Result<Switch, KvError> {
+        self.kv.off_thread(Switch::read).await
+    }
+
+    fn unreplaced(&self, old_members: &[Member]) -> Vec<Member> {
+        let members = self.members.list();
+        let is_replaced = |old: &Member| members.iter().any(|member| member.name == old.name);
+        old_members.iter().filter(|old| !is_replaced(old)).cloned().collect()
+    }
+
+    fn report(&self, trouble: Option<Trouble>) {
+        let mut known = self.trouble.lock();
+        if let Some(trouble) = trouble.as_ref().filter(|_| *known != trouble) {
+            warn!(?trouble, "the switch from tikv/pd needs an operator; see `pd-ctl status`");
+        }
+        *known = trouble;
+    }
+}

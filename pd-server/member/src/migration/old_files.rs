@@ -1,0 +1,272 @@
+//! The files of the tikv/pd that this member has replaced in place.
+//!
+//! They are sealed while this group owns the keys of other programs, so that tikv/pd cannot start on them. Before that, the leader
+//! reads the last writes of the old etcd from them. A hand-back in place writes the state into them, and removes the seal.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{EtcdLog, HandedBack};
+use etcd_files::{Contents, Log};
+use parking_lot::Mutex;
+use pd_kv::keys::{self, Keys};
+use pd_kv::state::{Kv, Phase, StateView};
+use proto::memberpb::old_files_client::OldFilesClient;
+use proto::memberpb::old_files_server::{self, OldFilesServer};
+use proto::memberpb::{OldFilesRequest, OldFilesResponse};
+use tls::Tls;
+use tokio::time::sleep;
+use tonic::{Request, Response, Status};
+use tracing::{info, warn};
+
+use super::inheritance::is_copied;
+use super::{Migration, Switch, Trouble, hand_back};
+
+/// The name of the seal has these parts around the time of the permit. tikv/pd shows it when it fails to start.
+const SEAL: (&str, &str) = ("sealed-by-switch-", ".start-the-new-pd-server-here");
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const CONNECT_MAX: Duration = Duration::from_secs(1);
+/// Longest wait for the position of a log, and for the keys, which are read from the disk again.
+const SUMMARY_MAX: Duration = Duration::from_secs(2);
+const KEYS_MAX: Duration = Duration::from_secs(60);
+
+pub(crate) struct OldFiles {
+    /// The data directory of the old member.
+    pub(super) path: PathBuf,
+    /// The time of the permit, which names this member's subdirectory.
+    given_ms: u64,
+    /// Held while the files are read or changed.
+    state: Mutex<FilesState>,
+}
+
+#[derive(Default)]
+pub(super) struct FilesState {
+    /// The response without keys. The files cannot change while this member has tikv/pd's ports.
+    pub summary: Option<OldFilesResponse>,
+    /// The files belong to tikv/pd again, so this member leaves them alone.
+    pub is_returned: bool,
+    pub has_warned: bool,
+}
+
+/// The time of the permit under which this directory was sealed.
+pub(super) fn sealed_for(path: &std::path::Path) -> Option<u64> {
+    etcd_files::seal_of(path)?.strip_prefix(SEAL.0)?.strip_suffix(SEAL.1)?.parse().ok()
+}
+
+/// The position of a log, and the fence that it leads to.
+pub(super) fn summary(cluster_id: u64, contents: &Contents, log: Log) -> OldFilesResponse {
+    let fence = contents.records.get(&Keys::new(cluster_id).leader()).filter(|leader| leader.lease == 0);
+    OldFilesResponse {
+        etcd_cluster_id: log.cluster_id,
+        etcd_member_id: log.member_id,
+        term: log.term,
+        index: log.index,
+        revision: contents.revision,
+        fence: fence.map_or(0, |fence| fence.mod_revision),
+        ..OldFilesResponse::default()
+    }
+}
+
+impl OldFiles {
+    pub(super) fn new(path: PathBuf, given_ms: u64, state: FilesState) -> Arc<Self> {
+        Arc::new(Self { path, given_ms, state: Mutex::new(state) })
+    }
+
+    /// Waits for a change of the files that is under way.
+    pub(super) async fn is_returned(self: &Arc<Self>) -> bool {
+        self.with(|_, state| Ok(state.is_returned)).await.unwrap_or(false)
+    }
+
+    pub(super) async fn respond(
+        self: &Arc<Self>,
+        asked: OldFilesRequest,
+        view: &StateView,
+    ) -> io::Result<OldFilesResponse> {
+        let view = view.clone();
+        self.with(move |files, state| {
+            // A member that is not in the group would never learn that it may remove the seal.
+            if state.is_returned || asked.seal && view.cluster_id() != Some(asked.cluster_id) {
+                return Err(io::Error::other("this member is not part of the switch"));
+            }
+            if asked.seal {
+                // The leader repeats its request many times a second.
+                files.seal().inspect_err(|error| {
+                    if !std::mem::replace(&mut state.has_warned, true) {
+                        warn!(path = %files.path.display(), %error, "cannot seal the files of tikv/pd, so the switch waits");
+                    }
+                })?;
+            }
+            match state.summary.clone().filter(|_| !asked.with_keys && etcd_files::exists(&files.path)) {
+                Some(summary) => Ok(summary),
+                None => files.read(state, asked),
+            }
+        })
+        .await
+    }
+
+    fn read(&self, state: &mut FilesState, asked: OldFilesRequest) -> io::Result<OldFilesResponse> {
+        let (contents, log) = etcd_files::read(&self.path, is_copied)?;
+        let id =
+            contents.records.get(keys::CLUSTER_ID).and_then(|record| keys::decode_be(&record.value).ok());
+        let log = log.filter(|_| id == Some(asked.cluster_id));
+        let log = log.ok_or_else(|| io::Error::other("its old files have no log of this cluster"))?;
+        let summary = state.summary.insert(summary(asked.cluster_id, &contents, log)).clone();
+        if !asked.with_keys {
+            return Ok(summary);
+        }
+        let keys = contents.records.into_values().filter(|record| !keys::is_own_key(&record.key)).collect();
+        Ok(OldFilesResponse { keys, leases: contents.leases.into_iter().collect(), ..summary })
+    }
+
+    fn seal(&self) -> io::Result<()> {
+        etcd_files::seal(&self.path, &format!("{}{}{}", SEAL.0, self.given_ms, SEAL.1))
+    }
+
+    /// Gives the files back after a hand-back to the old group. Those of a group that another tikv/pd replaces stay sealed.
+    fn give_back(
+        &self,
+        state: &mut FilesState,
+        kv: &Kv,
+        record: &HandedBack,
+        own: &crate::Members,
+    ) -> io::Result<()> {
+        if let Some(EtcdLog { cluster_id, term, index }) = record.etcd_log.clone()
+            && (etcd_files::exists(&self.path) || sealed_for(&self.path).is_some())
+        {
+            let (members, contents) = hand_back::etcd_state(kv, own).map_err(io::Error::other)?;
+            let replaced = members.iter().find(|member| member.name == own.own().name);
+            let member_id =
+                replaced.ok_or_else(|| io::Error::other("the permit lacks this member"))?.member_id;
+            let log =
+                Log { cluster_id: cluster_id.parse().map_err(io::Error::other)?, member_id, term, index };
+            self.seal()?;
+            etcd_files::write(&self.path, &log, &members, &contents)?;
+        }
+        if record.keeps_etcd || record.to.is_empty() {
+            etcd_files::unseal(&self.path)?;
+            info!("tikv/pd can start on this data directory again");
+        }
+        state.is_returned = true;
+        Ok(())
+    }
+
+    async fn with<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self, &mut FilesState) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let files = Arc::clone(self);
+        tokio::task::spawn_blocking(move || work(&files, &mut files.state.lock()))
+            .await
+            .map_err(io::Error::other)?
+    }
+}
+
+impl Migration {
+    /// The task of every member. It ends when the old files belong to tikv/pd again.
+    pub(crate) async fn follow(self: Arc<Self>) {
+        let Some(files) = &self.files else { return };
+        tokio::select! {
+            () = self.keep_old_files(files) => {}
+            () = self.look_for_missed_hand_back(files) => {}
+        }
+    }
+
+    async fn keep_old_files(&self, files: &Arc<OldFiles>) {
+        let (mut phases, mut logged) = (self.kv.phases(), None);
+        while !files.is_returned().await {
+            let failure = self.adjust(files).await.err().map(|error| error.to_string());
+            if let Some(error) = failure.as_ref().filter(|_| failure != logged) {
+                warn!(path = %files.path.display(), error, "cannot seal or return the files of tikv/pd; trying again");
+            }
+            logged = failure;
+            // The cluster ID arrives without a change of the phase.
+            let _ = tokio::time::timeout(RETRY_PAUSE, phases.changed()).await;
+        }
+    }
+
+    pub(super) async fn adjust(&self, files: &Arc<OldFiles>) -> io::Result<()> {
+        let (kv, members) = (self.kv.clone(), self.members.clone());
+        let adjust = move |files: &OldFiles, state: &mut FilesState| match kv.cluster_id().map(|_| kv.phase())
+        {
+            _ if state.is_returned => Ok(()),
+            None | Some(Phase::OldEtcdServes) => Ok(()),
+            Some(Phase::Serving) => files.seal(),
+            Some(Phase::HandedBack(record)) => files.give_back(state, &kv, &record, &members),
+        };
+        files.with(adjust).await
+    }
+
+    /// Notices a hand-back that this member has missed. Its group may never have a leader again, so it asks the old one.
+    async fn look_for_missed_hand_back(&self, files: &Arc<OldFiles>) {
+        let has_leader =
+            || self.members.directory().status().is_some_and(|status| status.borrow().leader != 0);
+        loop {
+            sleep(RETRY_PAUSE).await;
+            if has_leader() || matches!(self.kv.phase(), Phase::HandedBack(_)) {
+                continue;
+            }
+            let Ok(Switch { cluster_id, permit: Some(permit), .. }) = self.switch().await else { continue };
+            if self.reach(cluster_id, &permit.members).await.is_none_or(|sighting| sighting.fence.is_some()) {
+                continue;
+            }
+            self.report(Some(Trouble::Returned));
+            // Complete files only lag behind, and get a snapshot from the leader of tikv/pd.
+            let unsealed = files.with(|files, state| {
+                if let (_, Some(_)) = etcd_files::read(&files.path, |_| false)? {
+                    etcd_files::unseal(&files.path)?;
+                    state.is_returned = true;
+                }
+                Ok(())
+            });
+            if let Err(error) = unsealed.await {
+                warn!(path = %files.path.display(), %error, "cannot return the files of tikv/pd");
+            }
+        }
+    }
+}
+
+/// `memberpb.OldFiles`, which a member serves even before it has joined its group.
+pub(crate) struct OldFilesService {
+    pub files: Option<Arc<OldFiles>>,
+    pub view: StateView,
+}
+
+impl OldFilesService {
+    pub(crate) fn server(self) -> OldFilesServer<Self> {
+        OldFilesServer::new(self)
+    }
+}
+
+#[tonic::async_trait]
+impl old_files_server::OldFiles for OldFilesService {
+    async fn get_old_files(
+        &self,
+        request: Request<OldFilesRequest>,
+    ) -> Result<Response<OldFilesResponse>, Status> {
+        let files = self.files.as_ref().ok_or_else(|| Status::not_found("it has not replaced a tikv/pd"))?;
+        let response = files.respond(request.into_inner(), &self.view).await;
+        response.map(Response::new).map_err(|error| Status::failed_precondition(error.to_string()))
+    }
+}
+
+/// Asks the member with these peer URLs.
+pub(super) async fn ask(
+    tls: &Tls,
+    peer_urls: &[String],
+    asked: OldFilesRequest,
+) -> Result<OldFilesResponse, Status> {
+    let mut failure = Status::unavailable("it has no peer URL");
+    for endpoint in peer_urls.iter().filter_map(|url| tls.endpoint(url).ok()) {
+        let channel = tls.lazy_channel(&endpoint.connect_timeout(CONNECT_MAX));
+        let mut client = OldFilesClient::new(channel).max_decoding_message_size(usize::MAX);
+        let limit = if asked.with_keys { KEYS_MAX } else { SUMMARY_MAX };
+        match tokio::time::timeout(limit, client.get_old_files(asked)).await {
+            Ok(Ok(response)) => return Ok(response.into_inner()),
+            Ok(Err(status)) => failure = status,
+            Err(_) => failure = Status::unavailable("it does not respond"),
+        }
+    }
+    Err(failure)
+}

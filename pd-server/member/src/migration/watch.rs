@@ -1,0 +1,240 @@
+//! The leader's watch over the old group: whether the fence stands, whether the keys can move, and which old members are left.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use futures::future::join_all;
+use pd_client::old_group::{Holder, OldGroup, Timestamps};
+use pd_kv::etcd::Etcd;
+use pd_kv::restore::skip_ids;
+use pd_kv::state::{Compare, KvError, Op, Phase, Txn, Writer};
+use pd_limits::Limits;
+use prost::Message;
+use proto::Permit;
+use proto::pdpb::Member;
+use tokio::time::{Instant, sleep};
+use tracing::debug;
+
+use super::key_move::{Offer, newest, refutes};
+use super::old_etcd::Sighting;
+use super::{Migration, Switch, Trouble, hand_back};
+
+/// Interval of the checks whether the keys can move. No etcd serves meanwhile.
+const MOVE_PAUSE: Duration = Duration::from_millis(100);
+/// Interval at which the old etcd is asked. It is below the shortest lease.
+const WATCH_PAUSE: Duration = Duration::from_millis(500);
+/// After this time without a response, the old etcd is reported. An election takes less.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// After this time without a response, a frozen etcd is no longer asked. Its members cannot start again.
+const FROZEN_SILENCE_MAX: Duration = Duration::from_secs(600);
+
+/// What the leader knows from the last response of the old etcd.
+struct LastHeard {
+    at: Instant,
+    /// The leases that a frozen etcd had.
+    leases: Vec<i64>,
+}
+
+/// Ends the report of a trouble when the leader that has seen it no longer leads.
+struct Reporting<'a>(&'a Migration);
+
+impl Drop for Reporting<'_> {
+    fn drop(&mut self) {
+        self.0.report(None);
+    }
+}
+
+impl Migration {
+    /// Waits until it is certain that tikv/pd has not taken the cluster back. A new leader must not serve before, because the fence
+    /// may have been removed while this group was down.
+    pub(crate) async fn confirm_fence(&self, writer: &Writer) -> Result<(), KvError> {
+        let (began, _reporting) = (Instant::now(), Reporting(self));
+        loop {
+            let switch = self.switch().await?;
+            if switch.old_members.is_empty() || switch.permit.is_some() && !switch.owns_keys {
+                return Ok(());
+            }
+            // The records may be from before the last entries of the log.
+            writer.catch_up().await?;
+            let switch = self.switch().await?;
+            let mut offers = Vec::new();
+            let stands = match self.reach(switch.cluster_id, &switch.old_members).await {
+                Some(sighting) => self.is_fenced(&switch, &sighting).await,
+                // The fence of a frozen etcd can be removed only while it runs. Its machines may be gone for good.
+                None if !switch.owns_keys => match self.timestamps(&switch).await {
+                    Timestamps::Refused => Some(true),
+                    Timestamps::Unknown(_) => (began.elapsed() >= SILENCE_MAX).then_some(true),
+                    Timestamps::Given(_) => None,
+                },
+                None => {
+                    offers = self.offers(&switch, false).await;
+                    // Any other log may end with entries that were never committed.
+                    newest(&offers, &switch.old_members, switch.fence)
+                        .map(|it| !refutes(&it.files, switch.fence))
+                }
+            };
+            match stands {
+                // After `--adopt`, the operator stops the old members as soon as this one serves, so the keys move first.
+                Some(true) if switch.owns_keys && switch.permit.is_none() => {
+                    let etcd = Etcd::begin(writer.clone(), switch.keys, Limits::new().transactions.clone())?;
+                    self.try_to_move(writer, &etcd).await;
+                    return Ok(());
+                }
+                Some(true) => return Ok(()),
+                Some(false) => hand_back::abandon(writer, &self.members, &switch).await?,
+                None if self.accepts_loss.load(Relaxed) => return skip_old_ids(writer, switch).await,
+                None if began.elapsed() >= SILENCE_MAX => self.report(Some(blocked(&switch, &offers))),
+                None => {}
+            }
+            sleep(MOVE_PAUSE).await;
+        }
+    }
+
+    /// The task of a leader that serves. It ends when no member of tikv/pd is left.
+    pub async fn lead(self: Arc<Self>, writer: Writer, etcd: Etcd) {
+        let _reporting = Reporting(&self);
+        let move_keys = async {
+            while writer.phase() == Phase::OldEtcdServes {
+                self.try_to_move(&writer, &etcd).await;
+                sleep(MOVE_PAUSE).await;
+            }
+        };
+        let watch = async {
+            let mut heard = LastHeard { at: Instant::now(), leases: Vec::new() };
+            loop {
+                match self.look_at_old_group(&writer, &etcd, &mut heard).await {
+                    Ok(true) => {}
+                    Ok(false) => return,
+                    Err(error) => debug!(%error, "the old group is not checked"),
+                }
+                sleep(WATCH_PAUSE).await;
+            }
+        };
+        tokio::join!(move_keys, watch);
+    }
+
+    /// Returns false if none of its members is left.
+    async fn look_at_old_group(
+        &self,
+        writer: &Writer,
+        etcd: &Etcd,
+        heard: &mut LastHeard,
+    ) -> Result<bool, KvError> {
+        let switch = self.switch().await?;
+        if switch.old_members.is_empty() {
+            return Ok(false);
+        }
+        let (sighting, mut trouble) = (self.reach(switch.cluster_id, &switch.old_members).await, None);
+        if sighting.is_some() {
+            heard.at = Instant::now();
+            self.accepts_loss.store(false, Relaxed);
+        }
+        match (switch.owns_keys, switch.permit.is_some(), sighting) {
+            // Sealed members were a majority, so this etcd runs on copies or on empty directories.
+            (false, true, Some(sighting)) => trouble = Some(Trouble::TwoEtcds(sighting.old.url().to_owned())),
+            (.., Some(sighting)) if sighting.fence != Some(switch.fence) => {
+                match self.is_fenced(&switch, &sighting).await {
+                    Some(true) => drop(switch.relist(writer, Vec::new()).await?),
+                    Some(false) => hand_back::abandon(writer, &self.members, &switch).await?,
+                    None => {}
+                }
+            }
+            (true, _, Some(sighting)) => self.follow_old_members(writer, &switch, &sighting.old).await?,
+            (true, _, None) if heard.at.elapsed() >= SILENCE_MAX => {
+                let offers = self.offers(&switch, false).await;
+                trouble = Some(blocked(&switch, &offers)).filter(|_| writer.phase() == Phase::OldEtcdServes);
+            }
+            (true, _, None) => {}
+            (false, true, None) => {
+                let left = self.unreplaced(&switch.old_members);
+                if left != switch.old_members {
+                    switch.relist(writer, left).await?;
+                }
+            }
+            (false, false, Some(sighting)) => {
+                if let Ok(leases) = sighting.old.leases().await {
+                    heard.leases = leases.into_keys().collect();
+                }
+                trouble = Some(Trouble::Frozen(sighting.old.url().to_owned()));
+            }
+            (false, false, None) if heard.at.elapsed() >= FROZEN_SILENCE_MAX => {
+                switch.relist(writer, Vec::new()).await?;
+            }
+            (false, false, None) if !heard.leases.is_empty() => {
+                // A silent member may be serving clients behind a partition.
+                if !matches!(self.timestamps(&switch).await, Timestamps::Unknown(_)) {
+                    heard.leases.clear();
+                }
+            }
+            (false, false, None) => {}
+        }
+        // Clients that know only the old addresses renew their leases at the frozen etcd, and must not lose them here.
+        for lease in &heard.leases {
+            etcd.keep_alive(*lease);
+        }
+        self.report(trouble);
+        Ok(true)
+    }
+
+    /// Whether this etcd keeps tikv/pd from leading, for this group. A new tikv/pd at the addresses of a frozen one has a fence of its
+    /// own once a hand-back to it has begun.
+    async fn is_fenced(&self, switch: &Switch, sighting: &Sighting) -> Option<bool> {
+        if switch.owns_keys || sighting.fence.is_none_or(|fence| fence == switch.fence) {
+            return Some(sighting.fence == Some(switch.fence));
+        }
+        let Holder::NewGroup(holder) = sighting.old.holder().await.ok()? else { return None };
+        Some(self.members.list().iter().any(|member| member.id.0 == holder.member_id))
+    }
+
+    async fn timestamps(&self, switch: &Switch) -> Timestamps {
+        let tls = self.members.directory().tls();
+        let old = switch.old_members.iter().filter_map(|it| OldGroup::at(it, switch.cluster_id, tls));
+        let responses = join_all(old.map(async |old| old.timestamps().await)).await;
+        responses.into_iter().find(|it| *it != Timestamps::Refused).unwrap_or(Timestamps::Refused)
+    }
+
+    /// Records members that were added to the old etcd or removed from it, because they change its quorum.
+    async fn follow_old_members(
+        &self,
+        writer: &Writer,
+        switch: &Switch,
+        old: &OldGroup,
+    ) -> Result<(), KvError> {
+        let Some(permit) = &switch.permit else { return Ok(()) };
+        let Ok(now) = OldGroup::connect_with_tls(old.url(), self.members.directory().tls().clone()).await
+        else {
+            return Ok(());
+        };
+        let ids = |members: &[Member]| {
+            members.iter().map(|it| (it.member_id, it.name.clone())).collect::<BTreeSet<_>>()
+        };
+        // The URL may have become that of a replaced member meanwhile, which lists this group.
+        let is_old = now.members().iter().all(|it| it.member_id != self.members.own().id.0);
+        if is_old && ids(now.members()) != ids(&permit.members) {
+            let permit = Permit { members: now.members().to_vec(), ..permit.clone() };
+            let put = Op::put(switch.keys.switch_permit(), permit.encode_to_vec());
+            writer.txn(Txn::of(vec![put]).when(Compare::present(switch.keys.old_etcd()))).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Without a proof that the fence has stood all the time, tikv/pd may have allocated further IDs.
+async fn skip_old_ids(writer: &Writer, Switch { keys, .. }: Switch) -> Result<(), KvError> {
+    let skipped = writer.off_thread(move |kv| {
+        let mut records = BTreeMap::new();
+        for key in [keys.alloc_id(), keys.keyspace_alloc_id(), keys.timestamp()] {
+            records.extend(kv.get(&key)?.map(|record| (key, record.value)));
+        }
+        skip_ids(&keys, &records).map_err(|error| KvError::Storage(error.to_string()))
+    });
+    writer.run(skipped.await?.map(|(key, id)| Op::put(key, id)).into()).await.map(drop)
+}
+
+fn blocked(switch: &Switch, offers: &[Offer]) -> Trouble {
+    let names = switch.old_members.iter().map(|member| member.name.clone());
+    let names = names.filter(|name| offers.iter().all(|offer| offer.name != *name)).collect();
+    Trouble::Blocked { names, is_in_place: switch.permit.is_some() }
+}

@@ -1,6 +1,7 @@
 //! Tests with the real TiKV, TiDB and their tools. They are all ignored, because CI does not have these programs, and
 //! `make test-real` runs them.
 
+mod careless;
 mod changefeed;
 mod comparison;
 mod failover;

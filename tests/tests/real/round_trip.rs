@@ -1,9 +1,12 @@
 //! Takes a cluster with TiKV, TiDB and TiCDC from tikv/pd to this server and back, as `docs/take-over.md` says.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tests::real::{Program, Scenario};
+use tests::real::{Program, Scenario, Sql};
 use tests::switch::read;
 use tests::timestamp_clients::TimestampClients;
 
@@ -11,8 +14,6 @@ use crate::changefeed::Changefeed;
 use crate::security::use_tls;
 
 const CHECKPOINT: &str = "/tidb/cdc/default/default/changefeed/status/feed";
-/// The guide asks for this pause between the last replaced member and the next DDL statement.
-const DDL_PAUSE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs real programs"]
@@ -33,7 +34,7 @@ async fn a_cluster_with_sql_and_a_changefeed_is_switched_and_handed_back_twice()
         add_records(&mut scenario, round).await?;
 
         scenario.tools[0].kill()?;
-        // TiCDC could also resume from the older checkpoint that the old etcd still has.
+        // A checkpoint that stands still shows whether tikv/pd has got the last one.
         let checkpoint = read(&scenario.member_url(0), CHECKPOINT).await?.context("no checkpoint")?;
         hand_back(&mut scenario).await?;
         let returned = read(&scenario.member_url(0), CHECKPOINT).await?;
@@ -68,22 +69,90 @@ async fn five_members_with_tls_are_switched_and_handed_back() -> Result<()> {
     scenario.finish().await
 }
 
-/// Replaces one member at a time, with the leader last. No other program is restarted.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs real programs"]
+async fn ddl_statements_run_and_a_new_tidb_starts_during_a_switch_and_the_way_back() -> Result<()> {
+    let mut options = Scenario::options(3, 1)?;
+    options.tikv_pd = true;
+    let mut scenario = Scenario::start_with(options).await?;
+    let (sql, statements) = (scenario.sql(), Arc::new(AtomicUsize::new(0)));
+    let owner = async || sql.column("ADMIN SHOW DDL", "OWNER_ID").await;
+    let first_owner = owner().await?;
+    let ddl = tokio::spawn(change_schema(sql, Arc::clone(&statements)));
+    let more_statements = async |scenario: &Scenario| {
+        let goal = statements.load(Relaxed) + 4;
+        let has_more =
+            async || (ddl.is_finished() || statements.load(Relaxed) >= goal).then_some(()).context("too few");
+        scenario.until("DDL statements", has_more).await
+    };
+    let numbers = TimestampClients::start_for_tikv_pd(&scenario.group.endpoints()).await?;
+    numbers.slow_down(Duration::from_millis(20));
+
+    let order = allow(&mut scenario).await?;
+    replace(&mut scenario, order[0]).await?;
+    scenario.add_tidb().await?;
+    more_statements(&scenario).await?;
+    // This one starts while the keys move.
+    scenario.stop_member(order[1])?;
+    scenario.start_member(order[1])?;
+    scenario.add_tidb().await?;
+    replace(&mut scenario, order[2]).await?;
+    more_statements(&scenario).await?;
+    eprintln!("the longest wait for a timestamp during the switch was {:?}", numbers.take_longest_wait());
+    ensure!(owner().await? == first_owner, "the DDL owner has changed");
+
+    scenario.adopted().await?;
+    hand_back(&mut scenario).await?;
+    more_statements(&scenario).await?;
+    eprintln!("the longest wait on the way back was {:?}", numbers.take_longest_wait());
+    ensure!(!ddl.is_finished(), "a DDL statement has failed: {:?}", ddl.await?);
+    ensure!(owner().await? == first_owner, "the DDL owner has changed on the way back");
+    ddl.abort();
+    eprintln!("{} DDL statements", statements.load(Relaxed));
+    for tidb in &scenario.tidb {
+        tidb.sql().run("SELECT COUNT(*) FROM changed0").await?;
+    }
+    numbers.judge().await?;
+    scenario.finish().await
+}
+
+/// Runs until a statement fails.
+async fn change_schema(sql: Sql, statements: Arc<AtomicUsize>) -> Result<()> {
+    for n in 0.. {
+        for statement in
+            ["CREATE TABLE changed{} (id INT PRIMARY KEY)", "ALTER TABLE changed{} ADD COLUMN a INT"]
+        {
+            sql.run(&statement.replace("{}", &n.to_string())).await?;
+            statements.fetch_add(1, Relaxed);
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    }
+    Ok(())
+}
+
+/// Replaces one member at a time. No other program is restarted.
 async fn switch(scenario: &mut Scenario) -> Result<()> {
+    for index in allow(scenario).await? {
+        replace(scenario, index).await?;
+    }
+    scenario.adopted().await
+}
+
+/// Returns the members in the order of their replacement, with the leader last.
+async fn allow(scenario: &mut Scenario) -> Result<Vec<usize>> {
     let (leader, members) = (scenario.pd_leader().await?, scenario.options.setup.members);
     let allow = format!("adopt --allow {}", scenario.member_url(leader));
     scenario.until("the permit", async || scenario.pd.run(&allow).await).await?;
     scenario.options.tikv_pd = false;
-    for index in (1..=members).map(|step| (leader + step) % members) {
-        scenario.stop_member(index)?;
-        scenario.start_member(index)?;
-        let member = scenario.pd.at(&scenario.member_url(index));
-        scenario.until("the replaced member", async || member.run("ping").await).await?;
-        scenario.progress().await?;
-    }
-    scenario.adopted().await?;
-    tokio::time::sleep(DDL_PAUSE).await;
-    Ok(())
+    Ok((1..=members).map(|step| (leader + step) % members).collect())
+}
+
+async fn replace(scenario: &mut Scenario, index: usize) -> Result<()> {
+    scenario.stop_member(index)?;
+    scenario.start_member(index)?;
+    let member = scenario.pd.at(&scenario.member_url(index));
+    scenario.until("the replaced member", async || member.run("ping").await).await?;
+    scenario.progress().await
 }
 
 async fn hand_back(scenario: &mut Scenario) -> Result<()> {
@@ -101,17 +170,9 @@ async fn hand_back(scenario: &mut Scenario) -> Result<()> {
     members.clone().try_for_each(|index| scenario.stop_member(index))?;
     members.clone().try_for_each(|index| scenario.start_member(index))?;
     let output = command.await??;
-    ensure!(output.contains("Restart every TiDB"), "{output}");
-    // A restart would register a lost store again.
+    ensure!(!output.contains("Restart"), "{output}");
     let returned = scenario.until("the stores", async || scenario.store_ids().await).await?;
     ensure!(returned == stores, "tikv/pd has the stores {returned:?} instead of {stores:?}");
-    scenario.tidb[0].process.kill()?;
-    scenario.tidb[0].process.start()?;
-    scenario.until("TiDB to serve", async || scenario.sql().run("SELECT 1").await).await?;
-    scenario.progress().await?;
-    for index in 0..scenario.tikv.len() {
-        scenario.restart_tikv(index).await?;
-    }
     scenario.progress().await
 }
 

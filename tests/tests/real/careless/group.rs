@@ -1,0 +1,298 @@
+//! The machines on which the operator works, and a diary of what was done to them.
+
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Result, ensure};
+use pd_client::old_group::OldGroup;
+use tests::cluster::{Process, Start, binaries, http, ports};
+use tests::switch::Sites;
+use tokio::time::{sleep, timeout};
+
+/// After this time, a service manager kills a process that it has asked to stop.
+const STOP_MAX: Duration = Duration::from_secs(3);
+/// The operator is too impatient to wait longer for a step.
+const PATIENCE: Duration = Duration::from_secs(8);
+const PAUSE: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Program {
+    TikvPd,
+    Ours,
+}
+
+pub struct Group {
+    sites: Sites,
+    pub cluster_id: u64,
+    /// The program that each member ran last, and the length of its log at that start.
+    started: Vec<(Program, usize)>,
+    /// The member whose directory was wiped. A second one could take the majority with it.
+    pub wiped: Option<usize>,
+    /// The client URL and the peer URL at which copies run.
+    spare: [String; 2],
+    /// The last command. A hand-back keeps running while it waits for a restart.
+    command: Option<Process>,
+    commands: usize,
+}
+
+impl Group {
+    pub async fn start(members: usize) -> Result<Group> {
+        let sites = Sites::start(members, 0, Some(crate::switch::tikv_pd()?)).await?;
+        sites.bootstrap().await?;
+        let cluster_id = OldGroup::connect(&sites.url(0)).await?.cluster_id();
+        let spare = [ports::free()?, ports::free()?].map(|port| format!("http://127.0.0.1:{port}"));
+        Ok(Group {
+            sites,
+            cluster_id,
+            started: vec![(Program::TikvPd, 0); members],
+            wiped: None,
+            spare,
+            command: None,
+            commands: 0,
+        })
+    }
+
+    pub fn len(&self) -> usize {
+        self.started.len()
+    }
+
+    pub fn url(&self, index: usize) -> String {
+        self.sites.url(index)
+    }
+
+    /// The client URLs of the members, and then that of the copies.
+    pub fn all_urls(&self) -> Vec<String> {
+        self.sites.cluster.endpoints().into_iter().chain([self.spare[0].clone()]).collect()
+    }
+
+    pub fn name(&self, index: usize) -> String {
+        self.sites.cluster.members()[index].name().to_owned()
+    }
+
+    pub fn program(&self, index: usize) -> Program {
+        self.started[index].0
+    }
+
+    pub fn runs(&mut self, index: usize) -> bool {
+        self.sites.process(index).is_running()
+    }
+
+    /// What a member has logged since its start, if it has exited by itself.
+    pub fn last_words(&mut self, index: usize) -> Option<String> {
+        let process = self.sites.process(index);
+        process.premature_end()?;
+        Some(process.log_text().ok()?.get(self.started[index].1..)?.to_owned())
+    }
+
+    pub fn folder(&self) -> PathBuf {
+        self.sites.cluster.folder().to_owned()
+    }
+
+    pub fn diary(&self) -> PathBuf {
+        self.folder().join("diary")
+    }
+
+    pub fn note(&self, text: &str) {
+        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis()
+            % 3_600_000;
+        let diary = std::fs::File::options().create(true).append(true).open(self.diary());
+        // The time is in minutes and seconds, to be compared with the logs.
+        let _ = diary.and_then(|mut diary| {
+            writeln!(diary, "{:02}:{:02}.{:03} {text}", now / 60_000, now / 1_000 % 60, now % 1_000)
+        });
+    }
+
+    /// Stops these members together.
+    pub fn stop(&mut self, members: &[usize], kills: bool) -> Result<()> {
+        let running: Vec<usize> = members.iter().copied().filter(|index| self.runs(*index)).collect();
+        for index in &running {
+            self.note(&format!("{} {}", if kills { "kill" } else { "stop" }, self.name(*index)));
+            let process = self.sites.process(*index);
+            if kills { process.pause()? } else { process.request_stop()? }
+        }
+        let deadline = Instant::now() + if kills { Duration::ZERO } else { STOP_MAX };
+        for index in running {
+            let process = self.sites.process(index);
+            if process.wait_end(deadline.saturating_duration_since(Instant::now())).is_err() {
+                process.kill()?;
+            }
+        }
+        Ok(())
+    }
+
+    pub async fn restart(&mut self, members: &[usize], program: Program, kills: bool) -> Result<()> {
+        self.stop(members, kills)?;
+        let (wiped, intact): (Vec<usize>, _) = members.iter().partition(|index| self.wiped == Some(**index));
+        for index in intact.into_iter().chain(wiped) {
+            self.start_member(index, program).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn start_stopped(&mut self) -> Result<()> {
+        for index in 0..self.len() {
+            if !self.runs(index) {
+                self.start_member(index, self.program(index)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn start_member(&mut self, index: usize, program: Program) -> Result<()> {
+        // A tikv/pd that has forgotten its votes endangers even a group of tikv/pd, unless another member turns it away.
+        let is_forgetful = program == Program::TikvPd && self.wiped == Some(index);
+        if is_forgetful && !self.turns_away().await {
+            return Ok(());
+        }
+        self.note(&format!("start {} as {program:?}", self.name(index)));
+        self.started[index] = (program, self.sites.process(index).log_text()?.len());
+        match program {
+            Program::TikvPd => self.sites.start_old(index)?,
+            Program::Ours => self.sites.start_ours(index)?,
+        }
+        if is_forgetful {
+            self.sites.process(index).wait_end(4 * PATIENCE)?;
+        }
+        Ok(())
+    }
+
+    /// Whether one of our members tells a starting tikv/pd about its group, and goes on doing so because no command runs.
+    async fn turns_away(&mut self) -> bool {
+        if self.output().1 {
+            return false;
+        }
+        let members = self.sites.cluster.members().iter().zip(&self.started);
+        for (member, _) in members.filter(|(_, (program, _))| *program == Program::Ours) {
+            let listed = timeout(PATIENCE, http::get(&format!("{}/members", member.peer_url()))).await;
+            if listed.is_ok_and(|listed| listed.is_ok()) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Starts `pd-ctl`, and kills the one before it.
+    pub fn ctl(&mut self, line: &str) -> Result<&mut Process> {
+        self.commands += 1;
+        self.note(&format!("command {}: pd-ctl {line}", self.commands));
+        let (folder, arguments) = (self.folder(), line.split(' ').map(str::to_owned).collect());
+        let log = folder.join(format!("command-{}.log", self.commands));
+        let command = self
+            .command
+            .insert(Process::new("pd-ctl", Start { program: binaries::pd_ctl()?, arguments, log, folder }));
+        command.start()?;
+        Ok(command)
+    }
+
+    /// What the last command has printed, and whether it still runs.
+    pub fn output(&mut self) -> (String, bool) {
+        let output = |command: &mut Process| {
+            let runs = command.is_running();
+            (command.log_text().unwrap_or_default(), runs)
+        };
+        self.command.as_mut().map(output).unwrap_or_default()
+    }
+
+    pub async fn next_step_of_the_manual(&mut self) -> Result<()> {
+        let (output, runs) = self.output();
+        let all: Vec<usize> = (0..self.len()).collect();
+        if runs && output.contains("Now restart all members") {
+            self.restart(&all, Program::TikvPd, false).await?;
+            return self.wait(async |group| !group.output().1).await;
+        }
+        self.start_stopped().await?;
+        if all.iter().all(|index| self.program(*index) == Program::TikvPd) {
+            let allow = format!("adopt --allow {}", self.url(usize::from(self.wiped == Some(0))));
+            self.wait(async |group| match group.output() {
+                (output, false) => output.contains("The switch is allowed") || group.ctl(&allow).is_err(),
+                (_, true) => false,
+            })
+            .await?;
+            self.command = None;
+        }
+        let Some(next) = all
+            .into_iter()
+            .find(|index| self.program(*index) == Program::TikvPd && self.wiped != Some(*index))
+        else {
+            self.ctl(&format!("-u {} hand-back --in-place", self.sites.cluster.endpoints().join(",")))?;
+            return self.wait(async |group| group.output() != (String::new(), true)).await;
+        };
+        self.restart(&[next], Program::Ours, false).await?;
+        let ping = format!("{}/pd/ping", self.url(next));
+        self.wait(async |group| !group.runs(next) || http::get(&ping).await.is_ok()).await
+    }
+
+    async fn wait(&mut self, mut is_done: impl AsyncFnMut(&mut Group) -> bool) -> Result<()> {
+        let waited = async {
+            while !is_done(self).await {
+                sleep(PAUSE).await;
+            }
+        };
+        // The operator goes on either way.
+        let _ = timeout(PATIENCE, waited).await;
+        Ok(())
+    }
+
+    /// Runs our server for a moment on a clone of a member's volume, at other URLs.
+    pub async fn run_copy(&mut self, index: usize, keeps_name: bool) -> Result<()> {
+        // An empty directory would start an unrelated cluster, which etcd's clients cannot tell from theirs.
+        if self.wiped == Some(index) {
+            return Ok(());
+        }
+        let (copy, name) = (self.folder().join("copy"), self.name(index));
+        let data = self.sites.cluster.members()[index].data().to_owned();
+        // Files may vanish while the member runs.
+        Command::new("cp").arg("-a").args([&data, &copy]).output()?;
+        // A sealed directory belongs to an ordinary member, which may move to other URLs under its name.
+        let name =
+            if keeps_name && etcd_files::seal_of(&copy).is_none() { name } else { "rehearsal".to_owned() };
+        self.note(&format!("run a copy of {} as {name}", self.name(index)));
+        let line = format!(
+            "--name {name} --data-dir copy --client-urls {} --peer-urls {}",
+            self.spare[0], self.spare[1]
+        );
+        let (arguments, log) = (line.split(' ').map(str::to_owned).collect(), self.folder().join("copy.log"));
+        let mut process = Process::new(
+            "copy",
+            Start { program: binaries::pd_server()?, arguments, log, folder: self.folder() },
+        );
+        process.start()?;
+        self.wait(async |_| !process.is_running()).await?;
+        process.ensure_no_panic()?;
+        drop(process);
+        Ok(std::fs::remove_dir_all(copy)?)
+    }
+
+    pub fn wipe(&mut self, index: usize) -> Result<()> {
+        if *self.wiped.get_or_insert(index) != index {
+            return Ok(());
+        }
+        self.stop(&[index], true)?;
+        self.note(&format!("wipe {}", self.name(index)));
+        let data = self.sites.cluster.members()[index].data().to_owned();
+        std::fs::remove_dir_all(&data)?;
+        Ok(std::fs::create_dir(data)?)
+    }
+
+    /// The steps of a switch that have taken place, to show how much a run has covered.
+    pub fn steps(&self) -> Result<String> {
+        let logs = self.sites.cluster.members().iter().map(|member| member.process().log_text());
+        let logs = logs.collect::<Result<String>>()?;
+        let count = |line: &str| logs.matches(line).count();
+        let [copies, moves, stops] =
+            ["records of tikv/pd are copied", "have moved from tikv/pd", "has stopped for good\n"].map(count);
+        Ok(format!("{copies} takeovers, {moves} moves of keys, {stops} ways back"))
+    }
+
+    /// Fails if our server has panicked, and otherwise removes the files.
+    pub fn passed(mut self) -> Result<()> {
+        self.stop(&(0..self.len()).collect::<Vec<_>>(), true)?;
+        for index in 0..self.len() {
+            let process = self.sites.process(index);
+            ensure!(process.has_stopped()?, "{} still runs", process.name());
+        }
+        self.sites.cluster.passed()
+    }
+}

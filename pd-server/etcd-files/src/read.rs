@@ -34,7 +34,8 @@ pub fn read(data_dir: &Path, wanted: impl Fn(&[u8]) -> bool) -> io::Result<(Cont
 /// Like [`read`], but without the log. Returns the last entry that the database contains.
 pub fn read_database(data_dir: &Path, wanted: impl Fn(&[u8]) -> bool) -> io::Result<(Contents, u64)> {
     let database = open(data_dir)?;
-    let (mut contents, mut applied) = (Contents::default(), 0);
+    // An etcd without any write is at revision 1.
+    let (mut contents, mut applied) = (Contents { revision: 1, ..Contents::default() }, 0);
     // The versions of all keys come in the order in which they were written.
     database.each(KEYS, &mut |revision, record| {
         let record = KeyValue::decode(record).map_err(damaged)?;

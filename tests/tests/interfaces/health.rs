@@ -342,7 +342,10 @@ async fn what_a_follower_answers(url: &str) -> Result<()> {
     // A stream never ends, and paths with an ID are tested above.
     for (path, item) in paths.iter().filter(|(path, _)| !path.contains('{') && !path.ends_with("/stream")) {
         let (status, _) = http::request(Method::GET, &format!("{url}{path}")).await?;
-        let reported = item["get"]["responses"].get(status.as_str()).is_some();
+        let reported = match item.get("get") {
+            Some(get) => get["responses"].get(status.as_str()).is_some(),
+            None => status == 405,
+        };
         ensure!(reported, "{path} answers {status}, which is not in the document");
     }
     let page = http::get(&format!("{url}/pd/api/v2/docs/")).await?;

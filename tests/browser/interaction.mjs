@@ -318,12 +318,12 @@ async function ownTopics(context, server) {
   const page = await context.newPage();
   page.setDefaultTimeout(TIMEOUT_MS);
   const streams = [];
-  page.on("request", (it) => /v2\/stream/.test(it.url()) && streams.push(new URL(it.url()).search));
+  page.on("request", (it) => /v2\/stream/.test(it.url()) && streams.push(new URL(it.url()).searchParams.get("topics")));
   await page.goto(`${server.url}#main`);
   await waitForText(page, "#verdict", /degraded/);
   await waitForText(page, "main", /Stores at a glance/);
   assert.match(page.url(), /#\/overview$/);
-  assert.deepEqual([...new Set(streams)], ["?topics=health,stats,stores"]);
+  assert.deepEqual([...new Set(streams)], ["health,stats,stores"]);
 }
 
 /** The tab is hidden and shown, or the page is paused and resumed, before the module of the first view is loaded. The view still gets live data. */

@@ -3,15 +3,31 @@
 use std::io;
 use std::path::Path;
 
+use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
+
 use crate::space::is_full;
 
 /// Exit code of a program that fails. A signal would look like a bug in the program, and would write a core dump.
 const EXIT_CODE: i32 = 1;
 
+/// Whether the process or the system may open no more files.
+pub fn lacks_descriptors(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
+}
+
 /// Reports the failed disk and ends the process.
 ///
 /// A process that went on could acknowledge data that it does not have. The cluster replaces the lost replica.
 pub fn end_process(path: &Path, what: &str, error: &io::Error) -> ! {
+    if lacks_descriptors(error) {
+        tracing::error!(
+            path = %path.display(), what, %error, limit = getrlimit(Resource::Nofile).current,
+            "the process exits because it may open no more files. No acknowledged write was lost, so raise the limit \
+             (ulimit -n, LimitNOFILE or fs.file-max) and restart it"
+        );
+        std::process::exit(EXIT_CODE)
+    }
     if is_full(error) {
         tracing::error!(
             path = %path.display(), what, %error,

@@ -12,7 +12,7 @@ mod map;
 mod space;
 mod threshold;
 
-pub use failure::end_process;
+pub use failure::{end_process, lacks_descriptors};
 pub use file::{
     create_folder, drop_page_cache, make_private, replace, sync, sync_existing_folder, sync_folder,
 };

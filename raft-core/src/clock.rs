@@ -13,6 +13,11 @@ impl BootTime {
         let t = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
         Self(t.tv_sec as u64 * 1_000_000_000 + t.tv_nsec as u64)
     }
+
+    /// The time from `earlier` until this reading, or zero if `earlier` is later.
+    pub fn since(self, earlier: Self) -> Duration {
+        Duration::from_nanos(self.0.saturating_sub(earlier.0))
+    }
 }
 
 impl Add<Duration> for BootTime {

@@ -39,7 +39,7 @@ pub struct GroupConfig {
     /// Raft ID of this member. It is never 0. The ID of a removed member is never used again.
     pub id: u64,
     /// Ticks without a leader before an election. The actual timeout is random, in `[election_tick, 2 *
-    /// election_tick)`.
+    /// election_tick)`. A group with a lease lengthens it on a slow network, and needs the same value on all members.
     pub election_tick: usize,
     /// Ticks between two heartbeats of a leader.
     pub heartbeat_tick: usize,
@@ -83,5 +83,9 @@ impl GroupConfig {
     /// The shortest time without a leader before an election, if a tick has this length.
     pub(crate) fn election_timeout(&self, tick: Duration) -> Duration {
         tick.saturating_mul(u32::try_from(self.election_tick).unwrap_or(u32::MAX))
+    }
+
+    pub(crate) fn heartbeat_interval(&self, tick: Duration) -> Duration {
+        tick.saturating_mul(u32::try_from(self.heartbeat_tick).unwrap_or(u32::MAX))
     }
 }

@@ -229,6 +229,11 @@ fn message_type_out(value: inner::MessageType) -> wire::MessageType {
     }
 }
 
+/// A promise as messages and the log hold it.
+pub(crate) fn millis(length: std::time::Duration) -> u32 {
+    u32::try_from(length.as_millis()).unwrap_or(u32::MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,5 +1,5 @@
 //! The Raft thread. In each round it drains the inbox, ticks at most once, and handles the Ready of every group that
-//! has work. All groups of a round share one write.
+//! has work. All groups of a round share one write. During that write, groups with a lease keep exchanging heartbeats.
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
@@ -15,9 +15,10 @@ use crate::env::Env;
 use crate::group::{Collecting, Group, Stepped, Written};
 use crate::handle::Shared;
 use crate::inbox::{Control, Create, Input, NotTaken, Wanted};
+use crate::log::LogWriter;
 use crate::snapshots::{self, FileJob, ReceivedFile};
 use crate::start::{self, Redo};
-use crate::{BootTime, Busy, Error, ProposeError, Result};
+use crate::{BootTime, Busy, DelayKind, Error, ProposeError, Result, delays};
 
 /// Interval between two searches for old log files. A search costs little when there are none.
 const PURGE_EVERY_MS: Threshold = Threshold { name: "ms between log purges", usual: 10_000, smallest: 200 };
@@ -26,7 +27,14 @@ pub(crate) struct Driver {
     env: Env,
     shared: Arc<Shared>,
     orphan: Box<dyn FnMut(Envelope) + Send>,
+    writer: LogWriter,
     groups: HashMap<u64, Group>,
+    /// The groups with a lease.
+    leased: Vec<u64>,
+    /// When the apply thread was last seen to keep up.
+    applied_at: BootTime,
+    /// When the last write to the log began that did not follow a slow one.
+    slow_since: BootTime,
     /// Groups to visit in this round. Each is in the list once.
     due: Vec<u64>,
     /// Leaders that hold back proposals. They are visited in the next round.
@@ -43,13 +51,22 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    pub fn new(env: Env, shared: Arc<Shared>, orphan: Box<dyn FnMut(Envelope) + Send>) -> Self {
+    pub fn new(
+        env: Env,
+        shared: Arc<Shared>,
+        writer: LogWriter,
+        orphan: Box<dyn FnMut(Envelope) + Send>,
+    ) -> Self {
         let now = Instant::now();
         Self {
             next_tick: now + env.tick,
             next_purge: now + Duration::from_millis(PURGE_EVERY_MS.get()),
+            applied_at: env.now,
+            slow_since: env.now,
             env,
             shared,
+            writer,
+            leased: Vec::new(),
             orphan,
             groups: HashMap::new(),
             due: Vec::new(),
@@ -64,7 +81,7 @@ impl Driver {
     pub fn run(mut self) {
         loop {
             let (control, inputs) = self.wait_for_work();
-            self.env.now = BootTime::now();
+            self.read_clock();
             for call in control {
                 if !self.control(call) {
                     self.stop();
@@ -77,6 +94,44 @@ impl Driver {
             self.tick();
             self.round();
         }
+    }
+
+    /// Returns for how long this thread did not run, if it has missed its ticks.
+    fn read_clock(&mut self) -> Duration {
+        let due = std::mem::replace(&mut self.env.now, BootTime::now()) + self.env.tick;
+        let late = self.env.now.since(due);
+        // Without a lease, this thread also waits for the disk.
+        if self.leased.is_empty() || late < delays::SHORTEST {
+            return Duration::ZERO;
+        }
+        self.env.delays.note(DelayKind::Process, due, late);
+        late
+    }
+
+    /// Writes the batch of this round. Without a lease, nothing is worth the two context switches of another thread.
+    fn write(&mut self) {
+        if self.leased.is_empty() || !self.env.batch.needs_sync() {
+            return self.env.log.write(&mut self.env.batch);
+        }
+        self.writer.begin(std::mem::take(&mut self.env.batch));
+        let (began, mut frozen, mut seen) = (self.env.now, Duration::ZERO, 0);
+        if !self.env.stalls.is_log_slow() {
+            self.slow_since = began;
+        }
+        while !self.writer.wait(self.env.tick) {
+            // A promise counts from a time after the arrival of its message, so the clock comes second.
+            let arrived = self.env.inbox.signs_of_life(&mut seen);
+            frozen += self.read_clock();
+            let waited = self.env.now.since(began).saturating_sub(frozen);
+            self.env.stalls.writing(waited);
+            self.env.delays.note(DelayKind::Disk, self.slow_since, began.since(self.slow_since) + waited);
+            for id in &self.leased {
+                if let Some(group) = self.groups.get_mut(id) {
+                    group.wait_for_disk(waited, &arrived, &self.env);
+                }
+            }
+        }
+        self.env.stalls.written();
     }
 
     /// Empties the inbox as soon as a round has something to do.
@@ -119,7 +174,7 @@ impl Driver {
                 written.push((*id, gathered));
             }
         }
-        self.env.log.write(&mut self.env.batch);
+        self.write();
         for (id, gathered) in written {
             if let Some(group) = self.groups.get_mut(&id) {
                 group.finish_ready(gathered, &mut self.env);
@@ -148,6 +203,10 @@ impl Driver {
         }
         self.next_tick = now + self.env.tick;
         self.env.stalls.tick();
+        match self.env.stalls.apply_delay() {
+            Duration::ZERO => self.applied_at = self.env.now,
+            waited => self.env.delays.note(DelayKind::Disk, self.applied_at, waited),
+        }
         let mut due = Vec::new();
         for (id, group) in &mut self.groups {
             if group.tick(&mut self.env) && !group.is_due {
@@ -169,6 +228,9 @@ impl Driver {
             Control::Destroy { group, done } => self.destroy(group, done),
             Control::Campaign { group } => self.with(group, |g, _| g.campaign()),
             Control::SetRemoved { group, ids } => self.with(group, |g, _| g.set_removed(ids)),
+            Control::SetElectionTimeout { group, minimum } => {
+                self.with(group, |g, _| g.set_election_timeout(minimum));
+            }
             Control::LeadWithout { group, lost } => self.with(group, |g, env| g.lead_without(lost, env)),
             Control::SurvivorState { group, done } => {
                 // Without the group, `done` is dropped, and the caller learns that.
@@ -327,6 +389,7 @@ impl Driver {
             });
         }
         self.shared.groups.write().insert(id, group.published().clone());
+        self.leased.extend(group.published().lease.as_ref().map(|_| id));
         self.groups.insert(id, group);
         Ok(())
     }
@@ -335,6 +398,7 @@ impl Driver {
         if let Some(mut group) = self.groups.remove(&id) {
             group.end();
             self.shared.groups.write().remove(&id);
+            self.leased.retain(|leased| *leased != id);
             self.ending.insert(id, vec![done]);
             self.env.apply(Job::End { group: id });
         } else if let Some(waiting) = self.ending.get_mut(&id) {

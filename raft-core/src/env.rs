@@ -8,6 +8,7 @@ use std::time::Duration;
 use disk::Space;
 
 use crate::apply::Job;
+use crate::delays::Delays;
 use crate::inbox::Inbox;
 use crate::log::{Log, WriteBatch};
 use crate::snapshots::FileJob;
@@ -25,6 +26,7 @@ pub(crate) struct Env {
     pub transport: Arc<dyn Transport>,
     pub apply: Sender<Job>,
     pub stalls: StallDetector,
+    pub delays: Arc<Delays>,
     pub files: Sender<FileJob>,
     /// The Raft thread's own inbox, for work that must wait until the current Ready is done.
     pub inbox: Arc<Inbox>,

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use bytes::Bytes;
 use disk::Space;
@@ -15,24 +16,25 @@ use proto::raftcore::Envelope;
 use tokio::sync::{oneshot, watch};
 
 use crate::apply::Apply;
+use crate::delays::Delays;
 use crate::driver::{self, Driver};
 use crate::env::Env;
 use crate::group::Published;
 use crate::inbox::{Control, Create, Inbox, Input, Payload, Proposal};
-use crate::log::{Log, WriteBatch};
+use crate::log::{Log, LogWriter, WriteBatch};
 use crate::snapshots::{self, FileJob, Files};
 use crate::stall::{ApplyProgress, StallDetector};
 use crate::start;
 use crate::{
-    BootTime, Counters, Error, GroupConfig, GroupStatus, Lease, ProposeError, Result, RuntimeConfig,
-    StateMachine, SurvivorState, Transport,
+    BootTime, Counters, Delay, Error, GroupConfig, GroupStatus, Lease, ProposeError, Result, RuntimeConfig,
+    StateMachine, SurvivorState, Timing, Transport,
 };
 
 /// Owns the threads of one Raft runtime. Dropping it stops them after the current round.
 pub struct Runtime {
     handle: Handle,
     log: Log,
-    // In the order in which they end: the Raft thread, the apply thread, the file threads.
+    // In the order in which they end: the Raft thread, the log thread, the apply thread, the file threads.
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -50,6 +52,7 @@ pub(crate) struct Shared {
     snapshot_dir: PathBuf,
     space: Arc<Space>,
     apply_progress: Arc<ApplyProgress>,
+    delays: Arc<Delays>,
 }
 
 /// How a group starts on this member.
@@ -121,6 +124,7 @@ impl Runtime {
             snapshot_dir: snapshot_dir.clone(),
             space: space.clone(),
             apply_progress: apply_progress.clone(),
+            delays: Arc::default(),
         });
         let env = Env {
             now: BootTime::now(),
@@ -130,6 +134,7 @@ impl Runtime {
             transport,
             apply: apply_jobs,
             stalls,
+            delays: shared.delays.clone(),
             files: file_jobs.clone(),
             inbox: inbox.clone(),
             counters: counters.clone(),
@@ -148,8 +153,10 @@ impl Runtime {
         };
         // raft-rs with our storage is not `Send`, so the driver is created on its own thread.
         let driver_shared = shared.clone();
+        let (writer, write) = LogWriter::new(log.clone());
         let mut threads = vec![
-            spawn(name("main"), move || Driver::new(env, driver_shared, orphan).run())?,
+            spawn(name("main"), move || Driver::new(env, driver_shared, writer, orphan).run())?,
+            spawn(name("log"), write)?,
             spawn(name("apply"), move || apply.run(&apply_progress))?,
         ];
         for n in 0..snapshots::THREADS {
@@ -236,6 +243,12 @@ impl Handle {
     /// raft-rs (rule 13). Replaces the former list.
     pub fn set_removed(&self, group: u64, ids: Vec<u64>) {
         self.shared.inbox.push_control(Control::SetRemoved { group, ids });
+    }
+
+    /// Keeps the election timeout of a group with a lease at or above `minimum` on this member. Unlike
+    /// [`GroupConfig::election_tick`], it may differ between members.
+    pub fn set_election_timeout(&self, group: u64, minimum: Duration) {
+        self.shared.inbox.push_control(Control::SetElectionTimeout { group, minimum });
     }
 
     /// Campaigns and leads although these voters are lost for good. They do not count until a membership change has
@@ -337,7 +350,8 @@ impl Handle {
     }
 
     /// Whether the thread that applies the entries of all groups hangs or is far behind: by 1 s with the tick of the PD
-    /// group, and by 5 s with that of a store. This member then leaves leadership to the others (rule 2).
+    /// group, and by 5 s with that of a store. With a lease, a slow log counts too. This member then takes over no
+    /// leadership (rule 2).
     pub fn is_stalled(&self) -> bool {
         self.shared.apply_progress.is_stalled()
     }
@@ -345,6 +359,22 @@ impl Handle {
     /// The lease of a group. `None` if the group does not exist here or keeps no lease.
     pub fn lease(&self, group: u64) -> Option<Arc<Lease>> {
         self.shared.groups.read().get(&group).and_then(|group| group.lease.clone())
+    }
+
+    /// The current timeouts of a group on this member. All are zero if the group does not exist here.
+    pub fn timing(&self, group: u64) -> Timing {
+        self.shared.groups.read().get(&group).map(|group| *group.timing.lock()).unwrap_or_default()
+    }
+
+    /// Whether this member campaigned for `term` because its leader transferred leadership to it.
+    pub fn was_transferred(&self, group: u64, term: u64) -> bool {
+        let groups = self.shared.groups.read();
+        groups.get(&group).is_some_and(|group| group.transferred_term.load(Ordering::Relaxed) == term)
+    }
+
+    /// What has held up this runtime within the last `age`.
+    pub fn delays(&self, age: Duration) -> Vec<Delay> {
+        self.shared.delays.within(age, BootTime::now())
     }
 
     /// Counters of this runtime.

@@ -2,7 +2,7 @@
 //! because callers wait for the answers. Messages and requests are refused when their queue is full.
 
 use std::path::PathBuf;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
@@ -10,6 +10,7 @@ use proto::eraftpb::ConfChangeV2;
 use proto::raftcore::Envelope;
 use tokio::sync::oneshot;
 
+use crate::group::is_sign_of_life;
 use crate::log::MadeSnapshot;
 use crate::snapshots::ReceivedFile;
 use crate::{Applied, GroupConfig, ProposeError, Result, Start, StateMachine, SurvivorState};
@@ -56,6 +57,10 @@ pub(crate) enum Control {
     SetRemoved {
         group: u64,
         ids: Vec<u64>,
+    },
+    SetElectionTimeout {
+        group: u64,
+        minimum: Duration,
     },
     LeadWithout {
         group: u64,
@@ -196,11 +201,15 @@ impl Inbox {
     /// Adds an input, unless the inbox is full or closed.
     pub fn push(&self, input: Input) -> std::result::Result<(), NotTaken> {
         let bytes = input.bytes();
+        // The proposals that pile up during a stall of the disk must not cost the lease.
+        let is_vital = input.sign_of_life().is_some();
+        let (bound, bytes_max) =
+            if is_vital { (2 * self.bound, usize::MAX) } else { (self.bound, MAX_WAITING_BYTES) };
         let mut queues = self.queues.lock();
         if queues.closed {
             return Err(NotTaken::Stopped);
         }
-        if queues.inputs.len() >= self.bound || queues.bytes + bytes > MAX_WAITING_BYTES && queues.bytes > 0 {
+        if queues.inputs.len() >= bound || queues.bytes + bytes > bytes_max && queues.bytes > 0 {
             return Err(NotTaken::Full);
         }
         queues.bytes += bytes;
@@ -246,6 +255,14 @@ impl Inbox {
         (std::mem::take(&mut queues.control), std::mem::take(&mut queues.inputs))
     }
 
+    /// Copies the signs of life after the first `seen` inputs, and counts all inputs as seen. Valid until the next
+    /// [`Inbox::take`].
+    pub fn signs_of_life(&self, seen: &mut usize) -> Vec<Envelope> {
+        let queues = self.queues.lock();
+        let new = queues.inputs.iter().skip(std::mem::replace(seen, queues.inputs.len()));
+        new.filter_map(Input::sign_of_life).cloned().collect()
+    }
+
     /// Drops what waits, and refuses everything from now on.
     pub fn close(&self) {
         let left = {
@@ -258,6 +275,13 @@ impl Inbox {
 }
 
 impl Input {
+    fn sign_of_life(&self) -> Option<&Envelope> {
+        match self {
+            Input::Message(envelope) if is_sign_of_life(envelope) => Some(envelope),
+            _ => None,
+        }
+    }
+
     fn bytes(&self) -> usize {
         match self {
             Input::Message(envelope) => {
@@ -275,7 +299,16 @@ impl Input {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
+
+    #[test]
+    fn signs_of_life_pass_a_full_inbox_and_are_copied_once() {
+        let (inbox, mut seen) = (Inbox::new(1), 0);
+        inbox.push(Input::Unreachable { group: 1, to: 2 }).unwrap();
+        let ping = Envelope { ping_ns: 1, ..Envelope::default() };
+        inbox.push(Input::Message(Box::new(ping.clone()))).unwrap();
+        assert_eq!([inbox.signs_of_life(&mut seen), inbox.signs_of_life(&mut seen)], [vec![ping], vec![]]);
+        assert_eq!(inbox.take(Instant::now(), Wanted::default()).1.len(), 2);
+    }
 
     #[test]
     fn full_for_inputs_but_never_for_control() {

@@ -2,7 +2,7 @@
 //! echoes, own writes and clock readings.
 //!
 //! Why this is safe: a voter that echoes `s` has received a message that the leader sent at or after `s`. From then on,
-//! it helps no other member to become leader for `election_tick - 1` whole ticks of its own clock. Once every quorum
+//! it helps no other member to become leader for its promise, less one tick, on its own clock. Once every quorum
 //! contains such a voter, no other member can lead before `s` plus that time. The lease is shorter than that by the
 //! largest difference between the rates of the two clocks.
 
@@ -12,12 +12,10 @@ use std::time::Duration;
 use proto::eraftpb::ConfState;
 
 use crate::BootTime;
+use crate::stall::STALL_LIMIT;
 
 /// Assumed error of a clock's rate, in percent (rule 1, item 1). Hardware clocks are far better.
 const RATE_ERROR_PERCENT: u64 = 1;
-/// An own write that takes longer than this ends the lease, because the disk or the quorum is unhealthy (rule 1, item
-/// 6).
-const WRITE_LIMIT: Duration = Duration::from_secs(1);
 /// Interval at which an idle leader proves that it can still write.
 const PROBE_EVERY: Duration = Duration::from_millis(250);
 /// Writes that begin within this time of each other are tracked as one, with the start time of the first. This keeps
@@ -26,11 +24,12 @@ const WRITE_GRAIN: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
 pub(crate) struct LeaseCalculator {
-    /// Length of the lease, counted from the echoed time.
-    length: Duration,
+    /// The shortest election timeout, which every member promises.
+    election_timeout: Duration,
+    tick: Duration,
     /// 0 while this member does not lead.
     term: u64,
-    /// The latest time that each member has echoed.
+    /// Until when the echoes of each member are worth a lease.
     echoes: Vec<(u64, BootTime)>,
     /// Own writes that are not applied yet: the last index, and when the first of them began.
     unfinished: VecDeque<(u64, BootTime)>,
@@ -41,10 +40,10 @@ pub(crate) struct LeaseCalculator {
 
 impl LeaseCalculator {
     /// There is no lease before [`LeaseCalculator::begin_term`].
-    pub fn new(election_tick: usize, tick: Duration) -> Self {
-        let ticks = u32::try_from(election_tick.saturating_sub(1)).unwrap_or(u32::MAX);
+    pub fn new(election_timeout: Duration, tick: Duration) -> Self {
         Self {
-            length: shortest(tick.saturating_mul(ticks)),
+            election_timeout,
+            tick,
             term: 0,
             echoes: Vec::new(),
             unfinished: VecDeque::new(),
@@ -70,14 +69,16 @@ impl LeaseCalculator {
         self.revoked = false;
     }
 
-    /// A member's response of this term echoes `s`. This is the leader's own clock before it sent the message.
-    pub fn echoed(&mut self, from: u64, s: BootTime, now: BootTime) {
+    /// A member's response of this term echoes `s`. This is the leader's own clock before it sent the message. `promise`
+    /// is zero if the member states none.
+    pub fn echoed(&mut self, from: u64, s: BootTime, promise: Duration, now: BootTime) {
         if self.term == 0 || s.0 == 0 || s > now {
             return;
         }
+        let until = s + self.length(if promise.is_zero() { self.election_timeout } else { promise });
         match self.echoes.iter_mut().find(|(id, _)| *id == from) {
-            Some((_, newest)) => *newest = (*newest).max(s),
-            None => self.echoes.push((from, s)),
+            Some((_, latest)) => *latest = (*latest).max(until),
+            None => self.echoes.push((from, until)),
         }
     }
 
@@ -127,9 +128,10 @@ impl LeaseCalculator {
         if self.term == 0 || !self.own_entry_applied || self.revoked {
             return None;
         }
-        let until = self.quorum_echo(me, conf, now)? + self.length;
+        let until = self.quorum_until(me, conf, now)?;
+        // An own write that takes this long shows that the disk or the quorum is unhealthy (rule 1, item 6).
         let until = match self.unfinished.front() {
-            Some((_, began)) => until.min(*began + WRITE_LIMIT),
+            Some((_, began)) => until.min(*began + STALL_LIMIT),
             None => until,
         };
         (now < until).then_some((self.term, until))
@@ -137,18 +139,23 @@ impl LeaseCalculator {
 
     /// Whether the echoes are too old for a lease, in a group whose other voters could form a quorum by themselves.
     pub fn is_out_of_reach(&self, me: u64, conf: &ConfState, now: BootTime) -> bool {
-        is_quorum(conf, |id| id != me)
-            && self.quorum_echo(me, conf, now).is_none_or(|s| s + self.length <= now)
+        is_quorum(conf, |id| id != me) && self.quorum_until(me, conf, now).is_none_or(|until| until <= now)
     }
 
-    /// The largest time `s` for which this member and all members with an echo of at least `s` form a quorum.
-    fn quorum_echo(&self, me: u64, conf: &ConfState, now: BootTime) -> Option<BootTime> {
-        let mut candidates: Vec<BootTime> = self.echoes.iter().map(|(_, s)| *s).collect();
-        candidates.push(now);
+    /// The latest time until which this member and the echoes of others form a quorum.
+    fn quorum_until(&self, me: u64, conf: &ConfState, now: BootTime) -> Option<BootTime> {
+        let mut candidates: Vec<BootTime> = self.echoes.iter().map(|(_, until)| *until).collect();
+        candidates.push(now + self.length(self.election_timeout));
         candidates.sort_unstable();
-        let echoed =
-            |id: u64, s: BootTime| id == me || self.echoes.iter().any(|(of, at)| *of == id && *at >= s);
-        candidates.into_iter().rev().find(|s| is_quorum(conf, |id| echoed(id, *s)))
+        let lasts = |id: u64, time: BootTime| {
+            id == me || self.echoes.iter().any(|(of, until)| *of == id && *until >= time)
+        };
+        candidates.into_iter().rev().find(|time| is_quorum(conf, |id| lasts(id, *time)))
+    }
+
+    /// The lease that a promise is worth, counted from the echoed time.
+    fn length(&self, promise: Duration) -> Duration {
+        shortest(promise.saturating_sub(self.tick))
     }
 }
 

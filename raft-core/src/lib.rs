@@ -16,6 +16,7 @@ mod apply;
 mod clock;
 mod config;
 mod convert;
+mod delays;
 mod doubling;
 mod driver;
 mod env;
@@ -44,12 +45,14 @@ mod transport;
 
 pub use clock::BootTime;
 pub use config::{GroupConfig, RuntimeConfig};
+pub use delays::{Delay, DelayKind};
 pub use doubling::{Doubling, Durations, Sizes, Tally};
 pub use error::{Busy, Error, ProposeError, Result};
 pub use handle::{Applied, Handle, Runtime, Start};
 pub use lease::Lease;
 pub use machine::{Committed, Mark, Outcome, SnapshotWriter, StateMachine, UnknownEntry};
-pub use status::{Counters, GroupStatus, Progress, Role, SurvivorState};
+pub use stall::STALL_LIMIT;
+pub use status::{Counters, GroupStatus, Progress, Role, SurvivorState, Timing};
 pub use transport::{Destination, Router, Transport};
 
 /// Index and term before the first entry of a bootstrapped group, as if a snapshot ended there. They are not 0.

@@ -1,9 +1,9 @@
-//! Detects that the apply thread hangs or has fallen far behind (rule 2). The log of such a member still works, so Raft
+//! Detects that the apply thread or the log is slow or hangs (rule 2). Such a member still exchanges heartbeats, so Raft
 //! alone would take it for healthy and let it lead.
 //!
 //! The measure is how long a job waits for the apply thread. All groups of a runtime share that thread, so they stall
 //! together, and one measurement serves all of them. The time is counted in ticks, so a pause of the whole process does
-//! not look like a stall.
+//! not look like a stall. For the log, the measure is the sum of slow writes in a row.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -11,10 +11,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// A member is stalled if a job waits for this many ticks, within the two limits below. That is 1 s for the PD group,
-/// whose leader loses its lease after the same time, and 5 s for a store, where installing a snapshot takes seconds.
+/// and 5 s for a store, where installing a snapshot takes seconds.
 const LIMIT_TICKS: u32 = 50;
 const LIMIT_MIN: Duration = Duration::from_secs(1);
 const LIMIT_MAX: Duration = Duration::from_secs(5);
+/// A leader stays in office during a stall of this length. Cloud volumes often stall for up to 3 s.
+pub const STALL_LIMIT: Duration = Duration::from_secs(4);
+/// A faster write ends a row of slow ones, and so does twice this time without any.
+const SLOW_WRITE: Duration = Duration::from_millis(250);
 
 /// The state of the apply thread that other threads can read.
 #[derive(Default)]
@@ -44,6 +48,10 @@ pub(crate) struct StallDetector {
     /// How long the job before it waited. It still counts, so that a member with a slow disk stays stalled between two
     /// slow jobs.
     waited_before: Duration,
+    /// The slow writes to the log in a row, the one under way, and the time since the last.
+    slow_writes: Duration,
+    current_write: Duration,
+    without_write: Duration,
 }
 
 impl StallDetector {
@@ -55,6 +63,9 @@ impl StallDetector {
             timed_job: 0,
             waited: Duration::ZERO,
             waited_before: Duration::ZERO,
+            slow_writes: Duration::ZERO,
+            current_write: Duration::ZERO,
+            without_write: Duration::ZERO,
         }
     }
 
@@ -69,14 +80,43 @@ impl StallDetector {
         } else {
             self.waited = self.waited.saturating_add(self.tick);
         }
+        self.without_write = self.without_write.saturating_add(self.tick);
+        if self.without_write >= 2 * SLOW_WRITE {
+            self.slow_writes = Duration::ZERO;
+        }
+        self.publish();
+    }
+
+    /// For how long the apply thread has not finished its timed job.
+    pub fn apply_delay(&self) -> Duration {
+        self.waited
+    }
+
+    /// The write to the log has taken this long so far.
+    pub fn writing(&mut self, waited: Duration) {
+        self.current_write = waited;
+        self.publish();
+    }
+
+    pub fn written(&mut self) {
+        let took = std::mem::take(&mut self.current_write);
+        self.slow_writes = if took < SLOW_WRITE { Duration::ZERO } else { self.slow_writes + took };
+        self.without_write = Duration::ZERO;
+    }
+
+    pub fn is_log_slow(&self) -> bool {
+        !self.slow_writes.is_zero()
+    }
+
+    fn publish(&self) {
         let is_stalled = self.is_stalled();
         match (self.progress.stalled.swap(is_stalled, Relaxed), is_stalled) {
             (false, true) => tracing::warn!(
                 waited_ms = self.delay().as_millis(),
-                "the state machine is stalled: committed entries wait to be applied, so this member leaves \
-                 leadership to the others. Check its disk if it does not recover"
+                "this member is stalled: entries wait to be written or applied, so it does not take over \
+                 leadership. Check its disk if it does not recover"
             ),
-            (true, false) => tracing::info!("the state machine has recovered, so this member can lead again"),
+            (true, false) => tracing::info!("this member has recovered from its stall, so it can lead again"),
             (false, false) | (true, true) => {}
         }
     }
@@ -86,14 +126,14 @@ impl StallDetector {
         self.delay() >= self.limit()
     }
 
-    /// Whether this member should give up leadership. This takes twice the limit, because all members apply the same
+    /// Whether this member should give up leadership. This takes at least twice the limit, because all members apply the same
     /// entries: if these are slow everywhere, the followers have reported their stall by then, and the leader stays.
     pub fn must_resign(&self) -> bool {
-        self.delay() >= 2 * self.limit()
+        self.delay() >= STALL_LIMIT.max(2 * self.limit())
     }
 
     fn delay(&self) -> Duration {
-        self.waited.max(self.waited_before)
+        self.waited.max(self.waited_before).max(self.slow_writes + self.current_write)
     }
 
     fn limit(&self) -> Duration {
@@ -113,14 +153,33 @@ mod tests {
 
     #[test]
     fn a_member_reports_a_stall_before_it_resigns() {
-        for (tick_ms, limit_ticks) in [(10, 100), (100, 50), (1_000, 5)] {
+        for (tick_ms, limit_ticks, further) in [(10, 100, 300), (100, 50, 50), (1_000, 5, 5)] {
             let mut detector = StallDetector::new(Duration::from_millis(tick_ms));
             assert_eq!(after(1_000, &mut detector), (false, false), "an idle thread is not stalled");
             detector.job_queued();
             assert_eq!(after(limit_ticks, &mut detector), (false, false));
             assert_eq!(after(1, &mut detector), (true, false));
-            assert_eq!(after(limit_ticks, &mut detector), (true, true));
+            assert_eq!(after(further - 1, &mut detector), (true, false));
+            assert_eq!(after(1, &mut detector), (true, true));
         }
+    }
+
+    #[test]
+    fn only_slow_writes_in_a_row_add_up() {
+        let mut detector = StallDetector::new(Duration::from_millis(10));
+        let mut write = |ms, ticks| {
+            detector.writing(Duration::from_millis(ms));
+            detector.written();
+            after(ticks, &mut detector)
+        };
+        assert_eq!(
+            [write(3_000, 1), write(5, 1), write(3_000, 50)],
+            [(true, false), (false, false), (false, false)]
+        );
+        assert_eq!(
+            [write(900, 1), write(2_000, 1), write(1_100, 1)],
+            [(false, false), (true, false), (true, true)]
+        );
     }
 
     #[test]

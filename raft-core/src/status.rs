@@ -1,6 +1,7 @@
 //! Status of a group, and counters of a runtime.
 
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use proto::eraftpb::ConfState;
 
@@ -76,6 +77,25 @@ pub struct Progress {
     /// The member has rejected entries that it had acknowledged to this leader. So it has lost entries and must be
     /// replaced (rule 3).
     pub lost_entries: bool,
+}
+
+/// How a member has adapted to its network and its machine (rule 9). Only a group with a lease adapts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Timing {
+    /// The shortest time without a leader before this member campaigns.
+    pub election_timeout: Duration,
+    /// The usual round trip to the farthest voter.
+    pub round_trip: Duration,
+    /// By how much this member's promises to a leader may outlast the shortest election timeout (rule 1, item 3).
+    pub promise_extension: Duration,
+}
+
+impl Timing {
+    /// The time to add to a wait for other members that suffices on a fast network.
+    pub fn slack(&self) -> Duration {
+        4 * self.round_trip
+    }
 }
 
 /// The state of a member's log, for the choice of the next leader after a majority was lost for good. The member with

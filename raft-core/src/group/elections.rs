@@ -29,6 +29,14 @@ pub(super) fn tick_without_campaign<T: Storage>(raft: &mut Raft<T>) -> bool {
     raft.pass_election_timeout() && std::mem::replace(&mut raft.leader_id, INVALID_ID) != INVALID_ID
 }
 
+/// Ticks a leader without bringing its next check of the quorum closer.
+pub(super) fn tick_heartbeats_only<T: Storage>(raft: &mut Raft<T>) -> bool {
+    let elapsed = std::mem::take(&mut raft.election_elapsed);
+    let has_changed = raft.tick();
+    raft.election_elapsed = elapsed;
+    has_changed
+}
+
 /// Whether the leader may still trust the lease that this follower has granted: less than an election timeout has
 /// passed since its last message. raft-rs refuses vote requests for the same time.
 pub(super) fn has_granted_lease<T: Storage>(raft: &Raft<T>) -> bool {

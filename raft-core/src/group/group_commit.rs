@@ -48,7 +48,7 @@ impl GroupCommit {
         if let Self::Committing { last_index, proposals, since, until } = *self
             && committed >= last_index
         {
-            let until = until.min(now + between(since, now) * WAIT_PER_COMMIT_TIME);
+            let until = until.min(now + now.since(since) * WAIT_PER_COMMIT_TIME);
             *self = Self::Committed { writers: proposals + waiting, until };
         }
         let (missing, until) = match *self {
@@ -56,12 +56,8 @@ impl GroupCommit {
             Self::Committed { writers, until } if writers > waiting.max(1) => (writers - waiting, until),
             Self::Committed { .. } | Self::Idle => return None,
         };
-        (now < until).then(|| Collecting { left: between(now, until), missing })
+        (now < until).then(|| Collecting { left: until.since(now), missing })
     }
-}
-
-fn between(from: BootTime, to: BootTime) -> Duration {
-    Duration::from_nanos(to.0.saturating_sub(from.0))
 }
 
 #[cfg(test)]

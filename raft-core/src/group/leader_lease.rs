@@ -11,55 +11,65 @@ use crate::{BootTime, Lease};
 
 /// A leader steps down once its echoes have been too old for this many election timeouts in a row (rule 2). One that
 /// has a lease now and then stays, because it still serves, and an election on slow disks or links may take long.
-const LATE_ELECTION_TIMEOUTS_MAX: usize = 5;
+const LATE_ELECTION_TIMEOUTS_MAX: u32 = 5;
 
 /// The lease that this member holds while it leads.
 pub(super) struct LeaderLease {
     calculator: LeaseCalculator,
     published: Arc<Lease>,
-    /// Ticks in a row at which the echoes were too old for a lease.
-    late_ticks: usize,
-    late_ticks_max: usize,
+    tick: Duration,
+    /// The ticks in a row at which the echoes were too old for a lease.
+    late: Duration,
+    late_max: Duration,
+    /// The end of the last lease that was published under this term and membership.
+    granted_until: Option<BootTime>,
 }
 
 impl LeaderLease {
     pub fn new(election_tick: usize, tick: Duration, published: Arc<Lease>) -> Self {
-        let late_ticks_max = LATE_ELECTION_TIMEOUTS_MAX * election_tick;
+        let election_timeout = tick.saturating_mul(u32::try_from(election_tick).unwrap_or(u32::MAX));
         Self {
-            calculator: LeaseCalculator::new(election_tick, tick),
+            calculator: LeaseCalculator::new(election_timeout, tick),
             published,
-            late_ticks: 0,
-            late_ticks_max,
+            tick,
+            late: Duration::ZERO,
+            late_max: election_timeout.saturating_mul(LATE_ELECTION_TIMEOUTS_MAX),
+            granted_until: None,
         }
     }
 
     /// This member became leader and appended its first entry.
     pub fn begin_term(&mut self, term: u64, first_index: u64, now: BootTime) {
         self.calculator.begin_term(term, first_index, now);
-        self.late_ticks = 0;
+        self.late = Duration::ZERO;
     }
 
     /// This member is no longer the leader.
     pub fn end_term(&mut self) {
         self.calculator.end_term();
-        self.published.void();
+        self.void();
     }
 
     /// Another membership is in force.
     pub fn membership_changed(&mut self) {
         self.calculator.membership_changed();
-        self.published.void();
+        self.void();
     }
 
     /// MsgTimeoutNow is about to be sent. There is no lease for the rest of the term.
     pub fn revoke(&mut self) {
         self.calculator.revoke();
+        self.void();
+    }
+
+    fn void(&mut self) {
         self.published.void();
+        self.granted_until = None;
     }
 
     /// See [`LeaseCalculator::echoed`].
-    pub fn echoed(&mut self, from: u64, sent_at: BootTime, now: BootTime) {
-        self.calculator.echoed(from, sent_at, now);
+    pub fn echoed(&mut self, from: u64, sent_at: BootTime, promise: Duration, now: BootTime) {
+        self.calculator.echoed(from, sent_at, promise, now);
     }
 
     /// See [`LeaseCalculator::wrote`].
@@ -78,20 +88,22 @@ impl LeaderLease {
     }
 
     /// Counts a tick of the leader. Returns whether it must step down, because its round trips outlast its lease.
-    pub fn tick(&mut self, me: u64, conf: &ConfState, now: BootTime) -> bool {
+    pub fn tick(&mut self, me: u64, conf: &ConfState, slack: Duration, now: BootTime) -> bool {
         let is_late = self.calculator.is_out_of_reach(me, conf, now);
-        self.late_ticks = if is_late { self.late_ticks + 1 } else { 0 };
-        self.late_ticks >= self.late_ticks_max
+        self.late = if is_late { self.late + self.tick } else { Duration::ZERO };
+        self.late >= self.late_max + slack
     }
 
-    /// Publishes the lease as of now. `leads` says whether this member is the leader.
-    pub fn renew(&self, leads: bool, me: u64, conf: &ConfState, now: BootTime) {
+    /// Publishes the lease as of now. `leads` says whether this member is the leader. If the lease holds again after a
+    /// lapse, returns when it had ended.
+    pub fn renew(&mut self, leads: bool, me: u64, conf: &ConfState, now: BootTime) -> Option<BootTime> {
         let lease = if leads { self.calculator.lease(me, conf, now) } else { None };
         match lease {
             Some((term, until)) => self.published.grant(term, until, now),
             None if leads && !self.calculator.is_revoked() => self.published.lapse(),
-            None => self.published.void(),
+            None => self.void(),
         }
+        self.granted_until.replace(lease?.1).filter(|ended| *ended < now)
     }
 }
 
@@ -130,10 +142,14 @@ mod tests {
     fn only_a_leader_that_could_not_renew_its_lease_counts_a_lapse() {
         let (mut lease, published, conf) = granted();
         lease.wrote(101, at(1_020));
-        lease.renew(true, 1, &conf, at(2_020));
-        assert_eq!((published.check(at(2_020)), published.lapses()), (None, 1), "its write hangs");
+        assert_eq!(lease.renew(true, 1, &conf, at(1_200)), None);
+        assert_eq!(lease.renew(true, 1, &conf, at(5_020)), None);
+        assert_eq!((published.check(at(5_020)), published.lapses()), (None, 1), "its write hangs");
+        lease.applied(101, true);
+        let ended = lease.renew(true, 1, &conf, at(6_000)).unwrap();
+        assert_eq!(ended.since(at(1_200)).as_millis(), 284);
 
-        let (lease, published, conf) = granted();
+        let (mut lease, published, conf) = granted();
         lease.renew(false, 1, &conf, at(1_020));
         assert_eq!((published.check(at(1_020)), published.lapses()), (None, 0), "it does not lead");
 

@@ -79,10 +79,11 @@ impl Group {
     /// Called on each tick of a leader. raft-rs keeps a leader as long as responses arrive, however old they are, but
     /// one without a lease serves nothing. A transfer would need the same slow links, so the others elect a leader.
     pub(super) fn step_down_if_out_of_reach(&mut self, env: &Env) {
+        let slack = self.timeout.timing(env.now).slack();
         if self
             .lease
             .as_mut()
-            .is_some_and(|lease| lease.tick(self.config.id, self.membership.conf(), env.now))
+            .is_some_and(|lease| lease.tick(self.config.id, self.membership.conf(), slack, env.now))
         {
             tracing::warn!(
                 group = self.id,
@@ -135,7 +136,7 @@ impl Group {
             _ if !self.leads() => return,
             Fitness::Fit => return,
             Fitness::DiskFull => "the disk is full: leadership is transferred to a member with free space",
-            Fitness::Stalled => "the state machine is stalled: leadership is transferred to another member",
+            Fitness::Stalled => "this member is stalled: leadership is transferred to another member",
         };
         let raft = &self.raw.raft;
         let others = raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != self.config.id);

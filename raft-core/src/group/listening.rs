@@ -14,7 +14,7 @@ use raft::{Raft, Storage};
 use crate::BootTime;
 use crate::lease_calculator::wait_for;
 
-/// Longest time for which a member listens, in election timeouts. A member listens this long if it receives nothing
+/// Longest time for which a member listens, in shortest election timeouts. A member listens this long if it receives nothing
 /// from a leader and some voter has not reported that it knows no leader. There may be a leader that only this member
 /// cannot reach yet. So the time is longer than connecting takes (1 s). If a whole group restarts and one member is
 /// missing, the others wait this long.
@@ -34,11 +34,12 @@ pub(super) struct Listening {
 }
 
 impl Listening {
-    pub fn begin(now: BootTime, election_timeout: Duration) -> Self {
+    /// `promise` is the longest that the member may have given. It is longer than `election_timeout` on a slow network.
+    pub fn begin(now: BootTime, election_timeout: Duration, promise: Duration) -> Self {
         Self {
             started: now,
-            shortest: now + wait_for(election_timeout),
-            longest: now + wait_for(election_timeout.saturating_mul(LONGEST)),
+            shortest: now + wait_for(promise),
+            longest: now + wait_for(election_timeout.saturating_mul(LONGEST).max(promise.saturating_mul(2))),
             has_leader: false,
             leaderless: Vec::new(),
         }
@@ -94,14 +95,14 @@ impl RecentStarts {
         voter: u64,
         started_ns: u64,
         now: BootTime,
-        election_timeout: Duration,
+        listens: Duration,
         is_voter: impl Fn(u64) -> bool,
     ) {
         if self.0.iter().any(|start| (start.member, start.started_ns) == (voter, started_ns)) {
             return;
         }
         self.0.retain(|start| start.member != voter && is_voter(start.member));
-        let listens_until = now + wait_for(election_timeout);
+        let listens_until = now + wait_for(listens);
         self.0.push(RecentStart { member: voter, started_ns, listens_until });
     }
 
@@ -130,7 +131,7 @@ mod tests {
     }
 
     fn listening() -> Listening {
-        Listening::begin(at(1_000), ELECTION_TIMEOUT)
+        Listening::begin(at(1_000), ELECTION_TIMEOUT, ELECTION_TIMEOUT)
     }
 
     #[test]

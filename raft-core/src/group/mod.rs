@@ -7,6 +7,7 @@
 //! | the lease of a leader | [`LeaderLease`] |
 //! | the leader's clock, which a follower echoes | [`LeaderClock`] |
 //! | the time after a restart in which a member does not vote (rule 1, item 8) | [`Listening`], [`RecentStarts`] |
+//! | the election timeout, and the promise to the leader | [`ElectionTimeout`], [`RoundTrips`] |
 //! | transfers of leadership | [`LeadershipTransfer`] |
 //! | what a leader knows about its followers | [`Followers`] |
 //! | proposals and reads that are not answered yet | [`PendingProposals`], [`PendingReads`] |
@@ -18,13 +19,14 @@
 //!
 //! The steps of [`Group`] are in `stepping` (messages in), `ready` (the seven steps), `proposals` (proposals and
 //! reads), `applied` (reports of the apply thread), `leadership` (campaigns and transfers), `lost_majority` (a leader
-//! without a majority) and `timing` (ticks). `message_filter`, `elections` and `loss` have the conditions under which
-//! raft-rs gets a message or campaigns.
+//! without a majority), `timing` (ticks), `pings` (round trips) and `waiting` (heartbeats during a write).
+//! `message_filter`, `elections` and `loss` have the conditions under which raft-rs gets a message or campaigns.
 
 mod active_membership;
 mod applied;
 mod apply_queue;
 mod compaction;
+mod election_timeout;
 mod elections;
 mod followers;
 mod group_commit;
@@ -37,13 +39,16 @@ mod lost_majority;
 mod message_filter;
 mod outgoing_snapshot;
 mod pending_proposals;
+mod pings;
 mod proposals;
 mod reads;
 mod ready;
+mod round_trips;
 mod snapshot_delivery;
 mod stepping;
 mod timing;
 mod transfer;
+mod waiting;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -57,11 +62,14 @@ use crate::log::GroupLog;
 use crate::snapshots::ReceivedFile;
 use crate::start::{Plan, Redo};
 use crate::status::Progress;
-use crate::{Error, GroupConfig, GroupStatus, Lease, ProposeError, Result, Role, logger};
+use crate::{
+    BootTime, DelayKind, Error, GroupConfig, GroupStatus, Lease, ProposeError, Result, Role, Timing, logger,
+};
 
 use active_membership::ActiveMembership;
 use apply_queue::ApplyQueue;
 use compaction::Compaction;
+use election_timeout::ElectionTimeout;
 use followers::Followers;
 pub(crate) use group_commit::Collecting;
 use group_commit::GroupCommit;
@@ -72,8 +80,10 @@ use outgoing_snapshot::OutgoingSnapshot;
 use pending_proposals::PendingProposals;
 use reads::PendingReads;
 pub(crate) use ready::Written;
+use round_trips::RoundTrips;
 pub(crate) use stepping::Stepped;
 use transfer::LeadershipTransfer;
+pub(crate) use waiting::is_sign_of_life;
 
 /// Limit for entries that a leader has appended and that are not committed yet, in bytes. Beyond it, proposals are
 /// refused as busy.
@@ -90,6 +100,9 @@ pub(crate) struct Published {
     pub lease: Option<Arc<Lease>>,
     /// When this member last received a message from its leader (CLOCK_BOOTTIME in ns). 0 if never.
     pub leader_message_ns: AtomicU64,
+    pub timing: Mutex<Timing>,
+    /// The last term in which this member campaigned because its leader told it to.
+    pub transferred_term: AtomicU64,
 }
 
 pub(crate) struct Group {
@@ -99,6 +112,8 @@ pub(crate) struct Group {
     published: Arc<Published>,
     /// Role and term that [`Group::notice_role`] last saw.
     noticed_role: (Role, u64),
+    /// The term in the log. It is behind that of raft-rs while a new one is being written.
+    stored_term: u64,
     /// Ticks since this group was started in this process.
     ticks: u64,
     /// The value of `ticks` when the status got indexes that its watchers have not been woken for.
@@ -115,6 +130,11 @@ pub(crate) struct Group {
     /// None in a group without a lease.
     lease: Option<LeaderLease>,
     leader_clock: LeaderClock,
+    timeout: ElectionTimeout,
+    round_trips: RoundTrips,
+    next_ping: BootTime,
+    /// When a leader that waits for its disk may send heartbeats again.
+    next_spare_heartbeat: BootTime,
     /// Set while this member only listens after a restart.
     listening: Option<Listening>,
     /// Restarts of other members. Those members do not accept leadership yet.
@@ -168,11 +188,15 @@ impl Group {
             stalled: Mutex::default(),
             lease: lease.clone(),
             leader_message_ns: AtomicU64::new(0),
+            timing: Mutex::default(),
+            transferred_term: AtomicU64::new(0),
         };
+        let promise = env.log.promise(id).filter(|_| config.lease);
         let mut group = Self {
             id,
             noticed_role: (Role::Follower, raw.raft.term),
             published: Arc::new(published),
+            stored_term: 0,
             ticks: 0,
             unannounced_since: None,
             lost_entries: plan.log.lost,
@@ -181,6 +205,10 @@ impl Group {
             membership: ActiveMembership::new(config.id, conf, plan.mark.index),
             lease: lease.map(|lease| LeaderLease::new(config.election_tick, env.tick, lease)),
             leader_clock: LeaderClock::default(),
+            timeout: ElectionTimeout::new(config.election_timeout(env.tick), env.tick, promise, env.now),
+            round_trips: RoundTrips::default(),
+            next_ping: BootTime(0),
+            next_spare_heartbeat: BootTime(0),
             listening: None,
             recent_starts: RecentStarts::default(),
             transfer: LeadershipTransfer::new(env.tick, config.election_tick, config.heartbeat_tick),
@@ -251,12 +279,19 @@ impl Group {
     /// Ends the round: lets other threads see the lease and the status, and answers reads.
     pub fn end_round(&mut self, env: &Env) {
         self.notice_role(env);
-        if let Some(lease) = &self.lease {
-            lease.renew(self.leads(), self.config.id, self.membership.conf(), env.now);
-        }
+        self.timeout.written();
+        self.renew_lease(env);
         // The status comes first. When a read returns, it already includes what the read has seen.
         self.publish(env);
         self.reads.applied(self.apply_queue.applied().0);
+    }
+
+    fn renew_lease(&mut self, env: &Env) {
+        let leads = self.leads();
+        let Some(lease) = &mut self.lease else { return };
+        if let Some(ended) = lease.renew(leads, self.config.id, self.membership.conf(), env.now) {
+            env.delays.note(DelayKind::Lease, ended, env.now.since(ended));
+        }
     }
 
     /// Publishes the status. Watchers do not wake up if only times have changed. In a group with a lease, new indexes
@@ -271,6 +306,7 @@ impl Group {
             self.published.full_disks.send_replace(full_disks);
         }
         *self.published.stalled.lock() = if self.leads() { self.followers.stalled() } else { Vec::new() };
+        *self.published.timing.lock() = self.timeout.timing(env.now);
         let status = self.status(env);
         self.published.status.send_if_modified(|old| {
             if !has_same_indexes(old, &status) {

@@ -48,6 +48,7 @@ impl Group {
     /// Steps 5 to 7, once the round's write is durable.
     pub fn finish_ready(&mut self, written: Written, env: &mut Env) {
         let Written { mut ready, entries, snapshot } = written;
+        self.stored_term = self.raw.raft.term;
         self.send_after_persisting(&mut ready, env);
         self.apply_committed(&mut ready, entries, snapshot, env);
         self.advance(ready, env);
@@ -196,7 +197,7 @@ impl Group {
         }
     }
 
-    fn send_one(&mut self, mut message: Message, now: BootTime, env: &Env) {
+    pub(super) fn send_one(&mut self, mut message: Message, now: BootTime, env: &Env) {
         let kind = message.get_msg_type();
         let counts_on = if self.leads() && message.term == self.raw.raft.term {
             self.followers.counts_on(message.to, self.raw.raft.prs())
@@ -222,6 +223,7 @@ impl Group {
             message: Some(message),
             sent_at_ns,
             echo_ns,
+            promise_ms: if echo_ns == 0 { 0 } else { convert::millis(self.leader_clock.promise()) },
             context: bytes::Bytes::new(),
             commit_term,
             counts_on,

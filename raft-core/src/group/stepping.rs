@@ -1,6 +1,7 @@
 //! Handles received messages.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use proto::raftcore::Envelope;
 use raft::INVALID_ID;
@@ -39,7 +40,11 @@ impl Group {
         }
         // The sender announces its start. This is no Raft message.
         if envelope.started_ns != 0 {
-            self.start_announced(from, envelope.started_ns, env);
+            self.start_announced(from, &envelope, env);
+            return Stepped::Done;
+        }
+        if envelope.ping_ns != 0 || envelope.pong_ns != 0 {
+            self.note_ping(from, &envelope, env);
             return Stepped::Done;
         }
         // The sender answers such an announcement of this member: it knows no leader.
@@ -50,6 +55,7 @@ impl Group {
             }
             return Stepped::Done;
         }
+        let mut received = Received::of(&envelope, MessageType::MsgHup);
         let Some(message) = envelope.message else { return Stepped::Done };
         let message = match convert::message_in(message, envelope.commit_term) {
             Ok(message) => message,
@@ -68,12 +74,15 @@ impl Group {
             return Stepped::Done;
         }
         let (kind, term) = (message.get_msg_type(), message.term);
-        let stalled = message.priority == STALLED_PRIORITY;
+        received.kind = kind;
         let before = self.raw.snap().map(|snapshot| snapshot.get_metadata().index);
         let is_without_entries = kind == MessageType::MsgAppend && message.entries.is_empty();
         let unsent = self.raw.raft.msgs.len();
         // raft-rs returns an error for responses of unknown members. It can be ignored.
         let _ = self.raw.step(message);
+        if kind == MessageType::MsgTimeoutNow && self.raw.raft.term == term + 1 {
+            self.published.transferred_term.store(term + 1, Ordering::Relaxed);
+        }
         if is_without_entries && self.raw.raft.msgs.len() > unsent {
             // After each commit, the leader sends an append without entries. Its answer would cost a quarter of all messages.
             self.raw.raft.msgs.pop_if(|answer| is_known(answer, term, envelope.counts_on));
@@ -86,27 +95,20 @@ impl Group {
             let metadata = snapshot.get_metadata();
             self.membership.restore(convert::conf_state_out(metadata.get_conf_state()), metadata.index);
         }
-        let received = Received {
-            from,
-            kind,
-            term,
-            sent_at_ns: envelope.sent_at_ns,
-            echo: BootTime(envelope.echo_ns),
-            disk_full: envelope.disk_full,
-            stalled,
-        };
         self.note_received(&received, env);
         Stepped::Done
     }
 
     /// Another member has started and does not vote yet. A leader answers with a heartbeat, so that the member finds
     /// it. A member that knows no leader reports that.
-    fn start_announced(&mut self, from: u64, started_ns: u64, env: &Env) {
+    fn start_announced(&mut self, from: u64, envelope: &Envelope, env: &Env) {
+        let started_ns = envelope.started_ns;
         env.transport.renew(self.id, from, started_ns);
         let is_voter = |id| self.membership.other_voters().any(|voter| voter == id);
         if is_voter(from) {
-            let election_timeout = self.config.election_timeout(env.tick);
-            self.recent_starts.announced(from, started_ns, env.now, election_timeout, is_voter);
+            let listens =
+                self.config.election_timeout(env.tick).max(Duration::from_millis(envelope.promise_ms.into()));
+            self.recent_starts.announced(from, started_ns, env.now, listens, is_voter);
         }
         let leader = self.raw.raft.leader_id;
         if self.leads() {
@@ -163,8 +165,8 @@ impl Group {
     }
 
     /// Records what an accepted message says about its sender.
-    fn note_received(&mut self, received: &Received, env: &Env) {
-        let Received { from, kind, term, sent_at_ns, echo, disk_full, stalled } = *received;
+    pub(super) fn note_received(&mut self, received: &Received, env: &Env) {
+        let Received { from, kind, term, sent_at_ns, echo, promise, disk_full, stalled } = *received;
         let is_response = term == self.raw.raft.term
             && matches!(kind, MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse);
         if self.leads()
@@ -182,14 +184,14 @@ impl Group {
                 if raft.term == term && raft.leader_id == from =>
             {
                 self.published.leader_message_ns.store(env.now.0, Ordering::Relaxed);
-                self.leader_clock.received(term, from, sent_at_ns);
+                self.leader_clock.received(term, from, sent_at_ns, self.timeout.promise(env.now));
                 if let Some(listening) = &mut self.listening {
                     listening.leader_found();
                 }
             }
             MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse if is_response => {
                 if let Some(lease) = &mut self.lease {
-                    lease.echoed(from, echo, env.now);
+                    lease.echoed(from, echo, promise, env.now);
                 }
             }
             _ => {}
@@ -206,7 +208,7 @@ fn is_known(answer: &Message, term: u64, counts_on: u64) -> bool {
 }
 
 /// The data of an accepted message that is recorded about its sender.
-struct Received {
+pub(super) struct Received {
     from: u64,
     kind: MessageType,
     term: u64,
@@ -214,7 +216,26 @@ struct Received {
     sent_at_ns: u64,
     /// Echoed time of this member's clock, if the message is a response.
     echo: BootTime,
+    /// The promise that comes with the echo. Zero if the sender states none.
+    promise: Duration,
     disk_full: bool,
     /// The state machine of the sender is stalled, if the message is a response.
     stalled: bool,
+}
+
+impl Received {
+    pub fn of(envelope: &Envelope, kind: MessageType) -> Self {
+        let (from, term, priority) =
+            envelope.message.as_ref().map_or((0, 0, 0), |m| (m.from, m.term, m.priority));
+        Self {
+            from,
+            kind,
+            term,
+            sent_at_ns: envelope.sent_at_ns,
+            echo: BootTime(envelope.echo_ns),
+            promise: Duration::from_millis(envelope.promise_ms.into()),
+            disk_full: envelope.disk_full,
+            stalled: priority == STALLED_PRIORITY,
+        }
+    }
 }

@@ -5,10 +5,11 @@ use raft::eraftpb::Entry;
 use raft::{SnapshotStatus, StateRole};
 
 use super::Group;
-use super::elections::{is_campaign_cheap, is_last_resort, tick_without_campaign};
+use super::elections::{is_campaign_cheap, is_last_resort, tick_heartbeats_only, tick_without_campaign};
 use super::listening::{Listening, announcement};
 use super::outgoing_snapshot::OutgoingSnapshot;
 use super::pending_proposals::append;
+use crate::convert;
 use crate::env::Env;
 
 /// Interval, in ticks, at which a leader publishes how long its members have been silent. It also checks then whether
@@ -24,6 +25,13 @@ impl Group {
         }
         let mut due = self.transfer.transferee().is_some() || self.lease.is_some() && self.leads();
         due |= self.unannounced_since.is_some();
+        if self.lease.is_some() {
+            self.ping_if_due(env);
+            if let Some(promise) = self.timeout.promise_to_store(env.now) {
+                env.batch.promise(self.id, promise);
+                due = true;
+            }
+        }
         if !self.listens(env) {
             self.listening = None;
         }
@@ -36,7 +44,7 @@ impl Group {
         due |= self.tick_raft(env);
         match self.raw.raft.state {
             StateRole::Leader => {
-                if self.transfer.must_step_down(self.ticks, self.config.election_tick as u64) {
+                if self.transfer.must_step_down(self.ticks) {
                     self.step_down();
                     due = true;
                 }
@@ -49,7 +57,8 @@ impl Group {
                 for member in self.followers.end_deliveries(self.raw.raft.prs(), self.ticks) {
                     self.raw.report_snapshot(member, SnapshotStatus::Finish);
                 }
-                if self.ticks % SILENCES_EVERY == self.id % SILENCES_EVERY {
+                // With a slow log, seconds may pass between two ticks.
+                if self.ticks % SILENCES_EVERY == self.id % SILENCES_EVERY || env.stalls.is_log_slow() {
                     OutgoingSnapshot::remove_old(self.raw.mut_store(), env.now);
                     self.resign_if_unfit(env);
                     due = true;
@@ -69,13 +78,15 @@ impl Group {
 
     /// Ticks raft-rs, but holds back a campaign that this member must not begin. Returns whether anything has changed.
     fn tick_raft(&mut self, env: &Env) -> bool {
+        let counts = self.timeout.counts_tick();
         if self.leads() {
-            return self.raw.tick();
+            return if counts { self.raw.tick() } else { tick_heartbeats_only(&mut self.raw.raft) };
         }
         let raft = &mut self.raw.raft;
-        // While this member only listens, it must not campaign. Its random election timeout continues afterwards, so
-        // that not all members campaign at once.
-        if self.listening.is_some() && raft.election_elapsed + 1 >= self.config.election_tick {
+        // While this member listens or has promised, it must not vote or campaign, which raft-rs does from `election_tick`
+        // on. Its random election timeout continues afterwards, so that not all members campaign at once.
+        let is_bound = self.listening.is_some() || self.lease.is_some() && self.timeout.has_promised(env.now);
+        if !counts || is_bound && raft.election_elapsed + 1 >= self.config.election_tick {
             return false;
         }
         if !is_campaign_cheap(raft) || env.stalls.is_stalled() && !is_last_resort(raft) {
@@ -87,7 +98,8 @@ impl Group {
     /// Starts to listen after a restart. The first announcement is sent before any response. So a leader that has a
     /// response knows that this member does not accept leadership yet.
     pub(super) fn listen(&mut self, env: &Env) {
-        self.listening = Some(Listening::begin(env.now, self.config.election_timeout(env.tick)));
+        self.listening =
+            Some(Listening::begin(env.now, self.config.election_timeout(env.tick), self.timeout.stored()));
         self.announce_start(env);
     }
 
@@ -99,8 +111,12 @@ impl Group {
     fn announce_start(&self, env: &Env) {
         let Some(listening) = &self.listening else { return };
         for voter in self.membership.other_voters() {
-            let started_ns = listening.started_ns();
-            env.transport.send(Envelope { started_ns, ..announcement(self.id, &self.raw.raft, voter) });
+            let (started_ns, promise_ms) = (listening.started_ns(), convert::millis(self.timeout.stored()));
+            env.transport.send(Envelope {
+                started_ns,
+                promise_ms,
+                ..announcement(self.id, &self.raw.raft, voter)
+            });
         }
     }
 }

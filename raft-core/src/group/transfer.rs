@@ -48,7 +48,10 @@ impl Fitness {
 
 /// The current transfer of leadership, if there is one, and the pause after it.
 pub(super) struct LeadershipTransfer {
+    tick: Duration,
     election_timeout: Duration,
+    /// Added to each wait for the transferee, on a slow network.
+    slack: Duration,
     /// Longest silence of a transferee when a transfer begins: two heartbeat intervals and [`MAX_SILENCE`]. A member
     /// that is silent for longer will not answer in time, so no caller has to wait for it.
     max_silence_at_start: Duration,
@@ -101,12 +104,18 @@ impl LeadershipTransfer {
     pub fn new(tick: Duration, election_tick: usize, heartbeat_tick: usize) -> Self {
         let ticks = |count: usize| tick.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
         Self {
+            tick,
             election_timeout: ticks(election_tick),
+            slack: Duration::ZERO,
             max_silence_at_start: ticks(2 * heartbeat_tick) + MAX_SILENCE,
             pending: None,
             rests_until: BootTime(0),
             timeout_now_at: None,
         }
+    }
+
+    pub fn set_slack(&mut self, slack: Duration) {
+        self.slack = slack;
     }
 
     /// Whether a transfer to this voter may begin now. `own` is the fitness of this leader.
@@ -165,7 +174,7 @@ impl LeadershipTransfer {
         let result = match stage {
             Stage::Preparing { since } => match self.is_ready(to, position, since, now) {
                 Ok(true) => {
-                    let until = now + self.election_timeout;
+                    let until = now + self.election_timeout + self.slack;
                     if let Some(pending) = &mut self.pending {
                         pending.stage = Stage::Ordered { until };
                     }
@@ -213,7 +222,7 @@ impl LeadershipTransfer {
             return Ok(true);
         }
         let wait = if has_answered { MAX_WAIT } else { MAX_WAIT.min(self.max_silence_at_start) };
-        if now < since + wait {
+        if now < since + wait + self.slack {
             Ok(false)
         } else if has_answered && to.matched < position.last_index {
             let (id, matched, last) = (to.id, to.matched, position.last_index);
@@ -246,8 +255,10 @@ impl LeadershipTransfer {
     }
 
     /// Whether this leader must step down, because its transferee has had one election timeout to take over.
-    pub fn must_step_down(&self, tick: u64, election_tick: u64) -> bool {
-        self.timeout_now_at.is_some_and(|at| tick >= at + election_tick)
+    pub fn must_step_down(&self, tick: u64) -> bool {
+        let waited =
+            |at: u64| self.tick.saturating_mul(u32::try_from(tick.saturating_sub(at)).unwrap_or(u32::MAX));
+        self.timeout_now_at.is_some_and(|at| waited(at) >= self.election_timeout + self.slack)
     }
 
     /// The role or the term changed.
@@ -409,13 +420,13 @@ mod tests {
         assert!(!transfer.holds_proposals());
         transfer.sends_timeout_now(100);
         assert!(transfer.holds_proposals());
-        assert!(!transfer.must_step_down(129, 30) && transfer.must_step_down(130, 30));
+        assert!(!transfer.must_step_down(129) && transfer.must_step_down(130));
         assert_eq!(
             transfer.check(&voter(0), Fitness::Fit, at(1_000)),
             Err(ProposeError::Busy(Busy::Resting))
         );
         transfer.term_changed();
-        assert!(!transfer.holds_proposals() && !transfer.must_step_down(130, 30));
+        assert!(!transfer.holds_proposals() && !transfer.must_step_down(130));
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub(crate) struct LogFile {
     path: PathBuf,
 }
 
-pub(crate) struct LogWriter {
+pub(crate) struct FileWriter {
     file: Arc<LogFile>,
     writer: EngineWriter,
     space: Arc<Space>,
@@ -51,6 +51,13 @@ fn os_error(panic_message: &str) -> Option<io::Error> {
     code.parse().ok().map(io::Error::from_raw_os_error)
 }
 
+/// The engine drops the system's error code when it cannot open a file. If descriptors have run out, opening the directory fails
+/// too, and has the code.
+fn with_code(error: io::Error, path: &Path) -> io::Error {
+    let again = path.parent().and_then(|directory| std::fs::File::open(directory).err());
+    again.filter(disk::lacks_descriptors).unwrap_or(error)
+}
+
 impl LogFile {
     fn new(file: EngineFile, path: &Path) -> Self {
         Self { file: Arc::new(file), path: path.to_path_buf() }
@@ -60,18 +67,24 @@ impl LogFile {
 impl FileSystem for LogFiles {
     type Handle = LogFile;
     type Reader = <DefaultFileSystem as FileSystem>::Reader;
-    type Writer = LogWriter;
+    type Writer = FileWriter;
 
     fn create<P: AsRef<Path>>(&self, path: P) -> io::Result<LogFile> {
         let path = path.as_ref();
-        let file = self.space.write(path, || DefaultFileSystem.create(path))?;
+        let file = self
+            .space
+            .write(path, || DefaultFileSystem.create(path))
+            .map_err(|error| with_code(error, path))?;
         // The engine does this again. Doing it first reports a disk that has already failed without a panic in the log.
         disk::sync_folder(path.parent().unwrap_or(Path::new(".")))?;
         Ok(LogFile::new(file, path))
     }
 
     fn open<P: AsRef<Path>>(&self, path: P, permission: Permission) -> io::Result<LogFile> {
-        Ok(LogFile::new(DefaultFileSystem.open(&path, permission)?, path.as_ref()))
+        Ok(LogFile::new(
+            DefaultFileSystem.open(&path, permission).map_err(|error| with_code(error, path.as_ref()))?,
+            path.as_ref(),
+        ))
     }
 
     fn delete<P: AsRef<Path>>(&self, path: P) -> io::Result<()> {
@@ -86,10 +99,10 @@ impl FileSystem for LogFiles {
         DefaultFileSystem.new_reader(file.file.clone())
     }
 
-    fn new_writer(&self, file: Arc<LogFile>) -> io::Result<LogWriter> {
+    fn new_writer(&self, file: Arc<LogFile>) -> io::Result<FileWriter> {
         let writer = DefaultFileSystem.new_writer(file.file.clone())?;
         let is_copy = file.path.extension().is_some_and(|extension| extension == "rewrite");
-        Ok(LogWriter { file, writer, space: self.space.clone(), offset: 0, is_copy })
+        Ok(FileWriter { file, writer, space: self.space.clone(), offset: 0, is_copy })
     }
 }
 
@@ -108,7 +121,7 @@ impl Handle for LogFile {
     }
 }
 
-impl Write for LogWriter {
+impl Write for FileWriter {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         let Self { file, writer, space, offset, is_copy } = self;
         // A failed write may have written a part. So the next attempt starts at the same offset again.
@@ -128,14 +141,14 @@ impl Write for LogWriter {
     }
 }
 
-impl Seek for LogWriter {
+impl Seek for FileWriter {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         self.offset = self.writer.seek(to)?;
         Ok(self.offset)
     }
 }
 
-impl WriteExt for LogWriter {
+impl WriteExt for FileWriter {
     fn truncate(&mut self, offset: usize) -> io::Result<()> {
         self.writer.truncate(offset)?;
         self.offset = offset as u64;

@@ -8,6 +8,9 @@
 //! | `start` | position before the first entry (`raftcore.LogStart`) |
 //! | `origin` | the snapshot from which the state comes, if any (`raftcore.Origin`) |
 //! | `lost` | empty once the member has found that it lost entries, `no` once unsafe recovery has needed it since |
+//!
+//! The longest promise of each group with a lease (rule 1, item 8) is under [`PROMISES`], because a snapshot clears all keys of
+//! its group.
 
 mod cache;
 mod files;
@@ -15,11 +18,12 @@ mod files;
 pub(crate) mod fuzz;
 mod storage;
 mod tail;
+mod writer;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use disk::{Space, Threshold, end_process, sync_folder};
 use parking_lot::Mutex;
@@ -33,11 +37,14 @@ use crate::{Counters, Error, Result};
 use files::{LogFiles, exit_on_failed_sync};
 
 pub(crate) use storage::{GroupLog, MadeSnapshot, SnapshotSlot};
+pub(crate) use writer::LogWriter;
 
 const HARD_STATE: &[u8] = b"hard";
 const START: &[u8] = b"start";
 const ORIGIN: &[u8] = b"origin";
 const LOST: &[u8] = b"lost";
+/// In the engine, this ID has no log. Its keys are `promise/GROUP`, with milliseconds in four bytes.
+const PROMISES: u64 = u64::MAX;
 
 /// Log files grow up to this size. It is small enough for a purge to free space soon.
 const FILE_SIZE: Threshold = Threshold { name: "log file bytes", usual: 32 << 20, smallest: 4 << 10 };
@@ -60,7 +67,7 @@ impl MessageExt for Entries {
 
 type LogEngine = Engine<LogFiles>;
 
-/// The log engine. The Raft thread does all writes, and a file thread purges.
+/// The log engine. The Raft thread makes all writes, itself or through a [`LogWriter`], and a file thread purges.
 #[derive(Clone)]
 pub(crate) struct Log {
     engine: Arc<LogEngine>,
@@ -168,6 +175,12 @@ impl Log {
         Ok(Some(Found { hard_state, start, last, origin, lost }))
     }
 
+    /// The longest promise that this member may have given in a group, if one was ever stored.
+    pub fn promise(&self, group: u64) -> Option<Duration> {
+        let stored = self.engine.get(PROMISES, &promise_key(group))?;
+        Some(Duration::from_millis(u32::from_be_bytes(stored.try_into().ok()?).into()))
+    }
+
     /// Opens a group's log for raft-rs.
     pub fn group(&self, group: u64, found: &Found, conf_state: raft::eraftpb::ConfState) -> GroupLog {
         GroupLog::new(self.engine.clone(), group, found, conf_state)
@@ -256,6 +269,11 @@ impl WriteBatch {
         self.sync = true;
     }
 
+    pub fn promise(&mut self, group: u64, promise: Duration) {
+        self.put(PROMISES, &promise_key(group), crate::convert::millis(promise).to_be_bytes().to_vec());
+        self.sync = true;
+    }
+
     /// Appends entries. They replace entries with the same or a higher index.
     pub fn append(&mut self, group: u64, entries: &[Entry]) {
         // The engine refuses only batches above 2 GiB. `MAX_UNCOMMITTED_BYTES` and the inbox keep a round far below
@@ -282,11 +300,19 @@ impl WriteBatch {
         self.sync = true;
     }
 
+    pub fn needs_sync(&self) -> bool {
+        self.sync
+    }
+
     fn put(&mut self, group: u64, key: &[u8], value: Vec<u8>) {
         self.engine
             .put(group, key.to_vec(), value)
             .expect("our keys are not among the engine's reserved ones");
     }
+}
+
+fn promise_key(group: u64) -> Vec<u8> {
+    format!("promise/{group}").into_bytes()
 }
 
 fn missing(group: u64, what: &str) -> Error {

@@ -213,7 +213,7 @@ async fn rule_3_a_member_that_has_just_started_only_listens_until_a_leader_sends
     cluster.wire.watch(move |envelope| {
         let message = envelope.message.as_ref().unwrap();
         let mut seen = seen.lock();
-        if message.from == back {
+        if message.from == back && envelope.ping_ns == 0 && envelope.pong_ns == 0 {
             match envelope.started_ns {
                 0 => seen.1.push(kind(envelope)),
                 _ => seen.0 += 1,

@@ -8,10 +8,12 @@ mod lease;
 mod listening;
 mod lost_entries;
 mod membership;
+mod promises;
 mod ready;
 mod snapshots;
 mod stalls;
 mod transfer;
+mod waiting;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -40,10 +42,15 @@ const GROUP: u64 = 3;
 struct Recorder {
     log: Log,
     sent: Mutex<Vec<(MessageType, Found)>>,
+    last: Mutex<Envelope>,
 }
 
 impl Transport for Recorder {
     fn send(&self, envelope: Envelope) {
+        if envelope.ping_ns != 0 {
+            return;
+        }
+        *self.last.lock() = envelope.clone();
         let kind = MessageType::try_from(envelope.message.unwrap().msg_type).unwrap();
         let found = self.log.find(GROUP).unwrap().unwrap();
         self.sent.lock().push((kind, found));
@@ -69,7 +76,8 @@ impl Rig {
         let dir = tempfile::tempdir().unwrap();
         let counters = Arc::new(Counters::default());
         let log = Log::open(dir.path(), &Arc::default(), counters.clone()).unwrap();
-        let recorder = Arc::new(Recorder { log: log.clone(), sent: Mutex::default() });
+        let recorder =
+            Arc::new(Recorder { log: log.clone(), sent: Mutex::default(), last: Mutex::default() });
         let ((apply, jobs), (files, file_jobs)) = (channel(), channel());
         let tick = std::time::Duration::from_millis(10);
         let mut env = Env {
@@ -80,6 +88,7 @@ impl Rig {
             transport: recorder.clone(),
             apply,
             stalls: StallDetector::new(tick),
+            delays: Arc::default(),
             files,
             inbox: Arc::new(Inbox::new(16)),
             counters,

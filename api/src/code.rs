@@ -159,7 +159,7 @@ codes! {
     RegionNoQuorum, "REGION_NO_QUORUM", AtRisk,
         "At least half of a Region's voters are down, so it can serve neither reads nor writes.",
         "Immediately.",
-        "Restart the stores named as the cause, with their disks. Do not delete them, because each may hold the last good copy. If they are permanently lost, run `pd-ctl unsafe remove-failed-stores ID,ID`.";
+        "If the stores named as the cause still run, repair their network to PD. Otherwise restart them, with their disks. Do not delete them, because each may hold the last good copy. If they are permanently lost, run `pd-ctl unsafe remove-failed-stores ID,ID`.";
     RegionLastReplica, "REGION_LAST_REPLICA", AtRisk,
         "A Region has only one healthy replica left, so one more failure would lose data.",
         "Immediately, or after 10 min if the other replicas are alive but lagging. A Region that never had more than one voter is reported as `REGION_SHORT`.",
@@ -168,6 +168,10 @@ codes! {
         "The PD group has no leader, so it allocates no timestamps or IDs and schedules nothing. Clients keep using their cached routes.",
         "As soon as the responding member knows no leader.",
         "Start the members that the message names until a majority is running, and check that they can reach each other's peer URLs. If leaders keep stepping down, check the members' network and disk latency. `pd-ctl health` works without a leader.";
+    LeaderCutOff, "LEADER_CUT_OFF", Down,
+        "Most stores and clients reach a follower but not the leader, so they get no service. The leader transfers leadership to that follower, unless that one is unfit. A leader that still has some clients does so at most once in 5 minutes. Stores and Regions are not judged meanwhile.",
+        "After 12 s without a call from those hosts.",
+        "Repair the network or firewall between them and the leader, or run `pd-ctl member leader transfer NAME`. Do not restart or remove stores.";
     HandedBack, "HANDED_BACK", Down,
         "This group has stopped for good, so that a tikv/pd can have its cluster.",
         "Immediately.",
@@ -305,9 +309,17 @@ codes! {
         "After 1 s of silence.",
         "Restart or replace the member before another one fails.";
     MemberLagging, "MEMBER_LAGGING", Attention,
-        "A member responds, but its Raft log is far behind, has stopped growing or has lost entries. The code is also used for a member that is not applying its log and therefore avoids leadership.",
-        "At 1,000 missing entries, after 10 s without progress, or when a committed entry has waited 1 s to be applied.",
+        "A member responds, but its Raft log is far behind, has stopped growing or has lost entries. The code is also used for a member that waits for its disk and therefore avoids leadership.",
+        "At 1,000 missing entries, after 10 s without progress, or when an entry has waited 1 s to be written or applied.",
         "Check its log and its disk (`etcd_disk_wal_fsync_duration_seconds`). It catches up automatically, unless it has lost entries, in which case you must replace it.";
+    TimestampsPaused, "TIMESTAMPS_PAUSED", Attention,
+        "Timestamps keep pausing, because of elections that nobody planned or because the leader loses its lease.",
+        "At 3 pauses within 10 minutes.",
+        "Run `pd-ctl events`, which names the disk, network or process behind each pause, and repair that.";
+    DnsFailing, "DNS_FAILING", Attention,
+        "A member's lookups of other members fail or are slow. It uses their last known addresses, so it cannot follow one that moves.",
+        "After 10 s.",
+        "Repair DNS. Do not restart members meanwhile, because they would forget the addresses.";
     MemberVersions, "MEMBER_VERSIONS", Attention,
         "Members run different versions.",
         "Immediately. This is normal during an upgrade.",

@@ -14,6 +14,8 @@ pub enum EventKind {
     Ended,
     /// Another member leads.
     Leader,
+    /// The leader has served no timestamps for a moment, without an election.
+    Pause,
     Member,
     Store,
     /// A setting, rule, mute or hold has changed.
@@ -27,7 +29,7 @@ pub enum EventKind {
 }
 
 words! { EventKind:
-    Began "began", Ended "ended", Leader "leader", Member "member", Store "store", Config "config", Operators "operators",
+    Began "began", Ended "ended", Leader "leader", Pause "pause", Member "member", Store "store", Config "config", Operators "operators",
     Other "other"
 }
 
@@ -45,7 +47,7 @@ pub struct Event {
     /// The severity of that check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub severity: Option<Severity>,
-    /// When the problem, the time without a leader or the minute of the operators started, in ms since 1970.
+    /// When the problem, the time without a leader, the pause or the minute of the operators started, in ms since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_ms: Option<u64>,
     /// True if a check has ended only for some of the stores, members or rules with which it began.

@@ -42,7 +42,7 @@ export interface CheckCause {
 }
 
 /** The kind of problem that a check found. */
-export type Code = "REGION_NO_QUORUM" | "REGION_LAST_REPLICA" | "NO_LEADER" | "HANDED_BACK" | "SWITCH_BLOCKED" | "TWO_ETCDS" | "NO_TIMESTAMPS" | "KEYS_UNROUTABLE" | "REGION_SILENT" | "REGION_SHORT" | "STORE_DOWN" | "STORE_DISCONNECTED" | "STORE_UNREACHABLE" | "STORE_DAMAGED" | "PEER_DOWN" | "PLANNER_STUCK" | "SWITCH_UNFINISHED" | "SHADOW_OUTDATED" | "MEMBER_DISK_FULL" | "MEMBER_WRONG_URL" | "DRAIN_BLOCKED" | "REPAIR_BLOCKED" | "RULE_UNSATISFIABLE" | "SCHEDULING_HALTED" | "SCHEDULE_DENIED" | "LEADERS_EVICTED" | "DR_OUT_OF_SYNC" | "NOT_BOOTSTRAPPED" | "REGION_PENDING" | "REGION_LEFTOVER" | "REGION_CROWDED" | "ZONES_IGNORED" | "STORE_FILLING" | "STORE_LOW_SPACE" | "STORE_SLOW" | "GC_HELD_BACK" | "MEMBER_UNREACHABLE" | "MEMBER_LAGGING" | "MEMBER_VERSIONS" | "MEMBER_CERTIFICATE" | "PLAIN_TEXT_ALLOWED" | "OPEN_ACCESS" | "MEMBERS_EVEN" | "CLOCK_AHEAD" | "TIMESTAMPS_AHEAD" | "SETTINGS_IGNORED" | "LEARNING" | "ONE_MEMBERS_VIEW" | "UNKNOWN";
+export type Code = "REGION_NO_QUORUM" | "REGION_LAST_REPLICA" | "NO_LEADER" | "LEADER_CUT_OFF" | "HANDED_BACK" | "SWITCH_BLOCKED" | "TWO_ETCDS" | "NO_TIMESTAMPS" | "KEYS_UNROUTABLE" | "REGION_SILENT" | "REGION_SHORT" | "STORE_DOWN" | "STORE_DISCONNECTED" | "STORE_UNREACHABLE" | "STORE_DAMAGED" | "PEER_DOWN" | "PLANNER_STUCK" | "SWITCH_UNFINISHED" | "SHADOW_OUTDATED" | "MEMBER_DISK_FULL" | "MEMBER_WRONG_URL" | "DRAIN_BLOCKED" | "REPAIR_BLOCKED" | "RULE_UNSATISFIABLE" | "SCHEDULING_HALTED" | "SCHEDULE_DENIED" | "LEADERS_EVICTED" | "DR_OUT_OF_SYNC" | "NOT_BOOTSTRAPPED" | "REGION_PENDING" | "REGION_LEFTOVER" | "REGION_CROWDED" | "ZONES_IGNORED" | "STORE_FILLING" | "STORE_LOW_SPACE" | "STORE_SLOW" | "GC_HELD_BACK" | "MEMBER_UNREACHABLE" | "MEMBER_LAGGING" | "TIMESTAMPS_PAUSED" | "DNS_FAILING" | "MEMBER_VERSIONS" | "MEMBER_CERTIFICATE" | "PLAIN_TEXT_ALLOWED" | "OPEN_ACCESS" | "MEMBERS_EVEN" | "CLOCK_AHEAD" | "TIMESTAMPS_AHEAD" | "SETTINGS_IGNORED" | "LEARNING" | "ONE_MEMBERS_VIEW" | "UNKNOWN";
 
 /** Something that happened in the cluster. */
 export interface Event {
@@ -53,7 +53,7 @@ export interface Event {
   /** True if a check has ended only for some of the stores, members or rules with which it began. */
   partial?: boolean;
   severity?: Severity | null;
-  /** When the problem, the time without a leader or the minute of the operators started, in ms since 1970. */
+  /** When the problem, the time without a leader, the pause or the minute of the operators started, in ms since 1970. */
   since_ms?: number | null;
   /** The stores that it is about. */
   stores?: number[];
@@ -61,7 +61,7 @@ export interface Event {
   text: string;
 }
 
-export type EventKind = "began" | "ended" | "leader" | "member" | "store" | "config" | "operators" | "other";
+export type EventKind = "began" | "ended" | "leader" | "pause" | "member" | "store" | "config" | "operators" | "other";
 
 export interface EventList {
   /** Time of the response, in ms since 1970. */

@@ -22,6 +22,9 @@ const COLLECT_INTERVAL: Duration = Duration::from_millis(500);
 /// Sets the option, unless the environment does (`MIMALLOC_PURGE_DELAY`). Call it first, before any other thread
 /// exists.
 pub fn set_up() {
+    // Huge pages keep memory that was given back, and a host may use them without being asked. The allocator's own option
+    // comes too late here. If this fails, the process only needs more memory.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
     // SAFETY: the option is a number in a table of the allocator, which refuses unknown ones. Only a change by another
     // thread at the same time would be unsafe, and no other thread exists yet.
     unsafe { mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS) }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use pd_kv::PD_GROUP;
 use pd_member::pd::Pd;
 use pd_member::{MembershipEnd, MembershipEndReason, RemovalSource, Waiting};
 use pd_records::config::Config;
@@ -89,10 +90,13 @@ pub async fn serve(
             }
         }
     };
+    let promised = pd.raft.timing(PD_GROUP).promise_extension;
     if timeout(STOP_MAX, pd.stop()).await.is_err() {
         // No data is lost, because acknowledged data is in the log.
         warn!("some tasks did not stop in time; exiting anyway");
     }
+    // An older version may start on this directory next, and would not keep the rest of the promise (rule 1).
+    sleep(promised).await;
     served.context("the server's task failed")??;
     match farewell {
         // The removal was requested, so the exit code is 0. With another one, a service manager would start the process

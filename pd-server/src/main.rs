@@ -106,6 +106,7 @@ fn run(config: Config) -> anyhow::Result<()> {
         info!("{removal}");
     }
     info!("stopped");
+    logging::finish();
     Ok(())
 }
 

@@ -15,7 +15,7 @@ use tower::Service;
 use tracing::warn;
 
 use crate::configs::{Configs, Protocol};
-use crate::{Socket, Stream, Tls, dial};
+use crate::{Socket, Stream, Tls};
 
 /// Longest time for a connection of gRPC, unless its endpoint has a lower limit.
 const CHANNEL_CONNECT_MAX: Duration = Duration::from_secs(30);
@@ -39,7 +39,7 @@ impl Tls {
     /// Nobody listens there, the server does not speak TLS, or one side refuses the other's certificate.
     pub async fn connect(&self, address: &str, protocol: Protocol) -> io::Result<Stream> {
         let address = without_scheme(address);
-        let stream = open(address).await?;
+        let stream = self.socket(address).await?;
         let Some(configs) = self.configs() else { return Ok(Stream::Plain(stream)) };
         // Boxed, so that connections without TLS need no memory for it.
         match Box::pin(handshake(&configs, address, protocol, stream)).await {
@@ -48,7 +48,7 @@ impl Tls {
                 if self.0.throttle.is_due(USES_PLAIN_TEXT, "") {
                     warn!(server = address, %error, "{USES_PLAIN_TEXT}");
                 }
-                open(address).await.map(Stream::Plain)
+                self.socket(address).await.map(Stream::Plain)
             }
             Err(error) => Err(error),
         }
@@ -72,17 +72,18 @@ impl Tls {
     /// # Errors
     /// There is no connection within the endpoint's time limit.
     pub async fn channel(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
-        if !self.is_on() {
-            return endpoint.connect().await;
-        }
         endpoint.connect_with_connector(self.connector(Protocol::Grpc, CHANNEL_CONNECT_MAX)).await
     }
 
     pub fn lazy_channel(&self, endpoint: &Endpoint) -> Channel {
-        if !self.is_on() {
-            return endpoint.connect_lazy();
-        }
         endpoint.connect_with_connector_lazy(self.connector(Protocol::Grpc, CHANNEL_CONNECT_MAX))
+    }
+
+    async fn socket(&self, address: &str) -> io::Result<Socket> {
+        let stream = self.dial(address).await?;
+        // Otherwise a small message waits for the acknowledgement of the one before.
+        stream.set_nodelay(true)?;
+        Ok(Socket(stream))
     }
 }
 
@@ -111,13 +112,6 @@ impl Service<Uri> for Connector {
 /// The `host:port` of a URL of a server.
 pub fn without_scheme(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/')
-}
-
-async fn open(address: &str) -> io::Result<Socket> {
-    let stream = dial(address).await?;
-    // Otherwise a small message waits for the acknowledgement of the one before.
-    stream.set_nodelay(true)?;
-    Ok(Socket(stream))
 }
 
 /// The name that the certificate of the server at `host:port` must have.

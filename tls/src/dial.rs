@@ -4,23 +4,32 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
+
+use crate::Tls;
 
 /// Time after which the next address is tried beside those that have not responded yet.
 const NEXT_ATTEMPT_AFTER: Duration = Duration::from_millis(250);
 
-/// Connects to `host:port`, without TLS. All addresses of the host are tried, and one that does not respond delays the next
-/// only briefly. The caller limits the total time.
-///
-/// # Errors
-/// The name does not resolve, or all addresses fail. The error is then that of the resolver's preferred address.
-pub async fn dial(address: &str) -> io::Result<TcpStream> {
-    let addresses = alternate_families(lookup_host(address).await?.collect());
-    match addresses[..] {
-        [only] => TcpStream::connect(only).await,
-        _ => race(addresses).await,
+impl Tls {
+    /// Connects to `host:port`, without TLS. All addresses of the host are tried, and one that does not respond delays the
+    /// next only briefly. The caller limits the total time.
+    ///
+    /// # Errors
+    /// The name has never resolved, or all addresses fail. The error is then that of the resolver's preferred address.
+    pub async fn dial(&self, address: &str) -> io::Result<TcpStream> {
+        let addresses = alternate_families(self.0.resolver.resolve(address).await?);
+        match addresses[..] {
+            [only] => TcpStream::connect(only).await,
+            _ => race(addresses).await,
+        }
+    }
+
+    /// For how long DNS has not responded to lookups of `host:port`. A response that the name is unknown is no outage.
+    pub fn dns_outage(&self, address: &str) -> Option<Duration> {
+        self.0.resolver.outage(crate::without_scheme(address))
     }
 }
 

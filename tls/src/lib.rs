@@ -9,7 +9,7 @@
 //! know what a client may do. [`Tls::distrust`] says when an open connection should end.
 //!
 //! `rustls` speaks the protocol, and the system's OpenSSL verifies the certificates and signatures that `rustls` does not
-//! accept. [`listen()`] and [`dial()`] give addresses the meaning that they have in Go.
+//! accept. [`listen()`] and [`Tls::dial`] give addresses the meaning that they have in Go, and connections survive an outage of DNS.
 
 mod accept;
 mod authorities;
@@ -27,6 +27,7 @@ mod follow_files;
 mod issuer;
 mod listen;
 mod log_throttle;
+mod resolver;
 mod settings;
 mod signatures;
 mod socket;
@@ -41,7 +42,6 @@ use parking_lot::Mutex;
 
 pub use configs::Protocol;
 pub use connect::{Connector, without_scheme};
-pub use dial::dial;
 pub use follow_files::FileStamp;
 pub use listen::{is_wildcard, listen, listen_beside, peer_address};
 pub use log_throttle::LogThrottle;
@@ -67,6 +67,7 @@ struct State {
     /// Why the newest files are not used.
     problem: Mutex<Option<String>>,
     throttle: LogThrottle,
+    resolver: resolver::Resolver,
 }
 
 impl Tls {

@@ -6,8 +6,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 
-/// Number of connections that the kernel queues until they are accepted.
-const BACKLOG: u32 = 128;
+/// Number of connections that the kernel queues until they are accepted. It lowers this to `net.core.somaxconn`. All clients
+/// connect together after a failover, and one that finds the queue full waits a second.
+const BACKLOG: u32 = 65_535;
 
 /// Listens on `host:port`. A [wildcard](is_wildcard) serves IPv4 and IPv6, or only IPv4 on a machine without IPv6. A host
 /// name stands for the first of its addresses that this machine has, and IPv4 addresses come first.

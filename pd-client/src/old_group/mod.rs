@@ -358,7 +358,7 @@ impl OldGroup {
     async fn timestamp_of(&self, member: &Member) -> Timestamps {
         for address in member.client_urls.iter().filter_map(|url| Address::parse(url, &self.tls).ok()) {
             let host = tls::without_scheme(address.as_str());
-            let reached = timeout(TIMESTAMP_MAX, tls::dial(host)).await;
+            let reached = timeout(TIMESTAMP_MAX, self.tls.dial(host)).await;
             if matches!(&reached, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused) {
                 continue;
             }

@@ -8,7 +8,7 @@ use axum::extract::FromRef;
 use pd_kv::state::Kv;
 use pd_member::leadership::Leadership;
 use pd_member::pd::Pd;
-use pd_member::{Members, Membership, lease_log};
+use pd_member::{Members, Membership};
 use pd_records::access::AccessControl;
 use pd_records::config::{Config, ReplicatedConfig};
 use pd_records::logging::AuditLog;
@@ -65,7 +65,6 @@ impl AppState {
             pd.replicated_config.clone(),
             stop.clone(),
         ));
-        tokio::spawn(lease_log::follow(pd.raft.clone(), stop.clone()));
         tokio::spawn(access.clone().follow(stop.clone()));
         tokio::spawn(keep_dr_state_file(pd.kv.clone(), pd.config.data_dir.clone(), stop.clone()));
         tokio::spawn(middleware.clone().follow(stop.clone()));

@@ -26,6 +26,7 @@ pub struct Leaders {
 #[derive(Default)]
 struct History {
     leader: Option<String>,
+    is_own: bool,
     /// When the leader started to lead. `None` if there is no leader, or if it already led when this process started.
     since_ms: Option<u64>,
     /// The last leader, while there is none.
@@ -84,6 +85,8 @@ impl History {
         if self.leader == leader {
             return false;
         }
+        // A member that led has last heard a leader before its own term.
+        let silent_ms = if std::mem::replace(&mut self.is_own, is_own) { 0 } else { silent_ms };
         if let Some(gone) = std::mem::replace(&mut self.leader, leader.clone()) {
             self.before = Some(gone);
             self.lost_ms = Some(now_ms.saturating_sub(silent_ms));
@@ -111,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gap_begins_at_the_last_message_of_the_leader() {
+    fn a_gap_begins_at_the_last_message_of_another_leader_or_at_the_end_of_the_own_term() {
         let mut history = History::default();
         let one = || Some("pd-1".to_owned());
         history.see(one(), true, 1, 1_000, 0);
@@ -124,7 +127,7 @@ mod tests {
         let reported: Vec<_> =
             history.changes.iter().map(|c| (c.from.as_deref(), c.to.as_str(), c.gap_ms)).collect();
         let expected =
-            [(None, "pd-1", None), (Some("pd-1"), "pd-2", Some(700)), (Some("pd-2"), "pd-1", Some(20))];
+            [(None, "pd-1", None), (Some("pd-1"), "pd-2", Some(300)), (Some("pd-2"), "pd-1", Some(20))];
         assert_eq!(reported, expected);
         for term in 0..100 {
             history.see(Some(term.to_string()), false, term, term, 0);

@@ -141,6 +141,8 @@ fn protocols(spawner: CallSpawner) -> auto::Builder<CallSpawner> {
         .initial_connection_window_size(pd_limits::CONNECTION_WINDOW_BYTES)
         .max_send_buf_size(pd_limits::SENT_AHEAD_BYTES)
         .max_concurrent_streams(pd_limits::CALLS_MAX)
+        // By default, 21 calls that are cancelled during a short pause of this process end their whole connection.
+        .max_pending_accept_reset_streams(pd_limits::CALLS_MAX as usize)
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT);
     builder

@@ -42,11 +42,12 @@ pub struct Membership {
     pub(super) members: Members,
     /// Held during a change, because each decision depends on the result of the previous change.
     pub(super) one: Arc<Mutex<()>>,
+    pub(super) availability: Arc<crate::availability::Availability>,
 }
 
 impl Membership {
     pub fn new(kv: Kv, leadership: Leadership, members: Members) -> Self {
-        Self { kv, leadership, members, one: Arc::default() }
+        Self { kv, leadership, members, one: Arc::default(), availability: Arc::default() }
     }
 
     pub fn members(&self) -> &Members {

@@ -3,6 +3,7 @@
 //!
 //! This crate serves only the peer port. It does not know the client port, the stores or the running planner.
 
+pub mod availability;
 mod change_error;
 mod changes;
 mod clock_check;
@@ -13,7 +14,6 @@ mod identity;
 mod joining;
 mod leader_duties;
 pub mod leadership;
-pub mod lease_log;
 mod listen;
 mod member_directory;
 mod member_records;

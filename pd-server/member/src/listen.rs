@@ -18,6 +18,7 @@ use pd_limits::connection::{Accepting, LogThrottle, MinReadRate};
 use pd_limits::{HEADER_WITHIN, MEMBER_CONNECTIONS_MAX, OPENING_CONNECTIONS_MAX};
 use pd_records::access::Rules;
 use pd_records::config::ServerUrl;
+use proto::memberpb::availability_server::AvailabilityServer;
 use raft_core::net::{self, Handshake};
 use tls::{Stream, Tls};
 use tokio::net::{TcpListener, TcpStream};
@@ -110,6 +111,7 @@ impl PeerListeners {
     ) -> JoinSet<()> {
         let service = net::service(Arc::new(raft.clone()), Arc::clone(handshake));
         let routes = others.add_service(service).add_service(cluster.clone().reads_server());
+        let routes = routes.add_service(AvailabilityServer::new(cluster.clone()));
         let routes = Services { grpc: routes.add_service(cluster.server()).prepare(), http1 };
         let mut accepting = JoinSet::new();
         for (url, listener) in self.listeners {

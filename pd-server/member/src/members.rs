@@ -1,6 +1,7 @@
 //! The members and their states, for the rest of the program.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use raft_core::{GroupStatus, Role};
 
@@ -78,6 +79,13 @@ impl Members {
     pub fn wrong_url(&self, id: MemberId) -> Option<WrongUrl> {
         let leads = self.directory.status()?.borrow().role == Role::Leader;
         self.directory.wrong_urls().get(&id).filter(|_| leads).cloned()
+    }
+
+    /// For how long DNS has not responded to this member's lookups of the others.
+    pub fn dns_outage(&self) -> Option<Duration> {
+        let urls =
+            self.directory.others().into_values().filter_map(|other| other.peer_urls.into_iter().next());
+        urls.filter_map(|url| self.directory.tls().dns_outage(&url)).max()
     }
 
     /// A store has sent a heartbeat to this member, so stores reach it at the URLs that it announces.

@@ -266,6 +266,7 @@ impl Pd {
                     .await;
             }
         });
+        tasks.spawn(stop.clone().run_until_cancelled_owned(membership.clone().report_seekers()).map(drop));
         tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&migration).follow()).map(drop));
         let (stopped, directory_raft) = (stop.clone(), raft.clone());
         tasks.spawn(async move {

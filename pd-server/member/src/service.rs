@@ -67,8 +67,18 @@ impl ClusterService {
         ReadsServer::new(self)
     }
 
-    fn membership(&self) -> Result<&Membership, Status> {
+    pub(super) fn membership(&self) -> Result<&Membership, Status> {
         self.membership.get().ok_or_else(|| Status::unavailable("server not started"))
+    }
+
+    /// Rejects a caller that is not in this group.
+    pub(super) fn membership_of(&self, cluster_id: u64, member_id: u64) -> Result<&Membership, Status> {
+        let membership = self.membership()?;
+        let is_member = membership.members().get(MemberId(member_id)).is_some();
+        if !is_member || membership.kv().cluster_id() != Some(cluster_id) {
+            return Err(Status::failed_precondition("not a member of this group"));
+        }
+        Ok(membership)
     }
 }
 
@@ -147,12 +157,9 @@ impl Reads for ClusterService {
         &self,
         request: Request<ReadRevisionRequest>,
     ) -> Result<Response<ReadRevisionResponse>, Status> {
-        let (membership, asked) = (self.membership()?, request.into_inner());
+        let asked = request.into_inner();
+        let membership = self.membership_of(asked.cluster_id, asked.member_id)?;
         let (kv, leadership) = (membership.kv(), membership.leadership());
-        let is_member = membership.members().get(MemberId(asked.member_id)).is_some();
-        if !is_member || kv.cluster_id() != Some(asked.cluster_id) {
-            return Err(Status::failed_precondition("not a member of this group"));
-        }
         let term = leadership.check()?;
         kv.catch_up().await.map_err(|_| NotLeader)?;
         let response = ReadRevisionResponse { revision: kv.revision().0, compacted: kv.compacted().0 };
@@ -205,6 +212,8 @@ pub(super) enum ProbeResult {
 pub(super) async fn who_responds(tls: &Tls, url: &str) -> ProbeResult {
     let mut client = match connect(tls, url).await {
         Ok(client) => client,
+        // The URL may be right. Another check reports the outage.
+        Err(_) if tls.dns_outage(url).is_some() => return ProbeResult::Unclear,
         Err(MemberCallError::Refused(reason) | MemberCallError::Unanswered(reason)) => {
             return ProbeResult::Nobody(reason);
         }
@@ -233,6 +242,10 @@ pub(super) async fn ask_to_remove(tls: &Tls, leader: &Member, id: MemberId) -> R
 }
 
 async fn connect(tls: &Tls, url: &str) -> Result<ClusterClient<Channel>, MemberCallError> {
+    channel(tls, url).await.map(ClusterClient::new)
+}
+
+pub(super) async fn channel(tls: &Tls, url: &str) -> Result<Channel, MemberCallError> {
     let unanswered = |error: tonic::transport::Error| {
         // tonic's own text is only "transport error". The cause says what happened.
         let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
@@ -240,7 +253,7 @@ async fn connect(tls: &Tls, url: &str) -> Result<ClusterClient<Channel>, MemberC
     };
     let endpoint = tls.endpoint(url).map_err(unanswered)?;
     let channel = tls.channel(&endpoint.connect_timeout(CONNECT_MAX).timeout(ASK_MAX)).await;
-    Ok(ClusterClient::new(channel.map_err(unanswered)?))
+    channel.map_err(unanswered)
 }
 
 fn asked(status: Status) -> MemberCallError {

@@ -71,6 +71,9 @@ pub async fn begin(
     };
     let group = GroupConfig::pd(directory.own().id.0);
     runtime.handle().create(PD_GROUP, group, start, Box::new(machine)).await?;
+    if let Some(minimum) = config.election_interval {
+        runtime.handle().set_election_timeout(PD_GROUP, minimum);
+    }
     if !started {
         // This comes after the log is created. If the start is interrupted in between, the next one finds the log and
         // continues from it.

@@ -39,7 +39,9 @@ impl OpenChecks {
         if !health.by_leader {
             return Vec::new();
         }
-        let mut events = self.ended(health, term_age);
+        // A leader that is cut off does not judge stores and Regions.
+        let is_blind = health.checks.iter().any(|check| check.code == Code::LeaderCutOff);
+        let mut events = if is_blind { Vec::new() } else { self.ended(health, term_age) };
         for check in health.checks.iter().filter(|check| !IGNORED.contains(&check.code)) {
             let is_known = |subject: &Option<Subject>| {
                 let is_unsettled = term_age < UNSETTLED && matches!(subject, Some(Subject::Store(_)));
@@ -177,6 +179,13 @@ mod tests {
         assert_eq!(texts(&mut open, &[short(&[1]), short(&[2, 3])], SETTLED), [""; 0]);
         assert_eq!(texts(&mut open, &[short(&[1, 2])], SETTLED), ["ended for store 3 after 1 m: [1, 2, 3]"]);
         assert_eq!(texts(&mut open, &[], SETTLED), ["ended after 1 m: [1]", "ended after 1 m: [1, 2, 3]"]);
+    }
+
+    #[test]
+    fn a_leader_that_is_cut_off_ends_no_problem() {
+        let mut open = OpenChecks::default();
+        assert_eq!(texts(&mut open, &[check(Code::StoreDown, &[1])], SETTLED), ["[1]"]);
+        assert_eq!(texts(&mut open, &[check(Code::LeaderCutOff, &[])], SETTLED), ["[]"]);
     }
 
     #[test]

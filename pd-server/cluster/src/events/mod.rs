@@ -1,6 +1,7 @@
 //! The replicated list of events. Each record holds the events of one moment as JSON, and its key holds that time.
 
 mod checks;
+mod pauses;
 mod recorder;
 mod records;
 

@@ -11,14 +11,15 @@ use bytes::Bytes;
 use input::number_text::{count, duration, grouped};
 use pd_kv::state::{Compare, KeyRange, Kv, KvError, Op, PageLimit, Revision, Txn};
 use pd_kv::wall_clock::now_ms;
+use raft_core::BootTime;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use super::checks::OpenChecks;
-use super::{KEPT_MS, key, records};
+use super::{KEPT_MS, key, pauses, records};
 use crate::LeaderSession;
-use crate::health::HealthMonitor;
+use crate::health::{HealthMonitor, Pauses};
 use crate::leader_changes::Leaders;
 
 /// The name of the record with the [`Position`].
@@ -52,6 +53,7 @@ struct Position {
     minute_ms: u64,
     /// Operators that have finished and those that have ended early, by cause.
     operators: BTreeMap<String, [u64; 2]>,
+    pauses: Pauses,
 }
 
 struct Recorder {
@@ -63,11 +65,20 @@ struct Recorder {
     round: u64,
     /// The texts of the events that are logged, but not stored yet.
     unwritten: Vec<String>,
+    /// The stored events cover the pauses that began before then.
+    paused_until: BootTime,
 }
 
 pub(crate) async fn record(session: Arc<LeaderSession>, monitor: Arc<HealthMonitor>, leaders: Arc<Leaders>) {
-    let mut recorder =
-        Recorder { session, monitor, leaders, began: Instant::now(), round: 0, unwritten: Vec::new() };
+    let mut recorder = Recorder {
+        session,
+        monitor,
+        leaders,
+        began: Instant::now(),
+        round: 0,
+        unwritten: Vec::new(),
+        paused_until: BootTime::now(),
+    };
     loop {
         // A write that has failed may still be applied, so the position is read again.
         let Err(error) = recorder.run().await;
@@ -84,14 +95,18 @@ impl Recorder {
         let mut position =
             known.unwrap_or_else(|| Position { revision: kv.revision().0, ..Position::default() });
         loop {
-            let mut events: Vec<Event> = self.new_leader(&mut position).into_iter().collect();
-            self.round += 1;
-            let mut has_changed = self.round.is_multiple_of(ROUNDS_PER_POSITION);
-            // A leader can be lost again soon, so its own event waits for nothing.
+            let mut events: Vec<Event> = self.new_leader(&mut position).await.into_iter().collect();
+            // A leader can be lost again soon, so its own event waits only for its cause.
             if events.is_empty() {
                 let (changes, revision) = records::since(&self.session, Revision(position.revision)).await?;
                 (events, position.revision) = (changes, revision.0);
             }
+            let (pause, paused_until) =
+                pauses::since(&self.monitor.pd, self.paused_until, &mut position.pauses).await.unzip();
+            events.extend(pause);
+            self.monitor.pauses.lock().clone_from(&position.pauses);
+            self.round += 1;
+            let mut has_changed = self.round.is_multiple_of(ROUNDS_PER_POSITION);
             if self.round.is_multiple_of(ROUNDS_PER_LOOK) {
                 let health = self.monitor.recent_health().await;
                 events.extend(position.checks.compare(&health, self.began.elapsed()));
@@ -104,12 +119,13 @@ impl Recorder {
                 self.unwritten = events.iter().map(|event| event.text.clone()).collect();
                 stored = Some(self.write(&mut position, stored, events).await?);
                 self.unwritten.clear();
+                self.paused_until = paused_until.unwrap_or(self.paused_until);
             }
             sleep(INTERVAL).await;
         }
     }
 
-    fn new_leader(&self, position: &mut Position) -> Option<Event> {
+    async fn new_leader(&self, position: &mut Position) -> Option<Event> {
         let (term, name) = (self.session.term.0, self.session.members().own().name.clone());
         if (term, &name) == (position.term, &position.leader) {
             return None;
@@ -122,8 +138,20 @@ impl Recorder {
         let change = self.leaders.changes().into_iter().find(|change| change.term == term);
         let gap = change.and_then(|change| Some((change.at_ms, change.gap_ms?)));
         text.extend(gap.map(|(_, gap_ms)| format!(", after {} without a leader", duration(gap_ms))));
-        (position.term, position.leader) = (term, name);
         let since_ms = gap.map(|(at_ms, gap_ms)| at_ms.saturating_sub(gap_ms));
+        if !position.leader.is_empty()
+            && let Some(cause) = self.monitor.pd.membership.cause_of_election(self.session.term).await
+        {
+            text = format!("{text}, because {}", cause.text);
+            if cause.is_failure() {
+                position.pauses.add(
+                    since_ms.unwrap_or_else(now_ms),
+                    gap.map_or(0, |(_, gap_ms)| gap_ms),
+                    &cause.text,
+                );
+            }
+        }
+        (position.term, position.leader) = (term, name);
         Some(Event { kind: EventKind::Leader, text, since_ms, ..Event::default() })
     }
 
@@ -194,7 +222,9 @@ fn json(value: &impl Serialize) -> Bytes {
 
 fn log(event: &Event) {
     let (kind, code, text) = (event.kind.word(), event.code.map(api::Code::word), event.text.as_str());
-    if event.kind == EventKind::Began && event.severity < Some(Severity::Attention) {
+    if event.kind == EventKind::Pause
+        || event.kind == EventKind::Began && event.severity < Some(Severity::Attention)
+    {
         warn!(kind, code, text, "event");
     } else {
         info!(kind, code, text, "event");

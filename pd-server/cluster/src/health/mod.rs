@@ -3,6 +3,7 @@
 //! [`status::health_status`] is pure. This file collects its input: a survey of the planner's model, and what this
 //! member knows about itself and the others.
 
+mod availability;
 mod dr_auto_sync;
 pub mod failed_tombstones;
 mod filling_stores;
@@ -29,6 +30,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
 use api::{Check, Code, Health, Mute, Severity, Subject};
+pub(crate) use availability::Pauses;
 use failed_tombstones::FailedTombstone;
 use input::key_text::Table;
 use parking_lot::Mutex;
@@ -67,7 +69,7 @@ const MAPS_MAX: usize = 8;
 /// Computes the health status, and keeps data between two computations. No caller waits for the planner longer than
 /// [`WAIT_MAX`]. One task at a time asks the planner, and all callers read its last result.
 pub struct HealthMonitor {
-    pd: Arc<Pd>,
+    pub(crate) pd: Arc<Pd>,
     sessions: LeaderSessions,
     tables: TableNames,
     /// When the group lost its leader, in ms since 1970. 0 while there is one.
@@ -82,6 +84,8 @@ pub struct HealthMonitor {
     /// The mutes that were read last.
     mutes: Mutex<Vec<Mute>>,
     gc_needs: garbage::GcNeeds,
+    /// The recorder of events keeps them up to date while this member leads.
+    pub(crate) pauses: Mutex<Pauses>,
 }
 
 /// The survey of one leader term.
@@ -143,6 +147,7 @@ impl HealthMonitor {
             turn: Arc::default(),
             mutes: Mutex::default(),
             gc_needs: garbage::GcNeeds::default(),
+            pauses: Mutex::default(),
         }
     }
 

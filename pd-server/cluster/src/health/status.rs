@@ -8,11 +8,13 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use api::{Check, Code, HandedBack, Health, ReportProgress, Severity, ShadowState, Subject};
 use input::number_text::{bytes, count, duration};
+use pd_member::availability::CutOff;
 use pd_member::migration::Progress;
 use pd_member::{MemberState, WrongUrl};
 use pd_records::config::Unapplied;
 use scheduler::{ClusterHealth, FindingKind, Survives, Time};
 
+use super::availability::{self, Pauses};
 use super::failed_tombstones::{self, FailedTombstone};
 use super::security::{self, MemberSecurity};
 use super::{dr_auto_sync, filling_stores, findings, garbage, schedule_denied, switch, unreached_stores};
@@ -101,7 +103,7 @@ pub struct MemberPart {
     pub planner_stuck_ms: Option<u64>,
     /// Set if the disk is full.
     pub disk: Option<disk::Full>,
-    /// Names of the members whose state machine is stalled. A follower knows this only of itself.
+    /// Names of the members whose log or state machine is stalled. A follower knows this only of itself.
     pub stalled: Vec<String>,
     /// How far this member's clock is held back, in ms.
     pub clock_ahead_ms: u64,
@@ -113,6 +115,10 @@ pub struct MemberPart {
     pub gc_need: Option<garbage::GcNeed>,
     /// Set if this member leads and announces a URL that does not work.
     pub wrong_url: Option<WrongUrl>,
+    /// Set if this member leads and most clients reach only a follower.
+    pub cut_off: Option<CutOff>,
+    pub dns_outage_ms: Option<u64>,
+    pub pauses: Pauses,
     pub shadow: Option<ShadowState>,
     /// Set once this group has stopped for good.
     pub handed_back: Option<Arc<HandedBack>>,
@@ -124,7 +130,10 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
     let mut found = lead(member);
     found.extend(begun(member));
     found.extend(stuck(cluster, member));
-    if let Some(cluster) = cluster {
+    if let Some(cut_off) = availability::cut_off(member) {
+        // The stores only look as if they were down.
+        found.push(cut_off);
+    } else if let Some(cluster) = cluster {
         found.extend(learning(cluster));
         // A shadow copies the exact time of each heartbeat, even of those before its start.
         let exact = |check: Check| Check {
@@ -144,6 +153,7 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
     if member.serves {
         found.extend(others(member));
         found.extend(timestamps(member));
+        found.extend(availability::paused(member));
         found.extend(settings(member));
         found.extend(member.gc_need.as_ref().and_then(|need| garbage::check(need, member.as_of_ms)));
     } else if found.is_empty() {
@@ -155,6 +165,7 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
     found.extend(stalled(member));
     found.extend(full_disks(member));
     found.extend(wrong_urls(member));
+    found.extend(availability::dns(member));
     found.extend(security::checks(&member.security));
     found.extend(clock(member));
     found.extend(outdated_shadow(member));
@@ -445,11 +456,12 @@ fn lagging(member: &MemberPart) -> Option<Check> {
     Some(check)
 }
 
-/// Members that store the log but do not apply it.
+/// Members that respond, but wait for their log or their state machine.
 fn stalled(member: &MemberPart) -> Option<Check> {
     let names = &member.stalled;
-    let how =
-        |name| format!("{name} is more than 1 s behind in applying its log, so its disk may be hanging");
+    let how = |name| {
+        format!("{name} is more than 1 s behind in writing or applying its log, so its disk may be hanging")
+    };
     let summary = names.iter().map(how).collect::<Vec<_>>().join("; ");
     of_members(Code::MemberLagging, summary, names, "pd-ctl member")
 }

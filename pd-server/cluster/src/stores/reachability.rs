@@ -202,7 +202,7 @@ async fn fault(announced: &Announcement) -> Option<(String, String)> {
         return Some(("an empty address".to_owned(), "it has announced none".to_owned()));
     }
     for address in &announced.addresses {
-        let reason = match timeout(CONNECT_MAX, tls::dial(address)).await {
+        let reason = match timeout(CONNECT_MAX, tls::Tls::default().dial(address)).await {
             Ok(Ok(_)) => continue,
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no connection within {} s", CONNECT_MAX.as_secs()),

@@ -9,6 +9,7 @@ use pd_cluster::LeaderSessions;
 use pd_cluster::app_state::AppState;
 use pd_cluster::metrics::Metrics;
 use pd_front::RequestContext;
+use pd_member::availability::Caller;
 use pd_member::pd::Pd;
 use pd_records::access::AccessControl;
 use tokio::sync::{Semaphore, watch};
@@ -78,6 +79,12 @@ impl Call {
         self.leader().of_etcd()
     }
 
+    /// The record of the client's host, which shows whether it reaches this member.
+    pub fn host(&self) -> Arc<Caller> {
+        let host = self.connection().remote.ip();
+        Arc::clone(ConnectionState::of(self).host.get_or_init(|| self.pd().membership.caller(host)))
+    }
+
     pub fn memory(&self) -> ResponseMemory<'_> {
         ResponseMemory::of(self)
     }
@@ -117,6 +124,7 @@ pub struct ConnectionState {
     /// The connection to the leader, which the first forwarded call creates.
     pub(super) leader_channel: OnceLock<ForwardChannel>,
     store: watch::Sender<ConnectedStore>,
+    host: OnceLock<Arc<Caller>>,
 }
 
 /// The store that sends its store heartbeats on a connection.
@@ -136,6 +144,7 @@ impl Default for ConnectionState {
             incomplete: Arc::new(Semaphore::new(pd_limits::INCOMPLETE_BYTES_MAX)),
             leader_channel: OnceLock::new(),
             store: watch::Sender::default(),
+            host: OnceLock::new(),
         }
     }
 }

@@ -100,6 +100,14 @@ impl Endpoint for ServedRpc {
         // If the client disconnects before there is a response, the timer is dropped with the future.
         let timer = CallTimer::start(Arc::clone(&self.counts));
         let call = Call::new(Arc::clone(&self.services), context);
+        // Clients of etcd's API need no leader, so they say nothing about who reaches it.
+        if let Some(method) = request.uri().path().strip_prefix("/pdpb.PD/") {
+            let (host, now) = (call.host(), raft_core::BootTime::now());
+            host.calls(now);
+            if matches!(method, "GetMembers" | "Tso") {
+                host.seeks_leader(now);
+            }
+        }
         Box::pin(async move {
             let response = dispatch(&self, &call, request).await;
             timer.until_end_of(response.unwrap_or_else(Status::into_http))

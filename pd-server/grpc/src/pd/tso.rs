@@ -9,6 +9,7 @@ use std::task::Poll;
 
 use futures::{Stream, StreamExt, stream};
 use pd_cluster::LeaderSession;
+use pd_member::availability::Caller;
 use pd_records::tso::{LOGICAL_END, TimestampReply, TsoError, TsoHandle};
 use proto::{RequestWithHeader, pdpb};
 use raft_core::BootTime;
@@ -59,11 +60,12 @@ pub async fn serve<M: TsoMessages>(
     request: Request<Streaming<M::Request>>,
 ) -> RpcResult<BoxStream<M::Response>> {
     let session = call.leader().without_cluster().open_stream().await?;
-    Ok(Response::new(responses::<M>(session, request.into_inner())))
+    Ok(Response::new(responses::<M>(session, call.host(), request.into_inner())))
 }
 
 fn responses<M: TsoMessages>(
     session: Arc<LeaderSession>,
+    host: Arc<Caller>,
     mut requests: Streaming<M::Request>,
 ) -> BoxStream<M::Response> {
     let over = session.over();
@@ -77,6 +79,7 @@ fn responses<M: TsoMessages>(
         requests: PollOnWake::new(requests),
         tso: session.tso().clone(),
         session,
+        host,
         taken: BootTime::now(),
         counts: Vec::new(),
         served: 0,
@@ -97,6 +100,7 @@ struct TsoStream<R, M> {
     requests: R,
     tso: TsoHandle,
     session: Arc<LeaderSession>,
+    host: Arc<Caller>,
     /// When the requests in `counts` were received.
     taken: BootTime,
     /// Number of timestamps that each request asks for. Those before `served` have their replies.
@@ -148,6 +152,7 @@ impl<M: TsoMessages, R: Stream<Item = Result<M::Request, Status>> + Unpin> TsoSt
                 }
                 if self.counts.len() == 1 {
                     self.taken = BootTime::now();
+                    self.host.calls(self.taken);
                 }
             }
             Poll::Ready(())

@@ -183,7 +183,7 @@ async fn unfit(members: &Members, leadership: &Leadership, needs_leader: bool) -
         return Some(Unfit::Member(membership_end.text));
     }
     if leadership.is_stalled() {
-        return Some(Unfit::Member("the state machine of this member is stalled; check its disk".to_owned()));
+        return Some(Unfit::Member("this member is stalled; check its disk".to_owned()));
     }
     (needs_leader && leadership.wait_for_leader().await.is_none()).then_some(Unfit::NoLeader)
 }

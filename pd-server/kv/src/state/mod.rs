@@ -62,7 +62,7 @@ pub(crate) const WATCH_EVENTS_MAX: usize = 1_000;
 pub const WATCH_BYTES_MAX: usize = 2 << 20;
 
 /// Longest wait of a read for committed entries. A leader that needs longer is stalled, and is about to be replaced.
-const CATCH_UP_MAX: Duration = Duration::from_secs(1);
+const CATCH_UP_MAX: Duration = raft_core::STALL_LIMIT;
 
 /// Read access to the key-value machine, and the source of [`Writer`]s. Dereferences to [`StateView`]. Cheap to clone, and usable from any thread.
 #[derive(Clone)]

@@ -20,7 +20,8 @@ use pd_kv::PD_GROUP;
 use pd_kv::state::{Announced, Kv, Phase, Revision};
 use pd_kv::term::Term;
 use pd_records::tso::{TsoHandle, TsoState, WallClock};
-use raft_core::{BootTime, GroupStatus, Lease, ProposeError, Role};
+use proto::memberpb::TransferMotive;
+use raft_core::{BootTime, GroupStatus, Lease, ProposeError, Role, Timing};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -108,6 +109,10 @@ pub struct Leadership {
     /// Revisions of the time in which this member led, with the time of each. They survive a change of the leader, because
     /// otherwise no history would ever be old enough if leaders change often.
     past: Arc<Mutex<VecDeque<(Instant, Revision)>>>,
+    /// The last leader that has lost its office, and when this member last heard it.
+    predecessor: Arc<Mutex<Option<(MemberId, BootTime)>>>,
+    /// Why and when this member last began a transfer by itself.
+    motive: Arc<Mutex<Option<(TransferMotive, Instant)>>>,
 }
 
 impl Leadership {
@@ -120,11 +125,33 @@ impl Leadership {
         members: Members,
         origin: Origin,
     ) -> Self {
-        Self { state: Arc::default(), status, announced, lease, raft, members, origin, past: Arc::default() }
+        let (state, past, predecessor, motive) = Default::default();
+        Self { state, status, announced, lease, raft, members, origin, past, predecessor, motive }
     }
 
     pub(crate) fn origin(&self) -> &Origin {
         &self.origin
+    }
+
+    pub(crate) fn raft(&self) -> &raft_core::Handle {
+        &self.raft
+    }
+
+    pub(crate) fn timing(&self) -> Timing {
+        self.raft.timing(PD_GROUP)
+    }
+
+    pub(crate) fn predecessor(&self) -> Option<(MemberId, BootTime)> {
+        *self.predecessor.lock()
+    }
+
+    /// Call it before a transfer that no user has asked for. The next leader asks for the motive.
+    pub(crate) fn set_motive(&self, motive: TransferMotive) {
+        *self.motive.lock() = Some((motive, Instant::now()));
+    }
+
+    pub(crate) fn motive_within(&self, age: Duration) -> TransferMotive {
+        self.motive.lock().filter(|(_, at)| at.elapsed() <= age).map(|(motive, _)| motive).unwrap_or_default()
     }
 
     pub fn state(&self) -> LeadershipState {
@@ -240,6 +267,7 @@ impl Leadership {
                 warn!(reason, "leadership was not transferred: no member took over in time");
             }
         };
+        self.set_motive(TransferMotive::Stop);
         self.transfer_within(None, RESIGN_MAX).map(log).boxed()
     }
 
@@ -264,7 +292,7 @@ impl Leadership {
     ) -> Result<MemberId, TransferError> {
         let mut last = "no response".to_owned();
         let mut tried = false;
-        let handed = timeout_at(Instant::now() + limit, async {
+        let handed = timeout_at(Instant::now() + limit + self.timing().slack(), async {
             loop {
                 let next = next_step(&self.status.borrow(), to, tried);
                 let next = next.map_err(|error| self.in_names(error))?;
@@ -305,7 +333,7 @@ impl Leadership {
         self.raft.is_stalled()
     }
 
-    /// The other members that should not lead, because their disk is full or their state machine is stalled.
+    /// The other members that should not lead, because their disk is full or stalled.
     pub(crate) fn unfit_members(&self) -> Vec<u64> {
         [self.members.directory().full_disks(), self.raft.stalled_members(PD_GROUP)].concat()
     }
@@ -397,6 +425,10 @@ impl Leadership {
             let ready = state.ready && goes_on;
             if (state.term, state.leading, state.ready, known) == (term, leading, ready, leader) {
                 return false;
+            }
+            if known != 0 && (known != leader || state.term != term) {
+                let heard = self.raft.leader_heard(PD_GROUP).filter(|_| !state.leading);
+                *self.predecessor.lock() = Some((MemberId(known), heard.unwrap_or_else(BootTime::now)));
             }
             if known != leader {
                 state.leader = self.members.get(MemberId(leader));

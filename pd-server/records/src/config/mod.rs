@@ -45,6 +45,7 @@ pub mod version;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 pub use cluster_config::{ClusterConfig, StoreLimit};
 pub use controller::{change_controller, controller_setting};
@@ -125,6 +126,8 @@ pub struct Config {
     pub stated: Stated,
     /// Settings that a flag sets, by their names in the file.
     pub flagged: BTreeSet<&'static str>,
+    /// The `election-interval`, if the file sets it. Its default is only shown, as that of tikv/pd.
+    pub election_interval: Option<Duration>,
     /// Start although the wall clock may be wrong.
     pub accept_clock: bool,
     /// Known flags and keys without effect, as `key = value`.
@@ -314,6 +317,13 @@ impl Config {
         let is_alone = initial_cluster.len() == 1 && join.is_empty();
         let used_peer_urls: &[ServerUrl] = if is_alone { &[] } else { &advertise_peer_urls };
         let missing_hosts = security::check_hosts(&tls, &advertise_client_urls, used_peer_urls)?;
+        // etcd has the same limit, so no file of a tikv/pd exceeds it.
+        if own.election_interval.0 > Duration::from_secs(50) {
+            return Err(wrong(
+                "election-interval",
+                "must be at most 50s, because every failover takes that long",
+            ));
+        }
         let log = LogConfig::read(flags, &own.log)?;
         log.check_place(&data_dir).map_err(|reason| wrong("log.file.filename", reason))?;
         let mut without_effect = file.without_effect();
@@ -357,6 +367,7 @@ impl Config {
             missing_hosts,
             rules,
             redaction,
+            election_interval: stated.contains_key("election-interval").then_some(own.election_interval.0),
             own,
             stated,
             flagged: flagged.into_keys().collect(),

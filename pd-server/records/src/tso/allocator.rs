@@ -5,6 +5,8 @@ use pd_kv::state::TimestampBound;
 use super::{LOGICAL_END, Timestamp};
 
 const NS_PER_MS: u64 = 1_000_000;
+/// Timestamps stop following the clock this far below the bound, so that they go on while a stalled disk delays the next one.
+const RESERVE_MS: i64 = 100;
 
 /// The milliseconds in which a leader may allocate timestamps in its term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +51,7 @@ impl Allocator {
     /// The physical part follows the clock and never falls. It runs ahead of the clock only if the counter of a
     /// millisecond is used up, or if the window starts later.
     pub(super) fn allocate(&mut self, window: TimestampWindow, now_ms: i64, count: u32) -> Option<Timestamp> {
-        let newest = now_ms.min(window.bound_ms - 1).max(window.start_ms);
+        let newest = now_ms.min(window.bound_ms - RESERVE_MS).max(window.start_ms);
         let base = if newest > self.last.physical_ms {
             Timestamp { physical_ms: newest, logical: 0 }
         } else {
@@ -74,27 +76,35 @@ mod tests {
 
     use super::*;
 
-    const WINDOW: TimestampWindow = TimestampWindow { term: 1, start_ms: 100, bound_ms: 103 };
+    const WINDOW: TimestampWindow = TimestampWindow { term: 1, start_ms: 100, bound_ms: 203 };
+
+    fn at(physical_ms: i64, logical: u32) -> Option<Timestamp> {
+        Some(Timestamp { physical_ms, logical })
+    }
 
     #[test]
     fn the_counter_runs_within_a_millisecond_and_spills_into_the_next() {
         let mut allocator = Allocator::default();
-        let at = |physical_ms, logical| Some(Timestamp { physical_ms, logical });
         assert_eq!(allocator.allocate(WINDOW, 50, 1), at(100, 1), "not before the start of the window");
         assert_eq!(allocator.allocate(WINDOW, 50, 10), at(100, 11));
         assert_eq!(allocator.allocate(WINDOW, 101, 1), at(101, 1));
         assert_eq!(allocator.allocate(WINDOW, 100, 1), at(101, 2), "the clock fell");
         assert_eq!(allocator.allocate(WINDOW, 101, LOGICAL_END - 1), at(102, LOGICAL_END - 1));
-        assert_eq!(allocator.allocate(WINDOW, 101, 1), None, "the bound");
-        assert_eq!(allocator.allocate(WINDOW, 900, 1), None, "the bound, whatever the clock says");
-        let raised = TimestampWindow { bound_ms: 105, ..WINDOW };
-        assert_eq!(allocator.allocate(raised, 101, 1), at(103, 1));
-        assert_eq!(allocator.allocate(raised, 900, 1), at(104, 1));
-        let next_term = TimestampWindow { term: 2, start_ms: 105, bound_ms: 300 };
-        assert_eq!(allocator.allocate(next_term, 0, 1), at(105, 1));
-        allocator.advance(Timestamp { physical_ms: 200, logical: 7 });
-        allocator.advance(Timestamp { physical_ms: 110, logical: 9 });
-        assert_eq!(allocator.allocate(next_term, 120, 1), at(200, 8));
+        let next_term = TimestampWindow { term: 2, start_ms: 203, bound_ms: 400 };
+        assert_eq!(allocator.allocate(next_term, 0, 1), at(203, 1));
+        allocator.advance(Timestamp { physical_ms: 300, logical: 7 });
+        allocator.advance(Timestamp { physical_ms: 210, logical: 9 });
+        assert_eq!(allocator.allocate(next_term, 220, 1), at(300, 8));
+    }
+
+    #[test]
+    fn a_clock_beyond_the_bound_leaves_a_reserve() {
+        let (mut allocator, all) = (Allocator::default(), LOGICAL_END - 1);
+        for physical_ms in 103..203 {
+            assert_eq!(allocator.allocate(WINDOW, 900, all), at(physical_ms, all));
+        }
+        assert_eq!(allocator.allocate(WINDOW, 900, 1), None);
+        assert_eq!(allocator.allocate(TimestampWindow { bound_ms: 205, ..WINDOW }, 900, 1), at(203, 1));
     }
 
     #[test]

@@ -56,7 +56,7 @@ fn is_unknown(word: &str) -> bool {
 }
 
 /// Health statuses that together have all codes.
-fn statuses() -> [Health; 10] {
+fn statuses() -> [Health; 11] {
     let address = "10.0.0.1:2379".to_owned();
     let cluster = ClusterPart {
         health: ClusterHealth { learning: true, findings: findings(), ..ClusterHealth::default() },
@@ -126,6 +126,9 @@ fn statuses() -> [Health; 10] {
     };
     let doubled =
         MemberPart { switch: switching(Trouble::TwoEtcds("http://10.0.0.2:2379".into())), ..leader() };
+    let cut_off = CutOff { follower: "pd-2".into(), hosts: vec![[10, 0, 0, 4].into()] };
+    let mut unlucky = MemberPart { cut_off: Some(cut_off), dns_outage_ms: Some(20_000), ..leader() };
+    (0..3).for_each(|_| unlucky.pauses.add(unlucky.as_of_ms, 400, "the process of pd-2 had exited"));
     let empty = MemberPart { bootstrapped: Some(false), address, ..leader() };
     let lapsed = MemberPart { serves: false, no_leader_since_ms: Some(0), ..leader() };
     let follower = MemberPart { leading: false, serves: false, ..leader() };
@@ -137,6 +140,7 @@ fn statuses() -> [Health; 10] {
         health_status(None, &retired),
         health_status(None, &blocked),
         health_status(None, &doubled),
+        health_status(None, &unlucky),
         health_status(None, &empty),
         health_status(None, &lapsed),
         health_status(None, &follower),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use sim_os::{Crash, Host, Trap};
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
 use crate::chance::{millis, one_of, percent};
 use crate::node::{DATA_DIR, Kind, Node};
@@ -17,10 +18,14 @@ pub const CLOCK_ERROR_MS_MAX: u32 = 3_600_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Fault {
     Delay,
+    /// All members are far apart, so that their timeouts grow and shrink again.
+    Distance,
     Reset,
     Partition,
     OneWayPartition,
     Pause,
+    /// The process runs only now and then.
+    Starvation,
     ClockJump,
     Stop,
     Kill,
@@ -29,6 +34,8 @@ pub enum Fault {
     Blackout,
     CrashAtDiskCall,
     HungDisk,
+    /// The disks of all members hang for up to 5 s.
+    SharedStall,
     SlowDisk,
     FullDisk,
     FailedSync,
@@ -53,7 +60,9 @@ pub async fn strike(world: &'static World) {
         if *fault == Fault::ClockJump && node.kind == Kind::Member && !world.plan.has_many_wrong_clocks {
             node = *wrong_clock.get_or_insert(node);
         }
-        if *fault != Fault::Blackout || !world.plan.spares_majority {
+        if !matches!(fault, Fault::Blackout | Fault::Distance | Fault::SharedStall)
+            || !world.plan.spares_majority
+        {
             active.spawn_local(fault.strike(world, node));
         }
     }
@@ -76,10 +85,37 @@ fn target(world: &World, victims: &mut Vec<&'static Node>) -> &'static Node {
     one_of(victims.iter().copied()).unwrap_or(node)
 }
 
+pub fn set_round_trip(hosts: &[Host], round_trip: Duration) {
+    for (from, to) in hosts.iter().flat_map(|from| hosts.iter().map(move |to| (*from, *to))) {
+        from.change_link(to, |link| link.distance = if from == to { Duration::ZERO } else { round_trip / 2 });
+    }
+}
+
+pub fn set_hung(hosts: &[Host], is_hung: bool) {
+    for host in hosts {
+        host.change_disk(|disk| disk.hung = is_hung.then_some(DATA_DIR));
+    }
+}
+
+/// Freezes a process once a second, as a CPU quota does. Whoever drops this must resume the host.
+pub async fn starve(host: Host, freeze: Duration) {
+    sleep(millis(1, 1_000)).await;
+    loop {
+        if host.is_running() {
+            host.pause();
+        }
+        sleep(freeze).await;
+        host.resume();
+        sleep(Duration::from_secs(1).saturating_sub(freeze)).await;
+    }
+}
+
 impl Fault {
     async fn strike(self, world: &'static World, node: &'static Node) {
         let host = node.host;
-        if matches!(self, Self::Reset | Self::Pause | Self::Stop | Self::Kill) && !host.is_running() {
+        if matches!(self, Self::Reset | Self::Pause | Self::Starvation | Self::Stop | Self::Kill)
+            && !host.is_running()
+        {
             return;
         }
         // A hung disk has an effect only once a buffer is full.
@@ -109,9 +145,30 @@ impl Fault {
             endure(&shown.join(" ")).await;
             return set(false);
         }
-        let _disturbed = world.disturb(host, host);
+        let members: Vec<Host> = world.nodes(Kind::Member).iter().map(|member| member.host).collect();
+        let hosts =
+            if matches!(self, Self::Distance | Self::SharedStall) { members.clone() } else { vec![host] };
+        let _disturbed: Vec<_> = hosts.iter().map(|host| world.disturb(*host, *host)).collect();
         match self {
             Self::Delay | Self::Partition | Self::OneWayPartition => {}
+            Self::Distance => {
+                let round_trip = millis(80, 800);
+                set_round_trip(&members, round_trip);
+                endure(&format!("and all others by {round_trip:?}")).await;
+                set_round_trip(&members, Duration::ZERO);
+            }
+            Self::Starvation => {
+                tokio::select! {
+                    () = starve(host, millis(100, 800)) => {}
+                    () = endure("") => host.resume(),
+                }
+            }
+            Self::SharedStall => {
+                log("and all others");
+                set_hung(&members, true);
+                world.endure(millis(300, 5_000)).await;
+                set_hung(&members, false);
+            }
             Self::Reset => {
                 log("loses connections");
                 host.reset_connections(rand::random_range(0.2..=1.0));

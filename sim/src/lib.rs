@@ -2,11 +2,13 @@
 //! system of `sim-os`, while faults strike and an operator changes the cluster. docs/simulation.md describes its use.
 //!
 //! `seeds` starts one process for each seed, in which `run` plays it. `plan` draws what the seed switches on, `faults`
-//! and `operator` disturb the `world`, and each file in `invariants/` has the clients and the checks of one promise.
+//! and `operator` disturb the `world`, and each file in `invariants/` has the clients and the checks of one promise. Some seeds
+//! run `drills` instead of random faults.
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 
 mod chance;
+mod drills;
 mod faults;
 mod invariants;
 mod node;
@@ -36,6 +38,9 @@ struct Arguments {
     /// Add stores, with splits, merges and moving replicas
     #[arg(long)]
     stores: bool,
+    /// Run only this drill, and only the clients that measure its pause
+    #[arg(long)]
+    drill: Option<drills::Drill>,
     /// Run every Nth seed twice, and fail unless both timelines are the same
     #[arg(long, value_name = "N", default_value = "100")]
     repeat_every: std::num::NonZeroU64,
@@ -53,10 +58,18 @@ struct Arguments {
     play: Option<u64>,
 }
 
+impl Arguments {
+    /// The flags that a seed needs to play the same way again.
+    fn variant(&self) -> Vec<String> {
+        let drill = self.drill.map(|drill| format!("--drill={}", faults::name(&drill).replace(' ', "-")));
+        self.stores.then(|| "--stores".to_owned()).into_iter().chain(drill).collect()
+    }
+}
+
 pub fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse();
     let is_clean = match (arguments.play, arguments.seed) {
-        (Some(seed), _) => run::play(seed, arguments.stores, &arguments.log),
+        (Some(seed), _) => run::play(seed, &arguments),
         (None, Some(seed)) => seeds::replay(seed, &arguments)?,
         (None, None) => seeds::run_all(&arguments)?,
     };

@@ -15,8 +15,9 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::chance::{millis, percent};
+use crate::chance::{millis, one_of, percent};
 use crate::invariants::no_crash;
+use crate::plan::Plan;
 use crate::report;
 use crate::world::World;
 
@@ -50,6 +51,8 @@ pub struct State {
     pub is_leaving: bool,
     /// It is never started again.
     pub is_gone: bool,
+    /// The next start follows the end of the process immediately.
+    is_restarting: bool,
     /// The member's part of the Raft group, from the last process that got that far.
     pub raft: Option<RaftView>,
     stop: Option<oneshot::Sender<()>>,
@@ -65,12 +68,9 @@ impl State {
 pub struct RaftView {
     pub lease: Arc<Lease>,
     pub status: watch::Receiver<GroupStatus>,
+    handle: raft_core::Handle,
     /// The value of [`State::starts`] for that process.
     start: u32,
-}
-
-pub fn peer_url(host: Host) -> String {
-    format!("http://{}:{PEER_PORT}", host.address())
 }
 
 impl Node {
@@ -86,6 +86,21 @@ impl Node {
     /// The address for clients.
     pub fn address(&self) -> String {
         address(self.kind, self.host)
+    }
+
+    pub fn advertised_peer_url(&self, plan: &Plan) -> String {
+        self.advertised_url(plan, PEER_PORT)
+    }
+
+    fn advertised_url(&self, plan: &Plan, port: u16) -> String {
+        let host = if plan.has_names { self.host.name() } else { self.host.address().to_string() };
+        format!("http://{host}:{port}")
+    }
+
+    pub fn election_timeout(&self) -> Option<Duration> {
+        let state = self.state.lock();
+        let raft = state.running_raft().filter(|_| self.host.is_running())?;
+        Some(raft.handle.timing(PD_GROUP).election_timeout)
     }
 
     pub fn is_gone(&self) -> bool {
@@ -115,7 +130,7 @@ impl Node {
     /// Runs the process, and starts it again some time after each end. `flags` say where it finds the others.
     pub async fn supervise(&'static self, world: &'static World, flags: impl Fn() -> [String; 2]) {
         while !self.is_gone() {
-            self.start(flags());
+            self.start(&world.plan, flags());
             let end = loop {
                 sleep(SUPERVISION_INTERVAL).await;
                 match self.host.end() {
@@ -130,11 +145,18 @@ impl Node {
                 return;
             }
             let _down = world.disturb(self.host, self.host);
-            world.endure(if percent(25) { millis(4_000, 20_000) } else { millis(10, 4_000) }).await;
+            if !std::mem::take(&mut self.state.lock().is_restarting) {
+                world.endure(if percent(25) { millis(4_000, 20_000) } else { millis(10, 4_000) }).await;
+            }
         }
     }
 
-    fn start(&'static self, flags: [String; 2]) {
+    pub fn kill_and_restart(&self) {
+        self.state.lock().is_restarting = true;
+        self.host.crash(sim_os::Crash::Kill);
+    }
+
+    fn start(&'static self, plan: &'static Plan, flags: [String; 2]) {
         report::note(&self.name, "the process starts");
         let (stop, stopped) = oneshot::channel();
         let earlier = {
@@ -148,7 +170,7 @@ impl Node {
             let runtime =
                 Builder::new_multi_thread().enable_all().build().map_err(|error| error.to_string())?;
             let result = match self.kind {
-                Kind::Member => runtime.block_on(Box::pin(self.run_member(flags, stopped))),
+                Kind::Member => runtime.block_on(Box::pin(self.run_member(plan, flags, stopped))),
                 Kind::Store => runtime.block_on(Box::pin(self.run_store(flags, stopped))),
             };
             runtime.shutdown_background();
@@ -156,16 +178,35 @@ impl Node {
         });
     }
 
-    async fn run_member(&self, flags: [String; 2], stopped: oneshot::Receiver<()>) -> anyhow::Result<()> {
-        let (clients, peers) = (format!("http://{}", self.address()), peer_url(self.host));
+    async fn run_member(
+        &self,
+        plan: &Plan,
+        flags: [String; 2],
+        stopped: oneshot::Receiver<()>,
+    ) -> anyhow::Result<()> {
+        let (clients, peers) =
+            (format!("http://{}", self.address()), format!("http://{}:{PEER_PORT}", self.host.address()));
+        let advertised = [
+            format!("--advertise-client-urls={}", self.advertised_url(plan, CLIENT_PORT)),
+            format!("--advertise-peer-urls={}", self.advertised_peer_url(plan)),
+        ];
         let own =
             ["--name", &self.name, "--data-dir", DATA_DIR, "--client-urls", &clients, "--peer-urls", &peers];
-        let flags = Flags::try_parse_from(["pd-server", &flags[0], &flags[1]].into_iter().chain(own))?;
+        let flags = Flags::try_parse_from(
+            ["pd-server", &flags[0], &flags[1]]
+                .into_iter()
+                .chain(own)
+                .chain(advertised.iter().map(String::as_str)),
+        )?;
+        let mut config = Config::load(&flags)?;
+        if plan.has_mixed_timeouts {
+            config.election_interval = one_of([0, 0, 600, 1_000, 2_000]).map(Duration::from_millis);
+        }
         let signal = async { stopped.await.or(Ok(())).map(|()| "SIGTERM") };
-        let served = pd_server::lifecycle::serve(Config::load(&flags)?, signal, |pd| {
+        let served = pd_server::lifecycle::serve(config, signal, |pd| {
             if let Some((lease, status)) = pd.raft.lease(PD_GROUP).zip(pd.raft.status(PD_GROUP)) {
                 let mut state = self.state.lock();
-                let view = RaftView { lease, status, start: state.starts };
+                let view = RaftView { lease, status, handle: pd.raft.clone(), start: state.starts };
                 std::mem::forget(state.raft.replace(view));
             }
         });

@@ -89,7 +89,7 @@ impl Command {
         let log = |detail: &str| report::fault(&faults::name(&self), detail);
         match self {
             Self::AddMember if members.len() < MEMBERS_MAX => add(world, world.add(Kind::Member), log).await,
-            Self::RemoveMember if members.len() > MEMBERS_MIN && !keeps_address => {
+            Self::RemoveMember if members.len() > MEMBERS_MIN.min(world.plan.members) && !keeps_address => {
                 log(&member.name);
                 remove(world, member).await?;
                 // A member that misses its removal runs until somebody stops it.

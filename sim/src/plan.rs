@@ -11,6 +11,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::chance::{millis, one_of, percent, scale};
+use crate::drills::Drill;
 use crate::faults::Fault;
 use crate::invariants::store_keys::KEYS_PER_WRITER;
 use crate::operator::Command;
@@ -25,6 +26,14 @@ pub struct Plan {
     /// How long faults strike.
     pub length: Duration,
     pub faults: Vec<Fault>,
+    /// If there are any, they take the place of faults and commands.
+    pub drills: Vec<Drill>,
+    /// Only the clients take part that judge availability.
+    pub is_bare: bool,
+    /// Members advertise the names of their hosts.
+    pub has_names: bool,
+    /// Each start of a member may set another `election-interval`.
+    pub has_mixed_timeouts: bool,
     /// The mean time between two faults.
     pub fault_interval: Duration,
     /// Faults strike only a minority, so that the other members have to keep serving.
@@ -42,7 +51,27 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn draw(has_stores: bool) -> Self {
+    pub fn draw(has_stores: bool, drill: Option<Drill>) -> Self {
+        let plan = Self::with_faults(has_stores);
+        let drills: Vec<Drill> = match drill {
+            Some(drill) => vec![drill],
+            None if percent(15) => (0..2).filter_map(|_| one_of(Drill::value_variants()).copied()).collect(),
+            None => return plan,
+        };
+        Self {
+            members: plan.members.max(3),
+            faults: Vec::new(),
+            commands: Vec::new(),
+            has_names: true,
+            has_mixed_timeouts: false,
+            cancelled_percent: 0,
+            is_bare: drill.is_some(),
+            drills,
+            ..plan
+        }
+    }
+
+    fn with_faults(has_stores: bool) -> Self {
         let share = rand::random_range(15..80);
         let mut faults: Vec<_> = Fault::value_variants().iter().copied().filter(|_| percent(share)).collect();
         if percent(25) {
@@ -52,11 +81,20 @@ impl Plan {
         let commands =
             Command::value_variants().iter().filter(|command| has_stores || !command.needs_stores());
         Self {
-            members: if has_stores || percent(60) { 3 } else { rand::random_range(4..=5) },
+            members: if has_stores || percent(50) { 3 } else { one_of([1, 2, 4, 4, 5, 5]).unwrap_or(3) },
             stores: if has_stores { rand::random_range(3..=5) } else { 0 },
             has_zones: has_stores && percent(40),
-            length: if has_stores { millis(20_000, 40_000) } else { millis(10_000, 30_000) },
+            length: match has_stores {
+                // Some things happen only once a minute, or after a leader's first 90 s.
+                _ if percent(2) => millis(100_000, 200_000),
+                true => millis(20_000, 40_000),
+                false => millis(10_000, 30_000),
+            },
             faults,
+            drills: Vec::new(),
+            is_bare: false,
+            has_names: false,
+            has_mixed_timeouts: percent(25),
             fault_interval: millis(200, 3_000),
             spares_majority: percent(35),
             has_many_wrong_clocks: percent(30),

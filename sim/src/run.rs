@@ -5,23 +5,24 @@ use std::time::Duration;
 use tokio::task::{LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
-use crate::invariants::{self, no_crash, service};
+use crate::invariants::{self, no_crash, pauses, service};
 use crate::plan::{self, Plan};
 use crate::report::{self, violation};
 use crate::world::{Phase, World};
-use crate::{faults, operator};
+use crate::{Arguments, faults, operator};
 
 /// Simulated time in which a healthy cluster must complete what is pending. A drain takes longest.
 const COMPLETED_WITHIN: Duration = Duration::from_secs(180);
 
-pub fn play(seed: u64, has_stores: bool, log: &str) -> ! {
-    let log = tracing_subscriber::fmt().with_env_filter(log).with_writer(|| report::Log);
+pub fn play(seed: u64, arguments: &Arguments) -> ! {
+    let (has_stores, drill) = (arguments.stores, arguments.drill);
+    let log = tracing_subscriber::fmt().with_env_filter(&arguments.log).with_writer(|| report::Log);
     log.without_time().with_ansi(false).with_target(false).init();
     no_crash::watch_for_panics();
     plan::draw_thresholds(seed);
     sim_os::run(seed, move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        LocalSet::new().block_on(&runtime, run(Plan::draw(has_stores)));
+        LocalSet::new().block_on(&runtime, run(Plan::draw(has_stores, drill)));
         report::finish(None)
     })
 }
@@ -31,7 +32,11 @@ async fn run(plan: Plan) {
     let world = World::start(plan);
     let checks = invariants::start(world);
     let (faults, operator) = (spawn_local(faults::strike(world)), spawn_local(operator::work(world)));
-    sleep(world.plan.length).await;
+    if world.plan.drills.is_empty() {
+        sleep(world.plan.length).await;
+    } else {
+        Box::pin(pauses::check(world)).await;
+    }
 
     world.enter(Phase::Calm);
     complete("healing the faults", faults).await;

@@ -86,7 +86,7 @@ fn play(seed: u64, arguments: &Arguments) -> Result<Report> {
     let mut command = Command::new("/proc/self/exe");
     command.env_clear().env("GLIBC_TUNABLES", ALLOCATOR);
     command.args(["--play", &seed.to_string(), "--log", &arguments.log]);
-    command.args(arguments.stores.then_some("--stores")).stdout(Stdio::piped());
+    command.args(arguments.variant()).stdout(Stdio::piped());
     let mut child = command.spawn().context("starting a seed's process")?;
     let (mut pipe, (sender, output)) = (child.stdout.take().context("its output")?, mpsc::channel());
     thread::spawn(move || {
@@ -155,8 +155,7 @@ impl Totals {
         if let Some(seed) = self.violations.first() {
             // Another build would give the seed another history.
             let program = std::env::args().next().unwrap_or_default();
-            let stores = if arguments.stores { " --stores" } else { "" };
-            println!("To see what happened, run: {program} --seed {seed}{stores}");
+            println!("To see what happened, run: {program} --seed {seed} {}", arguments.variant().join(" "));
         }
     }
 }

@@ -11,8 +11,9 @@ use parking_lot::Mutex;
 use pd_kv::keys::{Keys, decode_be};
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
+use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::pdpb::pd_client::PdClient;
-use proto::pdpb::{GetMembersRequest, RequestHeader};
+use proto::pdpb::{BootstrapRequest, GetMembersRequest, RequestHeader};
 use raft_core::Role;
 use sim_os::Host;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -23,7 +24,7 @@ use tokio::time::{sleep, timeout};
 use tonic::{Response, Status};
 
 use crate::chance::{millis, one_of, percent};
-use crate::node::{Kind, Node, peer_url};
+use crate::node::{Kind, Node};
 use crate::plan::Plan;
 use crate::report;
 
@@ -52,6 +53,8 @@ pub struct World {
     /// For each pair of hosts, the number of disturbances between them and the end of the last one.
     disturbances: Mutex<BTreeMap<(Host, Host), (u32, Duration)>>,
     cluster_id: OnceLock<u64>,
+    /// The highest term in which each host has had a lease.
+    pub leased_terms: Mutex<BTreeMap<Host, u64>>,
 }
 
 /// A host or a link counts as unhealthy until this is dropped.
@@ -67,16 +70,41 @@ impl World {
             phase: watch::Sender::new(Phase::Faults),
             disturbances: Mutex::default(),
             cluster_id: OnceLock::new(),
+            leased_terms: Mutex::default(),
         }));
         let founders: Vec<_> = (0..world.plan.members).map(|_| world.add(Kind::Member)).collect();
-        let urls: Vec<_> =
-            founders.iter().map(|node| format!("{}={}", node.name, peer_url(node.host))).collect();
+        let urls: Vec<_> = founders
+            .iter()
+            .map(|node| format!("{}={}", node.name, node.advertised_peer_url(&world.plan)))
+            .collect();
         for node in founders {
             let flags = ["--initial-cluster".into(), urls.join(",")];
             spawn_local(node.supervise(world, move || flags.clone()));
         }
         (0..world.plan.stores).for_each(|_| world.join(world.add(Kind::Store)));
+        if world.plan.stores == 0 {
+            spawn_local(world.bootstrap());
+        }
         world
+    }
+
+    /// Most calls need a cluster, so this registers a store that does not exist.
+    async fn bootstrap(&self) {
+        let store = Store {
+            id: 1 << 40,
+            address: "127.0.0.1:20160".into(),
+            version: store::STORE_VERSION.into(),
+            ..Default::default()
+        };
+        let peers = vec![Peer { id: store.id + 1, store_id: store.id, ..Default::default() }];
+        let region_epoch = Some(RegionEpoch { conf_ver: 1, version: 1 });
+        let region = Region { id: store.id + 2, peers, region_epoch, ..Default::default() };
+        let request =
+            BootstrapRequest { header: self.header().await, store: Some(store), region: Some(region) };
+        self.repeat(async |node| {
+            self.call(PdClient::new(node.channel.clone()).bootstrap(request.clone())).await.ok()
+        })
+        .await;
     }
 
     /// Adds a node on a new host, without starting it.
@@ -125,6 +153,12 @@ impl World {
     /// The member that a client believes to be the leader.
     pub fn likely_leader(&self) -> &'static Node {
         self.leader().filter(|_| percent(75)).map_or_else(|| self.any_member(), |(node, _)| node)
+    }
+
+    /// By how much the longest election timeout of a running member exceeds that on a fast network.
+    pub fn timeout_extension(&self) -> Duration {
+        let timeouts = self.nodes(Kind::Member).into_iter().filter_map(Node::election_timeout);
+        timeouts.max().unwrap_or_default().saturating_sub(Duration::from_millis(300))
     }
 
     pub fn enter(&self, phase: Phase) {

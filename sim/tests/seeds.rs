@@ -18,8 +18,9 @@ fn holds(arguments: &str, expected: &[&str]) {
 
 #[test]
 fn members_keep_their_promises() {
+    // Seed 5 is one of the long runs, which take minutes without optimisation.
     holds(
-        "--seeds 8 --repeat-every 5 --jobs 1",
+        "--first 6 --seeds 6 --repeat-every 5 --jobs 1",
         &["timestamps", "IDs", "reads and writes", "snapshots", "log purges", "repeated runs"],
     );
 }
@@ -30,6 +31,35 @@ fn stores_keep_their_promises() {
         "--seeds 1 --repeat-every 1 --jobs 1 --stores",
         &["store writes", "Region scans", "splits applied", "repeated runs"],
     );
+}
+
+macro_rules! drills {
+    ($($name:ident: $drill:literal,)*) => {$(
+        #[test]
+        fn $name() {
+            holds(concat!("--seeds 1 --drill ", $drill), &["drills"]);
+        }
+    )*};
+}
+
+drills! {
+    drill_stalls_of_3_s_pause_no_timestamp: "stalls",
+    drill_a_leader_with_a_stuck_disk_is_replaced: "stuck-disk",
+    drill_a_leader_with_a_slow_disk_is_replaced: "slow-disk",
+    drill_a_killed_leader_is_replaced_quickly: "killed-leader",
+    drill_a_frozen_leader_is_named: "frozen-leader",
+    drill_a_pause_without_an_election_is_explained: "frozen-group",
+    drill_a_partitioned_leader_is_named: "partitioned-leader",
+    drill_a_lost_follower_costs_nothing: "lost-follower",
+    drill_a_transfer_counts_as_planned: "transfer",
+    drill_a_failover_needs_no_dns: "silent-dns",
+    drill_distant_members_serve_without_a_setting: "distance",
+    drill_distant_members_elect_a_leader: "distant-failover",
+    drill_restarted_followers_keep_their_promises: "restarted-followers",
+    drill_starved_members_keep_their_leader: "starvation",
+    drill_leadership_moves_to_where_the_clients_are: "cut-from-clients",
+    drill_leadership_stays_when_all_clients_are_gone: "no-clients",
+    drill_leadership_does_not_return_to_a_flapping_favourite: "flapping-favourite",
 }
 
 #[test]

@@ -22,6 +22,8 @@ pub struct DiskFaults {
     pub hung: Option<&'static str>,
     /// Each sync takes up to this much longer.
     pub slowness: Duration,
+    /// Each sync takes at least this long.
+    pub shortest_sync: Duration,
     /// The next sync fails.
     pub fails_sync: bool,
     pub has_failed_sync: bool,

@@ -118,8 +118,9 @@ pub fn sync(fd: Fd) -> Result<(), Errno> {
     let sync = change(&path, |storage| storage.begin_sync(inode));
     threads::wait(Some(kernel::with(|kernel| {
         let storage = &kernel.machine().storage;
-        let (longest, slowness) = (storage.sync_micros, storage.faults.slowness);
-        kernel.micros(longest / 4..=longest) + slowness.mul_f64(kernel.random.random())
+        let (longest, slowness, shortest) =
+            (storage.sync_micros, storage.faults.slowness, storage.faults.shortest_sync);
+        shortest + kernel.micros(longest / 4..=longest) + slowness.mul_f64(kernel.random.random())
     })));
     kernel::with(|kernel| {
         let host = kernel.host();

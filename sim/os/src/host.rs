@@ -34,11 +34,13 @@ pub enum End {
 }
 
 pub struct Machine {
-    name: String,
+    pub name: String,
     pub address: Ipv4Addr,
     pub clock: Clock,
     pub storage: Storage,
     pub has_power: bool,
+    /// Its lookups of names get no response.
+    pub has_silent_dns: bool,
     /// While the process is paused, the turns that its threads have missed.
     pub paused: Option<Vec<Event>>,
     /// `None` while a process runs.
@@ -56,6 +58,7 @@ impl Host {
                 clock: Clock::new(drift_ppm, uptime),
                 storage: Storage::new(&mut kernel.random),
                 has_power: true,
+                has_silent_dns: false,
                 paused: None,
                 end: Some(End::Returned(Ok(()))),
             });
@@ -126,6 +129,10 @@ impl Host {
     /// Makes the wall clock jump, so that it is wrong by this much.
     pub fn set_wall_clock_error(self, error_ms: i64) {
         self.with(|machine| machine.clock.wall_error_ms = error_ms);
+    }
+
+    pub fn set_silent_dns(self, is_silent: bool) {
+        self.with(|machine| machine.has_silent_dns = is_silent);
     }
 
     pub fn change_disk<T>(self, change: impl FnOnce(&mut DiskFaults) -> T) -> T {

@@ -78,7 +78,7 @@ pub fn run<T: Send + 'static>(seed: u64, main: impl FnOnce() -> T + Send + 'stat
     // The threads of an earlier simulation still point into its kernel.
     std::mem::forget(KERNEL.0.replace(Some(kernel)));
     let (sender, result) = mpsc::channel();
-    let host = Host::new("clients", Ipv4Addr::LOCALHOST, 0);
+    let host = Host::new("clients", Ipv4Addr::new(127, 0, 3, 1), 0);
     host.start(move || sender.send(main()).map_err(|error| error.to_string()));
     while host.is_running() {
         match with(Kernel::next_event) {

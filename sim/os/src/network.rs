@@ -25,6 +25,8 @@ pub struct Link {
     pub blocks: u32,
     /// Each packet is delayed by up to this much.
     pub delay: Duration,
+    /// Each packet takes this much longer, because the hosts are far apart.
+    pub distance: Duration,
 }
 
 pub struct Network {
@@ -285,10 +287,9 @@ impl Kernel {
     }
 
     fn transmit(&mut self, route: Route, packet: Packet) {
-        let delay =
-            self.network.links.get(&(route.from.0, route.to.0)).map_or(Duration::ZERO, |link| link.delay);
+        let link = self.network.links.get(&(route.from.0, route.to.0)).copied().unwrap_or_default();
         let usual = self.micros(self.network.latency / 2..=self.network.latency);
-        let latency = usual + delay.mul_f64(self.random.random());
+        let latency = usual + link.distance + link.delay.mul_f64(self.random.random());
         if !self.network.pipes.contains_key(&route.from.1) {
             self.schedule(latency, Event::Deliver(route.from.1));
         }

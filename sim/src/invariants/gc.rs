@@ -1,15 +1,16 @@
-//! The GC safe point never falls, and never passes a barrier that was granted, until its TTL is over in true time.
+//! The safe points never fall. The transaction safe point never passes a barrier that was granted, until its TTL is over in
+//! true time, nor a running transaction. The GC safe point never passes the transaction safe point.
 
 use std::cell::Cell;
 use std::time::Duration;
 
-use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{
-    AdvanceTxnSafePointRequest, BootstrapRequest, SetGcBarrierRequest, UpdateGcSafePointRequest,
-    UpdateServiceGcSafePointRequest,
+    AdvanceGcSafePointRequest, AdvanceTxnSafePointRequest, GcState, GetGcStateRequest, SetGcBarrierRequest,
+    UpdateGcSafePointRequest, UpdateServiceGcSafePointRequest,
 };
 
+use super::linearizable::client_of;
 use crate::chance::{millis, percent, scale};
 use crate::faults::CLOCK_ERROR_MS_MAX;
 use crate::report::{self, check};
@@ -18,44 +19,108 @@ use crate::world::World;
 /// TTLs count in whole seconds, on clocks that have drifted apart during the run.
 const TTL_TOLERANCE: Duration = Duration::from_secs(3);
 
-pub async fn check(world: &'static World) {
-    if world.plan.stores == 0 {
-        bootstrap(world).await;
-    }
-    // PD outvotes one wrong clock. If several are wrong, only a TTL beyond their error is safe.
-    let shortest_s = if world.plan.has_many_wrong_clocks { 4 * CLOCK_ERROR_MS_MAX / 1_000 } else { 5 };
-    let ttl =
-        Duration::from_secs(scale(shortest_s.into(), 20.0 * f64::from(shortest_s), rand::random()) as u64);
-    // The highest barrier that was requested, the end of the last one that was granted, and the highest safe point.
-    let (barrier, held_until, reached) = (Cell::new(0), Cell::new(Duration::ZERO), Cell::new(0));
-    let api = if percent(50) { Api::Barriers } else { Api::ServiceSafePoints };
+/// A service whose barrier only rises.
+#[derive(Default)]
+struct Service {
+    name: &'static str,
+    requested: Cell<u64>,
+    granted: Cell<u64>,
+    held_until: Cell<Duration>,
+}
 
-    let service = async {
+pub async fn check(world: &'static World) {
+    let services = ["backup", "changefeed"].map(|name| Service { name, ..Service::default() });
+    let (api, reached) = (if percent(50) { Api::Barriers } else { Api::ServiceSafePoints }, Cell::new(0));
+    let [first, second] = services.each_ref().map(|service| Box::pin(service.hold(world, api, &reached)));
+    tokio::join!(first, second, Box::pin(collect(world, api, &services, &reached)));
+}
+
+impl Service {
+    async fn hold(&self, world: &World, api: Api, reached: &Cell<u64>) {
+        // PD outvotes one wrong clock. If several are wrong, only a TTL beyond their error is safe.
+        let is_outvoted = !world.plan.has_many_wrong_clocks && world.plan.members >= 3;
+        let shortest_s = if is_outvoted { 5 } else { 4 * CLOCK_ERROR_MS_MAX / 1_000 };
+        let ttl = Duration::from_secs(
+            scale(shortest_s.into(), 20.0 * f64::from(shortest_s), rand::random()) as u64
+        );
         let pace = millis(300, 3_000);
         while world.think(pace).await {
-            barrier.set(barrier.get().max(reached.get()) + rand::random_range(1..1_000));
-            let sent = sim_os::now();
-            if api.hold(world, barrier.get(), ttl).await == Some(true) {
-                held_until.set(sent + ttl - TTL_TOLERANCE);
+            let (at, sent) =
+                (self.requested.get().max(reached.get()) + rand::random_range(1..1_000), sim_os::now());
+            self.requested.set(at);
+            if api.hold(world, self.name, at, ttl).await == Some(true) {
+                self.granted.set(at);
+                self.held_until.set(sent + ttl - TTL_TOLERANCE);
             }
         }
-    };
-    let collector = async {
-        let pace = millis(100, 1_000);
-        while world.think(pace).await {
-            let before = reached.get();
-            let Some(new) = api.advance(world, before + 2_000).await else { continue };
-            let (barrier, until) = (barrier.get(), held_until.get());
-            check!(new >= before, "the GC safe point fell from {before} to {new}");
-            check!(
-                new <= barrier || sim_os::now() >= until,
-                "{new} passes the barrier {barrier}, granted until {until:?}"
-            );
-            reached.set(new);
-            report::checked("GC safe points", 1);
+    }
+
+    /// A request that has failed may have raised the barrier all the same, so a safe point above the granted one is compared
+    /// with the barrier that PD has.
+    async fn check(&self, world: &World, safe_point: u64) {
+        let (name, until) = (self.name, self.held_until.get());
+        if safe_point <= self.granted.get() || sim_os::now() >= until {
+            return;
         }
-    };
-    tokio::join!(Box::pin(service), Box::pin(collector));
+        let requested = self.requested.get();
+        check!(safe_point <= requested, "{safe_point} passes {requested} of {name}, granted until {until:?}");
+        let Some(state) = state(world).await.filter(|_| sim_os::now() < until) else { return };
+        let stored =
+            state.gc_barriers.iter().find(|barrier| barrier.barrier_id == name).map(|it| it.barrier_ts);
+        check!(
+            stored >= Some(safe_point),
+            "{safe_point} passes {stored:?} of {name}, granted until {until:?}"
+        );
+    }
+}
+
+/// Does what TiDB's GC worker does, while TiDB has a transaction that is renewed now and then.
+async fn collect(world: &World, api: Api, services: &[Service], reached: &Cell<u64>) {
+    let (pace, mut highest_target, mut transaction) = (millis(100, 1_000), 0, None);
+    while world.think(pace).await {
+        if percent(20) {
+            // It starts above all earlier targets, because calls that were cancelled may still be under way.
+            let start_ts = highest_target.max(transaction.unwrap_or(0)) + rand::random_range(1..2_000u64);
+            let announce = async |node| {
+                world
+                    .attempt(client_of(node).put("/tidb/server/minstartts/a", &start_ts.to_string()))
+                    .await?
+                    .ok()
+            };
+            world.repeat(announce).await;
+            transaction = Some(start_ts);
+        }
+        let (before, target) = (reached.get(), reached.get() + 2_000);
+        highest_target = target;
+        let Some(new) = api.advance(world, target).await else { continue };
+        check!(new >= before, "the safe point fell from {before} to {new}");
+        check!(
+            transaction.is_none_or(|start_ts| new <= start_ts),
+            "{new} passes the transaction {transaction:?}"
+        );
+        reached.set(new);
+        for service in services {
+            service.check(world, new).await;
+        }
+        api.collect_up_to(world, if percent(30) { target } else { new }).await;
+        if let Some(GcState { gc_safe_point, txn_safe_point, .. }) = state(world).await {
+            check!(
+                gc_safe_point <= txn_safe_point,
+                "GC at {gc_safe_point} passes the safe point {txn_safe_point}"
+            );
+            check!(txn_safe_point >= new, "the safe point fell from {new} to {txn_safe_point}");
+        }
+        report::checked("GC safe points", 1);
+    }
+}
+
+async fn state(world: &World) -> Option<GcState> {
+    let request = GetGcStateRequest { header: world.header().await, ..Default::default() };
+    world
+        .call(PdClient::new(world.likely_leader().channel.clone()).get_gc_state(request))
+        .await
+        .ok()?
+        .gc_state
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -67,59 +132,55 @@ enum Api {
 
 impl Api {
     /// Asks for a barrier, and returns whether it was granted.
-    async fn hold(self, world: &World, at: u64, ttl: Duration) -> Option<bool> {
-        let (header, ttl) = (world.header().await, ttl.as_secs().cast_signed());
-        let mut pd = PdClient::new(world.likely_leader().channel.clone());
-        if self == Self::Barriers {
-            let request = SetGcBarrierRequest {
-                header,
-                barrier_id: "backup".into(),
-                barrier_ts: at,
-                ttl_seconds: ttl,
-                keyspace_scope: None,
-            };
-            return Some(world.call(pd.set_gc_barrier(request)).await.ok()?.header?.error.is_none());
+    async fn hold(self, world: &World, name: &str, at: u64, ttl: Duration) -> Option<bool> {
+        let ttl = ttl.as_secs().cast_signed();
+        if self == Self::ServiceSafePoints {
+            return Some(update_service(world, name, at, ttl).await? <= at);
         }
-        let request =
-            UpdateServiceGcSafePointRequest { header, service_id: "backup".into(), ttl, safe_point: at };
-        let response = world.call(pd.update_service_gc_safe_point(request)).await.ok()?;
-        Some(response.header?.error.is_none() && response.min_safe_point <= at)
+        let header = world.header().await;
+        let request = SetGcBarrierRequest {
+            header,
+            barrier_id: name.into(),
+            barrier_ts: at,
+            ttl_seconds: ttl,
+            keyspace_scope: None,
+        };
+        let mut pd = PdClient::new(world.likely_leader().channel.clone());
+        Some(world.call(pd.set_gc_barrier(request)).await.ok()?.header?.error.is_none())
     }
 
-    /// Asks for a higher safe point, and returns the one that was granted.
+    /// Asks for a higher transaction safe point, and returns the one that was granted.
     async fn advance(self, world: &World, target: u64) -> Option<u64> {
-        let header = world.header().await;
-        let mut pd = PdClient::new(world.likely_leader().channel.clone());
-        if self == Self::Barriers {
-            let request = AdvanceTxnSafePointRequest { header, target, keyspace_scope: None };
-            let response = world.call(pd.advance_txn_safe_point(request)).await.ok()?;
-            return response.header?.error.is_none().then_some(response.new_txn_safe_point);
+        if self == Self::ServiceSafePoints {
+            return update_service(world, "gc_worker", target, i64::MAX).await;
         }
-        let request = UpdateGcSafePointRequest { header, safe_point: target };
-        let response = world.call(pd.update_gc_safe_point(request)).await.ok()?;
-        response.header?.error.is_none().then_some(response.new_safe_point)
+        let request =
+            AdvanceTxnSafePointRequest { header: world.header().await, target, keyspace_scope: None };
+        let mut pd = PdClient::new(world.likely_leader().channel.clone());
+        let response = world.call(pd.advance_txn_safe_point(request)).await.ok()?;
+        response.header?.error.is_none().then_some(response.new_txn_safe_point)
+    }
+
+    /// The state shows the result.
+    async fn collect_up_to(self, world: &World, target: u64) {
+        let (header, mut pd) = (world.header().await, PdClient::new(world.likely_leader().channel.clone()));
+        if self == Self::Barriers {
+            let request = AdvanceGcSafePointRequest { header, target, keyspace_scope: None };
+            let _ = world.call(pd.advance_gc_safe_point(request)).await;
+        } else {
+            let _ = world
+                .call(pd.update_gc_safe_point(UpdateGcSafePointRequest { header, safe_point: target }))
+                .await;
+        }
     }
 }
 
-/// Safe points need a cluster, so this registers a store that does not exist.
-async fn bootstrap(world: &World) {
-    let store = Store {
-        id: 1 << 40,
-        address: "127.0.0.1:20160".into(),
-        version: store::STORE_VERSION.into(),
-        ..Default::default()
-    };
-    let peers = vec![Peer { id: store.id + 1, store_id: store.id, ..Default::default() }];
-    let region = Region {
-        id: store.id + 2,
-        peers,
-        region_epoch: Some(RegionEpoch { conf_ver: 1, version: 1 }),
-        ..Default::default()
-    };
-    let request = BootstrapRequest { header: world.header().await, store: Some(store), region: Some(region) };
-    world
-        .repeat(async |node| {
-            world.call(PdClient::new(node.channel.clone()).bootstrap(request.clone())).await.ok()
-        })
-        .await;
+/// Returns the lowest safe point of all services.
+async fn update_service(world: &World, name: &str, safe_point: u64, ttl: i64) -> Option<u64> {
+    let service_id = name.as_bytes().to_vec().into();
+    let request =
+        UpdateServiceGcSafePointRequest { header: world.header().await, service_id, ttl, safe_point };
+    let mut pd = PdClient::new(world.likely_leader().channel.clone());
+    let response = world.call(pd.update_service_gc_safe_point(request)).await.ok()?;
+    response.header?.error.is_none().then_some(response.min_safe_point)
 }

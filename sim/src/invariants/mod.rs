@@ -9,8 +9,10 @@ mod locks;
 mod members_agree;
 pub mod no_crash;
 mod one_leader;
+pub mod pauses;
 mod regions;
 pub mod replicas;
+mod rules;
 pub mod service;
 pub mod store_keys;
 mod timestamps;
@@ -26,12 +28,13 @@ use crate::world::World;
 
 /// Starts the clients, which end with their final checks. Those that cost many calls take part only in some runs.
 pub fn start(world: &'static World) -> Vec<(&'static str, JoinHandle<()>)> {
-    one_leader::check(world);
+    one_leader::check_leases(world);
     let has_stores = world.plan.stores > 0;
-    let sometimes = || percent(if has_stores { 15 } else { 60 });
+    let sometimes = || !world.plan.is_bare && percent(if has_stores { 40 } else { 60 });
     let keys = linearizable::Keys::new();
     let has_keys = sometimes();
-    let all: [(_, _, LocalBoxFuture<'static, ()>); 14] = [
+    let all: [(_, _, LocalBoxFuture<'static, ()>); 16] = [
+        ("one_leader", !world.plan.is_bare, one_leader::check_responses(world).boxed_local()),
         ("service", true, service::check(world).boxed_local()),
         ("members_agree", true, members_agree::check(world).boxed_local()),
         ("timestamps", true, timestamps::check(world).boxed_local()),
@@ -41,6 +44,8 @@ pub fn start(world: &'static World) -> Vec<(&'static str, JoinHandle<()>)> {
         ("leases", sometimes(), leases::check(world).boxed_local()),
         ("locks", sometimes(), locks::check(world).boxed_local()),
         ("gc", sometimes(), gc::check(world).boxed_local()),
+        // With stores, its rules would change what `replicas` expects.
+        ("rules", !has_stores && sometimes(), rules::check(world).boxed_local()),
         ("wrong_input", sometimes(), wrong_input::check(world).boxed_local()),
         ("store_keys", has_stores, store_keys::check(world).boxed_local()),
         ("regions", has_stores, regions::check(world).boxed_local()),

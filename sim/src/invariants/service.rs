@@ -7,21 +7,27 @@ use std::time::Duration;
 use futures::future::join_all;
 use proto::eraftpb::ConfState;
 use proto::etcdserverpb::RangeRequest;
+use proto::pdpb::pd_client::PdClient;
+use proto::pdpb::{AllocIdRequest, GetOperatorRequest, GetRegionRequest};
+use raft_core::STALL_LIMIT;
 use tokio::time::{sleep, timeout};
 
 use super::linearizable::client_of;
 use super::timestamps;
+use crate::faults::Fault;
 use crate::node::{Kind, Node};
 use crate::report::{self, check, violation};
 use crate::world::{Phase, World};
 
 /// The longest time without service while a majority is healthy, and the time to recover after the last fault.
 const OUTAGE_MAX: Duration = Duration::from_secs(5);
+/// Added for each second by which timeouts have grown: one for a restarted member's promise, and two for each of two elections.
+const PER_EXTENSION: u32 = 5;
 const PROBE_INTERVAL: Duration = Duration::from_millis(400);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub async fn check(world: &'static World) {
-    // The last time at which some member gave a timestamp and committed a write.
+    // The last time at which some member served all kinds of calls.
     let served: &'static _ = Box::leak(Box::new(Cell::new(Duration::ZERO)));
     let probes = world.at_each_member(|node| async move {
         while world.think(PROBE_INTERVAL / 2).await && !node.is_gone() {
@@ -33,9 +39,18 @@ pub async fn check(world: &'static World) {
         }
     });
     let judge = async {
-        let mut excused = Duration::ZERO;
+        let (mut excused, mut extension) = (Duration::ZERO, Duration::ZERO);
+        let may_hang = world
+            .plan
+            .faults
+            .iter()
+            .any(|it| matches!(it, Fault::HungDisk | Fault::SlowDisk | Fault::FullDisk));
+        // A leader waits for its own disk before it gives up.
+        let outage_max = if may_hang { OUTAGE_MAX + STALL_LIMIT } else { OUTAGE_MAX };
         while world.phase() < Phase::Over {
             sleep(PROBE_INTERVAL).await;
+            let is_served = sim_os::now() - served.get() < 2 * PROBE_INTERVAL;
+            extension = world.timeout_extension().max(if is_served { Duration::ZERO } else { extension });
             let Some((since, names)) = healthy_majority(world) else {
                 excused = sim_os::now();
                 continue;
@@ -44,7 +59,7 @@ pub async fn check(world: &'static World) {
             excused = excused.max(since);
             let outage = sim_os::now() - excused.max(served.get());
             check!(
-                outage <= OUTAGE_MAX,
+                outage <= outage_max + PER_EXTENSION * extension,
                 "{names:?} have been healthy since {since:?}, but nobody served for {outage:?}"
             );
             report::checked("service", usize::from(sim_os::now() - since > OUTAGE_MAX));
@@ -56,6 +71,7 @@ pub async fn check(world: &'static World) {
 /// Call it once all faults are healed.
 pub async fn has_returned(world: &World) {
     sleep(OUTAGE_MAX).await;
+    sleep(PER_EXTENSION * world.timeout_extension()).await;
     let catch_up = async |node: &Node| {
         let client = client_of(node);
         let written = client.put("probe", "").await?;
@@ -76,8 +92,16 @@ pub async fn has_returned(world: &World) {
     }
 }
 
+/// Whether the member gives a timestamp, an ID and a route, has a planner that responds, and commits a write.
 async fn serves(world: &World, node: &Node) -> bool {
-    timestamps::ask(world, node, &mut None, 1).await.is_some()
+    if timestamps::ask(world, node, &mut None, 1).await.is_none() {
+        return false;
+    }
+    let (header, mut pd) = (world.header().await, PdClient::new(node.channel.clone()));
+    let id = pd.alloc_id(AllocIdRequest { header: header.clone(), count: 1 }).await;
+    id.is_ok_and(|response| response.into_inner().id != 0)
+        && pd.get_region(GetRegionRequest { header: header.clone(), ..Default::default() }).await.is_ok()
+        && pd.get_operator(GetOperatorRequest { header, region_id: 1 }).await.is_ok()
         && client_of(node).put("probe", "").await.is_ok()
 }
 
@@ -87,7 +111,7 @@ fn healthy_majority(world: &World) -> Option<(Duration, Vec<&'static str>)> {
     let members: Vec<_> =
         world.nodes(Kind::Member).into_iter().filter_map(|node| Some((node, node.status()?))).collect();
     let (_, newest) = members.iter().max_by_key(|(_, status)| status.applied)?;
-    // Clients must also reach the leader, because nothing moves leadership away from one that they cannot reach.
+    // Clients must also reach the leader, because leadership stays with one that its stores reach. A drill covers the rest.
     let leader_reachable_since =
         world.leader().map_or(Duration::ZERO, |(node, _)| world.link_healthy_since(world.clients, node.host));
     let majorities = (1..1u32 << members.len()).filter_map(|chosen| {

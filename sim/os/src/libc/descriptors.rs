@@ -4,7 +4,7 @@ use std::ffi::c_void;
 use std::net::SocketAddrV4;
 use std::time::Duration;
 
-use libc::{c_char, c_int, c_long, c_uint, epoll_event, iovec, sockaddr_in, socklen_t};
+use libc::{c_int, c_long, c_uint, epoll_event, iovec, sockaddr_in, socklen_t};
 
 use super::process::true_span;
 use super::{buffer, bytes, replace, simulated_fd};
@@ -82,9 +82,6 @@ replace! {
     }
     fn setsockopt(fd: Fd, _level: c_int, _option: c_int, _value: *const c_void, _length: socklen_t) -> c_int {
         succeed(fd, |_| Ok(()))
-    }
-    fn getaddrinfo(_host: *const c_char, _service: *const c_char, _hints: *const c_void, _found: *mut c_void) -> c_int {
-        Ok(libc::EAI_NONAME)
     }
     fn getifaddrs(_found: *mut c_void) -> c_int { Err(libc::ENOSYS) }
 }

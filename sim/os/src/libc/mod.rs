@@ -5,6 +5,7 @@
 
 mod descriptors;
 mod files;
+mod names;
 mod process;
 
 use std::ffi::{CStr, c_void};

@@ -1,0 +1,254 @@
+//! Drills: one fault at a time in a healthy group, each with the longest pause that it may cause. Random faults overlap, so
+//! `service` can give them only one generous bound.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use clap::ValueEnum;
+use futures::future::join_all;
+use sim_os::{Crash, Host};
+use tokio::time::sleep;
+
+use crate::chance::{millis, one_of};
+use crate::faults::{set_hung, set_round_trip, starve};
+use crate::invariants::pauses::Meter;
+use crate::node::{Kind, Node};
+use crate::report::check;
+use crate::world::World;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Drill {
+    /// The disks of the leader, of a majority or of all members stall three times for up to 3 s.
+    Stalls,
+    StuckDisk,
+    SlowDisk,
+    KilledLeader,
+    FrozenLeader,
+    /// The leader freezes, together with the followers, so that nobody replaces it.
+    FrozenGroup,
+    PartitionedLeader,
+    LostFollower,
+    Transfer,
+    /// The leader is killed during an outage of DNS.
+    SilentDns,
+    Distance,
+    /// The leader of a distant group is killed.
+    DistantFailover,
+    /// The followers restart, and reach only each other, while the leader still trusts their long promises.
+    RestartedFollowers,
+    Starvation,
+    CutFromClients,
+    /// No client or store reaches any member.
+    NoClients,
+    /// The member with the highest priority loses its link for 1 s in every 6 s.
+    FlappingFavourite,
+}
+
+/// What a drill may cost.
+#[derive(Debug)]
+pub struct Bounds {
+    /// The longest pause of timestamps and lookups.
+    pub reads: Duration,
+    /// The longest pause of writes.
+    pub writes: Duration,
+    pub leader_changes: RangeInclusive<usize>,
+    /// Words of the event that explains it.
+    pub cause: Option<String>,
+}
+
+/// No more than the time between two probes.
+const NONE_MS: u64 = 150;
+/// An election takes up to 0.6 s, and as much again for each split vote.
+const FAILOVER_MS: u64 = 2_500;
+/// Members have measured a new distance or starvation within this time.
+const ADAPTED_AFTER: Duration = Duration::from_secs(6);
+
+impl Drill {
+    /// Returns once the fault is over.
+    pub async fn run(self, world: &'static World, leader: &'static Node, meter: &Meter) -> Bounds {
+        let members: Vec<Host> = world.nodes(Kind::Member).iter().map(|node| node.host).collect();
+        let followers: Vec<Host> = members.iter().copied().filter(|host| *host != leader.host).collect();
+        let stores = world.nodes(Kind::Store).into_iter().map(|node| node.host);
+        let clients: Vec<Host> = stores.chain([world.clients]).collect();
+        let (host, name, second) = (leader.host, &leader.name, Duration::from_secs(1));
+        let bounds = |reads_ms, writes_ms, leader_changes, cause: &str| Bounds {
+            reads: Duration::from_millis(reads_ms),
+            writes: Duration::from_millis(writes_ms),
+            leader_changes,
+            cause: (!cause.is_empty()).then(|| cause.to_owned()),
+        };
+        let failover = |cause: &str| bounds(FAILOVER_MS, FAILOVER_MS, 1..=1, cause);
+        match self {
+            Self::Stalls => {
+                let stalled = one_of([vec![host], followers, members]).unwrap_or_default();
+                for _ in 0..3 {
+                    set_hung(&stalled, true);
+                    sleep(one_of([millis(500, 3_000), 3 * second]).unwrap_or_default()).await;
+                    set_hung(&stalled, false);
+                    sleep(millis(1_000, 2_000)).await;
+                }
+                bounds(NONE_MS, 3_500, 0..=0, "")
+            }
+            Self::StuckDisk => {
+                set_hung(&[host], true);
+                sleep(9 * second).await;
+                set_hung(&[host], false);
+                bounds(FAILOVER_MS, 4_000 + FAILOVER_MS, 1..=1, &format!("the disk of {name} stalled"))
+            }
+            Self::SlowDisk => {
+                let sync = millis(400, 1_500);
+                host.change_disk(|disk| disk.shortest_sync = sync);
+                sleep(10 * second).await;
+                host.change_disk(|disk| disk.shortest_sync = Duration::ZERO);
+                bounds(FAILOVER_MS, 4_000 + FAILOVER_MS, 1..=1, &format!("the disk of {name} stalled"))
+            }
+            Self::KilledLeader => {
+                host.crash(Crash::Kill);
+                sleep(4 * second).await;
+                failover(&format!("the process of {name} had exited"))
+            }
+            Self::FrozenLeader => {
+                host.pause();
+                sleep(4 * second).await;
+                host.resume();
+                failover(&format!("the process of {name} had been frozen"))
+            }
+            Self::FrozenGroup => {
+                members.iter().for_each(|host| host.pause());
+                sleep(second).await;
+                members.iter().for_each(|host| host.resume());
+                bounds(1_000 + NONE_MS, 1_500, 0..=0, &format!("the process of {name} was frozen"))
+            }
+            Self::PartitionedLeader => {
+                cut(&[host], &followers, 4 * second).await;
+                failover(&format!("the network or the host of {name}"))
+            }
+            Self::LostFollower => {
+                cut(&followers[..1], &members, 3 * second).await;
+                followers[0].crash(Crash::PowerCut);
+                bounds(NONE_MS, 500, 0..=0, "")
+            }
+            Self::Transfer => {
+                world.http(leader, "POST /leader/resign", "").await;
+                bounds(300, 500, 1..=1, "because of a planned transfer")
+            }
+            Self::SilentDns => {
+                members.iter().for_each(|host| host.set_silent_dns(true));
+                // The new leader must connect again, too.
+                followers[0].reset_connections(1.0);
+                let outage = millis(2_000, 70_000);
+                sleep(outage).await;
+                let health = world.exchange(leader, "GET /pd/api/v2/health", "").await.unwrap_or_default().1;
+                check!(
+                    !health.contains("MEMBER_WRONG_URL"),
+                    "an outage of DNS looks like a wrong URL: {health}"
+                );
+                check!(
+                    outage < 25 * second || health.contains("DNS_FAILING"),
+                    "DNS is not reported: {health}"
+                );
+                meter.reset();
+                host.crash(Crash::Kill);
+                sleep(4 * second).await;
+                members.iter().for_each(|host| host.set_silent_dns(false));
+                failover(&format!("the process of {name} had exited"))
+            }
+            Self::Distance | Self::DistantFailover => {
+                set_round_trip(
+                    &members,
+                    one_of([millis(80, 500), Duration::from_millis(300)]).unwrap_or_default(),
+                );
+                sleep(ADAPTED_AFTER).await;
+                meter.reset();
+                if let Some((leader, _)) = world.leader().filter(|_| self == Self::DistantFailover) {
+                    leader.host.crash(Crash::Kill);
+                }
+                sleep(20 * second).await;
+                set_round_trip(&members, Duration::ZERO);
+                if self == Self::Distance {
+                    bounds(NONE_MS, 2_000, 0..=0, "")
+                } else {
+                    bounds(15_000, 17_000, 1..=2, "")
+                }
+            }
+            Self::RestartedFollowers => {
+                set_round_trip(&members, Duration::from_millis(700));
+                sleep(2 * ADAPTED_AFTER).await;
+                set_round_trip(&members, Duration::ZERO);
+                sleep(3 * second).await;
+                meter.reset();
+                let host = world.leader().map_or(host, |(leader, _)| leader.host);
+                world
+                    .nodes(Kind::Member)
+                    .into_iter()
+                    .filter(|node| node.host != host)
+                    .for_each(Node::kill_and_restart);
+                cut(&[host], &members, 15 * second).await;
+                bounds(12_000, 15_000, 1..=1, "")
+            }
+            Self::Starvation => {
+                let starved = join_all(members.iter().map(|host| starve(*host, Duration::from_millis(400))));
+                let measured = async {
+                    sleep(ADAPTED_AFTER).await;
+                    meter.reset();
+                    sleep(10 * second).await;
+                };
+                tokio::select! { _ = starved => {}, () = measured => {} }
+                members.iter().for_each(|host| host.resume());
+                bounds(1_000, 3_000, 0..=0, "was frozen or without CPU")
+            }
+            Self::CutFromClients => {
+                cut(&[host], &clients, 30 * second).await;
+                bounds(20_000, 20_000, 1..=1, &format!("cut clients off from {name}"))
+            }
+            Self::NoClients => {
+                cut(&members, &clients, 30 * second).await;
+                bounds(40_000, 40_000, 0..=0, "")
+            }
+            Self::FlappingFavourite => {
+                let others = || world.nodes(Kind::Member).into_iter().filter(|node| node.host != host);
+                set_priority(world, leader, 5).await;
+                let mut deputy = None;
+                for _ in 0..5 {
+                    cut(&[host], &followers, second).await;
+                    // A member that has not replaced the favourite itself must not trust it either.
+                    let successor = world.leader().map(|(node, _)| node.host).filter(|it| *it != host);
+                    if deputy.is_none()
+                        && let Some(other) = others().find(|node| successor.is_some_and(|it| it != node.host))
+                    {
+                        set_priority(world, deputy.insert(other), 3).await;
+                    }
+                    sleep(5 * second).await;
+                }
+                for node in [leader].into_iter().chain(deputy) {
+                    set_priority(world, node, 0).await;
+                }
+                bounds(FAILOVER_MS, FAILOVER_MS, 2..=2, "")
+            }
+        }
+    }
+}
+
+async fn set_priority(world: &World, member: &Node, priority: i32) {
+    let (route, body) = (
+        format!("POST /pd/api/v1/members/name/{}", member.name),
+        format!(r#"{{"leader-priority": {priority}}}"#),
+    );
+    let set =
+        async |_| world.exchange(world.leader()?.0, &route, &body).await.filter(|(status, _)| *status == 200);
+    world.repeat(set).await;
+}
+
+async fn cut(some: &[Host], others: &[Host], length: Duration) {
+    let set = |blocks| {
+        for (one, other) in some.iter().flat_map(|one| others.iter().map(move |other| (*one, *other))) {
+            if one != other {
+                one.change_link(other, |link| link.blocks = blocks);
+                other.change_link(one, |link| link.blocks = blocks);
+            }
+        }
+    };
+    set(1);
+    sleep(length).await;
+    set(0);
+}

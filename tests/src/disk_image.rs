@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
@@ -45,6 +46,14 @@ impl DiskImage {
     /// Removes the file that [`DiskImage::fill`] has written.
     pub fn free(&self) -> Result<()> {
         fs::remove_file(self.filler()).context("removing the filler")
+    }
+
+    /// Blocks all writes and syncs for a while. A shell thaws the disk, so that it does not stay frozen if this process dies.
+    pub async fn stall(&self, length: Duration) -> Result<()> {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", r#"trap '' INT TERM; fsfreeze -f "$0" && sleep "$1"; fsfreeze -u "$0""#]);
+        shell.arg(&self.folder).arg(length.as_secs_f64().to_string());
+        tokio::task::spawn_blocking(move || run(&mut shell)).await?
     }
 
     fn filler(&self) -> PathBuf {

@@ -1,5 +1,6 @@
 //! Shared code of tests, the playground and benchmarks: clusters of real processes, and recorded responses of tikv/pd.
 
+pub mod bad_days;
 pub mod bench;
 pub mod certificates;
 pub mod cluster;

@@ -3,6 +3,7 @@
 //! server.
 
 mod api_client;
+mod bad_days;
 mod calls;
 mod comparison;
 mod dashboard;
@@ -19,7 +20,7 @@ mod listing;
 mod lookups;
 mod plan;
 mod planner;
-mod process;
+pub(crate) mod process;
 mod query_region;
 mod region_file;
 mod regions;
@@ -85,6 +86,7 @@ async fn of_servers(plan: &BenchPlan) -> Results {
     let outcome = plan.in_time(known_regions::measure(plan, &mut results)).await;
     results.check("known Regions", outcome);
     results.add("failover", plan.in_time(failover::figure(plan)).await);
+    Box::pin(bad_days::measure(plan, &mut results)).await;
     results.add("SQL pause", Box::pin(sql_pause::figure(plan)).await);
     results.add("pages", plan.in_time(dashboard::figure(plan)).await);
     results.add("TLS", plan.in_time(tls::figures(plan)).await);

@@ -11,8 +11,8 @@ use crate::real::Programs;
 const REGIONS: u64 = 1_000_000;
 /// The default size for comparisons with tikv/pd, which needs minutes to load more Regions.
 pub const COMPARED_REGIONS: u64 = 200_000;
-/// These figures take long, so `only` must name them by their beginning.
-const ON_REQUEST: &str = "large";
+/// These figures take long or need root, so `only` must name them by their beginning.
+const ON_REQUEST: [&str; 2] = ["large", "bad_day"];
 
 #[derive(Clone, Debug)]
 pub struct BenchPlan {
@@ -52,8 +52,8 @@ impl BenchPlan {
 
     pub(super) fn wants(&self, figure: &str) -> bool {
         let mut matches = self.only.iter().filter(|only| figure.contains(only.as_str()));
-        let is_selected = if figure.starts_with(ON_REQUEST) {
-            matches.any(|only| only.starts_with(ON_REQUEST))
+        let is_selected = if let Some(start) = ON_REQUEST.iter().find(|start| figure.starts_with(**start)) {
+            matches.any(|only| only.starts_with(start))
         } else {
             self.only.is_empty() || matches.next().is_some()
         };

@@ -22,7 +22,7 @@ struct BenchFlags {
     #[arg(long, default_value_t = 8)]
     seconds: u64,
     /// Measure only figures whose name contains one of these texts, separated by commas. The large cluster runs
-    /// only with `--only large`.
+    /// only with `--only large`, and stalled disks and broken networks only with `--only bad_day`, as root.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Compare the figures of a running server with this program, which may be an older pd-server or tikv/pd.

@@ -31,11 +31,14 @@ use anyhow::{Context, Result, bail, ensure};
 use pd_client::Client;
 use proto::metapb::PeerRole;
 
+use crate::disk_image::DiskImage;
 pub use member::Member;
 pub use process::{Process, Start};
 pub use store::{HeldPeer, HeldRegion, Store};
 pub use wait::{TIMEOUT, eventually};
 
+/// Enough for a member of tikv/pd, too.
+const OWN_DISK_BYTES: u64 = 1 << 30;
 /// Interval at which a stopping process is checked.
 const STOP_LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -56,6 +59,8 @@ pub struct Setup {
     /// Configuration of every store, in TOML.
     pub store_toml: String,
     pub log_level: String,
+    /// Each of the first members has its own [`DiskImage`], which needs root.
+    pub has_own_disks: bool,
     /// Ports to use if they are free. Without it, or if one is busy, a random free port is used.
     pub preferred: Option<PreferredPorts>,
 }
@@ -84,6 +89,7 @@ impl Setup {
             pd_toml: String::new(),
             store_toml: store::QUICK_TOML.to_string(),
             log_level: "info".to_string(),
+            has_own_disks: false,
             preferred: None,
         }
     }
@@ -101,6 +107,7 @@ pub struct Cluster {
     stores: Vec<Store>,
     /// Messages for people about preferred ports that were busy.
     replaced: Vec<String>,
+    disks: Vec<DiskImage>,
     // The last field, so that the processes are killed before their files are removed.
     folder: ClusterFolder,
 }
@@ -122,8 +129,14 @@ impl Cluster {
     /// Chooses ports and directories without starting any process.
     pub fn prepare(setup: Setup) -> Result<Cluster> {
         let folder = ClusterFolder::open(&setup)?;
-        let mut cluster =
-            Cluster { members: Vec::new(), stores: Vec::new(), replaced: Vec::new(), setup, folder };
+        let mut cluster = Cluster {
+            members: Vec::new(),
+            stores: Vec::new(),
+            replaced: Vec::new(),
+            disks: Vec::new(),
+            setup,
+            folder,
+        };
         let mut addresses = Vec::new();
         for index in 0..cluster.setup.members {
             let wanted =
@@ -144,6 +157,9 @@ impl Cluster {
                 &cluster.setup.pd_toml,
                 &cluster.setup.log_level,
             )?;
+            if cluster.setup.has_own_disks {
+                cluster.disks.push(DiskImage::mount(member.data(), OWN_DISK_BYTES)?);
+            }
             cluster.members.push(member);
         }
         for _ in 0..cluster.setup.stores {
@@ -223,6 +239,13 @@ impl Cluster {
 
     pub fn stores_mut(&mut self) -> &mut [Store] {
         &mut self.stores
+    }
+
+    /// Stalls the disks of these members together, and returns when they work again. Needs [`Setup::has_own_disks`].
+    pub async fn stall_disks(&self, members: &[usize], length: Duration) -> Result<()> {
+        futures::future::try_join_all(members.iter().map(|member| self.disks[*member].stall(length)))
+            .await
+            .map(drop)
     }
 
     /// The directory with all data and logs.

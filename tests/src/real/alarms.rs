@@ -29,6 +29,8 @@ struct State {
     /// The first summary of each unexpected code.
     unexpected: BTreeMap<String, String>,
     samples: u64,
+    /// The test has let a leader fail, so that a report of repeated pauses is right for the rest of it.
+    has_failed_over: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -64,7 +66,11 @@ impl Alarms {
                     // The test may have changed its expectation while the sample was taken.
                     expected.extend(&state.expected);
                     for check in checks.iter().filter(|_| !expected.contains(&ANY_CODE)) {
-                        for code in check.codes().filter(|code| !expected.contains(code)) {
+                        let has_failed_over = state.has_failed_over;
+                        for code in check
+                            .codes()
+                            .filter(|code| !expected.contains(code) && !is_past(code, has_failed_over))
+                        {
                             state.unexpected.entry(code.to_owned()).or_insert(check.summary.clone());
                         }
                     }
@@ -80,7 +86,14 @@ impl Alarms {
     }
 
     pub fn expect(&self, codes: &[&'static str]) {
-        self.state.lock().expected.extend(codes);
+        let mut state = self.state.lock();
+        state.expected.extend(codes);
+        state.has_failed_over |= codes.contains(&"NO_LEADER") || codes.contains(&ANY_CODE);
+    }
+
+    /// Whether a code only recalls failures that the test has caused.
+    pub fn is_past(&self, code: &str) -> bool {
+        is_past(code, self.state.lock().has_failed_over)
     }
 
     pub fn expect_none(&self) {
@@ -93,6 +106,10 @@ impl Alarms {
         ensure!(state.unexpected.is_empty(), "pd-ctl status raised false alarms: {:#?}", state.unexpected);
         Ok(state.samples)
     }
+}
+
+fn is_past(code: &str, has_failed_over: bool) -> bool {
+    has_failed_over && code == "TIMESTAMPS_PAUSED"
 }
 
 /// Returns the current problems. If no member responds, that is a problem with the code `NO_RESPONSE`.

@@ -1,6 +1,7 @@
 //! The frame of every test: a cluster under a load of transfers, whose health status is sampled throughout.
 
 use std::ops::{Deref, DerefMut};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -115,7 +116,11 @@ impl Scenario {
         }
         self.until(what, async || {
             let checks = alarms::checks(&self.pd).await;
-            let codes: Vec<&str> = checks.iter().flat_map(alarms::Check::codes).collect();
+            let codes: Vec<&str> = checks
+                .iter()
+                .flat_map(alarms::Check::codes)
+                .filter(|code| !self.alarms.is_past(code))
+                .collect();
             ensure!(is_reached(&codes), "{checks:?}");
             Ok(())
         })
@@ -135,6 +140,11 @@ impl Scenario {
     /// Waits until the load has made progress.
     pub async fn progress(&self) -> Result<()> {
         self.transfers.as_ref().context("the load is stopped")?.progress().await
+    }
+
+    /// The longest time between two transfers since the last call.
+    pub fn take_longest_pause(&self) -> Result<Duration> {
+        Ok(self.transfers.as_ref().context("the load is stopped")?.take_longest_pause())
     }
 
     /// Stops the load, checks its data and prints its figures.

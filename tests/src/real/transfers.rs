@@ -74,6 +74,10 @@ impl Transfers {
         .await
     }
 
+    pub fn take_longest_pause(&self) -> Duration {
+        std::mem::take(&mut self.tally.lock().longest_pause)
+    }
+
     /// Stops the load once it makes progress, and fails if any snapshot was wrong.
     pub async fn finish(mut self) -> Result<Tally> {
         self.progress().await?;

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod adopt;
+mod bad_days;
 mod bad_starts;
 mod full_disk;
 mod member_starts;

@@ -1,4 +1,4 @@
-//! Groups in which members of the released version, commit 2a8ad10d, run together with members of this build.
+//! Groups in which members of a released version run together with members of this build.
 //!
 //! The tests need the released `pd-server` and `store` in the directory that the environment variable `OLD_PROGRAMS`
 //! names, so they are ignored unless you ask for them.
@@ -32,7 +32,7 @@ const RESPONSES_PER_STEP: u64 = 50;
 /// Returns the path of a released program.
 fn released(program: &str) -> Result<PathBuf> {
     let directory = std::env::var_os("OLD_PROGRAMS").context(
-        "OLD_PROGRAMS is not set: set it to a directory with pd-server and store as built from commit 2a8ad10d",
+        "OLD_PROGRAMS is not set: set it to a directory with pd-server and store of the last release",
     )?;
     let path = Path::new(&directory).join(program);
     path.canonicalize().with_context(|| format!("OLD_PROGRAMS must contain {program}: {}", path.display()))
@@ -41,7 +41,9 @@ fn released(program: &str) -> Result<PathBuf> {
 /// Starts three members and `stores` stores, all of the released version.
 async fn start_released(stores: usize) -> Result<Cluster> {
     let (pd_server, store) = (released("pd-server")?, released("store")?);
-    let mut cluster = Cluster::prepare(Setup::of_a_test(3, stores))?;
+    // Versions that ignore this setting then have shorter timeouts than this build, and find its stored promise after a rollback.
+    let pd_toml = "election-interval = \"1s\"\n".into();
+    let mut cluster = Cluster::prepare(Setup { pd_toml, ..Setup::of_a_test(3, stores) })?;
     for member in 0..3 {
         cluster.member(member).process_mut().start_mut().program.clone_from(&pd_server);
     }
@@ -239,9 +241,11 @@ async fn a_released_group_is_upgraded_one_member_at_a_time_under_load() -> Resul
 
     let mut load = Load::start(endpoints).await?;
     load.check().await?;
-    // The first member is upgraded, rolled back and upgraded again. The last one is restarted while it leads.
+    // The group is upgraded, rolled back and upgraded again. The last member is restarted while it leads.
     let (old, new) = (released("pd-server")?, binaries::pd_server()?);
-    for (member, program) in [(0, &new), (0, &old), (0, &new), (1, &new), (2, &new)] {
+    for (member, program) in
+        [&new, &old, &new].into_iter().flat_map(|program| [0, 1, 2].map(|member| (member, program)))
+    {
         restart_with(cluster.member(member).process_mut(), program.clone())?;
         wait_until_ready(&cluster, member).await?;
         load.check().await?;

@@ -1,5 +1,7 @@
 //! The PD leader fails, or another group takes over. The longest SQL pause is printed at the end of each test.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use tests::cluster::http;
 use tests::real::{FAILOVER, Scenario};
@@ -27,6 +29,28 @@ async fn sql_continues_when_the_pd_leader_is_frozen() -> Result<()> {
         scenario.progress().await?;
     }
     leader.resume()?;
+    scenario.healthy().await?;
+    scenario.finish().await
+}
+
+/// Needs root.
+#[tokio::test]
+#[ignore = "needs real programs"]
+async fn sql_continues_while_the_disks_of_all_members_stall() -> Result<()> {
+    let mut options = Scenario::options(3, 3)?;
+    options.setup.has_own_disks = true;
+    let scenario = Scenario::start_with(options).await?;
+    let leader = scenario.pd_leader().await?;
+    scenario.expect(&["MEMBER_LAGGING"]);
+    for stall in [Duration::ZERO, Duration::from_secs(3)] {
+        scenario.take_longest_pause()?;
+        for _ in 0..8 {
+            scenario.group.stall_disks(&[0, 1, 2], stall).await?;
+            scenario.progress().await?;
+        }
+        eprintln!("longest SQL pause with 8 stalls of {stall:?}: {:.2?}", scenario.take_longest_pause()?);
+    }
+    ensure!(scenario.pd_leader().await? == leader, "a stall has caused an election");
     scenario.healthy().await?;
     scenario.finish().await
 }

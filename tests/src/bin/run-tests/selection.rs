@@ -6,6 +6,7 @@ use crate::build::Test;
 
 /// `make check` leaves these out. They start whole clusters, or take long for another reason.
 const SLOW: &[&str] = &[
+    "sim/seeds::drill",
     "sim/seeds::members",
     "sim/seeds::stores",
     "tests/deploy::",

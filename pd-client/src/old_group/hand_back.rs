@@ -96,7 +96,8 @@ impl OldGroup {
         };
         let failed = |text: &str| refused(&self.address, "Txn", Code::FailedPrecondition, text);
         let is_unfenced = "it is not fenced, so it may be serving";
-        let present = self.records().await?;
+        // A record that is too large for the new group was never there, so it stays.
+        let (present, _) = self.records_that_fit().await?;
         let is_fence = |record: &&KeyValue| record.key == self.leader_key() && record.lease == 0;
         let fence = present.iter().find(is_fence).ok_or_else(|| failed(is_unfenced))?.mod_revision;
         for bound in ["alloc_id", "timestamp"].map(|path| Bytes::from(self.under(path))) {

@@ -175,9 +175,13 @@ pub async fn one_command_abandons_a_switch_at_any_step(program: Option<PathBuf>)
             ensure!(OldGroup::connect(&old).await?.members().len() == 3);
         }
     }
+    if sites.is_real() {
+        write_after_fence(&old, "/too-large-for-us", Some(&"x".repeat(1_400_000))).await?;
+    }
     let mut command = super::command(sites.cluster.folder(), &["adopt", "--abandon", &old])?;
     command.start()?;
     finished(&mut command)?;
+    write_after_fence(&old, "/too-large-for-us", None).await?;
     // Until its restart, the replaced member still passes etcd's calls on.
     write_after_fence(&ours, "/after", Some("1")).await?;
     ensure!(
@@ -322,6 +326,37 @@ pub async fn a_copy_of_a_directory_takes_nothing_over(program: Option<PathBuf>) 
     sites.cluster.passed().and(elsewhere.passed())
 }
 
+pub async fn the_only_voter_is_not_replaced_by_its_copy(program: Option<PathBuf>) -> Result<()> {
+    let (mut sites, mut elsewhere) = (switched(program, 2).await?, Cluster::prepare(Setup::of_a_test(1, 0))?);
+    let (url, learner) = (sites.url(0), sites.url(1));
+    eventually("the move of the keys", TIMEOUT, async || {
+        let status = binaries::printed(&binaries::run_pd_ctl(&["-u", &url, "status"])?);
+        status.contains("replace or stop the rest now").then_some(()).context(status)
+    })
+    .await?;
+    // The state is synced only by an orderly stop.
+    for is_killed in [true, false] {
+        if is_killed {
+            sites.cluster.member(0).kill()?;
+        } else {
+            sites.stop(0)?;
+        }
+        copy_directory(sites.cluster.members()[0].data(), elsewhere.members()[0].data())?;
+        let copy = elsewhere.member(0).process_mut();
+        copy.start_mut().arguments.truncate(8);
+        let said = refusal(copy)?;
+        ensure!(said.contains("keep them until the switch is finished"), "{said}");
+        std::fs::remove_dir_all(elsewhere.members()[0].data())?;
+        if is_killed {
+            eventually("the advice", TIMEOUT, async || ctl(&learner, &["status"], 2, "pd-ctl snapshot save"))
+                .await?;
+            sites.start_ours(0)?;
+            write_after_fence(&url, "/after", Some("1")).await?;
+        }
+    }
+    sites.cluster.passed().and(elsewhere.passed())
+}
+
 pub async fn a_busy_peer_port_is_noticed_before_the_fence(program: Option<PathBuf>) -> Result<()> {
     let (old, mut ours) = (Sites::start(1, 0, program).await?, Cluster::prepare(Setup::of_a_test(1, 0))?);
     let _busy = std::net::TcpListener::bind(ours.members()[0].peer_url().trim_start_matches("http://"))?;
@@ -381,7 +416,7 @@ pub async fn an_adopted_cluster_goes_back_to_an_empty_tikv_pd_at_the_old_address
 }
 
 pub async fn an_adopting_group_stops_once_it_was_given_up_for_lost(program: Option<PathBuf>) -> Result<()> {
-    let (old, mut ours) = (Sites::start(1, 0, program).await?, Cluster::prepare(Setup::of_a_test(1, 0))?);
+    let (mut old, mut ours) = (Sites::start(1, 0, program).await?, Cluster::prepare(Setup::of_a_test(1, 0))?);
     let (old_url, url) = (old.url(0), ours.endpoints().remove(0));
     old.bootstrap().await?;
     ours.member(0).process_mut().start_mut().arguments.extend(["--adopt".to_owned(), old_url.clone()]);
@@ -389,7 +424,11 @@ pub async fn an_adopting_group_stops_once_it_was_given_up_for_lost(program: Opti
     ours.wait_for_pd_leader().await?;
     ours.member(0).kill()?;
     ctl(&old_url, &["adopt", "--abandon", &old_url, "--accept-loss"], 0, "as it was before the switch")?;
+    old.kill_old(&[0]).await?;
     ours.start_members()?;
+    eventually("the wait", TIMEOUT, async || ctl(&url, &["status"], 2, "may have had the cluster back"))
+        .await?;
+    old.start_old(0)?;
     eventually("the end", TIMEOUT, async || ctl(&url, &["status"], 2, "tikv/pd has the cluster again"))
         .await?;
     ensure!(
@@ -545,6 +584,7 @@ macro_rules! tests_of_mistakes {
             every_path_to_the_keys_leads_to_the_old_etcd_until_they_move
             old_members_are_listed_until_they_are_replaced
             a_copy_of_a_directory_takes_nothing_over
+            the_only_voter_is_not_replaced_by_its_copy
             a_busy_peer_port_is_noticed_before_the_fence
             an_adopted_etcd_accepts_no_more_writes
             an_adopted_cluster_goes_back_to_an_empty_tikv_pd_at_the_old_address

@@ -44,6 +44,7 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
     let cluster_id = Some(pd.cluster_id()).filter(|id| *id != 0);
     let own = pd.members.own();
     let mut others = pd.members.states();
+    let is_learner = others.iter().any(|it| it.member.id == own.id && !it.votes());
     others.retain(|other| other.member.id != own.id);
     let mut stalled = pd.raft.stalled_members(PD_GROUP);
     stalled.extend(pd.raft.is_stalled().then_some(own.id.0));
@@ -82,6 +83,7 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         leader: state.leader.filter(|_| has_leader || state.leading).map(|leader| leader.name),
         leading: state.leading,
         serves,
+        is_learner,
         term: state.term.0,
         no_leader_since_ms: monitor.no_leader_since_ms(),
         cluster_id,

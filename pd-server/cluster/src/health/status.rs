@@ -87,6 +87,7 @@ pub struct MemberPart {
     pub leading: bool,
     /// True if this member leads and may answer, because it has a lease and a bound of timestamps.
     pub serves: bool,
+    pub is_learner: bool,
     pub term: u64,
     /// When the group lost its leader, in ms since 1970.
     pub no_leader_since_ms: Option<u64>,
@@ -296,13 +297,16 @@ fn majority(member: &MemberPart) -> Option<String> {
         Some(url) => format!("{} ({url})", o.member.name),
     };
     let places = named.iter().take(VOTERS_NAMED_MAX).map(place).collect::<Vec<_>>().join(", ");
-    let all = 1 + voters.len();
-    (all > 1).then(|| {
-        format!(
+    match voters.len() + usize::from(!member.is_learner) {
+        _ if voters.is_empty() => None,
+        1 => Some(format!(
+            "the only voter must be running, so check {places}. If it is lost, run `pd-ctl snapshot save` here, and restore that"
+        )),
+        all => Some(format!(
             "{} of {all} voters must be running and able to reach each other, so check {places}",
             all / 2 + 1
-        )
-    })
+        )),
+    }
 }
 
 fn begun(member: &MemberPart) -> Option<Check> {

@@ -10,6 +10,14 @@ pub(super) fn check(member: &MemberPart) -> Option<Check> {
     let progress = &member.switch;
     let names: Vec<&str> = progress.unreplaced.iter().map(|member| member.name.as_str()).collect();
     let (code, summary) = match &progress.trouble {
+        Some(Trouble::Blocked { names, is_in_place: false }) if !progress.old_etcd_serves => (
+            Code::SwitchBlocked,
+            format!(
+                "tikv/pd has stopped while this group was down, so it may have had the cluster back; start it on {}. If it exits with \
+                 `corrupt cluster`, or nobody has abandoned the switch, `pd-ctl adopt --accept-loss` goes on and loses nothing",
+                names.join(", ")
+            ),
+        ),
         Some(Trouble::Blocked { names, is_in_place }) => {
             let program = if *is_in_place { "this program" } else { "tikv/pd" };
             let remedy = format!(
@@ -41,7 +49,11 @@ pub(super) fn check(member: &MemberPart) -> Option<Check> {
         }
         None if names.is_empty() || member.leader.is_none() => return None,
         None => {
-            (Code::SwitchUnfinished, format!("not replaced yet: {}; replace one at a time", names.join(", ")))
+            let remedy = match progress.old_etcd_serves {
+                true => "replace one at a time",
+                false => "replace or stop the rest now, because etcd's clients get no responses there",
+            };
+            (Code::SwitchUnfinished, format!("not replaced yet: {}; {remedy}", names.join(", ")))
         }
     };
     Some(single(code, summary, "pd-ctl health"))

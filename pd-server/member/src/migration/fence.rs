@@ -104,7 +104,9 @@ pub(crate) async fn adopt(
                     }
                     None => (
                         keys.old_members(),
-                        OldMembers { members, fence: fence.cast_signed() }.encode_to_vec().into(),
+                        OldMembers { members, fence: fence.cast_signed(), have_stopped: false }
+                            .encode_to_vec()
+                            .into(),
                     ),
                 };
                 inheritance.records.extend([listed, (keys.old_etcd(), keys::encode_decimal(fence))]);

@@ -22,6 +22,7 @@ use tls::{Tls, without_scheme};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
+use super::Switch;
 use super::fence::{Taker, adopt, check_group};
 use super::inheritance::{Inheritance, is_copied};
 use super::old_files::{self, FilesState, OldFiles};
@@ -34,6 +35,9 @@ const SUBDIRECTORY: &str = "switch-";
 const ASK_PAUSE: Duration = Duration::from_millis(200);
 const WAITS_FOR: &str =
     "this member needs the one that was replaced first, or else a majority of the members running tikv/pd";
+/// Without this, `adopt --abandon` and a member that has set the fence would send the operator to each other for ever.
+const HAS_NOT_SERVED: &str = "this member has never served, and needs a majority of the members running tikv/pd. To go back, \
+    start tikv/pd here and run `pd-ctl adopt --abandon URL`, with --accept-loss if that names this member";
 const NOT_STARTED: &str = "server not started";
 pub(super) const ALLOW_AGAIN: &str =
     "start tikv/pd on it again, and run `pd-ctl adopt --allow URL` for another switch";
@@ -84,7 +88,9 @@ pub(crate) async fn prepare(config: &mut Config, waiting: &Waiting) -> Result<Op
         etcd_files::check_writable(&replaced.files.path)
             .map_err(|error| replaced.failed(error.to_string()))?;
         let own = record.as_ref().map(|record| record.member_id);
-        match replaced.find(permit, &config.tls, own, waiting).await? {
+        let what =
+            if record.as_ref().is_some_and(|record| !record.joins) { HAS_NOT_SERVED } else { WAITS_FOR };
+        match replaced.find(permit, &config.tls, own, what, waiting).await? {
             Found::New(urls) => config.join = urls,
             // The group that it tried to join has gone without adding it.
             Found::Old(_) if record.is_some_and(|record| record.joins) => {
@@ -124,12 +130,8 @@ fn find_switch(path: &Path) -> io::Result<Option<(u64, Option<Permit>, FilesStat
         Err(_) if newest.is_some() => (etcd_files::read_database(path, is_copied)?.0, None),
         read => read?,
     };
-    let id = contents.records.get(keys::CLUSTER_ID).and_then(|record| keys::decode_be(&record.value).ok());
-    let (cluster_id, keys) = (id.unwrap_or(0), Keys::new(id.unwrap_or(0)));
-    let permit = contents
-        .records
-        .get(&keys.switch_permit())
-        .and_then(|record| Permit::decode(record.value.clone()).ok());
+    let (cluster_id, permit) = permit_in(&contents);
+    let keys = Keys::new(cluster_id);
     let returned = contents.records.get([&keys.root(), RETURNED.as_bytes()].concat().as_slice());
     match (permit, newest, returned) {
         (Some(permit), ..) => {
@@ -147,6 +149,13 @@ fn find_switch(path: &Path) -> io::Result<Option<(u64, Option<Permit>, FilesStat
             subdirectory(path, newest).display()
         ))),
     }
+}
+
+/// The cluster ID and the permit in the old files.
+fn permit_in(contents: &etcd_files::Contents) -> (u64, Option<Permit>) {
+    let id = contents.records.get(keys::CLUSTER_ID).and_then(|record| keys::decode_be(&record.value).ok());
+    let record = contents.records.get(&Keys::new(id.unwrap_or(0)).switch_permit());
+    (id.unwrap_or(0), record.and_then(|record| Permit::decode(record.value.clone()).ok()))
 }
 
 impl Replaced {
@@ -177,17 +186,27 @@ impl Replaced {
         others.filter_map(|member| member.client_urls.first().cloned()).collect::<Vec<_>>().join(",")
     }
 
-    /// Makes sure that this process has taken the place of the old member, and does not run on a copy of its directory. Once the
-    /// keys have moved, it is an ordinary member, whose URLs may change.
+    /// Makes sure that this process has taken the place of the old member, and does not run on a copy of its directory. Once all
+    /// members are replaced, it is an ordinary member, whose URLs may change.
     pub(crate) async fn check_place(
         &self,
         config: &Config,
         view: &StateView,
         waiting: &Waiting,
     ) -> Result<(), StartError> {
-        let is_unfinished = view.cluster_id().is_none() || view.phase() == Phase::OldEtcdServes;
-        let Some(permit) = self.permit.as_ref().filter(|_| is_unfinished) else { return Ok(()) };
-        let url = self.check_flags(permit, config)?;
+        let permit = match view.cluster_id() {
+            Some(_) if matches!(view.phase(), Phase::HandedBack(_)) => None,
+            Some(_) => {
+                Switch::read(view).ok().and_then(|it| it.permit.filter(|_| !it.old_members.is_empty()))
+            }
+            // In a copy of a running member, the state may lack all that the log has.
+            None => self
+                .permit
+                .clone()
+                .or_else(|| permit_in(&etcd_files::read(&self.files.path, is_copied).ok()?.0).1),
+        };
+        let Some(permit) = permit else { return Ok(()) };
+        let url = self.check_flags(&permit, config)?;
         // Each response of this process contains the text of what it waits for.
         let what = format!("waiting until {url} leads to this process (start {:08x})", rand::random::<u32>());
         waiting.set(&what, std::iter::empty());
@@ -241,6 +260,7 @@ impl Replaced {
         permit: &Permit,
         tls: &Tls,
         own: Option<MemberId>,
+        what: &str,
         waiting: &Waiting,
     ) -> Result<Found, StartError> {
         let mut logged = Vec::new();
@@ -248,9 +268,9 @@ impl Replaced {
             match self.look(permit, tls, own).await? {
                 Ok(found) => return Ok(found),
                 Err(reasons) => {
-                    waiting.set(WAITS_FOR, reasons.iter().cloned());
+                    waiting.set(what, reasons.iter().cloned());
                     if reasons != logged {
-                        warn!(reasons = reasons.join("; "), "{WAITS_FOR}");
+                        warn!(reasons = reasons.join("; "), "{what}");
                         logged = reasons;
                     }
                 }

@@ -47,7 +47,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pd_client::old_group::OldGroup;
 use pd_kv::keys::{self, Keys};
-use pd_kv::state::{Compare, Kv, KvError, Op, Phase, Txn, Writer};
+use pd_kv::state::{Compare, Kv, KvError, Op, Phase, StateView, Txn, Writer};
 use prost::Message;
 use proto::Permit;
 use proto::pdpb::Member;
@@ -94,7 +94,7 @@ pub struct Progress {
 /// Something about the old group for which an operator must act.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// The old etcd owns the keys but does not respond, and the leader lacks the files of these old members.
+    /// The old etcd may own the keys but does not respond, and the leader lacks the files of these old members.
     Blocked { names: Vec<String>, is_in_place: bool },
     /// The frozen etcd still runs at this URL.
     Frozen(String),
@@ -116,6 +116,8 @@ struct Switch {
     fence: i64,
     /// The members of tikv/pd that may still run.
     old_members: Vec<Member>,
+    /// See [`OldMembers::have_stopped`].
+    have_stopped: bool,
     /// The record of those members.
     listed: Option<bytes::Bytes>,
 }
@@ -127,11 +129,14 @@ struct OldMembers {
     members: Vec<Member>,
     #[prost(int64, tag = "2")]
     fence: i64,
+    /// A leader has watched the fence of a frozen etcd until its members stopped. They cannot start again, so it stands for good.
+    #[prost(bool, tag = "3")]
+    have_stopped: bool,
 }
 
 impl Switch {
     /// Reads the disk.
-    fn read(kv: &Kv) -> Result<Self, KvError> {
+    fn read(kv: &StateView) -> Result<Self, KvError> {
         let cluster_id = kv.cluster_id().unwrap_or(0);
         let keys = Keys::new(cluster_id);
         let damaged =
@@ -144,14 +149,25 @@ impl Switch {
         let permit = get(keys.switch_permit())?.map(Permit::decode).transpose().map_err(|it| damaged(&it))?;
         let listed = get(keys.old_members())?;
         let decoded = listed.clone().map(OldMembers::decode).transpose().map_err(|it| damaged(&it))?;
-        let OldMembers { members: old_members, fence } = match (&permit, owning) {
+        let OldMembers { members: old_members, fence, have_stopped } = match (&permit, owning) {
             // Until the keys have moved, tikv/pd can return to any member.
-            (Some(permit), Some(fence)) => {
-                OldMembers { members: permit.members.clone(), fence: fence.cast_signed() }
-            }
+            (Some(permit), Some(fence)) => OldMembers {
+                members: permit.members.clone(),
+                fence: fence.cast_signed(),
+                have_stopped: false,
+            },
             _ => decoded.unwrap_or_default(),
         };
-        Ok(Self { keys, cluster_id, permit, owns_keys: owning.is_some(), fence, old_members, listed })
+        Ok(Self {
+            keys,
+            cluster_id,
+            permit,
+            owns_keys: owning.is_some(),
+            fence,
+            old_members,
+            have_stopped,
+            listed,
+        })
     }
 
     /// Leaves these as the old members, unless their record has changed since it was read.
@@ -164,9 +180,10 @@ impl Switch {
     fn keep_old_members(&self, members: Vec<Member>) -> Op {
         match members.is_empty() {
             true => Op::delete(self.keys.old_members()),
-            false => {
-                Op::put(self.keys.old_members(), OldMembers { members, fence: self.fence }.encode_to_vec())
-            }
+            false => Op::put(
+                self.keys.old_members(),
+                OldMembers { members, fence: self.fence, have_stopped: self.have_stopped }.encode_to_vec(),
+            ),
         }
     }
 }
@@ -204,7 +221,7 @@ impl Migration {
 
     pub async fn progress(&self) -> Progress {
         if !self.is_over.load(Relaxed)
-            && let Ok(switch) = self.kv.read_for_display(DISPLAY_MAX, Switch::read).await
+            && let Ok(switch) = self.kv.read_for_display(DISPLAY_MAX, |kv| Switch::read(kv)).await
         {
             self.is_over.store(switch.cluster_id != 0 && switch.old_members.is_empty(), Relaxed);
             *self.in_place.lock() = switch.permit.map(|_| switch.old_members).unwrap_or_default();
@@ -245,7 +262,7 @@ impl Migration {
     }
 
     async fn switch(&self) -> Result<Switch, KvError> {
-        self.kv.off_thread(Switch::read).await
+        self.kv.off_thread(|kv| Switch::read(kv)).await
     }
 
     fn unreplaced(&self, old_members: &[Member]) -> Vec<Member> {

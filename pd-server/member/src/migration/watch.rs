@@ -62,12 +62,14 @@ impl Migration {
             let mut offers = Vec::new();
             let stands = match self.reach(switch.cluster_id, &switch.old_members).await {
                 Some(sighting) => self.is_fenced(&switch, &sighting).await,
-                // The fence of a frozen etcd can be removed only while it runs. Its machines may be gone for good.
-                None if !switch.owns_keys => match self.timestamps(&switch).await {
+                // The machines of a frozen etcd may be gone for good.
+                None if switch.have_stopped => match self.timestamps(&switch).await {
                     Timestamps::Refused => Some(true),
                     Timestamps::Unknown(_) => (began.elapsed() >= SILENCE_MAX).then_some(true),
                     Timestamps::Given(_) => None,
                 },
+                // It ran when this group last looked, so it may have got the cluster back since.
+                None if !switch.owns_keys => None,
                 None => {
                     offers = self.offers(&switch, false).await;
                     // Any other log may end with entries that were never committed.
@@ -152,6 +154,10 @@ impl Migration {
                 if left != switch.old_members {
                     switch.relist(writer, left).await?;
                 }
+            }
+            (false, false, sighting) if sighting.is_none() != switch.have_stopped => {
+                let switch = Switch { have_stopped: sighting.is_none(), ..switch };
+                switch.relist(writer, switch.old_members.clone()).await?;
             }
             (false, false, Some(sighting)) => {
                 if let Ok(leases) = sighting.old.leases().await {

@@ -34,6 +34,8 @@ pub async fn follow(group: &mut Group, clients: &Clients) -> Result<End> {
     let members: Vec<usize> = (0..group.len()).filter(|index| group.wiped != Some(*index)).collect();
     group.stop(&Vec::from_iter(group.wiped), true)?;
     let (began, mut acted, mut lost_keys, mut read) = (Instant::now(), Instant::now(), false, String::new());
+    // The members that have said that they have never served.
+    let mut unused = Vec::new();
     while began.elapsed() < DEADLINE && (lost_keys || !clients.has_faults()) {
         let before = clients.counts();
         sleep(ROUND_PAUSE).await;
@@ -49,9 +51,10 @@ pub async fn follow(group: &mut Group, clients: &Clients) -> Result<End> {
             return Ok(End { text, url: Some(group.url(members[0])), lost_keys });
         }
         let has_waited = acted.elapsed() >= PATIENCE;
-        let mut action = of_command(group, &members, &mut read).or_else(|| of_exits(group, &members));
+        let mut action =
+            of_command(group, &members, &unused, &mut read).or_else(|| of_exits(group, &members));
         if action.is_none() {
-            action = of_members(group, &members, has_waited).await?;
+            action = of_members(group, &members, &mut unused, has_waited).await?;
         }
         // tikv/pd does not say why it has no leader. For that, the guide has one command.
         let is_busy = group.output().1 && acted.elapsed() < 4 * PATIENCE;
@@ -74,7 +77,7 @@ pub async fn follow(group: &mut Group, clients: &Clients) -> Result<End> {
 }
 
 /// What the last command asks for. `read` is its output that was already acted on.
-fn of_command(group: &mut Group, members: &[usize], read: &mut String) -> Option<Action> {
+fn of_command(group: &mut Group, members: &[usize], unused: &[usize], read: &mut String) -> Option<Action> {
     let (output, _) = group.output();
     let output = output.get(std::mem::replace(read, output.clone()).len()..)?.to_owned();
     let running_ours =
@@ -91,7 +94,7 @@ fn of_command(group: &mut Group, members: &[usize], read: &mut String) -> Option
         let _ = std::fs::remove_file(group.folder().join("hand-back.snapshot"));
     }
     let first = named(group, output.split_once(" has begun the switch")?.0).pop()?;
-    Some(match group.wiped == Some(first) {
+    Some(match group.wiped == Some(first) || unused.contains(&first) {
         true => Action::Run(format!("adopt --abandon {} --accept-loss", urls(group, members))),
         false if group.program(first) == Program::Ours => return None,
         false => Action::Start(vec![first], Program::Ours),
@@ -128,7 +131,12 @@ fn of_exits(group: &mut Group, members: &[usize]) -> Option<Action> {
 }
 
 /// What our running members say.
-async fn of_members(group: &mut Group, members: &[usize], has_waited: bool) -> Result<Option<Action>> {
+async fn of_members(
+    group: &mut Group,
+    members: &[usize],
+    unused: &mut Vec<usize>,
+    has_waited: bool,
+) -> Result<Option<Action>> {
     let ours: Vec<usize> =
         members.iter().copied().filter(|index| group.program(*index) == Program::Ours).collect();
     let mut said = Vec::new();
@@ -145,6 +153,10 @@ async fn of_members(group: &mut Group, members: &[usize], has_waited: bool) -> R
                 .map(|line| (index, line.to_owned())),
         );
     }
+    unused.retain(|index| !ours.contains(index));
+    unused.extend(
+        said.iter().filter(|(_, line)| line.contains("this member has never served")).map(|(index, _)| index),
+    );
     let (is_busy, all) = (group.output().1, urls(group, members));
     let others = |line: &str| -> Vec<usize> {
         named(group, line).into_iter().filter(|it| members.contains(it) && !ours.contains(it)).collect()
@@ -175,10 +187,10 @@ async fn of_members(group: &mut Group, members: &[usize], has_waited: bool) -> R
         find("a majority of the members running tikv/pd").or(find("start tikv/pd here"))
     {
         Action::Start(vec![index], Program::TikvPd)
-    } else if let Some((_, names)) = find("reach each other, so check") {
+    } else if let Some((_, names)) = find(", so check") {
         match others(names) {
             // With more voters, the others are a majority.
-            none if none.is_empty() && names_wiped(names) && find("2 of 2 voters").is_some() => {
+            none if none.is_empty() && names_wiped(names) && find("the only voter").is_some() => {
                 Action::GiveUp
             }
             none if none.is_empty() => return Ok(None),

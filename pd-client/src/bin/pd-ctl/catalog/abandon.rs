@@ -86,7 +86,8 @@ pub async fn abandon(session: &Session, urls: &str, accepts_loss: bool) -> Resul
         ))
         .advise(
             "start the new pd-server on it and run this again, or name another member of its group. If the group is lost for good, or has never served, add --accept-loss: \
-             tikv/pd then goes on without the stores, rules and settings that have changed since the switch",
+             tikv/pd then goes on without the stores, rules and settings that have changed since the switch. After --adopt, it \
+             also lacks the newer keys of other programs, so restart TiDB and TiCDC",
         )),
         (None, None) => Err(Failure::local("neither the new group nor a majority of tikv/pd responds\n")
             .advise("start the members, each with the program that it ran last, and run this again. If tikv/pd exits with `corrupt cluster` and the \
@@ -114,7 +115,7 @@ async fn hand_back(
         }
         (None, None) => {
             return Err(Failure::local(
-                "no old group can take the cluster, because its files are deleted or frozen\n",
+                "no old group can take the cluster, because it is frozen or too few members have its files\n",
             )
             .advise("start a new, empty tikv/pd, and run `pd-ctl hand-back URL`"));
         }
@@ -135,8 +136,13 @@ async fn remove_fence(http: &Http, old: &OldGroup, holder: &Member) -> Result<An
             return Err(Failure::local(text).advise("stop it, and run this again"));
         }
     }
-    let records =
-        old.records().await.map_err(hand_back::local)?.into_iter().filter(|record| record.lease == 0);
+    let records = old
+        .records_that_fit()
+        .await
+        .map_err(hand_back::local)?
+        .0
+        .into_iter()
+        .filter(|record| record.lease == 0);
     let mut records: BTreeMap<Bytes, Bytes> = records.map(|record| (record.key, record.value)).collect();
     let bound_ns = skip_ids(old.cluster_id(), &mut records).saturating_add(TIMESTAMPS_AHEAD_NS);
     records.insert(

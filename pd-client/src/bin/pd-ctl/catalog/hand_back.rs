@@ -174,7 +174,8 @@ async fn check(http: &Http, state: &HandBack, urls: Option<&[String]>) -> Result
             for member in &state.others {
                 if !state_at(http, &member.client_urls).await.is_some_and(|(_, state)| state.has_old_group) {
                     obstacles
-                        .push(format!("member {0} does not respond, or has lost its old data; start it, or run `pd-ctl member delete name {0}`", member.name));
+                        .push(format!("member {0} does not respond, or has lost its old data; start the new pd-server on it. Only if it is lost, \
+                        run `pd-ctl member delete name {0}`, after which you may need a new, empty tikv/pd", member.name));
                 }
             }
             text += "All members must be restarted as tikv/pd on the way, and timestamps pause meanwhile.\n";
@@ -234,7 +235,7 @@ async fn retire(
 ) -> Result<(), Failure> {
     if file.exists() {
         let text = format!("{} is left from an earlier hand-back\n", file.display());
-        return Err(Failure::typed(text).advise("nothing was changed; delete it, or choose another --file"));
+        return Err(Failure::typed(text).advise("nothing was changed; delete or move it, and run this again"));
     }
     let _ = fs::remove_file(Draft::path(file)?);
     drop(Draft::new(file)?);

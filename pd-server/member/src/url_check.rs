@@ -144,7 +144,14 @@ impl Membership {
     async fn places(&self) -> Vec<(MemberId, UrlCheckResult)> {
         let directory = self.members.directory();
         let (own, others) = (directory.own(), directory.others());
-        let others = others.values().map(|other| async move { (other.id, self.place(other).await) });
+        let all = &others;
+        let others = all.values().map(|other| async move {
+            match (self.place(other).await, only_local(other, all)) {
+                // As leader, it would find this fault itself and give leadership back.
+                (UrlCheckResult::Right, Some(local)) => (other.id, UrlCheckResult::Taken(local)),
+                (place, _) => (other.id, place),
+            }
+        });
         let (own_place, mut places) = tokio::join!(self.own_place(own), join_all(others));
         places.push((own.id, own_place));
         places
@@ -193,7 +200,7 @@ impl Membership {
     }
 }
 
-/// Finds a client URL that only programs on the leader's own machine can reach, in a group on several machines.
+/// Finds a client URL that only programs on the member's own machine can reach, in a group on several machines.
 fn only_local(own: &Member, others: &BTreeMap<MemberId, Member>) -> Option<WrongUrl> {
     let is_elsewhere = |other: &Member| other.peer_urls.iter().any(|url| !address::is_local(url));
     let is_local = own.client_urls.iter().all(|url| address::is_local(url));

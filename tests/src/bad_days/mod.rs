@@ -19,7 +19,18 @@ pub use self::pauses::PauseMeter;
 use self::pauses::TimestampStream;
 pub use self::relay::Relay;
 use crate::bench::BenchedServer;
-use crate::cluster::{Member, TIMEOUT};
+use crate::cluster::{Cluster, Member, TIMEOUT};
+
+/// Call it before the first start of the group.
+pub fn advertise_peer_url(cluster: &mut Cluster, member: usize, url: &str) {
+    let (name, own) = (cluster.members()[member].name().to_owned(), cluster.members()[member].peer_url());
+    for index in 0..cluster.members().len() {
+        for word in &mut cluster.member(index).process_mut().start_mut().arguments {
+            *word = word.replace(&format!("{name}={own}"), &format!("{name}={url}"));
+        }
+    }
+    cluster.member(member).process_mut().start_mut().arguments.push(format!("--advertise-peer-urls={url}"));
+}
 
 /// Connects `count` clients to a frozen member. Returns how many of them get no connection within `patience`.
 pub async fn connect_together(member: &Member, count: usize, patience: Duration) -> Result<usize> {

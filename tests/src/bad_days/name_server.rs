@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
 
-use crate::cluster::Start;
+use crate::cluster::{Cluster, Start};
 
 const HEADER_BYTES: usize = 12;
 /// A pointer to the question's name, type A, class IN, no time to live, and the address.
@@ -43,8 +43,18 @@ impl NameServer {
         self.is_silent.store(true, Relaxed);
     }
 
+    /// Lets the members of a new group find each other by names that only this server knows.
+    pub fn name_peers(&self, cluster: &mut Cluster) -> Result<()> {
+        for member in 0..cluster.members().len() {
+            let url = cluster.members()[member].peer_url().replace("127.0.0.1", &format!("pd-{member}.test"));
+            super::advertise_peer_url(cluster, member, &url);
+            self.serve(cluster.member(member).process_mut().start_mut())?;
+        }
+        Ok(())
+    }
+
     /// Changes a command line so that the process asks only this server. Other processes keep their `resolv.conf`.
-    pub fn serve(&self, start: &mut Start) -> Result<()> {
+    fn serve(&self, start: &mut Start) -> Result<()> {
         let file = start.folder.join("resolv.conf");
         std::fs::write(&file, format!("nameserver {}\n", self.address))?;
         let program = std::mem::replace(&mut start.program, "unshare".into());

@@ -7,7 +7,7 @@ use tokio::time::{sleep, timeout};
 
 use super::report::{Figure, FigureTarget, Results};
 use super::{BenchPlan, BenchedServer};
-use crate::bad_days::{NameServer, PauseMeter, Relay, cancel_calls, connect_together};
+use crate::bad_days::{NameServer, PauseMeter, Relay, advertise_peer_url, cancel_calls, connect_together};
 use crate::cluster::{Cluster, Setup};
 
 const PAUSED: &str = "ms without timestamps";
@@ -47,19 +47,12 @@ async fn stalls(plan: &BenchPlan, hits_all: bool) -> Result<f64> {
 
 async fn failover_without_dns(plan: &BenchPlan) -> Result<f64> {
     let (mut cluster, names) = (plan.prepare(Setup::new(3, 0))?, NameServer::start().await?);
-    for member in 0..3 {
-        let url = cluster.members()[member].peer_url().replace("127.0.0.1", &format!("pd-{member}.test"));
-        advertise_peer_url(&mut cluster, member, &url);
-    }
-    for member in 0..3 {
-        names.serve(cluster.member(member).process_mut().start_mut())?;
-    }
+    names.name_peers(&mut cluster)?;
     let meter = start(&mut cluster, None).await?;
-    let leader = cluster.wait_for_pd_leader().await?;
     names.fall_silent();
     // Connections without traffic are closed by then.
     sleep(Duration::from_secs(65)).await;
-    meter.take();
+    let leader = cluster.wait_for_pd_leader().await?;
     cluster.member(leader).kill()?;
     Ok(outage_ms(&meter).await)
 }
@@ -96,16 +89,6 @@ async fn burst(plan: &BenchPlan) -> Result<f64> {
 async fn cancellation(plan: &BenchPlan) -> Result<f64> {
     let (cluster, _) = super::group(plan, 1).await?;
     Ok(f64::from(!cancel_calls(&cluster.members()[0], 30).await?))
-}
-
-fn advertise_peer_url(cluster: &mut Cluster, member: usize, url: &str) {
-    let (name, own) = (cluster.members()[member].name().to_owned(), cluster.members()[member].peer_url());
-    for index in 0..cluster.members().len() {
-        for word in &mut cluster.member(index).process_mut().start_mut().arguments {
-            *word = word.replace(&format!("{name}={own}"), &format!("{name}={url}"));
-        }
-    }
-    cluster.member(member).process_mut().start_mut().arguments.push(format!("--advertise-peer-urls={url}"));
 }
 
 /// Starts the group, and asks it for timestamps at its own URLs or at these.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
-use tests::bad_days::{PauseMeter, Relay, cancel_calls, connect_together};
+use tests::bad_days::{NameServer, PauseMeter, Relay, cancel_calls, connect_together};
 use tests::bench::BenchedServer;
 use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::etcd::EtcdClient;
@@ -76,6 +76,26 @@ async fn leadership_leaves_a_member_that_its_clients_cannot_reach() -> Result<()
     tokio::time::sleep(Duration::from_secs(1)).await;
     meter.next_timestamp().await?;
     ensure!(cluster.wait_for_pd_leader().await? != leader, "the leader has stayed");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leadership_does_not_bounce_between_members_that_all_announce_loopback() -> Result<()> {
+    if !tools::has(&["unshare", "--mount", "true"], "util-linux (and run as root)")? {
+        return Ok(());
+    }
+    let (mut cluster, names) = (Cluster::prepare(Setup::of_a_test(3, 0))?, NameServer::start().await?);
+    names.name_peers(&mut cluster)?;
+    cluster.start_members()?;
+    eventually("a leader that stays", TIMEOUT, async || {
+        let url = format!("{}/pd/api/v2/health", cluster.members()[cluster.pd_leader().await?].client_url());
+        let before = http::get_json(&url).await?;
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        let after = http::get_json(&url).await?;
+        ensure!(after["term"] == before["term"] && after.to_string().contains("MEMBER_WRONG_URL"), "{after}");
+        Ok(())
+    })
+    .await?;
     cluster.passed()
 }
 

@@ -179,7 +179,7 @@ codes! {
     SwitchBlocked, "SWITCH_BLOCKED", Down,
         "The etcd of tikv/pd has lost its quorum in the middle of a switch, and too few of its members are replaced to take its place. etcd's API is not served. After a restart of the leader, neither are timestamps. After `--adopt`, a group also waits like this if tikv/pd has stopped while the group was down.",
         "After 5 s without a response from that etcd.",
-        "Start the members that the message names on their data directories. If tikv/pd exits with `corrupt cluster` and this group has never served, stop this member, and start one with an empty directory and `--take-over`. If it has served, or the old directories are lost for good, `pd-ctl adopt --accept-loss` goes on without the last writes to the old etcd.";
+        "Start the members that the message names on their data directories. If tikv/pd exits with `corrupt cluster` and this group has never served, stop this member, and start one with an empty directory and `--take-over`. If it has served and nobody has abandoned the switch, or if the old directories are lost for good, `pd-ctl adopt --accept-loss` goes on without the last writes to the old etcd.";
     TwoEtcds, "TWO_ETCDS", Down,
         "The etcd of tikv/pd has a quorum again although this group has taken its place, because a member was restored from a copy or started empty. What clients write there is lost, and a lock can have two holders.",
         "As soon as a member of tikv/pd serves a linearizable read.",

@@ -331,7 +331,7 @@ pub async fn the_only_voter_is_not_replaced_by_its_copy(program: Option<PathBuf>
     let (url, learner) = (sites.url(0), sites.url(1));
     eventually("the move of the keys", TIMEOUT, async || {
         let status = binaries::printed(&binaries::run_pd_ctl(&["-u", &url, "status"])?);
-        status.contains("replace or stop the rest now").then_some(()).context(status)
+        status.contains("replace the rest now").then_some(()).context(status)
     })
     .await?;
     // The state is synced only by an orderly stop.

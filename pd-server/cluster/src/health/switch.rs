@@ -13,8 +13,8 @@ pub(super) fn check(member: &MemberPart) -> Option<Check> {
         Some(Trouble::Blocked { names, is_in_place: false }) if !progress.old_etcd_serves => (
             Code::SwitchBlocked,
             format!(
-                "tikv/pd has stopped while this group was down, so it may have had the cluster back; start it on {}. If it exits with \
-                 `corrupt cluster`, or nobody has abandoned the switch, `pd-ctl adopt --accept-loss` goes on and loses nothing",
+                "tikv/pd has stopped while this group was down, so it may have had the cluster back; start it on {}. If that fails, \
+                 and nobody has abandoned this switch, `pd-ctl adopt --accept-loss` goes on and loses nothing",
                 names.join(", ")
             ),
         ),
@@ -51,7 +51,7 @@ pub(super) fn check(member: &MemberPart) -> Option<Check> {
         None => {
             let remedy = match progress.old_etcd_serves {
                 true => "replace one at a time",
-                false => "replace or stop the rest now, because etcd's clients get no responses there",
+                false => "replace the rest now, or keep them stopped, because etcd's clients hang there",
             };
             (Code::SwitchUnfinished, format!("not replaced yet: {}; {remedy}", names.join(", ")))
         }

@@ -240,7 +240,8 @@ impl Replaced {
             };
             own.iter().map(ToString::to_string).find(is_old).ok_or_else(|| {
                 self.failed(format!(
-                    "member {} has the {flag} {}; keep them until the switch is finished",
+                    "member {} has the {flag} {}; keep them until the switch is finished. If it is, start once with them and stop with \
+                     SIGTERM, or replace this member",
                     old.name,
                     old_urls.join(",")
                 ))

@@ -133,6 +133,15 @@ impl Migration {
             heard.at = Instant::now();
             self.accepts_loss.store(false, Relaxed);
         }
+        if !switch.owns_keys
+            && switch.permit.is_none()
+            && switch.have_stopped == sighting.is_some()
+            // A silent member may be running behind a partition.
+            && (switch.have_stopped || self.timestamps(&switch).await == Timestamps::Refused)
+        {
+            let switch = Switch { have_stopped: !switch.have_stopped, ..switch };
+            return switch.relist(writer, switch.old_members.clone()).await.map(|_| true);
+        }
         match (switch.owns_keys, switch.permit.is_some(), sighting) {
             // Sealed members were a majority, so this etcd runs on copies or on empty directories.
             (false, true, Some(sighting)) => trouble = Some(Trouble::TwoEtcds(sighting.old.url().to_owned())),
@@ -154,10 +163,6 @@ impl Migration {
                 if left != switch.old_members {
                     switch.relist(writer, left).await?;
                 }
-            }
-            (false, false, sighting) if sighting.is_none() != switch.have_stopped => {
-                let switch = Switch { have_stopped: sighting.is_none(), ..switch };
-                switch.relist(writer, switch.old_members.clone()).await?;
             }
             (false, false, Some(sighting)) => {
                 if let Ok(leases) = sighting.old.leases().await {

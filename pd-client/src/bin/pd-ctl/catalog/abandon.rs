@@ -25,7 +25,6 @@ use crate::units::plain;
 const OLD_MAX: Duration = Duration::from_secs(5);
 /// A new group starts at the old timestamp bound, so its timestamps can be this much above that while the clocks are still below.
 const TIMESTAMPS_AHEAD_NS: u64 = 5_000_000_000;
-const RESTART: &str = "Start tikv/pd on the members that were replaced.\n";
 
 /// `urls` are those of members of either group.
 pub async fn abandon(session: &Session, urls: &str, accepts_loss: bool) -> Result<Answer, Failure> {
@@ -149,10 +148,16 @@ async fn remove_fence(http: &Http, old: &OldGroup, holder: &Member) -> Result<An
         ClusterKeys::new(old.cluster_id()).timestamp().into(),
         bound_ns.to_be_bytes().to_vec().into(),
     );
+    let restart = match old.permit().await.map_err(hand_back::local)? {
+        Some(_) => "Start tikv/pd on the members that were replaced",
+        None => {
+            "Never start the new members again. Restart TiDB and TiCDC, because their newer keys are lost"
+        }
+    };
     old.receive(records, 0, true).await.map_err(hand_back::local)?;
     wait_for_timestamps(old, "see its log").await?;
     Ok(Answer::words(format!(
-        "tikv/pd serves cluster {} as it was before the switch.\n{RESTART}",
+        "tikv/pd serves cluster {} as it was before the switch.\n{restart}.\n",
         old.cluster_id()
     )))
 }
@@ -177,8 +182,7 @@ pub async fn accept_loss(http: &Http) -> Result<Answer, Failure> {
     for endpoint in http.endpoints() {
         match http.ask(endpoint, &Method::POST, "/pd/api/v2/switch/accept-loss", None, true).await {
             Ok(reply) if reply.status.is_success() => {
-                let text =
-                    "The switch goes on without the last writes to the old etcd. Restart TiDB and TiCDC.\n";
+                let text = "The switch goes on without the last writes to the old etcd. If it had any, restart TiDB and TiCDC.\n";
                 return Ok(Answer::words(text));
             }
             Ok(reply) => {

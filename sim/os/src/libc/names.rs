@@ -8,8 +8,9 @@ use libc::{addrinfo, c_char, c_int, sockaddr_in};
 use super::replace;
 use crate::{kernel, threads};
 
-/// The resolver's default: two attempts of 5 s.
-const GIVES_UP_AFTER: Duration = Duration::from_secs(10);
+/// The defaults of `resolv.conf`.
+const ATTEMPTS: usize = 2;
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One allocation, as the real `freeaddrinfo` expects.
 #[repr(C)]
@@ -20,11 +21,7 @@ struct Found {
 
 replace! {
     fn getaddrinfo(name: *const c_char, _service: *const c_char, _hints: *const addrinfo, result: *mut *mut addrinfo) -> c_int {
-        if kernel::with(|kernel| kernel.machine().has_silent_dns) {
-            let until = crate::now() + GIVES_UP_AFTER;
-            while crate::now() < until {
-                threads::wait(Some(until - crate::now()));
-            }
+        if !(0..ATTEMPTS).any(|_| responds()) {
             return Ok(libc::EAI_AGAIN);
         }
         let name = CStr::from_ptr(name).to_string_lossy();
@@ -39,4 +36,14 @@ replace! {
         *result = &raw mut found.info;
         Ok(0)
     }
+}
+
+/// Sends one query. If it is lost, this waits for the whole timeout, even if DNS returns meanwhile.
+fn responds() -> bool {
+    let is_lost = kernel::with(|kernel| kernel.machine().has_silent_dns);
+    let until = crate::now() + TIMEOUT;
+    while is_lost && crate::now() < until {
+        threads::wait(Some(until - crate::now()));
+    }
+    !is_lost
 }

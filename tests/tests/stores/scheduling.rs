@@ -185,24 +185,21 @@ async fn merge_an_emptied_range(loaded: &LoadedCluster) -> Result<()> {
     loaded.wait("the stores split the range", |regions| regions.len() >= before.len() + 3).await?;
     let client = stock_raw_client(&loaded.cluster.endpoints()).await?;
     again(|| client.batch_delete(keys.clone())).await?;
-    // A merge with an old number of keys would count as that large for minutes.
     eventually("PD knows that the range is empty", TIMEOUT, async || {
         let stats = loaded.ask(Method::GET, "v1/stats/region?start_key=x", Value::Null).await?;
         ensure!(stats["storage_keys"] == 0, "{stats}");
         Ok(())
     })
     .await?;
-    // The Regions of the writers have too many keys to merge with each other. The last one absorbs the empty range, unless
-    // it is hot.
-    let merges = json!({"max-merge-region-keys": 2, "split-merge-interval": "1s"});
-    loaded.ask(Method::POST, "v1/config", merges).await?;
-    // Only the small parts that PD may have split off for their load merge again.
-    let is_merged = |regions: &[PlacedRegion]| {
-        let of_writers =
-            regions.iter().filter(|region| region.start_key.as_slice() < b"x".as_slice()).count();
-        of_writers >= SPLIT_KEYS.len() && regions.len() <= of_writers + 1
-    };
-    loaded.wait("at most one Region beside those of the writers", is_merged).await?;
+    // A low `max-merge-region-keys` cannot protect the writers' Regions instead of a label. Each new leader first reports the deleted
+    // keys again, and a Region that merges just then counts as that large for minutes.
+    let label = json!({"id": "writers", "labels": [{"key": "merge_option", "value": "deny"}],
+        "rule_type": "key-range", "data": [{"start_key": "", "end_key": hex::encode("x")}]});
+    loaded.ask(Method::POST, "v1/config/region-label/rule", label).await?;
+    loaded.ask(Method::POST, "v1/config", json!({"split-merge-interval": "1s"})).await?;
+    let of_writers = |regions: &[PlacedRegion]| regions.iter().filter(|r| r.start_key[..] < b"x"[..]).count();
+    let after = loaded.wait("one empty Region", |regions| regions.len() == of_writers(regions) + 1).await?;
+    ensure!(of_writers(&after) >= of_writers(&before), "{before:?} became {after:?}");
     Ok(())
 }
 

@@ -177,7 +177,7 @@ codes! {
         "Immediately.",
         "If `pd-ctl hand-back` has not reported success, run it again. Afterwards, stop these members.";
     SwitchBlocked, "SWITCH_BLOCKED", Down,
-        "The etcd of tikv/pd has lost its quorum in the middle of a switch, and too few of its members are replaced to take its place. etcd's API is not served. After a restart of the leader, neither are timestamps. After `--adopt`, a group also waits like this if tikv/pd has stopped while the group was down.",
+        "The etcd of tikv/pd has lost its quorum in the middle of a switch, and too few of its members are replaced to take its place. etcd's API is not served. After a restart of the leader, neither are timestamps. After `--adopt`, a group also waits like this if tikv/pd is silent and the group has not seen it stop.",
         "After 5 s without a response from that etcd.",
         "Start the members that the message names on their data directories. If tikv/pd exits with `corrupt cluster` and this group has never served, stop this member, and start one with an empty directory and `--take-over`. If it has served and nobody has abandoned the switch, or if the old directories are lost for good, `pd-ctl adopt --accept-loss` goes on without the last writes to the old etcd.";
     TwoEtcds, "TWO_ETCDS", Down,

@@ -72,6 +72,9 @@ pub struct HandBack {
     /// The etcd of a tikv/pd still owns the keys of other programs, so only that tikv/pd can get the cluster.
     #[serde(default)]
     pub keeps_etcd: bool,
+    /// This member has sealed the files of the tikv/pd that it has replaced, so tikv/pd cannot start there before a hand-back.
+    #[serde(default)]
+    pub is_sealed: bool,
     /// The client URLs of the members of the tikv/pd from which this group has taken the cluster, as far as it still knows them.
     #[serde(default)]
     pub old_urls: Vec<String>,

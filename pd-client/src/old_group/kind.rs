@@ -15,7 +15,7 @@ pub struct Kind {
 
 /// All kinds. The first one that fits a key counts.
 pub static KINDS: [Kind; 15] = [
-    left("records with a lease", "Their owners write them again.", &[]),
+    left("records with a lease", "These are tikv/pd's own.", &[]),
     left(
         "members and leader",
         "The new group has its own.",

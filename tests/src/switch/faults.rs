@@ -10,6 +10,8 @@ use pd_client::old_group::{OldGroup, Timestamps};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest};
+use proto::memberpb::OldFilesRequest;
+use proto::memberpb::old_files_client::OldFilesClient;
 use proto::meta_storagepb::meta_storage_client::MetaStorageClient;
 use proto::mvccpb::KeyValue;
 use proto::pdpb::pd_client::PdClient;
@@ -350,11 +352,56 @@ pub async fn the_only_voter_is_not_replaced_by_its_copy(program: Option<PathBuf>
         if is_killed {
             eventually("the advice", TIMEOUT, async || ctl(&learner, &["status"], 2, "pd-ctl snapshot save"))
                 .await?;
+            ctl(&learner, &["adopt", "--abandon", &learner], 1, " status` ")?;
             sites.start_ours(0)?;
             write_after_fence(&url, "/after", Some("1")).await?;
         }
     }
     sites.cluster.passed().and(elsewhere.passed())
+}
+
+pub async fn a_sealed_learner_brings_back_the_cluster_of_a_lost_voter(
+    program: Option<PathBuf>,
+) -> Result<()> {
+    let mut sites = switched(program, 1).await?;
+    let (url, learner) = (sites.url(0), sites.url(1));
+    let data = [0, 1].map(|index| sites.cluster.members()[index].data().to_owned());
+    // Without the old files of the first member, the keys cannot move.
+    std::fs::remove_dir_all(data[0].join("member"))?;
+    sites.replace(1, &[]).await?;
+    let client = Client::connect([&url]).await?;
+    let (store, id) = (super::first_store(&url).await?, client.alloc_id().await?);
+    sites.cluster.member(0).kill()?;
+    std::fs::remove_dir_all(&data[0])?;
+    let abandon = ["adopt", "--abandon", &learner];
+    eventually("the way back", TIMEOUT, async || ctl(&learner, &["status"], 2, "adopt --abandon")).await?;
+    ensure!(ctl(&learner, &["status"], 2, "snapshot").is_err(), "a restore could run beside the old etcd");
+    ctl(&learner, &abandon, 1, "must run tikv/pd")?;
+
+    // The last request of a leader that died while it moved the keys.
+    let seal = OldFilesRequest { cluster_id: client.cluster_id(), seal: true, with_keys: false };
+    OldFilesClient::connect(sites.cluster.members()[1].peer_url()).await?.get_old_files(seal).await?;
+    ctl(&learner, &abandon, 1, "says what the switch is waiting for")?;
+    sites.stop(1)?;
+    sites.start_ours(1)?;
+    eventually("the advice", TIMEOUT, async || ctl(&learner, &["status"], 2, "pd-ctl snapshot save")).await?;
+    ctl(&learner, &["status"], 2, "since the switch began is then lost")?;
+    ensure!(ctl(&learner, &["status"], 2, "adopt --abandon").is_err(), "the advice leads in a circle");
+
+    let mut restored = Cluster::prepare(Setup::of_a_test(1, 0))?;
+    let [file, empty] = [&restored.folder().join("pd.snap"), restored.members()[0].data()]
+        .map(|path| path.display().to_string());
+    sites.kill_old(&[2]).await?;
+    ctl(&learner, &["snapshot", "save", &file], 0, "")?;
+    sites.stop(1)?;
+    ctl(&learner, &["snapshot", "restore", &file, "--data-dir", &empty], 0, "")?;
+    restored.start_members()?;
+    restored.wait_for_pd_leader().await?;
+    let url = restored.endpoints().remove(0);
+    ensure!(super::first_store(&url).await? == store);
+    ensure!(restored.client().await?.alloc_id().await? > id, "IDs repeat");
+    super::write(&url, "/after", Some("1")).await?;
+    sites.cluster.passed().and(restored.passed())
 }
 
 pub async fn a_busy_peer_port_is_noticed_before_the_fence(program: Option<PathBuf>) -> Result<()> {
@@ -585,6 +632,7 @@ macro_rules! tests_of_mistakes {
             old_members_are_listed_until_they_are_replaced
             a_copy_of_a_directory_takes_nothing_over
             the_only_voter_is_not_replaced_by_its_copy
+            a_sealed_learner_brings_back_the_cluster_of_a_lost_voter
             a_busy_peer_port_is_noticed_before_the_fence
             an_adopted_etcd_accepts_no_more_writes
             an_adopted_cluster_goes_back_to_an_empty_tikv_pd_at_the_old_address

@@ -300,7 +300,8 @@ fn majority(member: &MemberPart) -> Option<String> {
     match voters.len() + usize::from(!member.is_learner) {
         _ if voters.is_empty() => None,
         1 => Some(format!(
-            "the only voter must be running, so check {places}. If it is lost, run `pd-ctl snapshot save pd.snap` here, and restore that"
+            "the only voter must be running, so check {places}. If it is lost, {}",
+            switch::without_the_voter(&member.switch)
         )),
         all => Some(format!(
             "{} of {all} voters must be running and able to reach each other, so check {places}",

@@ -13,8 +13,8 @@ pub(super) fn check(member: &MemberPart) -> Option<Check> {
         Some(Trouble::Blocked { names, is_in_place: false }) if !progress.old_etcd_serves => (
             Code::SwitchBlocked,
             format!(
-                "tikv/pd has stopped while this group was down, so it may have had the cluster back; start it on {}. If that fails, \
-                 and nobody has abandoned this switch, `pd-ctl adopt --accept-loss` goes on and loses nothing",
+                "tikv/pd does not respond, and this group has not seen it stop, so it may have had the cluster back; start it on {}. \
+                 If that fails, and nobody has abandoned this switch, `pd-ctl adopt --accept-loss` goes on and loses nothing",
                 names.join(", ")
             ),
         ),
@@ -38,7 +38,8 @@ pub(super) fn check(member: &MemberPart) -> Option<Check> {
             format!("tikv/pd still runs at {url}, where it rejects all writes; stop its members"),
         ),
         Some(Trouble::Returned) => return None,
-        None if progress.old_etcd_serves && member.leader.is_none() => {
+        // After the seal, the way back needs a leader, so only the advice for a missing leader helps.
+        None if progress.old_etcd_serves && !progress.is_sealed && member.leader.is_none() => {
             let summary =
                 "the switch has no leader; start this program on the replaced members, or go back".to_owned();
             return Some(single(
@@ -57,6 +58,20 @@ pub(super) fn check(member: &MemberPart) -> Option<Check> {
         }
     };
     Some(single(code, summary, "pd-ctl health"))
+}
+
+/// What to do at a learner if the only voter is lost. A restored group knows of no switch, so no old etcd may run beside it.
+pub(super) fn without_the_voter(progress: &Progress) -> String {
+    let restore = "run `pd-ctl snapshot save pd.snap` here, and restore that";
+    match progress {
+        Progress { old_etcd_serves: true, is_sealed: false, .. } => "abandon the switch".to_owned(),
+        Progress { old_etcd_serves: true, .. } => format!(
+            "stop every tikv/pd, {restore}. What other programs have written to etcd since the switch began is then lost, so \
+             restart TiDB and TiCDC"
+        ),
+        Progress { unreplaced, .. } if unreplaced.is_empty() => restore.to_owned(),
+        Progress { .. } => format!("stop every tikv/pd, {restore}"),
+    }
 }
 
 /// The only check of a group that must not serve again, because the others would advise repairs.

@@ -88,6 +88,8 @@ pub struct Progress {
     /// The members of tikv/pd that are still to be replaced in place.
     pub unreplaced: Vec<Member>,
     pub old_etcd_serves: bool,
+    /// tikv/pd cannot start on this member's old files. The seal comes before the keys move.
+    pub is_sealed: bool,
     pub trouble: Option<Trouble>,
 }
 
@@ -227,7 +229,12 @@ impl Migration {
             *self.in_place.lock() = switch.permit.map(|_| switch.old_members).unwrap_or_default();
         }
         let unreplaced = self.unreplaced(&self.in_place.lock());
-        Progress { unreplaced, old_etcd_serves: self.old_etcd_serves(), trouble: self.trouble.lock().clone() }
+        Progress {
+            unreplaced,
+            old_etcd_serves: self.old_etcd_serves(),
+            is_sealed: self.is_sealed(),
+            trouble: self.trouble.lock().clone(),
+        }
     }
 
     /// Lets a [`Trouble::Blocked`] leader go on with the keys that it can get. Returns false if it is not blocked.
@@ -259,6 +266,10 @@ impl Migration {
             Phase::OldEtcdServes => true,
             Phase::HandedBack(record) => record.keeps_etcd,
         }
+    }
+
+    fn is_sealed(&self) -> bool {
+        self.files.as_ref().is_some_and(|files| files.is_sealed.load(Relaxed))
     }
 
     async fn switch(&self) -> Result<Switch, KvError> {

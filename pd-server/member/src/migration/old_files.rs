@@ -6,6 +6,8 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use api::{EtcdLog, HandedBack};
@@ -27,7 +29,7 @@ use super::{Migration, Switch, Trouble, hand_back};
 /// The name of the seal has these parts around the time of the permit. tikv/pd shows it when it fails to start.
 const SEAL: (&str, &str) = ("sealed-by-switch-", ".start-the-new-pd-server-here");
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-const CONNECT_MAX: Duration = Duration::from_secs(1);
+pub(super) const CONNECT_MAX: Duration = Duration::from_secs(1);
 /// Longest wait for the position of a log, and for the keys, which are read from the disk again.
 const SUMMARY_MAX: Duration = Duration::from_secs(2);
 const KEYS_MAX: Duration = Duration::from_secs(60);
@@ -37,6 +39,8 @@ pub(crate) struct OldFiles {
     pub(super) path: PathBuf,
     /// The time of the permit, which names this member's subdirectory.
     given_ms: u64,
+    /// Kept in memory, because the status must not wait for the disk.
+    pub(super) is_sealed: AtomicBool,
     /// Held while the files are read or changed.
     state: Mutex<FilesState>,
 }
@@ -71,7 +75,8 @@ pub(super) fn summary(cluster_id: u64, contents: &Contents, log: Log) -> OldFile
 
 impl OldFiles {
     pub(super) fn new(path: PathBuf, given_ms: u64, state: FilesState) -> Arc<Self> {
-        Arc::new(Self { path, given_ms, state: Mutex::new(state) })
+        let is_sealed = sealed_for(&path).is_some().into();
+        Arc::new(Self { path, given_ms, is_sealed, state: Mutex::new(state) })
     }
 
     /// Waits for a change of the files that is under way.
@@ -121,7 +126,15 @@ impl OldFiles {
     }
 
     fn seal(&self) -> io::Result<()> {
-        etcd_files::seal(&self.path, &format!("{}{}{}", SEAL.0, self.given_ms, SEAL.1))
+        etcd_files::seal(&self.path, &format!("{}{}{}", SEAL.0, self.given_ms, SEAL.1))?;
+        self.is_sealed.store(true, Relaxed);
+        Ok(())
+    }
+
+    fn unseal(&self) -> io::Result<()> {
+        etcd_files::unseal(&self.path)?;
+        self.is_sealed.store(false, Relaxed);
+        Ok(())
     }
 
     /// Gives the files back after a hand-back to the old group. Those of a group that another tikv/pd replaces stay sealed.
@@ -145,7 +158,7 @@ impl OldFiles {
             etcd_files::write(&self.path, &log, &members, &contents)?;
         }
         if record.keeps_etcd || record.to.is_empty() {
-            etcd_files::unseal(&self.path)?;
+            self.unseal()?;
             info!("tikv/pd can start on this data directory again");
         }
         state.is_returned = true;
@@ -215,7 +228,7 @@ impl Migration {
             // Complete files only lag behind, and get a snapshot from the leader of tikv/pd.
             let unsealed = files.with(|files, state| {
                 if let (_, Some(_)) = etcd_files::read(&files.path, |_| false)? {
-                    etcd_files::unseal(&files.path)?;
+                    files.unseal()?;
                     state.is_returned = true;
                 }
                 Ok(())

@@ -1,6 +1,7 @@
 //! The leader's watch over the old group: whether the fence stands, whether the keys can move, and which old members are left.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -14,11 +15,12 @@ use pd_limits::Limits;
 use prost::Message;
 use proto::Permit;
 use proto::pdpb::Member;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
 use super::key_move::{Offer, newest, refutes};
 use super::old_etcd::Sighting;
+use super::old_files::CONNECT_MAX;
 use super::{Migration, Switch, Trouble, hand_back};
 
 /// Interval of the checks whether the keys can move. No etcd serves meanwhile.
@@ -136,8 +138,7 @@ impl Migration {
         if !switch.owns_keys
             && switch.permit.is_none()
             && switch.have_stopped == sighting.is_some()
-            // A silent member may be running behind a partition.
-            && (switch.have_stopped || self.timestamps(&switch).await == Timestamps::Refused)
+            && (switch.have_stopped || self.have_stopped(&switch).await)
         {
             let switch = Switch { have_stopped: !switch.have_stopped, ..switch };
             return switch.relist(writer, switch.old_members.clone()).await.map(|_| true);
@@ -197,6 +198,16 @@ impl Migration {
         }
         let Holder::NewGroup(holder) = sighting.old.holder().await.ok()? else { return None };
         Some(self.members.list().iter().any(|member| member.id.0 == holder.member_id))
+    }
+
+    /// Whether each old address refuses connections or belongs to this group. A silent member may be running behind a partition.
+    async fn have_stopped(&self, switch: &Switch) -> bool {
+        let (tls, own) = (self.members.directory().tls(), self.members.list());
+        let urls = switch.old_members.iter().flat_map(|member| &member.client_urls);
+        let foreign = urls.filter(|url| !own.iter().any(|member| member.client_urls.contains(url)));
+        let attempts =
+            join_all(foreign.map(|url| timeout(CONNECT_MAX, tls.dial(tls::without_scheme(url))))).await;
+        attempts.iter().all(|it| matches!(it, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused))
     }
 
     async fn timestamps(&self, switch: &Switch) -> Timestamps {

@@ -14,7 +14,7 @@ use pd_client::old_group::{Holder, OldGroup, members_at};
 use proto::pdpb::Member;
 use tokio::time::timeout;
 
-use super::hand_back::{self, FILE, skip_ids, state_at, wait_for_timestamps};
+use super::hand_back::{self, FILE, has_leader, skip_ids, state_at, wait_for_timestamps};
 use crate::answer::Answer;
 use crate::client::{self, Http};
 use crate::failure::Failure;
@@ -70,9 +70,7 @@ pub async fn abandon(session: &Session, urls: &str, accepts_loss: bool) -> Resul
     ours.take_if(|(_, state)| state.handed_back.as_ref().is_some_and(|stopped| stopped.abandoned));
     // Without a leader, the group cannot hand anything back. A later one finds the fence gone, and does not serve.
     if let Some((endpoint, HandBack { handed_back: None, .. })) = ours.as_ref().filter(|_| holder.is_some())
-        && !OldGroup::connect_with_tls(endpoint, http.tls().clone())
-            .await
-            .is_ok_and(|it| it.leader_url().is_some())
+        && !has_leader(http, std::slice::from_ref(endpoint)).await
     {
         ours = None;
     }
@@ -105,6 +103,13 @@ async fn hand_back(
         (None, _) if state.has_old_group => None,
         (None, Some(old)) => {
             Some(old.members().iter().filter_map(|it| it.client_urls.first().cloned()).collect())
+        }
+        (None, None) if state.keeps_etcd && state.is_sealed => {
+            let text = "the old etcd is sealed, so its keys must move to the new group before the cluster can go back\n";
+            return Err(Failure::local(text).advise(format!(
+                "`pd-ctl -u {} status` says what the switch is waiting for",
+                plain(&endpoint)
+            )));
         }
         (None, None) if state.keeps_etcd => {
             return Err(Failure::local("the old group has no quorum\n").advise(

@@ -160,6 +160,12 @@ impl LastRecords {
     }
 }
 
+/// Whether the member at these URLs knows a leader.
+pub async fn has_leader(http: &Http, urls: &[String]) -> bool {
+    let groups = join_all(urls.iter().map(|url| OldGroup::connect_with_tls(url, http.tls().clone()))).await;
+    groups.iter().flatten().any(|group| group.leader_url().is_some())
+}
+
 async fn check(http: &Http, state: &HandBack, urls: Option<&[String]>) -> Result<Answer, Failure> {
     let (mut obstacles, mut text) = (state.obstacles.clone(), String::new());
     if state.handed_back.is_some() {
@@ -173,9 +179,19 @@ async fn check(http: &Http, state: &HandBack, urls: Option<&[String]>) -> Result
             // Each of them must make its directory usable for tikv/pd.
             for member in &state.others {
                 if !state_at(http, &member.client_urls).await.is_some_and(|(_, state)| state.has_old_group) {
-                    obstacles
-                        .push(format!("member {0} does not respond, or has lost its old data; start the new pd-server on it. Only if it is lost, \
-                        run `pd-ctl member delete name {0}`, after which you may need a new, empty tikv/pd", member.name));
+                    let name = &member.name;
+                    let remedy = match has_leader(http, &state.member.client_urls).await {
+                        true => format!(
+                            "run `pd-ctl member delete name {name}`, after which you may need a new, empty tikv/pd"
+                        ),
+                        false => format!(
+                            "see `pd-ctl status` at {}, because the group has no leader",
+                            state.member.name
+                        ),
+                    };
+                    obstacles.push(format!(
+                        "member {name} does not respond, or has lost its old data; start the new pd-server on it. Only if it is lost, {remedy}"
+                    ));
                 }
             }
             text += "All members must be restarted as tikv/pd on the way, and timestamps pause meanwhile.\n";

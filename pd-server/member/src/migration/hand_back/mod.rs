@@ -65,6 +65,7 @@ pub async fn state(pd: &Arc<Pd>) -> Result<Option<HandBack>, KvError> {
             others: own.members.list().iter().filter(|it| it.id != own.members.own().id).map(named).collect(),
             has_old_group: has_old_group(&own, &switch),
             keeps_etcd: switch.owns_keys,
+            is_sealed: own.migration.is_sealed(),
             old_urls: old_members.iter().filter_map(|member| member.client_urls.first().cloned()).collect(),
             obstacles: checks::obstacles(&own, &keys)?,
             warnings: checks::warnings(kv, &keys)?,

@@ -15,7 +15,7 @@ use pd_limits::Limits;
 use prost::Message;
 use proto::Permit;
 use proto::pdpb::Member;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tracing::debug;
 
 use super::key_move::{Offer, newest, refutes};
@@ -83,7 +83,9 @@ impl Migration {
                 // After `--adopt`, the operator stops the old members as soon as this one serves, so the keys move first.
                 Some(true) if switch.owns_keys && switch.permit.is_none() => {
                     let etcd = Etcd::begin(writer.clone(), switch.keys, Limits::new().transactions.clone())?;
-                    self.try_to_move(writer, &etcd).await;
+                    // Timestamps must not wait for ever for keys that cannot move.
+                    let until = Instant::now() + SILENCE_MAX;
+                    self.move_keys(writer, &etcd, || Instant::now() < until).await;
                     return Ok(());
                 }
                 Some(true) => return Ok(()),
@@ -99,12 +101,6 @@ impl Migration {
     /// The task of a leader that serves. It ends when no member of tikv/pd is left.
     pub async fn lead(self: Arc<Self>, writer: Writer, etcd: Etcd) {
         let _reporting = Reporting(&self);
-        let move_keys = async {
-            while writer.phase() == Phase::OldEtcdServes {
-                self.try_to_move(&writer, &etcd).await;
-                sleep(MOVE_PAUSE).await;
-            }
-        };
         let watch = async {
             let mut heard = LastHeard { at: Instant::now(), leases: Vec::new() };
             loop {
@@ -116,7 +112,16 @@ impl Migration {
                 sleep(WATCH_PAUSE).await;
             }
         };
-        tokio::join!(move_keys, watch);
+        tokio::join!(self.move_keys(&writer, &etcd, || true), watch);
+    }
+
+    async fn move_keys(&self, writer: &Writer, etcd: &Etcd, goes_on: impl Fn() -> bool) {
+        let mut attempts = interval(MOVE_PAUSE);
+        attempts.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while writer.phase() == Phase::OldEtcdServes && goes_on() {
+            attempts.tick().await;
+            self.try_to_move(writer, etcd).await;
+        }
     }
 
     /// Returns false if none of its members is left.

@@ -31,8 +31,20 @@ async fn switched(program: Option<PathBuf>, replaced: usize) -> Result<Sites> {
     allow(&sites.url(2)).await?;
     for index in 0..replaced {
         sites.replace(index, &[]).await?;
+        if index == 0 {
+            serves(&sites.url(0)).await?;
+        }
     }
     Ok(sites)
+}
+
+/// A member passes tiup's check a moment before it serves.
+async fn serves(url: &str) -> Result<()> {
+    eventually("a timestamp", TIMEOUT, async || {
+        ensure!(matches!(timestamps(url).await?, Timestamps::Given(_)));
+        Ok(())
+    })
+    .await
 }
 
 pub async fn a_replaced_member_cannot_revive_the_old_etcd(program: Option<PathBuf>) -> Result<()> {
@@ -75,6 +87,7 @@ pub async fn members_that_are_killed_together_lose_no_write_and_no_lease(
     let (ours, old) = (sites.url(0), sites.url(2));
     write_after_fence(&old, "/changefeed/old", Some("running")).await?;
     sites.replace(0, &[]).await?;
+    serves(&sites.url(0)).await?;
     write_after_fence(&old, "/changefeed/old", None).await?;
     let owner = put_with_lease(&old, "/owner", "tidb-1").await?;
     sites.kill_old(&[1, 2]).await?;
@@ -121,6 +134,7 @@ pub async fn keys_stay_closed_until_an_operator_accepts_their_loss(program: Opti
     let ours = sites.url(0);
     write_after_fence(&sites.url(2), "/before", Some("1")).await?;
     sites.replace(0, &[]).await?;
+    serves(&sites.url(0)).await?;
     ctl(&ours, &["adopt", "--accept-loss"], 1, "does not wait")?;
     sites.kill_old(&[1, 2]).await?;
     eventually("the alarm", TIMEOUT, async || ctl(&ours, &["status"], 2, "directories of pd-")).await?;
@@ -165,6 +179,7 @@ pub async fn one_command_abandons_a_switch_at_any_step(program: Option<PathBuf>)
 
     allow(&old).await?;
     sites.replace(0, &[]).await?;
+    serves(&sites.url(0)).await?;
     let first = Client::connect([&ours]).await?.alloc_id().await?;
     if sites.is_real() {
         eventually("the new group's list from an old member", TIMEOUT, async || {
@@ -195,6 +210,7 @@ pub async fn one_command_abandons_a_switch_at_any_step(program: Option<PathBuf>)
     // The operator has already undone the replacement.
     allow(&old).await?;
     sites.replace(0, &[]).await?;
+    serves(&sites.url(0)).await?;
     let client = Client::connect([&ours]).await?;
     let (id, timestamp) = (client.alloc_id().await?, client.get_timestamp().await?);
     sites.stop(0)?;
@@ -212,6 +228,7 @@ pub async fn one_command_abandons_a_switch_at_any_step(program: Option<PathBuf>)
     if sites.is_real() {
         allow(&old).await?;
         sites.replace(0, &[]).await?;
+        serves(&sites.url(0)).await?;
         sites.replace(1, &[]).await?;
         read(&ours, "/after").await?;
         run_until(&mut command, false, |command| Ok(command.log_text()?.contains("Now restart all members")))
@@ -227,6 +244,7 @@ pub async fn every_path_to_the_keys_leads_to_the_old_etcd_until_they_move(
     let (ours, old) = (sites.url(0), sites.url(2));
     put_with_lease(&old, "/tidb/server/minstartts/tidb-1", "500").await?;
     sites.replace(0, &[]).await?;
+    serves(&sites.url(0)).await?;
     let header =
         Some(RequestHeader { cluster_id: OldGroup::connect(&old).await?.cluster_id(), ..Default::default() });
     let mut pd = PdClient::connect(ours.clone()).await?;

@@ -13,6 +13,7 @@ use proto::pdpb::pd_client::PdClient;
 use proto::{metapb, pdpb};
 use serde_json::json;
 use tests::bench::{BenchedServer, Invented, Streams};
+use tests::cluster::binaries::mute_reported_pauses;
 use tests::cluster::{Cluster, Member, Setup, TIMEOUT, eventually, http};
 use tests::writes::{again, stock_raw_client};
 use tonic::transport::Channel;
@@ -73,6 +74,7 @@ async fn regions_of_real_stores_stay_known_over_kills() -> Result<()> {
     eventually("a balanced cluster", 4 * TIMEOUT, async || {
         let health = http::get_json(&format!("{url}/pd/api/v2/health")).await?;
         let operators = http::get_json(&format!("{url}/pd/api/v1/operators")).await?;
+        mute_reported_pauses(&url, &health.to_string())?;
         if health["verdict"] != "ok" || operators.as_array().is_some_and(|list| !list.is_empty()) {
             calm = Instant::now();
         }

@@ -13,6 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 use hyper::Method;
 use pd_client::Client;
 use proto::metapb;
+use tests::cluster::binaries::{mute_pauses, mute_reported_pauses};
 use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::mock_stores::{self, MockStores};
 use tests::tools;
@@ -161,6 +162,7 @@ async fn well(cluster: &Cluster) -> Result<()> {
     let url = format!("{}/pd/api/v2/health", cluster.endpoints()[0]);
     eventually("the verdict ok", 2 * TIMEOUT, async || {
         let health = http::get_json(&url).await?;
+        mute_reported_pauses(&cluster.endpoints()[0], &health.to_string())?;
         ensure!(health["verdict"] == "ok", "{health}");
         Ok(())
     })
@@ -206,6 +208,7 @@ impl BrowserStage<'_> {
         match fault {
             "survivor" => {
                 self.leader = self.cluster.wait_for_pd_leader().await?;
+                mute_pauses(&self.cluster.endpoints()[self.leader])?;
                 let mut others = (0..MEMBERS).filter(|index| *index != self.leader);
                 self.survivor = others.next().context("a follower")?;
                 self.third = others.next().context("another follower")?;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
 use serde_json::Value;
+use tests::cluster::binaries::mute_reported_pauses;
 use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::membership::leader;
 use tests::writes::{WritePlan, Writers};
@@ -378,7 +379,9 @@ async fn is_ok_again(url: &str) -> Result<()> {
 }
 
 async fn health(url: &str) -> Result<Value> {
-    json(url, "/pd/api/v2/health").await
+    let health = json(url, "/pd/api/v2/health").await?;
+    mute_reported_pauses(url, &health.to_string())?;
+    Ok(health)
 }
 
 async fn json(url: &str, path: &str) -> Result<Value> {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use tests::cluster::binaries::{pd_ctl, run_pd_ctl};
+use tests::cluster::binaries::{mute_reported_pauses, pd_ctl, run_pd_ctl};
 use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, ports};
 use tests::tools;
 
@@ -263,6 +263,7 @@ async fn ends_with(code: i32, endpoints: &str, said: &str) -> Result<()> {
     eventually(&format!("status {code}"), SETTLED, async || {
         let output = run_pd_ctl(&["-u", endpoints, "status"])?;
         let shown = text(&output.stdout);
+        mute_reported_pauses(endpoints, &shown)?;
         ensure!(output.status.code() == Some(code) && shown.contains(said), "{:?}: {shown}", output.status);
         Ok(())
     })

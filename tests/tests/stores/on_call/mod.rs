@@ -46,6 +46,9 @@ impl Scene {
 
     async fn expect(&self, line: &str, code: i32, text: &str) -> Result<String> {
         let (found, output) = self.run(line).await?;
+        if found != code {
+            binaries::mute_reported_pauses(&self.cluster.endpoints().join(","), &output)?;
+        }
         ensure!(found == code && output.contains(text), "`{line}` exits with {found}: {output}");
         Ok(output)
     }

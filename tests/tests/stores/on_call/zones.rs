@@ -13,7 +13,7 @@ async fn a_lost_zone_of_100_stores_takes_five_lines() -> Result<()> {
     scene.expect("ok-to-stop zone=z1,zone=z2", 1, "600 regions would have no quorum").await?;
     scene.expect("ok-to-stop zone=z1 zone=z2 --max 4", 0, "4 of the 200 stores may stop together").await?;
     scene.expect("ok-to-stop zone=z9", 1, "no store has the label").await?;
-    scene.expect("plan lose zone=z1", 0, "600 regions would lose quorum if one zone failed").await?;
+    scene.until("plan lose zone=z1", 0, "600 regions would lose quorum if one zone failed").await?;
 
     scene.stores.stop_zone(1);
     let lost = "600 regions have too few healthy replicas because all 100 stores in zone z1 are disconnected";

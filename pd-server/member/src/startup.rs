@@ -72,6 +72,10 @@ pub async fn begin(
     let group = GroupConfig::pd(directory.own().id.0);
     runtime.handle().create(PD_GROUP, group, start, Box::new(machine)).await?;
     if let Some(minimum) = config.election_interval {
+        info!(
+            ?minimum,
+            "election-interval is set, so this member waits at least that long before it replaces a leader"
+        );
         runtime.handle().set_election_timeout(PD_GROUP, minimum);
     }
     if !started {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::{Event, EventKind};
 use pd_kv::wall_clock::now_ms;
-use pd_member::availability::seconds;
+use pd_member::availability::{millis, seconds};
 use pd_member::pd::Pd;
 use raft_core::{BootTime, Delay, DelayKind};
 
@@ -18,8 +18,9 @@ const FREEZE_MIN: Duration = Duration::from_millis(300);
 pub(super) async fn since(pd: &Pd, known_until: BootTime, recent: &mut Pauses) -> Option<(Event, BootTime)> {
     let pauses = merged(pd.raft.delays(BootTime::now().since(known_until)), known_until);
     let (longest, last) = (pauses.iter().max_by_key(|pause| pause.length)?, pauses.last()?);
+    // A leader that was frozen may not know yet that another one has served meanwhile.
+    pd.leadership.check().ok()?;
     let cause = pd.membership.cause_of_pause(*longest).await.text;
-    let millis = |length: Duration| u64::try_from(length.as_millis()).unwrap_or(u64::MAX);
     let since_ms = |pause: &Delay| now_ms().saturating_sub(millis(BootTime::now().since(pause.began)));
     pauses.iter().for_each(|pause| recent.add(since_ms(pause), millis(pause.length), &cause));
     let total = seconds(pauses.iter().map(|pause| millis(pause.length)).sum());

@@ -135,13 +135,17 @@ impl Recorder {
             before if before == name => format!("{name} leads again, in term {term}"),
             before => format!("{name} leads instead of {before}, in term {term}"),
         };
+        let cause = match position.leader.is_empty() {
+            true => None,
+            false => self.monitor.pd.membership.cause_of_election(self.session.term).await,
+        };
+        let deposed_at_ms = cause.as_ref().and_then(|cause| cause.deposed_at_ms).unwrap_or(u64::MAX);
         let change = self.leaders.changes().into_iter().find(|change| change.term == term);
-        let gap = change.and_then(|change| Some((change.at_ms, change.gap_ms?)));
+        let gap =
+            change.and_then(|it| Some((it.at_ms, it.gap_ms?.max(it.at_ms.saturating_sub(deposed_at_ms)))));
         text.extend(gap.map(|(_, gap_ms)| format!(", after {} without a leader", duration(gap_ms))));
         let since_ms = gap.map(|(at_ms, gap_ms)| at_ms.saturating_sub(gap_ms));
-        if !position.leader.is_empty()
-            && let Some(cause) = self.monitor.pd.membership.cause_of_election(self.session.term).await
-        {
+        if let Some(cause) = cause {
             text = format!("{text}, because {}", cause.text);
             if cause.is_failure() {
                 position.pauses.add(

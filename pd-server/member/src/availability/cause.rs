@@ -17,6 +17,8 @@ const DISK_MS_MIN: u64 = STALL_LIMIT.as_millis() as u64 - 500;
 pub struct Cause {
     /// Completes the word "because".
     pub text: String,
+    /// When the former leader says that it lost its office, in ms since 1970. A successor that was frozen has noticed it too late.
+    pub deposed_at_ms: Option<u64>,
     /// The probation for the former leader. `None` if nothing has failed.
     pub(super) probation: Option<Duration>,
 }
@@ -45,11 +47,11 @@ impl Cause {
     }
 
     pub(super) fn planned(text: String) -> Self {
-        Self { text, probation: None }
+        Self { text, deposed_at_ms: None, probation: None }
     }
 
     fn failure(text: String) -> Self {
-        Self { text, probation: Some(probation::SHORTEST) }
+        Self { probation: Some(probation::SHORTEST), ..Self::planned(text) }
     }
 
     /// The former leader has told this member to take over.
@@ -70,9 +72,9 @@ impl Cause {
                 Self::failure(format!("{former} could not be reached at its advertised URL"))
             }
             TransferMotive::CutOff => Self {
-                text: format!("the network had cut clients off from {former}"),
                 // Its peers cannot see when that ends.
                 probation: Some(probation::LONGEST),
+                ..Self::failure(format!("the network had cut clients off from {former}"))
             },
             TransferMotive::Request if report.disk_full => {
                 Self::failure(format!("the disk of {former} was full"))
@@ -86,8 +88,13 @@ impl Cause {
 
     /// A leader has lost its lease or its office, after `silence` without a quorum. It comes first among the witnesses.
     pub(super) fn of_outage(witnesses: &[Witness], silence: Duration, round_trip: Duration) -> Self {
-        let silence = seconds(u64::try_from(silence.as_millis()).unwrap_or(u64::MAX));
-        let text = witnesses.iter().find_map(|witness| own_fault(witness, &silence));
+        let silence = seconds(millis(silence));
+        let mut faults = witnesses.iter().map(|witness| own_fault(witness, &silence));
+        // A sound leader may have lost its quorum to several faults.
+        let text = faults
+            .next()
+            .flatten()
+            .or_else(|| faults.flatten().reduce(|all, next| format!("{all}, and {next}")));
         Self::failure(text.unwrap_or_else(|| {
             let mut text = format!(
                 "the network lost or delayed messages for {silence} (round trip: {} ms)",
@@ -135,6 +142,10 @@ fn stalled(name: &str, ms: u64) -> String {
     format!("the disk of {name} stalled for {}", seconds(ms))
 }
 
+pub fn millis(length: Duration) -> u64 {
+    u64::try_from(length.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Formats a short time with one decimal, such as `0.4 s`, and a longer one as usual.
 pub fn seconds(ms: u64) -> String {
     if ms < 60_000 { format!("{:.1} s", ms as f64 / 1e3) } else { input::number_text::duration(ms) }
@@ -176,6 +187,14 @@ mod tests {
             let cause = Cause::of_outage(&witnesses, Duration::from_millis(480), Duration::from_millis(2));
             assert_eq!((cause.text.as_str(), cause.is_failure()), (expected, true));
         }
+    }
+
+    #[test]
+    fn a_lost_quorum_is_blamed_on_all_members_with_a_fault() {
+        let witnesses = [("a", report(0, 0, 0)), ("b", Finding::Exited), ("c", report(5_000, 0, 0))];
+        let witnesses = witnesses.map(|(name, finding)| (name.to_owned(), finding));
+        let cause = Cause::of_outage(&witnesses, Duration::ZERO, Duration::ZERO);
+        assert_eq!(cause.text, "the process of b had exited, and the disk of c stalled for 5.0 s");
     }
 
     #[test]

@@ -6,13 +6,14 @@ use std::time::Duration;
 use futures::future::join_all;
 use pd_kv::PD_GROUP;
 use pd_kv::term::Term;
+use pd_kv::wall_clock::now_ms;
 use proto::memberpb::availability_client::AvailabilityClient;
 use proto::memberpb::{DelaysRequest, DelaysResponse};
 use raft_core::{BootTime, Delay, DelayKind};
 use tokio::time::timeout;
 use tonic::Code;
 
-use super::cause::{Cause, Finding, Witness};
+use super::cause::{Cause, Finding, Witness, millis};
 use crate::service::channel;
 use crate::{Member, MemberId, Membership};
 
@@ -60,11 +61,20 @@ impl Membership {
         let voters = self.status().conf_state.voters.into_iter().map(MemberId);
         let others = voters.filter(|id| *id != former && (*id == own || former == own));
         let witnesses = self.ask_all([former].into_iter().chain(others), heard).await;
+        let deposed_at_ms = match witnesses.first() {
+            Some((_, Finding::Report(report))) if report.deposed_ms > 0 => {
+                now_ms().checked_sub(report.deposed_ms)
+            }
+            _ => None,
+        };
         match witnesses.first() {
             Some(former) if self.leadership.raft().was_transferred(PD_GROUP, term.0) => {
                 Cause::of_transfer(former)
             }
-            _ => Cause::of_outage(&witnesses, silence, self.leadership.timing().round_trip),
+            _ => Cause {
+                deposed_at_ms,
+                ..Cause::of_outage(&witnesses, silence, self.leadership.timing().round_trip)
+            },
         }
     }
 
@@ -103,7 +113,11 @@ impl Membership {
         let delays = self.leadership.raft().delays(window);
         let longest =
             |kind| delays.iter().filter(|delay| delay.kind == kind).map(|delay| millis(delay.length)).max();
+        let is_deposed =
+            |(former, _): &(MemberId, _)| *former == self.members.own().id && !self.leadership.is_leading();
+        let deposed = self.leadership.predecessor().filter(is_deposed);
         DelaysResponse {
+            deposed_ms: deposed.map_or(0, |(_, at)| millis(BootTime::now().since(at))),
             disk_ms: longest(DelayKind::Disk).unwrap_or(0),
             frozen_ms: longest(DelayKind::Process).unwrap_or(0),
             dns_ms: self.members.dns_outage().map_or(0, millis),
@@ -112,8 +126,4 @@ impl Membership {
             motive: self.leadership.motive_within(window).into(),
         }
     }
-}
-
-fn millis(length: Duration) -> u64 {
-    u64::try_from(length.as_millis()).unwrap_or(u64::MAX)
 }

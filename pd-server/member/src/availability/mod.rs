@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub use self::callers::Caller;
-pub use self::cause::{Cause, seconds};
+pub use self::cause::{Cause, millis, seconds};
 pub use self::cut_off::CutOff;
 
 /// What a member remembers across terms.

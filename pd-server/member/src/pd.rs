@@ -267,7 +267,11 @@ impl Pd {
             }
         });
         tasks.spawn(stop.clone().run_until_cancelled_owned(membership.clone().report_seekers()).map(drop));
-        tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&migration).follow()).map(drop));
+        tasks.spawn(
+            stop.clone()
+                .run_until_cancelled_owned(Arc::clone(&migration).follow(leadership.clone()))
+                .map(drop),
+        );
         let (stopped, directory_raft) = (stop.clone(), raft.clone());
         tasks.spawn(async move {
             let followed = async {

@@ -422,6 +422,22 @@ pub async fn a_sealed_learner_brings_back_the_cluster_of_a_lost_voter(
     sites.cluster.passed().and(restored.passed())
 }
 
+pub async fn a_learner_notices_that_its_switch_was_abandoned(program: Option<PathBuf>) -> Result<()> {
+    let mut sites = Sites::start(5, 0, program).await?;
+    let (learner, old) = (sites.url(1), sites.url(4));
+    sites.bootstrap().await?;
+    allow(&old).await?;
+    for index in 0..2 {
+        sites.replace(index, &[]).await?;
+    }
+    sites.cluster.member(0).kill()?;
+    let abandon = ["adopt", "--abandon", &old, "--accept-loss"];
+    eventually("the way back", TIMEOUT, async || ctl(&old, &abandon, 0, "tikv/pd")).await?;
+    eventually("the end", TIMEOUT, async || ctl(&learner, &["status"], 2, "tikv/pd has the cluster again"))
+        .await?;
+    sites.cluster.passed()
+}
+
 pub async fn a_busy_peer_port_is_noticed_before_the_fence(program: Option<PathBuf>) -> Result<()> {
     let (old, mut ours) = (Sites::start(1, 0, program).await?, Cluster::prepare(Setup::of_a_test(1, 0))?);
     let _busy = std::net::TcpListener::bind(ours.members()[0].peer_url().trim_start_matches("http://"))?;
@@ -651,6 +667,7 @@ macro_rules! tests_of_mistakes {
             a_copy_of_a_directory_takes_nothing_over
             the_only_voter_is_not_replaced_by_its_copy
             a_sealed_learner_brings_back_the_cluster_of_a_lost_voter
+            a_learner_notices_that_its_switch_was_abandoned
             a_busy_peer_port_is_noticed_before_the_fence
             an_adopted_etcd_accepts_no_more_writes
             an_adopted_cluster_goes_back_to_an_empty_tikv_pd_at_the_old_address

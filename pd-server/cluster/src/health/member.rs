@@ -1,7 +1,6 @@
 //! Collects the state of this member, and its view of the other members.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use futures::future::join_all;
 use pd_kv::PD_GROUP;
@@ -10,24 +9,15 @@ use pd_kv::state::Phase;
 use pd_kv::wall_clock::now_ms;
 use pd_member::pd::Pd;
 use pd_member::{MemberId, MemberState, answers};
-use raft_core::BootTime;
 use tls::Tls;
 
 use super::security::MemberSecurity;
 use super::status::MemberPart;
 use super::{HealthMonitor, WAIT_MAX};
 
-/// A leader that is silent for this time counts as lost. It is as long as ten heartbeats and an election.
-const LEADER_SILENCE_MAX: Duration = Duration::from_secs(1);
-
 /// True if another member leads and has sent a message recently, or if this member leads and may answer.
 pub fn has_leader(pd: &Pd) -> bool {
-    let state = pd.leadership.state();
-    if state.leading {
-        return pd.leadership.check().is_ok();
-    }
-    let last_message = pd.raft.leader_heard(PD_GROUP);
-    state.leader.is_some() && last_message.is_some_and(|at| at + LEADER_SILENCE_MAX >= BootTime::now())
+    if pd.leadership.is_leading() { pd.leadership.check().is_ok() } else { pd.leadership.hears_leader() }
 }
 
 /// The first client URL without its scheme.

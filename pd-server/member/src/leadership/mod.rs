@@ -41,6 +41,8 @@ pub const HOLD_MAX: Duration = Duration::from_secs(1);
 
 /// A member names its leader without waiting if it has received a heartbeat within this time.
 pub(crate) const HEARTBEAT_FRESH: Duration = Duration::from_millis(150);
+/// A leader that is silent for this time counts as lost. It is as long as ten heartbeats and an election.
+const LEADER_SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// Longest time for which a member waits for a leader that it can name.
 pub(crate) const NAME_LEADER_WAIT: Duration = Duration::from_millis(800);
@@ -161,6 +163,12 @@ impl Leadership {
     /// Whether Raft has elected this member, ready or not.
     pub fn is_leading(&self) -> bool {
         self.state.borrow().leading
+    }
+
+    /// Whether another member leads and has sent a message recently. A learner never campaigns, so Raft keeps naming its dead leader.
+    pub fn hears_leader(&self) -> bool {
+        let is_recent = |at: BootTime| at + LEADER_SILENCE_MAX >= BootTime::now();
+        self.state.borrow().leader.is_some() && self.raft.leader_heard(PD_GROUP).is_some_and(is_recent)
     }
 
     /// The newest term that this member knows.

@@ -25,6 +25,7 @@ use tracing::{info, warn};
 
 use super::inheritance::is_copied;
 use super::{Migration, Switch, Trouble, hand_back};
+use crate::leadership::Leadership;
 
 /// The name of the seal has these parts around the time of the permit. tikv/pd shows it when it fails to start.
 const SEAL: (&str, &str) = ("sealed-by-switch-", ".start-the-new-pd-server-here");
@@ -178,11 +179,11 @@ impl OldFiles {
 
 impl Migration {
     /// The task of every member. It ends when the old files belong to tikv/pd again.
-    pub(crate) async fn follow(self: Arc<Self>) {
+    pub(crate) async fn follow(self: Arc<Self>, leadership: Leadership) {
         let Some(files) = &self.files else { return };
         tokio::select! {
             () = self.keep_old_files(files) => {}
-            () = self.look_for_missed_hand_back(files) => {}
+            () = self.look_for_missed_hand_back(files, &leadership) => {}
         }
     }
 
@@ -212,9 +213,8 @@ impl Migration {
     }
 
     /// Notices a hand-back that this member has missed. Its group may never have a leader again, so it asks the old one.
-    async fn look_for_missed_hand_back(&self, files: &Arc<OldFiles>) {
-        let has_leader =
-            || self.members.directory().status().is_some_and(|status| status.borrow().leader != 0);
+    async fn look_for_missed_hand_back(&self, files: &Arc<OldFiles>, leadership: &Leadership) {
+        let has_leader = || leadership.is_leading() || leadership.hears_leader();
         loop {
             sleep(RETRY_PAUSE).await;
             if has_leader() || matches!(self.kv.phase(), Phase::HandedBack(_)) {

@@ -83,7 +83,8 @@ impl Migration {
                 // After `--adopt`, the operator stops the old members as soon as this one serves, so the keys move first.
                 Some(true) if switch.owns_keys && switch.permit.is_none() => {
                     let etcd = Etcd::begin(writer.clone(), switch.keys, Limits::new().transactions.clone())?;
-                    // Timestamps must not wait for ever for keys that cannot move.
+                    self.try_to_move(writer, &etcd).await;
+                    // Further attempts are limited, because timestamps must not wait for keys that cannot move.
                     let until = Instant::now() + SILENCE_MAX;
                     self.move_keys(writer, &etcd, || Instant::now() < until).await;
                     return Ok(());

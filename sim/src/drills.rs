@@ -26,6 +26,8 @@ pub enum Drill {
     FrozenLeader,
     /// The leader freezes, together with the followers, so that nobody replaces it.
     FrozenGroup,
+    /// The followers freeze, so the leader steps down before any of them misses it.
+    FrozenFollowers,
     PartitionedLeader,
     LostFollower,
     Transfer,
@@ -118,6 +120,13 @@ impl Drill {
                 sleep(second).await;
                 members.iter().for_each(|host| host.resume());
                 bounds(1_000 + NONE_MS, 1_500, 0..=0, &format!("the process of {name} was frozen"))
+            }
+            Self::FrozenFollowers => {
+                followers.iter().for_each(|host| host.pause());
+                sleep(3 * second).await;
+                followers.iter().for_each(|host| host.resume());
+                sleep(2 * second).await;
+                bounds(3_000 + FAILOVER_MS, 3_000 + FAILOVER_MS, 1..=1, " s, and the process of")
             }
             Self::PartitionedLeader => {
                 cut(&[host], &followers, 4 * second).await;

@@ -49,6 +49,7 @@ drills! {
     drill_a_killed_leader_is_replaced_quickly: "killed-leader",
     drill_a_frozen_leader_is_named: "frozen-leader",
     drill_a_pause_without_an_election_is_explained: "frozen-group",
+    drill_a_lost_quorum_names_each_frozen_follower: "frozen-followers",
     drill_a_partitioned_leader_is_named: "partitioned-leader",
     drill_a_lost_follower_costs_nothing: "lost-follower",
     drill_a_transfer_counts_as_planned: "transfer",

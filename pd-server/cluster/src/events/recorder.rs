@@ -11,6 +11,7 @@ use bytes::Bytes;
 use input::number_text::{count, duration, grouped};
 use pd_kv::state::{Compare, KeyRange, Kv, KvError, Op, PageLimit, Revision, Txn};
 use pd_kv::wall_clock::now_ms;
+use pd_member::availability::seconds;
 use raft_core::BootTime;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -143,7 +144,8 @@ impl Recorder {
         let change = self.leaders.changes().into_iter().find(|change| change.term == term);
         let gap =
             change.and_then(|it| Some((it.at_ms, it.gap_ms?.max(it.at_ms.saturating_sub(deposed_at_ms)))));
-        text.extend(gap.map(|(_, gap_ms)| format!(", after {} without a leader", duration(gap_ms))));
+        let length = gap.map(|(_, gap_ms)| if gap_ms < 1_000 { duration(gap_ms) } else { seconds(gap_ms) });
+        text.extend(length.map(|length| format!(", after {length} without a leader")));
         let since_ms = gap.map(|(at_ms, gap_ms)| at_ms.saturating_sub(gap_ms));
         if let Some(cause) = cause {
             text = format!("{text}, because {}", cause.text);

@@ -57,16 +57,18 @@ impl Membership {
         if self.members.get(former).is_none() {
             return Cause::planned("the leader was removed from the group".into());
         }
-        // A leader that wins again was not replaced, so it may have missed the others.
-        let voters = self.status().conf_state.voters.into_iter().map(MemberId);
-        let others = voters.filter(|id| *id != former && (*id == own || former == own));
-        let witnesses = self.ask_all([former].into_iter().chain(others), heard).await;
-        let deposed_at_ms = match witnesses.first() {
-            Some((_, Finding::Report(report))) if report.deposed_ms > 0 => {
-                now_ms().checked_sub(report.deposed_ms)
-            }
-            _ => None,
+        let asked = [former].into_iter().chain((own != former).then_some(own));
+        let mut witnesses = self.ask_all(asked, heard).await;
+        let deposed_ms = match witnesses.first() {
+            Some((_, Finding::Report(report))) => report.deposed_ms,
+            _ => 0,
         };
+        let deposed_at_ms = now_ms().checked_sub(deposed_ms).filter(|_| deposed_ms > 0);
+        // A leader that wins again, or that stepped down before it was missed, may itself have missed the others.
+        if former == own || deposed_ms > millis(BootTime::now().since(heard)) {
+            let voters = self.status().conf_state.voters.into_iter().map(MemberId);
+            witnesses.extend(self.ask_all(voters.filter(|id| ![former, own].contains(id)), heard).await);
+        }
         match witnesses.first() {
             Some(former) if self.leadership.raft().was_transferred(PD_GROUP, term.0) => {
                 Cause::of_transfer(former)

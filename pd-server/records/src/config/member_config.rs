@@ -38,7 +38,7 @@ sections! {
             "how much history etcd keeps when it compacts", path: "auto-compaction-retention".into();
         tick_interval: ReadableDuration = millis(500), NotYet, "length of a Raft tick";
         election_interval: ReadableDuration = seconds(3), AtStart,
-            "shortest Raft election timeout, at most 50 s; the default is only shown: unless it is set, the timeout follows the network, from 300 ms to 3 s";
+            "shortest Raft election timeout, at most 50 s; if unset, it is reported as 3 s but follows the network, from 300 ms to 3 s";
         enable_prevote: bool = true, NotYet, "use Raft's pre-vote";
         max_request_bytes: u64 = 157286400, NotYet, "maximum request size in bytes";
         security: Security = Security::default(), Section, "TLS and encryption";

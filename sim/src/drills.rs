@@ -163,10 +163,8 @@ impl Drill {
                 failover(&format!("the process of {name} had exited"))
             }
             Self::Distance | Self::DistantFailover => {
-                set_round_trip(
-                    &members,
-                    one_of([millis(80, 500), Duration::from_millis(300)]).unwrap_or_default(),
-                );
+                let round_trip = one_of([millis(80, 500), Duration::from_millis(300)]).unwrap_or_default();
+                set_round_trip(&members, round_trip);
                 sleep(ADAPTED_AFTER).await;
                 meter.reset();
                 if let Some((leader, _)) = world.leader().filter(|_| self == Self::DistantFailover) {
@@ -175,7 +173,9 @@ impl Drill {
                 sleep(20 * second).await;
                 set_round_trip(&members, Duration::ZERO);
                 if self == Self::Distance {
-                    bounds(NONE_MS, 2_000, 0..=0, "")
+                    // A write waits for each call of another client that reads before it writes, such as the end of a lease.
+                    let round_trips = if world.plan.is_bare { 2 } else { 10 };
+                    bounds(NONE_MS, 2 * NONE_MS + round_trips * round_trip.as_millis() as u64, 0..=0, "")
                 } else {
                     bounds(15_000, 17_000, 1..=2, "")
                 }

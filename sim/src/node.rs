@@ -128,7 +128,7 @@ impl Node {
     }
 
     /// Runs the process, and starts it again some time after each end. `flags` say where it finds the others.
-    pub async fn supervise(&'static self, world: &'static World, flags: impl Fn() -> [String; 2]) {
+    pub async fn supervise(&'static self, world: &'static World, mut flags: impl FnMut() -> [String; 2]) {
         while !self.is_gone() {
             self.start(&world.plan, flags());
             let end = loop {

@@ -127,10 +127,15 @@ impl World {
 
     /// Starts a new node. Each start gets the addresses of the current members, because all earlier ones may be gone.
     pub fn join(&'static self, node: &'static Node) {
+        let mut known = String::new();
         spawn_local(node.supervise(self, move || {
             let others = self.nodes(Kind::Member).into_iter().filter(|other| other.host != node.host);
             let urls: Vec<_> = others.map(|other| format!("http://{}", other.address())).collect();
-            [if node.kind == Kind::Member { "--join" } else { "--pd" }.into(), urls.join(",")]
+            // The only member that is left keeps its last flags.
+            if !urls.is_empty() {
+                known = urls.join(",");
+            }
+            [if node.kind == Kind::Member { "--join" } else { "--pd" }.into(), known.clone()]
         }));
     }
 

@@ -7,10 +7,11 @@ use std::time::Duration;
 use clap::ValueEnum;
 use futures::future::join_all;
 use sim_os::{Crash, Host};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::chance::{millis, one_of};
-use crate::faults::{set_hung, set_round_trip, starve};
+use crate::faults::{MEMBER_STATE, set_hung, set_round_trip, starve};
+use crate::invariants::linearizable::client_of;
 use crate::invariants::pauses::Meter;
 use crate::node::{Kind, Node};
 use crate::report::check;
@@ -21,6 +22,8 @@ pub enum Drill {
     /// The disks of the leader, of a majority or of all members stall three times for up to 3 s.
     Stalls,
     StuckDisk,
+    /// Only the files of the leader's state hang, so it still writes its log.
+    StuckState,
     SlowDisk,
     KilledLeader,
     FrozenLeader,
@@ -93,6 +96,15 @@ impl Drill {
             }
             Self::StuckDisk => {
                 set_hung(&[host], true);
+                sleep(9 * second).await;
+                set_hung(&[host], false);
+                bounds(FAILOVER_MS, 4_000 + FAILOVER_MS, 1..=1, &format!("the disk of {name} stalled"))
+            }
+            Self::StuckState => {
+                host.change_disk(|disk| disk.hung = Some(MEMBER_STATE));
+                // The state machine waits only once its buffer is full.
+                let (client, value) = (client_of(leader), "x".repeat(256 << 10));
+                while let Ok(Ok(_)) = timeout(second, client.put("ballast", &value)).await {}
                 sleep(9 * second).await;
                 set_hung(&[host], false);
                 bounds(FAILOVER_MS, 4_000 + FAILOVER_MS, 1..=1, &format!("the disk of {name} stalled"))

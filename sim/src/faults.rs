@@ -15,6 +15,8 @@ use crate::world::{Phase, World};
 /// A wall clock jumps by up to an hour.
 pub const CLOCK_ERROR_MS_MAX: u32 = 3_600_000;
 
+pub const MEMBER_STATE: &str = "/data/state";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Fault {
     Delay,
@@ -211,7 +213,7 @@ impl Fault {
                 }
             }
             Self::HungDisk => {
-                let state = if node.kind == Kind::Member { "/data/state" } else { "/data/data" };
+                let state = if node.kind == Kind::Member { MEMBER_STATE } else { "/data/data" };
                 let path = one_of([DATA_DIR, "/data/raft/log", "/data/raft/snap", state]);
                 host.change_disk(|disk| disk.hung = path);
                 endure(path.unwrap_or_default()).await;

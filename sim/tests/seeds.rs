@@ -45,6 +45,7 @@ macro_rules! drills {
 drills! {
     drill_stalls_of_3_s_pause_no_timestamp: "stalls",
     drill_a_leader_with_a_stuck_disk_is_replaced: "stuck-disk",
+    drill_a_leader_that_cannot_apply_is_replaced: "stuck-state",
     drill_a_leader_with_a_slow_disk_is_replaced: "slow-disk",
     drill_a_killed_leader_is_replaced_quickly: "killed-leader",
     drill_a_frozen_leader_is_named: "frozen-leader",

@@ -4,7 +4,7 @@ mod drains;
 mod gc;
 mod ids;
 mod leases;
-mod linearizable;
+pub mod linearizable;
 mod locks;
 mod members_agree;
 pub mod no_crash;

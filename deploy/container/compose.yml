@@ -9,6 +9,7 @@ x-pd: &pd
   restart: on-failure
   stop_grace_period: 10s
   read_only: true
+  tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 x-store: &store

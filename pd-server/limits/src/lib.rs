@@ -124,3 +124,5 @@ pub const BUCKETS_BYTES_MAX: usize = 256 << 20;
 /// Largest response with changed Regions that a follower reads. It has room for thousands of Regions with keys of
 /// several KB, although a usual response has less than 1 MB.
 pub const REGION_CHANGES_BYTES_MAX: usize = 256 << 20;
+/// Longest CPU profile. TiDB Dashboard offers up to 2 minutes.
+pub const PROFILE_MAX: Duration = Duration::from_secs(300);

@@ -40,6 +40,7 @@ fn rows(limits: &Limits) -> Vec<(&str, Amount<'_>, Amount<'_>, &str)> {
         ("gRPC send timeout", Time(READ_WITHIN), Any, "the call is cancelled"),
         ("HTTP request body", Bytes(BODY_BYTES_MAX), Total(&limits.bodies), "413; in total 429"),
         ("body with rules or key ranges", Bytes(RULES_BODY_BYTES_MAX), Total(&limits.rule_bodies), "413; in total 429"),
+        ("length of a CPU profile", Time(PROFILE_MAX), Any, "400"),
         ("gRPC message", Bytes(MESSAGE_BYTES_MAX), Any, "rejected"),
         ("`StoreHeartbeat` during unsafe recovery", Bytes(REPORT_BYTES_MAX), Any, "rejected"),
         ("incomplete message that does not count", Bytes(LARGE_MESSAGE_BYTES), Any, "counts in full"),

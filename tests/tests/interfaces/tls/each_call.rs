@@ -78,6 +78,8 @@ async fn try_routes(tls: &Tls, url: &str, meets: &[&str]) -> Result<()> {
     for (route, needs) in routes {
         let (path, query) = route.split_at(route.find('?').unwrap_or(route.len()));
         let words = path.split('/').map(|word| if word.starts_with('{') { "900001" } else { word });
+        // A valid request for a profile would take 30 s.
+        let query = if route.ends_with("/profile") { "?seconds=0" } else { query };
         let path = words.collect::<Vec<_>>().join("/") + query;
         for method in [Method::GET, Method::POST, Method::PUT, Method::PATCH, Method::DELETE] {
             let is_get = method == Method::GET;

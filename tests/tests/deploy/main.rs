@@ -245,7 +245,9 @@ fn the_board_draws_each_panel_from_something() -> Result<()> {
 
 /// Lets a program check a command line without starting. `program` is its path in the image or on its machine.
 fn check_line(program: &str, arguments: &[String]) -> Result<String> {
-    run(&binary(program)?, arguments, &["--config-check"])
+    let said = run(&binary(program)?, arguments, &["--config-check"])?;
+    ensure!(!said.contains("warning: ignored"), "{arguments:?}: {said}");
+    Ok(said)
 }
 
 fn run(program: &Path, arguments: &[String], more: &[&str]) -> Result<String> {

@@ -28,12 +28,12 @@ fn pd_refuses_a_wrong_start() -> Result<()> {
         Ok(path.to_string_lossy().into_owned())
     };
     let malformed = file("malformed.toml", "name = \n")?;
-    let unknown = file("unknown.toml", "[schedule]\nhalt-sheduling = true\n")?;
+    let unknown = file("unknown.toml", "[security.role]\nread = ['a']\n")?;
     let wrong = file("wrong.toml", "[schedule]\nmax-store-down-time = \"soon\"\n")?;
     let missing = folder.path().join("missing.toml").to_string_lossy().into_owned();
     let cases: [(&[&str], &[&str]); 8] = [
         (&["--config", &malformed], &["malformed.toml"]),
-        (&["--config", &unknown], &["halt-sheduling", "halt-scheduling"]),
+        (&["--config", &unknown], &["security.role ", "security.roles?"]),
         (&["--config", &wrong], &["max-store-down-time", "soon"]),
         (&["--config", &missing], &["missing.toml"]),
         (&["--client-urls", "127.0.0.1:2379"], &["client-urls", "127.0.0.1:2379"]),

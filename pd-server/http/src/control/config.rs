@@ -11,9 +11,10 @@ use pd_front::Need::{Operate, Read};
 use pd_front::Responder::{Leader, LeaderOrLocal};
 use pd_kv::keys::Keys;
 use pd_kv::state::{KeyRange, Kv};
+use pd_member::pd::Pd;
 use pd_records::config::{
-    Config, ConfigChangeError, Draft, LabelProperty, LogLevel, ReplicatedConfig, SettingError,
-    change_controller, controller_setting, default_document, process_document, schedule_section, version,
+    Config, ConfigChangeError, Draft, LabelProperty, LogLevel, SettingError, change_controller,
+    controller_setting, default_document, process_document, schedule_section, version,
 };
 use pd_records::logging;
 use pd_records::resource_control::GroupError;
@@ -53,15 +54,28 @@ pub fn routes() -> Vec<Route> {
     ]
 }
 
-/// This member's own configuration and the shared one. Each member responds for itself.
-async fn whole(
-    State(config): State<Arc<Config>>,
-    State(replicated_config): State<ReplicatedConfig>,
-    State(kv): State<Kv>,
-    State(sessions): State<LeaderSessions>,
-) -> Response<Body> {
-    let stores = stores(&kv, sessions.current().as_deref()).await;
-    json::ok(&process_document(&config, log_level(&config), &replicated_config.now(), &stores))
+/// This member's own configuration and the shared one.
+async fn whole(State(pd): State<Arc<Pd>>, State(sessions): State<LeaderSessions>) -> Response<Body> {
+    let stores = stores(&pd.kv, sessions.current().as_deref()).await;
+    let settings = pd.replicated_config.now();
+    let mut document = Value::from(process_document(&pd.config, log_level(&pd.config), &settings, &stores));
+    document["pd-server"]["dashboard-address"] =
+        page_address(&pd, &settings.pd_server.dashboard_address).into();
+    json::ok(&document)
+}
+
+/// The member that tiup links to. tikv/pd chooses one in the same cases.
+fn page_address<'a>(pd: &'a Pd, set: &'a str) -> &'a str {
+    if set == "none" || pd.members.list().iter().flat_map(|member| &member.client_urls).any(|url| url == set)
+    {
+        return set;
+    }
+    pd.members
+        .own()
+        .client_urls
+        .first()
+        .filter(|_| pd.config.dashboard.enabled)
+        .map_or("none", String::as_str)
 }
 
 async fn defaults() -> Response<Body> {

@@ -1,32 +1,24 @@
-//! Reads the configuration file: TOML with known keys only.
+//! Reads the configuration file: TOML. Mistakes with which tikv/pd starts are only reported, because a file may
+//! have had them for years when this program replaces tikv/pd.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::Value;
-use toml::Table;
+use toml::{Table, Value as Toml};
 
-use super::kind::to_kept;
+use super::kind::{SettingKind, to_kept};
 use super::own::default_schedulers;
-use super::setting::SettingEffect;
+use super::setting::{Setting, SettingEffect};
 use super::unapplied::unapplied;
 use super::{ConfigError, Stated, catalog, logged, old_names, wrong};
-
-/// Maximum number of unknown keys in one error message. A file of another program can have hundreds.
-const UNKNOWN_NAMED_MAX: usize = 20;
 
 /// The values of the file by path. Each has the right type, and the form in which it is shown.
 #[derive(Debug, Default)]
 pub(super) struct File {
     values: BTreeMap<&'static str, Value>,
-}
-
-/// Errors in the file. They are collected, so that one error message can name several.
-#[derive(Default)]
-struct Mistakes {
-    /// Unknown keys, each with the most similar known one.
-    unknown: Vec<(String, Option<&'static str>)>,
-    value: Option<ConfigError>,
+    /// Why some keys are ignored.
+    pub mistakes: Vec<String>,
 }
 
 impl File {
@@ -40,14 +32,8 @@ impl File {
     /// Parses and checks the text of a file.
     pub(super) fn parse(text: &str, name: &str) -> Result<Self, ConfigError> {
         let malformed = |error: toml::de::Error| wrong(&format!("{name} is not TOML"), error.to_string());
-        let (mut file, mut mistakes) = (Self::default(), Mistakes::default());
-        file.take_table("", text.parse().map_err(malformed)?, &mut mistakes);
-        if !mistakes.unknown.is_empty() {
-            return Err(unknown(&mistakes.unknown));
-        }
-        if let Some(error) = mistakes.value {
-            return Err(error);
-        }
+        let mut file = Self::default();
+        file.take_table("", text.parse().map_err(malformed)?)?;
         old_names::follow(&mut file.values)?;
         if let Some(Value::Array(listed)) = file.values.get_mut("schedule.schedulers") {
             // As in tikv/pd, the default schedulers are added to the list.
@@ -63,11 +49,7 @@ impl File {
     pub(super) fn without_effect(&self) -> Vec<String> {
         let reported = |(path, value): (&&'static str, &Value)| {
             let setting = catalog::in_file(path)?;
-            let acts = matches!(
-                setting.effect,
-                SettingEffect::AtOnce | SettingEffect::AtStart | SettingEffect::Renamed
-            );
-            let idle = if acts { unapplied(setting, value)? } else { value.clone() };
+            let idle = if has_effect(setting) { unapplied(setting, value)? } else { value.clone() };
             Some(format!("{path} = {}", logged(&idle)))
         };
         self.values.iter().filter_map(reported).collect()
@@ -80,46 +62,57 @@ impl File {
         given.filter_map(|(path, value)| Some((shown(path)?.name.as_str(), value.clone()))).collect()
     }
 
-    fn take_table(&mut self, prefix: &str, table: Table, mistakes: &mut Mistakes) {
+    fn take_table(&mut self, prefix: &str, table: Table) -> Result<(), ConfigError> {
         for (name, value) in table {
             let path = if prefix.is_empty() { name } else { format!("{prefix}.{name}") };
             match (catalog::in_file(&path), value) {
-                (Some(setting), value) => {
+                (Some(setting), value) => match setting.accept_toml(&value) {
                     // TOML keys are case-sensitive, so TOML accepts both.
-                    let twice = || format!("{} appears twice, in different letter case", setting.path);
-                    let taken = setting.accept_toml(&value).and_then(|value| {
-                        let before = self.values.insert(&setting.path, value);
-                        before.map_or(Ok(()), |_| Err(twice()))
-                    });
-                    if let Err(reason) = taken {
-                        mistakes.value.get_or_insert(wrong(&path, reason));
+                    Ok(_) if self.values.contains_key(setting.path.as_str()) => {
+                        return Err(wrong(
+                            &path,
+                            format!("{} appears twice, in different letter case", setting.path),
+                        ));
                     }
-                }
-                (None, toml::Value::Table(inner)) if catalog::is_table(&path) => {
-                    self.take_table(&path, inner, mistakes);
-                }
+                    Ok(value) => drop(self.values.insert(&setting.path, value)),
+                    Err(reason) if is_tolerated(setting, &value) => {
+                        self.mistakes.push(format!("{path}: {reason}"));
+                    }
+                    Err(reason) => return Err(wrong(&path, reason)),
+                },
+                (None, Toml::Table(inner)) if catalog::is_table(&path) => self.take_table(&path, inner)?,
                 (None, value) => {
                     let table = catalog::nearest_table(&path).filter(|_| value.is_table());
                     let nearest = table.or_else(|| catalog::nearest(&path));
-                    mistakes.unknown.push((path, nearest));
+                    let hint = nearest.map_or_else(String::new, |name| format!(" (did you mean {name}?)"));
+                    let mistake = format!("unknown key {}{hint}", path.escape_debug());
+                    let has_roles =
+                        path.split('.').any(|part| part == "roles") || value.get("roles").is_some();
+                    // Ignoring these could leave the member open to everyone, and tikv/pd has no roles.
+                    if has_roles || table == Some("security.roles") {
+                        return Err(ConfigError(mistake));
+                    }
+                    self.mistakes.push(mistake);
                 }
             }
         }
+        Ok(())
     }
 }
 
-fn unknown(keys: &[(String, Option<&str>)]) -> ConfigError {
-    let named = |(key, nearest): &(String, Option<&str>)| match nearest {
-        Some(name) => format!("{key} (did you mean {name}?)"),
-        None => key.clone(),
-    };
-    let named = keys.iter().take(UNKNOWN_NAMED_MAX).map(named).collect::<Vec<_>>().join(", ");
-    ConfigError(match keys {
-        [(key, Some(nearest))] => format!("unknown key {key}; did you mean {nearest}?"),
-        [_] => format!("unknown key {named}"),
-        _ if keys.len() > UNKNOWN_NAMED_MAX => {
-            format!("unknown keys: {named}, and {} more", keys.len() - UNKNOWN_NAMED_MAX)
-        }
-        _ => format!("unknown keys: {named}"),
-    })
+/// Whether tikv/pd may start with a value that the setting rejects. It checks the types of the keys that it knows, but few ranges
+/// and no signs, and it hardly checks its two maps.
+fn is_tolerated(setting: &Setting, value: &Toml) -> bool {
+    match (setting.kind, value) {
+        _ if setting.effect == SettingEffect::Refused => false,
+        _ if !has_effect(setting) => true,
+        (SettingKind::Whole, Toml::Integer(_)) | (SettingKind::Duration, Toml::Integer(0)) => true,
+        (SettingKind::Duration, Toml::String(text)) if text.starts_with('-') => true,
+        _ if matches!(setting.path.as_str(), "schedule.store-limit" | "label-property") => true,
+        _ => !setting.range.is_empty() && setting.kind.accept_toml(value).is_ok(),
+    }
+}
+
+fn has_effect(setting: &Setting) -> bool {
+    matches!(setting.effect, SettingEffect::AtOnce | SettingEffect::AtStart | SettingEffect::Renamed)
 }

@@ -3,7 +3,7 @@
 //! the file only supplies their initial values.
 //!
 //! Keys and flags have the same names as in tikv/pd, and a key from any release of tikv/pd is accepted. If it has no
-//! effect here, the log says so once at startup. Unknown keys are rejected. Every setting is a field of [`MemberConfig`]
+//! effect here, the log says so once at startup. Every setting is a field of [`MemberConfig`]
 //! or [`ClusterConfig`].
 
 mod advertised;
@@ -85,6 +85,7 @@ const LOGGED_BYTES_MAX: usize = 200;
 /// Without a scheme, which depends on TLS.
 const DEFAULT_CLIENT_URLS: &str = "127.0.0.1:2379";
 const DEFAULT_PEER_URLS: &str = "127.0.0.1:2380";
+const DEFAULT_PAGE_PREFIX: &str = "/dashboard";
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
@@ -132,6 +133,8 @@ pub struct Config {
     pub accept_clock: bool,
     /// Known flags and keys without effect, as `key = value`.
     pub without_effect: Vec<String>,
+    /// A warning for each key of the file that is ignored, because it is unknown or its value is unusable.
+    pub file_mistakes: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -328,7 +331,8 @@ impl Config {
         log.check_place(&data_dir).map_err(|reason| wrong("log.file.filename", reason))?;
         let mut without_effect = file.without_effect();
         without_effect.extend(flags.without_effect());
-        let dashboard = dashboard_config(flags, &own.dashboard)?;
+        let mut file_mistakes = file.mistakes.clone();
+        let dashboard = dashboard_config(flags, &own.dashboard, &mut file_mistakes)?;
 
         own.client_urls = Some(join_urls(&client_urls));
         own.peer_urls = Some(join_urls(&peer_urls));
@@ -373,6 +377,7 @@ impl Config {
             flagged: flagged.into_keys().collect(),
             accept_clock: flags.accept_clock,
             without_effect,
+            file_mistakes,
         })
     }
 }
@@ -392,23 +397,25 @@ fn check_protections(stated: &Stated) -> Result<(), ConfigError> {
     }
 }
 
-fn dashboard_config(flags: &Flags, given: &Dashboard) -> Result<DashboardConfig, ConfigError> {
+fn dashboard_config(
+    flags: &Flags,
+    given: &Dashboard,
+    mistakes: &mut Vec<String>,
+) -> Result<DashboardConfig, ConfigError> {
     let asked = flags.dashboard.as_deref().unwrap_or("on");
     let enabled = input::choose(asked, &[("on", true), ("off", false)])
         .ok_or_else(|| wrong("dashboard", format!("{asked:?} is neither on nor off")))?;
-    let prefix = Some(given.public_path_prefix.as_str()).filter(|prefix| !prefix.is_empty());
-    let prefix = prefix.unwrap_or("/dashboard");
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '/' | '-' | '_' | '.');
-    if !prefix.starts_with('/')
-        || prefix.ends_with('/')
-        || prefix.contains("//")
-        || !prefix.chars().all(plain)
-    {
-        let reason = format!(
-            "{prefix:?} is not a valid prefix; use a path such as /dashboard, with only letters, digits and - _ ."
-        );
-        return Err(wrong("dashboard.public-path-prefix", reason));
-    }
+    let prefix = match given.public_path_prefix.trim_end_matches('/') {
+        "" => DEFAULT_PAGE_PREFIX,
+        prefix if prefix.starts_with('/') && !prefix.contains("//") && prefix.chars().all(plain) => prefix,
+        prefix => {
+            mistakes.push(format!(
+                "dashboard.public-path-prefix: {prefix:?} is not a path such as /dashboard, with only letters, digits and - _ ."
+            ));
+            DEFAULT_PAGE_PREFIX
+        }
+    };
     Ok(DashboardConfig { enabled, public_path_prefix: prefix.to_owned() })
 }
 

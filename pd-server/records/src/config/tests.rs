@@ -9,7 +9,12 @@ fn flags(line: &str) -> Flags {
     Flags::try_parse_from(std::iter::once("pd-server").chain(line.split_whitespace())).unwrap()
 }
 
+/// Loads a file in which nothing may be ignored.
 fn load(line: &str, file: &str) -> Result<Config, ConfigError> {
+    load_leniently(line, file).inspect(|config| assert_eq!(config.file_mistakes, [""; 0], "{file}"))
+}
+
+fn load_leniently(line: &str, file: &str) -> Result<Config, ConfigError> {
     Config::resolve(&flags(line), &File::parse(file, "configuration")?, &here())
 }
 
@@ -159,12 +164,9 @@ fn a_member_finds_itself_in_the_list_however_its_url_is_written() {
 #[test]
 fn errors_name_the_setting_and_the_expected_value() {
     let table = [
-        ("", "nmae = 'pd1'", "unknown key nmae; did you mean name?"),
-        ("", "max-replicas = 3", "unknown key max-replicas; did you mean replication.max-replicas?"),
-        ("", "[schedule]\nhalt = true", "unknown key schedule.halt"),
-        ("", "[replication]\nmax_replicas = 3", "did you mean replication.max-replicas?"),
-        ("", "[security.role]\nread = ['a']", "unknown key security.role; did you mean security.roles?"),
-        ("", "[nonsense]\na = 1", "unknown key nonsense"),
+        ("", "[security.role]\nread = ['a']", "unknown key security.role (did you mean security.roles?)"),
+        ("", "[securty.roles]\nread = ['a']", "unknown key securty (did you mean security?)"),
+        ("", "[security.roles]\nraed = ['a']", "unknown key security.roles.raed"),
         ("", "name = ", "is not TOML"),
         ("", "name = 'a'\nname = 'b'", "duplicate key"),
         ("", "name = 3", "name: text is expected, not 3"),
@@ -176,14 +178,8 @@ fn errors_name_the_setting_and_the_expected_value() {
             "[schedule]\nmax-store-down-time = '30'",
             "schedule.max-store-down-time: \"30\" is not a duration",
         ),
-        ("", "[schedule]\nleader-schedule-limit = -1", "at least 0 is expected, not -1"),
         ("", "[schedule]\nleader-schedule-limit = 'x'", "schedule.leader-schedule-limit: a whole number"),
         ("", "[schedule]\nhalt-scheduling = 'yes'", "neither true nor false"),
-        (
-            "",
-            "[replication]\nmax-replicas = 0",
-            "replication.max-replicas: max-replicas should between 1 and 64",
-        ),
         (
             "",
             "[replication]\nlocation-labels = 'zone'\nisolation-level = 'zone\u{a0}'",
@@ -206,13 +202,11 @@ fn errors_name_the_setting_and_the_expected_value() {
             "cluster-version = '8'",
             "cluster-version: [PD:semver:ErrSemverNewVersion]8 is not in dotted-tri",
         ),
-        ("", "[schedule.store-limit.x]\nadd-peer = 1", "schedule.store-limit: store-limit: an object"),
         (
             "",
             "[[schedule.schedulers]]\nkind = 'x'",
             "schedule.schedulers: schedulers-v2: a list of objects with type",
         ),
-        ("", "quota-backend-bytes = 'much'", "quota-backend-bytes: \"much\" is not a size"),
         ("", "[log]\nlevel = 'loud'", "log.level: \"loud\" is none of debug"),
         ("-L loud", "", "log.level: \"loud\" is none of debug"),
         ("--client-urls 127.0.0.1:2379", "", "client-urls: \"127.0.0.1:2379\""),
@@ -370,14 +364,41 @@ fn each_template_of_a_release_starts_a_member() {
 }
 
 #[test]
-fn all_unknown_keys_stand_in_one_message() {
-    let file = "lese = 3\nname = 3\n[schedule]\nhalt-sheduling = true\nzzzzzzzzzzzzzzzzzzzzzzzzzzzz = 1";
-    let reported = load("", file).unwrap_err().to_string();
-    let expected = "unknown keys: lese (did you mean lease?), schedule.halt-sheduling (did you mean \
-                    schedule.halt-scheduling?), schedule.zzzzzzzzzzzzzzzzzzzzzzzzzzzz";
-    assert_eq!(reported, expected);
-    let many: String = (0..30).map(|n| format!("q{n}-qqqqqqqqqqqqqqqqqqqqqqqqq = 1\n")).collect();
-    assert!(load("", &many).unwrap_err().to_string().ends_with("and 10 more"));
+fn mistakes_with_which_tikv_pd_starts_are_reported_and_ignored() {
+    for (line, words) in [
+        ("nmae = 'pd1'", "unknown key nmae (did you mean name?)"),
+        ("max-replicas = 3", "did you mean replication.max-replicas?"),
+        ("replication.max_replicas = 3", "did you mean replication.max-replicas?"),
+        ("nonsense.a = 1", "unknown key nonsense"),
+        (r#""a\nb" = 1"#, r"unknown key a\nb"),
+        ("schedule.leader-schedule-limit = -1", "at least 0 is expected, not -1"),
+        ("schedule.max-store-down-time = '0s'", "should be at least 1ms"),
+        ("schedule.split-merge-interval = '-1s'", "is not a duration"),
+        ("schedule.split-merge-interval = 0", "a duration such as"),
+        ("schedule.store-limit = 15", "schedule.store-limit: store-limit: an object"),
+        ("replication.max-replicas = 0", "replication.max-replicas: max-replicas should between 1 and 64"),
+        ("replication-mode.replication-mode = 'x'", "should be one of majority"),
+        ("namespace-classifier = 1", "text is expected"),
+    ] {
+        let config = load_leniently("", &format!("{line}\nlease = 7")).unwrap();
+        assert!(
+            matches!(&config.file_mistakes[..], [one] if one.contains(words)),
+            "{:?}",
+            config.file_mistakes
+        );
+        assert_eq!(config.stated, [("lease", 7.into())].into(), "{line}");
+    }
+}
+
+#[test]
+fn any_prefix_of_the_web_page_lets_the_member_start() {
+    for (given, used, warnings) in [("/ops/", "/ops", 0), ("/", "/dashboard", 0), ("a b", "/dashboard", 1)] {
+        let config = load_leniently("", &format!("dashboard.public-path-prefix = '{given}'")).unwrap();
+        assert_eq!(
+            (config.dashboard.public_path_prefix.as_str(), config.file_mistakes.len()),
+            (used, warnings)
+        );
+    }
 }
 
 #[test]

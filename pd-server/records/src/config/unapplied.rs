@@ -45,15 +45,10 @@ pub(super) fn unapplied(setting: &Setting, value: &Value) -> Option<Value> {
     (setting.effect == SettingEffect::NotYet).then(|| value.clone())
 }
 
-/// Whether an adopted cluster can have this value although no user has set it. Neither value asks for something that is missing.
+/// Whether an adopted cluster can have this value although no user has set it. It is the default of v8.5, and switches the feature
+/// off.
 fn is_chosen_by_tikv_pd(setting: &Setting, value: &Value) -> bool {
-    match setting.name.as_str() {
-        // This is the default of v8.5, and it switches the feature off.
-        "schedule.split-scatter-schedule-limit" => *value == 0,
-        // tikv/pd replaces `auto` with the URL of a member.
-        "pd-server.dashboard-address" => value.as_str().is_some_and(|url| url.starts_with("http")),
-        _ => false,
-    }
+    setting.name == "schedule.split-scatter-schedule-limit" && *value == 0
 }
 
 /// Schedulers in the list that do not exist here, except the default ones.

@@ -315,6 +315,7 @@ fn exactly_the_settings_that_act_at_once_reach_the_planner() {
         "replication.enable-placement-rules",
         "pd-server.max-gap-reset-ts",
         "pd-server.key-type",
+        "pd-server.dashboard-address",
         "keyspace.pre-alloc",
         "keyspace.wait-region-split",
         "keyspace.wait-region-split-timeout",

@@ -228,6 +228,10 @@ codes! {
         "Members of tikv/pd remain after a switch. While most of them do, their etcd keeps serving TiDB and its tools, and garbage collection waits.",
         "Immediately.",
         "Replace the next member, or go back with `pd-ctl adopt --abandon`. Once most members are replaced, remove one whose machine is lost with `pd-ctl member delete name NAME`. After `--adopt`, stop the old members.";
+    TikvPdInstalled, "TIKV_PD_INSTALLED", Degraded,
+        "tikv/pd has replaced the program file of a running member, or tries to join the group. It cannot start here, so a member that restarts stays down.",
+        "Within 15 s, and until a minute after the last attempt to join.",
+        "Install this PD on all members again before any of them restarts. See [tiup.md](tiup.md#if-tiup-has-installed-tikvpd).";
     ShadowOutdated, "SHADOW_OUTDATED", Degraded,
         "This shadow cannot read its tikv/pd, so it still shows the cluster as it was at the last attempt that succeeded.",
         "When the data is 30 s old.",
@@ -324,6 +328,10 @@ codes! {
         "Members run different versions.",
         "Immediately. This is normal during an upgrade.",
         "Finish the upgrade.";
+    MemberConfig, "MEMBER_CONFIG", Attention,
+        "A member ignores an unknown key or an unusable value in its configuration file.",
+        "Immediately.",
+        "Correct the file and restart the member. If it is a [cluster setting](configuration.md#cluster-settings), also apply it with `pd-ctl config set`.";
     MemberCertificate, "MEMBER_CERTIFICATE", Attention,
         "A member's certificate expires within 14 days, or its TLS files have changed and cannot be loaded, so it keeps using the previous ones.",
         "Within 3 s on that member, and within 10 s on the others.",

@@ -4,11 +4,14 @@ mod allocator;
 
 use std::io::Write as _;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use anyhow::Context;
 use clap::CommandFactory;
 use pd_kv::redaction;
 use pd_member::StartError;
+use pd_member::migration::stray_tikv_pd::watch_program;
+use pd_member::pd::Pd;
 use pd_records::config::{Config, Flags};
 use pd_records::{COMPATIBLE_VERSION, OWN_VERSION, logging};
 use pd_server::lifecycle::{MembershipEnded, serve};
@@ -39,8 +42,12 @@ fn main() -> ExitCode {
         for reason in &config.missing_hosts {
             say(&format!("warning: {reason}"));
         }
+        for mistake in &config.file_mistakes {
+            say(&format!("warning: ignored: {mistake}"));
+        }
+        let verdict = if config.file_mistakes.is_empty() { "good" } else { "usable" };
         let without_effect = named(&config.without_effect);
-        return print(&format!("the configuration is good; known, without effect: {without_effect}"));
+        return print(&format!("the configuration is {verdict}; known, without effect: {without_effect}"));
     }
     redaction::choose(config.redaction);
     match logging::start(&config.log).map_err(anyhow::Error::from).and_then(|()| run(config)) {
@@ -88,6 +95,12 @@ fn run(config: Config) -> anyhow::Result<()> {
     for reason in &config.missing_hosts {
         warn!(%reason, "nobody can connect to an advertised URL");
     }
+    for mistake in &config.file_mistakes {
+        warn!("ignored in the configuration file: {mistake}");
+    }
+    // The kernel forgets the path once the file is replaced.
+    let program = std::env::current_exe().unwrap_or_default();
+    let started = |pd: &Arc<Pd>| drop(tokio::spawn(watch_program(program, pd.members.clone())));
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .on_thread_park(allocator::collect_when_idle)
@@ -95,7 +108,7 @@ fn run(config: Config) -> anyhow::Result<()> {
         .context("cannot start threads")?;
     let result = runtime.block_on(async {
         tokio::select! {
-            result = Box::pin(serve(config, asked_to_stop(), |_| {})) => result,
+            result = Box::pin(serve(config, asked_to_stop(), started)) => result,
             never = allocator::wake_idle_threads() => match never {},
         }
     });

@@ -8,7 +8,7 @@
 //! raft/        the Raft log
 //! state/       the replicated state
 //! DR_STATE     the state of two data centres, for people
-//! member/wal/  empty; start scripts of deployment tools look for it
+//! member/wal/  a seal that keeps tikv/pd out; start scripts of deployment tools look for the directory
 //! ```
 //! The member's Raft ID is chosen at random when the directory is created, together with the directory's incarnation. No
 //! other directory ever gets the same ID. A member that lost its directory therefore comes back with a new ID, and cannot
@@ -28,8 +28,8 @@ use tracing::{info, warn};
 const LOCK: &str = "LOCK";
 const RECORD: &str = "member.json";
 const RECORD_DRAFT: &str = "member.json.draft";
-/// Start scripts of deployment tools consider a data directory empty if it does not contain this directory.
-const SIGN_OF_A_MEMBER: &str = "member/wal";
+/// tikv/pd shows this part of the seal's name when it fails to start.
+const SEAL_NOTE: &str = "not-for-tikv-pd.start-the-new-pd-server-here";
 const STATE: &str = "state";
 /// The format of the data directory. In format 1, the replicated state was a sled database.
 const FORMAT: u32 = 2;
@@ -259,11 +259,12 @@ impl DataDir {
     }
 
     /// Creates the directory by which start scripts of deployment tools recognize a member. They start such a member
-    /// without `--join` and `--initial-cluster`, so it must be in its group by then.
+    /// without `--join` and `--initial-cluster`, so it must be in its group by then. The seal in that directory keeps tikv/pd
+    /// from starting an empty cluster here.
     pub fn add_sign_of_a_member(&self) {
-        if let Err(error) = disk::create_folder(&self.path.join(SIGN_OF_A_MEMBER)) {
+        if let Err(error) = etcd_files::seal(&self.path, SEAL_NOTE) {
             // The member itself does not need the directory, and its next start tries again.
-            warn!(%error, "data directory: cannot create {SIGN_OF_A_MEMBER}, so start scripts may consider the directory empty");
+            warn!(%error, "data directory: cannot create member/wal, so start scripts may consider the directory empty");
         }
     }
 

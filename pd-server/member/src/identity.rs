@@ -74,6 +74,12 @@ pub struct MemberIdentity {
     /// The sender can apply the import of a key from another etcd. The first releases would stop at that entry.
     #[prost(bool, tag = "22")]
     pub knows_import: bool,
+    /// What the sender ignores in its configuration file.
+    #[prost(string, tag = "23")]
+    pub file_mistakes: String,
+    /// The sender's sign of a tikv/pd that was installed by accident.
+    #[prost(string, tag = "24")]
+    pub stray_tikv_pd: String,
 }
 
 /// Identifies one of the members that have agreed to begin the group.

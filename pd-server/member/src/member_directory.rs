@@ -25,6 +25,7 @@ use tracing::{error, info, warn};
 use super::identity::{Agreed, HandshakeRefusal, MemberIdentity, REMOVED_IDS_MAX, check_handshake};
 use super::member_records::MemberRecords;
 use super::membership_end::{MembershipEnd, RemovalSource};
+use super::migration::stray_tikv_pd::StrayTikvPd;
 use super::url_check::WrongUrl;
 use super::{Member, MemberId};
 
@@ -36,8 +37,8 @@ const CLOCK_READING_AGE_MAX: Duration = Duration::from_secs(60);
 /// clocks count.
 const ROLE_AND_CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Most bytes of the text of a TLS error in a handshake.
-const TLS_PROBLEM_BYTES_MAX: usize = 512;
+/// Most bytes of the text of a problem in a handshake.
+const PROBLEM_BYTES_MAX: usize = 512;
 
 /// The members as this process knows them. Behind a [`RaftDirectory`](super::raft_directory::RaftDirectory) it gives
 /// the Raft core their addresses and checks handshakes.
@@ -48,6 +49,8 @@ pub struct MemberDirectory {
     tls: Tls,
     /// Every client that reaches this member may do everything.
     is_open: bool,
+    file_mistakes: String,
+    pub(crate) stray_tikv_pd: StrayTikvPd,
     /// A shadow has no other members and serves no stores, so its URLs need no checks.
     pub(crate) is_shadow: bool,
     data_dir: Arc<DataDir>,
@@ -104,6 +107,8 @@ impl MemberDirectory {
             initial: config.initial_cluster.clone(),
             tls: config.tls.clone(),
             is_open: config.is_open(),
+            file_mistakes: shortened(config.file_mistakes.join("; ")),
+            stray_tikv_pd: StrayTikvPd::default(),
             is_shadow: config.shadow.is_some(),
             data_dir,
             recorded: ArcSwap::from_pointee(MemberRecords::read(&view)),
@@ -160,8 +165,6 @@ impl MemberDirectory {
         let (agreed, started) = record.group.map_or((Vec::new(), false), |group| {
             (group.members.iter().map(Agreed::from).collect(), group.started)
         });
-        let mut tls_problem = self.tls.problem().unwrap_or_default();
-        tls_problem.truncate(tls_problem.floor_char_boundary(TLS_PROBLEM_BYTES_MAX));
         MemberIdentity {
             name: self.own.name.clone(),
             member_id: self.own.id.0,
@@ -179,12 +182,14 @@ impl MemberDirectory {
             removed_id: 0,
             program_version: self.own.program_version.clone(),
             allows_plain_text: self.tls.allows_plain_text(),
-            tls_problem,
+            tls_problem: shortened(self.tls.problem().unwrap_or_default()),
             open_access: self.is_open,
             removed_ids: self.recorded.load().removed.keys().take(REMOVED_IDS_MAX).map(|id| id.0).collect(),
             has_staged_writes: true,
             knows_hand_back: true,
             knows_import: true,
+            file_mistakes: self.file_mistakes.clone(),
+            stray_tikv_pd: shortened(self.stray_tikv_pd.sign().unwrap_or_default()),
         }
     }
 
@@ -572,4 +577,11 @@ fn make_room(handshakes: &mut BTreeMap<String, HandshakeRecord>, member_records:
 fn deploy_path() -> String {
     let program = std::env::current_exe().ok();
     program.and_then(|program| Some(program.parent()?.display().to_string())).unwrap_or_default()
+}
+
+fn shortened(problem: String) -> String {
+    if problem.len() <= PROBLEM_BYTES_MAX {
+        return problem;
+    }
+    format!("{}...", &problem[..problem.floor_char_boundary(PROBLEM_BYTES_MAX)])
 }

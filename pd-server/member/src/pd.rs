@@ -22,9 +22,9 @@ use pd_records::placement_rules::follow_config;
 use pd_records::tso::{self, TsoHandle, TsoThread, WallClock};
 use proto::eraftpb::ConfState;
 use raft_core::net::Peers;
-use raft_core::{GroupStatus, Role, Runtime, RuntimeConfig, StateMachine};
+use raft_core::{GroupStatus, Runtime, RuntimeConfig, StateMachine};
 use tokio::runtime::Builder;
-use tokio::sync::watch;
+use tokio::sync::SetOnce;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -42,11 +42,8 @@ use crate::migration::{Migration, keep_out};
 use crate::region_sync::{Regions, RegionsService, RegionsThread};
 use crate::{
     ClusterService, MemberDirectory, Members, Membership, PeerListeners, RaftDirectory, StartError, Waiting,
-    region_sync,
+    catch_up, region_sync,
 };
-
-/// Interval of the checks whether this member has caught up.
-const SETTLED_AFTER: Duration = Duration::from_secs(1);
 
 /// A running member, as the services use it.
 pub struct Pd {
@@ -62,6 +59,8 @@ pub struct Pd {
     pub replicated_config: ReplicatedConfig,
     pub regions: Arc<Regions>,
     pub leadership: Leadership,
+    /// Set when this member has caught up with a leader for the first time since its start.
+    pub caught_up: Arc<SetOnce<()>>,
     pub tso: TsoHandle,
     pub ids: Ids,
     pub safe_points: SafePoints,
@@ -231,7 +230,6 @@ impl Pd {
             Arc::clone(&clock),
             Box::new(move |term, now| lease_holds(&timestamps, Term(term), now)),
         )?;
-        let caught_up = status.clone();
         let leadership =
             Leadership::new(raft.clone(), status, lease, kv.announced(), members.clone(), origin);
         let membership = Membership::new(kv.clone(), leadership.clone(), members.clone());
@@ -244,11 +242,17 @@ impl Pd {
         regions_service.open(Arc::clone(&regions), leadership.clone(), members.clone(), cluster_id.clone());
         let mut tasks = JoinSet::new();
         tasks.spawn(replicated_config.clone().follow(stop.clone()));
+        let caught_up = Arc::new(SetOnce::new());
         tasks.spawn({
-            let (stop, reported) = (stop.clone(), log_differences(replicated_config.clone(), caught_up));
-            async move {
-                stop.run_until_cancelled(reported).await;
-            }
+            let (membership, config, caught_up) =
+                (membership.clone(), replicated_config.clone(), Arc::clone(&caught_up));
+            let first_steps = async move {
+                catch_up::wait(membership.leadership(), membership.members(), membership.kv()).await;
+                // Only this task sets it.
+                let _ = caught_up.set(());
+                log_differences(&config).await;
+            };
+            stop.clone().run_until_cancelled_owned(first_steps).map(drop)
         });
         tasks.spawn(leadership.clone().follow(
             membership.clone(),
@@ -296,6 +300,7 @@ impl Pd {
             replicated_config,
             regions,
             leadership,
+            caught_up,
             tso,
             clock,
             raft,
@@ -474,29 +479,13 @@ fn check_clock(
     facts.doubt(clock.now_ns(), bound_ns).map_or(Ok(()), |doubt| Err(StartError::Clock(doubt)))
 }
 
-/// Logs the differences between file and configuration, once this member has applied everything that its leader had
-/// committed.
-async fn log_differences(replicated_config: ReplicatedConfig, mut status: watch::Receiver<GroupStatus>) {
-    loop {
-        // An error means that the process stops.
-        let Ok(committed) = status.wait_for(|status| status.leader != 0).await.map(|status| status.committed)
-        else {
-            return;
-        };
-        sleep(SETTLED_AFTER).await;
-        // The leader commits an entry every 250 ms. After the next one, this member knows how much there is to apply.
-        let has_caught_up = {
-            let status = status.borrow();
-            let knows_all = status.role == Role::Leader || status.committed > committed;
-            status.leader != 0 && knows_all && status.applied >= status.committed
-        };
-        if has_caught_up {
-            replicated_config.refreshed().await;
-            if replicated_config.now().revision != Revision(0) {
-                return replicated_config.log_differences();
-            }
-        }
+/// Logs the differences between the file and the group's configuration, once the group has one.
+async fn log_differences(config: &ReplicatedConfig) {
+    config.refreshed().await;
+    while config.now().revision == Revision(0) {
+        sleep(Duration::from_secs(1)).await;
     }
+    config.log_differences();
 }
 
 #[cfg(test)]

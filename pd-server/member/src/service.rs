@@ -91,7 +91,10 @@ impl Cluster for ClusterService {
         let membership = self.membership()?;
         let handshake = request.metadata().get_bin(NEWCOMER).and_then(|value| value.to_bytes().ok());
         let Some(handshake) = handshake else {
-            let text = "a member adds itself to the group: start it with --join and a URL of this group";
+            if let Some(url) = request.get_ref().peer_ur_ls.first() {
+                membership.members().directory().stray_tikv_pd.note_joiner(url);
+            }
+            let text = "tikv/pd and etcd cannot join this group; start the pd-server of its members with --join, and it adds itself";
             return Err(Status::failed_precondition(text));
         };
         let member = membership.add(&handshake).await.map_err(|error| refusal(&error))?;
@@ -121,7 +124,9 @@ impl Cluster for ClusterService {
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
         let (membership, asked) = (self.membership()?, request.into_inner());
-        let member = membership.members().get(MemberId(asked.id));
+        // Just after a restart, the record of this member still has its former URLs.
+        let own = Some(membership.members().own()).filter(|own| own.id.0 == asked.id);
+        let member = own.cloned().or_else(|| membership.members().get(MemberId(asked.id)));
         let Member { name, peer_urls, .. } = member.ok_or_else(|| refusal(&MemberChangeError::NotFound))?;
         if asked.peer_ur_ls.iter().collect::<BTreeSet<_>>() != peer_urls.iter().collect() {
             return Err(Status::failed_precondition(format!(

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep_until};
 pub struct Relay {
     pub url: String,
     is_cut: Arc<AtomicBool>,
+    is_blocking: Arc<AtomicBool>,
     _task: JoinSet<()>,
 }
 
@@ -27,15 +28,23 @@ impl Relay {
         let target: SocketAddr = tls::without_scheme(url).parse()?;
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let (url, is_cut) = (format!("http://{}", listener.local_addr()?), Arc::<AtomicBool>::default());
-        let cut = Arc::clone(&is_cut);
+        let is_blocking = Arc::<AtomicBool>::default();
+        let (cut, blocks) = (Arc::clone(&is_cut), Arc::clone(&is_blocking));
         let accept = async move {
             let mut connections = JoinSet::new();
             while let Ok((client, from)) = listener.accept().await {
                 while connections.try_join_next().is_some() {}
-                connections.spawn(relay(client, from, target, round_trip / 2, Arc::clone(&cut)));
+                if !blocks.load(Relaxed) {
+                    connections.spawn(relay(client, from, target, round_trip / 2, Arc::clone(&cut)));
+                }
             }
         };
-        Ok(Self { url, is_cut, _task: JoinSet::from_iter([accept]) })
+        Ok(Self { url, is_cut, is_blocking, _task: JoinSet::from_iter([accept]) })
+    }
+
+    /// The open ones keep working, as after a change of a firewall.
+    pub fn block_new_connections(&self) {
+        self.is_blocking.store(true, Relaxed);
     }
 
     /// From now on, nothing passes, and nobody is told so.

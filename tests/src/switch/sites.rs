@@ -157,9 +157,7 @@ impl Sites {
 
     /// The two checks of tiup after a restart.
     pub async fn wait_for_ping(&self, index: usize) -> Result<()> {
-        // The second one waits for the reports of stores.
-        let routes = ["pd/ping", "pd/api/v2/ready"].into_iter().take(1 + self.cluster.stores().len());
-        for route in routes {
+        for route in ["pd/ping", "pd/api/v2/ready"] {
             let url = format!("{}/{route}", self.url(index));
             let passed = eventually(route, TIMEOUT, async || http::get(&url).await).await;
             passed.map_err(|error| error.context(self.cluster.members()[index].process().log_tail()))?;

@@ -4,6 +4,7 @@ mod addresses;
 mod adopt;
 mod bad_days;
 mod bad_starts;
+mod deployment_tools;
 mod full_disk;
 mod member_starts;
 mod members;

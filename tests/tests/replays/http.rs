@@ -81,10 +81,8 @@ async fn replay(raise: Raise) -> Result<()> {
     feed.bootstrap().await?;
     feed.all().await.with_context(|| server.log_tail())?;
     // The planner notices only at its next tick that all Regions have been reported.
-    eventually("a ready member", TIMEOUT, async || {
-        let (status, ..) = http::send(Method::GET, &format!("{base}/pd/api/v2/ready"), "").await?;
-        ensure!(status.is_success(), "{status}");
-        Ok(())
+    eventually("a prepared planner", TIMEOUT, async || {
+        http::expect("GET", &format!("{base}/metrics"), "", 200, "pd_planner_prepared 1").await
     })
     .await?;
 

@@ -7,18 +7,13 @@ use pd_kv::PD_GROUP;
 use pd_kv::keys::Keys;
 use pd_kv::state::Phase;
 use pd_kv::wall_clock::now_ms;
-use pd_member::pd::Pd;
 use pd_member::{MemberId, MemberState, answers};
 use tls::Tls;
 
+use super::installation::Installation;
 use super::security::MemberSecurity;
 use super::status::MemberPart;
 use super::{HealthMonitor, WAIT_MAX};
-
-/// True if another member leads and has sent a message recently, or if this member leads and may answer.
-pub fn has_leader(pd: &Pd) -> bool {
-    if pd.leadership.is_leading() { pd.leadership.check().is_ok() } else { pd.leadership.hears_leader() }
-}
 
 /// The first client URL without its scheme.
 fn address(client_urls: &[String]) -> String {
@@ -29,7 +24,7 @@ fn address(client_urls: &[String]) -> String {
 pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
     let pd = &monitor.pd;
     let state = pd.leadership.state();
-    let has_leader = has_leader(pd);
+    let has_leader = pd.leadership.has_leader();
     let serves = pd.leadership.check().is_ok();
     let cluster_id = Some(pd.cluster_id()).filter(|id| *id != 0);
     let own = pd.members.own();
@@ -59,10 +54,13 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
     let directory = pd.members.directory();
     let identities =
         directory.handshakes().into_values().map(|met| met.identity).chain([directory.identity()]);
-    let security = identities.map(|it| {
-        let security = MemberSecurity::new(it.allows_plain_text, &it.tls_problem);
-        (it.name, security.with_open_access(it.open_access))
+    let parts = identities.map(|it| {
+        let security =
+            MemberSecurity::new(it.allows_plain_text, &it.tls_problem).with_open_access(it.open_access);
+        let installation = Installation { file_mistakes: it.file_mistakes, stray_tikv_pd: it.stray_tikv_pd };
+        ((it.name.clone(), security), (it.name, installation))
     });
+    let (security, installations) = parts.unzip();
     // Reads the clock only once, so that the reported time at which the clock catches up with the timestamps is exact.
     let as_of_ms = now_ms();
     MemberPart {
@@ -80,7 +78,8 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         bootstrapped,
         expected_cluster_id: monitor.sessions.expected_cluster_id(),
         others,
-        security: security.collect(),
+        security,
+        installations,
         uses_tls: pd.config.tls.is_on(),
         planner_stuck_ms: None,
         disk: pd.members.directory().space().full(),

@@ -10,6 +10,7 @@ mod filling_stores;
 mod findings;
 pub mod forecast;
 mod garbage;
+mod installation;
 mod loss;
 mod member;
 pub mod mutes;
@@ -231,7 +232,7 @@ impl HealthMonitor {
                 _ = look.tick() => {}
                 changed = changes.changed() => if changed.is_err() { return },
             }
-            let has_leader = member::has_leader(&self.pd);
+            let has_leader = self.pd.leadership.has_leader();
             self.note_leader(has_leader, now_ms());
             // Nothing here waits for the planner, so the loss of a leader is noted even while the planner hangs.
             match self.sessions.current() {

@@ -16,6 +16,7 @@ use scheduler::{ClusterHealth, FindingKind, Survives, Time};
 
 use super::availability::{self, Pauses};
 use super::failed_tombstones::{self, FailedTombstone};
+use super::installation::{self, Installation};
 use super::security::{self, MemberSecurity};
 use super::{dr_auto_sync, filling_stores, findings, garbage, schedule_denied, switch, unreached_stores};
 use crate::{DrStatus, UnreachedStore};
@@ -100,6 +101,7 @@ pub struct MemberPart {
     pub others: Vec<MemberState>,
     /// How the members protect their connections, by name.
     pub security: BTreeMap<String, MemberSecurity>,
+    pub installations: BTreeMap<String, Installation>,
     /// For how long the planner of this leader has not responded, if that is too long.
     pub planner_stuck_ms: Option<u64>,
     /// Set if the disk is full.
@@ -168,6 +170,7 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
     found.extend(wrong_urls(member));
     found.extend(availability::dns(member));
     found.extend(security::checks(&member.security));
+    found.extend(installation::checks(member));
     found.extend(clock(member));
     found.extend(outdated_shadow(member));
     found.extend(switch::check(member));

@@ -9,7 +9,7 @@ use futures::future;
 use http::{Response, StatusCode};
 use pd_front::Need::{Admin, Read};
 use pd_front::RequestContext;
-use pd_front::Responder::{Leader, LeaderOrLocal, Local};
+use pd_front::Responder::{Leader, LeaderOrLocal};
 use pd_member::pd::Pd;
 use pd_member::{Member, MemberChangeError, MemberId, MemberState, Members, Membership, answers};
 use serde::Serialize;
@@ -25,8 +25,8 @@ const PING_LIMIT: Duration = Duration::from_secs(1);
 #[rustfmt::skip]
 pub fn routes() -> Vec<Route> {
     vec![
-        Route::get("/pd/api/v1/health", Read, Local, health).label("GetHealthStatus"),
-        Route::get("/pd/health", Read, Local, health),
+        Route::get("/pd/api/v1/health", Read, LeaderOrLocal, health).label("GetHealthStatus"),
+        Route::get("/pd/health", Read, LeaderOrLocal, health),
         Route::get("/pd/api/v1/members", Read, LeaderOrLocal, members).label("GetMembers"),
         Route::delete("/pd/api/v1/members/name/{name}", Admin, Leader, delete_by_name).moves_leadership().label("DeleteMemberByName"),
         Route::post("/pd/api/v1/members/name/{name}", Admin, Leader, set_property).label("SetMemberPropertyByName"),
@@ -43,23 +43,27 @@ struct MemberHealthView {
     member_id: u64,
     client_urls: Vec<String>,
     health: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'static str>,
 }
 
-/// The health of each member. The leader knows it from Raft, and other members ask each one. A member that clients
-/// cannot reach is unhealthy.
+/// The health of each member, which the leader knows from Raft. A member that clients cannot reach is unhealthy. Without a
+/// leader, this member is unhealthy, and asks the others whether they run.
 async fn health(State(pd): State<Arc<Pd>>) -> Response<Body> {
     let (members, config) = (&pd.members, &pd.config);
-    let own = members.own().id;
+    let has_leader = pd.leadership.has_leader();
     let check = |member: Member| async move {
+        let reason = (member.id == members.own().id && !has_leader).then_some("it runs, but has no leader");
         let health = match members.get(member.id).and_then(|_| members.healthy(member.id)) {
-            Some(healthy) => healthy && members.wrong_url(member.id).is_none(),
-            None => member.id == own || answers(&config.tls, &member.client_urls, PING_LIMIT).await,
+            Some(healthy) => healthy && reason.is_none() && members.wrong_url(member.id).is_none(),
+            None => answers(&config.tls, &member.client_urls, PING_LIMIT).await,
         };
         MemberHealthView {
             name: member.name,
             member_id: member.id.0,
             client_urls: member.client_urls,
             health,
+            reason,
         }
     };
     let all = future::join_all(members.list().into_iter().chain(unreplaced(&pd).await).map(check)).await;
@@ -82,10 +86,15 @@ async fn unreplaced(pd: &Pd) -> impl Iterator<Item = Member> {
 struct MembersView {
     header: HeaderView,
     members: Vec<MemberView>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    leader: Option<MemberView>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    etcd_leader: Option<MemberView>,
+    leader: LeaderView,
+    etcd_leader: LeaderView,
+}
+
+/// An empty object if there is no leader, because tidb-operator 2 crashes if the field is missing.
+#[derive(Clone, Serialize)]
+struct LeaderView {
+    #[serde(flatten)]
+    member: Option<MemberView>,
 }
 
 #[derive(Serialize)]
@@ -136,7 +145,7 @@ async fn members(State(pd): State<Arc<Pd>>) -> Response<Body> {
     let mut states = pd.members.states();
     states.extend(unreplaced(&pd).await.map(|member| MemberState { member, ..MemberState::default() }));
     let leader = leader.and_then(|leader| states.iter().find(|state| state.member.id == leader.id));
-    let leader = leader.map(MemberView::from);
+    let leader = LeaderView { member: leader.map(MemberView::from) };
     json::ok(&MembersView {
         header: HeaderView { cluster_id: pd.cluster_id() },
         members: states.iter().map(MemberView::from).collect(),

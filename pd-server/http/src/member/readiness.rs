@@ -1,6 +1,7 @@
 //! Probes for load balancers and orchestrators. Each member responds for itself.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
@@ -10,9 +11,12 @@ use pd_front::Need::Nothing;
 use pd_front::Responder::Local;
 use pd_front::{Api, Endpoint};
 use pd_member::leadership::Leadership;
+use pd_member::pd::Pd;
 use pd_member::{Members, Waiting};
 use serde::Serialize;
+use tokio::time::timeout;
 
+use crate::HttpResult;
 use crate::codec::json;
 use crate::codec::query::Query;
 use crate::routing::{Lane, Route, mark_nothing_done};
@@ -20,6 +24,8 @@ use crate::v2::annotation;
 
 /// The names under which `exclude` skips the check for a leader: ours, tikv/pd's and etcd's.
 const LEADER_CHECK: [&str; 3] = ["leader", "etcd-linearizable-read", "linearizable_read"];
+/// Kubernetes waits 1 s for a probe by default.
+const CATCH_UP_WAIT: Duration = Duration::from_millis(500);
 const ALIVE: &str = "[+]process ok\n";
 
 /// The API of a member that has not joined its group yet. It is alive, but not ready, and says what it waits for.
@@ -32,7 +38,7 @@ impl Api for BeforeStart {
             (true, "/pd/api/v2/livez" | "/livez") => {
                 passed(&Query::parse(request.uri().query().unwrap_or_default()), ALIVE)
             }
-            (true, "/pd/api/v1/ping" | "/pd/ping") if !self.0.replaces_tikv_pd => json::empty(),
+            (true, "/pd/api/v1/ping") if !self.0.replaces_tikv_pd => json::empty(),
             (true, "/pd/api/v2/ready" | "/pd/api/v2/readyz" | "/readyz") => not_ready(&reason),
             (true, "/health") => unhealthy(&reason),
             // tikv/pd sends this text while it starts.
@@ -55,11 +61,25 @@ pub fn routes() -> Vec<Route> {
         Route::get("/health", Nothing, Local, health),
         Route::get("/version", Nothing, Local, version),
         Route::get("/pd/api/v1/ping", Nothing, Local, ping).label("Ping"),
-        Route::get("/pd/ping", Nothing, Local, ping),
+        Route::get("/pd/ping", Nothing, Local, started),
     ]
 }
 
 async fn ping() {}
+
+/// tiup restarts the next member once this succeeds, because tikv/pd serves no HTTP before it has found its quorum.
+async fn started(State(pd): State<Arc<Pd>>) -> HttpResult {
+    check_started(&pd).await?;
+    Ok(json::empty())
+}
+
+async fn check_started(pd: &Pd) -> Result<(), Response<Body>> {
+    if let Some(membership_end) = pd.members.ended_membership() {
+        return Err(not_ready(&membership_end.text));
+    }
+    let reason = "this member has not caught up with a leader since it started; check that the members reach each other's peer URLs";
+    timeout(CATCH_UP_WAIT, pd.caught_up.wait()).await.map(drop).map_err(|_| not_ready(reason))
+}
 
 #[derive(Serialize)]
 struct Ready {
@@ -67,38 +87,33 @@ struct Ready {
     is_bootstrapped: bool,
 }
 
-/// Whether the leader knows enough Regions to schedule them. A follower is always ready, unless it has left the group.
+/// Whether this member has caught up with a leader since it started, and has read its Regions from disk.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/ready",
     tag = "probes",
     params(("verbose" = Option<String>, Query, description = "Returns the details as JSON: `region_loaded` and `is_bootstrapped`")),
     responses(
-        (status = 200, description = "The Regions are known, or this member is a follower"),
-        (status = 500, description = "This leader is still collecting Region heartbeats"),
-        (status = 503, description = "This member has left its group, or has not joined it yet"),
+        (status = 200, description = "A rolling restart can go on"),
+        (status = 500, description = "This member is still reading its Regions"),
+        (status = 503, description = "This member has left its group, or has not caught up with it yet"),
     )
 )]
 async fn ready(
-    State(members): State<Members>,
+    State(pd): State<Arc<Pd>>,
     State(sessions): State<LeaderSessions>,
     query: Query,
-) -> Response<Body> {
-    if let Some(membership_end) = members.ended_membership() {
-        return not_ready(&membership_end.text);
-    }
-    let cluster = sessions.current().and_then(|session| session.cluster().ok());
-    let region_loaded = match &cluster {
-        None => true,
-        Some(cluster) => cluster.plan(|planner, _| planner.is_prepared()).await.unwrap_or(true),
-    };
+) -> HttpResult {
+    check_started(&pd).await?;
+    let region_loaded = !pd.regions.is_reading();
     let status = if region_loaded { StatusCode::OK } else { StatusCode::INTERNAL_SERVER_ERROR };
     if query.has("verbose") {
-        return json::with_status(status, &Ready { region_loaded, is_bootstrapped: cluster.is_some() });
+        let is_bootstrapped = sessions.current().is_some_and(|session| session.cluster().is_ok());
+        return Ok(json::with_status(status, &Ready { region_loaded, is_bootstrapped }));
     }
     let mut response = json::empty();
     *response.status_mut() = status;
-    response
+    Ok(response)
 }
 
 /// Whether this process is alive.

@@ -171,6 +171,11 @@ impl Leadership {
         self.state.borrow().leader.is_some() && self.raft.leader_heard(PD_GROUP).is_some_and(is_recent)
     }
 
+    /// Whether this member hears a leader, or may respond as one.
+    pub fn has_leader(&self) -> bool {
+        if self.is_leading() { self.check().is_ok() } else { self.hears_leader() }
+    }
+
     /// The newest term that this member knows.
     pub fn term(&self) -> Term {
         self.state.borrow().term

@@ -36,6 +36,7 @@ mod old_etcd;
 pub(crate) mod old_files;
 mod old_http;
 pub mod shadow;
+pub mod stray_tikv_pd;
 mod watch;
 
 use std::io;

@@ -34,7 +34,7 @@ async fn a_newcomer_waits_for_a_group_and_begins_none_of_its_own() -> Result<()>
         let (status, body) = http::request(Method::GET, &format!("{own}/{path}")).await?;
         ensure!(status == StatusCode::OK && body.as_ref() == b"ok\n", "{path}: {status} {body:?}");
     }
-    for path in ["readyz", "pd/api/v2/readyz", "pd/api/v2/ready", "health", "pd/api/v1/members"] {
+    for path in ["readyz", "pd/api/v2/readyz", "pd/api/v2/ready", "pd/ping", "health", "pd/api/v1/members"] {
         let (status, body) = http::request(Method::GET, &format!("{own}/{path}")).await?;
         let words = String::from_utf8_lossy(&body);
         ensure!(status == StatusCode::SERVICE_UNAVAILABLE, "{path}: {status} {words}");

@@ -125,7 +125,7 @@ async fn a_group_whose_pods_were_all_killed_comes_back() -> Result<()> {
         .flatten()
         .filter_map(|member| member["name"].as_str())
         .collect();
-    ensure!(names == ALL.into() && answer["leader"].is_null(), "{answer}");
+    ensure!(names == ALL.into() && answer["leader"] == serde_json::json!({}), "{answer}");
     cluster.member(1).kill()?;
     std::fs::remove_dir_all(cluster.members()[1].data().join("member"))?;
     ensure!(start(&mut cluster, &commands).await?.len() == 3, "they count as new");

@@ -94,11 +94,14 @@ fn statuses() -> [Health; 11] {
         ..of_version("pd-2", "v0")
     };
     let barrier = GcBarrier { id: "ticdc-1".into(), ts: 1, expires_at_s: None };
+    let installation =
+        Installation { file_mistakes: "unknown key a".into(), stray_tikv_pd: "cannot restart".into() };
     let one_of_two = MemberPart {
         as_of_ms: 1_700_000_000_000,
         address: address.clone(),
         others: vec![unhealthy],
         security: unprotected("pd-2"),
+        installations: [("pd-1".to_owned(), installation)].into(),
         planner_stuck_ms: Some(5_000),
         clock_ahead_ms: 40,
         timestamps_ahead_ms: 20_000,

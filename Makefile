@@ -51,7 +51,7 @@ build-and-prepare: formatted
 
 .PHONY: test-real
 test-real: ## Test with the real TiKV and TiDB: REAL=DIR or REAL=v8.5.3 (from tiup), PD=tikv-pd, T=name
-	@$(BUILD) --bin pd-server --bin pd-ctl --test real
+	@$(BUILD) --bin pd-server --bin pd-ctl --bin store --test real
 	@REAL='$(or $(realpath $(REAL)),$(REAL))' PD='$(PD)' $(CARGO) test --workspace --test real -- --ignored --nocapture --test-threads=1 $(T)
 
 .PHONY: one
@@ -82,7 +82,7 @@ fmt: ## Format everything
 	cargo fmt --all
 
 .PHONY: package
-package: ## Build a Debian package and a tarball in target/package: BIN_DIR=DIR packs existing programs
+package: ## Build a Debian package, a tarball and a tiup component in target/package: BIN_DIR=DIR packs existing programs
 	@scripts/setup --check
 	@BIN_DIR="$(BIN_DIR)" PACKAGE_DIR="$(PACKAGE_DIR)" scripts/package
 

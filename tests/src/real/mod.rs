@@ -20,14 +20,14 @@ pub use alarms::ANY_CODE;
 pub use pd_ctl::{PdCtl, Peer, Region};
 pub use programs::{Program, Programs};
 pub use scenario::{FAILOVER, STORE_AWAY, Scenario};
-pub use server::Server;
+pub use server::{Server, TIDB_TOML, TIKV_TOML};
 pub use sql::Sql;
 pub use transfers::{Tally, Transfers};
 
 use crate::cluster::{Cluster, Process, Setup, binaries, eventually, ports};
 
 /// The deadline of every wait. It allows for programs that were built without optimisation.
-const DEADLINE: Duration = Duration::from_secs(600);
+pub const DEADLINE: Duration = Duration::from_secs(600);
 /// The pause between two checks of a wait, most of which start a process.
 const POLL_PAUSE: Duration = Duration::from_millis(500);
 const USUAL_SQL_PORT: u16 = 4000;

@@ -16,10 +16,10 @@ use crate::cluster::binaries;
 #[derive(Debug, Clone)]
 pub struct PdCtl {
     /// The client URLs of the members, separated by commas.
-    pub(super) url: String,
-    pub(super) tls_flags: Vec<String>,
+    pub url: String,
+    pub tls_flags: Vec<String>,
     /// File names in commands are relative to this directory.
-    pub(super) directory: PathBuf,
+    pub directory: PathBuf,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -61,7 +61,7 @@ impl PdCtl {
     }
 
     /// Runs the words of `line` as a command, whatever its exit code is.
-    pub(super) async fn output(&self, line: &str) -> Result<Output> {
+    pub async fn output(&self, line: &str) -> Result<Output> {
         let mut command = Command::new(binaries::pd_ctl()?);
         command
             .args(["-u", &self.url])

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Program {
@@ -12,6 +12,8 @@ pub enum Program {
     Br,
     Lightning,
     Cdc,
+    Tiup,
+    TiupCluster,
     /// tikv/pd's dashboard for Grafana.
     Board,
     /// tikv/pd's alert rules for Prometheus.
@@ -28,6 +30,8 @@ impl Program {
             Program::Br => ("br", "br"),
             Program::Lightning => ("tidb-lightning", "tidb-lightning"),
             Program::Cdc => ("cdc", "cdc"),
+            Program::Tiup => ("tiup", "tiup"),
+            Program::TiupCluster => ("cluster", "tiup-cluster"),
             Program::Board => ("grafana", "pd.json"),
             Program::Alerts => ("prometheus", "prometheus/pd.rules.yml"),
         }
@@ -69,6 +73,11 @@ impl Programs {
                     "Run `tiup install {component}`, and copy {file} from ~/.tiup/components/{component} to that path"
                 ),
             ),
+            Programs::Tiup { .. } if matches!(program, Program::Tiup | Program::TiupCluster) => {
+                bail!(
+                    "{file} has a version of its own, so link it and the other programs into a directory, and name that"
+                )
+            }
             Programs::Tiup { components, version } => (
                 components.join(component).join(version).join(file),
                 format!("Run `tiup install {component}:{version}`"),

@@ -10,7 +10,7 @@ use crate::cluster::{Process, Start, ports};
 
 /// Lets several TiKV share a small machine. Heartbeats are more frequent than usual, so that tests wait less. A busy machine
 /// would look like a slow disk or network with the default intervals of inspection.
-const TIKV_TOML: &str = r#"
+pub const TIKV_TOML: &str = r#"
 storage.reserve-space = "0KiB"
 storage.block-cache.capacity = "128MiB"
 rocksdb.max-open-files = 256
@@ -24,7 +24,7 @@ raftstore.inspect-network-interval = "5s"
 "#;
 
 /// Without `split-table`, the system tables share one Region instead of having about 60, which shortens every test.
-const TIDB_TOML: &str = r#"
+pub const TIDB_TOML: &str = r#"
 socket = ""
 enable-telemetry = false
 split-table = false

@@ -10,7 +10,7 @@ use super::DEADLINE;
 /// Each call uses a new connection, so a restart of TiDB needs no handling.
 #[derive(Debug, Clone, Copy)]
 pub struct Sql {
-    pub(super) port: u16,
+    pub port: u16,
 }
 
 impl Sql {

@@ -31,6 +31,8 @@ async fn the_packages_install_and_run() -> Result<()> {
     let package = Package::build(programs, directory.path())?;
     let depends = run(Command::new("dpkg-deb").arg("--field").arg(&package.debian).arg("Depends"))?;
     ensure!(depends.contains("libssl3"), "the package does not depend on OpenSSL: {depends}");
+    let listed = run(Command::new("tar").arg("-tzf").arg(&package.component))?;
+    ensure!(listed.lines().any(|entry| entry == "pd-server"), "tiup would not find the program: {listed}");
     the_tarball_has_the_files_of_the_debian_package(&package).context("the tarball")?;
     installed_units_and_manual_pages_are_valid(&package).context("units and manual pages")?;
     an_upgrade_keeps_changed_configuration_and_a_purge_keeps_data(&package).context("upgrade and purge")?;
@@ -208,6 +210,7 @@ fn a_second_build_gives_the_same_bytes(programs: &Path, package: &Package) -> Re
     let again = Package::build(programs, folder.path())?;
     ensure!(read(&again.debian)? == read(&package.debian)?, "the Debian packages differ");
     ensure!(read(&again.tarball)? == read(&package.tarball)?, "the tarballs differ");
+    ensure!(read(&again.component)? == read(&package.component)?, "the components differ");
     Ok(())
 }
 
@@ -236,6 +239,7 @@ fn cargo_installs_the_programs_from_a_clone() -> Result<()> {
 struct Package {
     debian: PathBuf,
     tarball: PathBuf,
+    component: PathBuf,
 }
 
 impl Package {
@@ -245,11 +249,15 @@ impl Package {
         make.env("BIN_DIR", programs).env("PACKAGE_DIR", folder);
         make.env("COMPRESSION", "none").env("GZIP_LEVEL", "1");
         let made = run(make.env_remove("MAKEFLAGS"))?;
-        let path = |end: &str| {
-            let line = made.lines().find(|line| line.ends_with(end));
-            line.map(PathBuf::from).with_context(|| format!("no {end} is named: {made}"))
+        let path = |part: &str| {
+            let line = made.lines().find(|line| line.contains(part));
+            line.map(PathBuf::from).with_context(|| format!("no {part} is named: {made}"))
         };
-        Ok(Package { debian: path(".deb")?, tarball: path(".tar.gz")? })
+        Ok(Package {
+            debian: path(".deb")?,
+            tarball: path(&format!("/{NAME}-"))?,
+            component: path("/pd-rs-v")?,
+        })
     }
 }
 

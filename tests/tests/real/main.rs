@@ -16,4 +16,5 @@ mod shadow;
 mod statements;
 mod store_faults;
 mod switch;
+mod tiup;
 mod tools;

@@ -1,0 +1,202 @@
+//! A host on which the real tiup manages one cluster: a mirror in a directory, the local executor, and a stand-in for systemd.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use tests::cluster::{binaries, ports};
+use tests::real::{DEADLINE, PdCtl, Program, Programs, Scenario, TIDB_TOML, TIKV_TOML};
+use tokio::process::Command;
+use tokio::time::timeout;
+
+/// The mirror has the same programs under both versions.
+pub const OLD: &str = "v8.5.7";
+pub const NEW: &str = "v8.5.8";
+
+const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/real/tiup");
+const CLUSTER: &str = ".tiup/storage/cluster/clusters/test";
+
+/// Dropping it kills every process.
+pub struct Host {
+    home: PathBuf,
+    programs: Programs,
+    /// The file of our component, and its version.
+    pub package: String,
+    pub version: String,
+}
+
+impl Host {
+    pub async fn new() -> Result<Self> {
+        ensure!(rustix::process::getuid().is_root(), "run this test as root, because tiup would call sudo");
+        let programs = Scenario::options(0, 0)?.programs;
+        let home = tempfile::Builder::new().prefix("tiup-").tempdir()?.keep();
+        eprintln!("\nfiles and logs: {}", home.display());
+        for directory in [".tiup/bin", ".config/systemd/user", "groups"] {
+            fs::create_dir_all(home.join(directory))?;
+        }
+        let package = package(&home).await?;
+        let version = package.rsplit_once("/pd-rs-").and_then(|(_, rest)| rest.split_once("-linux-"));
+        let host = Self { version: version.context("no version")?.0.to_owned(), home, programs, package };
+        host.fill_mirror().await?;
+        Ok(host)
+    }
+
+    async fn fill_mirror(&self) -> Result<()> {
+        let tiup = self.programs.path(Program::Tiup)?;
+        let mirror = async |line: &str| self.run(&tiup, &format!("mirror {line}")).await;
+        let path = self.home.join("mirror").display().to_string();
+        for line in [&format!("init {path}"), &format!("set {path}"), "genkey", "grant tests"] {
+            mirror(line).await?;
+        }
+        for (name, program) in [("pd", Program::TikvPd), ("tikv", Program::Tikv), ("tidb", Program::Tidb)] {
+            // tiup would otherwise pack and copy gigabytes.
+            symlink(self.programs.path(program)?, self.home.join(format!("{name}-server")))?;
+            self.run(Path::new("tar"), &format!("czf {name}.tar.gz {name}-server")).await?;
+            for version in [OLD, NEW] {
+                mirror(&format!("publish {name} {version} {name}.tar.gz {name}-server")).await?;
+            }
+        }
+        mirror(&format!("publish pd-rs {} {} pd-server", self.version, self.package)).await.map(drop)
+    }
+
+    fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new(program);
+        command.env_clear().env("HOME", &self.home).env("TIUP_HOME", self.home.join(".tiup"));
+        command.env("PATH", format!("{HERE}:{}", std::env::var("PATH").unwrap_or_default()));
+        command.env("TIUP_TELEMETRY_STATUS", "disable").current_dir(&self.home).kill_on_drop(true);
+        command
+    }
+
+    async fn run(&self, program: &Path, line: &str) -> Result<String> {
+        // tiup asks one question despite `--yes`.
+        let answers = self.home.join("answers");
+        fs::write(&answers, "y\n")?;
+        let mut command = self.command(program);
+        command.args(line.split_whitespace()).stdin(fs::File::open(answers)?);
+        let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        let output =
+            timeout(2 * DEADLINE, child.wait_with_output()).await.with_context(|| line.to_owned())??;
+        ensure!(output.status.success(), "{line}: {}", binaries::printed(&output));
+        Ok(binaries::printed(&output))
+    }
+
+    /// Runs `tiup cluster VERB NAME REST`.
+    pub async fn cluster(&self, verb: &str, rest: &str) -> Result<String> {
+        let (program, began) = (self.programs.path(Program::TiupCluster)?, Instant::now());
+        let said =
+            self.run(&program, &format!("--ssh=none --yes --wait-timeout=600 {verb} test {rest}")).await;
+        eprintln!("{verb} {rest}: {:.0?}", began.elapsed());
+        said
+    }
+
+    async fn with_topology(&self, verb: &str, rest: &str, topology: &Value) -> Result<()> {
+        fs::write(self.home.join("topology.yml"), serde_yaml_ng::to_string(topology)?)?;
+        self.cluster(verb, &format!("{rest} topology.yml")).await.map(drop)
+    }
+
+    /// Deploys and starts the servers of a topology, with settings that keep them small and on loopback.
+    pub async fn deploy(&self, mut topology: Value) -> Result<()> {
+        topology["global"] = json!({
+            "user": "root", "systemd_mode": "user", "listen_host": "127.0.0.1",
+            "deploy_dir": self.home.join("deploy"), "data_dir": self.home.join("data"),
+        });
+        topology["monitored"] =
+            json!({"node_exporter_port": ports::free()?, "blackbox_exporter_port": ports::free()?});
+        let temporary = self.home.join("tmp");
+        let tidb = format!(
+            "{TIDB_TOML}status.status-host = '127.0.0.1'\ntemp-dir = {temporary:?}\ntmp-storage-path = {temporary:?}"
+        );
+        topology["server_configs"] =
+            json!({"tikv": TIKV_TOML.parse::<toml::Table>()?, "tidb": tidb.parse::<toml::Table>()?});
+        self.with_topology("deploy", &format!("--skip-create-user --no-labels {OLD}"), &topology).await?;
+        self.cluster("start", "").await.map(drop)
+    }
+
+    pub async fn scale_out(&self, topology: Value) -> Result<()> {
+        self.with_topology("scale-out", "--skip-create-user --no-labels", &topology).await
+    }
+
+    /// The topology that tiup has saved.
+    pub fn topology(&self) -> Result<Value> {
+        let saved = fs::read(self.home.join(CLUSTER).join("meta.yaml"))?;
+        Ok(serde_yaml_ng::from_slice::<Value>(&saved)?["topology"].take())
+    }
+
+    /// Makes a patched cluster use our component, with an upgrade to `version`.
+    pub async fn use_component(&self, version: &str) -> Result<()> {
+        let mut topology = self.topology()?;
+        for member in topology["pd_servers"].as_array_mut().context("no members")? {
+            member["source"] = "pd-rs".into();
+        }
+        self.with_topology("edit-config", "--topology-file", &topology).await?;
+        // tiup exits with 0 even if it rejects the change.
+        ensure!(self.topology()? == topology, "tiup has not saved the sources");
+        self.cluster("upgrade", &format!("{version} --pd-version {}", self.version)).await.map(drop)
+    }
+
+    /// The client addresses of the members.
+    pub fn members(&self) -> Result<Vec<String>> {
+        let topology = self.topology()?;
+        let members = topology["pd_servers"].as_array().context("no members")?;
+        Ok(members.iter().map(|member| format!("127.0.0.1:{}", member["client_port"])).collect())
+    }
+
+    pub fn pd(&self) -> Result<PdCtl> {
+        let has_tls = self.topology()?["global"]["enable_tls"] == true;
+        let scheme = if has_tls { "https" } else { "http" };
+        let urls: Vec<String> =
+            self.members()?.iter().map(|address| format!("{scheme}://{address}")).collect();
+        let files = [("cacert", "ca.crt"), ("cert", "client.crt"), ("key", "client.pem")];
+        let flags =
+            files.iter().filter(|_| has_tls).map(|(flag, file)| format!("--{flag}={CLUSTER}/tls/{file}"));
+        Ok(PdCtl { url: urls.join(","), tls_flags: flags.collect(), directory: self.home.clone() })
+    }
+
+    pub async fn destroy(self) -> Result<()> {
+        self.cluster("destroy", "").await?;
+        for directory in ["groups", "data"] {
+            let left: Vec<_> = fs::read_dir(self.home.join(directory)).into_iter().flatten().collect();
+            ensure!(left.is_empty(), "tiup has left {left:?}");
+        }
+        Ok(fs::remove_dir_all(&self.home)?)
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        for unit in fs::read_dir(self.home.join("groups")).into_iter().flatten().flatten() {
+            let _ = self
+                .command(&Path::new(HERE).join("systemctl"))
+                .arg("kill")
+                .arg(unit.file_name())
+                .as_std_mut()
+                .status();
+        }
+        // tiup creates this path whatever `HOME` is. Only empty directories are removed.
+        let _ = Path::new("/home/root/.config/systemd/user").ancestors().take(4).try_for_each(fs::remove_dir);
+    }
+}
+
+/// Packs the programs under test as `make package` does, and returns the path of the component.
+async fn package(directory: &Path) -> Result<String> {
+    let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/package"));
+    script.env("BIN_DIR", binaries::pd_server()?.with_file_name("")).env("PACKAGE_DIR", directory);
+    let said = binaries::printed(&script.env("COMPRESSION", "none").env("GZIP_LEVEL", "1").output().await?);
+    said.lines().find(|line| line.contains("/pd-rs-")).map(str::to_owned).context(said)
+}
+
+/// Entries of a topology with free ports. `source` names a component other than the usual one.
+pub fn servers(count: usize, ports: [&str; 2], source: Option<&str>) -> Result<Vec<Value>> {
+    let server = |_| {
+        let mut server = json!({"host": "127.0.0.1", "ignore_exporter": true, ports[0]: ports::free()?, ports[1]: ports::free()?});
+        if let Some(source) = source {
+            server["source"] = source.into();
+        }
+        Ok(server)
+    };
+    (0..count).map(server).collect()
+}

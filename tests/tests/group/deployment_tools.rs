@@ -99,6 +99,20 @@ async fn a_restarted_member_that_only_hears_its_leader_fails_the_probes() -> Res
 }
 
 #[tokio::test]
+async fn a_new_leader_does_not_take_a_dead_member_for_healthy() -> Result<()> {
+    let mut cluster = Cluster::start(Setup::of_a_test(3, 0)).await?;
+    let url = cluster.endpoints().remove(0);
+    passes_probes(&cluster.endpoints()[2]).await?;
+    cluster.member(2).kill()?;
+    let resign = format!("{url}/pd/api/v1/leader/resign");
+    eventually("a transfer", TIMEOUT, async || http::expect("POST", &resign, "", 200, "").await).await?;
+    let health = http::get_json(&format!("{url}/pd/api/v1/health")).await?;
+    let dead = health.as_array().into_iter().flatten().find(|it| it["name"] == cluster.members()[2].name());
+    ensure!(dead.is_some_and(|it| it["health"] == false), "{health}");
+    cluster.passed()
+}
+
+#[tokio::test]
 async fn a_restarted_leader_is_ready_although_its_stores_are_stopped() -> Result<()> {
     let mut cluster = Cluster::start(Setup::of_a_test(1, 1)).await?;
     cluster.store(0).kill()?;

@@ -95,6 +95,7 @@ pub const HEALTH: Columns = Columns {
         ("ID", "/member_id"),
         ("CLIENT URLS", "/client_urls/*"),
         ("HEALTH", "/health"),
+        ("REASON", "/reason"),
     ],
 };
 

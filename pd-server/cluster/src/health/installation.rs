@@ -16,7 +16,7 @@ pub struct Installation {
 pub fn checks(members: &MemberPart) -> impl Iterator<Item = Check> {
     let (names, mistakes) = problems(members, |it| &it.file_mistakes, ": ");
     let summary = format!(
-        "ignored in the configuration file of {mistakes}. A cluster setting also needs `pd-ctl config set`"
+        "ignored in the configuration file of {mistakes}. For a cluster setting, correcting the file is not enough, so also run `pd-ctl config set`"
     );
     let file =
         of_members(Code::MemberConfig, summary, names, "correct the file, and restart one member at a time");

@@ -52,10 +52,11 @@ struct MemberHealthView {
 async fn health(State(pd): State<Arc<Pd>>) -> Response<Body> {
     let (members, config) = (&pd.members, &pd.config);
     let has_leader = pd.leadership.has_leader();
-    let check = |member: Member| async move {
+    let check = |MemberState { member, healthy, index, wrong_url, .. }| async move {
         let reason = (member.id == members.own().id && !has_leader).then_some("it runs, but has no leader");
-        let health = match members.get(member.id).and_then(|_| members.healthy(member.id)) {
-            Some(healthy) => healthy && reason.is_none() && members.wrong_url(member.id).is_none(),
+        let health = match healthy {
+            // A new leader counts silence from its election, so only a known index shows that a member has responded.
+            Some(healthy) => healthy && index.is_some() && reason.is_none() && wrong_url.is_none(),
             None => answers(&config.tls, &member.client_urls, PING_LIMIT).await,
         };
         MemberHealthView {
@@ -66,8 +67,13 @@ async fn health(State(pd): State<Arc<Pd>>) -> Response<Body> {
             reason,
         }
     };
-    let all = future::join_all(members.list().into_iter().chain(unreplaced(&pd).await).map(check)).await;
-    json::ok(&all)
+    json::ok(&future::join_all(listed(&pd).await.into_iter().map(check)).await)
+}
+
+async fn listed(pd: &Pd) -> Vec<MemberState> {
+    let mut states = pd.members.states();
+    states.extend(unreplaced(pd).await.map(|member| MemberState { member, ..MemberState::default() }));
+    states
 }
 
 /// The members of tikv/pd that a switch in place has not replaced yet. Kubernetes operators would take them for failed if they were
@@ -142,8 +148,7 @@ impl From<&MemberState> for MemberView {
 /// All members, and the leader if it can serve.
 async fn members(State(pd): State<Arc<Pd>>) -> Response<Body> {
     let leader = pd.leadership.wait_for_leader().await;
-    let mut states = pd.members.states();
-    states.extend(unreplaced(&pd).await.map(|member| MemberState { member, ..MemberState::default() }));
+    let states = listed(&pd).await;
     let leader = leader.and_then(|leader| states.iter().find(|state| state.member.id == leader.id));
     let leader = LeaderView { member: leader.map(MemberView::from) };
     json::ok(&MembersView {

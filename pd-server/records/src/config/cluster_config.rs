@@ -155,7 +155,7 @@ sections! {
             "key format, which determines the Regions of new keyspaces and which Regions may be merged", range: "table|raw|txn";
         runtime_services: StringList = StringList(Vec::new()), Unneeded, "additional services that run inside PD";
         metric_storage: String = String::new(), Unneeded, "address of Prometheus, which PD only stores for TiDB Dashboard";
-        dashboard_address: String = "auto".into(), AtOnce, "the member whose web page tiup links to; GET /pd/api/v1/config reports the leader instead of auto or the URL of no member", range: "auto|none|URL";
+        dashboard_address: String = "auto".into(), AtOnce, "the member whose web page tiup links to; auto or an unknown URL means the leader", range: "auto|none|URL";
         flow_round_by_digit: i64 = 3, Unneeded, "number of trailing digits that are rounded off in Region traffic", range: "0..";
         min_resolved_ts_persistence_interval: ReadableDuration = seconds(1), Unneeded,
             "interval at which the minimum resolved timestamp is persisted; 0 disables it";

@@ -86,10 +86,7 @@ impl File {
                     let nearest = table.or_else(|| catalog::nearest(&path));
                     let hint = nearest.map_or_else(String::new, |name| format!(" (did you mean {name}?)"));
                     let mistake = format!("unknown key {}{hint}", path.escape_debug());
-                    let has_roles =
-                        path.split('.').any(|part| part == "roles") || value.get("roles").is_some();
-                    // Ignoring these could leave the member open to everyone, and tikv/pd has no roles.
-                    if has_roles || table == Some("security.roles") {
+                    if is_about_roles(&path, &value, nearest) {
                         return Err(ConfigError(mistake));
                     }
                     self.mistakes.push(mistake);
@@ -111,6 +108,13 @@ fn is_tolerated(setting: &Setting, value: &Toml) -> bool {
         _ if matches!(setting.path.as_str(), "schedule.store-limit" | "label-property") => true,
         _ => !setting.range.is_empty() && setting.kind.accept_toml(value).is_ok(),
     }
+}
+
+/// Ignoring such a key could leave the member open to everyone, and no file of tikv/pd has roles.
+fn is_about_roles(path: &str, value: &Toml, nearest: Option<&str>) -> bool {
+    let is_similar =
+        path.starts_with("security.") && nearest.is_some_and(|name| name.starts_with("security.roles"));
+    is_similar || path.split('.').any(|part| matches!(part, "role" | "roles")) || value.get("roles").is_some()
 }
 
 fn has_effect(setting: &Setting) -> bool {

@@ -349,9 +349,11 @@ impl Config {
         // that an older version did not have must not keep a member from starting then.
         if data_dir::DataDir::is_new(&data_dir) {
             let first = Settings::first(&stated);
+            // The conflict may be with a default that has replaced an ignored value.
+            let ignored: String = file_mistakes.iter().flat_map(|mistake| ["; ignored: ", mistake]).collect();
             first
                 .validate(&ClusterConfig::default())
-                .map_err(|error| wrong("configuration", error.to_string()))?;
+                .map_err(|error| wrong("configuration", format!("{error}{ignored}")))?;
         }
         Ok(Self {
             name,

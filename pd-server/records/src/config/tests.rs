@@ -167,6 +167,12 @@ fn errors_name_the_setting_and_the_expected_value() {
         ("", "[security.role]\nread = ['a']", "unknown key security.role (did you mean security.roles?)"),
         ("", "[securty.roles]\nread = ['a']", "unknown key securty (did you mean security?)"),
         ("", "[security.roles]\nraed = ['a']", "unknown key security.roles.raed"),
+        ("", "[security]\nadmin = ['a']", "did you mean security.roles.admin?"),
+        (
+            "",
+            "[schedule]\nlow-space-ratio = 1.5\nhigh-space-ratio = 0.9",
+            "ignored: schedule.low-space-ratio",
+        ),
         ("", "name = ", "is not TOML"),
         ("", "name = 'a'\nname = 'b'", "duplicate key"),
         ("", "name = 3", "name: text is expected, not 3"),

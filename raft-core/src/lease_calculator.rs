@@ -129,12 +129,13 @@ impl LeaseCalculator {
             return None;
         }
         let until = self.quorum_until(me, conf, now)?;
-        // An own write that takes this long shows that the disk or the quorum is unhealthy (rule 1, item 6).
-        let until = match self.unfinished.front() {
-            Some((_, began)) => until.min(*began + STALL_LIMIT),
-            None => until,
-        };
+        let until = self.writes_due().map_or(until, |due| until.min(due));
         (now < until).then_some((self.term, until))
+    }
+
+    /// An own write that is still unfinished at this time shows that the disk or the quorum is unhealthy (rule 1, item 6).
+    pub fn writes_due(&self) -> Option<BootTime> {
+        self.unfinished.front().map(|(_, began)| *began + STALL_LIMIT)
     }
 
     /// Whether the echoes are too old for a lease, in a group whose other voters could form a quorum by themselves.
@@ -161,7 +162,7 @@ impl LeaseCalculator {
 
 /// Whether the members for which `has` is true form a quorum. In a joint membership, they must be a majority of both
 /// halves.
-fn is_quorum(conf: &ConfState, has: impl Fn(u64) -> bool) -> bool {
+pub(crate) fn is_quorum(conf: &ConfState, has: impl Fn(u64) -> bool) -> bool {
     let majority = |ids: &[u64]| 2 * ids.iter().filter(|id| has(**id)).count() > ids.len();
     majority(&conf.voters) && (conf.voters_outgoing.is_empty() || majority(&conf.voters_outgoing))
 }

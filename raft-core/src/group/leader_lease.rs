@@ -87,6 +87,11 @@ impl LeaderLease {
         self.calculator.is_probe_due(now)
     }
 
+    /// Whether an unfinished write has ended the lease.
+    pub fn has_overdue_write(&self, now: BootTime) -> bool {
+        self.calculator.writes_due().is_some_and(|due| due <= now)
+    }
+
     /// Counts a tick of the leader. Returns whether it must step down, because its round trips outlast its lease.
     pub fn tick(&mut self, me: u64, conf: &ConfState, slack: Duration, now: BootTime) -> bool {
         let is_late = self.calculator.is_out_of_reach(me, conf, now);

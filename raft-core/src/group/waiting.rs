@@ -12,6 +12,7 @@ use raft::eraftpb::{Message, MessageType};
 use super::Group;
 use super::stepping::Received;
 use crate::env::Env;
+use crate::lease_calculator::is_quorum;
 use crate::{BootTime, STALL_LIMIT};
 
 /// Whether a member that waits for its disk needs to see this message.
@@ -25,7 +26,7 @@ pub(crate) fn is_sign_of_life(envelope: &Envelope) -> bool {
 impl Group {
     /// Called on each tick while a write has taken `waited`. `arrived` has copies of the new signs of life of all groups.
     pub fn wait_for_disk(&mut self, waited: Duration, arrived: &[Envelope], env: &Env) {
-        if self.lost_entries || self.stored_term != self.raw.raft.term || waited >= STALL_LIMIT {
+        if self.lost_entries || self.stored_term != self.raw.raft.term || self.is_stuck(waited, env) {
             return;
         }
         let id = self.id;
@@ -41,6 +42,14 @@ impl Group {
         }
         self.ping_if_due(env);
         self.renew_lease(env);
+    }
+
+    /// An entry may wait for several slow writes, so a leader can lose its lease before any of them reaches the limit. Its
+    /// heartbeats would then only keep fitter members from electing another one.
+    fn is_stuck(&self, waited: Duration, env: &Env) -> bool {
+        let is_fitter = |id| id != self.config.id && self.followers.get(id).is_some_and(|it| !it.stalled);
+        let is_overdue = self.lease.as_ref().is_some_and(|lease| lease.has_overdue_write(env.now));
+        waited >= STALL_LIMIT || is_overdue && is_quorum(self.membership.conf(), is_fitter)
     }
 
     fn overhear(&mut self, envelope: &Envelope, env: &Env) {

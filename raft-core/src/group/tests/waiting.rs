@@ -54,8 +54,7 @@ fn rule_2_a_follower_is_silent_while_it_writes_a_new_term_or_is_stuck() {
     }
 }
 
-#[test]
-fn rule_2_a_leader_keeps_its_lease_until_the_stall_limit() {
+fn writing_leader() -> Rig {
     let mut rig = Rig::new(&[1, 2, 3], GroupConfig::pd(1));
     while rig.group.role() == Role::Follower {
         rig.tick();
@@ -67,6 +66,12 @@ fn rule_2_a_leader_keeps_its_lease_until_the_stall_limit() {
     rig.group.append_proposals(&rig.env);
     assert!(rig.group.begin_ready(&mut rig.env).is_some());
     rig.recorder.sent.lock().clear();
+    rig
+}
+
+#[test]
+fn rule_2_a_leader_keeps_its_lease_until_the_stall_limit() {
+    let mut rig = writing_leader();
     let lease = rig.group.published().lease.clone().unwrap();
     for tick in 1..500 {
         let response =
@@ -76,4 +81,15 @@ fn rule_2_a_leader_keeps_its_lease_until_the_stall_limit() {
         assert_eq!(lease.check(rig.env.now).is_some(), tick < 400, "at tick {tick}");
     }
     assert_eq!(rig.sent_kinds(), vec![MessageType::MsgHeartbeat; 2 * 400 / 5]);
+}
+
+#[test]
+fn rule_2_a_leader_falls_silent_when_slow_writes_end_its_lease_unless_the_others_are_stalled() {
+    for (age_ms, is_stalled, heartbeats) in [(3_900, false, 2), (4_000, false, 0), (4_000, true, 2)] {
+        let mut rig = writing_leader();
+        rig.group.followers.get_mut(2).unwrap().stalled = is_stalled;
+        rig.env.now = rig.env.now + Duration::from_millis(age_ms);
+        rig.group.wait_for_disk(Duration::from_secs(1), &[], &rig.env);
+        assert_eq!(rig.sent_kinds(), vec![MessageType::MsgHeartbeat; heartbeats], "after {age_ms} ms");
+    }
 }

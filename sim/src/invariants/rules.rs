@@ -24,7 +24,11 @@ pub async fn check(world: &'static World) {
             .exchange(world.likely_leader(), &format!("POST {PATH}"), &bundle(sent, has_large && percent(25)))
             .await;
         match response {
-            Some((200, _)) => acknowledged = sent,
+            Some((200, _)) => {
+                acknowledged = sent;
+                report::checked("rule changes", 1);
+            }
+            Some((400, text)) => report::violation!("valid rules were rejected: {text:.200}"),
             _ => unsure.push(sent),
         }
         world.think(Duration::from_millis(300)).await;
@@ -41,7 +45,6 @@ pub async fn check(world: &'static World) {
             version == acknowledged || unsure.contains(&version),
             "the rules have version {version} after {acknowledged}"
         );
-        report::checked("rule changes", 1);
     }
 }
 
@@ -49,7 +52,8 @@ pub async fn check(world: &'static World) {
 fn bundle(version: u64, is_large: bool) -> String {
     let label = "x".repeat(if is_large { LARGE_BYTES / RULES } else { 1 });
     let rule = |number: usize| {
-        let (start, end) = (format!("ff{number:02x}"), format!("ff{:02x}", number + 1));
+        // PD accepts only keys in TiKV's encoding.
+        let [start, end] = [number, number + 1].map(|it| format!("ff{it:02x}000000000000f9"));
         json!({
             "group_id": "sim", "id": format!("r{number}"), "index": version, "start_key": start, "end_key": end,
             "role": "voter", "count": 1, "label_constraints": [{"key": "disk", "op": "notIn", "values": [label]}],

@@ -114,7 +114,8 @@ impl Drill {
                 host.change_disk(|disk| disk.shortest_sync = sync);
                 sleep(10 * second).await;
                 host.change_disk(|disk| disk.shortest_sync = Duration::ZERO);
-                bounds(FAILOVER_MS, 4_000 + FAILOVER_MS, 1..=1, &format!("the disk of {name} stalled"))
+                // A transfer begins only between two writes, and the last one may itself take up to the stall limit.
+                bounds(FAILOVER_MS, 10_000, 1..=1, &format!("the disk of {name} stalled"))
             }
             Self::KilledLeader => {
                 host.crash(Crash::Kill);

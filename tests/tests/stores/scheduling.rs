@@ -60,6 +60,8 @@ struct LoadedCluster {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_follow_counts_rules_drains_and_merges_under_load() -> Result<()> {
     let loaded = LoadedCluster::start(&LABELS).await?;
+    // The steps count Regions, and the writers may be fast enough for PD to split theirs.
+    loaded.ask(Method::POST, "v1/config", json!({"hot-region-schedule-limit": 0})).await?;
     three_to_five_to_three_replicas(&loaded).await.context("3 to 5 to 3 replicas")?;
     pin_a_key_range(&loaded).await.context("a pinned key range")?;
     spread_over_zones(&loaded).await.context("a rule for zones")?;

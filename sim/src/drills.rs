@@ -113,6 +113,10 @@ impl Drill {
                 let sync = millis(400, 1_500);
                 host.change_disk(|disk| disk.shortest_sync = sync);
                 sleep(10 * second).await;
+                check!(
+                    world.leader().is_some_and(|(it, _)| it.host != host),
+                    "nobody has replaced {name} in 10 s"
+                );
                 host.change_disk(|disk| disk.shortest_sync = Duration::ZERO);
                 // A transfer begins only between two writes, and the last one may itself take up to the stall limit.
                 bounds(FAILOVER_MS, 10_000, 1..=1, &format!("the disk of {name} stalled"))

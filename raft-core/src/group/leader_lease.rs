@@ -87,9 +87,9 @@ impl LeaderLease {
         self.calculator.is_probe_due(now)
     }
 
-    /// Whether an unfinished write has ended the lease.
-    pub fn has_overdue_write(&self, now: BootTime) -> bool {
-        self.calculator.writes_due().is_some_and(|due| due <= now)
+    /// When an unfinished write has ended the lease, if one has.
+    pub fn overdue_since(&self, now: BootTime) -> Option<BootTime> {
+        self.calculator.writes_due().filter(|due| *due <= now)
     }
 
     /// Counts a tick of the leader. Returns whether it must step down, because its round trips outlast its lease.

@@ -15,6 +15,9 @@ use crate::env::Env;
 use crate::lease_calculator::is_quorum;
 use crate::{BootTime, STALL_LIMIT};
 
+/// A follower that has been silent for this long cannot be expected to vote.
+const FOLLOWER_SILENCE_MAX: Duration = Duration::from_secs(1);
+
 /// Whether a member that waits for its disk needs to see this message.
 pub(crate) fn is_sign_of_life(envelope: &Envelope) -> bool {
     let kind = envelope.message.as_ref().map(proto::eraftpb::Message::msg_type);
@@ -47,9 +50,17 @@ impl Group {
     /// An entry may wait for several slow writes, so a leader can lose its lease before any of them reaches the limit. Its
     /// heartbeats would then only keep fitter members from electing another one.
     fn is_stuck(&self, waited: Duration, env: &Env) -> bool {
-        let is_fitter = |id| id != self.config.id && self.followers.get(id).is_some_and(|it| !it.stalled);
-        let is_overdue = self.lease.as_ref().is_some_and(|lease| lease.has_overdue_write(env.now));
-        waited >= STALL_LIMIT || is_overdue && is_quorum(self.membership.conf(), is_fitter)
+        let overdue = self.lease.as_ref().and_then(|lease| lease.overdue_since(env.now));
+        waited >= STALL_LIMIT || overdue.is_some_and(|since| self.was_replaceable(since))
+    }
+
+    /// Whether fitter members formed a quorum at this time. Later ones say nothing, because a silent leader gets no responses.
+    fn was_replaceable(&self, at: BootTime) -> bool {
+        is_quorum(self.membership.conf(), |id| {
+            let runs =
+                self.followers.silence(id, at) < FOLLOWER_SILENCE_MAX && !self.followers.has_lost_entries(id);
+            id != self.config.id && runs && self.followers.get(id).is_some_and(|it| !it.stalled)
+        })
     }
 
     fn overhear(&mut self, envelope: &Envelope, env: &Env) {

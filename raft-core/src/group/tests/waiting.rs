@@ -84,10 +84,20 @@ fn rule_2_a_leader_keeps_its_lease_until_the_stall_limit() {
 }
 
 #[test]
-fn rule_2_a_leader_falls_silent_when_slow_writes_end_its_lease_unless_the_others_are_stalled() {
-    for (age_ms, is_stalled, heartbeats) in [(3_900, false, 2), (4_000, false, 0), (4_000, true, 2)] {
+fn rule_2_a_leader_falls_silent_when_slow_writes_end_its_lease_if_others_can_replace_it() {
+    for (age_ms, running, is_stalled, heartbeats) in [
+        (3_900, 2..4, false, 2),
+        (4_000, 2..4, false, 0),
+        (6_000, 2..4, false, 0),
+        (4_000, 2..4, true, 2),
+        (4_000, 2..3, false, 2),
+    ] {
         let mut rig = writing_leader();
-        rig.group.followers.get_mut(2).unwrap().stalled = is_stalled;
+        for id in running {
+            let follower = rig.group.followers.get_mut(id).unwrap();
+            follower.received(false, rig.env.now + Duration::from_millis(3_900));
+            follower.stalled = is_stalled;
+        }
         rig.env.now = rig.env.now + Duration::from_millis(age_ms);
         rig.group.wait_for_disk(Duration::from_secs(1), &[], &rig.env);
         assert_eq!(rig.sent_kinds(), vec![MessageType::MsgHeartbeat; heartbeats], "after {age_ms} ms");

@@ -13,6 +13,7 @@ use proto::pdpb::{
 use super::linearizable::client_of;
 use crate::chance::{millis, percent, scale};
 use crate::faults::CLOCK_ERROR_MS_MAX;
+use crate::node::Node;
 use crate::report::{self, check};
 use crate::world::World;
 
@@ -33,6 +34,24 @@ pub async fn check(world: &'static World) {
     let (api, reached) = (if percent(50) { Api::Barriers } else { Api::ServiceSafePoints }, Cell::new(0));
     let [first, second] = services.each_ref().map(|service| Box::pin(service.hold(world, api, &reached)));
     tokio::join!(first, second, Box::pin(collect(world, api, &services, &reached)));
+    world.repeat(async |node| release_all(world, node, api, &services).await).await;
+}
+
+/// Moves the barriers and the transaction far ahead. Succeeds if both safe points can then follow.
+async fn release_all(world: &World, node: &Node, api: Api, services: &[Service]) -> Option<()> {
+    const FAR: u64 = 1 << 32;
+    for service in services {
+        api.hold(world, service.name, FAR, Duration::from_secs(60)).await.filter(|granted| *granted)?;
+    }
+    announce_transaction(world, node, FAR).await?;
+    let responses = [api.advance(world, FAR).await?, api.collect_up_to(world, FAR).await?];
+    let state = state(world).await?;
+    (responses == [FAR; 2] && [state.txn_safe_point, state.gc_safe_point] == responses).then_some(())
+}
+
+async fn announce_transaction(world: &World, node: &Node, start_ts: u64) -> Option<()> {
+    let stored = world.attempt(client_of(node).put("/tidb/server/minstartts/a", &start_ts.to_string())).await;
+    stored?.ok().map(drop)
 }
 
 impl Service {
@@ -76,18 +95,12 @@ impl Service {
 
 /// Does what TiDB's GC worker does, while TiDB has a transaction that is renewed now and then.
 async fn collect(world: &World, api: Api, services: &[Service], reached: &Cell<u64>) {
-    let (pace, mut highest_target, mut transaction) = (millis(100, 1_000), 0, None);
+    let (pace, mut highest_target, mut collected, mut transaction) = (millis(100, 1_000), 0, 0, None);
     while world.think(pace).await {
         if percent(20) {
             // It starts above all earlier targets, because calls that were cancelled may still be under way.
             let start_ts = highest_target.max(transaction.unwrap_or(0)) + rand::random_range(1..2_000u64);
-            let announce = async |node| {
-                world
-                    .attempt(client_of(node).put("/tidb/server/minstartts/a", &start_ts.to_string()))
-                    .await?
-                    .ok()
-            };
-            world.repeat(announce).await;
+            world.repeat(async |node| announce_transaction(world, node, start_ts).await).await;
             transaction = Some(start_ts);
         }
         let (before, target) = (reached.get(), reached.get() + 2_000);
@@ -102,8 +115,15 @@ async fn collect(world: &World, api: Api, services: &[Service], reached: &Cell<u
         for service in services {
             service.check(world, new).await;
         }
-        api.collect_up_to(world, if percent(30) { target } else { new }).await;
+        let mut see_collected = |now: u64| {
+            check!(now >= collected, "the GC safe point fell from {collected} to {now}");
+            collected = now;
+        };
+        if let Some(granted) = api.collect_up_to(world, if percent(30) { target } else { new }).await {
+            see_collected(granted);
+        }
         if let Some(GcState { gc_safe_point, txn_safe_point, .. }) = state(world).await {
+            see_collected(gc_safe_point);
             check!(
                 gc_safe_point <= txn_safe_point,
                 "GC at {gc_safe_point} passes the safe point {txn_safe_point}"
@@ -161,16 +181,17 @@ impl Api {
         response.header?.error.is_none().then_some(response.new_txn_safe_point)
     }
 
-    /// The state shows the result.
-    async fn collect_up_to(self, world: &World, target: u64) {
+    /// Asks for a higher GC safe point, and returns the one that was granted.
+    async fn collect_up_to(self, world: &World, target: u64) -> Option<u64> {
         let (header, mut pd) = (world.header().await, PdClient::new(world.likely_leader().channel.clone()));
         if self == Self::Barriers {
             let request = AdvanceGcSafePointRequest { header, target, keyspace_scope: None };
-            let _ = world.call(pd.advance_gc_safe_point(request)).await;
+            let response = world.call(pd.advance_gc_safe_point(request)).await.ok()?;
+            response.header?.error.is_none().then_some(response.new_gc_safe_point)
         } else {
-            let _ = world
-                .call(pd.update_gc_safe_point(UpdateGcSafePointRequest { header, safe_point: target }))
-                .await;
+            let request = UpdateGcSafePointRequest { header, safe_point: target };
+            let response = world.call(pd.update_gc_safe_point(request)).await.ok()?;
+            response.header?.error.is_none().then_some(response.new_safe_point)
         }
     }
 }

@@ -13,6 +13,7 @@ use tonic::Code;
 
 use super::linearizable::client_of;
 use crate::chance::{millis, percent};
+use crate::node::Node;
 use crate::report::{self, check};
 use crate::world::{DRIFT_PPM_MAX, Phase, World};
 
@@ -23,6 +24,7 @@ pub async fn check(world: &'static World) {
         }
     };
     tokio::join!(Box::pin(client()), Box::pin(client()));
+    world.repeat(async |node| renew(world, node, create(world, 5).await?).await).await;
 }
 
 pub fn new_id() -> i64 {
@@ -43,9 +45,9 @@ pub async fn grant(world: &World, id: i64, ttl: i64) {
     granted.await;
 }
 
-/// Renews a lease with two keys for a while, and watches over the keys until they are gone.
-async fn hold_one(world: &World) -> Option<()> {
-    let (id, ttl, mut renewed) = (new_id(), rand::random_range(2..5), sim_os::now());
+/// Creates a lease with two keys, and returns its ID.
+async fn create(world: &World, ttl: i64) -> Option<i64> {
+    let id = new_id();
     grant(world, id, ttl).await;
     let put = |name| PutRequest { key: format!("lease/{id}/{name}").into(), lease: id, ..Default::default() };
     let success = ["a", "b"].map(|name| RequestOp { request: Some(Request::RequestPut(put(name))) }).into();
@@ -53,21 +55,32 @@ async fn hold_one(world: &World) -> Option<()> {
         .call(client_of(world.any_member()).kv().txn(TxnRequest { success, ..Default::default() }))
         .await
         .ok()?;
+    Some(id)
+}
 
+async fn renew(world: &World, node: &Node, id: i64) -> Option<()> {
+    let response =
+        world.attempt(client_of(node).execute(Operation::KeepAlive(LeaseKeepAliveRequest { id }))).await;
+    matches!(response, Some(Answer::KeepAlive(response)) if response.ttl > 0).then_some(())
+}
+
+/// Renews a lease for a while, and watches over its keys until they are gone.
+async fn hold_one(world: &World) -> Option<()> {
+    let (ttl, mut renewed) = (rand::random_range(2..5), sim_os::now());
+    let id = create(world, ttl).await?;
     let shortest = shortest_life(ttl);
     let abandoned_at = sim_os::now() + millis(500, 15_000);
     let (key, range_end) = (format!("lease/{id}/").into(), format!("lease/{id}0").into());
     let read = RangeRequest { key, range_end, ..Default::default() };
     loop {
         sleep(millis(100, 800)).await;
-        let (sent, client) = (sim_os::now(), client_of(world.any_member()));
+        let (sent, node) = (sim_os::now(), world.any_member());
         if sent < abandoned_at && world.phase() < Phase::Over && percent(40) {
-            let response =
-                world.attempt(client.execute(Operation::KeepAlive(LeaseKeepAliveRequest { id }))).await;
-            if matches!(response, Some(Answer::KeepAlive(response)) if response.ttl > 0) {
+            if renew(world, node, id).await.is_some() {
+                report::checked("lease renewals", 1);
                 renewed = sent;
             }
-        } else if let Ok(found) = world.call(client.kv().range(read.clone())).await {
+        } else if let Ok(found) = world.call(client_of(node).kv().range(read.clone())).await {
             let age = sim_os::now() - renewed;
             check!(found.count != 1, "lease {id} has lost one of its two keys");
             check!(

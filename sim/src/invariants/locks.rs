@@ -35,6 +35,18 @@ pub async fn check(world: &'static World) {
         }
     };
     tokio::join!(Box::pin(client()), Box::pin(client()), Box::pin(client()));
+    world.repeat(async |node| pass_on(world, node).await).await;
+}
+
+/// Succeeds if a second lease gets a lock that the first one has unlocked.
+async fn pass_on(world: &World, node: &Node) -> Option<()> {
+    let (mut locks, name) = (LockClient::new(node.channel.clone()), format!("passed-{}", new_id()));
+    for lease in [new_id(), new_id()] {
+        grant(world, lease, TTL_S).await;
+        let key = world.call(locks.lock(LockRequest { name: name.clone().into(), lease })).await.ok()?.key;
+        world.call(locks.unlock(UnlockRequest { key })).await.ok()?;
+    }
+    Some(())
 }
 
 fn take_over(holder: &Holder, lease: i64, until: Duration) {

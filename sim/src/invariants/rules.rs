@@ -12,39 +12,58 @@ const PATH: &str = "/pd/api/v1/config/placement-rule/sim";
 const RULES: usize = 8;
 const LARGE_BYTES: usize = pd_kv::state::TXN_BYTES_MAX + (64 << 10);
 
-/// Each version has its number as the index of all its rules.
 pub async fn check(world: &'static World) {
-    let (pace, mut sent, mut acknowledged) = (millis(500, 3_000), 0, 0);
-    let has_large = percent(20);
-    // A request whose response was lost may be applied at any later time.
-    let mut unsure = Vec::new();
+    let (pace, has_large, mut changes) = (millis(500, 3_000), percent(20), Changes::default());
     while world.think(pace).await {
-        sent += 1;
-        let response = world
-            .exchange(world.likely_leader(), &format!("POST {PATH}"), &bundle(sent, has_large && percent(25)))
-            .await;
-        match response {
+        changes.write(world, has_large && percent(25)).await;
+        world.think(Duration::from_millis(300)).await;
+        changes.read(world).await;
+    }
+    world.repeat(async |_| changes.write(world, has_large).await).await;
+    world.repeat(async |_| changes.read(world).await).await;
+}
+
+/// The versions of a bundle. Each has its number as the index of all its rules.
+#[derive(Default)]
+struct Changes {
+    sent: u64,
+    acknowledged: u64,
+    /// A request whose response was lost may be applied at any later time.
+    unsure: Vec<u64>,
+}
+
+impl Changes {
+    async fn write(&mut self, world: &World, is_large: bool) -> Option<()> {
+        self.sent += 1;
+        let body = bundle(self.sent, is_large);
+        match world.exchange(world.likely_leader(), &format!("POST {PATH}"), &body).await {
             Some((200, _)) => {
-                acknowledged = sent;
-                report::checked("rule changes", 1);
+                self.acknowledged = self.sent;
+                report::checked(if is_large { "large rule changes" } else { "rule changes" }, 1);
+                Some(())
             }
             Some((400, text)) => report::violation!("valid rules were rejected: {text:.200}"),
-            _ => unsure.push(sent),
+            _ => {
+                self.unsure.push(self.sent);
+                None
+            }
         }
-        world.think(Duration::from_millis(300)).await;
-        let Some((200, body)) = world.exchange(world.any_member(), &format!("GET {PATH}"), "").await else {
-            continue;
-        };
-        let versions = versions(&body);
+    }
+
+    async fn read(&self, world: &World) -> Option<()> {
+        let response = world.exchange(world.any_member(), &format!("GET {PATH}"), "").await;
+        let versions = versions(&response.filter(|(status, _)| *status == 200)?.1);
         let version = versions.first().copied().unwrap_or(0);
         check!(
             versions.is_empty() || versions == [version; RULES],
             "the rules have the versions {versions:?}"
         );
         check!(
-            version == acknowledged || unsure.contains(&version),
-            "the rules have version {version} after {acknowledged}"
+            version == self.acknowledged || self.unsure.contains(&version),
+            "the rules have version {version} after {}",
+            self.acknowledged
         );
+        Some(())
     }
 }
 

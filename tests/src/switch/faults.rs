@@ -296,9 +296,14 @@ pub async fn every_path_to_the_keys_leads_to_the_old_etcd_until_they_move(
 }
 
 pub async fn old_members_are_listed_until_they_are_replaced(program: Option<PathBuf>) -> Result<()> {
-    let mut sites = switched(program, 1).await?;
+    let mut sites = switched(program, 0).await?;
     let ours = sites.url(0);
+    let old_members = OldGroup::connect(&ours).await?.members().to_vec();
+    sites.replace(0, &[]).await?;
+    serves(&ours).await?;
     ctl(&ours, &["member", "delete", "name", "pd-3"], 1, "replace most members first")?;
+    // pd-ctl sends the ID that it finds in the list.
+    ctl(&ours, &["member", "delete", "name", "pd-1"], 1, "only voting member")?;
     for replaced in 1..=3 {
         for route in ["members", "health"] {
             ensure!(listed(&ours, route).await? == ["pd-1", "pd-2", "pd-3"], "{route} after {replaced}");
@@ -309,6 +314,19 @@ pub async fn old_members_are_listed_until_they_are_replaced(program: Option<Path
             Ok(())
         })
         .await?;
+        for route in ["members", "health", "leader"] {
+            let shown = http::get_json(&format!("{ours}/pd/api/v1/{route}")).await?.to_string();
+            let kept =
+                old_members.iter().filter(|old| shown.contains(&format!("\"member_id\":{},", old.member_id)));
+            let expected = if replaced == 3 {
+                0
+            } else if route == "leader" {
+                1
+            } else {
+                3
+            };
+            ensure!(kept.count() == expected, "the IDs after {replaced}: {shown}");
+        }
         if replaced < 3 {
             eventually("the status", TIMEOUT, async || {
                 let status = binaries::printed(&binaries::run_pd_ctl(&["-u", &ours, "status"])?);

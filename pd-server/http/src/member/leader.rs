@@ -1,11 +1,14 @@
 //! The leader: show it, make it resign, transfer leadership.
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use axum::extract::State;
 use http::{Response, StatusCode};
 use pd_front::Need::{Operate, Read};
 use pd_front::Responder::Leader;
-use pd_member::leadership::{Leadership, TransferError};
+use pd_member::leadership::TransferError;
+use pd_member::pd::Pd;
 use pd_member::{MemberId, Members, Membership};
 use serde::Serialize;
 
@@ -32,11 +35,11 @@ struct LeaderView {
 }
 
 /// The leader, if it can serve.
-async fn leader(State(leadership): State<Leadership>) -> Response<Body> {
-    match leadership.wait_for_leader().await {
+async fn leader(State(pd): State<Arc<Pd>>) -> Response<Body> {
+    match pd.leadership.wait_for_leader().await {
         Some(leader) => json::ok(&LeaderView {
+            member_id: pd.migration.progress().await.listed_id(&leader),
             name: leader.name,
-            member_id: leader.id.0,
             peer_urls: leader.peer_urls,
             client_urls: leader.client_urls,
         }),

@@ -10,6 +10,7 @@ use http::{Response, StatusCode};
 use pd_front::Need::{Admin, Read};
 use pd_front::RequestContext;
 use pd_front::Responder::{Leader, LeaderOrLocal};
+use pd_member::migration::Progress;
 use pd_member::pd::Pd;
 use pd_member::{Member, MemberChangeError, MemberId, MemberState, Members, Membership, answers};
 use serde::Serialize;
@@ -51,6 +52,7 @@ struct MemberHealthView {
 /// leader, this member is unhealthy, and asks the others whether they run.
 async fn health(State(pd): State<Arc<Pd>>) -> Response<Body> {
     let (members, config) = (&pd.members, &pd.config);
+    let switch = &pd.migration.progress().await;
     let has_leader = pd.leadership.has_leader();
     let check = |MemberState { member, healthy, index, wrong_url, .. }| async move {
         let reason = (member.id == members.own().id && !has_leader).then_some("it runs, but has no leader");
@@ -60,32 +62,29 @@ async fn health(State(pd): State<Arc<Pd>>) -> Response<Body> {
             None => answers(&config.tls, &member.client_urls, PING_LIMIT).await,
         };
         MemberHealthView {
+            member_id: switch.listed_id(&member),
             name: member.name,
-            member_id: member.id.0,
             client_urls: member.client_urls,
             health,
             reason,
         }
     };
-    json::ok(&future::join_all(listed(&pd).await.into_iter().map(check)).await)
+    json::ok(&future::join_all(listed(members, switch).into_iter().map(check)).await)
 }
 
-async fn listed(pd: &Pd) -> Vec<MemberState> {
-    let mut states = pd.members.states();
-    states.extend(unreplaced(pd).await.map(|member| MemberState { member, ..MemberState::default() }));
-    states
-}
-
-/// The members of tikv/pd that a switch in place has not replaced yet. Kubernetes operators would take them for failed if they were
-/// not listed, and would replace all of them together.
-async fn unreplaced(pd: &Pd) -> impl Iterator<Item = Member> {
-    pd.migration.progress().await.unreplaced.into_iter().map(|old| Member {
+/// Includes the members of tikv/pd that a switch in place has not replaced yet. Kubernetes operators would take them for failed if
+/// they were not listed, and would replace all of them together.
+fn listed(members: &Members, switch: &Progress) -> Vec<MemberState> {
+    let unreplaced = switch.unreplaced.iter().cloned().map(|old| Member {
         name: old.name,
         id: MemberId(old.member_id),
         peer_urls: old.peer_urls,
         client_urls: old.client_urls,
         ..Member::default()
-    })
+    });
+    let mut states = members.states();
+    states.extend(unreplaced.map(|member| MemberState { member, ..MemberState::default() }));
+    states
 }
 
 #[derive(Serialize)]
@@ -129,12 +128,12 @@ fn is_zero(number: &i32) -> bool {
     *number == 0
 }
 
-impl From<&MemberState> for MemberView {
-    fn from(state: &MemberState) -> Self {
+impl MemberView {
+    fn new(state: &MemberState, switch: &Progress) -> Self {
         let member = &state.member;
         Self {
             name: member.name.clone(),
-            member_id: member.id.0,
+            member_id: switch.listed_id(member),
             peer_urls: member.peer_urls.clone(),
             client_urls: member.client_urls.clone(),
             leader_priority: state.leader_priority,
@@ -148,12 +147,14 @@ impl From<&MemberState> for MemberView {
 /// All members, and the leader if it can serve.
 async fn members(State(pd): State<Arc<Pd>>) -> Response<Body> {
     let leader = pd.leadership.wait_for_leader().await;
-    let states = listed(&pd).await;
+    let switch = pd.migration.progress().await;
+    let states = listed(&pd.members, &switch);
+    let view = |state| MemberView::new(state, &switch);
     let leader = leader.and_then(|leader| states.iter().find(|state| state.member.id == leader.id));
-    let leader = LeaderView { member: leader.map(MemberView::from) };
+    let leader = LeaderView { member: leader.map(view) };
     json::ok(&MembersView {
         header: HeaderView { cluster_id: pd.cluster_id() },
-        members: states.iter().map(MemberView::from).collect(),
+        members: states.iter().map(view).collect(),
         etcd_leader: leader.clone(),
         leader,
     })
@@ -162,7 +163,7 @@ async fn members(State(pd): State<Arc<Pd>>) -> Response<Body> {
 /// Removes the member with this name. A member that is already removed gives the same response.
 async fn delete_by_name(State(pd): State<Arc<Pd>>, Path(name): Path<String>) -> HttpResult {
     let (members, membership) = (&pd.members, &pd.membership);
-    if unreplaced(&pd).await.any(|old| old.name == name) {
+    if pd.migration.progress().await.unreplaced.iter().any(|old| old.name == name) {
         return forget(&pd, &name, &name).await;
     }
     let found = members.list().into_iter().find(|member| member.name == name);
@@ -178,10 +179,15 @@ async fn delete_by_name(State(pd): State<Arc<Pd>>, Path(name): Path<String>) -> 
 
 async fn delete_by_id(State(pd): State<Arc<Pd>>, Path(text): Path<String>) -> HttpResult {
     let id = query::id(&text).map_err(json::bad_request)?;
-    if let Some(old) = unreplaced(&pd).await.find(|old| old.id.0 == id) {
+    let switch = pd.migration.progress().await;
+    if let Some(old) = switch.unreplaced.iter().find(|old| old.member_id == id) {
         return forget(&pd, &old.name, &id.to_string()).await;
     }
-    pd.membership.remove(MemberId(id)).await.map_err(|error| rejected(&error))?;
+    let found = pd.members.list().into_iter().find(|member| switch.listed_id(member) == id);
+    pd.membership
+        .remove(found.map_or(MemberId(id), |member| member.id))
+        .await
+        .map_err(|error| rejected(&error))?;
     Ok(json::ok(&format!("removed, pd: {id}")))
 }
 

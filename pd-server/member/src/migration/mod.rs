@@ -79,8 +79,9 @@ pub struct Migration {
     accepts_loss: AtomicBool,
     /// No member of tikv/pd is left, so the progress needs no disk.
     is_over: AtomicBool,
-    /// The members of a switch in place as they were last read, for the progress while the disk is slow.
-    in_place: Mutex<Vec<Member>>,
+    /// A switch in place as it was last read, for the progress while the disk is slow: its permit, and the members of tikv/pd that
+    /// may still run.
+    in_place: Mutex<(Permit, Vec<Member>)>,
 }
 
 /// How far a switch has come, as this member sees it.
@@ -88,10 +89,22 @@ pub struct Migration {
 pub struct Progress {
     /// The members of tikv/pd that are still to be replaced in place.
     pub unreplaced: Vec<Member>,
+    /// All members of tikv/pd, as long as one of them is still to be replaced.
+    pub old_group: Vec<Member>,
     pub old_etcd_serves: bool,
     /// tikv/pd cannot start on this member's old files. The seal comes before the keys move.
     pub is_sealed: bool,
     pub trouble: Option<Trouble>,
+}
+
+impl Progress {
+    /// The ID of a member in tikv/pd's HTTP routes, which stays that of its predecessor until all members are replaced.
+    ///
+    /// An old member takes `members` from our leader, but `health` from its own etcd. If their IDs differ, tidb-operator 2 takes all
+    /// pods for failed and replaces them together.
+    pub fn listed_id(&self, member: &crate::Member) -> u64 {
+        self.old_group.iter().find(|old| old.name == member.name).map_or(member.id.0, |old| old.member_id)
+    }
 }
 
 /// Something about the old group for which an operator must act.
@@ -227,10 +240,13 @@ impl Migration {
             && let Ok(switch) = self.kv.read_for_display(DISPLAY_MAX, |kv| Switch::read(kv)).await
         {
             self.is_over.store(switch.cluster_id != 0 && switch.old_members.is_empty(), Relaxed);
-            *self.in_place.lock() = switch.permit.map(|_| switch.old_members).unwrap_or_default();
+            *self.in_place.lock() =
+                switch.permit.map(|permit| (permit, switch.old_members)).unwrap_or_default();
         }
-        let unreplaced = self.unreplaced(&self.in_place.lock());
+        let (permit, old_members) = self.in_place.lock().clone();
+        let unreplaced = self.unreplaced(&old_members);
         Progress {
+            old_group: if unreplaced.is_empty() { Vec::new() } else { permit.members },
             unreplaced,
             old_etcd_serves: self.old_etcd_serves(),
             is_sealed: self.is_sealed(),

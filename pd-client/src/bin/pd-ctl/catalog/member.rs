@@ -73,8 +73,8 @@ fn with_roles(members: &str, rows: &str) -> Option<String> {
     let mut members: Value = serde_json::from_str(members).ok()?;
     let rows = serde_json::from_str::<MemberList>(rows).ok()?.rows;
     for member in members["members"].as_array_mut()? {
-        let id = member["member_id"].to_string();
-        if let Some(row) = rows.iter().find(|row| row.id == id) {
+        // During a switch, the two lists have different IDs.
+        if let Some(row) = rows.iter().find(|row| member["name"] == row.name) {
             let version = if row.version.is_empty() { "?" } else { &row.version };
             (member["role"], member["binary_version"]) = (row.role.word().into(), version.into());
         }
@@ -159,13 +159,13 @@ mod tests {
     fn the_table_says_who_votes_and_what_runs() {
         let list = r#"{"members": [{"name": "a", "member_id": 1, "binary_version": "v9"},
             {"name": "b", "member_id": 18446744073709551615, "binary_version": "v9"}]}"#;
-        let row = |id: u64, role, version: &str| MemberRow {
-            id: id.to_string(),
+        let row = |name: &str, role, version: &str| MemberRow {
+            name: name.into(),
             role,
             version: version.into(),
             ..MemberRow::default()
         };
-        let rows = vec![row(u64::MAX, MemberRole::Learner, ""), row(1, MemberRole::Leader, "0.1.0")];
+        let rows = vec![row("b", MemberRole::Learner, ""), row("a", MemberRole::Leader, "0.1.0")];
         let rows = serde_json::to_string(&MemberList { rows, ..MemberList::default() }).unwrap();
         let merged = serde_json::from_str(&with_roles(list, &rows).unwrap()).unwrap();
         let table = table::of(&merged, Some(&MEMBERS));

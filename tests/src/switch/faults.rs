@@ -302,8 +302,10 @@ pub async fn old_members_are_listed_until_they_are_replaced(program: Option<Path
     sites.replace(0, &[]).await?;
     serves(&ours).await?;
     ctl(&ours, &["member", "delete", "name", "pd-3"], 1, "replace most members first")?;
-    // pd-ctl sends the ID that it finds in the list.
-    ctl(&ours, &["member", "delete", "name", "pd-1"], 1, "only voting member")?;
+    let old_id = old_members.iter().find(|old| old.name == "pd-1").context("no pd-1")?.member_id.to_string();
+    ctl(&ours, &["member", "delete", "id", &old_id], 1, "only voting member")?;
+    let said = binaries::printed(&binaries::run_pd_ctl(&["-u", &ours, "member", "delete", "name", "pd-1"])?);
+    ensure!(said.contains("to repeat this safely") && !said.contains(&old_id), "{said}");
     for replaced in 1..=3 {
         for route in ["members", "health"] {
             ensure!(listed(&ours, route).await? == ["pd-1", "pd-2", "pd-3"], "{route} after {replaced}");

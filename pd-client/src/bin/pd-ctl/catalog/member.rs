@@ -127,7 +127,8 @@ async fn delete_by_name(session: Session, args: Args) -> Result<Answer, Failure>
     let members =
         ApiRequest::get("/pd/api/v1/members").with_error_prefix(format!("Failed to delete member {name}: "));
     match id_of(name, &members.send(&session).await?.text) {
-        Some(id) => {
+        Some(listed) => {
+            let id = own_id_of(name, &session).await.unwrap_or(listed);
             eprintln!(
                 "hint: {name} is member {id}; to repeat this safely, run `pd-ctl member delete id {id}`"
             );
@@ -141,6 +142,13 @@ async fn delete_by_name(session: Session, args: Args) -> Result<Answer, Failure>
 fn delete(by: &str, which: &str, named: &str) -> ApiRequest {
     let path = format!("/pd/api/v1/members/{by}/{}", escaped(which));
     ApiRequest::delete(path).with_error_prefix(format!("Failed to delete member {named}: "))
+}
+
+/// During a switch, tikv/pd's list has the ID of the member's predecessor, which a replacement would get too.
+async fn own_id_of(name: &str, session: &Session) -> Option<u64> {
+    let list = ApiRequest::get("/pd/api/v2/members").send(session).await.ok()?;
+    let rows = serde_json::from_str::<MemberList>(&list.text).ok()?.rows;
+    rows.into_iter().find(|row| row.name == name)?.id.parse().ok()
 }
 
 fn id_of(name: &str, members: &str) -> Option<u64> {

@@ -54,7 +54,8 @@ impl Group {
         waited >= STALL_LIMIT || overdue.is_some_and(|since| self.was_replaceable(since))
     }
 
-    /// Whether fitter members formed a quorum at this time. Later ones say nothing, because a silent leader gets no responses.
+    /// Whether fitter members formed a quorum at `at`. Their silence since then does not count, because a silent leader gets no
+    /// responses.
     fn was_replaceable(&self, at: BootTime) -> bool {
         is_quorum(self.membership.conf(), |id| {
             let runs =

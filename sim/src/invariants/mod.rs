@@ -1,7 +1,4 @@
 //! PD's promises. Each file has the clients that could see one broken, and the checks of what they saw.
-//!
-//! Any call may fail during faults. So that a check cannot pass with calls that always fail, it ends by repeating them until
-//! they succeed.
 
 mod drains;
 mod gc;

@@ -111,7 +111,7 @@ async fn repeated_failovers_are_explained_and_reported() -> Result<()> {
     // A busy machine adds elections with other causes, so the number of rounds varies.
     eventually("a check that names the killed leader", 2 * TIMEOUT, async || {
         let name = kill_the_leader(&mut cluster).await?;
-        let cause = format!("and last because the process of {name} had exited");
+        let cause = format!("most recently because the process of {name} had exited");
         tokio::time::timeout(Duration::from_secs(4), leader_says(&cluster, "health", &cause)).await?
     })
     .await?;

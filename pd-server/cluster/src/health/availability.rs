@@ -40,7 +40,7 @@ pub(super) fn paused(member: &MemberPart) -> Option<Check> {
     let (since_ms, _) = **recent.first().filter(|_| recent.len() >= PAUSES_MIN)?;
     let age_ms = member.as_of_ms.saturating_sub(since_ms);
     let summary = format!(
-        "timestamps paused {} times in the last {}, for {} in total, and last because {last_cause}",
+        "timestamps paused {} times in the last {}, for {} in total, most recently because {last_cause}",
         recent.len(),
         duration(age_ms),
         seconds(recent.iter().map(|(_, length_ms)| length_ms).sum())
@@ -87,7 +87,7 @@ mod tests {
             member.as_of_ms = since_ms + 1_000;
             assert_eq!(paused(&member).is_some(), is_reported);
         }
-        let summary = "timestamps paused 3 times in the last 2 m 1 s, for 1.2 s in total, and last because the disk of pd-1 stalled for 4.4 s";
+        let summary = "timestamps paused 3 times in the last 2 m 1 s, for 1.2 s in total, most recently because the disk of pd-1 stalled for 4.4 s";
         assert_eq!(paused(&member).unwrap().summary, summary);
         member.as_of_ms = WINDOW_MS;
         assert!(paused(&member).is_none());

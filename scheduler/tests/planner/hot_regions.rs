@@ -141,6 +141,18 @@ fn a_split_that_the_store_refuses_is_tried_once() {
 }
 
 #[test]
+fn a_region_with_all_the_load_stays_while_that_load_wavers() {
+    for load in [SimLoad::reads, SimLoad::writes] {
+        let mut cluster = cluster(Config::default(), 60);
+        for mib in [60, 75, 50, 70, 65, 45, 40, 35, 55, 70, 80].repeat(6) {
+            cluster.loads.insert(RegionId(7), load(mib * MIB));
+            cluster.run(10_000);
+        }
+        assert_eq!(hot_operators(&cluster), 0, "{:?}", load(1));
+    }
+}
+
+#[test]
 fn noise_moves_nothing() {
     let mut cluster = cluster(Config::default(), 300);
     for id in 1..=300 {

@@ -240,6 +240,8 @@ impl Case {
             self.choices.clear();
             if had_success || is_watching {
                 self.search_at = if had_success { now } else { now.after_ms(SEARCH_MS) };
+            } else if let Some(LoadVerdict::Blocked(Refusal::Resting { left_ms, .. })) = self.verdict {
+                self.search_at = self.search_at.min(now.after_ms(left_ms));
             }
         }
         // While only the limit of operators is used up, the balance of sizes may as well use the stores.

@@ -1,9 +1,11 @@
 //! Finds the changes that could take load off a busy store, or bring load to an idle one. Hot Regions are all looked at, and of
 //! the others a sample, so many lukewarm Regions count as much as a few hot ones.
 
+use std::collections::BTreeMap;
+
 use super::change::{HotAction, HotChange};
 use crate::cluster::{Cluster, LEADER_RATIO_MIN, SchedulerName, Share};
-use crate::heat::{Footprint, MEASURES, Measures};
+use crate::heat::{Footprint, Gauge, MEASURES, Measures};
 use crate::index::{ListRole, Slot, flag};
 use crate::model::{Load, LoadKind, StoreId};
 
@@ -19,6 +21,10 @@ const RETURNS_MAX: usize = 8;
 const LEADER_RATIO_MARGIN: f64 = 0.05;
 /// Moving a replica costs its size once. The Region must have as much traffic within this time, in seconds.
 const PAYS_OFF_S: f64 = 86_400.0;
+/// A Region dominates a store if it has at least this fraction of the load of its Regions.
+const DOMINANT_PART: f64 = 0.3;
+/// That is only checked if it has more than this fraction of the load that the store reports.
+const CHECKED_PART: f64 = 0.1;
 
 /// For each measure in which a store is uneven, whether it is busy rather than idle.
 pub(super) type Sides = [Option<bool>; MEASURES];
@@ -51,7 +57,7 @@ impl Choice {
 
 /// The choices for a store. Each Region that is looked at is taken off the budget.
 pub(super) fn choices(cluster: &Cluster, store: StoreId, sides: &Sides, budget: &mut usize) -> Vec<Choice> {
-    let mut search = Search { cluster, budget, choices: Vec::new() };
+    let mut search = Search { cluster, budget, choices: Vec::new(), sums: BTreeMap::new() };
     for is_busy in [true, false] {
         let measures: Vec<usize> = (0..MEASURES).filter(|m| sides[*m] == Some(is_busy)).collect();
         if measures.is_empty() {
@@ -92,6 +98,8 @@ struct Search<'a> {
     cluster: &'a Cluster,
     budget: &'a mut usize,
     choices: Vec<Choice>,
+    /// The results of [`sum_of_regions`].
+    sums: BTreeMap<StoreId, Measures>,
 }
 
 impl Search<'_> {
@@ -122,19 +130,24 @@ impl Search<'_> {
         // The Region in return makes up for the measures that are even already, so it may be busy in any measure.
         let followed =
             self.busiest(store, ListRole::Follower, &Vec::from_iter(0..MEASURES), Footprint::leader);
+        let with_load = |(slot, footprint): (Slot, Footprint)| {
+            let leader = footprint.leader()?;
+            Some((slot, leader, self.in_proportion(leader, transferred(&footprint, store)?)))
+        };
+        let followed: Vec<_> = followed.into_iter().filter_map(with_load).collect();
         let is_transfer =
             |it: &&Choice| it.change.action == HotAction::TransferLeader && it.change.from == store;
         let mut exchanges = Vec::new();
         for given in self.choices.iter().filter(is_transfer).take(EXCHANGES_MAX) {
             let (from, to) = (given.change.to, store);
-            let exchange = |(slot, footprint): &(Slot, Footprint)| {
-                let load = given.load - transferred(footprint, to)?;
+            let exchange = |(slot, _, returned): &(Slot, StoreId, Measures)| {
+                let load = given.load - *returned;
                 let (region, least) = (cluster.index.line(*slot).id(), cluster.notable_load(store));
                 let notable = std::array::from_fn(|m| given.notable[m] && load[m] >= least[m]);
                 let in_return = Some(HotChange { region, from, to, ..given.change });
                 measures.iter().any(|m| notable[*m]).then_some(Choice { in_return, load, notable, ..*given })
             };
-            let led = followed.iter().filter(|(_, footprint)| footprint.leader() == Some(from));
+            let led = followed.iter().filter(|(_, leader, _)| *leader == from);
             exchanges.extend(led.filter_map(exchange).take(RETURNS_MAX));
         }
         self.choices.append(&mut exchanges);
@@ -207,9 +220,40 @@ impl Search<'_> {
         let (region, least) = (self.cluster.index.line(slot).id(), self.cluster.notable_load(from));
         let notable = std::array::from_fn(|m| load[m] > 0.0 && load[m] >= least[m]);
         let change = HotChange { region, kind: LoadKind::Read, from, to, action };
+        let load = self.in_proportion(from, load);
         let is_lukewarm = !self.cluster.is_placed_by_load(slot);
         self.choices.push(Choice { change, in_return: None, load, notable, moves_leader, is_lukewarm });
     }
+
+    /// Raises the load of a dominant Region to its part of the store's own figure, which is a mean over another time. While
+    /// its load wavers, the Region would otherwise seem to leave some behind, and move on and on without relieving anyone.
+    fn in_proportion(&mut self, store: StoreId, load: Measures) -> Measures {
+        let total = self.cluster.heat.gauge(store).map(Gauge::load).unwrap_or_default();
+        Measures::from_fn(|m| {
+            if load[m] <= CHECKED_PART * total[m] {
+                return load[m];
+            }
+            let sum =
+                self.sums.entry(store).or_insert_with(|| sum_of_regions(self.cluster, store, self.budget));
+            let part = load[m] / sum[m].max(load[m]);
+            if part < DOMINANT_PART { load[m] } else { load[m].max(part * total[m]) }
+        })
+    }
+}
+
+/// The load of all Regions of a store. A sample stands for those that are not hot.
+fn sum_of_regions(cluster: &Cluster, store: StoreId, budget: &mut usize) -> Measures {
+    let (index, mut sum) = (&cluster.index, Measures::default());
+    let is_hot = |slot: &Slot| index.line(*slot).has(flag::HOT);
+    let load = |slot| Some(cluster.heat.footprint(slot, index)?.on(store));
+    for list in ListRole::ALL.into_iter().filter_map(|role| Some(index.store(store)?.role(role))) {
+        *budget = budget.saturating_sub(list.count as usize);
+        let sample = || list.sample(cluster.rotation);
+        let weight = list.count as f64 / sample().count().max(1) as f64;
+        list.all(0).filter(is_hot).filter_map(load).for_each(|load| sum += load);
+        sample().filter(|slot| !is_hot(slot)).filter_map(load).for_each(|load| sum += load * weight);
+    }
+    sum
 }
 
 /// The load that a follower's store gets together with the leadership.

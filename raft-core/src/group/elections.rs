@@ -1,6 +1,7 @@
-//! Conditions for an election that raft-rs does not check: leases, the cost of a campaign, and a stalled state
-//! machine.
+//! Conditions for an election that raft-rs does not check: leases, the cost of a campaign, a stalled state
+//! machine, and rivals.
 
+use raft::eraftpb::{Message, MessageType};
 use raft::{INVALID_ID, Raft, StateRole, Storage};
 
 /// A member with more committed entries to apply than this applies them before it campaigns (rule 13). raft-rs reads
@@ -27,6 +28,15 @@ pub(super) fn is_last_resort<T: Storage>(raft: &Raft<T>) -> bool {
 pub(super) fn tick_without_campaign<T: Storage>(raft: &mut Raft<T>) -> bool {
     raft.election_elapsed += 1;
     raft.pass_election_timeout() && std::mem::replace(&mut raft.leader_id, INVALID_ID) != INVALID_ID
+}
+
+/// Whether this member holds a pre-vote, and the message is that of a rival with a newer log, or with an equal log and a
+/// higher ID.
+pub(super) fn is_outranked<T: Storage>(raft: &Raft<T>, m: &Message) -> bool {
+    raft.state == StateRole::PreCandidate
+        && m.get_msg_type() == MessageType::MsgRequestPreVote
+        && m.term > raft.term
+        && (m.log_term, m.index, m.from) > (raft.raft_log.last_term(), raft.raft_log.last_index(), raft.id)
 }
 
 /// Ticks a leader without bringing its next check of the quorum closer.
@@ -84,6 +94,17 @@ mod tests {
         assert!(may_have_granted_lease(&raft, true));
         raft.vote = 1;
         assert!(!may_have_granted_lease(&raft, true));
+    }
+
+    #[test]
+    fn rule_17_a_member_does_not_yield_to_an_equal_log_with_a_lower_id() {
+        let mut raft = follower();
+        raft.id = 3;
+        raft.become_pre_candidate();
+        let mut rival = Message { from: 2, term: 6, ..Message::default() };
+        rival.set_msg_type(MessageType::MsgRequestPreVote);
+        assert!(!is_outranked(&raft, &rival));
+        assert!(is_outranked(&raft, &Message { from: 4, ..rival }));
     }
 
     #[test]

@@ -121,6 +121,8 @@ pub(crate) struct Group {
     /// This member has lost entries (rule 3). It accepts nothing, sends nothing and never campaigns, until
     /// [`Group::end_silence`].
     lost_entries: bool,
+    /// The last term in which this member has left a pre-vote to a rival.
+    yielded_term: Option<u64>,
     /// File of the snapshot that raft-rs has accepted. The next Ready stores it.
     incoming_snapshot: Option<ReceivedFile>,
     /// The driver visits this group in the next round.
@@ -199,6 +201,7 @@ impl Group {
             stored_term: 0,
             ticks: 0,
             unannounced_since: None,
+            yielded_term: None,
             lost_entries: plan.log.lost,
             incoming_snapshot: None,
             is_due: false,

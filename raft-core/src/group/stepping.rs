@@ -4,11 +4,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use proto::raftcore::Envelope;
-use raft::INVALID_ID;
 use raft::eraftpb::{Message, MessageType};
+use raft::{INVALID_ID, StateRole};
 
 use super::Group;
-use super::elections::{has_granted_lease, is_campaign_cheap};
+use super::elections::{has_granted_lease, is_campaign_cheap, is_outranked};
 use super::listening::announcement;
 use super::loss::shows_loss;
 use super::message_filter::MessageFilter;
@@ -78,6 +78,7 @@ impl Group {
         let before = self.raw.snap().map(|snapshot| snapshot.get_metadata().index);
         let is_without_entries = kind == MessageType::MsgAppend && message.entries.is_empty();
         let unsent = self.raw.raft.msgs.len();
+        self.yield_to_rival(&message);
         // raft-rs returns an error for responses of unknown members. It can be ignored.
         let _ = self.raw.step(message);
         if kind == MessageType::MsgTimeoutNow && self.raw.raft.term == term + 1 {
@@ -97,6 +98,14 @@ impl Group {
         }
         self.note_received(&received, env);
         Stepped::Done
+    }
+
+    /// Rule 17. Unlike `become_follower`, this lets the election timer run on.
+    fn yield_to_rival(&mut self, m: &Message) {
+        let raft = &mut self.raw.raft;
+        if is_outranked(raft, m) && self.yielded_term.replace(raft.term) != Some(raft.term) {
+            raft.state = StateRole::Follower;
+        }
     }
 
     /// Another member has started and does not vote yet. A leader answers with a heartbeat, so that the member finds

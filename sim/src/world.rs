@@ -13,7 +13,7 @@ use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::pdpb::pd_client::PdClient;
-use proto::pdpb::{BootstrapRequest, GetMembersRequest, RequestHeader};
+use proto::pdpb::{BootstrapRequest, ErrorType, GetMembersRequest, RequestHeader};
 use raft_core::Role;
 use sim_os::Host;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -48,6 +48,8 @@ pub struct World {
     pub clients: Host,
     /// PD has accepted the rule of [`Plan::has_zones`].
     pub has_zone_rule: AtomicBool,
+    /// A lookup has found a Region.
+    pub is_bootstrapped: AtomicBool,
     nodes: Mutex<Vec<&'static Node>>,
     phase: watch::Sender<Phase>,
     /// For each pair of hosts, the number of disturbances between them and the end of the last one.
@@ -66,6 +68,7 @@ impl World {
             plan,
             clients: Host::current().expect("a simulated thread"),
             has_zone_rule: AtomicBool::new(false),
+            is_bootstrapped: AtomicBool::new(false),
             nodes: Mutex::default(),
             phase: watch::Sender::new(Phase::Faults),
             disturbances: Mutex::default(),
@@ -102,7 +105,9 @@ impl World {
         let request =
             BootstrapRequest { header: self.header().await, store: Some(store), region: Some(region) };
         self.repeat(async |node| {
-            self.call(PdClient::new(node.channel.clone()).bootstrap(request.clone())).await.ok()
+            let response = self.call(PdClient::new(node.channel.clone()).bootstrap(request.clone())).await;
+            let error = response.ok()?.header?.error;
+            error.is_none_or(|error| error.r#type() == ErrorType::AlreadyBootstrapped).then_some(())
         })
         .await;
     }

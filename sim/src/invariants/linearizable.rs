@@ -93,9 +93,7 @@ async fn operate(world: &World, keys: &Keys) {
                 report::count_fault("repeated call");
             }
             if compacts && percent(2) {
-                // The watch of the history must be able to continue.
-                let request = CompactionRequest { revision: keys.watched_revision(), physical: percent(50) };
-                world.attempt(client_of(world.any_member()).execute(Operation::Compact(request))).await;
+                compact(world, keys, world.any_member()).await;
             }
         }
     };
@@ -110,6 +108,17 @@ async fn operate(world: &World, keys: &Keys) {
         sleep(LOOK_INTERVAL).await;
     }
     keys.last.set(Some(keys.watched_revision()));
+    if compacts {
+        world.repeat(async |node| compact(world, keys, node).await).await;
+    }
+}
+
+/// Compacts as far as lets the watch of the history continue.
+async fn compact(world: &World, keys: &Keys, node: &Node) -> Option<()> {
+    let request = CompactionRequest { revision: keys.watched_revision(), physical: percent(50) };
+    let answer = world.attempt(client_of(node).execute(Operation::Compact(request))).await?;
+    // The refusal means that an earlier attempt has succeeded.
+    matches!(answer, Answer::Compact(_) | Answer::Refused(Code::OutOfRange, _)).then_some(())
 }
 
 /// Returns the revision in the response, unless the operation has failed or its outcome is unknown.

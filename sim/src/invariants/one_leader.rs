@@ -14,6 +14,9 @@ use crate::node::{Kind, Node};
 use crate::report::{self, check};
 use crate::world::World;
 
+/// The number of calls that `served_call` knows.
+const CALLS: usize = 7;
+
 pub fn check_leases(world: &'static World) {
     sim_os::after_each_step(move || {
         let mut holder = None;
@@ -36,7 +39,10 @@ pub async fn check_responses(world: &'static World) {
             let Some(status) = node.status().filter(|status| status.role == Role::Leader) else { continue };
             let is_deposed = status.term < newest;
             if (is_deposed || rand::random_ratio(1, 20))
-                && let Some(call) = Box::pin(world.attempt(served_call(world, node))).await.flatten()
+                && let Some(call) =
+                    Box::pin(world.attempt(served_call(world, node, rand::random_range(0..CALLS))))
+                        .await
+                        .flatten()
             {
                 let own = world.leased_terms.lock().get(&node.host).copied().unwrap_or(0);
                 check!(
@@ -49,17 +55,20 @@ pub async fn check_responses(world: &'static World) {
         }
     };
     world.at_each_member(client).await;
+    for number in 0..CALLS {
+        world.repeat(async |node| world.attempt(served_call(world, node, number)).await?).await;
+    }
 }
 
 /// Makes one of the calls that only the leader serves. Returns its name if it succeeds.
-async fn served_call(world: &World, node: &Node) -> Option<&'static str> {
+async fn served_call(world: &World, node: &Node, number: usize) -> Option<&'static str> {
     let (header, mut pd) = (Some(world.header_from(node).await?), PdClient::new(node.channel.clone()));
     macro_rules! call {
         ($method:ident, $request:ident $(, $rest:expr)?) => {
             (stringify!($method), pd.$method($request { header, $(..$rest)? }).await.ok()?.into_inner().header)
         };
     }
-    let (name, header) = match rand::random_range(0..7) {
+    let (name, header) = match number {
         0 => call!(alloc_id, AllocIdRequest, Default::default()),
         1 => call!(get_all_stores, GetAllStoresRequest, Default::default()),
         2 => call!(get_cluster_config, GetClusterConfigRequest),

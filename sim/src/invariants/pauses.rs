@@ -3,14 +3,12 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use proto::pdpb::GetRegionRequest;
-use proto::pdpb::pd_client::PdClient;
 use raft_core::Role;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
 use super::linearizable::client_of;
-use super::timestamps;
+use super::{service, timestamps};
 use crate::faults;
 use crate::node::{Kind, Node};
 use crate::report::{self, check};
@@ -135,14 +133,13 @@ async fn turn(world: &World, node: &Node) -> bool {
 }
 
 async fn read(world: &World, node: &Node, meter: &Meter) {
-    let (header, mut stream) = (world.header().await, None);
+    let mut stream = None;
     while turn(world, node).await {
         let probe = async {
             timestamps::ask(world, node, &mut stream, 1).await?;
-            let request = GetRegionRequest { header: header.clone(), ..Default::default() };
-            PdClient::new(node.channel.clone()).get_region(request).await.ok()
+            service::look_up(world, node).await
         };
-        if let Ok(Some(_)) = timeout(PROBE_TIMEOUT, probe).await {
+        if let Ok(Some(())) = timeout(PROBE_TIMEOUT, probe).await {
             meter.reads.end();
         }
     }

@@ -2,13 +2,14 @@
 //! up and serves.
 
 use std::cell::Cell;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::future::join_all;
 use proto::eraftpb::ConfState;
 use proto::etcdserverpb::RangeRequest;
 use proto::pdpb::pd_client::PdClient;
-use proto::pdpb::{AllocIdRequest, GetOperatorRequest, GetRegionRequest};
+use proto::pdpb::{AllocIdRequest, ErrorType, GetOperatorRequest, GetRegionRequest};
 use raft_core::STALL_LIMIT;
 use tokio::time::{sleep, timeout};
 
@@ -100,9 +101,22 @@ async fn serves(world: &World, node: &Node) -> bool {
     let (header, mut pd) = (world.header().await, PdClient::new(node.channel.clone()));
     let id = pd.alloc_id(AllocIdRequest { header: header.clone(), count: 1 }).await;
     id.is_ok_and(|response| response.into_inner().id != 0)
-        && pd.get_region(GetRegionRequest { header: header.clone(), ..Default::default() }).await.is_ok()
+        && look_up(world, node).await.is_some()
         && pd.get_operator(GetOperatorRequest { header, region_id: 1 }).await.is_ok()
         && client_of(node).put("probe", "").await.is_ok()
+}
+
+/// Succeeds if the member serves a lookup. With stores it may lack the Region, because they report a split in two parts.
+pub async fn look_up(world: &World, node: &Node) -> Option<()> {
+    let was_bootstrapped = world.is_bootstrapped.load(Relaxed);
+    let request = GetRegionRequest { header: world.header().await, ..Default::default() };
+    let response = PdClient::new(node.channel.clone()).get_region(request).await.ok()?.into_inner();
+    world.is_bootstrapped.fetch_or(response.region.is_some(), Relaxed);
+    let is_served = match response.header?.error {
+        Some(error) => error.r#type() == ErrorType::NotBootstrapped && !was_bootstrapped,
+        None => response.region.is_some() || world.plan.stores > 0,
+    };
+    is_served.then_some(())
 }
 
 /// The majority that has been healthy for longest, with that time. It must be one in the newest membership, and in each

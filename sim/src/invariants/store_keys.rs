@@ -53,6 +53,9 @@ pub async fn check(world: &'static World) {
                 write(world, &pd, &key, written).await;
             }
         }
+        let last = key(world, writer);
+        let written = keys.entry(last.clone()).or_default();
+        world.repeat(async |_| write(world, &pd, &last, written).await).await;
         for (key, written) in &mut keys {
             world.repeat(async |_| read(world, &pd, key, written).await).await;
         }
@@ -74,10 +77,11 @@ async fn write(world: &World, pd: &Client, key: &str, written: &mut Written) -> 
     if response.is_ok_and(|response| response.region_error.is_none() && response.error.is_empty()) {
         written.acknowledged = value.trim().to_owned();
         report::checked("store writes", 1);
+        Some(())
     } else {
         written.unanswered.push(value.trim().to_owned());
+        None
     }
-    Some(())
 }
 
 async fn read(world: &World, pd: &Client, key: &str, written: &mut Written) -> Option<()> {

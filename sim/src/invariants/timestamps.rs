@@ -25,6 +25,9 @@ type Stream = (mpsc::UnboundedSender<TsoRequest>, Streaming<TsoResponse>);
 pub async fn check(world: &'static World) {
     let (checker, pace): (&'static TimestampChecker, _) = (Box::leak(Box::default()), millis(10, 100));
     world.at_each_member(|node| client(world, node, checker, pace)).await;
+    let question = checker.ask();
+    let last = world.repeat(async |node| world.attempt(ask(world, node, &mut None, 100_000)).await?).await;
+    check!(checker.answer(&question, last) == 0, "{question:?} got {last:?}");
 }
 
 async fn client(world: &World, node: &Node, checker: &TimestampChecker, pace: Duration) {

@@ -83,7 +83,12 @@ fn listed(members: &Members, switch: &Progress) -> Vec<MemberState> {
         ..Member::default()
     });
     let mut states = members.states();
-    states.extend(unreplaced.map(|member| MemberState { member, ..MemberState::default() }));
+    for member in unreplaced {
+        // Its replacement may have joined since the progress was read.
+        if states.iter().all(|state| state.member.name != member.name) {
+            states.push(MemberState { member, ..MemberState::default() });
+        }
+    }
     states
 }
 

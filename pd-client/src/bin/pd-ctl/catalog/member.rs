@@ -128,11 +128,13 @@ async fn delete_by_name(session: Session, args: Args) -> Result<Answer, Failure>
         ApiRequest::get("/pd/api/v1/members").with_error_prefix(format!("Failed to delete member {name}: "));
     match id_of(name, &members.send(&session).await?.text) {
         Some(listed) => {
-            let id = own_id_of(name, &session).await.unwrap_or(listed);
-            eprintln!(
-                "hint: {name} is member {id}; to repeat this safely, run `pd-ctl member delete id {id}`"
-            );
-            delete("id", &id.to_string(), name).send(&session).await
+            let own = own_id_of(name, &session).await;
+            if let Some(id) = own {
+                eprintln!(
+                    "hint: {name} is member {id}; to repeat this safely, run `pd-ctl member delete id {id}`"
+                );
+            }
+            delete("id", &own.unwrap_or(listed).to_string(), name).send(&session).await
         }
         // The leader knows whether a member with this name was removed before.
         None => delete("name", name, name).send(&session).await,

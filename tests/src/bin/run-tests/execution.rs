@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
+use crate::admission::Admission;
 use crate::build::Test;
 
 /// How often the running tests are checked, because `waitpid` has no timeout.
@@ -40,12 +41,12 @@ struct RunningTest<'a> {
 
 /// Runs all tests, also after a failure, so that one run names all failures. A single test shows its output while it
 /// runs. Of several tests, only those that fail show it.
-pub fn run(tests: &[Test], jobs: usize) -> Result<Report> {
-    println!("running {} tests, {} at a time", tests.len(), jobs.min(tests.len()));
+pub fn run(tests: &[Test], mut admission: Admission) -> Result<Report> {
+    println!("running {} tests", tests.len());
     let (start, mut last_progress) = (Instant::now(), Instant::now());
     let (mut waiting, mut running, mut outcomes) = (tests.iter(), Vec::new(), Vec::new());
     while outcomes.len() < tests.len() {
-        for test in waiting.by_ref().take(jobs - running.len()) {
+        for test in waiting.by_ref().take(admission.vacancies(running.len())) {
             running.push(RunningTest::start(test, tests.len() > 1)?);
         }
         std::thread::sleep(POLL_INTERVAL);

@@ -4,6 +4,7 @@
 //! `cargo test` runs one test program after the other, which leaves cores idle while tests wait. `cargo nextest` does not
 //! have this problem, but compiling it on a fresh machine would cost more time than it saves.
 
+mod admission;
 mod build;
 mod execution;
 mod selection;
@@ -14,6 +15,7 @@ use std::process::ExitCode;
 use anyhow::{Result, ensure};
 use clap::Parser;
 
+use crate::admission::Admission;
 use crate::build::Build;
 use crate::selection::Selection;
 
@@ -32,7 +34,7 @@ struct Arguments {
     /// Run the ignored tests instead of the others
     #[arg(long, requires = "name")]
     ignored: bool,
-    /// How many tests run concurrently [default: one more than there are cores, because many tests wait]
+    /// How many tests run concurrently [default: one more than there are cores, and more while cores are idle]
     #[arg(long)]
     jobs: Option<NonZeroUsize>,
     /// How many of the slowest tests are listed at the end
@@ -59,8 +61,7 @@ fn run(arguments: Arguments) -> Result<()> {
     };
     let tests = selection.apply(build.tests()?)?;
     check_free_disk()?;
-    let jobs = arguments.jobs.unwrap_or(std::thread::available_parallelism()?.saturating_add(1));
-    let report = execution::run(&tests, jobs.get())?;
+    let report = execution::run(&tests, Admission::new(arguments.jobs)?)?;
     print!("{}", report.summary(arguments.slowest));
     if report.has_failures() {
         check_free_disk()?;

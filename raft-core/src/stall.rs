@@ -17,7 +17,7 @@ const LIMIT_MIN: Duration = Duration::from_secs(1);
 const LIMIT_MAX: Duration = Duration::from_secs(5);
 /// A leader stays in office during a stall of this length. Cloud volumes often stall for up to 3 s.
 pub const STALL_LIMIT: Duration = Duration::from_secs(4);
-/// A faster write ends a row of slow ones, and so does twice this time without any.
+/// A faster write ends a row of slow ones, and so does twice this time with nothing to write or apply.
 const SLOW_WRITE: Duration = Duration::from_millis(250);
 
 /// The state of the apply thread that other threads can read.
@@ -48,7 +48,7 @@ pub(crate) struct StallDetector {
     /// How long the job before it waited. It still counts, so that a member with a slow disk stays stalled between two
     /// slow jobs.
     waited_before: Duration,
-    /// The slow writes to the log in a row, the one under way, and the time since the last.
+    /// The slow writes to the log in a row with the waits between them, the one under way, and the idle time since the last.
     slow_writes: Duration,
     current_write: Duration,
     without_write: Duration,
@@ -80,7 +80,12 @@ impl StallDetector {
         } else {
             self.waited = self.waited.saturating_add(self.tick);
         }
-        self.without_write = self.without_write.saturating_add(self.tick);
+        // A leader writes no probe while it waits for its apply thread, which uses the same slow disk.
+        if self.is_log_slow() && !self.waited.is_zero() {
+            self.slow_writes = self.slow_writes.saturating_add(self.tick);
+        } else {
+            self.without_write = self.without_write.saturating_add(self.tick);
+        }
         if self.without_write >= 2 * SLOW_WRITE {
             self.slow_writes = Duration::ZERO;
         }
@@ -180,6 +185,21 @@ mod tests {
             [write(900, 1), write(2_000, 1), write(1_100, 1)],
             [(false, false), (true, false), (true, true)]
         );
+    }
+
+    #[test]
+    fn slow_writes_and_slow_jobs_in_turn_add_up() {
+        let mut detector = StallDetector::new(Duration::from_millis(10));
+        let mut turn = || {
+            detector.writing(Duration::from_millis(700));
+            detector.written();
+            detector.job_queued();
+            after(70, &mut detector);
+            detector.progress.job_finished();
+            after(1, &mut detector)
+        };
+        assert_eq!([turn(), turn(), turn()], [(true, false), (true, false), (true, true)]);
+        assert_eq!(after(50, &mut detector), (false, false));
     }
 
     #[test]

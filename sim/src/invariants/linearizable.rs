@@ -113,7 +113,7 @@ async fn operate(world: &World, keys: &Keys) {
     }
 }
 
-/// Compacts as far as lets the watch of the history continue.
+/// Compacts up to the revision that the history's watch has reached.
 async fn compact(world: &World, keys: &Keys, node: &Node) -> Option<()> {
     let request = CompactionRequest { revision: keys.watched_revision(), physical: percent(50) };
     let answer = world.attempt(client_of(node).execute(Operation::Compact(request))).await?;

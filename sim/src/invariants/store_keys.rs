@@ -40,7 +40,9 @@ fn key(world: &World, writer: usize) -> String {
 }
 
 pub async fn check(world: &'static World) {
-    let pd = world.repeat(async |node| world.attempt(Client::connect([node.address()])).await?.ok()).await;
+    // Like a store, the client needs the first member's address, because all others may change together.
+    let founders: Vec<_> = world.nodes(Kind::Member).iter().map(|node| node.address()).collect();
+    let pd = world.repeat(async |_| world.attempt(Client::connect(founders.clone())).await?.ok()).await;
     let pace = millis(50, 300);
     let writer = async |writer: usize| {
         let mut keys = BTreeMap::<_, Written>::new();

@@ -115,7 +115,7 @@ impl Process {
     /// If the process ended although nobody stopped it: its status and the last lines of its log.
     pub fn premature_end(&self) -> Option<String> {
         let status = self.peek()?;
-        Some(format!("{} ended ({status}); its log ends with\n{}", self.name, self.log_tail()))
+        Some(format!("{} exited ({status}); its log ends with\n{}", self.name, self.log_tail()))
     }
 
     /// Sends SIGKILL, like a crash of the process, and waits until it has ended.

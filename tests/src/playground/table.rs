@@ -109,7 +109,9 @@ fn cluster_state(view: &View, numbers: &Numbers) -> String {
     };
     for (rate, trouble) in [numbers.load_per_s, numbers.timestamps_per_s].into_iter().zip(&numbers.trouble) {
         if rate == 0 && !trouble.is_empty() {
-            line += &format!("   ({trouble})");
+            // TiKV's client prints all fields of an error, of which only the message helps.
+            let message = trouble.split_once("message: \"").and_then(|(_, rest)| rest.split_once('"'));
+            line += &format!("   ({})", message.map_or(trouble.as_str(), |(message, _)| message));
         }
     }
     line

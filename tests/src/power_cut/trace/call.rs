@@ -85,8 +85,8 @@ fn complete(thread: u32, began: Micros, text: &str, resumed: Option<Micros>) -> 
     let (call, result) = text.rsplit_once(" = ").context("no result")?;
     let call = call.trim_end().strip_suffix(')').context("no `)`")?;
     let mut call = begin(thread, began, call)?;
-    // The process ended during the call, so its effect is unknown.
-    if result.starts_with('?') {
+    // The process ended during the call, so its effect is unknown. strace may then print an error that has no name.
+    if result.starts_with('?') || result.starts_with("-1 (errno ") {
         return Ok(if resumed.is_some() { TraceLine::Other } else { TraceLine::Call(call) });
     }
     let digits =
@@ -241,6 +241,8 @@ mod tests {
         assert_eq!((call.name.as_str(), call.returned), ("fsync", None));
         lines.read(r"8 1.000000 fsync(3<\x2f\x61> <unfinished ...>").unwrap();
         assert_eq!(lines.read("8 1.000010 <... fsync resumed>) = ?").unwrap(), TraceLine::Other);
+        let nameless = r"9 1.000000 fsync(3<\x2f\x61>) = -1 (errno 18446744073709551598) <0.003057>";
+        assert!(matches!(lines.read(nameless).unwrap(), TraceLine::Call(SystemCall { returned: None, .. })));
     }
 
     #[test]

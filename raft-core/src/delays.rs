@@ -46,7 +46,7 @@ impl Delays {
         }
         let mut delays = self.0.lock();
         if let Some(known) = delays.iter_mut().rfind(|known| (known.kind, known.began) == (kind, began)) {
-            known.length = length;
+            known.length = known.length.max(length);
             return;
         }
         if delays.len() == KEPT {
@@ -71,6 +71,7 @@ mod tests {
         delays.note(DelayKind::Process, BootTime(0), ms(99));
         delays.note(DelayKind::Disk, BootTime(0), ms(100));
         delays.note(DelayKind::Disk, BootTime(0), ms(3_000));
+        delays.note(DelayKind::Disk, BootTime(0), ms(2_900));
         let stall = Delay { kind: DelayKind::Disk, began: BootTime(0), length: ms(3_000) };
         assert_eq!(delays.within(ms(4_000), BootTime(0) + ms(4_000)), [stall]);
         assert_eq!(delays.within(ms(1_000), BootTime(0) + ms(4_000)), [stall]);

@@ -205,7 +205,10 @@ impl Driver {
         self.env.stalls.tick();
         match self.env.stalls.apply_delay() {
             Duration::ZERO => self.applied_at = self.env.now,
-            waited => self.env.delays.note(DelayKind::Disk, self.applied_at, waited),
+            waited => {
+                self.env.delays.note(DelayKind::Disk, self.applied_at, waited);
+                self.env.delays.note(DelayKind::Disk, self.slow_since, self.env.stalls.log_delay());
+            }
         }
         let mut due = Vec::new();
         for (id, group) in &mut self.groups {

@@ -97,6 +97,11 @@ impl StallDetector {
         self.waited
     }
 
+    /// The slow writes to the log in a row, with the waits for the apply thread between and after them.
+    pub fn log_delay(&self) -> Duration {
+        self.slow_writes + self.current_write
+    }
+
     /// The write to the log has taken this long so far.
     pub fn writing(&mut self, waited: Duration) {
         self.current_write = waited;
@@ -138,7 +143,7 @@ impl StallDetector {
     }
 
     fn delay(&self) -> Duration {
-        self.waited.max(self.waited_before).max(self.slow_writes + self.current_write)
+        self.waited.max(self.waited_before).max(self.log_delay())
     }
 
     fn limit(&self) -> Duration {
@@ -199,6 +204,7 @@ mod tests {
             after(1, &mut detector)
         };
         assert_eq!([turn(), turn(), turn()], [(true, false), (true, false), (true, true)]);
+        assert!(detector.log_delay() >= STALL_LIMIT, "the reported delay must explain the resignation");
         assert_eq!(after(50, &mut detector), (false, false));
     }
 

@@ -23,7 +23,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::change_error::MemberChangeError;
 use super::changes::Membership;
-use super::{Member, MemberId, MemberRole};
+use super::{Member, MemberId, MemberRole, Waiting};
 use crate::leadership::NotLeader;
 
 /// Metadata key with the handshake of the new member.
@@ -264,7 +264,7 @@ pub(super) async fn channel(tls: &Tls, url: &str) -> Result<Channel, MemberCallE
 fn asked(status: Status) -> MemberCallError {
     match status.code() {
         Code::FailedPrecondition | Code::NotFound => MemberCallError::Refused(status.message().to_owned()),
-        _ => MemberCallError::Unanswered(status.message().to_owned()),
+        _ => MemberCallError::Unanswered(Waiting::quote(status.message())),
     }
 }
 

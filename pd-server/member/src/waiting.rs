@@ -35,6 +35,11 @@ impl Waiting {
         *self.text.lock() = text;
     }
 
+    /// Shortens the error of another member. One that waits too says why, so two of them would quote each other without end.
+    pub(crate) fn quote(error: &str) -> String {
+        error.split_inclusive("server not started").next().unwrap_or_default().to_owned()
+    }
+
     pub fn text(&self) -> String {
         self.text.lock().replace(['\n', '\r'], " ")
     }

@@ -38,7 +38,6 @@ const WAITS_FOR: &str =
 /// Without this, `adopt --abandon` and a member that has set the fence would send the operator to each other for ever.
 const HAS_NOT_SERVED: &str = "this member has never served, and needs a majority of the members running tikv/pd. To go back, \
     start tikv/pd here and run `pd-ctl adopt --abandon URL`, with --accept-loss if that names this member";
-const NOT_STARTED: &str = "server not started";
 pub(super) const ALLOW_AGAIN: &str =
     "start tikv/pd on it again, and run `pd-ctl adopt --allow URL` for another switch";
 
@@ -297,10 +296,7 @@ impl Replaced {
             let (old, holder, current) = match ask_old(&url, tls).await {
                 Ok(state) => state,
                 Err(error) => {
-                    // A member that waits too says why, which would quote this one.
-                    let error = error.to_string();
-                    let cut = error.find(NOT_STARTED).map_or(error.len(), |at| at + NOT_STARTED.len());
-                    reasons.push(error[..cut].to_owned());
+                    reasons.push(Waiting::quote(&error.to_string()));
                     continue;
                 }
             };

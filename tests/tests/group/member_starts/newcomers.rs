@@ -18,6 +18,25 @@ use tonic::Code;
 const END_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_newcomer_does_not_repeat_why_another_one_waits() -> Result<()> {
+    let mut cluster = Cluster::prepare(Setup::of_a_test(1, 0))?;
+    let mut url = cluster.members()[0].client_url();
+    for name in ["pd-2", "pd-3"] {
+        let newcomer = join(&mut cluster, name, &[url])?;
+        url = cluster.members()[newcomer].client_url();
+    }
+    let reason = eventually("a response of pd-2", TIMEOUT, async || {
+        let reason = http::request(Method::GET, &format!("{url}/readyz")).await?.1;
+        let reason = String::from_utf8_lossy(&reason).into_owned();
+        ensure!(reason.contains("server not started"), "{reason}");
+        Ok(reason)
+    })
+    .await?;
+    ensure!(!reason.contains("server not started:"), "{reason}");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_newcomer_waits_for_a_group_and_begins_none_of_its_own() -> Result<()> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(1, 0))?;
     let first = [cluster.members()[0].client_url()];

@@ -316,6 +316,12 @@ pub async fn old_members_are_listed_until_they_are_replaced(program: Option<Path
             Ok(())
         })
         .await?;
+        let forwarded =
+            hyper::Request::get(format!("{ours}/pd/api/v1/members")).header("PD-Redirector", "pd-3");
+        let response = http::exchange(forwarded.body(Vec::new())?).await?;
+        let closes = response.version() == hyper::Version::HTTP_10
+            && response.headers().get("connection").is_some_and(|it| it == "close");
+        ensure!(closes == (replaced < 3), "only tikv/pd must drop its clients: {response:?}");
         for route in ["members", "health", "leader"] {
             let shown = http::get_json(&format!("{ours}/pd/api/v1/{route}")).await?.to_string();
             let kept =

@@ -73,7 +73,7 @@ async fn health(State(pd): State<Arc<Pd>>) -> Response<Body> {
 }
 
 /// Includes the members of tikv/pd that a switch in place has not replaced yet. Kubernetes operators would take them for failed if
-/// they were not listed, and would replace all of them together.
+/// they were not listed.
 fn listed(members: &Members, switch: &Progress) -> Vec<MemberState> {
     let unreplaced = switch.unreplaced.iter().cloned().map(|old| Member {
         name: old.name,

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use http::{Request, Response, StatusCode};
+use http::header::CONNECTION;
+use http::{HeaderValue, Request, Response, StatusCode, Version};
 use pd_cluster::app_state::AppState;
 use pd_front::{RequestContext, Responder};
 use pd_kv::term::Term;
@@ -55,7 +56,7 @@ pub async fn respond(
     let deadline = Instant::now() + wait;
     let failure = loop {
         let failure = match proxy.attempt(deadline).await {
-            Ok(response) => return response,
+            Ok(response) => return proxy.draw_away_from_tikv_pd(response).await,
             Err(failure) => failure,
         };
         if !(is_read || matches!(failure, Failure::NothingDone(_))) || Instant::now() >= deadline {
@@ -113,6 +114,20 @@ impl Proxy<'_> {
             }
             sleep(RETRY).await;
         }
+    }
+
+    /// Makes a tikv/pd that forwarded the request during a switch close its client's connection. tidb-operator 2 would otherwise
+    /// keep asking the last old member, which loses its quorum, and would never go on to replace it.
+    async fn draw_away_from_tikv_pd(&self, mut response: Response<Body>) -> Response<Body> {
+        if let Some(name) = self.request.headers().get(leader_connection::REDIRECTOR)
+            && self.request.version() == Version::HTTP_11
+            && self.app.pd.migration.progress().await.unreplaced.iter().any(|old| old.name == *name)
+        {
+            // tikv/pd passes our headers on, but Go shows it this one only in HTTP/1.0.
+            *response.version_mut() = Version::HTTP_10;
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
     }
 
     async fn forward(&self, connection: LeaderConnection) -> Result<Response<Body>, Failure> {

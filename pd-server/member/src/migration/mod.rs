@@ -101,7 +101,7 @@ impl Progress {
     /// The ID of a member in tikv/pd's HTTP routes, which stays that of its predecessor until all members are replaced.
     ///
     /// An old member takes `members` from our leader, but `health` from its own etcd. If their IDs differ, tidb-operator 2 takes all
-    /// pods for failed and replaces them together.
+    /// pods for failed and does not go on.
     pub fn listed_id(&self, member: &crate::Member) -> u64 {
         self.old_group.iter().find(|old| old.name == member.name).map_or(member.id.0, |old| old.member_id)
     }

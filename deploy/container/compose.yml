@@ -1,4 +1,5 @@
 # A group of three and three stores on one machine, to look at:
+#   make package
 #   docker build -f deploy/container/Containerfile -t placement-driver:0.1.0 . && docker compose -f deploy/container/compose.yml up
 # (The minimal image does as well: see the Containerfile.) The page is at http://127.0.0.1:2379/dashboard then.
 x-pd: &pd
@@ -8,6 +9,7 @@ x-pd: &pd
   # show this.
   restart: on-failure
   stop_grace_period: 10s
+  user: "65532:65532"
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]
@@ -17,6 +19,7 @@ x-store: &store
   entrypoint: [/store]
   restart: on-failure
   stop_grace_period: 30s
+  user: "65532:65532"
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

@@ -1,7 +1,7 @@
 # Three members, each on its own node: `kubectl create namespace pd`, `kubectl apply -n pd -f deploy/kubernetes/`.
 # Build the image with deploy/container/Containerfile (the minimal one is enough), push it to your registry, and name it below.
 # The headless service publishes members that are not ready yet, because the first start needs all of them.
-# To add members or replace a lost volume, see docs/deploy.md, "Kubernetes".
+# To add members or replace a lost volume, see docs/kubernetes.md.
 apiVersion: v1
 kind: Service
 metadata:

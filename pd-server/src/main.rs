@@ -83,6 +83,8 @@ fn say(text: &str) {
 }
 
 fn run(config: Config) -> anyhow::Result<()> {
+    // The guides of tidb-operator tell people to wait for these words.
+    info!("Welcome to Placement Driver (PD)");
     info!(
         version = OWN_VERSION,
         speaks_as = COMPATIBLE_VERSION,

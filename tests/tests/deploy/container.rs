@@ -1,30 +1,12 @@
-//! Checks that the images can start their programs. No image is built here, because CI has no container engine.
+//! Checks the command lines of the images, and their `pd-recover`. The tests in `real/kubernetes/` build them.
 
 use std::collections::BTreeMap;
-use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use tests::cluster::{Cluster, Setup, TIMEOUT, binaries, eventually, http, ports};
 
 use super::{binary, check_line, deploy, run};
-
-/// A script with the constructs of tidb-operator's start scripts: bash syntax, and flags that are composed in
-/// variables. `--config-check` replaces the start of the member.
-const START: &str = r#"
-set -uo pipefail
-source ./annotations
-if [[ "X${runmode:-normal}" == Xdebug || -d ./member/wal ]]; then exit 3; fi
-names=()
-while IFS= read -r name; do names+=("$name"); done <<< "basic-pd-0"
-[[ " ${names[*]} " =~ " basic-pd-0 " ]] || exit 4
-sleep $((RANDOM % 1))
-domain="${names[0]}.basic-pd-peer.db.svc"
-ARGS="--data-dir=./data --name=${names[0]} --config=./pd.toml \
---peer-urls=http://0.0.0.0:2380 --advertise-peer-urls=http://${domain}:2380 \
---client-urls=http://0.0.0.0:2379 --advertise-client-urls=http://${domain}:2379 \
---initial-cluster=${names[0]}=http://${domain}:2380"
-exec "$PD_SERVER" ${ARGS} --config-check
-"#;
 
 #[derive(Default)]
 struct BuildStage(String);
@@ -45,7 +27,7 @@ impl BuildStage {
                 stage.push('\n');
             }
         }
-        stages.remove("build").context("the programs are built")?;
+        stages.retain(|_, BuildStage(stage)| stage.contains("ENTRYPOINT"));
         Ok(stages)
     }
 
@@ -64,14 +46,13 @@ impl BuildStage {
 }
 
 #[test]
-fn both_images_run_as_nobody_and_ask_themselves() -> Result<()> {
+fn both_images_have_valid_commands() -> Result<()> {
     let images = BuildStage::images()?;
     ensure!(images.keys().eq(["", "minimal"]), "{:?}", images.keys());
     ensure!(images["minimal"].last("FROM")? == "scratch AS minimal", "the minimal image is not empty");
+    ensure!(images["minimal"].last("USER")? == "65532:65532", "the minimal image has another user");
+    ensure!(images[""].last("USER").is_err(), "only root can read the volumes of pingcap/pd");
     for (name, image) in &images {
-        let user = image.last("USER")?;
-        let is_nobody = user.split(':').all(|id| id.parse::<u32>().is_ok_and(|id| id > 0));
-        ensure!(is_nobody, "{name}: USER {user}");
         let entry = image.words("ENTRYPOINT")?;
         check_line(&entry[0], &image.words("CMD")?)?;
         let health = image.words("HEALTHCHECK")?;
@@ -84,26 +65,39 @@ fn both_images_run_as_nobody_and_ask_themselves() -> Result<()> {
     Ok(())
 }
 
-/// tidb-operator runs `/bin/sh SCRIPT` in the default image. The script resolves names, downloads flags and then
-/// executes the member.
-#[test]
-fn the_usual_image_has_what_start_scripts_of_tidb_operator_need() -> Result<()> {
-    let images = BuildStage::images()?;
-    let setup = images[""].last("RUN")?;
-    // For `dig`, `nslookup`, `wget` and `hostname`, and for a probe that calls `curl`. Every Debian has the other programs.
-    for package in ["bind9-dnsutils", "curl", "hostname", "wget"] {
-        ensure!(setup.split_whitespace().any(|word| word == package), "{package} is not installed");
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pd_recover_gives_a_new_group_the_id_of_a_lost_one() -> Result<()> {
+    // This is negative as an integer of bash.
+    const ID: u64 = 17_434_971_542_394_284_701;
+    if !tests::tools::has(&["curl", "--version"], "curl")? {
+        return Ok(());
     }
-    ensure!(setup.contains("ln -sf bash /bin/sh"), "the shell is not bash");
+    let cluster = Cluster::start(Setup::of_a_test(1, 0)).await?;
+    let (url, down) = (cluster.members()[0].client_url(), ports::free()?);
+    let recover = |line: &str, code, expected: &str| {
+        let mut command = Command::new(deploy("container/pd-recover"));
+        let output =
+            command.arg(format!("-endpoints=127.0.0.1:{down},{url}/")).args(line.split(' ')).output()?;
+        ensure!(
+            output.status.code() == Some(code) && binaries::printed(&output).contains(expected),
+            "{line}: {output:?}"
+        );
+        Ok(())
+    };
+    recover("-cluster-id 7", 1, "-alloc-id must be")?;
+    recover("-alloc-id 7 -cluster-id 18446744073709551617", 1, "-cluster-id must be")?;
+    recover("-clusterid 7", 1, "unknown flag -clusterid")?;
+    recover("-cluster-id", 1, "needs a value")?;
+    recover("--from-old-member", 1, "snapshot restore")?;
+    recover(&format!("-cluster-id 7 -alloc-id {}", u64::MAX), 1, "too few IDs")?;
 
-    let folder = tempfile::tempdir()?;
-    std::fs::write(folder.path().join("annotations"), "runmode=\"normal\"\n")?;
-    std::fs::write(folder.path().join("pd.toml"), "[replication]\nmax-replicas = 3\n")?;
-    let mut shell = Command::new("bash");
-    shell.arg0("sh").args(["-c", START]).current_dir(&folder).env("PD_SERVER", binary("/pd-server")?);
-    let done = shell.output()?;
-    let said = String::from_utf8_lossy(&done.stdout).into_owned() + &String::from_utf8_lossy(&done.stderr);
-    ensure!(done.status.success(), "{}: {said}", done.status);
-    ensure!(said.contains("the configuration is good"), "{said}");
-    Ok(())
+    let line = format!("-cluster-id {ID} --alloc-id=100000000");
+    recover(&line, 0, "recover success")?;
+    eventually("the lost identity", TIMEOUT, async || {
+        ensure!(http::get_json(&format!("{url}/pd/api/v1/cluster")).await?["id"] == ID);
+        ensure!(cluster.client().await?.alloc_id().await? > 100_000_000);
+        recover(&line, 1, "already serves")
+    })
+    .await?;
+    cluster.passed()
 }

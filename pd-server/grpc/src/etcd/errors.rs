@@ -17,8 +17,8 @@ pub const NO_LEADER: &str = "etcdserver: no leader";
 pub const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 
 /// The error for `pd-recover` of tikv/pd, which gives a new group the ID of a lost one.
-const OTHER_CLUSTER: &str = "etcdserver: a group that has stores cannot get another cluster ID; use a new group, or start \
-                             one from a snapshot with `pd-ctl snapshot restore`";
+const OTHER_CLUSTER: &str = "etcdserver: a group that has stores or was recovered cannot get another cluster ID; use a new \
+                             group, or start one from a snapshot with `pd-ctl snapshot restore`";
 
 /// Whether a call must fail with one of these errors during a start or a failover. TiCDC exits on any other text. The
 /// calls for members and maintenance are left out, because people read their errors.

@@ -12,8 +12,6 @@ pub enum Program {
     Br,
     Lightning,
     Cdc,
-    Tiup,
-    TiupCluster,
     /// tikv/pd's dashboard for Grafana.
     Board,
     /// tikv/pd's alert rules for Prometheus.
@@ -30,8 +28,6 @@ impl Program {
             Program::Br => ("br", "br"),
             Program::Lightning => ("tidb-lightning", "tidb-lightning"),
             Program::Cdc => ("cdc", "cdc"),
-            Program::Tiup => ("tiup", "tiup"),
-            Program::TiupCluster => ("cluster", "tiup-cluster"),
             Program::Board => ("grafana", "pd.json"),
             Program::Alerts => ("prometheus", "prometheus/pd.rules.yml"),
         }
@@ -63,6 +59,17 @@ impl Programs {
         Ok(Programs::Tiup { components: home.join("components"), version: source.to_owned() })
     }
 
+    /// Returns the path of a file that does not belong to a release of TiDB, such as `tiup` or `kubectl`.
+    pub fn file(&self, name: &str) -> Result<PathBuf> {
+        let Programs::Directory(directory) = self else {
+            bail!(
+                "{name} has a version of its own, so link it and the other programs into a directory, and name that"
+            )
+        };
+        ensure!(directory.join(name).is_file(), "{name} is missing in {}", directory.display());
+        Ok(directory.join(name))
+    }
+
     /// Returns the path of a program. If it is missing, the error says how to get it.
     pub fn path(&self, program: Program) -> Result<PathBuf> {
         let (component, file) = program.component();
@@ -73,11 +80,6 @@ impl Programs {
                     "Run `tiup install {component}`, and copy {file} from ~/.tiup/components/{component} to that path"
                 ),
             ),
-            Programs::Tiup { .. } if matches!(program, Program::Tiup | Program::TiupCluster) => {
-                bail!(
-                    "{file} has a version of its own, so link it and the other programs into a directory, and name that"
-                )
-            }
             Programs::Tiup { components, version } => (
                 components.join(component).join(version).join(file),
                 format!("Run `tiup install {component}:{version}`"),

@@ -4,8 +4,10 @@
 mod careless;
 mod changefeed;
 mod comparison;
+mod deployment;
 mod failover;
 mod hot_regions;
+mod kubernetes;
 mod monitoring;
 mod recovery;
 mod regions;

@@ -13,6 +13,8 @@ use tests::real::{DEADLINE, PdCtl, Program, Programs, Scenario, TIDB_TOML, TIKV_
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use crate::deployment::package;
+
 /// The mirror has the same programs under both versions.
 pub const OLD: &str = "v8.5.7";
 pub const NEW: &str = "v8.5.8";
@@ -46,7 +48,7 @@ impl Host {
     }
 
     async fn fill_mirror(&self) -> Result<()> {
-        let tiup = self.programs.path(Program::Tiup)?;
+        let tiup = self.programs.file("tiup")?;
         let mirror = async |line: &str| self.run(&tiup, &format!("mirror {line}")).await;
         let path = self.home.join("mirror").display().to_string();
         for line in [&format!("init {path}"), &format!("set {path}"), "genkey", "grant tests"] {
@@ -86,7 +88,7 @@ impl Host {
 
     /// Runs `tiup cluster VERB NAME REST`.
     pub async fn cluster(&self, verb: &str, rest: &str) -> Result<String> {
-        let (program, began) = (self.programs.path(Program::TiupCluster)?, Instant::now());
+        let (program, began) = (self.programs.file("tiup-cluster")?, Instant::now());
         let said =
             self.run(&program, &format!("--ssh=none --yes --wait-timeout=600 {verb} test {rest}")).await;
         eprintln!("{verb} {rest}: {:.0?}", began.elapsed());
@@ -179,14 +181,6 @@ impl Drop for Host {
         // tiup creates this path whatever `HOME` is. Only empty directories are removed.
         let _ = Path::new("/home/root/.config/systemd/user").ancestors().take(4).try_for_each(fs::remove_dir);
     }
-}
-
-/// Packs the programs under test as `make package` does, and returns the path of the component.
-async fn package(directory: &Path) -> Result<String> {
-    let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/package"));
-    script.env("BIN_DIR", binaries::pd_server()?.with_file_name("")).env("PACKAGE_DIR", directory);
-    let said = binaries::printed(&script.env("COMPRESSION", "none").env("GZIP_LEVEL", "1").output().await?);
-    said.lines().find(|line| line.contains("/pd-rs-")).map(str::to_owned).context(said)
 }
 
 /// Entries of a topology with free ports. `source` names a component other than the usual one.

@@ -2,13 +2,10 @@
 
 mod host;
 
-use std::process::Stdio;
-
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use tests::cluster::{TIMEOUT, binaries, eventually, http};
 use tests::real::{DEADLINE, Sql, Transfers};
-use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
 use self::host::{Host, NEW, OLD};
@@ -182,14 +179,10 @@ async fn a_patched_cluster_survives_the_installation_of_tikv_pd_and_can_go_back(
 }
 
 async fn go_back(host: &Host) -> Result<()> {
-    let mut command = Command::new(binaries::pd_ctl()?);
-    command.args(["adopt", "--abandon", &host.members()?[0]]).current_dir(host.pd()?.directory);
-    let mut abandon = command.stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
-    let mut lines = BufReader::new(abandon.stderr.take().context("no output")?).lines();
-    while !lines.next_line().await?.context("pd-ctl has exited")?.contains("Now restart") {}
-    host.cluster("stop", "-R pd").await?;
-    host.cluster("patch", "pd.tar.gz -R pd --offline --overwrite").await?;
-    host.cluster("start", "-R pd").await?;
-    ensure!(abandon.wait().await?.success(), "{:?}", lines.next_line().await);
-    Ok(())
+    crate::deployment::abandon(&host.pd()?, &host.members()?[0], async || {
+        host.cluster("stop", "-R pd").await?;
+        host.cluster("patch", "pd.tar.gz -R pd --offline --overwrite").await?;
+        host.cluster("start", "-R pd").await.map(drop)
+    })
+    .await
 }

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 
 use super::control_plane::{Object, get, kubectl};
 use super::sandbox::CHECKOUT;
-use super::{form_a_group, lose, pod, pods, wait_for, with_kubernetes};
+use super::{delete_pods, form_a_group, lose, pod, pods, wait_for, with_kubernetes};
 
 const IMAGE: &str = "placement-driver:0.1.0";
 const MINIMAL: &str = "placement-driver:0.1.0-minimal";
@@ -43,7 +43,7 @@ async fn the_manifests_run_a_cluster_with_both_images() -> Result<()> {
         lose(&get("pods/pd-2").await?).await?;
         wait_for("the removal", async || pd_ctl("member delete name pd-2").await).await?;
         serves(MINIMAL, 3).await?;
-        kubectl("delete pods --all").await?;
+        delete_pods("app", "--ignore-not-found").await?;
         ensure!(serves(MINIMAL, 3).await? == cluster, "the pods have created another cluster");
         Ok(())
     })

@@ -43,6 +43,18 @@ async fn pods(selector: &str) -> Result<Vec<Value>> {
     list(&format!("pods?labelSelector={selector}")).await
 }
 
+/// Returns when the pods are gone. kubectl's own wait can hang if a new pod takes the name of an old one.
+async fn delete_pods(selector: &str, flag: &str) -> Result<()> {
+    let old = pods(selector).await?;
+    kubectl(&format!("delete pods --wait=false {flag} -l {selector}")).await?;
+    wait_for("the end of the pods", async || {
+        let now = pods(selector).await?;
+        ensure!(now.iter().all(|pod| old.iter().all(|old| old.uid() != pod.uid())), "one is left");
+        Ok(())
+    })
+    .await
+}
+
 /// Fails unless there are `count` pods, each of which runs `image` and sees as many healthy members.
 async fn form_a_group(pods: &[Value], image: &str, count: usize) -> Result<()> {
     ensure!(pods.len() == count, "there are {} pods", pods.len());

@@ -7,7 +7,7 @@ use tests::real::{PdCtl, Transfers};
 use super::control_plane::{Object, get, kubectl};
 use super::operator::{MEMBERS, Operator};
 use super::services::SQL;
-use super::{form_a_group, lose, pod, pods, wait_for, with_kubernetes};
+use super::{delete_pods, form_a_group, lose, pod, pods, wait_for, with_kubernetes};
 
 const TIKV_PD: &str = "pingcap/pd:v8.5.7";
 const OURS: &str = "placement-driver:v8.5.7-rs.1";
@@ -80,7 +80,7 @@ impl TidbCluster {
                 let image = format!("jsonpath={{.spec.template.spec.containers[0].image}}={TIKV_PD}");
                 kubectl(&format!("wait statefulset/basic-pd --timeout=5m --for={image}")).await?;
             }
-            kubectl(&format!("delete pods --ignore-not-found -l {MEMBERS}")).await.map(drop)
+            delete_pods(MEMBERS, "--ignore-not-found").await
         };
         crate::deployment::abandon(&pd(), SERVICE, restart).await?;
         if is_forced {
@@ -119,8 +119,7 @@ impl TidbCluster {
         let line = format!("/pd-recover -endpoints {SERVICE} -cluster-id {id} -alloc-id 100000000");
         pod::exec(&member.await?, line.split(' ')).await?;
         for component in ["tikv", "tidb"] {
-            kubectl(&format!("delete pods --grace-period=1 -l app.kubernetes.io/component={component}"))
-                .await?;
+            delete_pods(&format!("app.kubernetes.io/component={component}"), "--grace-period=1").await?;
         }
         self.serves("the recovery", OURS, 3).await?;
         pd().run("config set halt-scheduling false").await.map(drop)
@@ -145,7 +144,7 @@ async fn switched_cluster(operator: Operator) -> Result<()> {
     cluster.change("a scale-out", NEXT, 5).await?;
     cluster.change("a scale-in", NEXT, 3).await?;
     cluster.lose_a_volume().await?;
-    kubectl(&format!("delete pods --force -l {MEMBERS}")).await?;
+    delete_pods(MEMBERS, "--force").await?;
     cluster.serves("a restart of all members", NEXT, 3).await?;
     cluster.finish().await
 }

@@ -46,7 +46,7 @@ impl Delays {
         }
         let mut delays = self.0.lock();
         if let Some(known) = delays.iter_mut().rfind(|known| (known.kind, known.began) == (kind, began)) {
-            known.length = known.length.max(length);
+            known.length = length;
             return;
         }
         if delays.len() == KEPT {
@@ -61,6 +61,25 @@ impl Delays {
     }
 }
 
+/// Measures for how long the disk has not kept up. It uses the clock, because ticks come late on a busy machine, so a delay
+/// that is counted in them would seem to have ended before the resignation that it causes.
+pub(crate) struct DiskTimer(BootTime);
+
+impl DiskTimer {
+    pub fn start(now: BootTime) -> Self {
+        Self(now)
+    }
+
+    /// Leaves out a freeze of the process, which is not the disk's fault.
+    pub fn skip(&mut self, freeze: Duration) {
+        self.0 = self.0 + freeze;
+    }
+
+    pub fn note(&self, delays: &Delays, now: BootTime) {
+        delays.note(DelayKind::Disk, self.0, now.since(self.0));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -71,10 +90,20 @@ mod tests {
         delays.note(DelayKind::Process, BootTime(0), ms(99));
         delays.note(DelayKind::Disk, BootTime(0), ms(100));
         delays.note(DelayKind::Disk, BootTime(0), ms(3_000));
-        delays.note(DelayKind::Disk, BootTime(0), ms(2_900));
         let stall = Delay { kind: DelayKind::Disk, began: BootTime(0), length: ms(3_000) };
         assert_eq!(delays.within(ms(4_000), BootTime(0) + ms(4_000)), [stall]);
         assert_eq!(delays.within(ms(1_000), BootTime(0) + ms(4_000)), [stall]);
         assert_eq!(delays.within(ms(999), BootTime(0) + ms(4_000)), []);
+    }
+
+    #[test]
+    fn a_delay_of_the_disk_lasts_until_it_is_noted_but_excludes_freezes() {
+        let (delays, ms) = (Delays::default(), Duration::from_millis);
+        let (mut timer, now) = (DiskTimer::start(BootTime(0)), BootTime(0) + ms(4_800));
+        timer.note(&delays, BootTime(0) + ms(300));
+        timer.skip(ms(4_000));
+        timer.note(&delays, now);
+        let lengths: Vec<_> = delays.within(Duration::ZERO, now).iter().map(|delay| delay.length).collect();
+        assert_eq!(lengths, [ms(800)]);
     }
 }

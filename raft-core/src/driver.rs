@@ -11,6 +11,7 @@ use proto::raftcore::Envelope;
 use tokio::sync::oneshot;
 
 use crate::apply::Job;
+use crate::delays::{self, DiskTimer};
 use crate::env::Env;
 use crate::group::{Collecting, Group, Stepped, Written};
 use crate::handle::Shared;
@@ -18,7 +19,7 @@ use crate::inbox::{Control, Create, Input, NotTaken, Wanted};
 use crate::log::LogWriter;
 use crate::snapshots::{self, FileJob, ReceivedFile};
 use crate::start::{self, Redo};
-use crate::{BootTime, Busy, DelayKind, Error, ProposeError, Result, delays};
+use crate::{BootTime, Busy, DelayKind, Error, ProposeError, Result};
 
 /// Interval between two searches for old log files. A search costs little when there are none.
 const PURGE_EVERY_MS: Threshold = Threshold { name: "ms between log purges", usual: 10_000, smallest: 200 };
@@ -31,10 +32,7 @@ pub(crate) struct Driver {
     groups: HashMap<u64, Group>,
     /// The groups with a lease.
     leased: Vec<u64>,
-    /// When the apply thread was last seen to keep up.
-    applied_at: BootTime,
-    /// When the last write to the log began that did not follow a slow one.
-    slow_since: BootTime,
+    disk: DiskTimer,
     /// Groups to visit in this round. Each is in the list once.
     due: Vec<u64>,
     /// Leaders that hold back proposals. They are visited in the next round.
@@ -61,8 +59,7 @@ impl Driver {
         Self {
             next_tick: now + env.tick,
             next_purge: now + Duration::from_millis(PURGE_EVERY_MS.get()),
-            applied_at: env.now,
-            slow_since: env.now,
+            disk: DiskTimer::start(env.now),
             env,
             shared,
             writer,
@@ -105,6 +102,7 @@ impl Driver {
             return Duration::ZERO;
         }
         self.env.delays.note(DelayKind::Process, due, late);
+        self.disk.skip(late);
         late
     }
 
@@ -115,8 +113,8 @@ impl Driver {
         }
         self.writer.begin(std::mem::take(&mut self.env.batch));
         let (began, mut frozen, mut seen) = (self.env.now, Duration::ZERO, 0);
-        if !self.env.stalls.is_log_slow() {
-            self.slow_since = began;
+        if self.env.stalls.keeps_up() {
+            self.disk = DiskTimer::start(began);
         }
         while !self.writer.wait(self.env.tick) {
             // A promise counts from a time after the arrival of its message, so the clock comes second.
@@ -124,7 +122,7 @@ impl Driver {
             frozen += self.read_clock();
             let waited = self.env.now.since(began).saturating_sub(frozen);
             self.env.stalls.writing(waited);
-            self.env.delays.note(DelayKind::Disk, self.slow_since, began.since(self.slow_since) + waited);
+            self.disk.note(&self.env.delays, self.env.now);
             for id in &self.leased {
                 if let Some(group) = self.groups.get_mut(id) {
                     group.wait_for_disk(waited, &arrived, &self.env);
@@ -203,12 +201,10 @@ impl Driver {
         }
         self.next_tick = now + self.env.tick;
         self.env.stalls.tick();
-        match self.env.stalls.apply_delay() {
-            Duration::ZERO => self.applied_at = self.env.now,
-            waited => {
-                self.env.delays.note(DelayKind::Disk, self.applied_at, waited);
-                self.env.delays.note(DelayKind::Disk, self.slow_since, self.env.stalls.log_delay());
-            }
+        if self.env.stalls.keeps_up() {
+            self.disk = DiskTimer::start(self.env.now);
+        } else if self.env.stalls.is_apply_slow() {
+            self.disk.note(&self.env.delays, self.env.now);
         }
         let mut due = Vec::new();
         for (id, group) in &mut self.groups {

@@ -81,7 +81,7 @@ impl StallDetector {
             self.waited = self.waited.saturating_add(self.tick);
         }
         // A leader writes no probe while it waits for its apply thread, which uses the same slow disk.
-        if self.is_log_slow() && !self.waited.is_zero() {
+        if self.is_log_slow() && self.is_apply_slow() {
             self.slow_writes = self.slow_writes.saturating_add(self.tick);
         } else {
             self.without_write = self.without_write.saturating_add(self.tick);
@@ -92,14 +92,13 @@ impl StallDetector {
         self.publish();
     }
 
-    /// For how long the apply thread has not finished its timed job.
-    pub fn apply_delay(&self) -> Duration {
-        self.waited
+    pub fn keeps_up(&self) -> bool {
+        !self.is_apply_slow() && !self.is_log_slow()
     }
 
-    /// The slow writes to the log in a row, with the waits for the apply thread between and after them.
-    pub fn log_delay(&self) -> Duration {
-        self.slow_writes + self.current_write
+    /// Whether the timed job has waited for more than a tick.
+    pub fn is_apply_slow(&self) -> bool {
+        !self.waited.is_zero()
     }
 
     /// The write to the log has taken this long so far.
@@ -143,7 +142,7 @@ impl StallDetector {
     }
 
     fn delay(&self) -> Duration {
-        self.waited.max(self.waited_before).max(self.log_delay())
+        self.waited.max(self.waited_before).max(self.slow_writes + self.current_write)
     }
 
     fn limit(&self) -> Duration {
@@ -204,7 +203,7 @@ mod tests {
             after(1, &mut detector)
         };
         assert_eq!([turn(), turn(), turn()], [(true, false), (true, false), (true, true)]);
-        assert!(detector.log_delay() >= STALL_LIMIT, "the reported delay must explain the resignation");
+        assert!(!detector.keeps_up(), "the reported delay must explain the resignation");
         assert_eq!(after(50, &mut detector), (false, false));
     }
 

@@ -1,6 +1,8 @@
 //! Checks the command lines of the images, and their `pd-recover`. The tests in `real/kubernetes/` build them.
 
 use std::collections::BTreeMap;
+use std::io::Write;
+use std::net::{SocketAddr, TcpListener};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -74,10 +76,11 @@ async fn pd_recover_gives_a_new_group_the_id_of_a_lost_one() -> Result<()> {
     }
     let cluster = Cluster::start(Setup::of_a_test(1, 0)).await?;
     let (url, down) = (cluster.members()[0].client_url(), ports::free()?);
+    let leaderless = unavailable()?;
     let recover = |line: &str, code, expected: &str| {
         let mut command = Command::new(deploy("container/pd-recover"));
-        let output =
-            command.arg(format!("-endpoints=127.0.0.1:{down},{url}/")).args(line.split(' ')).output()?;
+        command.arg(format!("-endpoints=127.0.0.1:{down},{leaderless},{url}/"));
+        let output = command.args(line.split(' ')).output()?;
         ensure!(
             output.status.code() == Some(code) && binaries::printed(&output).contains(expected),
             "{line}: {output:?}"
@@ -100,4 +103,18 @@ async fn pd_recover_gives_a_new_group_the_id_of_a_lost_one() -> Result<()> {
     })
     .await?;
     cluster.passed()
+}
+
+/// Starts a server that responds like a member without a leader.
+fn unavailable() -> Result<SocketAddr> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let address = listener.local_addr()?;
+    std::thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let _ =
+                client.write_all(b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 9\r\n\r\nno leader");
+            let _ = std::io::copy(&mut client, &mut std::io::sink());
+        }
+    });
+    Ok(address)
 }

@@ -49,7 +49,7 @@ const RESTARTS: &str = "Restart every TiDB, TiProxy and TiCDC now, and then one 
                         watches would miss changes.\n";
 const RESTART_IN_PLACE: &str = "Now restart all members together as tikv/pd, on the same data directories.\n  \
     tiup: cluster stop -R pd, cluster patch --offline --overwrite -R pd, cluster start -R pd\n  \
-    tidb-operator: set the old image and the annotation tidb.pingcap.com/force-upgrade, and delete the pods\n";
+    tidb-operator: set the old image and delete the pods; 1.x must first be forced (docs/kubernetes.md, Go back)\n";
 const NO_OLD_GROUP: &str = "most members must have replaced a tikv/pd in place and still have its data; otherwise pass the URL of a \
                             running tikv/pd";
 

@@ -32,7 +32,16 @@ pub struct Host {
 }
 
 impl Host {
+    /// The mirror has our component, tikv/pd, TiKV and TiDB.
     pub async fn new() -> Result<Self> {
+        let host = Self::with_our_component().await?;
+        for (name, program) in [("pd", Program::TikvPd), ("tikv", Program::Tikv), ("tidb", Program::Tidb)] {
+            host.publish(name, &format!("{name}-server"), &host.programs.path(program)?).await?;
+        }
+        Ok(host)
+    }
+
+    pub async fn with_our_component() -> Result<Self> {
         ensure!(rustix::process::getuid().is_root(), "run this test as root, because tiup would call sudo");
         let programs = Scenario::options(0, 0)?.programs;
         let home = tempfile::Builder::new().prefix("tiup-").tempdir()?.keep();
@@ -43,26 +52,41 @@ impl Host {
         let package = package(&home).await?;
         let version = package.rsplit_once("/pd-rs-").and_then(|(_, rest)| rest.split_once("-linux-"));
         let host = Self { version: version.context("no version")?.0.to_owned(), home, programs, package };
-        host.fill_mirror().await?;
+        host.create_mirror().await?;
         Ok(host)
     }
 
-    async fn fill_mirror(&self) -> Result<()> {
-        let tiup = self.programs.file("tiup")?;
-        let mirror = async |line: &str| self.run(&tiup, &format!("mirror {line}")).await;
+    async fn create_mirror(&self) -> Result<()> {
         let path = self.home.join("mirror").display().to_string();
         for line in [&format!("init {path}"), &format!("set {path}"), "genkey", "grant tests"] {
-            mirror(line).await?;
+            self.mirror(line).await?;
         }
-        for (name, program) in [("pd", Program::TikvPd), ("tikv", Program::Tikv), ("tidb", Program::Tidb)] {
-            // tiup would otherwise pack and copy gigabytes.
-            symlink(self.programs.path(program)?, self.home.join(format!("{name}-server")))?;
-            self.run(Path::new("tar"), &format!("czf {name}.tar.gz {name}-server")).await?;
-            for version in [OLD, NEW] {
-                mirror(&format!("publish {name} {version} {name}.tar.gz {name}-server")).await?;
-            }
+        self.mirror(&format!("publish pd-rs {} {} pd-server", self.version, self.package)).await
+    }
+
+    async fn publish(&self, component: &str, file: &str, program: &Path) -> Result<()> {
+        // tiup would otherwise pack and copy gigabytes.
+        symlink(program, self.home.join(file))?;
+        self.run(Path::new("tar"), &format!("czf {component}.tar.gz {file}")).await?;
+        for version in [OLD, NEW] {
+            self.mirror(&format!("publish {component} {version} {component}.tar.gz {file}")).await?;
         }
-        mirror(&format!("publish pd-rs {} {} pd-server", self.version, self.package)).await.map(drop)
+        Ok(())
+    }
+
+    async fn mirror(&self, line: &str) -> Result<()> {
+        self.run(&self.programs.file("tiup")?, &format!("mirror {line}")).await.map(drop)
+    }
+
+    /// Adds TiDB Dashboard to the mirror, and installs the drop-in of `docs/dashboards.md` for the one at this port.
+    pub async fn prepare_dashboard(&self, port: u16) -> Result<()> {
+        self.publish("tidb-dashboard", "tidb-dashboard", &self.programs.file("tidb-dashboard")?).await?;
+        let starter = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/tiup/run-tidb-dashboard");
+        let deployed = self.home.join(format!("deploy/tidb-dashboard-{port}"));
+        let drop_ins = self.home.join(format!(".config/systemd/user/tidb-dashboard-{port}.service.d"));
+        fs::create_dir(&drop_ins)?;
+        let text = format!("[Service]\nExecStart=\nExecStart={starter} {}\n", deployed.display());
+        Ok(fs::write(drop_ins.join("override.conf"), text)?)
     }
 
     fn command(&self, program: &Path) -> Command {
@@ -104,6 +128,7 @@ impl Host {
     pub async fn deploy(&self, mut topology: Value) -> Result<()> {
         topology["global"] = json!({
             "user": "root", "systemd_mode": "user", "listen_host": "127.0.0.1",
+            "enable_tls": topology["global"]["enable_tls"] == true,
             "deploy_dir": self.home.join("deploy"), "data_dir": self.home.join("data"),
         });
         topology["monitored"] =

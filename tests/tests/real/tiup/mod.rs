@@ -4,7 +4,7 @@ mod host;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
-use tests::cluster::{TIMEOUT, binaries, eventually, http};
+use tests::cluster::{TIMEOUT, binaries, eventually, http, ports};
 use tests::real::{DEADLINE, Sql, Transfers};
 use tokio::process::Command;
 
@@ -175,6 +175,35 @@ async fn a_patched_cluster_survives_the_installation_of_tikv_pd_and_can_go_back(
         host.pd()?.json("config show").await?["schedule"]["leader-schedule-limit"] == 8,
         "a setting is lost"
     );
+    host.destroy().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs tiup and TiDB Dashboard"]
+async fn tidb_dashboard_survives_a_reload_and_starts_without_the_first_member() -> Result<()> {
+    run_dashboard(false).await?;
+    run_dashboard(true).await.context("with TLS")
+}
+
+async fn run_dashboard(has_tls: bool) -> Result<()> {
+    let (host, port) = (Host::with_our_component().await?, ports::free()?);
+    host.prepare_dashboard(port).await?;
+    host.deploy(json!({
+        "global": {"enable_tls": has_tls},
+        "component_versions": {"pd": host.version}, "pd_servers": members(3, OURS)?,
+        "tidb_dashboard_servers": [{"host": "127.0.0.1", "port": port, "ignore_exporter": true}],
+    }))
+    .await?;
+    // This route needs no login, and fails until the Dashboard has read its settings from PD.
+    let url = format!("http://127.0.0.1:{port}/dashboard/api/user/login_info");
+    let reaches_pd = async || eventually("the Dashboard", TIMEOUT, async || http::get(&url).await).await;
+    reaches_pd().await?;
+    host.cluster("reload", "").await?;
+    reaches_pd().await?;
+
+    host.cluster("stop", &format!("-N {}", host.members()?[0])).await?;
+    host.cluster("restart", "-R tidb-dashboard").await?;
+    reaches_pd().await?;
     host.destroy().await
 }
 

@@ -79,6 +79,15 @@ fn another_build_is_recorded_by_its_handshake() {
     assert!(here.directory.unrecorded().is_empty(), "once is enough");
 }
 
+#[test]
+fn a_new_group_lists_its_members_in_full_before_their_records_are_written() {
+    let here = TestMember::with_other("127.0.0.1:1");
+    let theirs = MemberIdentity { binary_version: "8.5.0".into(), ..identity_of(&here.other) };
+    here.directory.handle_handshake(&theirs.to_bytes(), None).unwrap();
+    let listed = here.directory.listed_members();
+    assert!(listed.contains(here.directory.own()) && listed.contains(&theirs.member()), "{listed:?}");
+}
+
 fn identity_of(other: &Member) -> MemberIdentity {
     MemberIdentity {
         name: other.name.clone(),

@@ -453,14 +453,7 @@ impl MemberDirectory {
     pub fn unrecorded(&self) -> Vec<(Member, String)> {
         let recorded = self.recorded.load();
         let known = self.member_records();
-        let handshakes = self.handshakes();
-        let own = (self.own.clone(), self.data_dir.record().incarnation);
-        std::iter::once(own)
-            .chain(
-                handshakes
-                    .into_values()
-                    .map(|record| (record.identity.member(), record.identity.incarnation)),
-            )
+        self.announced()
             .filter(|(member, _)| known.members.contains_key(&member.id))
             .filter(|(member, incarnation)| {
                 recorded
@@ -479,6 +472,27 @@ impl MemberDirectory {
             members.insert(self.own.id, self.own.clone());
         }
         members
+    }
+
+    /// Like [`MemberDirectory::members`], for clients. A new group serves before its leader has written the records,
+    /// and the agreement has no versions or paths, so these come from the members themselves until then.
+    pub(crate) fn listed_members(&self) -> Vec<Member> {
+        let complete = |member: Member| {
+            if !member.binary_version.is_empty() {
+                return member;
+            }
+            let mut announced = self.announced().map(|(announced, _)| announced);
+            announced.find(|announced| announced.id == member.id).unwrap_or(member)
+        };
+        self.members().into_values().map(complete).collect()
+    }
+
+    /// What this member and those that it has shaken hands with say about themselves, with their incarnations.
+    fn announced(&self) -> impl Iterator<Item = (Member, String)> {
+        let own = (self.own.clone(), self.data_dir.record().incarnation);
+        let others = self.handshakes().into_values();
+        std::iter::once(own)
+            .chain(others.map(|record| (record.identity.member(), record.identity.incarnation)))
     }
 
     /// The other members, with the URLs that they last announced.

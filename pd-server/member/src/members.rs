@@ -30,7 +30,7 @@ impl Members {
 
     /// All members, including learners, sorted by ID. The fixed order keeps responses equal byte by byte.
     pub fn list(&self) -> Vec<Member> {
-        self.directory.members().into_values().collect()
+        self.directory.listed_members()
     }
 
     /// A member with the URLs that it last announced. Its record can be older, for example while this member catches up.

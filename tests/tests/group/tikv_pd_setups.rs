@@ -167,7 +167,8 @@ async fn a_container_with_a_new_host_name_keeps_its_member() -> Result<()> {
     let length = pd.arguments().len();
     pd.arguments().truncate(length - 2);
     pd.start().await?;
-    ensure!(http::get_json(&members).await?["members"] == before, "it became another member");
+    let after = &http::get_json(&members).await?["members"];
+    ensure!(*after == before, "it was {before}, and became {after}");
     pd.stop()?;
 
     // An explicit name that differs from the one in the directory is refused. The suggested name works.

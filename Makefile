@@ -82,9 +82,9 @@ fmt: ## Format everything
 	cargo fmt --all
 
 .PHONY: package
-package: ## Build a Debian package, a tarball and a tiup component in target/package: BIN_DIR=DIR packs existing programs
+package: ## Build a Debian package, a tarball and a tiup component in target/package: ARCH=arm64, BIN_DIR=DIR
 	@scripts/setup --check
-	@BIN_DIR="$(BIN_DIR)" PACKAGE_DIR="$(PACKAGE_DIR)" scripts/package
+	@ARCH="$(ARCH)" BIN_DIR="$(BIN_DIR)" PACKAGE_DIR="$(PACKAGE_DIR)" scripts/package
 
 .PHONY: power-cuts
 power-cuts: ## Simulate power cuts of members and stores: ARGS="--seed 7 --cuts 2000", ARGS=--help
@@ -107,5 +107,5 @@ simulate: ## Run planner scenarios in simulated time: CASE=drain, ARGS=--help
 
 .PHONY: bench
 bench: ## Measure the hot paths, print a table and write target/bench.json
-	cargo build --release -p pd-server -p pd-client -p tests --bin pd-server --bin pd-ctl --bin bench
-	@$(TARGET)/release/bench $(ARGS)
+	cargo build --profile dist -p pd-server -p pd-client -p tests --bin pd-server --bin pd-ctl --bin bench
+	@$(TARGET)/dist/bench $(ARGS)

@@ -1,11 +1,12 @@
 //! Tests of `make package`. The Debian package is installed into an empty root, and a cluster runs from there. The
-//! tarball has the same programs. A test that runs only on request uses `cargo install` with a clone of the repository.
+//! tarball has the same programs. Only the tests that run on request compile programs: the portable ones, and those of
+//! `cargo install`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use tests::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually};
+use tests::cluster::{Cluster, Process, Setup, TIMEOUT, binaries, eventually, http};
 use tests::tools;
 
 const NAME: &str = "placement-driver";
@@ -14,8 +15,7 @@ const PROGRAMS: [&str; 3] = ["pd-server", "pd-ctl", "store"];
 /// One test makes all checks, because building the packages takes longer than any of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_packages_install_and_run() -> Result<()> {
-    for (tool, package) in [("dpkg", "dpkg"), ("dpkg-shlibdeps", "dpkg-dev"), ("systemd-analyze", "systemd")]
-    {
+    for (tool, package) in [("dpkg", "dpkg"), ("readelf", "binutils"), ("systemd-analyze", "systemd")] {
         if !tools::has(&[tool, "--version"], package)? {
             return Ok(());
         }
@@ -29,18 +29,72 @@ async fn the_packages_install_and_run() -> Result<()> {
         run(Command::new("strip").arg("-o").arg(programs.join(name)).arg(built))?;
     }
     let package = Package::build(programs, directory.path())?;
-    let depends = run(Command::new("dpkg-deb").arg("--field").arg(&package.debian).arg("Depends"))?;
-    ensure!(depends.contains("libssl3"), "the package does not depend on OpenSSL: {depends}");
+    let depends = package.depends()?;
+    ensure!(depends.contains("libssl3"), "programs that use the system's OpenSSL need only {depends}");
     let listed = run(Command::new("tar").arg("-tzf").arg(&package.component))?;
     ensure!(listed.lines().any(|entry| entry == "pd-server"), "tiup would not find the program: {listed}");
     the_tarball_has_the_files_of_the_debian_package(&package).context("the tarball")?;
     installed_units_and_manual_pages_are_valid(&package).context("units and manual pages")?;
     an_upgrade_keeps_changed_configuration_and_a_purge_keeps_data(&package).context("upgrade and purge")?;
     a_second_build_gives_the_same_bytes(programs, &package).context("the second build")?;
-    a_cluster_runs_from_an_installation(&package).await.context("the installed cluster")
+    let (mut cluster, root) = install_cluster(&package)?;
+    becomes_healthy(&mut cluster, &root).await.context("the installed cluster")?;
+    cluster.passed()
 }
 
-async fn a_cluster_runs_from_an_installation(package: &Package) -> Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "compiles the portable programs"]
+async fn the_portable_programs_run_in_a_root_without_openssl() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let package = Package::make(&mut Command::new("make"), directory.path())?;
+    let depends = package.depends()?;
+    ensure!(depends.starts_with("libc6 (>= 2.17), libgcc-s1 | libgcc1, systemd"), "{depends}");
+
+    let (mut cluster, root) = install_cluster(&package)?;
+    let bare = directory.path().join("bare");
+    std::fs::create_dir_all(bare.join("tmp"))?;
+    let linked = run(Command::new("ldd").arg(root.path("/usr/bin/pd-server")))?;
+    ensure!(!linked.contains("libssl") && !linked.contains("libcrypto"), "{linked}");
+    let libraries = linked.split_whitespace().filter(|word| word.starts_with('/'));
+    run(Command::new("cp").args(["--parents", "-t"]).arg(&bare).args(libraries))?;
+    let shared = cluster.folder().to_owned();
+    for index in 0..3 {
+        change_root(cluster.member(index).process_mut(), &bare, &shared);
+    }
+    for store in cluster.stores_mut() {
+        change_root(store.process_mut(), &bare, &shared);
+    }
+    becomes_healthy(&mut cluster, &root).await?;
+    a_busy_member_profiles_itself(&cluster.endpoints()[0]).await?;
+    cluster.passed()
+}
+
+/// The profiler depends on the unwinder that was linked, and on the names of functions.
+async fn a_busy_member_profiles_itself(url: &str) -> Result<()> {
+    let load = async { while http::get(&format!("{url}/metrics")).await.is_ok() {} };
+    let mut record = tokio::process::Command::new("bash");
+    record.args(["-o", "pipefail", "-c", r#"curl -fsS "$0/debug/pprof/profile?seconds=10" | gunzip"#, url]);
+    let profile = tokio::select! {
+        profile = record.kill_on_drop(true).output() => binaries::printed(&profile?),
+        () = load => return Err(anyhow!("the member has stopped responding")),
+    };
+    ensure!(profile.contains("pd_http::"), "the profile names no function: {profile}");
+    Ok(())
+}
+
+/// Makes a process see only `root`, the kernel's file systems and the directory `shared`.
+fn change_root(process: &mut Process, root: &Path, shared: &Path) {
+    let script = r#"for path in /proc /dev "$1"; do mkdir -p "$0$path"; mount --rbind "$path" "$0$path"; done
+        shift; exec unshare --root "$0" "$@""#;
+    let start = process.start_mut();
+    let program = std::mem::replace(&mut start.program, "unshare".into());
+    let words = ["--map-root-user", "--mount", "sh", "-ec", script].map(str::to_owned);
+    let paths = [root, shared, &program].map(|path| path.display().to_string());
+    start.arguments.splice(..0, words.into_iter().chain(paths));
+}
+
+/// Prepares a cluster that runs the package's programs with the package's units and configuration.
+fn install_cluster(package: &Package) -> Result<(Cluster, Root)> {
     let mut cluster = Cluster::prepare(Setup::of_a_test(3, 3))?;
     let root = Root::new(cluster.folder().join("root"))?;
     root.dpkg(&["--install"], Some(&package.debian))?;
@@ -77,7 +131,11 @@ async fn a_cluster_runs_from_an_installation(package: &Package) -> Result<()> {
         ];
         root.replace_command(store.process_mut(), "store", &settings)?;
     }
+    Ok((cluster, root))
+}
 
+async fn becomes_healthy(cluster: &mut Cluster, root: &Root) -> Result<()> {
+    let endpoints = cluster.endpoints();
     cluster.start_members()?;
     cluster.wait_for_pd_leader().await?;
     cluster.start_stores()?;
@@ -89,8 +147,7 @@ async fn a_cluster_runs_from_an_installation(package: &Package) -> Result<()> {
         ensure!(health["verdict"] == "ok", "{health}");
         Ok(())
     })
-    .await?;
-    cluster.passed()
+    .await
 }
 
 fn the_tarball_has_the_files_of_the_debian_package(package: &Package) -> Result<()> {
@@ -235,7 +292,7 @@ fn cargo_installs_the_programs_from_a_clone() -> Result<()> {
     Ok(())
 }
 
-/// The two files that `make package` creates.
+/// The files that `make package` creates.
 struct Package {
     debian: PathBuf,
     tarball: PathBuf,
@@ -244,10 +301,16 @@ struct Package {
 
 impl Package {
     fn build(programs: &Path, folder: &Path) -> Result<Package> {
-        let mut make = Command::new("make");
+        Package::make(Command::new("make").env("BIN_DIR", programs), folder)
+    }
+
+    fn depends(&self) -> Result<String> {
+        run(Command::new("dpkg-deb").arg("--field").arg(&self.debian).arg("Depends"))
+    }
+
+    fn make(make: &mut Command, folder: &Path) -> Result<Package> {
         make.args(["--silent", "--no-print-directory", "package"]).current_dir(checkout());
-        make.env("BIN_DIR", programs).env("PACKAGE_DIR", folder);
-        make.env("COMPRESSION", "none").env("GZIP_LEVEL", "1");
+        make.env("PACKAGE_DIR", folder).env("COMPRESSION", "none").env("GZIP_LEVEL", "1");
         let made = run(make.env_remove("MAKEFLAGS"))?;
         let path = |part: &str| {
             let line = made.lines().find(|line| line.contains(part));

@@ -216,6 +216,18 @@ codes! {
         "A store reports replicas with damaged data, such as a corrupt SST file, so PD replaces them. TiKV shuts down permanently if they are still there after an hour.",
         "With the store's next heartbeat.",
         "Check the store's disk. If the number does not fall, `pd-ctl status` shows what blocks the repair, for example another store that is down.";
+    StoreFull, "STORE_FULL", Degraded,
+        "A store's disk is so full that TiKV rejects writes to the Regions that it leads, and accepts no new leaders.",
+        "At 95 % usage, with the same exception as `STORE_LOW_SPACE`.",
+        "Free space on that disk or enlarge it. If all stores are this full, add more.";
+    StoreFlapping, "STORE_FLAPPING", Degraded,
+        "A store keeps restarting or losing contact with PD, which interrupts its Regions each time. Stops during a hold or an eviction do not count.",
+        "From the third failure within an hour that this leader has seen, until the store has run for 10 min.",
+        "Look for the cause in the store's log, and in the kernel's, which records a lack of memory. `pd-ctl why store ID` lists the outages.";
+    HoldExpiring, "HOLD_EXPIRING", Degraded,
+        "A store is still down, and its hold is about to expire. PD then treats it as failed, and may copy all its replicas.",
+        "In the last 15 min of the hold, or in its last quarter if that is shorter.",
+        "Start the store, or run `pd-ctl hold` again to extend the hold.";
     PeerDown, "PEER_DOWN", Degraded,
         "Region leaders cannot reach their peers on a store, although that store sends heartbeats.",
         "When a Region leader reports it.",
@@ -256,6 +268,10 @@ codes! {
         "The stores in service cannot satisfy a placement rule, because too few match it, they span too few locations for its isolation level, or other rules need the same stores.",
         "Immediately.",
         "Add a store with the labels that the message names, or change the default rule with `pd-ctl config set max-replicas N`. `pd-ctl config placement-rules show` lists the other rules.";
+    GcStalled, "GC_STALLED", Blocked,
+        "The GC safe point has stopped advancing although nothing holds it back, so disks fill up and reads slow down. Keyspaces with their own garbage collection are not checked.",
+        "When it is older than 24 h, unless it has advanced within about the last hour, as it does with a long `tidb_gc_life_time`.",
+        "Check that a TiDB is running and that `tidb_gc_enable` is on, and look for `gc worker` in the TiDB logs. If you have just raised `tidb_gc_life_time`, the safe point stands still for that long, so mute this check.";
     SchedulingHalted, "SCHEDULING_HALTED", Attention,
         "Nothing is repaired, balanced or split, because `halt-scheduling` is on or an unsafe recovery is running. The code is also used when only repairs have stopped: the rule or replica checker is paused, `replica-schedule-limit` is 0, or `enable-make-up-replica` or `enable-remove-down-replica` is off.",
         "Immediately.",
@@ -276,6 +292,10 @@ codes! {
         "No store has bootstrapped this cluster yet.",
         "Immediately.",
         "Start a store with this member's client URL. If stores of a lost PD group are calling this member, the check gives their cluster ID and the command that recovers it.";
+    StoreMaintenance, "STORE_MAINTENANCE", Attention,
+        "Stores on hold are down, as planned. Their Regions keep serving, but may not survive another failure.",
+        "In place of `REGION_SHORT` and `STORE_DISCONNECTED`, as long as no other store has failed.",
+        "No action is needed. Run `pd-ctl unhold` when the stores are back.";
     RegionPending, "REGION_PENDING", Attention,
         "Some replicas lag so far behind that they need a snapshot, and they are not catching up.",
         "After 10 min.",

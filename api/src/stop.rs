@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 /// Whether some stores may stop now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StopCheck {
-    /// True if every Region keeps its quorum without these stores and those on hold.
+    /// True if every Region keeps its quorum without these stores and those on hold, and PD without its members on their hosts.
     pub ok: bool,
     /// The result in one sentence.
     pub summary: String,
@@ -34,6 +34,9 @@ pub struct Hold {
     pub until_ms: u64,
     /// Who requested it, as given in the request.
     pub by: String,
+    /// The user who ran the command, if `by` names somebody else.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -47,6 +50,10 @@ pub struct HoldRequest {
     /// Who requests it, in 1 to 64 characters.
     #[schema(min_length = 1, max_length = 64)]
     pub by: String,
+    /// The user who runs the command, if `by` names somebody else. This user can end the hold without naming the holder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 64)]
+    pub user: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

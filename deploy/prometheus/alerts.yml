@@ -122,7 +122,7 @@ groups:
           summary: '{{ $labels.code }}: PD cannot do a necessary change'
           description: '`pd-ctl status` names the reason. `pd-ctl why store ID` has the details.'
       - alert: PdAttention
-        expr: max by (code) (pd_health_check{job="pd", severity="attention"}) > 0
+        expr: max by (code) (pd_health_check{job="pd", severity="attention", code!="STORE_MAINTENANCE"}) > 0
         for: 1h
         labels: {severity: info}
         annotations:

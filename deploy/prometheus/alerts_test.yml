@@ -152,6 +152,8 @@ tests:
       - {series: 'pd_health_check{job="pd", instance="a", code="STORE_DOWN", severity="degraded"}', values: '0+0x3 1+0x300'}
       - {series: 'pd_health_check{job="pd", instance="a", code="DRAIN_BLOCKED", severity="blocked"}', values: '0+0x3 1+0x300'}
       - {series: 'pd_health_check{job="pd", instance="a", code="CLOCK_AHEAD", severity="attention"}', values: '0+0x3 1+0x300'}
+      # Maintenance fires nothing, however long it takes.
+      - {series: 'pd_health_check{job="pd", instance="a", code="STORE_MAINTENANCE", severity="attention"}', values: '1+0x303'}
     alert_rule_test:
       - {eval_time: 1m, alertname: PdAtRisk, exp_alerts: []}
       - eval_time: 2m

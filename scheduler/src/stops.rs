@@ -21,8 +21,8 @@ pub struct StopInput {
     pub(crate) began: Time,
     pub(crate) reader: RegionReader,
     pub(crate) stores: BTreeMap<StoreId, StoreStatus>,
-    /// Stores that are about to stop, still catch up after a restart, or have damaged data.
-    pub(crate) unfit: BTreeSet<StoreId>,
+    /// Stores that may not do their part even if they send heartbeats.
+    pub(crate) unfit: BTreeMap<StoreId, Absence>,
     /// The step of each operator that may have been sent already. Later steps are checked against the holds.
     pub(crate) steps: BTreeMap<RegionId, Step>,
 }
@@ -51,6 +51,12 @@ pub enum Absence {
     Silent,
     /// Its store is stopping, busy or damaged.
     Unfit,
+    /// Its store reports a disk that may hang.
+    Slow,
+    /// Its store's disk is full.
+    Full,
+    /// Nothing proves that other stores can connect to its store.
+    Unreached,
     /// Its leader reports it as down or far behind.
     Lagging,
 }
@@ -66,6 +72,19 @@ impl StopVerdict {
 }
 
 impl StopInput {
+    /// The stores that send heartbeats and are not on hold.
+    pub fn working_stores(&self) -> impl Iterator<Item = StoreId> + '_ {
+        let works = |store: &StoreStatus| store.health == StoreHealth::Connected && !store.is_held;
+        self.stores.iter().filter(move |(_, store)| works(store)).map(|(id, _)| *id)
+    }
+
+    /// Counts these stores as missing. A Region's leader reports a peer that it cannot reach only after 10 min.
+    #[must_use]
+    pub fn with_unreached(mut self, stores: impl IntoIterator<Item = StoreId>) -> StopInput {
+        self.unfit.extend(stores.into_iter().map(|store| (store, Absence::Unreached)));
+        self
+    }
+
     /// Checks the stop of `stores`, and proposes a batch of at most `batch_max` of them.
     #[must_use]
     pub fn check(&self, stores: &BTreeSet<StoreId>, batch_max: usize) -> StopVerdict {
@@ -75,9 +94,9 @@ impl StopInput {
         });
         let absence = |peer: &Peer| match self.stores.get(&peer.store) {
             Some(store) if store.is_held => Some(Absence::Held),
-            Some(_) if self.unfit.contains(&peer.store) => Some(Absence::Unfit),
             Some(store) if store.health == StoreHealth::Connected => {
-                lagging.contains(&peer.id).then_some(Absence::Lagging)
+                let lags = lagging.contains(&peer.id).then_some(Absence::Lagging);
+                self.unfit.get(&peer.store).copied().or(lags)
             }
             Some(_) | None => Some(Absence::Silent),
         };

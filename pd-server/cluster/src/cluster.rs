@@ -53,6 +53,7 @@ pub struct Cluster {
     pub(crate) replicated_config: ReplicatedConfig,
     pub(crate) owner_load: Arc<OwnerLoad>,
     pub(crate) wall: Arc<WallClock>,
+    pub(crate) members: pd_member::Members,
     reach: Reachability,
     pub(crate) rules: Arc<PlacementRuleOwner>,
     pub(crate) labels: Arc<RegionLabelOwner>,
@@ -129,7 +130,8 @@ impl Cluster {
         );
         let labels = Arc::new(labels);
         let recovery = Arc::new(UnsafeRecovery::default());
-        let (holds, growth) = (Holds::load(&pd.kv, keys)?, Growth::load(&pd.kv, keys)?);
+        let (holds, growth) =
+            (Holds::load(&pd.kv, keys, Arc::clone(&pd.clock))?, Growth::load(&pd.kv, keys)?);
         let tally = Arc::default();
         let mut owner = Owner::new(OwnerParts {
             holds: holds.in_force(),
@@ -170,6 +172,7 @@ impl Cluster {
         }
         Ok(Some(Self {
             requests,
+            members: pd.members.clone(),
             reach,
             rules,
             labels,

@@ -287,6 +287,11 @@ impl LeaderSession {
         self.pd.clock.ttl_start_ms()
     }
 
+    /// The group's time in ms since 1970.
+    pub fn now_ms(&self) -> u64 {
+        self.pd.clock.record_ms()
+    }
+
     /// The time of the clock in seconds since 1970.
     pub fn now_s(&self) -> i64 {
         i64::try_from(self.pd.clock.now_ns() / 1_000_000_000).unwrap_or(i64::MAX)

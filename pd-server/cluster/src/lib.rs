@@ -50,7 +50,7 @@ pub use regions::search::RegionSearch;
 pub use rules::affinity_groups::{GroupPhase, GroupState};
 pub use rules::placement::RuleChangeError;
 
-pub use stores::holds::HoldError;
+pub use stores::holds::{HoldError, Holder};
 pub use stores::labels::{LABELS_MAX, LabelChange};
 pub use stores::min_resolved::MinResolvedView;
 pub use stores::node_states::prepared_bytes;

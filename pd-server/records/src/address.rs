@@ -16,6 +16,11 @@ pub fn is_same(a: &str, b: &str) -> bool {
     }
 }
 
+/// The host of an address, in one form for all ways to write it. Names are not looked up.
+pub fn host(text: &str) -> Option<String> {
+    parse(text).map(|(host, _)| host.to_string())
+}
+
 /// True if only programs on the same machine can reach the address.
 pub fn is_local(text: &str) -> bool {
     parse(text).is_some_and(|(host, _)| match host {

@@ -108,7 +108,7 @@ pub(super) fn relieve_sender(
         && can_send
         && old.role == PeerRole::Voter
         && cluster.leader_weight(old.store).0 > 0
-        && leaving.check_accepts_leaders(now, &cluster.config).is_ok()
+        && leaving.check_accepts_leaders(now).is_ok()
         && cluster.stores.get(from).is_some_and(|store| may_lead(cluster, store, now).is_ok())
         && check_senders(cluster, view, &[to_leaving.clone(), steps[0].clone()], weight_kib).is_ok()
         && cluster.leader_fits(view, old.id, now)

@@ -87,7 +87,7 @@ fn leader_on(
     let rank = load_ranks(cluster, region);
     let least = candidates(cluster, region, leaving, may_lead).min_by_key(|p| {
         // Among stores that may reject it, those with free space come first, and they take turns.
-        let doubt = |store: &Store| (store.is_almost_full(&cluster.config), store.avoided_until(now));
+        let doubt = |store: &Store| (store.is_almost_full(), store.avoided_until(now));
         let doubt = cluster.stores.get(p.store).map(doubt);
         (
             !cluster.leader_fits(region, p.id, now),

@@ -1,4 +1,5 @@
-//! Keeps leaders off a store that crashes again and again, because each crash costs all its Regions an election.
+//! Keeps leaders off a store that crashes again and again, because each crash costs all its Regions an election. It also
+//! counts a store's failures for the health status.
 
 use crate::model::{StoreId, Time};
 use crate::refusal::Refusal;
@@ -8,6 +9,10 @@ const FORGIVEN_MS: u64 = 600_000;
 /// The wait after the second crash in ms. It doubles with each further one, up to 16 min.
 const WAIT_MS: u64 = 60_000;
 const DOUBLINGS_MAX: u64 = 4;
+/// A store flaps if it has failed this often within [`FLAPPING_MS`], and has not run for [`FORGIVEN_MS`] since.
+const FLAPPING_MIN: usize = 3;
+const FLAPPING_MS: u64 = 3_600_000;
+const FAILURES_MAX: usize = 100;
 
 /// The unplanned restarts of one store.
 #[derive(Clone, Debug, Default)]
@@ -20,6 +25,8 @@ pub(crate) struct Crashes {
     /// A stop was announced since the last heartbeat. Tools end an eviction as soon as the new process listens, which can
     /// be before its first heartbeat.
     is_stop_planned: bool,
+    /// When the store came back from its latest crashes and unplanned silences, the oldest first.
+    failures: Vec<Time>,
 }
 
 impl Crashes {
@@ -29,13 +36,25 @@ impl Crashes {
         self.is_waiting = now < self.trusted_at;
     }
 
-    pub fn handle_heartbeat(&mut self, has_restarted: bool, may_stop: bool, now: Time) {
-        if has_restarted && !self.is_stop_planned && !may_stop {
+    pub fn handle_heartbeat(&mut self, has_restarted: bool, was_silent: bool, may_stop: bool, now: Time) {
+        let is_unplanned = !self.is_stop_planned && !may_stop;
+        if is_unplanned && (has_restarted || was_silent) {
+            self.failures.drain(..self.failures.len().saturating_sub(FAILURES_MAX - 1));
+            self.failures.push(now);
+        }
+        if is_unplanned && has_restarted {
             self.count = if now.ms_since(self.trusted_at) < FORGIVEN_MS { self.count + 1 } else { 1 };
             self.trusted_at = now.after_ms(self.wait_ms());
         }
         self.is_stop_planned = false;
         self.watch(may_stop, now);
+    }
+
+    /// The failures of the last hour, if the store flaps.
+    pub fn flaps(&self, now: Time) -> Option<u64> {
+        let recent = self.failures.iter().filter(|at| now.ms_since(**at) < FLAPPING_MS).count();
+        let is_forgiven = now.ms_since(*self.failures.last()?) >= FORGIVEN_MS;
+        (recent >= FLAPPING_MIN && !is_forgiven).then_some(recent as u64)
     }
 
     /// The error is `KeepsCrashing`.

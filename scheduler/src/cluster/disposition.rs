@@ -50,7 +50,7 @@ pub(crate) fn may_lead_hot(cluster: &Cluster, store: &Store, now: Time) -> Resul
     }
     cluster.damage.check(store.meta.id, now)?;
     store.crashes.check(store.meta.id)?;
-    store.check_accepts_leaders(now, &cluster.config)
+    store.check_accepts_leaders(now)
 }
 
 /// Checks whether the store may get a leader that has to move and has no better place to go.

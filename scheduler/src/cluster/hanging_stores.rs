@@ -26,6 +26,10 @@ impl HangingStores {
         }
     }
 
+    pub fn has(&self, store: StoreId) -> bool {
+        self.all.contains(&store)
+    }
+
     /// Drops a store that is down or was removed.
     pub fn forget(&mut self, store: StoreId) {
         self.all.remove(&store);

@@ -222,17 +222,17 @@ impl Store {
 
     /// Checks that the store is likely to accept a leadership. TiKV rejects one without telling PD, for example while its disk
     /// is almost full or it is behind in applying the log.
-    pub fn check_accepts_leaders(&self, now: Time, config: &Config) -> Result<(), Refusal> {
+    pub fn check_accepts_leaders(&self, now: Time) -> Result<(), Refusal> {
         let store = self.meta.id;
         match self.avoided_until(now) {
-            _ if self.is_almost_full(config) => Err(Refusal::AlmostFull(store)),
+            _ if self.is_almost_full() => Err(Refusal::AlmostFull(store)),
             Some(until) => Err(Refusal::IgnoredTransfer { store, left_ms: until.ms_since(now) }),
             None => Ok(()),
         }
     }
 
-    pub fn is_almost_full(&self, config: &Config) -> bool {
-        self.low_space(config).is_some_and(|(used, _)| used >= ALMOST_FULL_PER_MILLE)
+    pub fn is_almost_full(&self) -> bool {
+        self.used_per_mille().is_some_and(|used| used >= ALMOST_FULL_PER_MILLE)
     }
 
     /// Until when leaders avoid the store because it has ignored a transfer. None if they do not.
@@ -288,14 +288,16 @@ impl Store {
 
     /// Used part of the disk and its limit, in per mille. None when the disk is not too full.
     pub fn low_space(&self, config: &Config) -> Option<(u64, u64)> {
+        let limit = config.low_space_per_mille;
+        self.used_per_mille().filter(|used| *used > limit).map(|used| (used, limit))
+    }
+
+    /// Used part of the disk. None when its size is unknown, or when it has plenty of room for a small store.
+    pub fn used_per_mille(&self) -> Option<u64> {
         let stats = &self.stats;
         let is_small = self.own_bytes() < SMALL_STORE_BYTES && stats.available_bytes > SMALL_STORE_BYTES;
-        if stats.capacity_bytes == 0 || is_small {
-            return None;
-        }
-        let limit = config.low_space_per_mille;
-        let free = stats.available_bytes.saturating_mul(1000) / stats.capacity_bytes;
-        (free < 1000_u64.saturating_sub(limit)).then(|| (1000_u64.saturating_sub(free), limit))
+        let free = stats.available_bytes.saturating_mul(1000).checked_div(stats.capacity_bytes)?;
+        (!is_small).then(|| 1000_u64.saturating_sub(free))
     }
 }
 

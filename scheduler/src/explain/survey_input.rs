@@ -75,6 +75,8 @@ pub(crate) fn survey_store(cluster: &Cluster, now: Time, store: &Store) -> Surve
         bytes: lists.map_or(0, |l| l.weight_kib() << 10),
         // Low space is reported even for a busy store. A full disk makes a store busy and can stop it.
         low_space: store.low_space(&cluster.config).filter(|_| !is_gone),
+        full: store.used_per_mille().filter(|_| !is_gone && store.is_almost_full()),
+        flaps: store.crashes.flaps(now).filter(|_| !is_gone),
         damaged: cluster.damage.count(store.meta.id),
         slow: cluster.slow.check(store.meta.id).err().filter(|_| !is_gone),
     }

@@ -16,6 +16,7 @@ use crate::placement::{Placement, RegionFit, Shortage};
 use crate::refusal::Refusal;
 use crate::rules::Location;
 use crate::schedulers::{MergeObstacle, evictions_by_own_state};
+use crate::stops::Absence;
 use crate::survey::{Drain, SurveyInput, SurveyStore};
 
 impl Planner {
@@ -25,17 +26,22 @@ impl Planner {
         let cluster = &self.control.cluster;
         let status = |id| (id, cluster.store_status(id, now));
         let step = |view: OperatorView| Some((view.region, view.steps.into_iter().nth(view.current)?));
+        let unfit = |store: &crate::cluster::Store| {
+            if cluster.hanging.has(store.meta.id) {
+                Some(Absence::Slow)
+            } else if store.is_almost_full() {
+                Some(Absence::Full)
+            } else {
+                let is_damaged = cluster.damage.count(store.meta.id) > 0;
+                (store.stats.is_stopping || store.stats.is_busy || is_damaged).then_some(Absence::Unfit)
+            }
+        };
         crate::StopInput {
             now,
             began: cluster.began,
             reader: self.reader(),
             stores: cluster.stores.iter().map(|store| status(store.meta.id)).collect(),
-            unfit: cluster
-                .stores
-                .iter()
-                .filter(|it| it.stats.is_stopping || it.stats.is_busy || cluster.damage.count(it.meta.id) > 0)
-                .map(|it| it.meta.id)
-                .collect(),
+            unfit: cluster.stores.iter().filter_map(|it| Some((it.meta.id, unfit(it)?))).collect(),
             steps: self.operators().filter_map(step).collect(),
         }
     }

@@ -136,6 +136,7 @@ impl Planner {
             return Err(refusal);
         }
         let was_connected = store.health(now, config).sends_heartbeats();
+        let was_silent = !was_connected && store.last_heartbeat.is_some();
         let known_s = store.stats.started_s;
         let has_restarted = known_s != 0 && stats.started_s != 0 && stats.started_s != known_s;
         if has_restarted {
@@ -147,7 +148,7 @@ impl Planner {
             self.schedulers.handle_new_store(now);
         }
         store.stats = stats;
-        store.crashes.handle_heartbeat(has_restarted, store.may_stop(config), now);
+        store.crashes.handle_heartbeat(has_restarted, was_silent, store.may_stop(config), now);
         store.last_heartbeat = Some(now);
         if store.stream == Stream::Closed {
             store.stream = Stream::Unknown;

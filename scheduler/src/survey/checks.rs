@@ -37,6 +37,14 @@ pub enum FindingKind {
     Damaged {
         replicas: u64,
     },
+    /// Stores whose disks are so full that they reject writes, with the usage of the fullest.
+    Full {
+        used_per_mille: u64,
+    },
+    /// Stores that keep failing, with the most failures that one had in the last hour.
+    Flapping {
+        failures: u64,
+    },
     DrainBlocked,
     RepairBlocked,
     /// Too few stores match the placement rule in [`Finding::reason`], but no Region is affected yet.
@@ -116,6 +124,16 @@ impl Finding {
                 "STORE_DAMAGED",
                 format!("{stores} report{s} damaged data in {}", count(replicas, "replica")),
             ),
+            FindingKind::Full { used_per_mille } => {
+                next.push("pd-ctl -o table store".to_owned());
+                let (disk, used) =
+                    (if one { "its disk" } else { "the fullest disk" }, percent(used_per_mille));
+                ("STORE_FULL", format!("{stores} {has} no room for writes: {disk} is {used} full"))
+            }
+            FindingKind::Flapping { failures } => {
+                let up_to = if one { "" } else { "up to " };
+                ("STORE_FLAPPING", format!("{stores} failed {up_to}{failures} times in the last hour"))
+            }
             FindingKind::DrainBlocked => {
                 let left = count(self.count, "replica");
                 let size = self.bytes.map_or(String::new(), |size| format!(" ({})", bytes(size)));
@@ -264,6 +282,8 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
     }
     findings.extend(evicted_leaders(survey));
     findings.extend(full_stores(survey));
+    findings.extend(low_space_stores(survey));
+    findings.extend(flapping_stores(survey));
     findings.extend(damaged_stores(survey));
     findings.extend(slow_stores(survey));
     findings.extend(crowded_regions(survey));
@@ -287,6 +307,8 @@ enum What {
     Drain(StoreId),
     Repair(RefusalKind),
     LowSpace(StoreId),
+    Full(StoreId),
+    Flapping(StoreId),
     Damaged(StoreId),
     Slow(StoreId),
     Halted,
@@ -301,9 +323,15 @@ impl FirstSeen {
     pub fn keep(&mut self, input: &SurveyInput, holes: &[(Bytes, Bytes)], has_crowded: bool) {
         let stopped = input.drains.iter().filter(|d| d.stopped.is_some()).map(|d| What::Drain(d.store));
         let repairs = input.repairs.iter().map(|r| What::Repair(r.refusal.kind()));
-        let full = input.stores.iter().filter(|s| s.low_space.is_some()).map(|s| What::LowSpace(s.store));
-        let damaged = input.stores.iter().filter(|s| s.damaged > 0).map(|s| What::Damaged(s.store));
-        let slow = input.stores.iter().filter(|s| s.slow.is_some()).map(|s| What::Slow(s.store));
+        let of_stores = input.stores.iter().flat_map(|it| {
+            [
+                (it.low_space.is_some(), What::LowSpace(it.store)),
+                (it.full.is_some(), What::Full(it.store)),
+                (it.flaps.is_some(), What::Flapping(it.store)),
+                (it.damaged > 0, What::Damaged(it.store)),
+                (it.slow.is_some(), What::Slow(it.store)),
+            ]
+        });
         let rest = [
             (input.halted, What::Halted),
             (input.repairs_off.is_some(), What::RepairsOff),
@@ -311,10 +339,10 @@ impl FirstSeen {
             (!input.placement.short_rules().is_empty(), What::TooFewStores),
             (has_crowded, What::Crowded),
         ];
-        let rest = rest.into_iter().filter(|(is, _)| *is).map(|(_, what)| what);
+        let rest = of_stores.chain(rest).filter(|(is, _)| *is).map(|(_, what)| what);
         let known = std::mem::take(&mut self.by_what);
         let now = input.at;
-        let all = stopped.chain(repairs).chain(full).chain(damaged).chain(slow).chain(rest);
+        let all = stopped.chain(repairs).chain(rest);
         self.by_what = all.map(|what| (what, known.get(&what).copied().unwrap_or(now))).collect();
         let since = |start: &Bytes| self.holes.get(start).copied().unwrap_or(now);
         self.holes = holes.iter().map(|(start, _)| (start.clone(), since(start))).collect();
@@ -476,10 +504,21 @@ fn of_stores(
 }
 
 fn full_stores(survey: &Survey) -> Option<Finding> {
-    let (used_per_mille, limit_per_mille) =
-        survey.input.stores.iter().filter_map(|store| store.low_space).max()?;
+    let used_per_mille = survey.input.stores.iter().filter_map(|store| store.full).max()?;
+    Some(of_stores(survey, FindingKind::Full { used_per_mille }, |store| store.full.is_some(), What::Full))
+}
+
+fn low_space_stores(survey: &Survey) -> Option<Finding> {
+    let is_low = |store: &SurveyStore| store.low_space.is_some() && store.full.is_none();
+    let low = survey.input.stores.iter().filter(|store| is_low(store));
+    let (used_per_mille, limit_per_mille) = low.filter_map(|store| store.low_space).max()?;
     let kind = FindingKind::LowSpace { used_per_mille, limit_per_mille };
-    Some(of_stores(survey, kind, |store| store.low_space.is_some(), What::LowSpace))
+    Some(of_stores(survey, kind, is_low, What::LowSpace))
+}
+
+fn flapping_stores(survey: &Survey) -> Option<Finding> {
+    let failures = survey.input.stores.iter().filter_map(|store| store.flaps).max()?;
+    Some(of_stores(survey, FindingKind::Flapping { failures }, |store| store.flaps.is_some(), What::Flapping))
 }
 
 fn damaged_stores(survey: &Survey) -> Option<Finding> {

@@ -1,9 +1,10 @@
 //! Finds out which placement rules are met. It reads all Regions, so it runs only on request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use super::Survey;
+use super::judge::RegionTrouble;
 use crate::model::RegionId;
 use crate::placement::Shortage;
 use crate::refusal::Refusal;
@@ -13,7 +14,9 @@ use crate::refusal::Refusal;
 pub struct RuleState {
     /// Regions in the rule's range whose replicas are not where this rule and the others of their keys require.
     pub regions: u64,
-    /// The first of these Regions.
+    /// Other Regions in its range that have too few healthy voters.
+    pub short: u64,
+    /// The first of all these Regions.
     pub example: Option<RegionId>,
     /// Set if the stores in service cannot satisfy the rule.
     pub shortage: Option<Shortage>,
@@ -25,16 +28,22 @@ impl Survey {
     pub fn unmet_rules(&self) -> BTreeMap<(String, String), RuleState> {
         let placement = &self.input.placement;
         let mut unmet: BTreeMap<(&str, &str), RuleState> = BTreeMap::new();
+        let unhealthy = self.pages.iter().flat_map(|page| page.trouble.regions());
+        let short: BTreeSet<RegionId> = unhealthy
+            .filter(|(_, problem)| problem.trouble.is_some_and(|trouble| trouble <= RegionTrouble::Short))
+            .map(|(region, _)| region.region)
+            .collect();
         self.reader.walk(b"", b"", |walked| {
             let (page, names) = (&*walked.page, self.reader.store_names());
             for (at, entry) in page.entries().iter().enumerate().skip(walked.from) {
-                if entry.is_hole() || placement.is_followed_by(&self.reader, (page, at), &names) {
+                let is_placed = entry.is_hole() || placement.is_followed_by(&self.reader, (page, at), &names);
+                if is_placed && (entry.is_hole() || !short.contains(&entry.id)) {
                     continue;
                 }
                 for name in placement.written_rules().names_within(&page.start_key(at), &page.end_key_of(at))
                 {
                     let state = unmet.entry(name).or_default();
-                    state.regions += 1;
+                    *if is_placed { &mut state.short } else { &mut state.regions } += 1;
                     state.example.get_or_insert(entry.id);
                 }
             }

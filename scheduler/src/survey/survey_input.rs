@@ -23,6 +23,10 @@ pub struct SurveyStore {
     pub bytes: u64,
     /// Used part of the disk and its limit, in per mille. None when the disk is not too full.
     pub low_space: Option<(u64, u64)>,
+    /// Used part of the disk in per mille, if it is so full that TiKV rejects writes.
+    pub full: Option<u64>,
+    /// The store's failures in the last hour, if it keeps failing.
+    pub flaps: Option<u64>,
     /// Number of replicas that the store reports as damaged.
     pub damaged: u64,
     /// Why the store is too slow to get leaders, if it is.

@@ -119,6 +119,7 @@ const fn time_to_notice(code: Code) -> Duration {
         | Code::RegionLastReplica
         | Code::StoreDisconnected
         | Code::StoreDown
+        | Code::StoreMaintenance
         | Code::MemberUnreachable => 0,
         Code::RegionPending | Code::RegionLeftover | Code::RegionCrowded => 11 * 60,
         Code::RegionSilent => 25 * 60,

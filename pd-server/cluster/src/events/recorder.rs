@@ -122,6 +122,11 @@ impl Recorder {
                 self.unwritten.clear();
                 self.paused_until = paused_until.unwrap_or(self.paused_until);
             }
+            if let Ok(cluster) = self.session.cluster()
+                && let Err(error) = cluster.drop_expired_holds(&self.session).await
+            {
+                debug!(%error, "expired holds were not removed; trying again");
+            }
             sleep(INTERVAL).await;
         }
     }
@@ -181,9 +186,9 @@ impl Recorder {
     ) -> Result<Bytes, KvError> {
         let (keys, mut ops) = (&self.session.keys, Vec::new());
         let all = KeyRange::between(key(keys, 0), key(keys, u64::MAX));
-        let expired = key(keys, now_ms().saturating_sub(KEPT_MS));
+        let expired = key(keys, self.session.now_ms().saturating_sub(KEPT_MS));
         if !events.is_empty() {
-            position.at_ms = now_ms().max(position.at_ms + 1);
+            position.at_ms = self.session.now_ms().max(position.at_ms + 1);
             events.iter_mut().for_each(|event| event.at_ms = position.at_ms);
             let (key, value) = (key(keys, position.at_ms), json(&events));
             position.bytes += (key.len() + value.len()) as u64;

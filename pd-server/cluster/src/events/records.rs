@@ -73,13 +73,15 @@ pub async fn since(session: &LeaderSession, after: Revision) -> Result<(Vec<Even
     if changes.is_empty() {
         return Ok((Vec::new(), reached));
     }
-    Ok((kv.off_thread(move |kv| describe(kv, &keys, changes)).await?, reached))
+    let now_ms = session.now_ms();
+    Ok((kv.off_thread(move |kv| describe(kv, &keys, changes, now_ms)).await?, reached))
 }
 
 fn describe(
     kv: &Kv,
     keys: &Keys,
     changes: Vec<(Record, String, state::Event)>,
+    now_ms: u64,
 ) -> Result<Vec<Event>, KvError> {
     let (mut events, mut rules) = (Vec::new(), Vec::new());
     for (record, name, change) in changes {
@@ -102,7 +104,7 @@ fn describe(
         match record {
             Record::Store => events.extend(store(decoded(before), decoded(after))),
             Record::Member => events.extend(member(decoded(before), decoded(after))),
-            Record::Holds => events.extend(held(before, after)),
+            Record::Holds => events.extend(held(before, after, now_ms)),
             Record::Mutes => events.extend(muted(before, after)),
             Record::Fields(kind) => {
                 events.extend(fields(kind, &with_member_name(kv, keys, name), before, after));
@@ -209,26 +211,35 @@ fn schedulers(record: Option<&[u8]>) -> BTreeSet<String> {
     all.filter(|it| it["disable"] != true).filter_map(|it| it["type"].as_str().map(str::to_owned)).collect()
 }
 
-fn held(before: Option<&[u8]>, after: Option<&[u8]>) -> Vec<Event> {
+fn held(before: Option<&[u8]>, after: Option<&[u8]>, now_ms: u64) -> Vec<Event> {
     let [before, after] = [before, after].map(|value| value.map(holds::decode).unwrap_or_default());
-    let of_stores = |stores: Vec<u64>, text: String| Event { stores, ..event(EventKind::Config, &text) };
-    let is_new = |hold: &&Hold| {
-        let has_its_stores = |old: &Hold| hold.stores.iter().all(|store| old.stores.contains(store));
-        !before.iter().any(|old| old.since_ms == hold.since_ms && has_its_stores(old))
+    let of_stores =
+        |stores: &[u64], text: String| Event { stores: stores.to_vec(), ..event(EventKind::Config, &text) };
+    let named = |hold: &Hold, stores: &[u64]| match hold.selector.contains('=') && hold.stores == stores {
+        true => format!("{} ({})", hold.selector, store_names(stores)),
+        false => store_names(stores),
     };
-    let began = after.iter().filter(is_new).map(|hold| {
+    // A hold keeps its start when some of its stores are released.
+    let continues = |old: &Hold, new: &Hold| {
+        (&old.by, old.since_ms) == (&new.by, new.since_ms)
+            && new.stores.iter().all(|id| old.stores.contains(id))
+    };
+    let began = after.iter().filter(|new| !before.iter().any(|old| continues(old, new))).map(|hold| {
         let (stores, time) =
-            (store_names(&hold.stores), duration(hold.until_ms.saturating_sub(hold.since_ms)));
-        of_stores(hold.stores.clone(), format!("{} put {stores} on hold for {time}", hold.by))
+            (named(hold, &hold.stores), duration(hold.until_ms.saturating_sub(hold.since_ms)));
+        of_stores(&hold.stores, format!("{} put {stores} on hold for {time}", hold.by))
     });
-    let running = before.iter().filter(|hold| hold.until_ms > pd_kv::wall_clock::now_ms());
-    let freed = running
-        .flat_map(|hold| hold.stores.iter().copied())
-        .filter(|id| after.iter().all(|hold| !hold.stores.contains(id)));
-    let freed: Vec<u64> = freed.collect();
-    let ended = (!freed.is_empty())
-        .then(|| of_stores(freed.clone(), format!("the hold of {} was ended", store_names(&freed))));
-    began.chain(ended).collect()
+    let ended = before.iter().filter_map(|old| {
+        let is_renewal = |new: &Hold| (&new.by, &new.stores) == (&old.by, &old.stores);
+        let is_kept = |id: &u64| {
+            after.iter().any(|new| (continues(old, new) || is_renewal(new)) && new.stores.contains(id))
+        };
+        let freed: Vec<u64> = old.stores.iter().copied().filter(|id| !is_kept(id)).collect();
+        let how = if old.until_ms <= now_ms { "expired" } else { "was ended" };
+        (!freed.is_empty())
+            .then(|| of_stores(&freed, format!("{}'s hold of {} {how}", old.by, named(old, &freed))))
+    });
+    ended.chain(began).collect()
 }
 
 fn muted(before: Option<&[u8]>, after: Option<&[u8]>) -> Vec<Event> {

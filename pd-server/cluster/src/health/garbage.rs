@@ -1,4 +1,4 @@
-//! The check for a service or transaction that holds garbage collection back for long, or a broken record that stops it.
+//! The checks for garbage collection that has stopped, or that a service, a transaction or a broken record holds back.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -76,6 +76,19 @@ pub fn check(need: &GcNeed, now_ms: u64) -> Option<Check> {
             Some(single(Code::GcHeldBack, summary, "pd-ctl gc-state all"))
         }
     }
+}
+
+/// `safe_point` has not advanced lately.
+pub fn stalled(safe_point: u64, now_ms: u64) -> Option<Check> {
+    let since_ms = safe_point >> LOGICAL_BITS;
+    let age_ms = now_ms.checked_sub(since_ms).filter(|age_ms| *age_ms >= HELD_MS_MIN)?;
+    let summary = format!("garbage collection has stopped, and its safe point is {} old", duration(age_ms));
+    let next = "select * from mysql.tidb where variable_name like 'tikv_gc%'";
+    Some(Check {
+        since_ms: Some(since_ms),
+        oldest_ms: Some(age_ms),
+        ..single(Code::GcStalled, summary, next)
+    })
 }
 
 fn held_back(need: &Blocker, now_ms: u64) -> Option<Check> {

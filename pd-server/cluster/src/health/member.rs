@@ -8,9 +8,11 @@ use pd_kv::keys::Keys;
 use pd_kv::state::Phase;
 use pd_kv::wall_clock::now_ms;
 use pd_member::{MemberId, MemberState, answers};
+use pd_records::gc;
 use tls::Tls;
 
 use super::installation::Installation;
+use super::maintenance::HoldsInForce;
 use super::security::MemberSecurity;
 use super::status::MemberPart;
 use super::{HealthMonitor, WAIT_MAX};
@@ -46,8 +48,17 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
             None => None,
         }
     };
-    let (bootstrapped, (), gc_need, switch) =
-        tokio::join!(bootstrapped(monitor, cluster_id), asked, gc_need, pd.migration.progress());
+    let standing_safe_point = async {
+        let keys = Keys::new(cluster_id.filter(|_| serves)?);
+        pd.kv.read_for_display(WAIT_MAX, move |kv| gc::standing_safe_point(kv, &keys)).await.ok()?
+    };
+    let (bootstrapped, (), gc_need, standing_safe_point, switch) = tokio::join!(
+        bootstrapped(monitor, cluster_id),
+        asked,
+        gc_need,
+        standing_safe_point,
+        pd.migration.progress()
+    );
     let ahead_ms = pd.clock.unguarded_ms().saturating_sub(pd.clock.now_ms());
     let counters = pd.tso.counters();
     let newest_ms = counters.physical_ms.load(Relaxed).max(counters.first_ms.load(Relaxed));
@@ -92,6 +103,8 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         timestamps_ahead_ms: newest_ms.saturating_sub(as_of_ms),
         unapplied: pd.replicated_config.now().unapplied(),
         gc_need,
+        standing_safe_point,
+        holds: HoldsInForce::default(),
         shadow: pd.shadow.as_ref().map(|shadow| shadow.state()),
         handed_back: match pd.kv.phase() {
             Phase::HandedBack(record) => Some(record),

@@ -12,6 +12,7 @@ pub mod forecast;
 mod garbage;
 mod installation;
 mod loss;
+mod maintenance;
 mod member;
 pub mod mutes;
 mod reason;
@@ -172,11 +173,14 @@ impl HealthMonitor {
         };
         let ((part, planner_stuck_ms, cluster), member, muted) =
             tokio::join!(cluster, member::collect(self), self.mutes());
-        let mut health = status::health_status(part.as_ref(), &MemberPart { planner_stuck_ms, ..member });
+        let holds = maintenance::HoldsInForce {
+            all: cluster.as_ref().map(|cluster| cluster.holds.in_force()).unwrap_or_default(),
+            now_ms: self.pd.clock.record_ms(),
+        };
+        let mut health =
+            status::health_status(part.as_ref(), &MemberPart { planner_stuck_ms, holds, ..member });
         if let Some(cluster) = cluster {
             self.name_tables(&cluster, &mut health.checks).await;
-            health.holds = cluster.holds.in_force();
-            health.survives.take_if(|_| !health.holds.is_empty());
         }
         mutes::apply(health, &muted)
     }

@@ -83,6 +83,9 @@ fn problem(state: &RuleState) -> String {
     match &state.shortage {
         Some(shortage) if state.regions == 0 => shortage.to_string(),
         Some(shortage) => format!("{regions}, because {shortage}"),
+        None if state.regions == 0 => {
+            format!("{} with too few healthy replicas", count(state.short, "region"))
+        }
         None => regions,
     }
 }

@@ -17,6 +17,7 @@ use scheduler::{ClusterHealth, FindingKind, Survives, Time};
 use super::availability::{self, Pauses};
 use super::failed_tombstones::{self, FailedTombstone};
 use super::installation::{self, Installation};
+use super::maintenance::{self, HoldsInForce};
 use super::security::{self, MemberSecurity};
 use super::{dr_auto_sync, filling_stores, findings, garbage, schedule_denied, switch, unreached_stores};
 use crate::{DrStatus, UnreachedStore};
@@ -116,6 +117,9 @@ pub struct MemberPart {
     pub unapplied: Vec<Unapplied>,
     /// The barrier or transaction that needs the oldest snapshots. Only the leader looks for it.
     pub gc_need: Option<garbage::GcNeed>,
+    /// The GC safe point, unless it has advanced lately. Only the leader reads it.
+    pub standing_safe_point: Option<u64>,
+    pub holds: HoldsInForce,
     /// Set if this member leads and announces a URL that does not work.
     pub wrong_url: Option<WrongUrl>,
     /// Set if this member leads and most clients reach only a follower.
@@ -147,6 +151,7 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         found.extend(failed_tombstones::check(&cluster.without_tombstone, member.as_of_ms));
         found.extend(unreached_stores::check(&cluster.unreached, member.as_of_ms));
         found.extend(filling_stores::check(&cluster.filling));
+        maintenance::apply(&mut found, &member.holds, member.as_of_ms);
         found.extend(schedule_denied::check(&cluster.schedule_denied));
         found.extend(cluster.dr_status.as_deref().and_then(dr_auto_sync::check));
     } else if member.serves && member.bootstrapped != Some(false) {
@@ -158,7 +163,8 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         found.extend(timestamps(member));
         found.extend(availability::paused(member));
         found.extend(settings(member));
-        found.extend(member.gc_need.as_ref().and_then(|need| garbage::check(need, member.as_of_ms)));
+        let held_back = member.gc_need.as_ref().and_then(|need| garbage::check(need, member.as_of_ms));
+        found.extend(held_back.or_else(|| garbage::stalled(member.standing_safe_point?, member.as_of_ms)));
     } else if found.is_empty() {
         let leader = member.leader.as_deref().unwrap_or("the leader");
         let summary = format!("this is only {}'s view, because it could not reach {leader}", member.name);
@@ -197,9 +203,9 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
             stores: part.health.heard.stores,
             stores_expected: part.health.heard.stores_expected,
         }),
-        survives: cluster.and_then(survives),
+        survives: cluster.and_then(survives).filter(|_| member.holds.all.is_empty()),
         work: cluster.map(|part| part.work.clone()).unwrap_or_default(),
-        holds: Vec::new(),
+        holds: member.holds.all.clone(),
         checks: found,
         muted: Vec::new(),
         shadow: member.shadow.clone(),

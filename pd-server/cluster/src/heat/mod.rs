@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use pd_kv::keys::Keys;
 use pd_kv::state::{KeyRange, Op};
-use pd_kv::wall_clock::now_ms;
 use scheduler::heat_bands;
 use tracing::debug;
 
@@ -26,12 +25,12 @@ fn key(keys: &Keys, at_ms: u64) -> Bytes {
 /// Stores a column in each minute in which there is any load, and deletes old ones.
 pub(crate) async fn record(session: &LeaderSession) {
     // An idle cluster needs no write, unless its last columns are about to expire.
-    let mut cleaned_ms = now_ms();
+    let mut cleaned_ms = session.now_ms();
     loop {
-        tokio::time::sleep(Duration::from_millis(MINUTE_MS - now_ms() % MINUTE_MS + 1)).await;
+        tokio::time::sleep(Duration::from_millis(MINUTE_MS - session.now_ms() % MINUTE_MS + 1)).await;
         let Ok(cluster) = session.cluster() else { continue };
         let Ok((reader, now)) = cluster.plan(|planner, now| (planner.reader(), now)).await else { return };
-        let at_ms = now_ms();
+        let at_ms = session.now_ms();
         let bands = session.pd.limits.low_priority().spawn_blocking(move || heat_bands(&reader, now));
         let Ok(bands) = bands.await else { continue };
         if bands.is_empty() && at_ms.saturating_sub(cleaned_ms) < KEPT_MS / 24 {

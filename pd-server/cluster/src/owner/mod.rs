@@ -172,7 +172,7 @@ impl Owner {
         // The rules come after the stores, because the planner looks up the stores of each rule.
         let now = owner.now();
         owner.planner.handle_rules(now, rules);
-        stores::holds::apply(&mut owner.planner, now, &holds);
+        stores::holds::apply(&mut owner.planner, now, &holds, owner.wall.record_ms());
         let labels = Arc::clone(&owner.labels.present().compiled);
         owner.planner.handle_labels(now, labels);
         owner

@@ -1,18 +1,17 @@
 //! Holds reserve stores for a stop. They are replicated, and each ends by itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::{Hold, HoldList, StopCheck};
 use arc_swap::ArcSwap;
 use pd_kv::keys::Keys;
 use pd_kv::state::{Kv, KvError, Op, run_to_completion};
-use pd_kv::wall_clock::now_ms;
+use pd_records::tso::WallClock;
 use scheduler::{Planner, StoreId, Time};
 use tokio::sync::Mutex;
 
 use super::selector::of_ids;
-use super::stop_check::judge;
 use crate::{CallError, Cluster, LeaderSession};
 
 /// The name of the record, a JSON list.
@@ -28,24 +27,38 @@ pub enum HoldError {
     Full,
     #[error("none of these stores is on hold")]
     NotHeld,
+    #[error("these stores are held by {}; to end somebody's hold, name the holder with --by", .0.join(" and "))]
+    HeldByOthers(Vec<String>),
     #[error(transparent)]
     Call(#[from] CallError),
 }
 
+/// Whose holds a request ends.
+#[derive(Debug)]
+pub enum Holder {
+    Named(String),
+    /// This user's own, or else those that the user has requested for one other holder.
+    User(String),
+    /// Those of the only holder.
+    Unnamed,
+}
+
 pub(crate) struct Holds {
+    /// The group's clock, because a leader whose own clock is ahead would end holds early.
+    clock: Arc<WallClock>,
     stored: ArcSwap<Vec<Hold>>,
     /// Held from the check of a change to its write, so that each check sees all earlier holds.
     changing: Mutex<()>,
 }
 
 impl Holds {
-    pub fn load(kv: &Kv, keys: &Keys) -> Result<Self, KvError> {
+    pub fn load(kv: &Kv, keys: &Keys, clock: Arc<WallClock>) -> Result<Self, KvError> {
         let stored = kv.get(&keys.health(RECORD))?.map(|found| decode(&found.value)).unwrap_or_default();
-        Ok(Self { stored: ArcSwap::from_pointee(stored), changing: Mutex::default() })
+        Ok(Self { clock, stored: ArcSwap::from_pointee(stored), changing: Mutex::default() })
     }
 
     pub fn in_force(&self) -> Vec<Hold> {
-        let now_ms = now_ms();
+        let now_ms = self.clock.record_ms();
         self.stored.load().iter().filter(|hold| hold.until_ms > now_ms).cloned().collect()
     }
 }
@@ -55,8 +68,8 @@ pub(crate) fn decode(value: &[u8]) -> Vec<Hold> {
 }
 
 /// Replaces the holds of the planner. A store in several holds is held until the last one ends.
-pub(crate) fn apply(planner: &mut Planner, now: Time, holds: &[Hold]) {
-    let (mut ends, now_ms) = (BTreeMap::new(), now_ms());
+pub(crate) fn apply(planner: &mut Planner, now: Time, holds: &[Hold], now_ms: u64) {
+    let mut ends = BTreeMap::new();
     for hold in holds {
         for store in &hold.stores {
             let end = ends.entry(StoreId(*store)).or_insert(now);
@@ -64,6 +77,38 @@ pub(crate) fn apply(planner: &mut Planner, now: Time, holds: &[Hold]) {
         }
     }
     planner.handle_holds(now, &ends);
+}
+
+/// The holds that remain once `holder` has released `stores`. If the holder has a hold of exactly these stores, only that
+/// one ends, so that a host can be released within a zone that stays on hold.
+fn release(mut holds: Vec<Hold>, stores: &[u64], holder: &Holder) -> Result<Vec<Hold>, HoldError> {
+    let holders = |is_meant: &dyn Fn(&Hold) -> bool| {
+        let touched = holds.iter().filter(|hold| hold.stores.iter().any(|store| stores.contains(store)));
+        Vec::from_iter(
+            touched.filter(|hold| is_meant(hold)).map(|hold| hold.by.clone()).collect::<BTreeSet<_>>(),
+        )
+    };
+    let all = holders(&|_| true);
+    let meant = match holder {
+        _ if all.is_empty() => return Err(HoldError::NotHeld),
+        Holder::User(user) if !all.contains(user) => holders(&|hold| hold.user.as_ref() == Some(user)),
+        Holder::Named(name) | Holder::User(name) => holders(&|hold| hold.by == *name),
+        Holder::Unnamed => all.clone(),
+    };
+    let [by] = &meant[..] else { return Err(HoldError::HeldByOthers(all)) };
+    if let Some(exact) = holds.iter().position(|hold| hold.by == *by && hold.stores == stores) {
+        holds.remove(exact);
+        return Ok(holds);
+    }
+    for hold in holds.iter_mut().filter(|hold| hold.by == *by) {
+        let had = hold.stores.len();
+        hold.stores.retain(|store| !stores.contains(store));
+        if hold.stores.len() < had {
+            hold.selector = of_ids(&hold.stores);
+        }
+    }
+    holds.retain(|hold| !hold.stores.is_empty());
+    Ok(holds)
 }
 
 impl Cluster {
@@ -74,6 +119,7 @@ impl Cluster {
             let safe =
                 |check: StopCheck| if check.ok { Ok(()) } else { Err(HoldError::Unsafe(Box::new(check))) };
             let (stores, mut holds) = (hold.stores.clone(), self.holds.in_force());
+            let selector = hold.selector.clone();
             let is_renewal =
                 stores.iter().all(|store| holds.iter().any(|known| known.stores.contains(store)));
             holds.retain(|known| known.stores != stores || known.by != hold.by);
@@ -85,14 +131,14 @@ impl Cluster {
                 // These stores may have stopped already, and must not lose their hold because of trouble elsewhere.
                 return self.save_holds(&session, Some(holds)).await;
             }
-            safe(self.check_stop(&stores, None).await?)?;
+            safe(self.check_stop(&selector, &stores, None).await?)?;
             // Operators went on during that check. From here on they respect the hold, so the second check stays true.
-            let planned = holds.clone();
+            let (planned, clock) = (holds.clone(), Arc::clone(&self.wall));
             let reserve = self.plan(move |planner, now| {
-                apply(planner, now, &planned);
+                apply(planner, now, &planned, clock.record_ms());
                 planner.stop_input(now)
             });
-            let is_safe = safe(judge(reserve.await?, &stores, None).await?);
+            let is_safe = safe(self.judge_stop(reserve.await?, &selector, &stores, None).await?);
             let saved = self.save_holds(&session, if is_safe.is_ok() { Some(holds) } else { None }).await;
             is_safe.and(saved)
         })
@@ -100,45 +146,50 @@ impl Cluster {
         .map_err(CallError::from)?
     }
 
-    /// Takes these stores out of all holds.
+    /// Takes these stores out of one holder's holds.
     pub async fn unhold(
         self: Arc<Self>,
         session: Arc<LeaderSession>,
         stores: Vec<u64>,
+        holder: Holder,
     ) -> Result<(), HoldError> {
         run_to_completion(async move {
             let _one = self.holds.changing.lock().await;
-            let before = self.holds.in_force();
-            let without = |hold: &Hold| {
-                let left: Vec<u64> =
-                    hold.stores.iter().copied().filter(|store| !stores.contains(store)).collect();
-                let selector = if left == hold.stores { hold.selector.clone() } else { of_ids(&left) };
-                (!left.is_empty()).then(|| Hold { selector, stores: left, ..hold.clone() })
-            };
-            let holds: Vec<Hold> = before.iter().filter_map(without).collect();
-            if holds == before {
-                Err(HoldError::NotHeld)
-            } else {
-                self.save_holds(&session, Some(holds)).await
-            }
+            let holds = release(self.holds.in_force(), &stores, &holder)?;
+            self.save_holds(&session, Some(holds)).await
         })
         .await
         .map_err(CallError::from)?
     }
 
+    /// Removes expired holds from the record, so that its history gives them an event.
+    pub(crate) async fn drop_expired_holds(&self, session: &LeaderSession) -> Result<(), KvError> {
+        // A change that is under way drops them too.
+        let Ok(_one) = self.holds.changing.try_lock() else { return Ok(()) };
+        let holds = self.holds.in_force();
+        if holds.len() < self.holds.stored.load().len() {
+            self.write_holds(session, holds).await
+        } else {
+            Ok(())
+        }
+    }
+
     /// Writes `holds`, if there are any. In any case, the planner afterwards has the holds that are stored.
     async fn save_holds(&self, session: &LeaderSession, holds: Option<Vec<Hold>>) -> Result<(), HoldError> {
-        let mut written = Ok(());
-        if let Some(holds) = holds {
-            let value = serde_json::to_vec(&holds).expect("plain fields are JSON");
-            written = session.writer.run(vec![Op::put(session.keys.health(RECORD), value)]).await.map(drop);
-            if written.is_ok() {
-                self.holds.stored.store(Arc::new(holds));
-            }
-        }
-        let stored = self.holds.in_force();
-        self.plan(move |planner, now| apply(planner, now, &stored)).await?;
+        let written = match holds {
+            Some(holds) => self.write_holds(session, holds).await,
+            None => Ok(()),
+        };
+        let (stored, clock) = (self.holds.in_force(), Arc::clone(&self.wall));
+        self.plan(move |planner, now| apply(planner, now, &stored, clock.record_ms())).await?;
         Ok(written.map_err(CallError::from)?)
+    }
+
+    async fn write_holds(&self, session: &LeaderSession, holds: Vec<Hold>) -> Result<(), KvError> {
+        let value = serde_json::to_vec(&holds).expect("plain fields are JSON");
+        session.writer.run(vec![Op::put(session.keys.health(RECORD), value)]).await?;
+        self.holds.stored.store(Arc::new(holds));
+        Ok(())
     }
 
     pub async fn hold_list(&self) -> Result<HoldList, CallError> {
@@ -152,5 +203,38 @@ impl Cluster {
             HoldList { leaders: holds.iter().map(leaders_of).collect(), holds }
         })
         .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_release_ends_only_the_holds_of_one_holder() {
+        let hold = |by: &str, user: Option<&str>, stores: &[u64]| Hold {
+            selector: of_ids(stores),
+            stores: stores.to_vec(),
+            by: by.to_owned(),
+            user: user.map(str::to_owned),
+            ..Hold::default()
+        };
+        let holds = [hold("alice", None, &[1, 2]), hold("alice", None, &[2]), hold("bot", Some("bob"), &[1])];
+        let left = |stores: &[u64], holder| match release(holds.to_vec(), stores, &holder) {
+            Ok(left) => {
+                left.iter().map(|it| format!("{} {}", it.by, it.selector)).collect::<Vec<_>>().join("; ")
+            }
+            Err(error) => error.to_string(),
+        };
+        let (user, named) = (|name: &str| Holder::User(name.into()), |name: &str| Holder::Named(name.into()));
+        assert_eq!(left(&[1], user("alice")), "alice 2; alice 2; bot 1");
+        assert_eq!(left(&[2], user("alice")), "alice 1,2; bot 1");
+        assert_eq!(left(&[1], user("bob")), "alice 1,2; alice 2");
+        assert_eq!(left(&[1], named("bot")), "alice 1,2; alice 2");
+        assert_eq!(left(&[2], Holder::Unnamed), "alice 1,2; bot 1");
+        for holder in [user("carol"), named("bob"), Holder::Unnamed] {
+            assert!(left(&[1], holder).starts_with("these stores are held by alice and bot;"));
+        }
+        assert_eq!(left(&[3], user("alice")), "none of these stores is on hold");
     }
 }

@@ -14,6 +14,7 @@ pub(crate) mod refusal;
 pub(crate) mod scores;
 pub(crate) mod selector;
 pub(crate) mod stop_check;
+pub(crate) mod stop_members;
 pub mod text;
 pub(crate) mod weights;
 

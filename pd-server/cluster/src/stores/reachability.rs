@@ -86,6 +86,27 @@ impl Reachability {
         failed.filter(|it| now_ms.saturating_sub(it.since_ms) >= REPORTED_AFTER_MS).collect()
     }
 
+    /// Those of `stores` that accept no connection now, unless this leader has never reached any store. Unlike
+    /// [`Reachability::reported`], this does not wait for their replicas to fall behind.
+    pub(crate) async fn probe(&self, stores: Vec<StoreId>) -> Vec<StoreId> {
+        let reached: BTreeMap<u64, Announcement> = {
+            let known = self.0.lock();
+            known.iter().filter(|(_, it)| it.is_reached).map(|(id, it)| (*id, it.announced.clone())).collect()
+        };
+        if reached.is_empty() {
+            return Vec::new();
+        }
+        let tries = stream::iter(stores).map(|store| {
+            let announced = reached.get(&store.0).cloned();
+            async move {
+                let Some(announced) = announced else { return Some(store) };
+                fault(&announced).await.map(|_| store)
+            }
+        });
+        let failed: Vec<Option<StoreId>> = tries.buffer_unordered(AT_ONCE).collect().await;
+        failed.into_iter().flatten().collect()
+    }
+
     /// Notes the addresses of a store that has registered.
     pub fn announced(&self, store: &metapb::Store) {
         note(&mut self.0.lock(), store);
@@ -246,6 +267,20 @@ mod tests {
         reach.announced(&local);
         learn(&local, None);
         assert!(announced(&local), "others would reach themselves there");
+    }
+
+    #[tokio::test]
+    async fn a_probe_finds_a_store_that_was_reached_but_no_longer_accepts_connections() {
+        let reach = Reachability::default();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let one = store(1, &listener.local_addr().unwrap().to_string(), 7);
+        let both = || vec![StoreId(1), StoreId(2)];
+        reach.announced(&one);
+        assert_eq!(reach.probe(both()).await, [], "PD may be unable to reach any store");
+        reach.learn(1, &Announcement::of(&one), None);
+        assert_eq!(reach.probe(both()).await, [StoreId(2)]);
+        drop(listener);
+        assert_eq!(reach.probe(both()).await.len(), 2);
     }
 
     #[test]

@@ -5,27 +5,72 @@ use input::number_text::count;
 use scheduler::{Absence, RegionId, StopInput, StopVerdict, StoreId};
 
 use super::selector::{of_ids, store_names};
+use super::stop_members::{Hosts, LostQuorum};
 use crate::{CallError, Cluster};
 
 /// At most this many Regions get a sentence.
 const REASONS_MAX: usize = 3;
 
 impl Cluster {
-    /// With `batch_max`, the result also proposes up to that many of the stores.
-    pub async fn check_stop(&self, stores: &[u64], batch_max: Option<usize>) -> Result<StopCheck, CallError> {
-        judge(self.plan(|planner, now| planner.stop_input(now)).await?, stores, batch_max).await
+    /// Checks the `stores` that `selector` names. With `batch_max`, the result also proposes up to that many of them.
+    pub async fn check_stop(
+        &self,
+        selector: &str,
+        stores: &[u64],
+        batch_max: Option<usize>,
+    ) -> Result<StopCheck, CallError> {
+        let input = self.plan(|planner, now| planner.stop_input(now)).await?;
+        self.judge_stop(input, selector, stores, batch_max).await
+    }
+
+    /// Reads all Regions, on a thread that may block.
+    pub(super) async fn judge_stop(
+        &self,
+        input: StopInput,
+        selector: &str,
+        stores: &[u64],
+        batch_max: Option<usize>,
+    ) -> Result<StopCheck, CallError> {
+        let unreached = self.reach().probe(input.working_stores().collect()).await;
+        let (input, chosen) =
+            (input.with_unreached(unreached), stores.iter().copied().map(StoreId).collect());
+        let verdict = tokio::task::spawn_blocking(move || input.check(&chosen, batch_max.unwrap_or(0))).await;
+        let mut verdict = verdict.map_err(|_| CallError::Over)?;
+
+        let known = self.stores();
+        let present = known.table.values().map(|record| &record.meta).filter(|meta| known.has(meta.id));
+        let hosts = Hosts::new(present.map(|meta| (meta.id, meta.address.as_str())), self.members.states());
+        let held = self.holds.in_force().into_iter().flat_map(|hold| hold.stores).collect();
+        let mut batch = Vec::new();
+        verdict.batch.retain(|store| {
+            batch.push(store.0);
+            // A single store that PD always needs is still proposed, or a rolling restart would never get to it.
+            let lost = hosts.check(&batch, &held).filter(|lost| batch.len() > 1 || !lost.is_permanent);
+            batch.pop_if(|_| lost.is_some()).is_none()
+        });
+        let check = describe(&verdict, stores, batch_max.is_some());
+        Ok(match hosts.check(stores, &held).filter(|_| check.ok) {
+            Some(lost) => without_pd_quorum(check, &lost, selector.contains('=')),
+            None => check,
+        })
     }
 }
 
-/// Reads all Regions, on a thread that may block.
-pub(super) async fn judge(
-    input: StopInput,
-    stores: &[u64],
-    batch_max: Option<usize>,
-) -> Result<StopCheck, CallError> {
-    let chosen = stores.iter().copied().map(StoreId).collect();
-    let verdict = tokio::task::spawn_blocking(move || input.check(&chosen, batch_max.unwrap_or(0))).await;
-    Ok(describe(&verdict.map_err(|_| CallError::Over)?, stores, batch_max.is_some()))
+/// A label names a place, whose hosts are expected to stop. IDs may mean only the stores' processes, which have to be able
+/// to restart even beside the only member.
+fn without_pd_quorum(check: StopCheck, lost: &LostQuorum, is_place: bool) -> StopCheck {
+    let (named, reasons) = (store_names(&check.stores), vec![lost.reason.clone()]);
+    if lost.is_permanent && !is_place {
+        let summary = format!("{named} may stop, but PD loses its quorum if the hosts stop too");
+        return StopCheck { summary, reasons, ..check };
+    }
+    let next = match lost.is_permanent {
+        _ if !check.next.is_empty() => check.next,
+        true => vec![format!("pd-ctl ok-to-stop {}", of_ids(&check.stores))],
+        false => vec!["pd-ctl status".to_owned()],
+    };
+    let summary = format!("{named} must not stop: PD would have no quorum without the hosts");
+    StopCheck { ok: false, summary, reasons, next, ..check }
 }
 
 fn describe(verdict: &StopVerdict, stores: &[u64], has_batch: bool) -> StopCheck {
@@ -65,6 +110,11 @@ fn reason(region: RegionId, absent: &[(StoreId, Absence)]) -> String {
         Absence::Held => format!("store {store} is on hold"),
         Absence::Silent => format!("store {store} is not connected"),
         Absence::Unfit => format!("store {store} is stopping, busy or damaged"),
+        Absence::Slow => format!("the disk of store {store} may be hanging"),
+        Absence::Full => format!("the disk of store {store} is full"),
+        Absence::Unreached => {
+            format!("PD cannot connect to store {store}")
+        }
         Absence::Lagging => format!("its replica on store {store} is lagging"),
     };
     match absent {

@@ -7,10 +7,9 @@ use axum::extract::RawQuery;
 use bytes::Bytes;
 use dashboard::response;
 use pd_cluster::health::mutes::{Unmutable, check_time_and_author};
-use pd_cluster::{CallError, Cluster, HoldError};
+use pd_cluster::{CallError, Cluster, HoldError, Holder};
 use pd_front::Need::{Operate, Read};
 use pd_front::Responder::Leader;
-use pd_kv::wall_clock::now_ms;
 
 use super::admission::admitted;
 use super::error_response::{ErrorResponse, V2Result};
@@ -33,8 +32,8 @@ pub fn routes() -> Vec<Route> {
     ]
 }
 
-/// Checks whether every Region would keep its quorum if these stores stopped now. Lagging replicas and stores on hold count as
-/// missing.
+/// Checks whether every Region and PD itself would keep their quorums if these stores stopped now. Lagging replicas, unfit
+/// stores and stores on hold count as missing.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/ok-to-stop",
@@ -53,8 +52,9 @@ async fn ok_to_stop(session: Session, RawQuery(query): RawQuery) -> V2Result {
     let given = Parameters::parse(query.as_deref(), &["stores", "max"])?;
     let batch_max = given.integer("max", 1, BATCH_MAX)?;
     let check = admitted(&session, FORECAST_TIMEOUT, async |cluster| {
-        let stores = parameters::stores("stores", given.get("stores").unwrap_or_default(), &cluster)?;
-        cluster.check_stop(&stores, batch_max).await.map_err(|_| ErrorResponse::NotLeader)
+        let selector = given.get("stores").unwrap_or_default();
+        let stores = parameters::stores("stores", selector, &cluster)?;
+        cluster.check_stop(selector, &stores, batch_max).await.map_err(|_| ErrorResponse::NotLeader)
     });
     Ok(response::json(&check.await?))
 }
@@ -92,10 +92,16 @@ async fn holds(session: Session, RawQuery(query): RawQuery) -> V2Result {
 )]
 async fn hold(session: Session, RawQuery(query): RawQuery, body: Bytes) -> V2Result {
     Parameters::parse(query.as_deref(), &[])?;
-    let HoldRequest { stores: selector, for_s, by } =
+    let HoldRequest { stores: selector, for_s, by, user } =
         json_body::parse(&body).map_err(|malformed| ErrorResponse::parameter("body", malformed.text))?;
     if let Err(Unmutable::Field(name, text)) = check_time_and_author(for_s, &by) {
         return Err(ErrorResponse::parameter(name, text));
+    }
+    if user.as_ref().is_some_and(|user| check_time_and_author(for_s, user).is_err()) {
+        return Err(ErrorResponse::parameter(
+            "user",
+            "user must have 1 to 64 printable characters".to_owned(),
+        ));
     }
     if selector.len() > SELECTOR_BYTES_MAX {
         return Err(ErrorResponse::parameter(
@@ -103,32 +109,43 @@ async fn hold(session: Session, RawQuery(query): RawQuery, body: Bytes) -> V2Res
             format!("stores exceeds the limit of {SELECTOR_BYTES_MAX} bytes"),
         ));
     }
-    let (cluster, since_ms) = (cluster(&session)?, now_ms());
+    let (cluster, since_ms) = (cluster(&session)?, session.ttl_start_ms());
     let stores = parameters::stores("stores", &selector, &cluster)?;
     let selector = selector.split_whitespace().collect();
-    let hold = Hold { selector, stores, since_ms, until_ms: since_ms + for_s * 1_000, by };
+    let hold = Hold { selector, stores, since_ms, until_ms: since_ms + for_s * 1_000, by, user };
     Arc::clone(&cluster).hold(Arc::clone(&session), hold).await.map_err(rejection)?;
     list(&cluster).await
 }
 
-/// Ends the holds of these stores.
+/// Ends one holder's hold of these stores. Without `by` and `user`, they must have only one holder.
 #[utoipa::path(
     delete,
     path = "/pd/api/v2/holds",
     tag = "stops",
-    params(("stores" = String, Query, description = "IDs or labels: `4,7` or `zone=z1`")),
+    params(
+        ("stores" = String, Query, description = "IDs or labels: `4,7` or `zone=z1`"),
+        ("by" = Option<String>, Query, description = "The holder"),
+        ("user" = Option<String>, Query, description = "Without `by`: the holder, or the user who requested the hold"),
+    ),
     responses(
         (status = 200, description = "The remaining holds", body = HoldList),
         (status = 403, description = "The request comes from a web page, which may only read", body = ApiError),
+        (status = 409, description = "The stores are held by somebody else", body = ApiError),
         (status = 404, description = "None of the stores is on hold", body = ApiError),
         (status = 400, description = "A parameter is unknown or invalid", body = ApiError),
         (status = 503, description = "No leader", body = ApiError),
     )
 )]
 async fn unhold(session: Session, RawQuery(query): RawQuery) -> V2Result {
-    let (given, cluster) = (Parameters::parse(query.as_deref(), &["stores"])?, cluster(&session)?);
+    let (given, cluster) =
+        (Parameters::parse(query.as_deref(), &["stores", "by", "user"])?, cluster(&session)?);
     let stores = parameters::stores("stores", given.get("stores").unwrap_or_default(), &cluster)?;
-    Arc::clone(&cluster).unhold(Arc::clone(&session), stores).await.map_err(rejection)?;
+    let holder = match (given.get("by"), given.get("user")) {
+        (Some(by), _) => Holder::Named(by.to_owned()),
+        (None, Some(user)) => Holder::User(user.to_owned()),
+        (None, None) => Holder::Unnamed,
+    };
+    Arc::clone(&cluster).unhold(Arc::clone(&session), stores, holder).await.map_err(rejection)?;
     list(&cluster).await
 }
 
@@ -150,11 +167,16 @@ fn rejection(error: HoldError) -> ErrorResponse {
                 .join("; "),
         ),
         HoldError::Full => ErrorResponse::full(error.to_string()),
+        HoldError::HeldByOthers(_) => ErrorResponse::not_possible(error.to_string()),
         HoldError::NotHeld => ErrorResponse::missing("stores", error.to_string()),
-        // The change may have been written, and both requests are safe to repeat.
-        HoldError::Call(CallError::Over) => {
-            ErrorResponse::busy("the leader has changed; try again".to_owned())
+        // The change may have been written, and a second release could then cut into a wider hold.
+        HoldError::Call(error) => {
+            let cause = if matches!(error, CallError::Over) {
+                "the leader has changed".to_owned()
+            } else {
+                error.to_string()
+            };
+            ErrorResponse::busy(format!("{cause}; check the holds in `pd-ctl status` before you try again"))
         }
-        HoldError::Call(error) => ErrorResponse::busy(format!("{error}; try again")),
     }
 }

@@ -436,6 +436,14 @@ pub fn oldest_need(kv: &Kv, keys: &Keys, now_s: i64) -> Result<Option<Blocker>, 
     Ok(oldest)
 }
 
+/// The GC safe point, unless it has never been set or has advanced within the history that is still kept, which is
+/// about an hour.
+pub fn standing_safe_point(kv: &Kv, keys: &Keys) -> Result<Option<u64>, KvError> {
+    let found = kv.get(&keys.gc_safe_point())?;
+    let standing = found.filter(|found| found.version == 1 || found.mod_revision <= kv.compacted());
+    Ok(standing.and_then(|found| pd_kv::keys::decode_hex(&found.value).ok()).filter(|ts| *ts > 0))
+}
+
 impl BarrierRequest {
     fn check(&self, ttl_start_s: i64) -> Result<GcBarrier, GcError> {
         let Self { id, ts, ttl_s } = self;

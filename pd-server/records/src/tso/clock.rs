@@ -64,6 +64,11 @@ impl WallClock {
         u64::try_from(self.now_ms()).unwrap_or(0).saturating_mul(NS_PER_MS)
     }
 
+    /// Like [`WallClock::now_ms`], for records that a wrong clock must neither misdate nor expire.
+    pub fn record_ms(&self) -> u64 {
+        u64::try_from(self.now_ms()).unwrap_or(0)
+    }
+
     /// The time from which a TTL that is granted now counts, in ms since 1970. It is the median of the known clocks,
     /// including this one, so a single clock that is far ahead does not prolong the TTL. If there are two middle clocks, the
     /// later one counts, because expiring late is the smaller harm. It is never before [`WallClock::now_ms`].

@@ -255,10 +255,10 @@ fn a_full_disk_is_reported_of_a_store_that_is_busy_or_silent_as_well() {
         ..StoreStats::default()
     });
     scene.beat_stores();
-    assert!(matches!(scene.only().kind, FindingKind::LowSpace { .. }));
+    assert!(matches!(scene.only().kind, FindingKind::Full { .. }));
     scene.stores = vec![1, 2];
     scene.pass(30);
-    let low = scene.health().findings.into_iter().find(|f| matches!(f.kind, FindingKind::LowSpace { .. }));
+    let low = scene.health().findings.into_iter().find(|f| matches!(f.kind, FindingKind::Full { .. }));
     assert_eq!(low.map(|f| f.count), Some(3));
 }
 

@@ -78,7 +78,8 @@ fn many_stores_with_one_trouble_are_one_finding() {
         let stats = StoreStats {
             store: StoreId(id),
             capacity_bytes: 1 << 40,
-            available_bytes: 1 << 30,
+            available_bytes: 1 << 37,
+            used_bytes: 1 << 39,
             ..StoreStats::default()
         };
         scene.planner.handle_store_heartbeat(scene.now, stats).unwrap();
@@ -105,7 +106,9 @@ fn too_few_stores_are_reported_when_no_region_suffers_yet() {
 
 #[test]
 fn halted_scheduling_and_a_full_disk_are_reported() {
-    let mut scene = Scene::with(3, 5, Config { halt_scheduling: true, ..Config::default() });
+    // A higher `low-space-ratio` does not make TiKV accept writes.
+    let mut scene =
+        Scene::with(3, 5, Config { halt_scheduling: true, low_space_per_mille: 1_000, ..Config::default() });
     assert_eq!(scene.only().kind, FindingKind::Halted);
     let stats = StoreStats {
         store: StoreId(2),
@@ -116,8 +119,60 @@ fn halted_scheduling_and_a_full_disk_are_reported() {
     };
     scene.planner.handle_store_heartbeat(scene.now, stats).unwrap();
     let found = scene.health().findings;
-    assert!(matches!(found[1].kind, FindingKind::LowSpace { .. }));
-    assert_eq!(found[1].subjects, [FindingSubject::Store(StoreId(2))]);
+    let kinds: Vec<_> = found.iter().map(|finding| finding.kind).collect();
+    assert_eq!(kinds, [FindingKind::Full { used_per_mille: 1_000 }, FindingKind::Halted]);
+    assert_eq!(found[0].subjects, [FindingSubject::Store(StoreId(2))]);
+}
+
+#[test]
+fn a_store_that_fails_three_times_flaps_unless_its_stops_were_planned() {
+    let mut scene = Scene::new(3, 5);
+    scene.planner.handle_holds(scene.now, &[(StoreId(3), Time(600_000))].into());
+    for _ in 0..3 {
+        assert_eq!(scene.health().findings, Vec::new());
+        scene.stores = vec![1];
+        scene.pass(30);
+        scene.stores = vec![1, 2, 3];
+        scene.pass(10);
+    }
+    let flapping = scene.only().describe();
+    assert_eq!((flapping.0, &*flapping.1), ("STORE_FLAPPING", "store 2 failed 3 times in the last hour"));
+    scene.pass(600);
+    scene.beat_regions();
+    assert_eq!(scene.health().findings, Vec::new());
+}
+
+#[test]
+fn a_rule_is_not_met_while_its_regions_lack_a_voter() {
+    let mut scene = Scene::new(4, 5);
+    scene.health();
+    assert!(scene.survey.unmet_rules().is_empty());
+    scene.stores.retain(|store| *store != 2);
+    scene.pass(30);
+    scene.health();
+    let unmet: Vec<_> = scene.survey.unmet_rules().into_values().map(|it| it.short + it.regions).collect();
+    assert_eq!(unmet, [5]);
+}
+
+#[test]
+fn no_store_may_stop_while_another_hangs_is_full_or_is_not_reached() {
+    use crate::Absence;
+
+    let absent = |change: fn(&mut StoreStats), unreached: Option<StoreId>| {
+        let mut scene = Scene::new(3, 1);
+        let (capacity_bytes, available_bytes) = (1 << 40, 1 << 39);
+        let mut stats =
+            StoreStats { store: StoreId(2), capacity_bytes, available_bytes, ..StoreStats::default() };
+        change(&mut stats);
+        scene.planner.handle_store_heartbeat(scene.now, stats).unwrap();
+        let input = scene.planner.stop_input(scene.now).with_unreached(unreached);
+        assert!(input.check(&[StoreId(2)].into(), 0).is_safe(), "the sick store itself may stop");
+        input.check(&[StoreId(1)].into(), 0).named.pop().map(|(_, absent)| absent[0].1)
+    };
+    assert_eq!(absent(|_| (), None), None);
+    assert_eq!(absent(|stats| stats.slow_score = 100, None), Some(Absence::Slow));
+    assert_eq!(absent(|stats| stats.available_bytes = 0, None), Some(Absence::Full));
+    assert_eq!(absent(|_| (), Some(StoreId(2))), Some(Absence::Unreached));
 }
 
 #[test]

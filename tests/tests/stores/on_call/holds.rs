@@ -51,6 +51,23 @@ async fn a_hold_moves_leaders_delays_repairs_survives_a_failover_and_expires() -
     scene.cluster.passed()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hold_belongs_to_its_holder_and_makes_a_stop_maintenance() -> Result<()> {
+    let scene = Scene::start(1, 6, 12, "").await?;
+    scene.until("hold zone=z1 --for 1h", 0, "may stop").await?;
+    scene.until("hold 1 --for 1h --by bob", 0, "may stop").await?;
+    scene.expect("unhold 4 --by bob", 1, "held by alice").await?;
+    scene.expect("unhold 1 --by bob", 0, "still on hold: zone=z1").await?;
+    scene.until("events", 0, "bob's hold of store 1 was ended").await?;
+
+    scene.stores.stop_zone(1);
+    scene.until("status", 0, "stores 1 and 4 are down for maintenance").await?;
+    scene.until("hold zone=z1 --for 2s", 0, "on hold").await?;
+    scene.until("events", 0, "alice's hold of zone=z1 (stores 1 and 4) expired").await?;
+    scene.until("status", 1, "too few healthy replicas").await?;
+    scene.cluster.passed()
+}
+
 /// PD moves replicas all the time, and also between zones. `SEED` chooses other requests.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_holds_never_cost_a_region_its_majority() -> Result<()> {
@@ -96,7 +113,7 @@ async fn concurrent_holds_never_cost_a_region_its_majority() -> Result<()> {
         for peers in present.iter().chain(&later) {
             ensure!(has_majority(peers, &held), "seed {seed}, round {round}: {peers:?} without {held:?}");
         }
-        scene.run("unhold zone=z1,zone=z2,zone=z3").await?;
+        scene.run("unhold zone=z1,zone=z2,zone=z3 --by test").await?;
     }
     ensure!(
         granted >= ROUNDS && rejected >= ROUNDS && changes >= ROUNDS,

@@ -156,8 +156,11 @@ fn ago_ms(flag: &str, value: &str) -> Result<u64, Failure> {
 
 /// The value of `--by`, or else the current user.
 fn author(args: &Args) -> String {
-    let user = std::env::var("USER").ok().filter(|name| !name.is_empty());
-    args.flag("by").map(str::to_owned).or(user).unwrap_or_else(|| "pd-ctl".to_owned())
+    args.flag("by").map_or_else(current_user, str::to_owned)
+}
+
+fn current_user() -> String {
+    std::env::var("USER").ok().filter(|name| !name.is_empty()).unwrap_or_else(|| "pd-ctl".to_owned())
 }
 
 /// The arguments as one selector of stores, such as `4,7` or `zone=z1`.

@@ -7,7 +7,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::plan::TIMEOUT;
-use super::{author, duration, selector};
+use super::{author, current_user, duration, selector};
 use crate::answer::Answer;
 use crate::command::{Args, Command, Flag, Work};
 use crate::failure::{FAILED, Failure};
@@ -20,9 +20,11 @@ const STORES: &str = "<store_id|label=value>...";
 const POLL: Duration = Duration::from_millis(250);
 /// `hold` stops waiting once no leader has moved for this time.
 const STANDSTILL: Duration = Duration::from_secs(15);
+/// Followers count as lagging for a moment after their leader has moved, so a new hold waits this long for a yes.
+const SETTLING: Duration = Duration::from_secs(10);
 
 pub fn ok_to_stop() -> Command {
-    let about = "check whether stores may stop now (exits with 1 if a region would lose its quorum)";
+    let about = "check whether stores may stop now (exits with 1 if a region or PD would lose its quorum)";
     Command::new("ok-to-stop", STORES, about, Work::Flow(|session, args| Box::pin(check(session, args))))
         .flag(Flag::text(
             "max",
@@ -39,8 +41,12 @@ pub fn hold() -> Command {
 }
 
 pub fn unhold() -> Command {
-    let end = |args: &Args| Ok(ApiRequest::delete(format!("{HOLDS}?stores={}", escaped(&selector(args)?))));
-    Command::new("unhold", STORES, "end the hold of stores", Work::Ask(end))
+    let work = Work::Flow(|session, args| Box::pin(release(session, args)));
+    Command::new("unhold", STORES, "end your hold of stores", work).flag(Flag::text(
+        "by",
+        None,
+        "whose hold to end (default: the current user's)",
+    ))
 }
 
 pub fn hold_line(hold: &Hold) -> String {
@@ -81,23 +87,45 @@ async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
     Ok(Answer { code: if is_safe { 0 } else { FAILED }, ..answer })
 }
 
+/// `holder` is the name and value of a parameter.
+async fn end_hold(session: &Session, selector: &str, holder: (&str, &str)) -> Result<HoldList, Failure> {
+    let request = ApiRequest::delete(format!(
+        "{HOLDS}?stores={}&{}={}",
+        escaped(selector),
+        holder.0,
+        escaped(holder.1)
+    ));
+    Ok(why::read_answer(session, &request.show(Show::Body)).await?.1)
+}
+
+async fn release(session: Session, args: Args) -> Result<Answer, Failure> {
+    let holder = if args.flag("by").is_some() { "by" } else { "user" };
+    let left = end_hold(&session, &selector(&args)?, (holder, &author(&args))).await?;
+    let lines = left.holds.iter().map(|hold| format!("still {}\n", units::plain(&hold_line(hold))));
+    Ok(Answer::words("Success!\n".to_owned() + &lines.collect::<String>()))
+}
+
 async fn reserve(session: Session, args: Args) -> Result<Answer, Failure> {
-    let for_s = duration("for", args.flag("for").unwrap_or_default())?.as_secs();
-    let request =
-        ApiRequest::post(HOLDS, json!({ "stores": selector(&args)?, "for_s": for_s, "by": author(&args) }));
-    let request =
-        ApiRequest { timeout: Some(TIMEOUT), ..request.show(Show::Body).with_error_prefix("no hold: ") };
-    let (mut json, list): (_, HoldList) = why::read_answer(&session, &request).await?;
+    let (for_s, by) = (duration("for", args.flag("for").unwrap_or_default())?.as_secs(), author(&args));
+    let mut body = json!({ "stores": selector(&args)?, "for_s": for_s, "by": by });
+    if by != current_user() {
+        body["user"] = current_user().into();
+    }
+    let (_, earlier): (_, HoldList) = why::read(&session, HOLDS.to_owned()).await?;
+    let request = ApiRequest::post(HOLDS, body).show(Show::Body).with_error_prefix("no hold: ");
+    let (mut json, list): (_, HoldList) =
+        why::read_answer(&session, &ApiRequest { timeout: Some(TIMEOUT), ..request }).await?;
     let typed: String = selector(&args)?.split_whitespace().collect();
-    let own = list.holds.into_iter().zip(list.leaders).rfind(|(hold, _)| hold.selector == typed);
+    let own =
+        list.holds.into_iter().zip(list.leaders).rfind(|(hold, _)| hold.selector == typed && hold.by == by);
     let Some((hold, mut leaders)) = own else { return Err(Failure::local("the hold has already ended\n")) };
+    let is_own = |known: &Hold| (&known.by, &known.stores) == (&hold.by, &hold.stores);
     let mut moved_at = Instant::now();
     while leaders > 0 && moved_at.elapsed() < STANDSTILL {
         sleep(POLL).await;
         // The hold survives a change of PD's leader, so errors only count as a standstill.
         let Ok((newer, list)) = why::read::<HoldList>(&session, HOLDS.to_owned()).await else { continue };
-        let left = list.holds.iter().zip(list.leaders).find(|(known, _)| known.stores == hold.stores);
-        let Some((_, left)) = left else {
+        let Some((_, left)) = list.holds.iter().zip(list.leaders).find(|(known, _)| is_own(known)) else {
             return Err(Failure::local("the hold has ended before its leaders had moved\n"));
         };
         if left < leaders {
@@ -105,17 +133,53 @@ async fn reserve(session: Session, args: Args) -> Result<Answer, Failure> {
         }
         json = newer;
     }
+
     // A hold is renewed without a check, and another store can fail while the leaders move.
-    let (_, check) = stop_check(&session, &args, "").await?;
+    let is_renewal = hold.stores.iter().all(|store| earlier.holds.iter().any(|it| it.stores.contains(store)));
+    let unhold = match args.flag("by") {
+        Some(by) if by.chars().all(|c| c.is_alphanumeric() || "-_.@".contains(c)) => {
+            format!("unhold {typed} --by {by}")
+        }
+        Some(by) => format!("unhold {typed} --by '{}'", by.replace('\'', r"'\''")),
+        None => format!("unhold {typed}"),
+    };
+    let check = settled_check(&session, &args, if is_renewal { Duration::ZERO } else { SETTLING }).await;
+    // The stores of a renewed hold may have stopped already, so it stays in any case.
+    if !is_renewal && !check.as_ref().is_ok_and(|check| check.ok) {
+        let stores = hold.stores.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
+        let ended = end_hold(&session, &stores, ("by", &by)).await;
+        ended.map_err(|failure| {
+            failure.advise(format!("the stores must not stop, but may still be on hold: pd-ctl {unhold}"))
+        })?;
+        let check = check?;
+        let reasons: Vec<String> =
+            [check.summary].into_iter().chain(check.reasons.into_iter().take(1)).collect();
+        return Err(Failure::local(format!("no hold: {}\n", units::plain(&reasons.join("; ")))));
+    }
+    let check = check?;
     let state = match leaders {
         _ if !check.ok => check.summary,
+        0 if !check.reasons.is_empty() => check.summary,
         0 => "the stores lead no regions and may stop".to_owned(),
         _ => format!(
             "the stores may stop, but {} did not move, so those regions will pause for an election",
             units::count(leaders, "leader")
         ),
     };
-    let (next, code) = if check.ok { ("unhold", 0) } else { ("ok-to-stop", FAILED) };
-    let lines = [hold_line(&hold), state, format!("next: pd-ctl {next} {}", hold.selector)];
-    Ok(Answer { code, ..Answer::with_json(lines.map(|line| units::plain(&line) + "\n").concat(), json) })
+    let (next, code) = if check.ok { (unhold, 0) } else { (format!("ok-to-stop {typed}"), FAILED) };
+    let reasons = check.reasons.iter().map(|reason| format!("  {reason}"));
+    let lines = [hold_line(&hold), state].into_iter().chain(reasons).chain([format!("next: pd-ctl {next}")]);
+    Ok(Answer { code, ..Answer::with_json(lines.map(|line| units::plain(&line) + "\n").collect(), json) })
+}
+
+/// Repeats the check for up to `patience`, until it says yes.
+async fn settled_check(session: &Session, args: &Args, patience: Duration) -> Result<StopCheck, Failure> {
+    let deadline = Instant::now() + patience;
+    loop {
+        let check = stop_check(session, args, "").await.map(|(_, check)| check);
+        if check.as_ref().is_ok_and(|check| check.ok) || Instant::now() >= deadline {
+            return check;
+        }
+        sleep(2 * POLL).await;
+    }
 }

@@ -56,7 +56,7 @@ fn is_unknown(word: &str) -> bool {
 }
 
 /// Health statuses that together have all codes.
-fn statuses() -> [Health; 11] {
+fn statuses() -> [Health; 13] {
     let address = "10.0.0.1:2379".to_owned();
     let cluster = ClusterPart {
         health: ClusterHealth { learning: true, findings: findings(), ..ClusterHealth::default() },
@@ -136,7 +136,20 @@ fn statuses() -> [Health; 11] {
     let lapsed = MemberPart { serves: false, no_leader_since_ms: Some(0), ..leader() };
     let follower = MemberPart { leading: false, serves: false, ..leader() };
     let without_leader = MemberPart { leader: None, ..follower.clone() };
+    let is_silent = |it: &Finding| it.kind == FindingKind::StoreSilent(StoreTrouble::Disconnected);
+    let silent = findings().into_iter().filter(is_silent).collect();
+    let stopped =
+        ClusterPart { health: ClusterHealth { findings: silent, ..ClusterHealth::default() }, ..whole() };
+    let hold = api::Hold { selector: "4".into(), stores: vec![4], until_ms: 100, ..api::Hold::default() };
+    let held = |now_ms| MemberPart {
+        holds: HoldsInForce { all: vec![hold.clone()], now_ms },
+        as_of_ms: 1_700_000_000_000,
+        standing_safe_point: Some(1),
+        ..leader()
+    };
     [
+        health_status(Some(&stopped), &held(0)),
+        health_status(Some(&stopped), &held(99)),
         health_status(Some(&cluster), &one_of_two),
         health_status(Some(&recovering), &leader()),
         health_status(None, &alone),
@@ -179,6 +192,8 @@ fn findings() -> Vec<Finding> {
         (FindingKind::RepairsPaused { left_ms: 1 }, Vec::new()),
         (FindingKind::LowSpace { used_per_mille: 900, limit_per_mille: 800 }, stores()),
         (FindingKind::Damaged { replicas: 1 }, stores()),
+        (FindingKind::Full { used_per_mille: 990 }, stores()),
+        (FindingKind::Flapping { failures: 3 }, stores()),
         (FindingKind::Slow, stores()),
         (FindingKind::Crowded, regions()),
         (FindingKind::ZonesIgnored, Vec::new()),

@@ -117,8 +117,15 @@ pub struct Check {
     pub since_latest_ms: Option<u64>,
     /// Age of the oldest case, in ms.
     pub oldest_ms: Option<u64>,
+    /// The cause in at most 80 characters, such as `Zone z2 is down`. Checks with the same headline have one cause, and are
+    /// shown as one entry. Empty if an older version reports the check.
+    #[serde(default)]
+    pub headline: String,
     /// The problem in one sentence.
     pub summary: String,
+    /// What PD will do about it without help, and when.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outlook: Option<String>,
     /// The most likely cause. Null if no other problem causes this one.
     pub cause: Option<CheckCause>,
     /// Some of the affected objects, at most 50.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::words;
+use crate::{WhyLoad, words};
 
 /// A page of stores, sorted by ID.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -119,6 +119,9 @@ pub struct StoreRow {
     pub started_ms: Option<u64>,
     /// Time of its last heartbeat, in ms since 1970.
     pub last_heartbeat_ms: Option<u64>,
+    /// Its mean load. Null if it has not reported any, or is not connected.
+    #[serde(default)]
+    pub load: Option<WhyLoad>,
 }
 
 impl StoreRow {

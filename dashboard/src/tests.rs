@@ -102,6 +102,7 @@ pub(crate) fn a_store(id: u64, address: &str) -> StoreRow {
         version: "8.5.0".into(),
         started_ms: None,
         last_heartbeat_ms: None,
+        load: None,
     }
 }
 

@@ -42,6 +42,7 @@ pub fn row(record: &StoreRecord, planned: &PlannerView) -> Option<StoreRow> {
             .filter(|s| *s > 0)
             .map(|s| s.saturating_mul(1_000)),
         last_heartbeat_ms: heartbeat_ms(meta),
+        load: planned.loads.get(&meta.id).copied().filter(|_| surveyed.status.health.trouble().is_none()),
     })
 }
 

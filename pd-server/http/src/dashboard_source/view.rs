@@ -9,6 +9,7 @@ use std::time::Duration;
 use api::{Figure, OperatorRate, OperatorRow, OperatorState, StoreRow, StoreState, TimestampState, View};
 use dashboard::Depth;
 use pd_cluster::app_state::AppState;
+use pd_cluster::health::why::load::store_loads;
 use pd_cluster::{Cluster, KnownStore, OperatorCounts, PlannerQueries, Stores};
 use pd_kv::keys;
 use pd_kv::keys::Keys;
@@ -35,6 +36,7 @@ pub struct PlannerView {
     /// The planner's time of the response.
     pub now: Time,
     pub stores: BTreeMap<u64, KnownStore>,
+    pub loads: BTreeMap<u64, api::WhyLoad>,
     /// Running operators, at most [`operators::RUNNING_MAX`].
     pub running: Vec<OperatorView>,
     /// Number of all running operators.
@@ -97,13 +99,13 @@ impl Viewer {
             let known = KnownStore::all(planner, now, stores.table.keys().copied());
             let running: Vec<_> = planner.operators().take(operators::RUNNING_MAX).collect();
             let running_count = planner.operators().count();
-            (now, known, running, running_count)
+            (now, known, store_loads(planner).collect(), running, running_count)
         };
         let asked = self.asking.ask(cluster, TIMEOUT, question);
         let (planned, log) = tokio::join!(asked, timeout(TIMEOUT, cluster.operator_log()));
-        let (now, stores, running, running_count) = planned?;
+        let (now, stores, loads, running, running_count) = planned?;
         let story = log.ok()?.ok()?;
-        Some(PlannerView { now, stores, running, running_count, log: story.lines, rates: story.rates })
+        Some(PlannerView { now, stores, loads, running, running_count, log: story.lines, rates: story.rates })
     }
 
     fn snapshot(cluster: &Cluster, planned: PlannerView) -> ClusterSnapshot {
@@ -196,37 +198,18 @@ fn signed(ms: u64) -> i64 {
 
 #[cfg(test)]
 mod tests {
-
-    use api::{Liveness, NodeState};
+    use api::Liveness;
 
     use super::*;
 
     fn store(id: u64, own: u64, available: u64) -> StoreRow {
         StoreRow {
             id,
-            address: String::new(),
-            status_address: String::new(),
-            labels: BTreeMap::new(),
-            state: StoreState::Up,
-            node_state: NodeState::Serving,
             liveness: Liveness::Connected,
             used_bytes: Some(own),
             available_bytes: Some(available),
             capacity_bytes: Some(1_000),
-            full_in_s: None,
-            regions: None,
-            leaders: None,
-            learners: None,
-            pending: None,
-            region_score: None,
-            leader_score: None,
-            slow_score: None,
-            sending_snaps: None,
-            receiving_snaps: None,
-            limits: Vec::new(),
-            version: String::new(),
-            started_ms: None,
-            last_heartbeat_ms: None,
+            ..StoreRow::default()
         }
     }
 

@@ -34,7 +34,12 @@ fn to_api([written, read, queries]: [f32; 3]) -> WhyLoad {
 }
 
 pub(super) fn of_store(planner: &Planner, store: StoreId) -> Option<WhyLoad> {
-    planner.store_loads().find(|(id, ..)| *id == store).map(|(_, read, written)| to_api(rates(read, written)))
+    store_loads(planner).find(|(id, _)| *id == store.0).map(|(_, load)| load)
+}
+
+/// The mean load of each store that has reported any.
+pub fn store_loads(planner: &Planner) -> impl Iterator<Item = (u64, WhyLoad)> + '_ {
+    planner.store_loads().map(|(store, read, written)| (store.0, to_api(rates(read, written))))
 }
 
 /// For example `42 % of its share of the reads (in bytes)`.

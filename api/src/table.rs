@@ -1,5 +1,7 @@
 //! The tables of TiDB.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -12,4 +14,8 @@ pub struct TableRange {
     pub start_hex: String,
     /// The first key after the table in upper-case hex.
     pub end_hex: String,
+    /// The names of its indexes by their IDs, as far as they are known.
+    #[serde(default)]
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub indexes: BTreeMap<i64, String>,
 }

@@ -1,11 +1,15 @@
 //! Decodes the keys of Regions for people: into keyspace, table, index and row if TiDB wrote them.
 
+mod values;
+
 /// TiKV stores a key in groups of this many bytes. A marker after each group says how many of them are padding.
 const GROUP: usize = 8;
 /// Most bytes of a user's key that a text shows.
 const SHOWN_MAX: usize = 48;
 /// TiDB flips this bit of its integers, so that they sort like their bytes.
 const SIGN: u64 = 1 << 63;
+/// While TiDB builds an index, it sets the bits above these in the ID of a temporary one.
+const INDEX_ID_BITS: i64 = (1 << 48) - 1;
 
 /// A table of TiDB, or a partition of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,13 +23,15 @@ pub struct Table {
 pub struct Style<'a> {
     /// Returns the name of a table, such as `shop.orders`.
     pub name: &'a dyn Fn(Table) -> Option<String>,
+    /// Returns the name of a table's index with this ID.
+    pub index: &'a dyn Fn(Table, i64) -> Option<String>,
     /// Redacts the parts of a key that come from users' rows.
     pub user_data: &'a dyn Fn(&str) -> String,
 }
 
 impl Default for Style<'_> {
     fn default() -> Self {
-        Style { name: &|_| None, user_data: &str::to_owned }
+        Style { name: &|_| None, index: &|_, _| None, user_data: &str::to_owned }
     }
 }
 
@@ -65,14 +71,15 @@ impl Style<'_> {
         in_keyspace(table.keyspace, name)
     }
 
-    /// Such as `shop.orders, row 175000` or `table 114, index 1`. The empty key is the start of the key space.
+    /// Such as `shop.orders, row 175000` or `shop.orders, index by_name at ("Ann", 7)`. The empty key is the start of the key space.
     #[must_use]
     pub fn key(&self, key: &[u8]) -> String {
         let (keyspace, key) = decode(key);
         match (split_table(&key), keyspace) {
             (Some((id, [])), _) => self.table(Table { keyspace, id }),
             (Some((id, rest)), _) => {
-                format!("{}, {}", self.table(Table { keyspace, id }), self.in_table(rest))
+                let table = Table { keyspace, id };
+                format!("{}, {}", self.table(table), self.in_table(table, rest))
             }
             (None, None) if key.is_empty() => "the start".to_owned(),
             (None, Some(keyspace)) if key.is_empty() => format!("keyspace {keyspace}"),
@@ -86,48 +93,87 @@ impl Style<'_> {
         if key.is_empty() { "the end".to_owned() } else { self.key(key) }
     }
 
-    /// Such as `shop.orders, row 100 to row 200`.
+    /// Such as `shop.orders, row 100 to before row 200`.
     #[must_use]
     pub fn range(&self, start: &[u8], end: &[u8]) -> String {
-        let (from, table) = (self.key(start), Table::of(start));
-        let (_, decoded) = decode(end);
-        match (table, split_table(&decoded)) {
+        let (from, (_, first), (_, after)) = (self.key(start), decode(start), decode(end));
+        let rests = [&first, &after].map(|key| split_table(key).map_or(&[][..], |(_, rest)| rest));
+        match (Table::of(start), Table::of(end)) {
             _ if start.is_empty() && end.is_empty() => "all keys".to_owned(),
             (Some(table), _) if start == table.start_key() && end == table.end_key() => from,
             (Some(table), _) if end == table.end_key() => format!("{from} to the table's end"),
-            (Some(_), Some((_, rest))) if Table::of(end) == table => {
-                format!("{from} to {}", self.in_table(rest))
+            (Some(table), Some(same)) if table == same => {
+                let [since, until] = rests.map(|rest| self.in_table(table, rest));
+                match rests {
+                    [_, b"_r"] => format!("{from} to the end of the indexes"),
+                    // Indexes are stored before rows. The rows come first here, so that their load is not taken for an index's.
+                    [[b'_', b'i', ..], [b'_', b'r', ..]] => {
+                        format!("{}, the rows before {until}, and everything from {since}", self.table(table))
+                    }
+                    _ => format!("{from} to before {until}"),
+                }
             }
-            _ => format!("{from} to {}", self.end_key(end)),
+            (_, Some(table)) if rests[1].is_empty() => {
+                format!("{from} to the start of {}", self.table(table))
+            }
+            _ if end.is_empty() => format!("{from} to the end"),
+            _ => format!("{from} to before {}", self.key(end)),
         }
     }
 
-    fn in_table(&self, rest: &[u8]) -> String {
+    fn in_table(&self, table: Table, rest: &[u8]) -> String {
         match rest {
             b"_r" => "first row".to_owned(),
             [b'_', b'r', handle @ ..] => match split_integer(handle) {
                 Some((row, [])) => format!("row {}", (self.user_data)(&row.to_string())),
-                _ => format!("row {}", self.bytes(handle)),
+                _ => format!("row {}", self.values(handle)),
             },
             [b'_', b'i', index @ ..] => match split_integer(index) {
-                Some((index, [])) => format!("index {index}"),
-                Some((index, values)) => format!("index {index} at {}", self.bytes(values)),
+                Some((id, values)) => {
+                    let name = (self.index)(table, id & INDEX_ID_BITS).unwrap_or_else(|| id.to_string());
+                    if values.is_empty() {
+                        format!("index {name}")
+                    } else {
+                        format!("index {name} at {}", self.values(values))
+                    }
+                }
                 None => "first index".to_owned(),
             },
             other => self.bytes(other),
         }
     }
 
-    /// Printable bytes in quotes, and others in hex.
-    fn bytes(&self, bytes: &[u8]) -> String {
-        let shown = &bytes[..bytes.len().min(SHOWN_MAX)];
-        let text = if shown.iter().all(|byte| byte.is_ascii_graphic() || *byte == b' ') {
-            format!("\"{}\"", shown.escape_ascii())
-        } else {
-            shown.iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().concat()
-        };
-        (self.user_data)(&if shown.len() < bytes.len() { text + "…" } else { text })
+    /// The columns of an index entry or of a clustered primary key.
+    fn values(&self, encoded: &[u8]) -> String {
+        (self.user_data)(&values::text(encoded))
     }
+
+    fn bytes(&self, bytes: &[u8]) -> String {
+        (self.user_data)(&quoted_or_hex(bytes, false))
+    }
+}
+
+/// Readable text in quotes, and other bytes in hex. `is_cut` says that the value goes on.
+fn quoted_or_hex(bytes: &[u8], is_cut: bool) -> String {
+    let shown = &bytes[..bytes.len().min(SHOWN_MAX)];
+    let is_cut = is_cut || shown.len() < bytes.len();
+    let text = match str::from_utf8(shown) {
+        // The cut can be inside a character.
+        Err(error) if is_cut && error.error_len().is_none() => {
+            str::from_utf8(&shown[..error.valid_up_to()]).ok()
+        }
+        text => text.ok(),
+    };
+    let is_readable = |text: &&str| crate::invisible(text.trim_matches(' ')).is_none();
+    let text = match text.filter(is_readable) {
+        Some(text) => format!("{text:?}"),
+        None => hex(shown),
+    };
+    if is_cut { text + "…" } else { text }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().concat()
 }
 
 /// The beginning of a key, with at most `groups` times nine bytes. An encoded key stays one, so that it still decodes.
@@ -164,15 +210,22 @@ fn decode(stored: &[u8]) -> (Option<u32>, Vec<u8>) {
 
 /// Ignores what follows the last group, such as a timestamp.
 fn without_groups(stored: &[u8]) -> Option<Vec<u8>> {
-    let mut key = Vec::with_capacity(stored.len());
-    for group in stored.chunks_exact(GROUP + 1) {
+    split_groups(stored).and_then(|(key, rest)| rest.map(|_| key))
+}
+
+/// The bytes of the groups, and what follows them. That is `None` if the last group is missing or incomplete.
+fn split_groups(mut stored: &[u8]) -> Option<(Vec<u8>, Option<&[u8]>)> {
+    let mut bytes = Vec::with_capacity(stored.len());
+    while let Some((group, rest)) = stored.split_at_checked(GROUP + 1) {
         let length = GROUP.checked_sub(usize::from(u8::MAX - group[GROUP]))?;
-        key.extend(&group[..length]);
+        bytes.extend(&group[..length]);
         if length < GROUP {
-            return group[length..GROUP].iter().all(|byte| *byte == 0).then_some(key);
+            return group[length..GROUP].iter().all(|byte| *byte == 0).then_some((bytes, Some(rest)));
         }
+        stored = rest;
     }
-    None
+    bytes.extend(stored.iter().take_while(|byte| **byte != 0));
+    Some((bytes, None))
 }
 
 fn encode(key: &[u8]) -> Vec<u8> {
@@ -241,7 +294,14 @@ mod tests {
             Style { name: &|table| (table == ORDERS).then(|| "shop.orders".into()), ..Style::default() };
         let (first, second) = (key(b"", b"_r", 1), key(b"", b"_r", 2));
         assert_eq!(style.range(&ORDERS.start_key(), &ORDERS.end_key()), "shop.orders");
-        assert_eq!(style.range(&first, &second), "shop.orders, row 1 to row 2");
+        assert_eq!(style.range(&first, &second), "shop.orders, row 1 to before row 2");
+        let later = Table { id: 120, ..ORDERS }.start_key();
+        assert_eq!(style.range(&ORDERS.start_key(), &later), "shop.orders to the start of table 120");
+        let style = Style { index: &|_, id| (id == 2).then(|| "by_date".into()), ..style };
+        let mixed = "shop.orders, the rows before row 2, and everything from index by_date";
+        assert_eq!(style.range(&key(b"", b"_i", 2), &second), mixed);
+        assert_eq!(style.key(&key(b"", b"_i", 0x7fff << 48 | 2)), "shop.orders, index by_date");
+        assert_eq!(style.key(&key(b"", b"_r\x01ann\0\0\0\0\0\xfa\x03", 7)), "shop.orders, row (\"ann\", 7)");
         assert_eq!(style.range(&first, &ORDERS.end_key()), "shop.orders, row 1 to the table's end");
         assert_eq!(style.range(&ORDERS.end_key(), b""), "table 119 to the end");
         assert_eq!(style.range(b"", b""), "all keys");

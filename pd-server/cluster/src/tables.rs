@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use http::StatusCode;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::client::legacy::Client;
@@ -33,6 +33,11 @@ const CONCURRENT: usize = 8;
 const SERVERS_MAX: usize = 3;
 /// The definition of a table with thousands of partitions fits into this.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
+/// A name without a database is looked for in at most this many.
+const DATABASES_MAX: usize = 1_000;
+/// TiDB's own databases, which a search for a bare name leaves out.
+const SYSTEM_DATABASES: [&str; 5] =
+    ["mysql", "sys", "information_schema", "performance_schema", "metrics_schema"];
 /// TiDB's own limit for an identifier, in characters.
 const NAME_MAX: usize = 64;
 
@@ -44,15 +49,30 @@ struct Shared {
     kv: Kv,
     client: Client<Connector, Empty<Bytes>>,
     scheme: &'static str,
-    /// Each name with the time at which it expires.
-    known: Mutex<BTreeMap<Table, (Option<String>, Instant)>>,
+    known: Mutex<BTreeMap<Table, Known>>,
     /// Held while names are requested.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
+/// The names of a table, if TiDB has any, with the time at which they expire.
+type Known = (Option<Arc<Named>>, Instant);
+
 /// The names for one response.
 #[derive(Default)]
-pub struct Names(BTreeMap<Table, String>);
+pub struct Names(BTreeMap<Table, Arc<Named>>);
+
+struct Named {
+    table: String,
+    indexes: BTreeMap<i64, String>,
+}
+
+/// A table that was found by its name.
+pub struct Found {
+    /// Such as `shop.orders`.
+    pub name: String,
+    /// Its first and its last partition, or itself twice.
+    pub ends: [Table; 2],
+}
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no TiDB responds on its status port, so tables can only be found by their IDs")]
@@ -81,6 +101,13 @@ struct Definition {
     id: i64,
     name: Identifier,
     partition: Option<Partitions>,
+    index_info: Option<Vec<Index>>,
+}
+
+#[derive(Deserialize)]
+struct Index {
+    id: i64,
+    idx_name: Identifier,
 }
 
 #[derive(Deserialize)]
@@ -104,9 +131,14 @@ impl Names {
     /// Passes `write` the style for texts of this server: with these names, and redacted if that is configured.
     pub fn text<T>(&self, write: impl FnOnce(Style<'_>) -> T) -> T {
         write(Style {
-            name: &|table| self.0.get(&table).cloned(),
+            name: &|table| Some(self.0.get(&table)?.table.clone()),
+            index: &|table, id| self.0.get(&table)?.indexes.get(&id).cloned(),
             user_data: &|text| user_data(text).into_owned(),
         })
+    }
+
+    pub fn indexes(&self, table: Table) -> BTreeMap<i64, String> {
+        self.0.get(&table).map(|named| named.indexes.clone()).unwrap_or_default()
     }
 
     /// The table of a Region. One that reaches beyond it does not show which table has its load.
@@ -152,26 +184,48 @@ impl TableNames {
         }
     }
 
-    /// The first and the last ID of a table's partitions, or its own ID twice. `None` if there is no such table.
+    /// The tables with this name: in one database, or else in all those of users.
     pub async fn find(
         &self,
         keyspace: Option<u32>,
-        database: &str,
+        database: Option<&str>,
         table: &str,
-    ) -> Result<Option<[Table; 2]>, NoTidb> {
-        let escaped = |name: &str| {
-            url::form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>().replace('+', "%20")
+    ) -> Result<Vec<Found>, NoTidb> {
+        let servers = self.0.servers(keyspace).await;
+        let databases: Vec<String> = match database {
+            Some(database) => vec![database.to_owned()],
+            None => {
+                let all = self.0.get::<Vec<Database>>(&servers, "/schema").await?.unwrap_or_default();
+                let is_of_users =
+                    |name: &String| !SYSTEM_DATABASES.iter().any(|it| it.eq_ignore_ascii_case(name));
+                all.iter().map(|it| it.db_name.text()).filter(is_of_users).take(DATABASES_MAX).collect()
+            }
         };
-        let path = format!("/schema/{}/{}", escaped(database), escaped(table));
-        let Some(found) = self.0.get::<Definition>(&self.0.servers(keyspace).await, &path).await? else {
-            return Ok(None);
-        };
-        let ids = || found.partition.iter().flat_map(|all| &all.definitions).map(|partition| partition.id);
-        Ok(Some([ids().min(), ids().max()].map(|id| Table { keyspace, id: id.unwrap_or(found.id) })))
+        let requests: Vec<_> =
+            databases.iter().map(|database| self.0.find(&servers, keyspace, database, table)).collect();
+        let found: Vec<_> = futures::stream::iter(requests).buffered(CONCURRENT).try_collect().await?;
+        Ok(found.into_iter().flatten().collect())
     }
 }
 
 impl Shared {
+    async fn find(
+        &self,
+        servers: &[String],
+        keyspace: Option<u32>,
+        database: &str,
+        table: &str,
+    ) -> Result<Option<Found>, NoTidb> {
+        let escaped = |name: &str| {
+            url::form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>().replace('+', "%20")
+        };
+        let path = format!("/schema/{}/{}", escaped(database), escaped(table));
+        let Some(found) = self.get::<Definition>(servers, &path).await? else { return Ok(None) };
+        let ids = || found.partition.iter().flat_map(|all| &all.definitions).map(|partition| partition.id);
+        let ends = [ids().min(), ids().max()].map(|id| Table { keyspace, id: id.unwrap_or(found.id) });
+        Ok(Some(Found { name: format!("{database}.{}", found.name.text()), ends }))
+    }
+
     fn expired(&self, tables: &BTreeSet<Table>) -> Vec<Table> {
         let (known, now) = (self.known.lock(), Instant::now());
         tables
@@ -202,7 +256,7 @@ impl Shared {
         let _ = tokio::spawn(work).await;
     }
 
-    fn keep(&self, table: Table, name: Result<Option<String>, NoTidb>) {
+    fn keep(&self, table: Table, name: Result<Option<Arc<Named>>, NoTidb>) {
         let mut known = self.known.lock();
         let fresh = if matches!(name, Ok(Some(_))) { FRESH } else { FRESH / 10 };
         // TiDB fails together with the stores, which is when names are needed most.
@@ -213,13 +267,26 @@ impl Shared {
         known.insert(table, (name, Instant::now() + fresh));
     }
 
-    async fn name(&self, servers: &[String], table: Table) -> Result<Option<String>, NoTidb> {
+    async fn name(&self, servers: &[String], table: Table) -> Result<Option<Arc<Named>>, NoTidb> {
         let found = self.get::<TableOfDatabase>(servers, &format!("/db-table/{}", table.id)).await?;
         Ok(found.map(|TableOfDatabase { db_info, table_info }| {
             let mut partitions = table_info.partition.iter().flat_map(|all| &all.definitions);
             let partition =
                 partitions.find(|it| it.id == table.id).map(|it| format!(" (partition {})", it.name.text()));
-            format!("{}.{}{}", db_info.db_name.text(), table_info.name.text(), partition.unwrap_or_default())
+            Arc::new(Named {
+                table: format!(
+                    "{}.{}{}",
+                    db_info.db_name.text(),
+                    table_info.name.text(),
+                    partition.unwrap_or_default()
+                ),
+                indexes: table_info
+                    .index_info
+                    .iter()
+                    .flatten()
+                    .map(|it| (it.id, it.idx_name.text()))
+                    .collect(),
+            })
         }))
     }
 

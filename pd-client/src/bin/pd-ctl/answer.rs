@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 
+use crate::session::Session;
 use crate::table::{self, Columns};
+use crate::table_names::TableNames;
 
 #[derive(Debug, Clone)]
 pub struct Answer {
@@ -70,6 +72,17 @@ impl Answer {
         if form == Form::Table { Answer::words(text) } else { Answer::with_json(text, json) }
     }
 
+    /// Turns a list of Regions into its table already, because that needs the names of tables from the server.
+    pub async fn with_table_names(self, session: &Session) -> Answer {
+        let has_keys =
+            |data: &&Data| session.form == Form::Table && data.columns.is_some_and(Columns::decodes_keys);
+        let Some(data) = self.data.as_ref().filter(has_keys) else { return self };
+        let Ok(value) = serde_json::from_str::<Value>(data.json.as_ref().unwrap_or(&self.text)) else {
+            return self;
+        };
+        Answer::words(table::of(&value, data.columns, &TableNames::ask(session, &value).await))
+    }
+
     pub fn shown(self, form: Form) -> String {
         let Answer { text, data, .. } = self;
         match (form, data) {
@@ -83,7 +96,7 @@ impl Answer {
             }
             (Form::Table, Some(data)) => {
                 match serde_json::from_str::<Value>(data.json.as_ref().unwrap_or(&text)) {
-                    Ok(value) => table::of(&value, data.columns),
+                    Ok(value) => table::of(&value, data.columns, &TableNames::default()),
                     // This is not JSON after all. The text is better than nothing.
                     Err(_) => text,
                 }

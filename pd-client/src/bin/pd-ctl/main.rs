@@ -19,6 +19,7 @@ mod session;
 mod shell;
 mod standard_input;
 mod table;
+mod table_names;
 mod top;
 mod units;
 mod unsupported;

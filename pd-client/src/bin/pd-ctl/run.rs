@@ -131,7 +131,7 @@ async fn answer(command: &Command, args: Args, path: &[&'static str], form: Form
         // If standard error is closed, the note cannot be shown anywhere.
         let _ = writeln!(std::io::stderr(), "note: this is {}", plain(shadow));
     }
-    done
+    Ok(done?.with_table_names(&session).await)
 }
 
 pub fn session(args: &Args, form: Form) -> Result<Session, Failure> {

@@ -1,7 +1,8 @@
 //! Formats answers as tables.
 
-use input::key_text::Style;
 use serde_json::Value;
+
+use crate::table_names::TableNames;
 
 #[derive(Debug)]
 pub struct Columns {
@@ -15,6 +16,12 @@ pub struct Columns {
 /// In place of a pointer: the labels of a store, and the decoded keys of a Region.
 const LABELS: &str = "labels";
 const COVERS: &str = "covers";
+
+impl Columns {
+    pub fn decodes_keys(&self) -> bool {
+        self.columns.iter().any(|(_, path)| *path == COVERS)
+    }
+}
 
 pub const STORES: Columns = Columns {
     list: "/stores",
@@ -101,10 +108,10 @@ pub const HEALTH: Columns = Columns {
 
 /// Formats any answer as a table. A list has the given columns, or the fields of its rows. An object has names and
 /// values.
-pub fn of(value: &Value, columns: Option<&Columns>) -> String {
+pub fn of(value: &Value, columns: Option<&Columns>, names: &TableNames) -> String {
     if let Some(columns) = columns {
         let header = columns.columns.iter().map(|(name, _)| (*name).to_owned()).collect();
-        let row = |item: &Value| columns.columns.iter().map(|(_, path)| cell(item, path)).collect();
+        let row = |item: &Value| columns.columns.iter().map(|(_, path)| cell(item, path, names)).collect();
         let rows = match (columns.list.split_once("/*"), value.pointer(columns.list)) {
             (Some((object, list)), _) => {
                 let fields =
@@ -159,7 +166,7 @@ pub fn lines(header: Vec<String>, rows: Vec<Vec<String>>) -> String {
     text
 }
 
-fn cell(item: &Value, path: &str) -> String {
+fn cell(item: &Value, path: &str, names: &TableNames) -> String {
     match path.split_once("/*") {
         None if path == LABELS => {
             let labels = item["store"]["labels"].as_array().into_iter().flatten();
@@ -168,16 +175,10 @@ fn cell(item: &Value, path: &str) -> String {
                 .collect::<Vec<_>>()
                 .join(",")
         }
-        None if path == COVERS => {
-            let key = |name: &str| hex::decode(item[name].as_str()?).ok();
-            key("start_key")
-                .zip(key("end_key"))
-                .map(|(start, end)| Style::default().range(&start, &end))
-                .unwrap_or_default()
-        }
+        None if path == COVERS => names.covered_by(item).unwrap_or_default(),
         Some((list, rest)) => {
             let items = item.pointer(list).and_then(Value::as_array).into_iter().flatten();
-            items.map(|item| cell(item, rest)).collect::<Vec<_>>().join(",")
+            items.map(|item| cell(item, rest, names)).collect::<Vec<_>>().join(",")
         }
         None => item.pointer(path).map(plain).unwrap_or_default(),
     }
@@ -205,14 +206,18 @@ fn plain(value: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{REGIONS, of};
-    use serde_json::json;
+    use super::{Columns, REGIONS, TableNames};
+    use serde_json::{Value, json};
+
+    fn of(value: &Value, columns: Option<&Columns>) -> String {
+        super::of(value, columns, &TableNames::default())
+    }
 
     #[test]
     fn known_lists_have_their_columns() {
         let regions = json!({"count": 1, "regions": [{"id": 7, "start_key": "", "end_key": "74",
             "peers": [{"store_id": 1}, {"store_id": 20}], "leader": {"store_id": 1}, "approximate_size": 3}]});
-        let expected = "ID  START  END  LEADER  STORES  SIZE MiB  KEYS  COVERS\n7          74   1       1,20    3               the start to \"t\"\n";
+        let expected = "ID  START  END  LEADER  STORES  SIZE MiB  KEYS  COVERS\n7          74   1       1,20    3               the start to before \"t\"\n";
         assert_eq!(of(&regions, Some(&REGIONS)), expected);
         assert_eq!(of(&regions["regions"][0], Some(&REGIONS)), expected, "a single one, too");
     }

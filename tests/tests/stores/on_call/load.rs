@@ -27,6 +27,8 @@ async fn start_tidb(pd: &str) -> Result<()> {
     let by_name = move || async move { table().to_string() };
     let routes =
         axum::Router::new().route("/db-table/{id}", get(by_id)).route("/schema/shop/orders", get(by_name));
+    let databases = json!([{"db_name": {"O": "test"}}, {"db_name": {"O": "shop"}}]).to_string();
+    let routes = routes.route("/schema", get(move || async move { databases }));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let info = json!({"ip": "127.0.0.1", "status_port": listener.local_addr()?.port()});
     tokio::spawn(async move { axum::serve(listener, routes).await });
@@ -46,7 +48,12 @@ async fn a_hot_table_is_named_and_stays_in_the_heat_map_after_a_failover() -> Re
     scene.stores.change(|state| state.regions[HOT].written_per_s = 3 << 20);
     let named = "shop.orders\u{fffd}[2J, row 9000000 to the table's end";
     let why = scene.until("why region 1000039", 0, named).await?;
-    for text in ["but it is hot", "it writes 3 MiB/s, 1,", "moving it would not help", "AUTO_RANDOM"] {
+    for text in [
+        "but it is hot",
+        "3 MiB/s, while its neighbours are almost idle",
+        "moving it would not help",
+        "AUTO_RANDOM",
+    ] {
         ensure!(why.contains(text), "{text}: {why}");
     }
     scene.expect("why region 1000038", 0, "nothing to do").await?;
@@ -55,6 +62,8 @@ async fn a_hot_table_is_named_and_stays_in_the_heat_map_after_a_failover() -> Re
     scene.fail_over().await?;
     let heat = scene.until("heat --table shop.orders", 0, named).await?;
     ensure!(heat.contains("3 MiB/s"), "{heat}");
+    scene.expect("heat --table orders", 0, named).await?;
+    scene.expect("-o table region 1000039", 0, named).await?;
     scene.expect("heat --table shop.nothing", 1, "TiDB has no table").await?;
     ensure!(!scene.expect("heat --table t_104", 0, "").await?.contains("1000039"));
     scene.cluster.passed()

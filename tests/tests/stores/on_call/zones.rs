@@ -43,7 +43,7 @@ async fn a_rule_that_cannot_be_met_is_named_everywhere() -> Result<()> {
         .until("rules", 0, "10 regions not placed as required, because placement rule pd/orders")
         .await?;
     ensure!(rules.contains("table 102  3 voters with zone in (z1, z2), each in its own zone"), "{rules}");
-    let why = scene.expect("why region 1000021", 0, "covers table 102, row 1000000 to row 2000000").await?;
+    let why = scene.expect("why region 1000021", 0, "covers table 102, row 1000000 to before row 2000000").await?;
     ensure!(
         why.contains("because\n  placement rule pd/orders needs")
             && !why.contains("already")

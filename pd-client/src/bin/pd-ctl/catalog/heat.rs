@@ -19,7 +19,7 @@ pub fn command() -> Command {
         Work::Flow(|session, args| Box::pin(show(session, args))),
     )
     .flag(Flag::text("since", Some("1h"), "how far to look back, at most 24h"))
-    .flag(Flag::text("table", None, "only this table, such as shop.orders or t_118"))
+    .flag(Flag::text("table", None, "only this table, such as orders, shop.orders or t_118"))
 }
 
 async fn show(session: Session, args: Args) -> Result<Answer, Failure> {

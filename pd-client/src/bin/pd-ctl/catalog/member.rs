@@ -178,7 +178,7 @@ mod tests {
         let rows = vec![row("b", MemberRole::Learner, ""), row("a", MemberRole::Leader, "0.1.0")];
         let rows = serde_json::to_string(&MemberList { rows, ..MemberList::default() }).unwrap();
         let merged = serde_json::from_str(&with_roles(list, &rows).unwrap()).unwrap();
-        let table = table::of(&merged, Some(&MEMBERS));
+        let table = table::of(&merged, Some(&MEMBERS), &crate::table_names::TableNames::default());
         let first: Vec<Vec<&str>> =
             table.lines().map(|line| line.split_whitespace().take(3).collect()).collect();
         assert_eq!(

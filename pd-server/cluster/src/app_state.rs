@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use axum::extract::FromRef;
 use pd_kv::state::Kv;
+use pd_member::backup::keep_backups;
 use pd_member::leadership::Leadership;
 use pd_member::pd::Pd;
 use pd_member::{Members, Membership};
@@ -67,6 +68,7 @@ impl AppState {
         ));
         tokio::spawn(access.clone().follow(stop.clone()));
         tokio::spawn(keep_dr_state_file(pd.kv.clone(), pd.config.data_dir.clone(), stop.clone()));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(keep_backups(Arc::clone(&pd))));
         tokio::spawn(middleware.clone().follow(stop.clone()));
         if let Some(shadow) = &pd.shadow {
             let follow = crate::shadow::follow(Arc::clone(shadow), sessions.clone());

@@ -10,6 +10,7 @@ pub mod etcd;
 pub mod keys;
 pub mod redaction;
 pub mod restore;
+pub mod snapshot;
 pub mod state;
 pub mod term;
 pub mod wall_clock;

@@ -80,6 +80,9 @@ pub struct MemberIdentity {
     /// The sender's sign of a tikv/pd that was installed by accident.
     #[prost(string, tag = "24")]
     pub stray_tikv_pd: String,
+    /// Why the sender's last scheduled snapshot failed.
+    #[prost(string, tag = "25")]
+    pub backup_problem: String,
 }
 
 /// Identifies one of the members that have agreed to begin the group.

@@ -4,6 +4,7 @@
 //! This crate serves only the peer port. It does not know the client port, the stores or the running planner.
 
 pub mod availability;
+pub mod backup;
 mod catch_up;
 mod change_error;
 mod changes;

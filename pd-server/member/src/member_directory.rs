@@ -51,6 +51,8 @@ pub struct MemberDirectory {
     is_open: bool,
     file_mistakes: String,
     pub(crate) stray_tikv_pd: StrayTikvPd,
+    /// Why the last scheduled snapshot failed. Empty if it did not.
+    pub(crate) backup_problem: Mutex<String>,
     /// A shadow has no other members and serves no stores, so its URLs need no checks.
     pub(crate) is_shadow: bool,
     data_dir: Arc<DataDir>,
@@ -109,6 +111,7 @@ impl MemberDirectory {
             is_open: config.is_open(),
             file_mistakes: shortened(config.file_mistakes.join("; ")),
             stray_tikv_pd: StrayTikvPd::default(),
+            backup_problem: Mutex::default(),
             is_shadow: config.shadow.is_some(),
             data_dir,
             recorded: ArcSwap::from_pointee(MemberRecords::read(&view)),
@@ -190,6 +193,7 @@ impl MemberDirectory {
             knows_import: true,
             file_mistakes: self.file_mistakes.clone(),
             stray_tikv_pd: shortened(self.stray_tikv_pd.sign().unwrap_or_default()),
+            backup_problem: shortened(self.backup_problem.lock().clone()),
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod adopt;
+mod backups;
 mod bad_days;
 mod bad_starts;
 mod deployment_tools;

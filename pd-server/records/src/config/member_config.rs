@@ -45,6 +45,14 @@ sections! {
         dashboard: Dashboard = Dashboard::default(), Section, "the web page";
         controller: Controller = Controller::default(), Section, "resource control of clients";
         metering: Value = json!({}), OnlyShown, "what usage is measured, and where the results are sent";
+        backup: Backup = Backup::default(), Section, "scheduled snapshots";
+    }
+
+    /// Scheduled snapshots.
+    Backup {
+        dir: String = String::new(), AtStart, "directory for scheduled snapshots of PD's state; if empty, none are written";
+        interval: ReadableDuration = hours(1), AtStart, "time between two scheduled snapshots, at least 1 s";
+        keep: u64 = 6, AtStart, "number of scheduled snapshots that the member keeps, at least 1";
     }
 
     /// Logs of a member.

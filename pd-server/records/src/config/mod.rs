@@ -7,6 +7,7 @@
 //! or [`ClusterConfig`].
 
 mod advertised;
+mod backup;
 pub mod catalog;
 mod cluster_config;
 mod controller;
@@ -47,6 +48,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use backup::BackupConfig;
 pub use cluster_config::{ClusterConfig, StoreLimit};
 pub use controller::{change_controller, controller_setting};
 pub use draft::Draft;
@@ -112,6 +114,7 @@ pub struct Config {
     /// Client URL of the tikv/pd that this server only watches. `data_dir` is then temporary, and `peer_urls` is empty.
     pub shadow: Option<ServerUrl>,
     pub log: LogConfig,
+    pub backup: Option<BackupConfig>,
     pub dashboard: DashboardConfig,
     /// How this member protects its connections.
     pub tls: Tls,
@@ -329,6 +332,7 @@ impl Config {
         }
         let log = LogConfig::read(flags, &own.log)?;
         log.check_place(&data_dir).map_err(|reason| wrong("log.file.filename", reason))?;
+        let backup = BackupConfig::read(&own.backup, &data_dir)?.filter(|_| shadow.is_none());
         let mut without_effect = file.without_effect();
         without_effect.extend(flags.without_effect());
         let mut file_mistakes = file.mistakes.clone();
@@ -368,6 +372,7 @@ impl Config {
             adopt,
             shadow,
             log,
+            backup,
             dashboard,
             tls,
             missing_hosts,

@@ -12,8 +12,11 @@ use super::settings::Settings;
 use super::{ClusterConfig, Config, Flags, LogLevel, catalog, document};
 
 /// Settings that are omitted unless they are set. tikv/pd does the same with the first, and does not have the others.
-const LEFT_OUT: [&str; 9] = [
+const LEFT_OUT: [&str; 12] = [
     HALT_SCHEDULING,
+    "backup.dir",
+    "backup.interval",
+    "backup.keep",
     "reported-version",
     "security.allow-plain-text",
     "security.roles.read",

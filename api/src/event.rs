@@ -44,6 +44,9 @@ pub struct Event {
     /// The code of the health check that began or ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<Code>,
+    /// The headline of that check when it began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub headline: Option<String>,
     /// The severity of that check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub severity: Option<Severity>,

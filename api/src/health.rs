@@ -142,6 +142,9 @@ pub struct Check {
     /// The tables of the Regions in `subjects`, at most five.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tables: Vec<String>,
+    /// True if the problem affects every Region.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all_regions: bool,
     /// Suggested next steps: commands, or actions in words.
     pub next: Vec<String>,
     /// End of the mute, in ms since 1970.
@@ -154,7 +157,14 @@ impl Check {
     pub fn table_names(&self) -> Option<String> {
         let others =
             if self.more > 0 || self.tables.len() >= Self::TABLES_MAX { " and possibly others" } else { "" };
-        (!self.tables.is_empty()).then(|| self.tables.join(", ") + others)
+        let names = if self.all_regions { "all tables".to_owned() } else { self.tables.join(", ") + others };
+        (!self.tables.is_empty()).then_some(names)
+    }
+
+    /// The headline, or the summary if an older version reports the check.
+    #[must_use]
+    pub fn title(&self) -> &str {
+        if self.headline.is_empty() { &self.summary } else { &self.headline }
     }
 
     pub const TABLES_MAX: usize = 5;
@@ -236,6 +246,23 @@ impl Health {
             0 if !self.by_leader => 1,
             code => code,
         }
+    }
+
+    /// The checks grouped by their cause, the worst first. Muted ones form their own groups, which come last.
+    #[must_use]
+    pub fn entries(&self) -> Vec<Vec<&Check>> {
+        let is_muted = |check: &Check| check.muted_until_ms.is_some();
+        let mut entries: Vec<Vec<&Check>> = Vec::new();
+        for check in &self.checks {
+            let is_same =
+                |first: &Check| first.title() == check.title() && is_muted(first) == is_muted(check);
+            match entries.iter_mut().find(|entry| is_same(entry[0])) {
+                Some(entry) => entry.push(check),
+                None => entries.push(vec![check]),
+            }
+        }
+        entries.sort_by_key(|entry| is_muted(entry[0]));
+        entries
     }
 
     /// Whether a new leader still waits for reports. Until then, some problems cannot be seen.

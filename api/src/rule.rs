@@ -11,6 +11,9 @@ pub struct RuleList {
     pub total: usize,
     /// Number of all rules that are not met.
     pub unmet: usize,
+    /// True while a new leader waits for reports. A rule without a problem is then not known to be met.
+    #[serde(default)]
+    pub learning: bool,
     /// The requested rules. Those that are not met come first.
     pub rows: Vec<RuleRow>,
 }

@@ -73,6 +73,11 @@ pub(crate) fn store_stats(stats: &StoreHeartbeat) -> StoreStats {
         applying_snapshots: u64::from(stats.applying_snap_count),
         is_busy: stats.is_busy,
         started_s: u64::from(stats.start_time),
+        // The first interval of a TiKV process starts at 0.
+        interval_ms: stats
+            .interval
+            .filter(|it| it.start_timestamp > 0)
+            .map_or(0, |it| it.end_timestamp.saturating_sub(it.start_timestamp).saturating_mul(1_000)),
         is_stopping: stats.is_stopping,
         slow_score: stats.slow_score,
         slow_trend: stats.slow_trend.as_ref().map(|trend| SlowTrend {

@@ -16,6 +16,10 @@ use crate::store_map::StoreMap;
 pub const DISCONNECTED_MS: u64 = 20_000;
 /// The same time for a store whose stream has closed: one lost heartbeat.
 const DISCONNECTED_WITHOUT_STREAM_MS: u64 = 15_000;
+/// A longer time between two heartbeats is a stall, and not how the store is configured. In ms.
+const INTERVAL_MS_MAX: u64 = 120_000;
+/// TiKV's default interval in ms, plus the second that its rounded times can add.
+const USUAL_INTERVAL_MS: u64 = 11_000;
 /// A store without a heartbeat for more than this is unhealthy. In ms.
 const UNHEALTHY_MS: u64 = 600_000;
 /// The recorded time of a store's last heartbeat can be this much older than the real one, in ms. A new planner
@@ -32,6 +36,8 @@ pub(crate) const LEARNING_MS_MAX: u64 = 60_000;
 const SMALL_STORE_BYTES: u64 = 8 << 30;
 /// TiKV rejects leaderships once this part of its disk is used, in per mille.
 const ALMOST_FULL_PER_MILLE: u64 = 950;
+/// By default, TiKV also rejects writes once only this much is free.
+const RESERVE_BYTES: u64 = 5 << 30;
 /// A store that has ignored a leader transfer is avoided for this time in ms.
 const AVOIDED_MS: u64 = 60_000;
 
@@ -57,6 +63,8 @@ pub(crate) struct Store {
     pub weights: StoreWeights,
     /// None when the store has sent no heartbeat since the planner started.
     pub last_heartbeat: Option<Time>,
+    /// The shorter of the last two intervals that the store has reported, because a single long one is a stall.
+    pub interval_ms: u64,
     /// The last heartbeat to an earlier leader, if there is a record.
     pub recorded_heartbeat: Option<Time>,
     /// When the store's process restarted, if it did so since the planner started.
@@ -105,8 +113,7 @@ impl Store {
         // send its first heartbeat to this planner before its replicas are replaced.
         let first_heartbeat_timeout_ms = RECORD_MS_MAX.min(config.max_store_down_time_ms);
         let had_time = !is_new || now.ms_since(self.awaited_since) >= first_heartbeat_timeout_ms;
-        let disconnected_ms =
-            if self.stream == Stream::Closed { DISCONNECTED_WITHOUT_STREAM_MS } else { DISCONNECTED_MS };
+        let disconnected_ms = self.disconnected_ms();
         if is_long && had_time {
             StoreHealth::Down
         } else if is_new && now < self.awaited_until() {
@@ -125,6 +132,17 @@ impl Store {
             StoreHealth::StreamClosed
         } else {
             StoreHealth::Connected
+        }
+    }
+
+    /// The silence after which the store is disconnected. It grows with `pd-store-heartbeat-tick-interval`.
+    fn disconnected_ms(&self) -> u64 {
+        let is_rare = self.interval_ms > USUAL_INTERVAL_MS && self.interval_ms <= INTERVAL_MS_MAX;
+        match (self.stream == Stream::Closed, is_rare) {
+            (true, false) => DISCONNECTED_WITHOUT_STREAM_MS,
+            (false, false) => DISCONNECTED_MS,
+            (true, true) => self.interval_ms * 3 / 2,
+            (false, true) => self.interval_ms * 2,
         }
     }
 
@@ -233,6 +251,13 @@ impl Store {
 
     pub fn is_almost_full(&self) -> bool {
         self.used_per_mille().is_some_and(|used| used >= ALMOST_FULL_PER_MILLE)
+    }
+
+    /// True if TiKV would reject writes with its default settings. On a disk of less than twice the default reserve, someone must
+    /// have lowered that.
+    pub fn rejects_writes(&self) -> bool {
+        let StoreStats { capacity_bytes, available_bytes, .. } = self.stats;
+        self.is_almost_full() || capacity_bytes >= 2 * RESERVE_BYTES && available_bytes <= RESERVE_BYTES
     }
 
     /// Until when leaders avoid the store because it has ignored a transfer. None if they do not.
@@ -352,6 +377,7 @@ impl Stores {
                     disk_use: None,
                     weights: StoreWeights::default(),
                     last_heartbeat: None,
+                    interval_ms: 0,
                     recorded_heartbeat: None,
                     restarted_at: None,
                     crashes: Crashes::default(),

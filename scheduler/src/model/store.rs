@@ -200,6 +200,8 @@ pub struct StoreStats {
     pub is_busy: bool,
     /// When the store's process started, in seconds since 1970 by its own clock. 0 when it does not report this.
     pub started_s: u64,
+    /// The time since its previous heartbeat, by its own account. 0 when it does not report this.
+    pub interval_ms: u64,
     /// The store is about to stop, and waits until its leaders have moved away.
     pub is_stopping: bool,
     /// How slow the store finds its own disk, from 1 to 100. 0 when it does not report this.

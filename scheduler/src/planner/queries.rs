@@ -29,7 +29,7 @@ impl Planner {
         let unfit = |store: &crate::cluster::Store| {
             if cluster.hanging.has(store.meta.id) {
                 Some(Absence::Slow)
-            } else if store.is_almost_full() {
+            } else if store.rejects_writes() {
                 Some(Absence::Full)
             } else {
                 let is_damaged = cluster.damage.count(store.meta.id) > 0;

@@ -147,6 +147,8 @@ impl Planner {
             self.control.cluster.scattered.release_all();
             self.schedulers.handle_new_store(now);
         }
+        let before_ms = Some(store.stats.interval_ms).filter(|ms| *ms > 0).unwrap_or(u64::MAX);
+        store.interval_ms = stats.interval_ms.min(before_ms);
         store.stats = stats;
         store.crashes.handle_heartbeat(has_restarted, was_silent, store.may_stop(config), now);
         store.last_heartbeat = Some(now);

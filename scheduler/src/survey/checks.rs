@@ -22,6 +22,8 @@ use crate::refusal::{Refusal, RefusalKind};
 const STAYS_MS: u64 = 10 * 60 * 1000;
 /// The parts of a split Region report one after another, so a hole is reported only after this time in ms.
 const HOLE_STAYS_MS: u64 = 10_000;
+/// A rolling restart stops a store soon after evicting its leaders, so an eviction that lasts this long, in ms, may be forgotten.
+const EVICTED_STAYS_MS: u64 = 60 * 60 * 1000;
 
 /// The kind of a finding, the most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -60,6 +62,8 @@ pub enum FindingKind {
     RepairsOff,
     /// Users have evicted the leaders of all stores in service, so no leader can move.
     LeadersEvicted,
+    /// Running stores whose leaders have been evicted for a long time.
+    LongEvicted,
     /// Stores that are too full for new replicas, with the usage of the fullest disk.
     LowSpace {
         used_per_mille: u64,
@@ -128,7 +132,11 @@ impl Finding {
                 next.push("pd-ctl -o table store".to_owned());
                 let (disk, used) =
                     (if one { "its disk" } else { "the fullest disk" }, percent(used_per_mille));
-                ("STORE_FULL", format!("{stores} {has} no room for writes: {disk} is {used} full"))
+                let reserve = "TiKV reserves 5 % and at least 5 GiB";
+                (
+                    "STORE_FULL",
+                    format!("{stores} {has} no room for writes: {disk} is {used} full, and {reserve}"),
+                )
             }
             FindingKind::Flapping { failures } => {
                 let up_to = if one { "" } else { "up to " };
@@ -175,6 +183,10 @@ impl Finding {
             FindingKind::LeadersEvicted => (
                 "LEADERS_EVICTED",
                 format!("leaders have no store to go to, because evict-leader-scheduler names {stores}"),
+            ),
+            FindingKind::LongEvicted => (
+                "LEADERS_EVICTED",
+                format!("evict-leader-scheduler has kept all leaders off {stores} for over an hour"),
             ),
             FindingKind::LowSpace { used_per_mille, limit_per_mille } => {
                 let disk = if one { "its disk" } else { "the fullest disk" };
@@ -280,7 +292,7 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
             ..Finding::of(FindingKind::RepairsOff)
         });
     }
-    findings.extend(evicted_leaders(survey));
+    findings.extend(evicted_leaders(survey).or_else(|| long_evicted(survey)));
     findings.extend(full_stores(survey));
     findings.extend(low_space_stores(survey));
     findings.extend(flapping_stores(survey));
@@ -310,6 +322,7 @@ enum What {
     Full(StoreId),
     Flapping(StoreId),
     Damaged(StoreId),
+    Evicted(StoreId),
     Slow(StoreId),
     Halted,
     RepairsOff,
@@ -329,6 +342,7 @@ impl FirstSeen {
                 (it.full.is_some(), What::Full(it.store)),
                 (it.flaps.is_some(), What::Flapping(it.store)),
                 (it.damaged > 0, What::Damaged(it.store)),
+                (it.is_evicted, What::Evicted(it.store)),
                 (it.slow.is_some(), What::Slow(it.store)),
             ]
         });
@@ -487,6 +501,18 @@ fn evicted_leaders(survey: &Survey) -> Option<Finding> {
         subjects: stores.iter().take(SUBJECTS_MAX).copied().map(FindingSubject::Store).collect(),
         ..Finding::of(FindingKind::LeadersEvicted)
     })
+}
+
+fn long_evicted(survey: &Survey) -> Option<Finding> {
+    let mut finding = Finding::of(FindingKind::LongEvicted);
+    for store in survey.input.stores.iter().map(|it| it.store) {
+        let since = survey.first_seen.of(What::Evicted(store));
+        if since.is_some_and(|since| survey.input.at.ms_since(since) >= EVICTED_STAYS_MS) {
+            finding.reason.get_or_insert(Refusal::LeadersEvicted(store));
+            count_store(&mut finding, store, since);
+        }
+    }
+    (finding.count > 0).then_some(finding)
 }
 
 /// One finding for all stores that have a problem.

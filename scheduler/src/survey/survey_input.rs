@@ -27,6 +27,8 @@ pub struct SurveyStore {
     pub full: Option<u64>,
     /// The store's failures in the last hour, if it keeps failing.
     pub flaps: Option<u64>,
+    /// True if the store could serve, but a user has evicted all its leaders.
+    pub is_evicted: bool,
     /// Number of replicas that the store reports as damaged.
     pub damaged: u64,
     /// Why the store is too slow to get leaders, if it is.

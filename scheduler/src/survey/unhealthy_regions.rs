@@ -58,7 +58,8 @@ pub(super) struct KnownProblem {
 impl KnownProblem {
     /// Copies the start times, if the problem is still the same.
     pub fn date(&self, problem: &mut RegionProblem) {
-        if self.trouble == problem.trouble {
+        // The last heartbeat of a lost store dates the problem, even if the Region lacked a replica before.
+        if self.trouble == problem.trouble && !matches!(problem.cause, Some(RegionCause::Store(..))) {
             problem.since = self.since;
         }
         if let (Some(thin), Some(known)) = (&mut problem.thin_since, self.thin_since) {

@@ -9,6 +9,8 @@ mod failover;
 mod hot_regions;
 mod kubernetes;
 mod monitoring;
+mod on_call;
+mod prometheus;
 mod recovery;
 mod regions;
 mod round_trip;

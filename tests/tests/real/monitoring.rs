@@ -1,15 +1,17 @@
 //! Runs the queries of tikv/pd's Grafana dashboard and alerts in a real Prometheus. The stores are our own.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use proto::pdpb::{QueryRegionRequest, ReportBucketsRequest, RequestHeader};
 use proto::{metapb, pdpb::pd_client::PdClient};
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Process, Setup, Start, TIMEOUT, eventually, http, ports};
+use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::real::{Program, Scenario};
-use tests::writes::{WritePlan, Writers, without_scheme};
+use tests::writes::{WritePlan, Writers};
+
+use crate::prometheus::Prometheus;
 
 /// Panels of events that this test does not cause. Unit tests check the labels of those about hot Regions.
 const NOT_CAUSED: [&str; 5] = [
@@ -47,14 +49,14 @@ async fn all_panels_and_alerts_of_tikv_pd_have_data_except_the_documented_ones()
     missing.retain(|panel| !is_documented(&panel.title) && !NOT_CAUSED.contains(&panel.title.as_str()));
     eventually("data in all panels", TIMEOUT, async || {
         call_as_clients_do(&cluster, &url).await?;
-        missing = prometheus.empty(&missing, leader).await?;
+        missing = empty_panels(&prometheus, &missing, leader).await?;
         let titles: Vec<&String> = missing.iter().map(|panel| &panel.title).collect();
         ensure!(titles.is_empty(), "{titles:#?}");
         Ok(())
     })
     .await?;
 
-    let empty = prometheus.empty(&panels, leader).await?;
+    let empty = empty_panels(&prometheus, &panels, leader).await?;
     let titles: BTreeSet<&str> = empty.iter().map(|panel| panel.title.as_str()).collect();
     println!("{} of {} panels are empty: {titles:#?}", empty.len(), panels.len());
     for Panel { title, .. } in panels.iter().filter(|panel| is_documented(&panel.title)) {
@@ -127,72 +129,20 @@ fn collect_panels(parent: &Value, all: &mut Vec<Panel>) {
     }
 }
 
-struct Prometheus {
-    _process: Process,
-    url: String,
-    began_s: u64,
-}
-
-impl Prometheus {
-    /// Starts to scrape the members every second. They are the instances `pd-0`, `pd-1` and so on.
-    async fn start(cluster: &Cluster) -> Result<Self> {
-        let target = |(index, url): (usize, &String)| json!({"targets": [without_scheme(url)], "labels": {"instance": format!("pd-{index}")}});
-        let targets: Vec<Value> = cluster.endpoints().iter().enumerate().map(target).collect();
-        let config = json!({"scrape_configs": [{"job_name": "pd", "scrape_interval": "1s", "static_configs": targets}]});
-        let folder = cluster.folder().to_owned();
-        std::fs::write(folder.join("prometheus.yml"), config.to_string())?;
-        let address = format!("127.0.0.1:{}", ports::free()?);
-        let arguments = vec![
-            "--config.file=prometheus.yml".to_owned(),
-            "--storage.tsdb.path=prometheus".to_owned(),
-            format!("--web.listen-address={address}"),
-        ];
-        let start =
-            Start { program: "prometheus".into(), arguments, log: folder.join("prometheus.log"), folder };
-        let mut process = Process::new("prometheus", start);
-        process.start()?;
-        let prometheus = Self { _process: process, url: format!("http://{address}"), began_s: now_s()? };
-        eventually("a first scrape", TIMEOUT, async || {
-            ensure!(prometheus.has_data("sum(up) == 3").await?, "not all members are up");
-            Ok(())
-        })
-        .await?;
-        Ok(prometheus)
-    }
-
-    /// The panels in which no query has had a value, if the member with this index is selected.
-    async fn empty(&self, panels: &[Panel], member: usize) -> Result<Vec<Panel>> {
-        let instance = format!("pd-{member}");
-        let variables =
-            [("$k8s_cluster", ""), ("$tidb_cluster", ""), ("$instance", &instance), ("$store", ".*")];
-        let mut empty = Vec::new();
-        'panels: for panel in panels {
-            for query in &panel.queries {
-                let query =
-                    variables.iter().fold(query.clone(), |query, (name, value)| query.replace(name, value));
-                if self.has_data(&query).await? {
-                    continue 'panels;
-                }
+/// The panels in which no query has had a value, if the member with this index is selected.
+async fn empty_panels(prometheus: &Prometheus, panels: &[Panel], member: usize) -> Result<Vec<Panel>> {
+    let instance = format!("pd-{member}");
+    let variables = [("$k8s_cluster", ""), ("$tidb_cluster", ""), ("$instance", &instance), ("$store", ".*")];
+    let mut empty = Vec::new();
+    'panels: for panel in panels {
+        for query in &panel.queries {
+            let query =
+                variables.iter().fold(query.clone(), |query, (name, value)| query.replace(name, value));
+            if prometheus.has_data(&query).await? {
+                continue 'panels;
             }
-            empty.push(panel.clone());
         }
-        Ok(empty)
+        empty.push(panel.clone());
     }
-
-    async fn has_data(&self, query: &str) -> Result<bool> {
-        let encoded: String = query.bytes().flat_map(|byte| ["%".to_owned(), hex::encode([byte])]).collect();
-        let range = format!("start={}&end={}&step=1", self.began_s, now_s()?);
-        let found = http::get_json(&format!("{}/api/v1/query_range?query={encoded}&{range}", self.url)).await;
-        let found = found.with_context(|| query.to_owned())?;
-        let series = found["data"]["result"].as_array().context("no result")?;
-        Ok(series
-            .iter()
-            .filter_map(|series| series["values"].as_array())
-            .flatten()
-            .any(|point| point[1] != "NaN"))
-    }
-}
-
-fn now_s() -> Result<u64> {
-    Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())
+    Ok(empty)
 }

@@ -17,6 +17,8 @@ pub struct Failure {
     pub code: u8,
     /// The cause, for commands that handle causes differently.
     pub kind: FailureKind,
+    /// True if the request could not have changed anything.
+    pub is_read: bool,
 }
 
 /// The part of a command's help that is shown with an error.
@@ -52,6 +54,7 @@ impl Failure {
             shows: Shows::Words,
             code: FAILED,
             kind: FailureKind::Typed,
+            is_read: false,
         }
     }
 
@@ -104,10 +107,6 @@ impl Failure {
             FailureKind::Refused(_) if self.says(&["server not started"]) => {
                 "start the members that it is waiting for, or check that their URLs are correct".to_owned()
             }
-            FailureKind::Refused(_) if self.says(&["ErrStoresNotEnough"]) => {
-                "nothing was changed; start another store first, so that every region can keep all its \
-                 replicas. If the store's data is permanently lost, add `--lost`".to_owned()
-            }
             FailureKind::Refused(_) if self.says(&["404 page not found"]) => {
                 format!("nothing has that name; see `pd-ctl {command} --help`")
             }
@@ -123,7 +122,7 @@ impl Failure {
             FailureKind::Refused(StatusCode::SERVICE_UNAVAILABLE) => {
                 "a majority of the members must be running. Try again, or run `pd-ctl health`, which works without a leader".to_owned()
             }
-            FailureKind::Refused(status) if status.is_client_error() => {
+            FailureKind::Refused(status) if status.is_client_error() && !self.is_read => {
                 format!("nothing was changed; {}", list(command))
             }
             FailureKind::Refused(_) => list(command).to_owned(),
@@ -197,9 +196,8 @@ mod tests {
 
     #[test]
     fn an_error_comes_with_advice() {
-        let words = "[400] \"[PD:cluster:ErrStoresNotEnough]can not remove store 2 since ..\"";
-        let advice = Failure::refused(StatusCode::BAD_REQUEST, words).advice_for("store");
-        assert!(advice.contains("start another store first"), "{advice}");
+        let read = Failure { is_read: true, ..Failure::refused(StatusCode::NOT_FOUND, "") };
+        assert_eq!(read.advice_for("store"), "`pd-ctl store` lists the stores and their states");
         let words = "[400] \"unknown StoreState: Down\"";
         let advice = Failure::refused(StatusCode::BAD_REQUEST, words).advice_for("store");
         assert_eq!(advice, "valid states are up, offline and tombstone");

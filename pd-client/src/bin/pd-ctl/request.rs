@@ -134,7 +134,7 @@ impl ApiRequest {
             None => format!("[{}] {}", reply.status.as_u16(), reply.body),
         };
         let failure = Failure::refused(reply.status, format!("{}{words}\n", self.failed));
-        let failure = Failure { on_stderr: self.on_stderr, ..failure };
+        let failure = Failure { on_stderr: self.on_stderr, is_read: self.method == Method::GET, ..failure };
         match error.and_then(|error| error.next) {
             _ if reply.may_be_done(&self.method) => failure.advise(LOOK_FIRST),
             Some(next) => failure.advise(failure::next(&units::plain(&next))),

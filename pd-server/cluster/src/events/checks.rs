@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::{Check, Code, Event, EventKind, Health, Subject};
-use input::number_text::duration;
+use input::number_text::{count, duration};
 use serde::{Deserialize, Serialize};
 
 use crate::store_names;
@@ -25,6 +25,8 @@ struct Open {
     /// `None` stands for a check that is about nothing in particular.
     subjects: BTreeSet<Option<Subject>>,
     text: String,
+    #[serde(default)]
+    headline: Option<String>,
     since_ms: u64,
     /// True if the problem may have started earlier.
     is_vague: bool,
@@ -42,23 +44,32 @@ impl OpenChecks {
         // A leader that is cut off does not judge stores and Regions.
         let is_blind = health.checks.iter().any(|check| check.code == Code::LeaderCutOff);
         let mut events = if is_blind { Vec::new() } else { self.ended(health, term_age) };
+        let mut begun: Vec<(Open, u64)> = Vec::new();
         for check in health.checks.iter().filter(|check| !IGNORED.contains(&check.code)) {
             let is_known = |subject: &Option<Subject>| {
                 let is_unsettled = term_age < UNSETTLED && matches!(subject, Some(Subject::Store(_)));
                 let covers = |open: &&Open| open.code == check.code || is_unsettled && !open.is_confirmed;
-                self.0.iter().filter(covers).any(|open| open.subjects.contains(subject))
+                let all = self.0.iter().chain(begun.iter().map(|(open, _)| open));
+                all.filter(covers).any(|open| open.subjects.contains(subject))
             };
             let new: BTreeSet<_> = subjects(check).into_iter().filter(|subject| !is_known(subject)).collect();
-            if !new.is_empty() {
-                let tables = check.table_names().map(|tables| format!(" ({tables})"));
-                let text = check.summary.clone() + &tables.unwrap_or_default();
-                let since_ms = check.since_latest_ms.or(check.since_ms).unwrap_or(health.as_of_ms);
-                let is_vague = check.since_latest_ms.is_some();
-                let open =
-                    Open { code: check.code, subjects: new, text, since_ms, is_vague, is_confirmed: true };
-                events.push(open.event(EventKind::Began, open.text.clone(), &open.subjects));
-                self.0.push(open);
+            if new.is_empty() {
+                continue;
             }
+            let is_alike =
+                |open: &Open| open.code == check.code && open.headline.as_deref() == Some(check.title());
+            match begun.iter_mut().find(|(open, _)| is_alike(open)) {
+                Some((open, others)) => {
+                    open.subjects.extend(new);
+                    *others += 1;
+                }
+                None => begun.push((Open::of(check, new, health.as_of_ms), 0)),
+            }
+        }
+        for (mut open, others) in begun {
+            open.text.extend((others > 0).then(|| format!(", and {}", count(others, "similar problem"))));
+            events.push(open.event(EventKind::Began, open.text.clone(), &open.subjects));
+            self.0.push(open);
         }
         events
     }
@@ -96,6 +107,19 @@ impl OpenChecks {
 }
 
 impl Open {
+    fn of(check: &Check, subjects: BTreeSet<Option<Subject>>, now_ms: u64) -> Self {
+        let tables = check.table_names().map(|tables| format!(" ({tables})"));
+        Open {
+            code: check.code,
+            subjects,
+            text: check.summary.clone() + &tables.unwrap_or_default(),
+            headline: Some(check.title().to_owned()),
+            since_ms: check.since_latest_ms.or(check.since_ms).unwrap_or(now_ms),
+            is_vague: check.since_latest_ms.is_some(),
+            is_confirmed: true,
+        }
+    }
+
     fn event(&self, kind: EventKind, text: String, subjects: &BTreeSet<Option<Subject>>) -> Event {
         let (code, severity, since_ms) = (Some(self.code), Some(self.code.severity()), Some(self.since_ms));
         Event {
@@ -104,6 +128,7 @@ impl Open {
             kind,
             text,
             code,
+            headline: self.headline.clone(),
             severity,
             since_ms,
             stores: stores(subjects),
@@ -123,6 +148,7 @@ const fn time_to_notice(code: Code) -> Duration {
         | Code::MemberUnreachable => 0,
         Code::RegionPending | Code::RegionLeftover | Code::RegionCrowded => 11 * 60,
         Code::RegionSilent => 25 * 60,
+        Code::LeadersEvicted => 61 * 60,
         _ => 90,
     })
 }
@@ -180,6 +206,15 @@ mod tests {
         assert_eq!(texts(&mut open, &[short(&[1]), short(&[2, 3])], SETTLED), [""; 0]);
         assert_eq!(texts(&mut open, &[short(&[1, 2])], SETTLED), ["ended for store 3 after 1 m: [1, 2, 3]"]);
         assert_eq!(texts(&mut open, &[], SETTLED), ["ended after 1 m: [1]", "ended after 1 m: [1, 2, 3]"]);
+    }
+
+    #[test]
+    fn checks_that_begin_together_with_one_cause_are_one_event() {
+        let unknown = |store| Check { headline: "unknown".into(), ..check(Code::RegionShort, &[store]) };
+        let (mut open, checks) = (OpenChecks::default(), Vec::from_iter((1..=150).map(unknown)));
+        assert_eq!(texts(&mut open, &checks, SETTLED), ["[1], and 149 similar problems"]);
+        assert_eq!(texts(&mut open, &checks, SETTLED), [""; 0]);
+        assert_eq!(texts(&mut open, &[], SETTLED).len(), 1);
     }
 
     #[test]

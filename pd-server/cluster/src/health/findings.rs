@@ -6,6 +6,7 @@ use scheduler::{
     Finding, FindingKind, FindingSubject, Outage, RECORD_MS_MAX, RegionCause, RegionTrouble, StoreTrouble,
 };
 
+use super::causes;
 use super::reason::{RESUME_SCHEDULING, during_recovery, remedies};
 use super::status::{ClusterPart, bare};
 
@@ -30,7 +31,10 @@ fn check(finding: &Finding, part: &ClusterPart) -> Check {
     };
     let since_ms = finding.since.map(|since| part.wall_ms(since));
     let listed = finding.subjects.iter().filter(|subject| finding.counts(subject)).count() as u64;
+    let usual = bare(Code::from_word(code), summary);
     Check {
+        headline: causes::headline(finding, part).unwrap_or_else(|| usual.headline.clone()),
+        outlook: causes::outlook(finding, part),
         count: finding.count,
         bytes: finding.bytes,
         since_ms,
@@ -42,7 +46,7 @@ fn check(finding: &Finding, part: &ClusterPart) -> Check {
         subjects: finding.subjects.iter().map(subject).collect(),
         more: if listed == 0 { 0 } else { finding.count.saturating_sub(listed) },
         next,
-        ..bare(Code::from_word(code), summary)
+        ..usual
     }
 }
 
@@ -133,9 +137,7 @@ fn next_commands(finding: &Finding, own: Vec<String>) -> Vec<String> {
     }
     commands.extend(own);
     // `max-replicas` affects neither other rules nor a default rule that was edited.
-    let lacks_stores = matches!(finding.kind, FindingKind::TooFewStores { .. })
-        || finding.cause == Some(RegionCause::TooFewStores);
-    if lacks_stores || finding.rule_shortage().is_some() {
+    if causes::lacks_stores(finding) || finding.rule_shortage().is_some() {
         commands.push("pd-ctl config placement-rules show".to_owned());
     }
     for remedy in remedies(finding.reason.as_slice()) {

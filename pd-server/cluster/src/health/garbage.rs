@@ -22,6 +22,8 @@ const CHEAP: Duration = Duration::from_millis(5);
 /// After a longer read, the pause is this many times its excess, up to [`REST_MAX`].
 const REST: u32 = 100;
 const REST_MAX: Duration = Duration::from_secs(60);
+pub const OLDEST_TRANSACTION: &str =
+    "select * from information_schema.cluster_tidb_trx order by start_time limit 1";
 
 /// The service or transaction that needs the oldest snapshots, or the error that names a broken record.
 pub type GcNeed = Result<Blocker, String>;
@@ -103,10 +105,9 @@ fn held_back(need: &Blocker, now_ms: u64) -> Option<Check> {
             (format!("service {}", barrier.id), vec!["pd-ctl service-gc-safepoint", "pd-ctl gc-state all"])
         }
         // PD knows neither the session nor the statement.
-        Blocker::Transaction { server, .. } => (
-            format!("a transaction of TiDB server {server}"),
-            vec!["select * from information_schema.cluster_tidb_trx order by start_time limit 1"],
-        ),
+        Blocker::Transaction { server, .. } => {
+            (format!("a transaction of TiDB server {server}"), vec![OLDEST_TRANSACTION])
+        }
     };
     let summary = format!(
         "{who} is blocking garbage collection, so stores keep all versions from the last {}",

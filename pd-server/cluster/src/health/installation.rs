@@ -1,4 +1,4 @@
-//! Reports mistakes in the configuration files and programs on the members' hosts.
+//! Reports mistakes in the configuration files, programs and backup directories on the members' hosts.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +11,7 @@ use super::status::{MemberPart, of_members};
 pub struct Installation {
     pub file_mistakes: String,
     pub stray_tikv_pd: String,
+    pub backup_problem: String,
 }
 
 pub fn checks(members: &MemberPart) -> impl Iterator<Item = Check> {
@@ -26,7 +27,12 @@ pub fn checks(members: &MemberPart) -> impl Iterator<Item = Check> {
         "{signs}. Install this PD in its place, and with tiup, move to the component pd-rs before an upgrade"
     );
     let next = "tiup cluster patch NAME pd-rs-*.tar.gz -R pd --offline --overwrite";
-    file.into_iter().chain(of_members(Code::TikvPdInstalled, summary, names, next))
+    let stray = of_members(Code::TikvPdInstalled, summary, names, next);
+
+    let (names, summary) = problems(members, |it| &it.backup_problem, " ");
+    let backups =
+        of_members(Code::BackupFailing, summary, names, "make backup.dir writable, or free space there");
+    [file, stray, backups].into_iter().flatten()
 }
 
 /// The members that have a problem, and a text that states each problem once, after the names and the `separator`.

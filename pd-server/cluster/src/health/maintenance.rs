@@ -49,10 +49,14 @@ pub fn apply(checks: &mut Vec<Check>, holds: &HoldsInForce, as_of_ms: u64) {
         format!("{} {} down", store_names(stores), if stores.len() == 1 { "is" } else { "are" })
     };
 
+    let outlook =
+        Some(format!("PD keeps the replicas until the hold ends in {}", duration(holds.left_ms(first))));
+
     let is_failure = |check: &Check| check.severity <= Severity::Degraded && !check.stores.is_empty();
     if checks.iter().any(|check| is_failure(check) && !holds.is_planned(check)) {
         for check in checks.iter_mut().filter(|check| holds.is_planned(check)) {
             check.next.retain(|step| !step.starts_with("pd-ctl hold "));
+            check.outlook.clone_from(&outlook);
         }
     } else {
         checks.retain(|check| !holds.is_planned(check));
@@ -65,6 +69,7 @@ pub fn apply(checks: &mut Vec<Check>, holds: &HoldsInForce, as_of_ms: u64) {
             let next = vec![format!("pd-ctl why store {}", first.selector)];
             checks.push(Check {
                 next,
+                outlook,
                 ..of_stores(Code::StoreMaintenance, summary, &stopped, since_ms, as_of_ms)
             });
         }
@@ -75,7 +80,12 @@ pub fn apply(checks: &mut Vec<Check>, holds: &HoldsInForce, as_of_ms: u64) {
         let summary =
             format!("{}, and the hold expires in {}", are_down(&stores), duration(holds.left_ms(hold)));
         let next = vec![format!("pd-ctl hold {} --for 1h", hold.selector)];
-        checks.push(Check { next, ..of_stores(Code::HoldExpiring, summary, &stores, since_ms, as_of_ms) });
+        let outlook = Some("once the hold has expired, PD treats the stop as a failure".to_owned());
+        checks.push(Check {
+            next,
+            outlook,
+            ..of_stores(Code::HoldExpiring, summary, &stores, since_ms, as_of_ms)
+        });
     }
 }
 

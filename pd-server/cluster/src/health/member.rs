@@ -68,7 +68,11 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
     let parts = identities.map(|it| {
         let security =
             MemberSecurity::new(it.allows_plain_text, &it.tls_problem).with_open_access(it.open_access);
-        let installation = Installation { file_mistakes: it.file_mistakes, stray_tikv_pd: it.stray_tikv_pd };
+        let installation = Installation {
+            file_mistakes: it.file_mistakes,
+            stray_tikv_pd: it.stray_tikv_pd,
+            backup_problem: it.backup_problem,
+        };
         ((it.name.clone(), security), (it.name, installation))
     });
     let (security, installations) = parts.unzip();

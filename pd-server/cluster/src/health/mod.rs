@@ -4,18 +4,21 @@
 //! member knows about itself and the others.
 
 mod availability;
+mod causes;
 mod dr_auto_sync;
 pub mod failed_tombstones;
 mod filling_stores;
 mod findings;
 pub mod forecast;
 mod garbage;
+mod headlines;
 mod installation;
 mod loss;
 mod maintenance;
 mod member;
 pub mod mutes;
 mod reason;
+mod resolved_ts;
 mod rule_list;
 mod schedule_denied;
 mod security;
@@ -40,7 +43,7 @@ use pd_kv::keys::Keys;
 use pd_kv::term::Term;
 use pd_kv::wall_clock::now_ms;
 use pd_member::pd::Pd;
-use scheduler::{KeyMap, MapRequest, RegionId, Survey, Time};
+use scheduler::{KeyMap, MapRequest, Planner, RegionId, Survey, Time};
 use status::{ClusterPart, MemberPart};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -199,6 +202,9 @@ impl HealthMonitor {
         let names = self.tables.of_keys(keys.concat()).await;
         for (check, keys) in checks.iter_mut().zip(keys) {
             check.tables = keys.iter().filter_map(|key| names.table(key)).collect();
+            check.all_regions = !keys.is_empty()
+                && check.code != Code::DrainBlocked
+                && check.count >= cluster.regions().len() as u64;
         }
     }
 
@@ -355,13 +361,26 @@ impl HealthMonitor {
             return;
         };
         let owed = PendingAnswer::since_now(&self.asked);
+        let ask = async {
+            let question = |planner: &mut Planner, now| {
+                (
+                    planner.survey_input(now),
+                    WorkFacts::ask(planner, now),
+                    planner.config().max_store_down_time_ms,
+                )
+            };
+            let (input, facts, max_store_down_ms) = cluster.plan(question).await.ok()?;
+            let connected = input.stores.iter().filter(|it| it.status.health.sends_heartbeats());
+            let resolved = cluster.min_resolved(connected.map(|it| it.store.0).collect()).await.ok()?;
+            Some((input, facts, max_store_down_ms, resolved.by_store))
+        };
         let input = tokio::select! {
-            input = cluster.plan(|planner, now| (planner.survey_input(now), WorkFacts::ask(planner, now))) => input,
+            input = ask => input,
             // If the planner hangs until its leader term is over, it does not delay a later term.
             () = session.ended() => return,
         };
         drop(owed);
-        let Ok((input, facts)) = input else { return };
+        let Some((input, facts, max_store_down_ms, resolved)) = input else { return };
         let kept = self
             .surveyed
             .lock()
@@ -405,6 +424,8 @@ impl HealthMonitor {
                     dr_status: cluster.dr_status(),
                     is_recovering: cluster.is_recovering(),
                     filling: filling_stores::find(&cluster),
+                    resolved: resolved.into_iter().collect(),
+                    max_store_down_ms,
                     // A shadow moves nothing itself.
                     work: if self.pd.shadow.is_some() { Vec::new() } else { work },
                 };

@@ -59,6 +59,7 @@ impl HealthMonitor {
             as_of_ms: part.wall_ms_at,
             total: written.len() + usize::from(configured.is_some()),
             unmet: unmet.len(),
+            learning: part.health.learning,
             rows: shown.into_iter().map(row).collect(),
         })
     }

@@ -19,7 +19,10 @@ use super::failed_tombstones::{self, FailedTombstone};
 use super::installation::{self, Installation};
 use super::maintenance::{self, HoldsInForce};
 use super::security::{self, MemberSecurity};
-use super::{dr_auto_sync, filling_stores, findings, garbage, schedule_denied, switch, unreached_stores};
+use super::{
+    dr_auto_sync, filling_stores, findings, garbage, headlines, resolved_ts, schedule_denied, switch,
+    unreached_stores,
+};
 use crate::{DrStatus, UnreachedStore};
 
 #[cfg(test)]
@@ -70,7 +73,10 @@ pub struct ClusterPart {
     pub is_recovering: bool,
     /// Stores whose disks will soon be full, with the seconds left.
     pub filling: Vec<(u64, u64)>,
+    /// The resolved timestamps of the connected stores.
+    pub resolved: Vec<(u64, u64)>,
     pub work: Vec<api::Work>,
+    pub max_store_down_ms: u64,
 }
 
 /// The state of this member, and its view of the other members.
@@ -151,6 +157,7 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         found.extend(failed_tombstones::check(&cluster.without_tombstone, member.as_of_ms));
         found.extend(unreached_stores::check(&cluster.unreached, member.as_of_ms));
         found.extend(filling_stores::check(&cluster.filling));
+        found.extend(resolved_ts::check(&cluster.resolved, member.as_of_ms));
         maintenance::apply(&mut found, &member.holds, member.as_of_ms);
         found.extend(schedule_denied::check(&cluster.schedule_denied));
         found.extend(cluster.dr_status.as_deref().and_then(dr_auto_sync::check));
@@ -188,6 +195,7 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         found = vec![stopped];
     }
     found.sort_by_key(|check| (check.severity, check.code));
+    headlines::fill(&mut found);
     Health {
         verdict: found.first().map_or(Severity::Ok, |check| check.severity),
         as_of_ms: member.as_of_ms,
@@ -263,9 +271,15 @@ pub(super) fn single(code: Code, summary: String, next: impl Into<String>) -> Ch
     Check { count: 1, next: vec![next.into()], ..bare(code, summary) }
 }
 
-/// A check with only a code and a sentence.
+/// A check with only a code, a sentence and the template of its headline.
 pub(super) fn bare(code: Code, summary: String) -> Check {
-    Check { code, severity: code.severity(), summary, ..Check::default() }
+    Check {
+        code,
+        severity: code.severity(),
+        headline: code.headline().to_owned(),
+        summary,
+        ..Check::default()
+    }
 }
 
 fn lead(member: &MemberPart) -> Vec<Check> {

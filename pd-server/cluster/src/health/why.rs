@@ -154,9 +154,11 @@ pub fn region(facts: RegionFacts, view: &RegionView, wall_ms: u64) -> Why {
     }
 }
 
+const DOES_NOT_MERGE: &str = "the region is small, but does not merge";
+
 /// Says why a small Region does not merge. `None` if the reason is among `listed` already.
 fn merge_line(obstacle: &MergeObstacle, listed: &[Refusal]) -> Option<Reason> {
-    let text = format!("the region is small, but does not merge: {obstacle}");
+    let text = format!("{DOES_NOT_MERGE}: {obstacle}");
     match obstacle {
         MergeObstacle::Refused(refusal) if listed.contains(refusal) => None,
         MergeObstacle::Refused(refusal) => Some(Reason { text, ..reason(refusal) }),

@@ -46,6 +46,63 @@ fn evicted_leaders_are_reported_when_no_store_is_left_for_them() {
 }
 
 #[test]
+fn an_eviction_that_outlasts_a_restart_is_reported_unless_the_store_is_on_hold() {
+    let evict_leaders = [2, 3].map(|store| (StoreId(store), vec![KeyRange::default()])).into();
+    let mut scene = Scene::with(4, 5, Config { evict_leaders, ..Config::default() });
+    scene.planner.handle_holds(scene.now, &[(StoreId(3), Time(7_200_000))].into());
+    scene.health();
+    scene.pass(3_590);
+    assert_eq!(scene.health().findings, Vec::new());
+    scene.pass(10);
+    let found = scene.only();
+    assert_eq!(
+        (found.describe().0, found.subjects),
+        ("LEADERS_EVICTED", vec![FindingSubject::Store(StoreId(2))])
+    );
+}
+
+#[test]
+fn stores_with_a_long_heartbeat_interval_get_two_of_them_but_a_single_stall_changes_nothing() {
+    let silent_for = |intervals_s: &[u64], seconds: u64| {
+        let mut scene = Scene::new(3, 5);
+        for interval_s in intervals_s {
+            scene.said = Some(StoreStats { interval_ms: interval_s * 1_000, ..StoreStats::default() });
+            scene.beat_stores();
+        }
+        scene.now = scene.now.after_ms(seconds * 1_000);
+        scene.health().findings.len()
+    };
+    assert_eq!([silent_for(&[60], 119), silent_for(&[60, 60], 119), silent_for(&[60, 60], 121)], [0, 0, 1]);
+    assert_eq!([silent_for(&[10, 60], 21), silent_for(&[11, 11], 21), silent_for(&[900], 21)], [1, 1, 1]);
+}
+
+#[test]
+fn a_small_disk_is_full_once_only_the_reserve_of_tikv_is_left() {
+    let is_full = |capacity_gib: u64, available_gib: u64| {
+        let mut scene = Scene::new(3, 5);
+        let (capacity_bytes, available_bytes) = (capacity_gib << 30, available_gib << 30);
+        scene.said = Some(StoreStats { capacity_bytes, available_bytes, ..StoreStats::default() });
+        scene.beat_stores();
+        scene.health().findings.iter().any(|it| matches!(it.kind, FindingKind::Full { .. }))
+    };
+    assert_eq!([is_full(20, 5), is_full(20, 6), is_full(4, 2)], [true, false, false]);
+}
+
+#[test]
+fn a_lost_store_does_not_inherit_the_start_of_an_earlier_problem() {
+    let mut scene = Scene::with(4, 5, Config { max_replicas: 4, ..Config::default() });
+    assert_eq!(scene.only().kind, FindingKind::Region(RegionTrouble::Short));
+    scene.pass(100);
+    scene.stores.retain(|s| *s != 2);
+    scene.pass(30);
+    let found = scene.health().findings.remove(0);
+    assert_eq!(
+        (found.cause.and_then(RegionCause::store), found.since),
+        (Some(StoreId(2)), Some(Time(100_000)))
+    );
+}
+
+#[test]
 fn a_closed_stream_is_reported_once_a_heartbeat_is_missed() {
     let mut scene = Scene::new(3, 5);
     scene.health();

@@ -55,11 +55,10 @@ async fn show(session: Session, args: Args) -> Result<Answer, Failure> {
         .then(|| "older events were left out; use --around to see them".to_owned())
         .into_iter()
         .collect();
-    lines.extend(
-        list.events
-            .iter()
-            .map(|event| format!("{}  {:9}  {}", units::moment(event.at_ms), event.kind, event.text)),
-    );
+    lines.extend(list.events.iter().map(|event| {
+        let text = event.text.strip_prefix("ended ").unwrap_or(&event.text);
+        format!("{}  {:9}  {text}", units::moment(event.at_ms), event.kind)
+    }));
     lines.extend(lines.is_empty().then(|| "no events in this time".to_owned()));
     Ok(Answer::listing(session.form, lines.iter().map(|line| units::plain(line) + "\n").collect(), json))
 }

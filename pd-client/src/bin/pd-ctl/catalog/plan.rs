@@ -76,7 +76,19 @@ async fn join(session: Session, args: Args) -> Result<Answer, Failure> {
     args.at_most(1)?;
     let count = escaped(args.word(0).unwrap_or("1"));
     let labels = args.flag("labels").map(|labels| format!("&labels={}", escaped(labels)));
-    ask(&session, &args, format!("join={count}{}", labels.unwrap_or_default()), &[]).await
+    let (json, forecast) =
+        read(&session, request(&args, &format!("join={count}{}", labels.unwrap_or_default()))).await?;
+    let why = match (forecast.moves, args.is_set("labels")) {
+        (0, false) => {
+            "a store without labels may get no replicas, or the stores hold too little data to balance\n\
+                       next: repeat this with the labels of the new store, such as --labels zone=z1\n"
+        }
+        (0, true) => {
+            "the placement rules allow no replicas with these labels, or the stores hold too little data to balance\n"
+        }
+        _ => "",
+    };
+    Ok(Answer::with_json(text(&forecast, &[]) + why, json))
 }
 
 async fn limit(session: Session, args: Args) -> Result<Answer, Failure> {
@@ -99,14 +111,20 @@ async fn rule(session: Session, args: Args) -> Result<Answer, Failure> {
 
 /// `named` are the stores that the user has named.
 async fn ask(session: &Session, args: &Args, query: String, named: &[u64]) -> Result<Answer, Failure> {
+    show(session, request(args, &query), named).await
+}
+
+fn request(args: &Args, query: &str) -> ApiRequest {
     let limit = args.flag(LIMIT.name).map(|limit| format!("&limit={}", escaped(limit)));
-    let limit = limit.unwrap_or_default();
-    show(session, ApiRequest::get(format!("/pd/api/v2/forecast?{query}{limit}")), named).await
+    ApiRequest::get(format!("/pd/api/v2/forecast?{query}{}", limit.unwrap_or_default()))
+}
+
+async fn read(session: &Session, request: ApiRequest) -> Result<(String, Forecast), Failure> {
+    why::read_answer(session, &ApiRequest { timeout: Some(TIMEOUT), ..request }).await
 }
 
 async fn show(session: &Session, request: ApiRequest, named: &[u64]) -> Result<Answer, Failure> {
-    let request = ApiRequest { timeout: Some(TIMEOUT), ..request };
-    let (json, forecast) = why::read_answer(session, &request).await?;
+    let (json, forecast) = read(session, request).await?;
     Ok(Answer::with_json(text(&forecast, named), json))
 }
 

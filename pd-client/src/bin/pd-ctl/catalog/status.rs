@@ -1,22 +1,32 @@
 //! `status`: the health status of the cluster, the reasons for it, and the next commands to run.
 
-use api::{Check, Health, Mute};
+use api::{Check, Code, Health, Mute};
 
 use crate::answer::{Answer, Form};
-use crate::command::{Args, Command, Work};
+use crate::command::{Args, Command, Flag, Work};
 use crate::failure::Failure;
 use crate::health;
 use crate::session::Session;
 use crate::{table, units};
 
+mod entry;
+
+/// Without `--all`, the status fits on a terminal of this size, above the prompt.
+const ROWS: usize = 23;
+const COLUMNS: usize = 80;
+/// Of these rows, the lines after the problems get at most this many.
+const NOTE_ROWS: usize = 6;
+
 pub fn command() -> Command {
     let about = "show the health of the cluster (exits with 1 if degraded or blocked, 2 if at risk or down, 3 if unreachable)";
     Command::new("status", "", about, Work::Flow(|session, args| Box::pin(status(session, args))))
+        .flag(Flag::switch("all", None, "show every problem in full, even if they do not fit on one screen"))
 }
 
 async fn status(session: Session, args: Args) -> Result<Answer, Failure> {
     args.exactly::<0>()?;
     let health::Reported { health, json, .. } = health::ask(&session).await?;
+    let text = if args.is_set("all") { whole } else { text };
     let answer = match session.form {
         Form::Table => Answer::words(tabled(&health, units::now_ms())),
         Form::Usual | Form::Json => Answer::with_json(text(&health, units::now_ms()), json),
@@ -24,7 +34,60 @@ async fn status(session: Session, args: Args) -> Result<Answer, Failure> {
     Ok(Answer { code: health.exit_code(), ..answer })
 }
 
+fn whole(health: &Health, now_ms: u64) -> String {
+    let entries: String = health.entries().iter().map(|checks| entry::whole(checks, now_ms)).collect();
+    head(health, now_ms) + &entries + &notes(health, |_| true).concat()
+}
+
+/// The worst problem has its details. The others get a headline, and details in their order as far as there is room.
 fn text(health: &Health, now_ms: u64) -> String {
+    let (head, entries) = (head(health, now_ms), health.entries());
+    let all_notes = notes(health, |work| !repeats_a_check(work, health));
+    let briefs: Vec<String> = entries.iter().map(|checks| entry::brief(checks, now_ms)).collect();
+    let is_complete = entries.iter().all(|checks| entry::is_brief(checks));
+    let uncut = [head.clone(), briefs.concat(), all_notes.concat()].concat();
+    if is_complete && rows(&uncut) <= ROWS {
+        return uncut;
+    }
+
+    let notes = fitting(all_notes.iter().cloned(), NOTE_ROWS);
+    let mut room = (ROWS - 1).saturating_sub(rows(&head) + rows(&notes.concat()));
+    let first = briefs.first().map(|brief| {
+        fitting(brief.split_inclusive('\n').map(str::to_owned), room.saturating_sub(1)).concat()
+    });
+    let headlines = entries.iter().skip(1).map(|checks| entry::headline(checks));
+    let mut shown = fitting(first.into_iter().chain(headlines), room);
+    room -= rows(&shown.concat());
+    for (shown, brief) in shown.iter_mut().zip(briefs).skip(1) {
+        let Some(left) = (room + rows(shown)).checked_sub(rows(&brief)) else { break };
+        (*shown, room) = (brief, left);
+    }
+    let left_out =
+        [(entries.len() - shown.len(), "more problem"), (all_notes.len() - notes.len(), "more note")];
+    let left_out: Vec<String> = left_out
+        .iter()
+        .filter(|(number, _)| *number > 0)
+        .map(|(number, what)| units::count(*number as u64, what))
+        .collect();
+    let rest = if left_out.is_empty() { "details".to_owned() } else { left_out.join(" and ") };
+    format!("{head}{}{}  {rest}: pd-ctl status --all\n", shown.concat(), notes.concat())
+}
+
+/// The rows that the lines take once the terminal has wrapped them.
+fn rows(text: &str) -> usize {
+    text.lines().map(|line| line.chars().count().div_ceil(COLUMNS).max(1)).sum()
+}
+
+/// The first texts, as many as fit into `room` rows.
+fn fitting(texts: impl Iterator<Item = String>, mut room: usize) -> Vec<String> {
+    let fit = |text: String| {
+        room = room.checked_sub(rows(&text))?;
+        Some(text)
+    };
+    texts.map_while(fit).collect()
+}
+
+fn head(health: &Health, now_ms: u64) -> String {
     let mut text = format!("{}  {}\n", health.verdict, who(health, now_ms));
     if let Some(missing_reports) = health::missing_reports(health) {
         text.push_str(&format!("  {missing_reports}\n"));
@@ -32,20 +95,28 @@ fn text(health: &Health, now_ms: u64) -> String {
     if health.bootstrapped == Some(false) {
         text.push_str("  the cluster is empty: it is bootstrapped when its first store starts\n");
     }
-    for check in &health.checks {
-        text.push_str(&line(check, now_ms));
-    }
-    text + &notes(health)
+    text
 }
 
-/// The lines after the checks. Mutes are always listed, so that no problem is hidden without notice.
-fn notes(health: &Health) -> String {
+/// True for work that stands still for a reason that a check gives.
+fn repeats_a_check(work: &api::Work, health: &Health) -> bool {
+    let blocks = |check: &Check| {
+        matches!(
+            (work.kind.as_str(), check.code),
+            ("repair", Code::RepairBlocked) | ("drain", Code::DrainBlocked)
+        )
+    };
+    work.left_ms.is_none() && health.checks.iter().any(blocks)
+}
+
+/// The lines after the checks. Mutes are listed, so that no problem is hidden without notice.
+fn notes(health: &Health, is_shown: impl Fn(&api::Work) -> bool) -> Vec<String> {
     let line = |mute: &Mute| {
         let subject = mute.subject.as_ref().map(|subject| format!(" {subject}")).unwrap_or_default();
         format!("  muted: {}{subject} until {} by {}", mute.code, units::moment(mute.until_ms), mute.by)
     };
     let survives = health.survives.iter().map(|loss| format!("  survives: {loss}"));
-    let work = health.work.iter().map(|work| format!("  {}", work.summary));
+    let work = health.work.iter().filter(|work| is_shown(work)).map(|work| format!("  {}", work.summary));
     let holds = health.holds.iter().map(|hold| format!("  {}", super::stop::hold_line(hold)));
     survives
         .chain(work)
@@ -59,7 +130,7 @@ fn notes(health: &Health) -> String {
 fn tabled(health: &Health, now_ms: u64) -> String {
     let text = format!("{}  {}\n", health.verdict, who(health, now_ms));
     if health.checks.is_empty() {
-        return text + &notes(health);
+        return text + &notes(health, |_| true).concat();
     }
     let row = |check: &Check| {
         let since = check.since_ms.map(|since| units::duration(now_ms.saturating_sub(since)));
@@ -76,7 +147,8 @@ fn tabled(health: &Health, now_ms: u64) -> String {
         cells.map(|cell| units::plain(&cell)).to_vec()
     };
     let header = ["SEVERITY", "CODE", "COUNT", "FOR", "CAUSE", "NEXT", "SUMMARY"].map(str::to_owned);
-    text + &table::lines(header.to_vec(), health.checks.iter().map(row).collect()) + &notes(health)
+    text + &table::lines(header.to_vec(), health.checks.iter().map(row).collect())
+        + &notes(health, |_| true).concat()
 }
 
 fn who(health: &Health, now_ms: u64) -> String {
@@ -100,40 +172,11 @@ fn who(health: &Health, now_ms: u64) -> String {
     units::plain(&format!("{cluster}, {leader}{view}, as of {} UTC", units::clock(health.as_of_ms)))
 }
 
-fn line(check: &Check, now_ms: u64) -> String {
-    let mut facts = vec![check.code.to_string(), units::grouped(check.count)];
-    facts.extend(check.bytes.map(units::bytes));
-    let age = |since| units::duration(now_ms.saturating_sub(since));
-    facts.extend(check.since_ms.map(|since| match check.since_latest_ms {
-        Some(latest) => format!(
-            "began between {} and {} UTC (at least {})",
-            units::clock(since),
-            units::clock(latest),
-            age(latest)
-        ),
-        None => format!("since {} UTC ({})", units::clock(since), age(since)),
-    }));
-    // If the start time is shown, the age would repeat it.
-    let age = check.oldest_ms.filter(|_| check.since_ms.is_none());
-    facts.extend(age.map(|age| format!("oldest {}", units::duration(age))));
-    facts.extend(check.muted_until_ms.map(|until| format!("muted until {}", units::moment(until))));
-    facts.extend(check.table_names().map(|tables| format!("affects {tables}")));
-    let mut text = format!("  [{}] {}\n      {}\n", check.severity, check.summary, facts.join(", "));
-    // The sentence about a zone names its cause already.
-    if let Some(cause) = check.cause.as_ref().filter(|_| check.location.is_none()) {
-        text.push_str(&format!("      because of {cause}\n"));
-    }
-    for next in &check.next {
-        text.push_str(&format!("      next: {next}\n"));
-    }
-    text.split_inclusive('\n').map(|line| units::plain(line.trim_end()) + "\n").collect()
-}
-
 #[cfg(test)]
 mod tests {
     use api::{Check, CheckCause, Code, Health, Mute, ReportProgress, Severity, Subject};
 
-    use super::{tabled, text};
+    use super::{ROWS, rows, tabled, text, whole};
     use crate::health::missing_reports;
 
     fn health(verdict: Severity, check: Check) -> Health {
@@ -159,6 +202,8 @@ mod tests {
             bytes: Some(42 << 20),
             since_ms: Some(1_699_999_983_000),
             oldest_ms: Some(19_000),
+            headline: "Store 4 is down".into(),
+            outlook: Some("PD is replacing the replicas".into()),
             summary: "4000 regions lack a replica because store 4 is down".into(),
             cause: Some(CheckCause { code: Code::StoreDown, subject: Some(Subject::Store(4)) }),
             next: vec!["pd-ctl why store 4".into()],
@@ -168,10 +213,11 @@ mod tests {
         let health = Health { heard, ..health(Severity::Degraded, check) };
         let expected = "degraded  cluster 7, leader pd-1 (term 3), as of 22:13:23 UTC
   1 of 4 stores without a heartbeat in this leader term
-  [degraded] 4000 regions lack a replica because store 4 is down
-      REGION_SHORT, 4,000, 42 MiB, since 22:13:03 UTC (20 s)
-      because of STORE_DOWN store 4
+  [degraded] Store 4 is down
       next: pd-ctl why store 4
+      PD is replacing the replicas
+      4000 regions lack a replica because store 4 is down
+      REGION_SHORT because of STORE_DOWN store 4, 42 MiB of data, last heartbeat at 22:13:03 UTC (20 s)
 ";
         assert_eq!(text(&health, 1_700_000_003_000), expected);
         let rows = "degraded  cluster 7, leader pd-1 (term 3), as of 22:13:23 UTC
@@ -202,7 +248,7 @@ degraded  REGION_SHORT  4,000  20 s  STORE_DOWN store 4  pd-ctl why store 4  400
         let expected = format!(
             "ok  cluster 7, leader pd-1 (term 3), as of 22:13:23 UTC
   [degraded] store 4 is down
-      STORE_DOWN, 1, muted until {until}
+      STORE_DOWN, muted until {until}
   muted: STORE_DOWN store 4 until {until} by alice
   muted: MEMBERS_EVEN until {until} by bob
 "
@@ -210,6 +256,46 @@ degraded  REGION_SHORT  4,000  20 s  STORE_DOWN store 4  pd-ctl why store 4  400
         assert_eq!(text(&health, 1_700_000_003_000), expected);
         let rows = tabled(&health, 1_700_000_003_000);
         assert!(rows.contains("degraded (muted)  STORE_DOWN") && rows.contains("by bob"), "{rows}");
+    }
+
+    #[test]
+    fn the_status_fits_on_a_screen_whatever_has_happened() {
+        let check = |cause: usize, length: usize| Check {
+            code: Code::RegionShort,
+            headline: format!("Cause {cause}"),
+            summary: "x".repeat(length),
+            next: (0..length / 20).map(|step| format!("pd-ctl why store {step}")).collect(),
+            ..Check::default()
+        };
+        let mute = Mute { code: Code::StoreDown, subject: None, until_ms: 0, since_ms: 0, by: "bob".into() };
+        for causes in [1, 2, 5, 300] {
+            for (length, mutes) in [(20, 0), (20, 64), (380, 3), (5_000, 64)] {
+                let checks = (0..300).map(|at| check(at % causes, length)).collect();
+                let health =
+                    Health { checks, muted: vec![mute.clone(); mutes], ..health(Severity::Ok, check(0, 0)) };
+                let (text, whole) = (text(&health, 0), whole(&health, 0));
+                assert!(rows(&text) <= ROWS && text.ends_with(": pd-ctl status --all\n"), "{text}");
+                assert!(text.contains("] Cause 0\n      next: pd-ctl why store 0\n"), "{text}");
+                let hidden = causes - text.matches("] Cause ").count();
+                assert_eq!(hidden > 0, text.contains(&format!("  {hidden} more problem")), "{text}");
+                assert_eq!(
+                    (whole.matches("] Cause ").count(), whole.matches("REGION_SHORT").count()),
+                    (causes, 300)
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn an_old_problem_has_its_date_and_blocked_work_is_not_repeated() {
+        let since_ms = Some(1_699_800_000_000);
+        let check = Check { code: Code::RepairBlocked, since_ms, ..Check::default() };
+        let work =
+            api::Work { kind: "repair".into(), summary: "repairs: 0 % done".into(), ..api::Work::default() };
+        let health = Health { work: vec![work], ..health(Severity::Blocked, check) };
+        let text = text(&health, 1_700_000_003_000);
+        assert!(text.contains("since 2023-11-12 14:40:00 UTC (2 d") && !text.contains("repairs:"), "{text}");
+        assert!(whole(&health, 0).contains("repairs:"));
     }
 
     #[test]

@@ -147,7 +147,7 @@ fn reasons(
     most: usize,
 ) -> Vec<Line<'static>> {
     let mut lines: Vec<Line<'static>> = Vec::new();
-    let checks = &cluster_data.health.checks;
+    let checks: Vec<&Check> = cluster_data.health.entries().iter().map(|entry| entry[0]).collect();
     for (at, check) in checks.iter().enumerate() {
         // The last line is reserved for the number of remaining problems.
         let room = most.saturating_sub(lines.len() + usize::from(at + 1 < checks.len()));

@@ -20,6 +20,8 @@ fn generated_examples_give_each_code_a_way_out() {
     for check in statuses().into_iter().flat_map(|health| health.checks) {
         assert!(Code::ALL.contains(&check.code), "`api/src/code.rs` lacks the code of {check:?}");
         assert!(!check.next.is_empty(), "no way out: {check:?}");
+        let is_sentence = check.headline.starts_with(|c: char| c.is_uppercase() || c == 't');
+        assert!(is_sentence && !check.headline.contains(['{', '…']), "{check:?}");
         causes.extend(check.cause.map(|cause| cause.code));
         steps.entry(check.code).or_default().extend(check.next);
     }
@@ -69,6 +71,7 @@ fn statuses() -> [Health; 13] {
         }],
         schedule_denied: vec!["br".into()],
         filling: vec![(4, 600)],
+        resolved: vec![(4, 1)],
         dr_status: Some(Arc::new(DrStatus {
             label_key: "dc".into(),
             state: DrState::SyncRecover,
@@ -94,8 +97,11 @@ fn statuses() -> [Health; 13] {
         ..of_version("pd-2", "v0")
     };
     let barrier = GcBarrier { id: "ticdc-1".into(), ts: 1, expires_at_s: None };
-    let installation =
-        Installation { file_mistakes: "unknown key a".into(), stray_tikv_pd: "cannot restart".into() };
+    let installation = Installation {
+        file_mistakes: "unknown key a".into(),
+        stray_tikv_pd: "cannot restart".into(),
+        backup_problem: "cannot write".into(),
+    };
     let one_of_two = MemberPart {
         as_of_ms: 1_700_000_000_000,
         address: address.clone(),
@@ -195,6 +201,7 @@ fn findings() -> Vec<Finding> {
         (FindingKind::Full { used_per_mille: 990 }, stores()),
         (FindingKind::Flapping { failures: 3 }, stores()),
         (FindingKind::Slow, stores()),
+        (FindingKind::LongEvicted, stores()),
         (FindingKind::Crowded, regions()),
         (FindingKind::ZonesIgnored, Vec::new()),
     ];

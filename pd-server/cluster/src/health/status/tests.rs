@@ -20,18 +20,7 @@ pub(super) fn leader() -> MemberPart {
 
 /// A cluster without problems.
 pub(super) fn whole() -> ClusterPart {
-    ClusterPart {
-        filling: Vec::new(),
-        work: Vec::new(),
-        health: ClusterHealth::default(),
-        at: Time(0),
-        wall_ms_at: 0,
-        without_tombstone: Vec::new(),
-        unreached: Vec::new(),
-        schedule_denied: Vec::new(),
-        dr_status: None,
-        is_recovering: false,
-    }
+    ClusterPart::default()
 }
 
 pub(super) fn other(name: &str) -> MemberState {
@@ -383,18 +372,7 @@ fn a_planner_that_does_not_answer_is_reported_with_the_age_of_what_is_known() {
 fn a_new_leader_says_how_many_reports_it_has_received() {
     let heard = scheduler::ReportProgress { regions_permille: 834, stores: 2, stores_expected: 3 };
     let health = ClusterHealth { learning: true, heard, began: Time(1_000), ..ClusterHealth::default() };
-    let part = ClusterPart {
-        filling: Vec::new(),
-        work: Vec::new(),
-        health,
-        at: Time(5_000),
-        wall_ms_at: 1_000_000,
-        without_tombstone: Vec::new(),
-        unreached: Vec::new(),
-        schedule_denied: Vec::new(),
-        dr_status: None,
-        is_recovering: false,
-    };
+    let part = ClusterPart { health, at: Time(5_000), wall_ms_at: 1_000_000, ..whole() };
     let health = health_status(Some(&part), &leader());
     assert_eq!((health.verdict, codes(&health)), (Severity::Learning, vec![Code::Learning]));
     assert_eq!(

@@ -16,6 +16,8 @@ const NEIGHBOURS: usize = 8;
 const HOT_RATIO: f32 = 10.0;
 /// but only from these written bytes, read bytes or queries per second.
 const HOT_RATES_MIN: [f32; 3] = [65_536.0, 65_536.0, 100.0];
+/// From this ratio, the exact one says nothing more.
+const IDLE_RATIO: f32 = 1_000.0;
 
 /// Each array has the written bytes, read bytes and queries per second.
 #[derive(Debug, Default)]
@@ -126,6 +128,7 @@ impl LoadFacts {
         };
         load += &match self.neighbours[measure] {
             0.0 => ", while its neighbours are idle".to_owned(),
+            usual if rate / usual >= IDLE_RATIO => ", while its neighbours are almost idle".to_owned(),
             usual => format!(", {} times as much as its neighbours", grouped((rate / usual) as u64)),
         };
         let moving = if self.is_worth_moving {
@@ -146,6 +149,8 @@ impl LoadFacts {
         if let Some(placed) = why.summary.strip_suffix(", nothing to do") {
             why.summary = format!("{placed}, but it is hot");
         }
+        // Nobody expects a hot Region to merge.
+        why.lines.retain(|line| !line.text.starts_with(super::DOES_NOT_MERGE));
         why.lines.extend(
             [load, moving.to_owned(), splitting.to_owned()].map(|text| Reason { text, ..Reason::default() }),
         );

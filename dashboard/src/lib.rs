@@ -19,6 +19,7 @@ mod series;
 mod snapshot;
 mod snapshot_poller;
 mod source;
+mod store_series;
 mod stream;
 mod table;
 #[cfg(test)]

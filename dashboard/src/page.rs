@@ -1,6 +1,8 @@
 //! The page as HTML from the server. It already has the health status with its checks, and the figures. So they are
 //! visible before any script runs, and without scripts too. Then the scripts take over.
 
+use std::fmt::Write;
+
 use api::{ApiError, Check, Code, Figure, Health, MemberList};
 use axum::body::Body;
 use http::header::CONTENT_SECURITY_POLICY;
@@ -12,8 +14,8 @@ use crate::response;
 use crate::snapshot::Snapshot;
 use crate::time_text;
 
-/// Most checks in the server's HTML. Scripts show longer lists.
-const LINES_MAX: usize = 50;
+/// Most problems in the server's HTML, and most checks of each. Scripts show longer lists.
+const ENTRIES_MAX: usize = 10;
 /// Most addresses of members that the page may contact. A group usually has up to five members with one or two
 /// addresses each.
 const ORIGINS_MAX: usize = 16;
@@ -30,8 +32,8 @@ pub fn render(assets: &Assets, snapshot: &Snapshot, version: &str, gzip: bool) -
     let health = snapshot.health.as_ref();
     let verdict = health.map_or("unknown", verdict);
     let mut lines = String::new();
-    for check in health.iter().flat_map(|health| &health.checks).take(LINES_MAX) {
-        push_line(&mut lines, check, now_ms);
+    for cause in health.iter().flat_map(|health| health.entries()).take(ENTRIES_MAX) {
+        push_cause(&mut lines, &cause, now_ms);
     }
     let mut figures = String::new();
     for figure in snapshot.stats.iter().flat_map(|stats| &stats.figures) {
@@ -111,8 +113,33 @@ fn leader(health: &Health, now_ms: u64) -> String {
     }
 }
 
-fn push_line(out: &mut String, check: &Check, now_ms: u64) {
-    let mut meta = vec![time_text::count(check.count), check.code.to_string()];
+/// Writes one entry, with the classes that the script uses.
+fn push_cause(out: &mut String, checks: &[&Check], now_ms: u64) {
+    let Some(worst) = checks.first() else { return };
+    let (kind, headline) = (kind(worst), html::text(worst.title()));
+    let _ = write!(
+        out,
+        "<li class=\"cause\" data-severity=\"{kind}\"><span class=\"mark\" aria-hidden=\"true\" \
+         data-severity=\"{kind}\"></span><div class=\"head\"><strong class=\"headline\">{headline}</strong> \
+         <span class=\"word\">{kind}</span></div><div class=\"next\">"
+    );
+    for command in &worst.next {
+        let _ = write!(out, "<span class=\"command\"><code>{}</code></span>", html::text(command));
+    }
+    out.push_str("</div>");
+    if let Some(outlook) = checks.iter().find_map(|check| check.outlook.as_ref()) {
+        let _ = write!(out, "<p class=\"outlook\">{}</p>", html::text(outlook));
+    }
+    out.push_str("<details><summary>Details</summary>");
+    for check in checks.iter().take(ENTRIES_MAX) {
+        let (summary, meta) = (html::text(&check.summary), html::text(&meta(check, now_ms)));
+        let _ = write!(out, "<div class=\"check\"><p>{summary}</p><p class=\"meta\">{meta}</p></div>");
+    }
+    out.push_str("</details></li>\n");
+}
+
+fn meta(check: &Check, now_ms: u64) -> String {
+    let mut meta = vec![check.code.to_string()];
     let moment = |ms| time_text::moment(ms, now_ms);
     meta.extend(check.since_ms.map(|since| match check.since_latest_ms {
         Some(latest) => format!("began between {} and {}", moment(since), moment(latest)),
@@ -121,24 +148,7 @@ fn push_line(out: &mut String, check: &Check, now_ms: u64) {
     meta.extend(check.table_names().map(|tables| format!("affects {tables}")));
     meta.extend(check.cause.as_ref().map(ToString::to_string));
     meta.extend(check.muted_until_ms.map(|until| format!("muted until {}", moment(until))));
-    out.push_str("<li class=\"line\" data-severity=\"");
-    html::push_text(out, kind(check));
-    // The same markup as the script creates.
-    out.push_str("\"><span class=\"mark\" aria-hidden=\"true\" data-severity=\"");
-    html::push_text(out, kind(check));
-    out.push_str("\"></span><span class=\"word\">");
-    html::push_text(out, kind(check));
-    out.push_str("</span> <strong>");
-    html::push_text(out, &check.summary);
-    out.push_str("</strong> <span class=\"meta\">");
-    html::push_text(out, &meta.join(" · "));
-    out.push_str("</span>");
-    for command in &check.next {
-        out.push_str(" <code class=\"cmd\">");
-        html::push_text(out, command);
-        out.push_str("</code>");
-    }
-    out.push_str("</li>\n");
+    meta.join(" · ")
 }
 
 fn push_figure(out: &mut String, figure: &Figure) {

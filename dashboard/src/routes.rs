@@ -17,7 +17,6 @@ use crate::lists;
 use crate::page;
 use crate::query::{BadParameter, Query};
 use crate::response;
-use crate::snapshot::Snapshot;
 use crate::snapshot_poller::SnapshotPoller;
 use crate::source::{Depth, Source};
 use crate::stream::{StreamRequest, Streams};
@@ -176,12 +175,15 @@ async fn members(
     }
 }
 
-/// The figures of the Overview, with their values of the last hour.
+/// The figures of the cluster or of one store, with their values of the last hour.
 #[utoipa::path(
     get,
     path = "/pd/api/v2/stats",
     tag = "cluster",
-    params(("series" = Option<String>, Query, description = "Names of the requested figures, separated by commas")),
+    params(
+        ("series" = Option<String>, Query, description = "Names of the requested figures, separated by commas"),
+        ("store" = Option<u64>, Query, description = "The figures of this store. Their values are null for the times when it was not connected."),
+    ),
     responses(
         (status = 200, description = "The figures as the leader saw them at `as_of_ms`", body = Stats),
         (status = 400, description = "A parameter is unknown or invalid", body = ApiError),
@@ -193,14 +195,18 @@ async fn stats(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Response<Body> {
-    let query = match Query::read(query.as_deref(), &["series"]) {
-        Ok(query) => query,
+    let read = Query::read(query.as_deref(), &["series", "store"]);
+    let (store, query) = match read.and_then(|query| Ok((query.number::<u64>("store")?, query))) {
+        Ok(read) => read,
         Err(bad) => return bad.response(),
     };
     let snapshot = shared.poller.fresh(LIST_TIMEOUT).await;
-    match chosen(&snapshot, query.text("series")) {
-        Ok(Some(stats)) => response::packed_json(&stats, &headers),
-        Ok(None) => no_view(),
+    let Some(mut stats) = snapshot.stats.clone() else { return no_view() };
+    if let Some(store) = store {
+        (stats.as_of_ms, stats.figures) = shared.poller.of_store(store);
+    }
+    match chosen(stats, query.text("series")) {
+        Ok(stats) => response::packed_json(&stats, &headers),
         Err(bad) => bad.response(),
     }
 }
@@ -288,10 +294,8 @@ async fn member(State(shared): State<Arc<Shared>>, RawQuery(query): RawQuery) ->
     }
 }
 
-/// Selects the requested figures. `None` if there are no figures yet.
-fn chosen(snapshot: &Snapshot, names: Option<&str>) -> Result<Option<Stats>, BadParameter> {
-    let Some(stats) = &snapshot.stats else { return Ok(None) };
-    let mut stats = stats.clone();
+/// Selects the requested figures.
+fn chosen(mut stats: Stats, names: Option<&str>) -> Result<Stats, BadParameter> {
     if let Some(names) = names {
         let names: Vec<&str> = names.split(',').filter(|name| !name.is_empty()).collect();
         if let Some(unknown) = names.iter().find(|name| stats.figures.iter().all(|f| f.name != **name)) {
@@ -301,7 +305,7 @@ fn chosen(snapshot: &Snapshot, names: Option<&str>) -> Result<Option<Stats>, Bad
         }
         stats.figures.retain(|figure| names.contains(&figure.name.as_str()));
     }
-    Ok(Some(stats))
+    Ok(stats)
 }
 
 fn no_view() -> Response<Body> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use api::Figure;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -13,6 +14,7 @@ use tracing::warn;
 use crate::series::{STEP_MS, Series};
 use crate::snapshot::Snapshot;
 use crate::source::{Depth, Source};
+use crate::store_series::{self, StoreSeries};
 
 /// Shortest time between two reads. Streams therefore send at most one change per second.
 pub const INTERVAL: Duration = Duration::from_secs(1);
@@ -39,6 +41,15 @@ pub struct SnapshotPoller {
     read_requested: Notify,
     /// Number of reads that panicked or took too long.
     failed: AtomicU64,
+    /// Not part of the snapshots, because it is large and only the page of a store reads it.
+    store_series: parking_lot::Mutex<StoreSeries>,
+}
+
+/// The time series that a read adds values to.
+#[derive(Clone, Copy)]
+struct Sampled {
+    figures: bool,
+    stores: bool,
 }
 
 impl SnapshotPoller {
@@ -50,6 +61,7 @@ impl SnapshotPoller {
             last_request: parking_lot::Mutex::default(),
             read_requested: Notify::new(),
             failed: AtomicU64::new(0),
+            store_series: parking_lot::Mutex::default(),
         })
     }
 
@@ -80,6 +92,11 @@ impl SnapshotPoller {
         (self.newest.subscribe(), WatchGuard(Arc::clone(self)))
     }
 
+    /// The figures of a store with their time series, and the time of their newest values.
+    pub fn of_store(&self, store: u64) -> (u64, Vec<Figure>) {
+        self.store_series.lock().of(store)
+    }
+
     pub fn failed(&self) -> u64 {
         self.failed.load(Relaxed)
     }
@@ -98,16 +115,20 @@ impl SnapshotPoller {
         let mut series = Series::default();
         let step = Duration::from_millis(STEP_MS);
         let mut sample_at = Instant::now();
+        let mut samples = 0_u64;
         let mut urgent_changes = source.urgent_changes();
         while !stop.is_cancelled() {
             let now = Instant::now();
-            let depth = if self.is_watched() { Depth::Rows } else { Depth::Figures };
-            let sampled = now >= sample_at;
-            if sampled {
+            let figures = now >= sample_at;
+            let stores = figures && samples.is_multiple_of(store_series::STEP_MS / STEP_MS);
+            let depth = if stores || self.is_watched() { Depth::Rows } else { Depth::Figures };
+            if figures {
+                samples += 1;
                 // After a long pause, take one sample instead of all that were missed.
                 sample_at = (sample_at + step).max(now);
             }
-            if (depth == Depth::Rows || sampled) && !self.read(&source, depth, &mut series, sampled).await {
+            let sampled = Sampled { figures, stores };
+            if (depth == Depth::Rows || figures) && !self.read(&source, depth, &mut series, sampled).await {
                 self.failed.fetch_add(1, Relaxed);
             }
             let next_read_at = (now + INTERVAL).max(Instant::now());
@@ -126,9 +147,15 @@ impl SnapshotPoller {
         }
     }
 
-    /// Reads the data once and publishes it as a snapshot. `sampled` adds the figures to the time series. Returns false
-    /// if the read failed. The last snapshot then stays.
-    async fn read(&self, source: &Arc<dyn Source>, depth: Depth, series: &mut Series, sampled: bool) -> bool {
+    /// Reads the data once and publishes it as a snapshot. Returns false if the read failed. The last snapshot then
+    /// stays.
+    async fn read(
+        &self,
+        source: &Arc<dyn Source>,
+        depth: Depth,
+        series: &mut Series,
+        sampled: Sampled,
+    ) -> bool {
         let source = Arc::clone(source);
         let began = Instant::now();
         // A separate task, so that a panic in it does not end the loop.
@@ -145,10 +172,14 @@ impl SnapshotPoller {
                 return false;
             }
         };
-        if sampled {
+        if sampled.stores {
+            let rows = read.view.as_ref().and_then(|view| view.stores.as_deref());
+            self.store_series.lock().sample(read.as_of_ms, rows.unwrap_or_default());
+        }
+        if sampled.figures {
             series.sample(read.view.as_ref().map_or(&[][..], |view| &view.figures));
         }
-        let next = self.newest.borrow().after(read, series, sampled);
+        let next = self.newest.borrow().after(read, series, sampled.figures);
         if depth == Depth::Rows {
             *self.last_full_read.lock() = Some(began);
         }

@@ -178,16 +178,19 @@ struct Bed {
 
 impl Bed {
     fn new(options: Options) -> Self {
-        let (shown, stop) = (Arc::new(TestSource::default()), CancellationToken::new());
+        Self::start(options, None)
+    }
+
+    fn start(options: Options, view: Option<View>) -> Self {
+        let shown = Arc::new(TestSource { view: Mutex::new(view), ..TestSource::default() });
+        let stop = CancellationToken::new();
         let source: Arc<dyn Source> = Arc::clone(&shown) as _;
         let dashboard = Dashboard::start(source, options, stop.clone()).unwrap();
         Self { permits: Arc::new(Semaphore::new(8)), dashboard, shown, _stop: stop.drop_guard() }
     }
 
     fn with_stores(stores: Vec<StoreRow>) -> Self {
-        let bed = Self::new(options());
-        *bed.shown.view.lock() = Some(a_view(stores));
-        bed
+        Self::start(options(), Some(a_view(stores)))
     }
 
     async fn ask(&self, method: Method, path: &str) -> Response<Body> {
@@ -260,11 +263,11 @@ async fn every_response_has_the_headers_and_only_get_is_served() {
 
 #[tokio::test]
 async fn the_page_has_the_health_status_in_it_and_markup_is_text() {
-    let bed = Bed::with_stores(vec![]);
     let check = Check {
         since_latest_ms: None,
         stores: Vec::new(),
         location: None,
+        all_regions: false,
         tables: vec!["<b>.t".into()],
         code: Code::StoreDown,
         severity: Severity::Degraded,
@@ -272,6 +275,8 @@ async fn the_page_has_the_health_status_in_it_and_markup_is_text() {
         bytes: None,
         since_ms: Some(1_795_521_700_000),
         oldest_ms: None,
+        headline: "Store <4> is down".into(),
+        outlook: Some("PD replaces <it> soon".into()),
         summary: "store at <script>alert(1)</script>{{member}} is down".into(),
         cause: Some(CheckCause { code: Code::StoreDown, subject: Some(Subject::Store(4)) }),
         subjects: vec![],
@@ -280,19 +285,18 @@ async fn the_page_has_the_health_status_in_it_and_markup_is_text() {
         muted_until_ms: None,
     };
     let mut view = a_view(vec![]);
-    view.health = Health { checks: vec![check], ..health(Severity::Degraded) };
-    *bed.shown.view.lock() = Some(view);
+    view.health = Health { checks: vec![check.clone(), check], ..health(Severity::Degraded) };
+    let bed = Bed::start(options(), Some(view));
     // The first page may be served before the first read has ended.
     bed.json("/pd/api/v2/stores").await;
     let (status, page) = bed.get("/dashboard/").await;
     assert_eq!(status, StatusCode::OK);
     assert!(page.contains("degraded"), "{page}");
-    assert!(
-        page.contains("4,000 · STORE_DOWN · since 12:01:40 UTC · affects &lt;b&gt;.t · STORE_DOWN store 4"),
-        "{page}"
-    );
-    let marked = r#"aria-hidden="true" data-severity="degraded"></span><span class="word">degraded"#;
-    assert!(page.contains(marked), "{page}");
+    let meta = "STORE_DOWN · since 12:01:40 UTC · affects &lt;b&gt;.t · STORE_DOWN store 4";
+    assert_eq!(page.matches(meta).count(), 2, "{page}");
+    let head = r#"Store &lt;4&gt; is down</strong> <span class="word">degraded"#;
+    assert_eq!(page.matches(head).count(), 1, "checks with the same headline share an entry: {page}");
+    assert!(page.contains("PD replaces &lt;it&gt; soon"), "{page}");
     assert!(page.contains("&lt;script&gt;alert(1)&lt;/script&gt;{{member}} is down"), "{page}");
     assert!(page.contains("<dd>1,204 <small>&lt;b&gt;worst&lt;/b&gt;</small></dd>"), "{page}");
     assert!(!page.contains("<script>alert"), "{page}");
@@ -370,6 +374,7 @@ async fn lists_are_pages_and_wrong_parameters_are_named() {
         ("/pd/api/v2/members?a=1", "a"),
         ("/pd/api/v2/member?a=1", "a"),
         ("/pd/api/v2/stats?series=heat", "series"),
+        ("/pd/api/v2/stats?store=x", "store"),
         ("/pd/api/v2/stream?topics=heat", "topics"),
         ("/pd/api/v2/view?rows=2", "rows"),
     ] {
@@ -379,6 +384,16 @@ async fn lists_are_pages_and_wrong_parameters_are_named() {
         assert_eq!(error.field.as_deref(), Some(field), "{path}");
     }
     assert_eq!(bed.json("/pd/api/v2/stats?series=regions").await["figures"][0]["value"], 1_204.0);
+}
+
+#[tokio::test]
+async fn stores_are_sampled_from_the_start() {
+    let bed = Bed::with_stores(vec![a_store(1, "a:1")]);
+    bed.has_view().await;
+    for (store, used) in [(1, Some(1.0)), (2, None)] {
+        let stats = bed.json(&format!("/pd/api/v2/stats?store={store}&series=used")).await;
+        assert_eq!(stats["figures"][0]["series"].as_array().unwrap().last().unwrap().as_f64(), used);
+    }
 }
 
 #[tokio::test]

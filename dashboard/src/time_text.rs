@@ -26,8 +26,8 @@ pub fn count(number: u64) -> String {
 
 /// Formats a figure with its unit.
 pub fn figure(value: f64, unit: &str) -> String {
-    if unit == "bytes" {
-        return bytes(value);
+    if let Some(per) = unit.strip_prefix("bytes") {
+        return bytes(value) + per;
     }
     let number = if value.fract() == 0.0 || value >= 100.0 {
         count(value.round().max(0.0) as u64)

@@ -16,12 +16,15 @@ use utoipa::OpenApi;
 const HEAD: &str = "// The answers of the v2 API as the page reads them, made from the server's types: `make generate`.\n// `null` is \"not known\", which is never the same as 0.\n";
 
 /// Fields that are missing if they have no value. All other fields are always there, and may be `null`.
-const LEFT_OUT: [(&str, &str); 13] = [
+const LEFT_OUT: [(&str, &str); 16] = [
     ("CheckCause", "subject"),
     ("Check", "since_latest_ms"),
     ("Check", "stores"),
     ("Check", "location"),
     ("Check", "tables"),
+    ("Check", "outlook"),
+    ("Check", "all_regions"),
+    ("Event", "headline"),
     ("Health", "survives"),
     ("Health", "work"),
     ("Health", "holds"),

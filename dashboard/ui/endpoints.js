@@ -12,7 +12,7 @@ import { OWN, chooseBy, endpoint, health } from "./live.js";
 const OTHERS_MAX = 16;
 /** How often the page updates its list of members. */
 const LEARN_MS = 60_000;
-/** Timeout of an answer. The page must show "unknown" soon after. */
+/** Timeout of a response. */
 const ANSWER_MS = 1_000;
 /** Head start of the current member over the others, so that the page does not switch without need. */
 const HEAD_START_MS = 200;

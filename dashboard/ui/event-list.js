@@ -1,7 +1,7 @@
 // Events as a list, and the request for them.
 
 import { each, h } from "./lib/dom.js";
-import { moment, stamp } from "./lib/format.js";
+import { moment, span, stamp } from "./lib/format.js";
 import { now } from "./live.js";
 import { kind, naming, onlyStore, state } from "./parts.js";
 import { recorded } from "./polled.js";
@@ -39,6 +39,8 @@ function line(event) {
   const severity = event.kind === "began" ? kind(event) : event.kind === "ended" ? "ok" : null;
   // The label already says "ended".
   const text = event.kind === "ended" ? event.text.replace(/^ended /, "") : event.text;
+  const full = naming(text, onlyStore(event.stores));
+  const lasted = event.kind === "ended" && event.since_ms && h("span", { class: "quiet" }, ` · lasted ${span(event.at_ms - event.since_ms)}${event.partial ? " for some stores" : ""}`);
   return h(
     "li",
     { "data-kind": event.kind },
@@ -49,6 +51,8 @@ function line(event) {
           () => severity,
         )
       : h("span", { class: "quiet" }, event.kind),
-    h("span", { class: "text" }, ...naming(text, onlyStore(event.stores))),
+    event.headline
+      ? h("details", { class: "text" }, h("summary", null, event.headline, lasted), h("p", null, ...full))
+      : h("span", { class: "text" }, ...full),
   );
 }

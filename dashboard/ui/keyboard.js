@@ -18,6 +18,7 @@ const HELP = [
   ["/", "search: store, region, address, label, table, key in hex or text"],
   [`g then ${Object.keys(PAGES).join(" ")}`, Object.values(PAGES).map(([, name]) => name).join(", ")],
   ["j k", "next and previous row"],
+  ["← ↑ → ↓", "select a store in the picture, or a cell in a map"],
   ["Enter", "open the row"],
   ["w", "why: the planner's reasons for the row or this page"],
   ["y", "copy a link to this view"],
@@ -29,6 +30,8 @@ const HELP = [
 const SELECTOR = /^(?=.*[=,])(\d+|[\w./-]+=[\w./-]+)(,(\d+|[\w./-]+=[\w./-]+))*$/;
 /** A table of TiDB, such as `shop.orders`, `t_118`, `table 118` or `keyspace 1, table 118`. */
 const TABLE = /^(keyspace \d+, *)?((t_|table )\d+|(?!\d+\.)[^.:]+\.[^.:]+)$/;
+/** A text that may be a table without its database, such as `orders`. */
+const NAME = /^[\p{L}_$][\p{L}\p{N}_$-]*$/u;
 /** Key in the browser's storage. It exists if the user has turned off single-key shortcuts. */
 const OFF = "shortcuts-off";
 
@@ -195,7 +198,7 @@ export function find() {
       autocomplete: "off",
       spellcheck: "false",
       "aria-label": "Store, region, address, label, table or key",
-      placeholder: "7 · 10.0.0.1:20160 · zone=z1 · shop.orders · user01",
+      placeholder: "7 · 10.0.0.1:20160 · zone=z1 · orders · user01",
       oninput: () => show(),
     })
   );
@@ -240,6 +243,7 @@ export function candidates(text) {
   const selector = text.replaceAll(" ", "");
   if (SELECTOR.test(selector)) found.push([`#/store/${encodeURIComponent(selector)}`, `stores ${selector}`]);
   else if (TABLE.test(text)) found.push([`#/keys?${new URLSearchParams({ table: text })}`, `the table ${text.replace(/^table /, "")}`]);
+  else if (NAME.test(text) && !named) found.push([`#/keys?${new URLSearchParams({ table: text, else: "key" })}`, `the table ${text}`]);
   found.push([`#/keys?key=${keyHex(text)}`, `the key ${text}`]);
   return found;
 }

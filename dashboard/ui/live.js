@@ -38,8 +38,10 @@ const HEALTH_MS = 1_000;
  * load.
  */
 const TABS_MAX = 4;
-/** A health status that is older than this counts as outdated. The page must say so within 3 s. */
-const OLD_MS = 2_200;
+/** A health status that is older than this counts as outdated. Before that, the page has time to try other members. */
+const OLD_MS = 5_000;
+/** If a timer comes this late, the browser was busy, and new data may be waiting behind the timer. */
+const LATE_MS = 1_000;
 /** The same limit for a hidden page, which the browser wakes only once per minute. */
 const HIDDEN_OLD_MS = 75_000;
 /** The page leaves a member that is silent for this long. */
@@ -102,10 +104,12 @@ const passed = (then) => Math.max(performance.now() - then.steady, Date.now() - 
 
 /** The server's time in the last health status, and when it arrived. */
 let pulse = { server: now.peek(), came: moment() };
-/** When the page was opened, became visible or was resumed. */
+/** When the page was opened, became visible, was resumed or stopped being busy. */
 let opened = moment();
 /** When the page started to use the current member. */
 let begun = moment();
+/** When the page last checked its limits. */
+let watched = moment();
 /** @type {string[]} */
 let topics = [];
 let stop = () => {};
@@ -158,6 +162,8 @@ function open() {
 
 /** Updates `current`. Leaves a member that is silent, or that knows no leader although others may know one. */
 function watch() {
+  if (!document.hidden && passed(watched) > LATE_MS) opened = begun = moment();
+  watched = moment();
   if (paused.peek()) return;
   const silent = passed(pulse.came);
   // A page that becomes visible again shows its old data until new data arrives.

@@ -5,7 +5,7 @@ import { each, effect, h, scope, signal } from "./lib/dom.js";
 import { clock, share, some } from "./lib/format.js";
 import { parse } from "./lib/router.js";
 import * as live from "./live.js";
-import { ago, kind, mark, panel, since, trouble } from "./parts.js";
+import { ago, headline, kind, mark, panel, since, trouble } from "./parts.js";
 
 /** @typedef {import("./lib/router.js").Place} Place */
 /** @typedef {{title: (place: Place) => string, topics: string[], page: (place: Place, wrong: (text: string) => void) => Node[]}} Page */
@@ -24,25 +24,17 @@ const PAGES = {
 };
 /** The menu entry to highlight for pages that have none of their own. */
 const PARENT = /** @type {Record<string, string>} */ ({ store: "stores", region: "keys" });
-/**
- * Icons of the browser tab: an SVG path of 16 by 16 and a color for each kind of status. The unknown status is a ring.
- */
-const ICONS = /** @type {Record<string, [string, string]>} */ ({
-  ok: ["M1 3h6v4H1zM9 3h6v4H9zM1 9h6v4H1zM9 9h6v4H9z", "#0072b2"],
-  warn: ["M8 1l7 14H1z", "#a06600"],
-  risk: ["M5 1h6l4 4v6l-4 4H5l-4-4V5z", "#a3123a"],
+/** Icons of the browser tab by health status: an SVG path of 16 by 16, and a colour. @type {Record<string, [string, string]>} */
+const ICONS = {
+  ok: ["M1 3h6v4H1zM9 3h6v4H9zM1 9h6v4H1zM9 9h6v4H9z", "#22a374"],
+  attention: ["M8 1l7 14H1z", "#e3ac00"],
+  blocked: ["M8 1a7 7 0 1 0 0 14A7 7 0 1 0 8 1zM4 7h8v2H4z", "#f28c0f"],
+  degraded: ["M8 0l8 8-8 8-8-8z", "#ea5a14"],
+  down: ["M5 1h6l4 4v6l-4 4H5l-4-4V5z", "#dc2640"],
+  "at-risk": ["M5 1h6l4 4v6l-4 4H5l-4-4V5z", "#dc2640"],
+  unavailable: ["M1 1h14v14H1zM7 3h2v6H7zM7 11h2v2H7z", "#dc2640"],
   unknown: ["M8 1a7 7 0 1 0 0 14A7 7 0 1 0 8 1zM8 4a4 4 0 1 1 0 8A4 4 0 1 1 8 4z", "#6b7280"],
-});
-/** The icon of each health status. Any other word gets the ring. */
-const ICON_OF = /** @type {Record<string, string>} */ ({
-  ok: "ok",
-  attention: "warn",
-  blocked: "warn",
-  degraded: "warn",
-  down: "risk",
-  "at-risk": "risk",
-  unavailable: "risk",
-});
+};
 
 const $ = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id));
 
@@ -154,8 +146,11 @@ const status = () => {
   // Use the same word as the worst check.
   return health.checks.some((it) => !it.muted_until_ms && kind(it) === "unavailable") ? "unavailable" : health.verdict;
 };
-/** Time of the last data. */
-const dataOf = () => clock(live.health.value?.as_of_ms ?? Number(document.documentElement.dataset.asOf));
+/** The headline of the worst problem. */
+const worst = () => live.health.value?.checks.filter((it) => !it.muted_until_ms).map(headline)[0] ?? "";
+/** Time of the last data, which at first is that of the server's HTML. */
+const dataMs = () => live.health.value?.as_of_ms ?? Number(document.documentElement.dataset.asOf);
+const dataOf = () => clock(dataMs());
 /** Adds the time of the data to the heading if the data is not current. */
 const asOf = () => (live.current.value && !live.paused.value ? "" : ` as of ${dataOf()}`);
 
@@ -163,19 +158,14 @@ function bar() {
   const verdict = $("verdict");
   effect(() => (verdict.dataset.severity = status()));
   verdict.replaceChildren(mark(status), h("strong", null, status));
+  $("worst").replaceChildren(h("span", null, () => (live.current.value ? worst() : "")));
   // Show the server's text until the first data arrives.
   const written = [...$("facts").querySelectorAll("dd")].map((it) => it.textContent);
   const facts = /** @type {[string, (health: import("./types.d.ts").Health) => string][]} */ ([
-    ["Leader", (health) => (health.shadow ? `shadow of ${health.shadow.of}` : (health.leader ?? "none"))],
-    ["Cluster", (health) => health.cluster_id ?? "not assigned yet"],
-    [
-      "Seen by",
-      ({ member }) => {
-        const { name } = live.endpoint.value;
-        return member === name || !name ? member : `${member}, reported by ${name}`;
-      },
-    ],
-    ["Data as of", (health) => clock(health.shadow?.read_ms ?? health.as_of_ms)],
+    ["PD leader", (health) => (health.shadow ? `shadow of ${health.shadow.of}` : (health.leader ?? "none"))],
+    ["Connected to", (health) => live.endpoint.value.name || health.member],
+    ["Updated", (health) => clock(health.shadow?.read_ms ?? health.as_of_ms)],
+    ["Cluster ID", (health) => health.cluster_id ?? "not assigned yet"],
   ]);
   $("facts").replaceChildren(
     ...facts.map(([term, read], at) =>
@@ -185,7 +175,7 @@ function bar() {
         h("dt", null, term),
         h("dd", null, () => {
           // The last known leader may no longer be the leader.
-          if (term === "Leader" && !live.current.value) return "unknown";
+          if (term === "PD leader" && !live.current.value) return "unknown";
           return live.health.value ? read(live.health.value) : written[at];
         }),
       ),
@@ -196,7 +186,7 @@ function bar() {
     document.title = `${status()}${since} · ${title.value} · placement driver`;
   });
   effect(() => {
-    const [path, colour] = ICONS[ICON_OF[status()] ?? "unknown"];
+    const [path, colour] = ICONS[status()] ?? ICONS.unknown;
     const picture = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16"><path fill="${colour}" fill-rule="evenodd" d="${path}"/></svg>`;
     $("icon").setAttribute("href", `data:image/svg+xml,${encodeURIComponent(picture)}`);
   });
@@ -212,7 +202,9 @@ function bar() {
     h(
       "button",
       { type: "button", id: "find", onclick: () => keyboard().then((it) => it.find()) },
-      "search ",
+      mark("learning", "search"),
+      h("span", { class: "label" }, "Search"),
+      h("span", { class: "hint" }, " stores, Regions, tables"),
       h("kbd", null, "/"),
     ),
     h(
@@ -223,7 +215,7 @@ function bar() {
         "aria-label": "Keyboard and help",
         onclick: () => keyboard().then((it) => it.help()),
       },
-      h("kbd", null, "?"),
+      "?",
     ),
   );
 }
@@ -234,8 +226,7 @@ function announce() {
   effect(() => {
     const word = status();
     if (word === announced) return;
-    const first = live.health.peek()?.checks.find((it) => !it.muted_until_ms)?.summary ?? "";
-    const more = word === "unknown" ? `The latest data is from ${dataOf()}.` : first;
+    const more = word === "unknown" ? `The latest data is from ${dataOf()}.` : worst();
     if (announced) $("announce").textContent = `Health status: ${word}. ${more}`;
     announced = word;
   });
@@ -254,7 +245,7 @@ function notices() {
       /** @type {() => import("./lib/dom.js").Child[]} */ content,
     ) => list.push({ key, severity, content });
     // Show an age that keeps counting, because polling updates the data while the notice is visible.
-    const age = () => () => (live.health.value ? since(live.health.value.as_of_ms) : "the server's HTML");
+    const age = () => () => since(dataMs());
     if (health?.shadow)
       add("shadow", "learning", () => [
         h("strong", null, "Shadow"),

@@ -1,41 +1,30 @@
 // Building blocks of all pages: status marks, links, commands to copy, ages and panels.
 
 import { each, h, signal } from "./lib/dom.js";
-import { clock, count, known, moment, span } from "./lib/format.js";
+import { clock, count, known, moment, span, stamp } from "./lib/format.js";
 import { now, paused } from "./live.js";
 
 /** @typedef {import("./types.d.ts").Subject} Subject */
 
 /** How long "copied" is shown. */
 const COPIED_MS = 1_500;
-/** Severity of the words for states of stores, operators and members. */
+/** Severity of the words for states of operators and replicas. */
 const SEVERITY = /** @type {Record<string, string>} */ ({
-  Connected: "ok",
-  leader: "ok",
-  follower: "ok",
   finished: "ok",
   success: "ok",
   healthy: "ok",
-  Disconnected: "attention",
-  Joining: "attention",
-  Draining: "attention",
-  learner: "attention",
   timeout: "attention",
-  Unhealthy: "attention",
-  disconnected: "attention",
-  draining: "attention",
-  cancelled: "attention",
-  replaced: "attention",
+  disconnected: "down",
+  draining: "planned",
   waiting: "learning",
   pending: "attention",
-  Down: "at-risk",
-  down: "at-risk",
-  failed: "at-risk",
+  down: "down",
+  failed: "attention",
   unavailable: "unavailable",
-  Tombstone: "learning",
   running: "ok",
 });
-const ORDER = ["unavailable", "at-risk", "down", "degraded", "blocked", "attention", "learning", "ok"];
+/** The severities of the server, and two of the page: `unavailable` (see `kind`), and `planned` for drains, joins and holds. */
+const ORDER = ["unavailable", "at-risk", "down", "degraded", "blocked", "attention", "planned", "learning", "ok"];
 
 /** The position of a severity word, the worst first. Unknown words rank like "learning". @param {string} word */
 export function rank(word) {
@@ -45,10 +34,10 @@ export function rank(word) {
 
 /**
  * A shape in the color of `severity`. The caller shows the word next to it.
- * @param {string | (() => string)} severity
+ * @param {string | (() => string)} severity @param {string | (() => string | undefined)} [icon] replaces the usual shape
  */
-export function mark(severity) {
-  return h("span", { class: "mark", "aria-hidden": "true", "data-severity": severity });
+export function mark(severity, icon) {
+  return h("span", { class: "mark", "aria-hidden": "true", "data-severity": severity, "data-icon": icon });
 }
 
 /**
@@ -60,10 +49,27 @@ export const kind = ({ code, severity }) => (code === "REGION_NO_QUORUM" ? "unav
 
 /**
  * A state as shape and word. An unknown word is shown as it is.
- * @param {() => string} word @param {() => string} [severity]
+ * @param {() => string} word @param {() => string} [severity] @param {() => string | undefined} [icon]
  */
-export function state(word, severity = () => SEVERITY[word()] ?? "learning") {
-  return h("span", { class: "state", "data-severity": severity }, mark(severity), word);
+export function state(word, severity = () => SEVERITY[word()] ?? "learning", icon) {
+  return h("span", { class: "state", "data-severity": severity }, mark(severity, icon), word);
+}
+
+/** An older server sends no headline. @param {import("./types.d.ts").Check} check */
+export const headline = (check) => check.headline || check.summary;
+
+/** Groups items in the order in which their keys first occur. @template T, K @param {T[]} items @param {(item: T) => K} key */
+export function groupBy(items, key) {
+  /** @type {Map<K, T[]>} */
+  const groups = new Map();
+  for (const item of items) groups.get(key(item))?.push(item) ?? groups.set(key(item), [item]);
+  return groups;
+}
+
+/** Such as "store 4", "stores 4 and 5" or "12 stores". @param {number[]} ids */
+export function storeNames(ids) {
+  if (ids.length === 1) return `store ${ids[0]}`;
+  return ids.length === 2 || ids.length === 3 ? `stores ${ids.slice(0, -1).join(", ")} and ${ids.at(-1)}` : `${count(ids.length)} stores`;
 }
 
 /** @param {number} id */
@@ -187,17 +193,20 @@ export function ago(at, word = "ago") {
   });
 }
 
+/** The time of day, with the date if it could be mistaken for another day. @param {number} at */
+const timeText = (at) => (Math.abs(now.value - at) > 12 * 3_600_000 ? stamp(at) : clock(at));
+
 /** A time and its age, such as "12:03:07 UTC (4 m)". @param {number | null | undefined} at */
 export function since(at, beforeAge = "") {
   return h("time", { class: "age", title: moment(at) }, () =>
-    at === null || at === undefined ? "unknown" : `${clock(at)} (${beforeAge}${span(Math.max(0, now.value - at))})`,
+    at === null || at === undefined ? "unknown" : `${timeText(at)} (${beforeAge}${span(Math.max(0, now.value - at))})`,
   );
 }
 
 /** A time in the future, such as "12:03:07 UTC (in 4 m)". @param {number | null | undefined} at */
 export function until(at) {
   return h("time", { class: "age", title: moment(at) }, () =>
-    at === null || at === undefined ? "unknown" : `${clock(at)} (in ${span(Math.max(0, at - now.value))})`,
+    at === null || at === undefined ? "unknown" : `${timeText(at)} (in ${span(Math.max(0, at - now.value))})`,
   );
 }
 
@@ -216,7 +225,7 @@ export const counted = (read) => h("span", { class: "counted" }, () => (read() ?
 export function chips(name, values, present, place) {
   const chip = (/** @type {string} */ value) =>
     h("a", { class: "chip", href: () => place(value), "aria-current": value === present ? "true" : null }, value);
-  return h("span", { class: "choices" }, `${name} `, ...values.map(chip));
+  return h("span", { class: "choices" }, `${name} `, h("span", { class: "switch" }, ...values.map(chip)));
 }
 
 /**
@@ -239,6 +248,25 @@ let titles = 0;
 export function panel(title, ...children) {
   const id = `title-${(titles += 1)}`;
   return h("section", { class: "panel", "aria-labelledby": id }, h("h2", { id }, title), ...children);
+}
+
+/** Puts links or controls beside the heading of a panel. @param {HTMLElement} box @param {...Node} tools */
+export function withTools(box, ...tools) {
+  const title = /** @type {Element} */ (box.firstElementChild);
+  box.prepend(h("div", { class: "panel-head" }, title, ...tools));
+  return box;
+}
+
+/**
+ * A button that shows `step` more rows of a list. It is hidden if all are shown.
+ * @param {import("./lib/dom.js").Signal<number>} size the number of shown rows @param {() => number} total
+ */
+export function showMore(size, total, step = size.peek()) {
+  return h(
+    "button",
+    { type: "button", class: "more", hidden: () => total() <= size.value, onclick: () => (size.value += step) },
+    () => (total() > size.value ? `show ${count(Math.min(step, total() - size.value))} more of ${count(total())}` : ""),
+  );
 }
 
 /** A text that explains why a section is empty, and what will fill it. @param {import("./lib/dom.js").Child} text */
@@ -269,26 +297,16 @@ export const skeleton = () =>
   h("div", { class: "skeleton", role: "status" }, () => (paused.value ? "Paused before the data arrived. Press Space to resume." : "loading"));
 
 /**
- * Used bytes of a store's disk, including files of other programs. Alarms and the planner use this value too.
- * @param {import("./types.d.ts").StoreRow | null | undefined} row
+ * A bar that is filled to a share from 0 to 1.
+ * @param {() => number | null} share @param {string | null} name null hides the bar from screen readers
+ * @param {() => string | undefined} [severity]
  */
-export const taken = (row) =>
-  known(row?.capacity_bytes) && known(row.available_bytes) ? Math.max(0, row.capacity_bytes - row.available_bytes) : null;
-
-/**
- * A bar that shows `part` of `whole`.
- * @param {() => number | null | undefined} part @param {() => number | null | undefined} whole @param {string} name
- */
-export function bar(part, whole, name) {
-  const permille = () => {
-    const [a, b] = [part(), whole()];
-    return a === null || a === undefined || !b ? null : Math.max(0, Math.min(1_000, Math.round((a / b) * 1_000)));
-  };
-  const fill = h("span", { class: "fill", style: () => ({ width: `${(permille() ?? 0) / 10}%` }) });
-  const label = () => `${name}: ${permille() === null ? "not known" : `${Math.floor((permille() ?? 0) / 10)} %`}`;
+export function bar(share, name, severity) {
+  const percent = () => Math.floor(Math.round(1_000 * Math.max(0, Math.min(1, share() ?? 0))) / 10);
+  const label = () => `${name}: ${known(share()) ? `${percent()} %` : "not known"}`;
   return h(
     "span",
-    { class: () => `bar${permille() === null ? " unknown" : ""}`, role: "img", "aria-label": label },
-    fill,
+    { class: () => (known(share()) ? "bar" : "bar unknown"), "data-severity": severity, ...(name && { role: "img", "aria-label": label }) },
+    h("span", { class: "fill", style: () => ({ width: `${percent()}%` }) }),
   );
 }

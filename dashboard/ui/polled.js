@@ -79,7 +79,7 @@ export function optional(path, pause) {
 
 /**
  * Polls events or heat, which a shadow does not record.
- * @param {() => string} path @param {number} pause @returns {Optional<any>}
+ * @param {() => string | null} path @param {number} pause @returns {Optional<any>}
  */
 export function recorded(path, pause) {
   // A signal of its own, because the health status changes every second and must not cause a request each time.

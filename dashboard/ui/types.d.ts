@@ -3,12 +3,16 @@
 
 /** One problem. It covers all cases with the same code and the same cause. */
 export interface Check {
+  /** True if the problem affects every Region. */
+  all_regions?: boolean;
   /** Size of the affected Regions in bytes, as their leaders estimate it. Null if the size does not matter. */
   bytes: number | null;
   cause: CheckCause | null;
   code: Code;
   /** Number of affected Regions, stores or members, depending on the code. */
   count: number;
+  /** The cause in at most 80 characters, such as `Zone z2 is down`. Checks with the same headline have one cause, and are shown as one entry. Empty if an older version reports the check. */
+  headline: string;
   /** The selector of the zone, rack or host in which they have failed together. */
   location?: string | null;
   /** Number of affected objects that `subjects` leaves out. */
@@ -19,6 +23,8 @@ export interface Check {
   next: string[];
   /** Age of the oldest case, in ms. */
   oldest_ms: number | null;
+  /** What PD will do about it without help, and when. */
+  outlook?: string | null;
   severity: Severity;
   /** Set if the problem began at some time between `since_ms` and this one, because PD's leader changed meanwhile. */
   since_latest_ms?: number | null;
@@ -42,13 +48,15 @@ export interface CheckCause {
 }
 
 /** The kind of problem that a check found. */
-export type Code = "REGION_NO_QUORUM" | "REGION_LAST_REPLICA" | "NO_LEADER" | "LEADER_CUT_OFF" | "HANDED_BACK" | "SWITCH_BLOCKED" | "TWO_ETCDS" | "NO_TIMESTAMPS" | "KEYS_UNROUTABLE" | "REGION_SILENT" | "REGION_SHORT" | "STORE_DOWN" | "STORE_DISCONNECTED" | "STORE_UNREACHABLE" | "STORE_DAMAGED" | "STORE_FULL" | "STORE_FLAPPING" | "HOLD_EXPIRING" | "PEER_DOWN" | "PLANNER_STUCK" | "SWITCH_UNFINISHED" | "TIKV_PD_INSTALLED" | "SHADOW_OUTDATED" | "MEMBER_DISK_FULL" | "MEMBER_WRONG_URL" | "DRAIN_BLOCKED" | "REPAIR_BLOCKED" | "RULE_UNSATISFIABLE" | "GC_STALLED" | "SCHEDULING_HALTED" | "SCHEDULE_DENIED" | "LEADERS_EVICTED" | "DR_OUT_OF_SYNC" | "NOT_BOOTSTRAPPED" | "STORE_MAINTENANCE" | "REGION_PENDING" | "REGION_LEFTOVER" | "REGION_CROWDED" | "ZONES_IGNORED" | "STORE_FILLING" | "STORE_LOW_SPACE" | "STORE_SLOW" | "GC_HELD_BACK" | "MEMBER_UNREACHABLE" | "MEMBER_LAGGING" | "TIMESTAMPS_PAUSED" | "DNS_FAILING" | "MEMBER_VERSIONS" | "MEMBER_CONFIG" | "MEMBER_CERTIFICATE" | "PLAIN_TEXT_ALLOWED" | "OPEN_ACCESS" | "MEMBERS_EVEN" | "CLOCK_AHEAD" | "TIMESTAMPS_AHEAD" | "SETTINGS_IGNORED" | "LEARNING" | "ONE_MEMBERS_VIEW" | "UNKNOWN";
+export type Code = "REGION_NO_QUORUM" | "REGION_LAST_REPLICA" | "NO_LEADER" | "LEADER_CUT_OFF" | "HANDED_BACK" | "SWITCH_BLOCKED" | "TWO_ETCDS" | "NO_TIMESTAMPS" | "KEYS_UNROUTABLE" | "REGION_SILENT" | "REGION_SHORT" | "STORE_DOWN" | "STORE_DISCONNECTED" | "STORE_UNREACHABLE" | "STORE_DAMAGED" | "STORE_FULL" | "STORE_FLAPPING" | "HOLD_EXPIRING" | "PEER_DOWN" | "PLANNER_STUCK" | "SWITCH_UNFINISHED" | "TIKV_PD_INSTALLED" | "SHADOW_OUTDATED" | "MEMBER_DISK_FULL" | "MEMBER_WRONG_URL" | "DRAIN_BLOCKED" | "REPAIR_BLOCKED" | "RULE_UNSATISFIABLE" | "GC_STALLED" | "SCHEDULING_HALTED" | "SCHEDULE_DENIED" | "LEADERS_EVICTED" | "DR_OUT_OF_SYNC" | "NOT_BOOTSTRAPPED" | "STORE_MAINTENANCE" | "REGION_PENDING" | "REGION_LEFTOVER" | "REGION_CROWDED" | "ZONES_IGNORED" | "STORE_FILLING" | "STORE_LOW_SPACE" | "STORE_SLOW" | "GC_HELD_BACK" | "RESOLVED_TS_STALLED" | "BACKUP_FAILING" | "MEMBER_UNREACHABLE" | "MEMBER_LAGGING" | "TIMESTAMPS_PAUSED" | "DNS_FAILING" | "MEMBER_VERSIONS" | "MEMBER_CONFIG" | "MEMBER_CERTIFICATE" | "PLAIN_TEXT_ALLOWED" | "OPEN_ACCESS" | "MEMBERS_EVEN" | "CLOCK_AHEAD" | "TIMESTAMPS_AHEAD" | "SETTINGS_IGNORED" | "LEARNING" | "ONE_MEMBERS_VIEW" | "UNKNOWN";
 
 /** Something that happened in the cluster. */
 export interface Event {
   /** When the leader recorded it, in ms since 1970. */
   at_ms: number;
   code?: Code | null;
+  /** The headline of that check when it began. */
+  headline?: string | null;
   kind: EventKind;
   /** True if a check has ended only for some of the stores, members or rules with which it began. */
   partial?: boolean;
@@ -423,6 +431,8 @@ export interface ReportProgress {
 export interface RuleList {
   /** Time of the data, in ms since 1970. */
   as_of_ms: number;
+  /** True while a new leader waits for reports. A rule without a problem is then not known to be met. */
+  learning: boolean;
   /** The requested rules. Those that are not met come first. */
   rows: RuleRow[];
   /** Number of all rules. */
@@ -529,6 +539,7 @@ export interface StoreRow {
   limits: LimitRow[];
   /** Whether it sends heartbeats. */
   liveness: Liveness;
+  load: WhyLoad | null;
   /** The administrative state in more detail. */
   node_state: NodeState;
   /** Number of its replicas that lag behind. */
@@ -578,6 +589,8 @@ export interface Subject {
 export interface TableRange {
   /** The first key after the table in upper-case hex. */
   end_hex: string;
+  /** The names of its indexes by their IDs, as far as they are known. */
+  indexes: Record<string, string>;
   /** Such as `shop.orders`, or `table 118` if no TiDB knows the name. */
   name: string;
   /** The first key in upper-case hex. */

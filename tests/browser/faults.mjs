@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { ask } from "./control.mjs";
 import { TIMEOUT_MS, accessible, fits, go, hasNoErrors, open, shoot, showsStatus, until, waitForText } from "./watch.mjs";
 
-/** A store is killed. The page shows one check for it, and a keyboard is enough to get from there to the command. */
+/** A store is killed. The page shows one entry for it, and a keyboard is enough to get from there to the command. */
 export async function storeDies(browser, url) {
   const context = await browser.newContext({
     permissions: ["clipboard-read", "clipboard-write"],
@@ -19,26 +19,15 @@ export async function storeDies(browser, url) {
   const counted = await until(
     page,
     (it) => {
-      const blames = (cause) =>
-        cause.dataset.row.endsWith(` store ${it}`) ||
-        new RegExp(`\\bstore ${it}\\b`, "i").test(cause.querySelector(".summary").textContent);
-      const causes = [...document.querySelectorAll(".cause")].filter(blames);
-      const regions = causes.find((cause) => /^REGION_/.test(cause.dataset.code) && cause.querySelector(".count"));
-      return regions
-        ? {
-            code: regions.dataset.code,
-            count: regions.querySelector(".count").textContent,
-            all: causes.map((cause) => cause.textContent),
-          }
-        : null;
+      const causes = [...document.querySelectorAll(".cause")].filter((cause) => new RegExp(`\\bstore ${it}\\b`, "i").test(cause.querySelector(".headline").textContent));
+      const isShown = causes.some((cause) => /REGION_/.test(cause.textContent)) && document.querySelector(`.tile[data-store="${it}"][data-severity="down"]`);
+      return isShown && causes.map((cause) => cause.querySelector(".headline").textContent);
     },
     store,
   );
-  const check = await counted.jsonValue();
-  console.log(
-    `store killed: the page shows ${check.code} of ${check.count} regions, caused by store ${store}, after ${((Date.now() - killed) / 1_000).toFixed(1)} s`,
-  );
-  assert.equal(check.all.length, 1, `one line per cause: ${check.all.join(" | ")}`);
+  const headlines = await counted.jsonValue();
+  console.log(`store killed: the page says "${headlines}" after ${((Date.now() - killed) / 1_000).toFixed(1)} s`);
+  assert.equal(headlines.length, 1, `one entry per cause: ${headlines.join(" | ")}`);
   assert.match(await page.locator("#verdict").textContent(), /degraded|at-risk/);
   await shoot(page, "store-killed");
   await accessible(page, "store killed");

@@ -6,8 +6,9 @@ import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { extname, join, normalize } from "node:path";
 import { fileURLToPath } from "node:url";
+import { incident } from "./incidents.mjs";
 import { ORDERS, events, heat, rules } from "./past.mjs";
-import { SCENES, cut, loss, why } from "./scenes.mjs";
+import { SCENES, cut, loss, storeStats, why } from "./scenes.mjs";
 
 const UI = fileURLToPath(new URL("../../dashboard/ui/", import.meta.url));
 const TYPES = { ".js": "text/javascript", ".css": "text/css", ".html": "text/html; charset=utf-8" };
@@ -23,7 +24,7 @@ const CLIENT_URL = /http:\/\/10\.0\.1\.(\d):2379/g;
  * - `repeats`: streams send all their topics every second. Otherwise they repeat only the health status.
  * - `asked`: the paths of all API requests so far.
  * - `hangs`: the server answers nothing, and keeps its connections open, as if its machine had vanished.
- * @param {keyof typeof SCENES} scene
+ * @param {string} scene one of `SCENES`, or an incident
  */
 export async function fixture(scene) {
   const state = { scene, hash: "fixture", streams: new Set(), members: [], asked: [], repeats: false, hangs: false };
@@ -86,6 +87,8 @@ async function answer(state, url, response) {
   }
 }
 
+const sceneOf = ({ scene }) => SCENES[scene]?.() ?? incident(scene);
+
 /** An answer as JSON, with the client URLs of the fixtures. */
 const text = (state, value) => JSON.stringify(value).replaceAll(CLIENT_URL, (_, member) => state.members[(member - 1) % state.members.length]);
 
@@ -95,7 +98,7 @@ const withoutNewFields = (value) =>
 
 function api(state, path, url, response, headers) {
   state.asked.push(path);
-  const answers = SCENES[state.scene]();
+  const answers = sceneOf(state);
   const { name = (it) => it, older = false } = answers;
   const json = (status, body) =>
     response
@@ -115,9 +118,12 @@ function api(state, path, url, response, headers) {
   if (past && !older) return json(200, past(url.searchParams, name, answers.recent));
   if (path === "table" && !older) {
     const asked = url.searchParams.get("name");
-    const isKnown = [ORDERS.name, "t_118", "118"].includes(asked);
+    if (asked === "items") return json(400, { code: "BAD_PARAMETER", message: 'several databases have a table "items": shop.items, archive.items' });
+    const isKnown = [ORDERS.name, "orders", "t_118", "118"].includes(asked);
     return isKnown ? json(200, ORDERS) : json(404, { code: "NOT_FOUND", message: `TiDB has no table "${asked}"` });
   }
+  if (path === "stats" && url.searchParams.has("store"))
+    return older ? json(400, { code: "BAD_PARAMETER", message: "store is not known here" }) : json(200, storeStats());
   if (answers.refused?.[path]) return json(...answers.refused[path]);
   if (path === "map" && answers.map) return json(200, cut(answers.map, url.searchParams));
   const body = answers[path];
@@ -130,7 +136,7 @@ function stream(state, url, response, headers) {
   let id = 0;
   const send = (/** @type {string[]} */ sent) => {
     if (state.hangs) return;
-    const answers = SCENES[state.scene]();
+    const answers = sceneOf(state);
     for (const topic of sent) {
       if (!answers[topic]) continue;
       const value =

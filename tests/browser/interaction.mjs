@@ -48,11 +48,12 @@ async function held(context, server) {
   const { page } = watched;
   for (const [place, selector, again] of [
     ["overview", ".cause .copy"],
-    ["overview", ".cause .subjects a"],
-    ["members", "td .address a"],
+    ["overview", ".cause summary"],
+    ["overview", ".tile"],
+    ["members", ".address a"],
     ["keys", ".hottest a"],
     ["store/4", ".reasons a", /why\/store/],
-    ["region/77", "tbody [data-row]", /why\/region/],
+    ["region/77", ".replicas [data-row]", /why\/region/],
     ["region/77", ".terms a", /why\/region/],
   ]) {
     await go(page, place);
@@ -91,28 +92,28 @@ async function storesTable(context, server) {
 
 /** The used space of a disk includes the files of other programs. */
 async function disks(page) {
-  await until(page, () => document.querySelectorAll("main tbody tr").length === 5);
-  const first = page.locator("main tbody tr").first();
+  await until(page, () => document.querySelectorAll(".stores tbody tr").length === 5);
+  const first = page.locator(".stores tbody tr").first();
   assert.equal(await first.getAttribute("data-row"), "store 3", "the fullest disk comes first");
-  assert.match(await first.textContent(), /95 GiB of 100 GiB.*119 MiB its own/);
+  assert.match(await first.textContent(), /95 GiB of 100 GiB/);
   assert.equal(await first.getByRole("img").getAttribute("aria-label"), "disk of store 3 used: 95 %");
   for (const place of ["overview", "store/3"]) {
     await go(page, place);
     await page.getByRole("img", { name: "disk of store 3 used: 95 %" }).waitFor();
-    await waitForText(page, "main", /95 GiB of 100 GiB/);
   }
+  await waitForText(page, ".terms", /95 GiB of 100 GiBStore's data119 MiB/);
 }
 
 /** The address keeps the filter when the table is sorted, and it restores both after a reload. */
 async function typed(page) {
   await go(page, "stores");
   await page.getByLabel("Filter").fill("10.0.0.2:");
-  await until(page, () => document.querySelectorAll("main tbody tr").length === 1);
+  await until(page, () => document.querySelectorAll(".stores tbody tr").length === 1);
   await page.getByRole("link", { name: "Regions" }).click();
   await until(page, () => /sort=regions/.test(location.hash));
   assert.match(page.url(), /filter=10\.0\.0\.2%3A/);
   await waitForText(page, "main thead", /Regions ▲/);
-  assert.equal(await page.locator("main tbody tr").count(), 1);
+  assert.equal(await page.locator(".stores tbody tr").count(), 1);
   await page.reload();
   await waitForText(page, "main thead", /Regions ▲/);
   assert.equal(await page.getByLabel("Filter").inputValue(), "10.0.0.2:");
@@ -321,9 +322,9 @@ async function ownTopics(context, server) {
   page.on("request", (it) => /v2\/stream/.test(it.url()) && streams.push(new URL(it.url()).searchParams.get("topics")));
   await page.goto(`${server.url}#main`);
   await waitForText(page, "#verdict", /degraded/);
-  await waitForText(page, "main", /Stores at a glance/);
+  await waitForText(page, "main", /Store 4/);
   assert.match(page.url(), /#\/overview$/);
-  assert.deepEqual([...new Set(streams)], ["health,stats,stores"]);
+  assert.deepEqual([...new Set(streams)], ["health,members,operators,stats,stores"]);
 }
 
 /** The tab is hidden and shown, or the page is paused and resumed, before the module of the first view is loaded. The view still gets live data. */

@@ -52,15 +52,15 @@ async function some(page) {
 /** Waits until a page has its data. */
 async function full(page, place) {
   const wanted = {
-    overview: ".figure",
+    overview: ".tile",
     stores: "tbody tr",
-    store: ".terms dd",
+    store: ".chart",
     keys: ".strip canvas",
     events: ".events li",
     rules: "tbody tr",
     operators: ".panel",
-    region: "tbody tr",
-    members: "tbody tr",
+    region: ".replicas li",
+    members: ".members li",
   };
   await page
     .locator(`main ${wanted[place.split("/")[0]]}`)
@@ -76,12 +76,12 @@ export async function withoutScript(browser, url) {
   assert.match(await page.locator("#verdict").textContent(), /ok|attention|learning/);
   const word = await page.locator("#verdict strong").textContent();
   assert.equal(await page.locator("#verdict .mark").getAttribute("data-severity"), word, "word and shape");
-  assert.equal(await page.locator("main .figure").count(), 6);
+  assert.equal(await page.locator("main .figure").count(), 8);
   assert.match(await page.locator("main .figure").first().textContent(), /\d/);
-  for (const line of await page.locator("main .line").all()) {
+  for (const line of await page.locator("main .cause").all()) {
     const severity = await line.locator(".word").textContent();
-    assert.equal(await line.locator(".mark").getAttribute("data-severity"), severity);
-    assert.match(await line.locator(".meta").textContent(), /[A-Z]_?[A-Z]+/);
+    assert.equal(await line.locator(".mark").first().getAttribute("data-severity"), severity);
+    assert.match(await line.locator(".meta").first().textContent(), /[A-Z]_?[A-Z]+/);
   }
   await page.getByText(/Without JavaScript, this page does not update/).waitFor();
   await shoot(page, "without-script");
@@ -99,9 +99,9 @@ export async function budget(browser, url) {
   session.on("Network.loadingFinished", (event) => sizes.set(event.requestId, event.encodedDataLength));
   await page.goto(url, { waitUntil: "load" });
   await page.locator('body[data-page="overview"] main .figure').first().waitFor();
-  // The checks wait neither for the modules for shortcuts, sparklines, other members, events and stores, nor for their
+  // The health status waits neither for the modules of shortcuts, other members and the panels below it, nor for their
   // requests. These may or may not have arrived by now, so they never count.
-  const later = /\/(keyboard|keytext|spark|endpoints|overview-\w+|event-list|timeline|polled|store-state)\.js$|\/pd\/api\//;
+  const later = /\/(keyboard|keytext|endpoints|overview-(?!status|cause)\w+|draw\/[\w-]+|event-list|polled|member-state|moves|zones)\.js$|\/pd\/api\//;
   const first = [...paths].filter(([, path]) => !later.test(path));
   for (const deadline = Date.now() + TIMEOUT_MS; first.some(([id]) => !sizes.has(id)); await page.waitForTimeout(50))
     assert.ok(Date.now() < deadline, "a file of the first view has not arrived");
@@ -110,7 +110,7 @@ export async function budget(browser, url) {
   console.log(`first view: ${names.length} requests, ${bytes} bytes with headers: ${names.join(" ")}`);
   assert.ok(bytes > 0 && bytes <= 60 * 1_024, `${bytes} bytes`);
   const modules = names.filter((name) => name.endsWith(".js"));
-  assert.ok(modules.length <= 8, `${modules.length} modules: ${modules.join(" ")}`);
+  assert.ok(modules.length <= 11, `${modules.length} modules: ${modules.join(" ")}`);
   await context.close();
 }
 

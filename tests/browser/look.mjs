@@ -1,4 +1,5 @@
 // Takes screenshots of the page with canned answers, for developers: node tests/browser/look.mjs [folder] [scene] [view...]
+// A scene is one of scenes.mjs, or an incident of incidents.mjs such as `drain-1000`.
 import { mkdirSync } from "node:fs";
 import { fixture } from "./fixture.mjs";
 import { launch } from "./chromium.mjs";

@@ -2,7 +2,7 @@
 
 import { launch } from "./chromium.mjs";
 import { fits, go, hasNoErrors, open, shoot, waitForText } from "./watch.mjs";
-import { takesFiveLines } from "./zone.mjs";
+import { showsLostZone } from "./zone.mjs";
 
 const SCREENS = {
   light: { width: 1440, height: 900, colorScheme: "light" },
@@ -14,6 +14,7 @@ const VIEWS = [
   // The Overview lists only the newest events, which can be about any store.
   ["overview", ".events li", /UTC/],
   ["store/zone%3Dz1", "#why-summary", /zone=z1: 100 disconnected/],
+  ["stores", ".totals tbody tr:first-child", /^zone=z1All 100 stores: disconnected/],
   ["events?store=1", ".events", /zone z1/],
   ["keys", ".problems tbody", /down/],
   ["rules", ".rules tbody", /pd\/default/],
@@ -23,7 +24,7 @@ const browser = await launch();
 try {
   const watched = await open(await browser.newContext({ viewport: { width: 1440, height: 900 } }), process.argv[2]);
   const { page } = watched;
-  await takesFiveLines(page, "zone=z1");
+  await showsLostZone(page, "z1");
   for (const [screen, { width, height, colorScheme }] of Object.entries(SCREENS)) {
     await page.setViewportSize({ width, height });
     await page.emulateMedia({ colorScheme });

@@ -1,10 +1,10 @@
 // What somebody on call looks for: what happened, which zone, which table, and how far the work is.
 
 import assert from "node:assert/strict";
-import { ORDERS } from "./past.mjs";
+import { ORDERS, heat } from "./past.mjs";
 import { MARKUP } from "./scenes.mjs";
 import { accessible, fits, go, hasNoErrors, open, still, stretch, until, waitForText } from "./watch.mjs";
-import { takesFiveLines } from "./zone.mjs";
+import { showsLostZone } from "./zone.mjs";
 
 const WIDE = { viewport: { width: 1440, height: 900 } };
 const NARROW = { viewport: { width: 360, height: 800 } };
@@ -15,6 +15,7 @@ export const ON_CALL = [
   [lostZone, WIDE, "zone"],
   [happened, NARROW, "small"],
   [namesStayText, NARROW, "markup"],
+  [youngHeat, WIDE, "small"],
   [withoutPast, WIDE, "older"],
   [rarely, WIDE, "small"],
   [retries, WIDE, "small"],
@@ -26,25 +27,27 @@ async function search(page, text) {
   await page.keyboard.press("Enter");
 }
 
-/** A lost zone is one check and one row of stores, and both lead to its stores. */
+/** A lost zone is one entry and one part of the picture, and both lead to its stores. */
 async function lostZone(context, server) {
   const watched = await open(context, server.url);
   const { page } = watched;
-  await takesFiveLines(page, "zone=z1");
-  await waitForText(page, ".cause", /began between \d\d:\d\d:\d\d and \d\d:\d\d:\d\d UTC \(at least \d.*affects shop\.orders, shop\.items/);
-  const rows = await page.locator(".glance tbody tr").allTextContents();
-  assert.match(rows[0], /^zone=z1Disconnected · 100 stores/);
-  assert.match(rows[1], /^store 200Draining/);
+  await showsLostZone(page, "z1");
+  await waitForText(page, ".cause", /began between \d\d:\d\d:\d\d and \d\d:\d\d:\d\d UTC \(at least \d.*Affects shop\.orders, shop\.items/);
+  await waitForText(page, ".cause .outlook", /replace their replicas in 26 m/);
+  await waitForText(page, '[data-zone="zone=z2"] .flag', /^Store 200: draining$/);
   await waitForText(page, '[data-work="drain"]', /drain of store 200: 42 % done.*about 12 m; waiting because/);
   await page.locator('[aria-label="progress of the drain: 42 %"]').waitFor();
-  await waitForText(page, "[data-hold]", /^alice put stores host=h5 on hold until /);
+  await waitForText(page, "[data-hold]", /^Hold on host=h5 by alice, until /);
   await accessible(page, "lost zone");
-  await page.locator(".cause .meta a").click();
-  await waitForText(page, "main h2", /^All stores 100$/);
+  await page.locator('[data-zone="zone=z1"] .flag').click();
+  await waitForText(page, "main h2", /^Stores 100$/);
+  await waitForText(page, ".totals tbody tr:first-child", /^zone=z1All 100 stores: disconnected.* of 9\.8 TiB100/);
+  await waitForText(page, "#worst", /^Zone z1 is down$/);
   await go(page, "stores?filter=draining");
   await waitForText(page, 'td[data-column="liveness"]', /^Draining$/);
   await go(page, "store/200");
-  await waitForText(page, ".terms", /StateDrainingLoadwrites 30 MiB\/s · reads 2 KiB\/s · 1,200 queries\/s/);
+  await waitForText(page, ".subtitle", /^Draining/);
+  await waitForText(page, ".terms", /Loadwrites 30 MiB\/sreads 2 KiB\/s1,200 queries\/s/);
   await go(page, "overview");
   await page.locator(".cause .command a", { hasText: "pd-ctl why store zone=z1" }).click();
   await waitForText(page, "#why-summary", /^stores zone=z1 /);
@@ -54,19 +57,20 @@ async function lostZone(context, server) {
   await hasNoErrors(watched, "lost zone");
 }
 
-/** One click from the Overview names the hot table, although its load has ended. */
+/** The Overview names the hot table, and the heat map shows it although its load has ended. */
 async function hotTable(context, server) {
   const watched = await open(context, server.url);
   const { page } = watched;
+  await waitForText(page, ".ranking li:first-child", /^shop\.orders30 MiB\/s$/);
   await page.locator('#pages a[href="#/keys"]').click();
-  await waitForText(page, ".headline", /^Hottest: shop\.orders with 30 MiB\/s in region 77/);
+  await waitForText(page, ".lead", /^Hottest: shop\.orders with 30 MiB\/s in region 77/);
   await waitForText(page, ".hottest tbody tr:first-child", /^region 77shop\.orders30 MiB\/s.*store 1/);
   await waitForText(page, ".heat .tables span", /^shop\.orders$/);
   await until(page, () => document.querySelectorAll(".heat .track .problem").length === 3);
   const canvas = page.locator(".heat canvas");
   await until(page, () => !document.querySelector("main .skeleton"));
   const box = await canvas.boundingBox();
-  await page.mouse.move(box.x + box.width * (22 / 24), box.y + box.height * 0.585);
+  await page.mouse.move(box.x + box.width * (22 / 24), box.y + box.height * (57.5 / 99));
   await waitForText(page, "#heat-text", /^30 MiB\/s per Region · .* UTC · shop\.orders, row 870000 to/);
   await page.mouse.move(0, 0);
   await waitForText(page, "#heat-text", /^Point at a cell/);
@@ -89,8 +93,9 @@ async function hotTable(context, server) {
   assert.deepEqual([query.get("measure"), query.get("start")], ["queries", ORDERS.start_hex]);
   assert.ok(Math.abs(Date.now() - query.get("since_ms") - 3_600_000) < 600_000);
   await go(page, "region/77");
-  await waitForText(page, ".terms", /Keysshop\.orders, row 870000 to the endLoadwrites 30 MiB\/s/);
+  await waitForText(page, ".subtitle", /^shop\.orders, row 870000 to the end$/);
   for (const [text, sent] of [
+    ["orders", "?name=orders"],
     ["t_118", "?name=t_118"],
     ["keyspace 1, table 118", "?keyspace=1&name=118"],
     ["shop.orders (partition p1)", "?name=shop.orders"],
@@ -104,6 +109,26 @@ async function hotTable(context, server) {
   await hasNoErrors(watched, "hot table");
   await search(page, "shop.nothing");
   await waitForText(page, "main .empty", /^TiDB has no table "shop\.nothing"/);
+  await search(page, "items");
+  await waitForText(page, "main .empty", /^several databases/);
+  assert.deepEqual(await page.locator("main .chip").allTextContents(), ["shop.items", "archive.items"]);
+  await search(page, "user01");
+  await until(page, () => location.hash === "#/keys?key=757365723031");
+  await waitForText(page, "#cell-text", /Cell \d/);
+}
+
+/** Ten minutes of load fill the heat map, at the finest resolution, although it opens on 24 hours. */
+async function youngHeat(context, server) {
+  const firstMs = Date.now() - 600_000;
+  await context.route(/v2\/heat/, (route) => {
+    const map = heat(new URL(route.request().url()).searchParams, (it) => it);
+    const cells = Buffer.from(map.cells.v, "base64").map((byte, at) => (map.start_ms + ((at % map.columns) + 1) * map.step_ms > firstMs ? byte : 0));
+    return route.fulfill({ json: { ...map, cells: { ...map.cells, v: cells.toString("base64") } } });
+  });
+  const { page } = await open(context, `${server.url}#/keys`);
+  // The canvas has one pixel per column.
+  await until(page, () => document.querySelector(".heat canvas")?.width >= 10 && document.querySelector(".heat canvas").width < 30);
+  await waitForText(page, ".heat .tables span", /^shop\.orders$/);
 }
 
 /** A healthy cluster still shows its last day. The pages for events and rules filter their lists. */
@@ -113,9 +138,9 @@ async function happened(context, server) {
   await waitForText(page, ".survives", /the loss of any one zone/);
   await page.locator('.timeline[aria-label^="3 problems and 3 other events"]').waitFor();
   const share = await page.locator('.track [data-severity="attention"]').evaluate((it) => it.offsetWidth / it.parentElement.offsetWidth);
-  assert.ok(Math.abs(share - 3 / 24) < 0.01, `3 hours take ${share} of the day`);
+  assert.ok(Math.abs(share - 3 / 21) < 0.01, `3 hours take ${share} of the time since the first event`);
   await waitForText(page, ".events li:first-child", /store 3 has restarted/);
-  await page.locator("main a", { hasText: "all events" }).click();
+  await page.locator("main a", { hasText: "All events" }).click();
   await page.locator('.events [data-kind="operators"]').waitFor();
   await fits(page, "events at 360");
   await accessible(page, "events at 360");
@@ -124,8 +149,8 @@ async function happened(context, server) {
     await until(page, (it) => document.querySelectorAll(".events li").length === it, events);
   }
   await go(page, "events?store=1");
-  await waitForText(page, ".events", /endedfor store 1 after 1 m: 276/);
-  assert.match(await page.locator('.track [data-severity="unavailable"]').getAttribute("title"), /, for 1 m 12 s: 276/);
+  await waitForText(page, ".events", /unavailable · lasted 1 m 12 s for some storesfor store 1 after 1 m: 276/);
+  assert.match(await page.locator('.track [data-severity="unavailable"]').getAttribute("title"), /, for 1 m 12 s: Stores 1 and 2 are down/);
   await go(page, "rules");
   await waitForText(page, "#rules-summary", /^1 of 2 rules is not met/);
   await waitForText(page, '[data-row="rule pd/orders"]', /shop\.orders.*not met: 70 regions.*region 77/);
@@ -141,15 +166,15 @@ async function namesStayText(context, server) {
   const watched = await open(context, server.url);
   const { page } = watched;
   for (const [place, ...selectors] of [
-    ["overview", ".affects", ".survives", ".work", "[data-hold]", ".events"],
+    ["overview", ".headline", ".outlook", ".zone h3", ".host-name", ".member", ".ranking", ".affects", ".survives", ".work", "[data-hold]", ".events"],
     ["events", ".events"],
     ["keys", ".heat .tables", ".hottest .table-name", ".problems"],
     ["rules", ".rules th", ".rules td"],
     ["store/1", ".events"],
-    ["region/77", ".terms"],
+    ["region/77", ".subtitle"],
   ]) {
     await go(page, place);
-    for (const selector of selectors) await page.locator(`main ${selector}`, { hasText: MARKUP }).first().waitFor();
+    for (const selector of selectors) await page.locator(`main ${selector}`, { hasText: MARKUP }).first().waitFor({ state: "attached" });
     assert.equal(await page.locator("main img").count(), 0, `${place}: markup became elements`);
     await fits(page, `markup ${place} at 360`);
   }

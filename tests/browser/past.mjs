@@ -26,19 +26,19 @@ export const ORDERS = { name: "shop.orders", start_hex: rowKey(42), end_hex: row
 /** @param {URLSearchParams} asked @param {(text: string) => string} name @param {object[]} recent further events */
 export function events(asked, name, recent = []) {
   const at = (hours) => Math.round(START_MS - hours * HOUR_MS);
-  const problem = (from, to, code, severity, text, stores) => {
-    const common = { code, severity, stores, since_ms: at(from) };
+  const problem = (from, to, code, severity, headline, text, stores) => {
+    const common = { code, headline, severity, stores, since_ms: at(from) };
     return [
       { ...common, at_ms: at(from) + 20_000, kind: "began", text },
       { ...common, at_ms: at(to), kind: "ended", text: `ended after ${Math.round((from - to) * 60)} m: ${text}` },
     ];
   };
-  const quorum = problem(8.6, 8.55, "REGION_NO_QUORUM", "at-risk", `276 regions have lost quorum (${name("shop.orders")})`, [1, 2]);
+  const quorum = problem(8.6, 8.55, "REGION_NO_QUORUM", "at-risk", "Stores 1 and 2 are down, and 276 regions are unavailable", `276 regions have lost quorum (${name("shop.orders")})`, [1, 2]);
   const all = [
     { at_ms: at(100), kind: "member", text: "pd-3 has joined" },
-    ...problem(20, 17, "STORE_SLOW", "attention", "store 2 is slow", [2]),
+    ...problem(20, 17, "STORE_SLOW", "attention", "Store 2 is slow", "store 2 is slow", [2]),
     { at_ms: at(14), kind: "config", text: `rules/${name("pd/orders")} was set by alice` },
-    ...problem(9, 8.2, "REGION_SHORT", "degraded", "249 regions have too few healthy replicas because store 1 is disconnected", [1]),
+    ...problem(9, 8.2, "REGION_SHORT", "degraded", "Store 1 is down", "249 regions have too few healthy replicas because store 1 is disconnected", [1]),
     quorum[0],
     { ...quorum[1], at_ms: at(8.58), partial: true, stores: [1], text: `ended for store 1 after 1 m: ${quorum[0].text}` },
     { ...quorum[1], stores: [2] },

@@ -8,12 +8,13 @@ import { belowPrefix, budget, documents, manyTabs, pages, withoutScript } from "
 import { INTERACTION } from "./interaction.mjs";
 import { ON_CALL } from "./on_call.mjs";
 import { canned, runAll } from "./parts.mjs";
+import { PICTURE } from "./picture.mjs";
 import { SILENT_MEMBERS } from "./silent_members.mjs";
 import { UNUSUAL } from "./unusual.mjs";
 
 const urls = (process.env.PAGES ?? "").split(",").filter(Boolean);
 const wanted = [...process.argv.slice(2), ...(process.env.PARTS ?? "").split(",").filter(Boolean)];
-const CANNED = Object.fromEntries([...INTERACTION, ...SILENT_MEMBERS, ...UNUSUAL, ...ON_CALL].map(canned));
+const CANNED = Object.fromEntries([...INTERACTION, ...SILENT_MEMBERS, ...PICTURE, ...UNUSUAL, ...ON_CALL].map(canned));
 /** These only read from the group, so two run at a time. The longest come first. */
 const READING = {
   pages: (browser) => pages(browser, urls[0]),

@@ -8,7 +8,7 @@ export const MARKUP = `<img src=x onerror="document.title='broken out'"><b>10.0.
 const now = () => Date.now();
 /** Time of the last row of a silent store. */
 const SILENT_MS = now();
-const health = (more = {}) => ({
+export const health = (more = {}) => ({
   verdict: "ok",
   as_of_ms: now(),
   member: "pd-2",
@@ -23,7 +23,7 @@ const health = (more = {}) => ({
   muted: [],
   ...more,
 });
-const check = (more) => ({
+export const check = (more) => ({
   code: "REGION_SHORT",
   severity: "degraded",
   count: 4_000,
@@ -38,7 +38,7 @@ const check = (more) => ({
   muted_until_ms: null,
   ...more,
 });
-const store = (id, more = {}) => ({
+export const store = (id, more = {}) => ({
   id,
   address: `10.0.0.${id}:20160`,
   status_address: `10.0.0.${id}:20180`,
@@ -67,6 +67,7 @@ const store = (id, more = {}) => ({
   version: "7.5.1",
   started_ms: now() - 86_400_000,
   last_heartbeat_ms: now() - 4_000,
+  load: LOAD,
   ...more,
 });
 const figure = (name, label, unit, value, note) => ({
@@ -86,13 +87,31 @@ const stats = () => ({
   figures: [
     figure("timestamps", "Timestamps", "/s", 212_400, "p99 0.4 ms"),
     figure("heartbeats", "Region heartbeats", "/s", 16_021, null),
+    figure("written", "Writes", "bytes/s", 150 * 2 ** 20, "sum of all stores"),
+    figure("read", "Reads", "bytes/s", 410 * 2 ** 20, "sum of all stores"),
     figure("regions", "Regions", "", 1_012_204, "12 pending, oldest 4 m (region 77)"),
     figure("stores", "Stores up", "", 4, "of 5"),
     figure("used", "Bytes used", "bytes", 5.1e13, null),
     figure("operators", "Operators", "", 14, "3 waiting"),
   ],
 });
-const operator = (id, more = {}) => ({
+/** The history of a store that joined 20 min ago. */
+export function storeStats() {
+  const of = (name, label, unit, value) => {
+    const series = figure(name, label, unit, value).series.slice(-120);
+    return { name, label, unit, value, note: null, step_ms: 30_000, series: series.map((it, at) => (at < 79 ? null : unit.endsWith("/s") ? it : value)) };
+  };
+  const figures = [
+    of("written", "Writes", "bytes/s", 12 * 2 ** 20),
+    of("read", "Reads", "bytes/s", 20 * 2 ** 20),
+    of("queries", "Queries", "/s", 1_200),
+    of("used", "Disk used", "bytes", 62 * 2 ** 30),
+    of("regions", "Regions", "", 1_204),
+    of("leaders", "Leaders", "", 400),
+  ];
+  return { as_of_ms: now(), from: "pd-1", figures };
+}
+export const operator = (id, more = {}) => ({
   id,
   region: 100 + id,
   kind: "replica",
@@ -162,7 +181,11 @@ const members = () => ({
   })),
   changes: [{ at_ms: now() - 600_000, from: "pd-3", to: "pd-1", term: 7, gap_ms: 640 }],
   timestamps: { per_s: 212_400, bound_ahead_ms: 2_400, offset_ms: 0 },
-  safe_points: [{ service: "gc_worker", value: "449312345678901248", age_ms: 720_000 }],
+  safe_points: [
+    { service: "gc", value: "449312345678901248", age_ms: 3 * 86_400_000 },
+    { service: "ticdc", value: "449312345678901249", age_ms: 3 * 86_400_000 },
+    { service: "br", value: "449380000000000000", age_ms: 720_000 },
+  ],
 });
 
 const trouble = (example) => ({
@@ -199,8 +222,8 @@ function map(cells, name = (text) => text) {
 }
 
 const withMarkup = (text) => `${text} ${MARKUP}`;
-const hold = (more) => ({ selector: "host=h5", stores: [5], since_ms: SILENT_MS, until_ms: SILENT_MS + 7_200_000, by: "alice", ...more });
-const DRAIN = {
+export const hold = (more) => ({ selector: "host=h5", stores: [5], since_ms: SILENT_MS, until_ms: SILENT_MS + 7_200_000, by: "alice", ...more });
+export const DRAIN = {
   kind: "drain",
   summary: "drain of store 200: 42 % done, 28 GiB left, about 12 m; waiting because store 200 has reached its remove-peer limit",
   stores: [200],
@@ -318,6 +341,8 @@ export const SCENES = {
         check({
           code: "FROM_THE_FUTURE",
           severity: "odd",
+          headline: MARKUP,
+          outlook: MARKUP,
           summary: `store at ${MARKUP} is odd`,
           subjects: [{ moon: 3 }],
           cause: { code: "X", subject: { rule: MARKUP } },
@@ -333,7 +358,7 @@ export const SCENES = {
       rows: [
         store(1, {
           address: MARKUP,
-          labels: { "<i>": MARKUP },
+          labels: { "<i>": MARKUP, zone: MARKUP, host: MARKUP },
           state: "Melting",
           node_state: "Melted",
           liveness: "Sublimated",
@@ -370,6 +395,8 @@ export const SCENES = {
   zone: () => {
     const all = Array.from({ length: 300 }, (_, at) => at + 1);
     const lost = check({
+      headline: "Zone z1 is down",
+      outlook: "PD starts to replace their replicas in 26 m.",
       summary: "4,000 regions have too few healthy replicas because all 100 stores in zone z1 are disconnected",
       cause: { code: "STORE_DISCONNECTED" },
       since_ms: SILENT_MS - 252_000,
@@ -379,14 +406,14 @@ export const SCENES = {
       tables: ["shop.orders", "shop.items", "shop.customers", "shop.payments", "table 131"],
       next: ["pd-ctl why store zone=z1", "pd-ctl hold zone=z1 --for 2h"],
     });
-    const { code, severity, since_ms, stores, summary } = lost;
+    const { code, severity, since_ms, stores, headline, summary } = lost;
     const state = (id) =>
       id % 3 === 1 ? { liveness: "Disconnected", leaders: 0 } : id === 200 ? { state: "Offline", node_state: "Removing" } : {};
     return {
       ...SCENES.degraded(),
       health: health({ verdict: "degraded", checks: [lost], work: [DRAIN], holds: [hold()] }),
       stores: { as_of_ms: now(), rows: all.map((id) => store(id, state(id))) },
-      recent: [{ at_ms: SILENT_MS - 40_000, kind: "began", code, severity, since_ms, stores, text: summary }],
+      recent: [{ at_ms: SILENT_MS - 40_000, kind: "began", code, severity, since_ms, stores, headline, text: summary }],
     };
   },
   /** A member of an older version, which lacks some routes and fields. */

@@ -31,7 +31,7 @@ async function opened(context, server) {
   const watched = await open(context, server.url, { network: true });
   // A busy machine can delay the data so much that the status is unknown for a moment.
   await waitForText(watched.page, "#verdict", /degraded/);
-  await showsIcon(watched.page, "#a06600");
+  await showsIcon(watched.page, "#ea5a14");
   await until(watched.page, () =>
     performance.getEntriesByType("resource").some((it) => it.name.endsWith("/v2/members")),
   );
@@ -48,7 +48,7 @@ async function hangs(context, server) {
   await showsIcon(page, "#6b7280");
   await waitForText(page, "h1", /^Overview as of \d\d:\d\d:\d\d UTC$/);
   await waitForText(page, "#notices", /Unknown: no member is responding. Data as of \d\d:\d\d:\d\d UTC/);
-  await waitForText(page, "#facts", /Leaderunknown/);
+  await waitForText(page, "#facts", /PD leaderunknown/);
   await waitForText(page, "#pause", /no data/);
   await waitForText(page, "#announce", /Health status: unknown/);
   await fits(page, "unknown at 360");

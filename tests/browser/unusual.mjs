@@ -54,15 +54,15 @@ async function odd(context, server) {
   await hasNoErrors(watched, "markup");
 }
 
-/** With 300 stores, the table shows the first 200 rows, and the others on request. The address sorts and filters it. */
+/** With 300 stores, the table shows the first 50 rows, and the others on request. The address sorts and filters it. */
 async function many(context, server) {
   const watched = await open(context, `${server.url}#/stores?sort=used&order=down`);
   const { page } = watched;
-  const rows = page.locator("main tbody tr");
-  await until(page, () => document.querySelectorAll("main tbody tr").length === 200);
+  const rows = page.locator(".stores tbody tr");
+  await until(page, () => document.querySelectorAll(".stores tbody tr").length === 50);
   // A lookup by role or label would compute the accessible name of every cell.
   await page.locator("main button", { hasText: "more of 300" }).dispatchEvent("click");
-  await until(page, () => document.querySelectorAll("main tbody tr").length === 300);
+  await until(page, () => document.querySelectorAll(".stores tbody tr").length === 100);
   const used = (await page.locator('td[data-column="used"]').allTextContents()).map((text) => parseFloat(text));
   assert.deepEqual(
     used,
@@ -70,7 +70,7 @@ async function many(context, server) {
     "sorted by what is used, the fullest first",
   );
   await page.locator("main input").fill("10.0.0.77:");
-  await until(page, () => document.querySelectorAll("main tbody tr").length === 1);
+  await until(page, () => document.querySelectorAll(".stores tbody tr").length === 1);
   assert.match(page.url(), /filter=10.0.0.77%3A/, "the address follows");
   await rows.first().click({ trial: true });
   await hasNoErrors(watched, "many");
@@ -87,11 +87,12 @@ async function overviews(context, server) {
   }
 }
 
-/** Each check has a line of its own, even if the codes are equal. Neighboring cells with the same problem share a row. Numbers keep their column names on narrow screens. */
+/** Without headlines, each check has an entry of its own, even if the codes are equal. Neighboring cells with the same problem share a row. Numbers keep their column names on narrow screens. */
 async function alike(page) {
   await waitForText(page, "#verdict", /blocked/);
+  await page.locator(".status button", { hasText: "Show 1 more problem" }).click();
   await until(page, () => document.querySelectorAll(".cause").length === 4);
-  assert.deepEqual(await page.locator(".cause .summary").allTextContents(), [
+  assert.deepEqual(await page.locator(".cause .headline").allTextContents(), [
     "the disk of store 1 is nearly full",
     "the disk of store 2 is nearly full",
     "no store can take a replica",
@@ -108,9 +109,11 @@ async function alike(page) {
   await waitForText(page, ".problems tbody", /^the start to shop\.customers, row 300000.*50 missing/);
   await go(page, "members");
   await waitForText(page, "main", /pd-1 leads term 7 since \d\d:\d\d:\d\d UTC \(10 m/);
+  await waitForText(page, "#gc-safe-point", /3 d old, overdue/);
+  await waitForText(page, ".safe-points tbody", /^ticdc\d+3 d old, overduebr\d+12 m old$/);
   for (const [place, head] of [
     ["members", "Without a leader"],
-    ["store/1", "Rate"],
+    ["stores", "Leaders"],
   ]) {
     await go(page, place);
     // The cell is found and read in one step, because an update of the page can replace it.
@@ -147,7 +150,7 @@ async function unavailableIn(page, theme) {
   await waitForText(page, ".terms .state", /^unavailable$/);
   await go(page, "keys?key=7480000000249F00");
   const canvas = await strip(page);
-  await waitForText(page, "main tbody td", /^2 unavailable, 2 down/);
+  await waitForText(page, ".problems td", /^2 unavailable, 2 down/);
   assert.match(await page.locator(".problems tbody tr").first().textContent(), /2 unavailable/, "the worst comes first");
   await waitForText(page, ".legend", /unavailable: no majority of replicas/);
   await waitForText(page, "#cell-text", /trouble: 2 unavailable, 2 down/);
@@ -162,7 +165,7 @@ async function unavailableIn(page, theme) {
     // Pixels above the gap of the broken bar, in the gap, and below it.
     return [26, 35, 44].map((y) => [...column].slice(4 * Math.round(y * ratio)).slice(0, 3).join());
   }, place);
-  const [bar, ground] = theme === "dark" ? ["255,255,255", "34,39,45"] : ["0,0,0", "238,240,242"];
+  const [bar, ground] = theme === "dark" ? ["214,31,59", "32,39,52"] : ["168,15,40", "240,243,247"];
   assert.deepEqual(colours, [bar, ground, bar], "a broken bar in a colour of its own");
   await accessible(page, "unavailable on the strip");
   await shoot(page, `unavailable-keys-${theme}`);
@@ -171,6 +174,7 @@ async function unavailableIn(page, theme) {
 /** Muted checks are listed with the end of the mute and the command to end it now. The health status ignores them. */
 async function muting(page) {
   await waitForText(page, "#verdict", /ok/);
+  await page.locator(".mutes > summary", { hasText: "2 mutes" }).click();
   await waitForText(page, ".cause .meta", /muted until \d\d:\d\d:\d\d UTC \(in 58 m/);
   await waitForText(page, '[data-mute="REGION_SHORT"]', /REGION_SHORT store 4 is muted until .* by alice/);
   await waitForText(page, '[data-mute="REGION_SHORT"] .command code', /^pd-ctl unmute REGION_SHORT --store 4$/);
@@ -239,8 +243,8 @@ async function errors(page) {
 /** The page shows what each operator moves and improves, and the number of operators in the last hour. */
 async function worth(page) {
   await go(page, "operators");
-  await waitForText(page, "main", /store 1: 12 MiB → 11 MiB, store 5: 1 MiB → 2 MiB · reached/);
-  await waitForText(page, "main", /store 1: 9 → 8 leaders, store 5: 3 → 4 leaders · not reached/);
+  await waitForText(page, "main", /store 1: 12 MiB → 11 MiBstore 5: 1 MiB → 2 MiB/);
+  await waitForText(page, "main", /store 1: 9 → 8 leadersstore 5: 3 → 4 leadersnot reached/);
   await waitForText(page, "main", /96 MiB/);
   const hour = page.getByRole("table", { name: /Operators of the last hour/ });
   assert.match(await hour.textContent(), /replica1492/);
@@ -283,13 +287,13 @@ async function addresses(page) {
 /** The search finds stores, Regions, addresses and keys. Escape returns the focus. Shortcuts can be switched off. */
 async function searching(page) {
   await go(page, "stores");
-  await until(page, () => document.querySelectorAll("main tbody tr").length === 5);
+  await until(page, () => document.querySelectorAll(".stores tbody tr").length === 5);
   const places = [
     ["store 4", "#/store/4"],
     ["77", "#/region/77"],
     ["3", "#/store/3"],
     ["10.0.0.2", "#/store/2"],
-    ["user01", "#/keys?key=757365723031"],
+    ["user:01", "#/keys?key=757365723A3031"],
   ];
   for (const [typed, place] of places) {
     await page.keyboard.press("/");
@@ -298,8 +302,8 @@ async function searching(page) {
     await until(page, (it) => location.hash === it, place);
   }
   await waitForText(page, "#cell-text", /Cell \d/);
-  await go(page, "stores");
-  await page.keyboard.press("j");
+  await go(page, "stores?sort=id");
+  await page.locator('[data-row="store 1"]').focus();
   await page.keyboard.press("j");
   await page.keyboard.press("/");
   await page.getByRole("dialog").waitFor();
@@ -337,7 +341,7 @@ async function map(context, server) {
   const ratio = width / (await canvas.evaluate((it) => it.clientWidth));
   // Cell 40 has missing replicas, so its whole lane has the colour of problems, including the lower half.
   const at = Math.round((40.5 / 1_500) * width);
-  assert.deepEqual(await pixel(at, Math.round(40 * ratio)), [0xa3, 0x12, 0x3a], "trouble is drawn");
+  assert.deepEqual(await pixel(at, Math.round(40 * ratio)), [0xea, 0x5a, 0x14], "trouble is drawn");
   await canvas.focus();
   await canvas.press("ArrowRight");
   await waitForText(page, "#cell-text", /Cell 1 of 1,500/);

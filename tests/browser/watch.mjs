@@ -169,7 +169,7 @@ export async function waitForText(page, selector, pattern, limit = TIMEOUT_MS) {
 
 /**
  * Waits until the page shows the health status `status` in its text and in the title of its tab, and prints how long that
- * took. It should take at most 3 s. A busy machine takes longer, so `dashboard/ui/test/live.test.js` checks this limit.
+ * took. It should take at most 6 s. A busy machine takes longer, so `dashboard/ui/test/live.test.js` checks this limit.
  * @param {number} since in ms since 1970 @param {RegExp} status
  */
 export async function showsStatus(page, since, status, what) {

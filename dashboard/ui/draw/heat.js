@@ -10,6 +10,10 @@ const SCALES = {
   dark: [[33, 50, 78], [62, 66, 134], [142, 68, 148], [226, 78, 88], [255, 138, 102]],
 };
 
+/** The tables of TiDB itself. They count as idle below this share of the highest load. */
+const SYSTEM_TABLE = /^(mysql|sys|workload_schema)\./;
+const IDLE_SHARE = 0.25;
+
 /** Decodes the cells. If their text is too short, the remaining cells have no load. @param {HeatMap} map @returns {Grid} */
 export function grid(map) {
   const rows = map.keys.length - 1;
@@ -17,6 +21,41 @@ export function grid(map) {
   const raw = atob(map.cells.v);
   for (let at = 0; at < Math.min(cells.length, raw.length); at += 1) cells[at] = raw.charCodeAt(at);
   return { map, rows, cells };
+}
+
+/** Drops the columns before the first load, so that the time axis fits the data. @param {Grid} grid @returns {Grid} */
+export function cropped({ map, rows, cells }) {
+  const first = cells.reduce((least, byte, at) => (byte ? Math.min(least, at % map.columns) : least), map.columns - 1);
+  return {
+    map: { ...map, columns: map.columns - first, start_ms: map.start_ms + first * map.step_ms },
+    rows,
+    cells: cells.filter((_, at) => at % map.columns >= first),
+  };
+}
+
+/** Folds neighbouring rows of idle system tables into one, which shows their highest load. @param {Grid} grid @returns {Grid} */
+export function folded({ map, rows, cells }) {
+  const row = (/** @type {number} */ at) => cells.subarray(at * map.columns, (at + 1) * map.columns);
+  const isIdle = (/** @type {number} */ at) => SYSTEM_TABLE.test(map.tables[at] ?? "") && heatValue(peak(row(at)), map.cells) < IDLE_SHARE * map.cells.max;
+  const starts = [...Array(rows).keys()].filter((at) => !(isIdle(at) && isIdle(at - 1)));
+  const borders = [...starts, rows];
+  const highest = starts.flatMap((from, at) => {
+    const band = Array.from({ length: borders[at + 1] - from }, (_, offset) => row(from + offset));
+    return [...band[0].keys()].map((column) => Math.max(...band.map((it) => it[column])));
+  });
+  const tables = starts.map((from, at) => (borders[at + 1] - from > 1 ? "idle system tables" : map.tables[from]));
+  return {
+    map: { ...map, tables, keys: borders.map((at) => map.keys[at]), key_texts: borders.map((at) => map.key_texts[at]) },
+    rows: starts.length,
+    cells: Uint8Array.from(highest),
+  };
+}
+
+/** The highest load at each time. Null where none was recorded. @param {Grid} grid */
+export function overTime({ map, cells }) {
+  const highest = new Uint8Array(map.columns);
+  cells.forEach((byte, at) => (highest[at % map.columns] = Math.max(byte, highest[at % map.columns])));
+  return [...highest].map((byte) => heatValue(byte, map.cells) || null);
 }
 
 /**

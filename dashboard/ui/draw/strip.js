@@ -2,7 +2,7 @@
 
 /** @typedef {import("../types.d.ts").KeyMap} KeyMap */
 /** @typedef {{from: number, to: number}} View in cells, with fractions */
-/** @typedef {{map: KeyMap, view: View, cursor: number, band: View | null, dark: boolean}} Scene */
+/** @typedef {{map: KeyMap, view: View, cursor: number, band: View | null}} Scene */
 
 /** The lanes from top to bottom, with their heights in CSS pixels. Their names are next to the canvas. */
 export const LANES = /** @type {const} */ ([
@@ -20,24 +20,22 @@ const TROUBLE_MIN_PX = 3;
  */
 const BROKEN = 0.3;
 
-const LIGHT = {
-  ground: "#eef0f2",
-  ink: "#1b1f24",
-  rule: ["#b9c4d0", "#d9dfe6"],
-  warn: "#a06600",
-  risk: "#a3123a",
-  unavailable: "#000000",
-  operator: "#0072b2",
-};
-const DARK = {
-  ground: "#22272d",
-  ink: "#e8eaed",
-  rule: ["#48525e", "#343c45"],
-  warn: "#f0c53b",
-  risk: "#ff6b4a",
-  unavailable: "#ffffff",
-  operator: "#56b4e9",
-};
+/** The colours of the current theme. @param {HTMLElement} canvas */
+function palette(canvas) {
+  const style = getComputedStyle(canvas);
+  const of = (/** @type {string} */ name) => style.getPropertyValue(`--${name}`);
+  return {
+    paper: of("raised"),
+    ground: of("soft"),
+    ink: of("ink"),
+    rule: [of("rule"), of("line")],
+    warn: of("attention"),
+    risk: of("degraded"),
+    unavailable: of("unavailable"),
+    operator: of("planned"),
+  };
+}
+/** @typedef {ReturnType<typeof palette>} Colours */
 
 /** @param {HTMLCanvasElement} canvas @param {Scene} scene */
 export function draw(canvas, scene) {
@@ -47,8 +45,8 @@ export function draw(canvas, scene) {
   if (canvas.height !== Math.round(HEIGHT * ratio)) canvas.height = Math.round(HEIGHT * ratio);
   const context = /** @type {CanvasRenderingContext2D} */ (canvas.getContext("2d", { alpha: false }));
   context.setTransform(ratio, 0, 0, ratio, 0, 0);
-  const colours = scene.dark ? DARK : LIGHT;
-  context.fillStyle = scene.dark ? "#14171a" : "#ffffff";
+  const colours = palette(canvas);
+  context.fillStyle = colours.paper;
   context.fillRect(0, 0, width, HEIGHT);
   let top = 0;
   for (const [lane, height] of LANES) {
@@ -78,7 +76,7 @@ function cells({ map, view }, width, ratio, paint) {
   }
 }
 
-/** @typedef {(context: CanvasRenderingContext2D, scene: Scene, colours: typeof LIGHT, cell: number, x: number, w: number, top: number, height: number) => void} Paint */
+/** @typedef {(context: CanvasRenderingContext2D, scene: Scene, colours: Colours, cell: number, x: number, w: number, top: number, height: number) => void} Paint */
 
 /** @type {Record<typeof LANES[number][0], Paint>} */
 const PAINT = {
@@ -109,7 +107,7 @@ const PAINT = {
 
 /**
  * The range that the user is selecting.
- * @param {CanvasRenderingContext2D} context @param {Scene} scene @param {typeof LIGHT} colours @param {number} width
+ * @param {CanvasRenderingContext2D} context @param {Scene} scene @param {Colours} colours @param {number} width
  */
 function band(context, { view, band }, colours, width) {
   if (!band) return;
@@ -120,7 +118,7 @@ function band(context, { view, band }, colours, width) {
   context.globalAlpha = 1;
 }
 
-/** @param {CanvasRenderingContext2D} context @param {Scene} scene @param {typeof LIGHT} colours @param {number} width */
+/** @param {CanvasRenderingContext2D} context @param {Scene} scene @param {Colours} colours @param {number} width */
 function cursor(context, { view, cursor }, colours, width) {
   if (cursor < 0) return;
   const scale = width / (view.to - view.from);

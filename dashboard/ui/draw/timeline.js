@@ -1,19 +1,20 @@
 // Draws events on a time axis: a bar for the duration of each problem, and a mark for every other event.
 
 import { h } from "../lib/dom.js";
-import { clock, some, span, stamp } from "../lib/format.js";
-import { kind, rank } from "../parts.js";
+import { some, span, stamp } from "../lib/format.js";
+import { headline, kind, rank } from "../parts.js";
+import { position, timeAxis } from "./time-axis.js";
 
 /** @typedef {import("../types.d.ts").Event} Event */
 /** @typedef {import("../types.d.ts").Check} Check */
-/** @typedef {{from: number, to: number}} Period in ms since 1970 */
+/** @typedef {import("./time-axis.js").Period} Period */
 /** @typedef {{from: number, to: number | null, severity: string, text: string}} Problem `to` is null while it lasts */
 
-const MINUTE_MS = 60_000;
-/** Possible distances between the labels of the axis. */
-const STEPS_MS = [10, 15, 30, 60, 120, 240, 360, 720, 1_440, 2_880, 7_200, 14_400].map((minutes) => minutes * MINUTE_MS);
-/** Most labels of the axis on a narrow screen and on a wide one. */
-const LABELS_MAX = /** @type {const} */ ([4, 8]);
+/** A fitted axis starts this share of its length, and this time, before its first event. */
+const MARGIN = 0.05;
+const MARGIN_MS = 60_000;
+/** Most labels of the axis. */
+const TICKS = 8;
 /** Events within the same one of this many parts of the axis share a mark. */
 const MARKS_MAX = 200;
 /** Most events in the tooltip of a mark. */
@@ -33,7 +34,7 @@ export function problems(events, ofOneStore = false) {
     if (event.kind !== "began" && event.kind !== "ended") continue;
     const from = event.since_ms ?? event.at_ms;
     const name = `${event.code} ${from}`;
-    const text = event.text.replace(/^ended .*?: /, "");
+    const text = event.headline || event.text.replace(/^ended .*?: /, "");
     const it = found.get(name) ?? { from, to: null, severity: kind(event), text, open: 0 };
     found.set(name, it);
     const ends = event.kind === "ended" && (ofOneStore || !event.partial);
@@ -44,14 +45,13 @@ export function problems(events, ofOneStore = false) {
   return [...found.values()].map(({ from, to, severity, text }) => ({ from, to, severity, text }));
 }
 
-/** The round times within a period. @param {Period} period @param {number} most */
-export function ticks({ from, to }, most) {
-  const step = STEPS_MS.find((it) => Math.floor((to - from) / it) <= most) ?? to - from;
-  const first = Math.ceil(from / step);
-  return Array.from({ length: Math.floor(to / step) - first + 1 }, (_, at) => {
-    const ms = (first + at) * step;
-    return { ms, text: ms % (1_440 * MINUTE_MS) ? clock(ms).slice(0, 5) : stamp(ms).slice(0, 6).trim() };
-  });
+/**
+ * The part of the last `spanMs` that has events. A problem can be far older than its event, so its start does not count.
+ * @param {import("../types.d.ts").EventList} list @param {number} spanMs @returns {Period}
+ */
+export function fitted({ events, as_of_ms: to }, spanMs) {
+  const needed = events.length ? (1 + MARGIN) * (to - events[0].at_ms) + MARGIN_MS : spanMs;
+  return { from: to - Math.min(spanMs, needed), to };
 }
 
 /**
@@ -60,13 +60,14 @@ export function ticks({ from, to }, most) {
  * @param {boolean} [ofOneStore] the events are filtered by a store
  */
 export function timeline(events, period, checks, ofOneStore = false) {
-  const part = (/** @type {number} */ ms) => Math.max(0, Math.min(1, (ms - period.from) / (period.to - period.from)));
+  const part = (/** @type {number} */ ms) => position(period, ms) / 100;
   const percent = (/** @type {number} */ share) => `${(100 * share).toFixed(2)}%`;
   const older = checks
-    .filter((it) => it.since_ms && it.since_ms < period.from)
-    .map((it) => ({ from: it.since_ms ?? 0, to: null, severity: kind(it), text: it.summary }));
+    .filter((it) => it.since_ms && it.since_ms < period.from && !events.some(({ code, since_ms }) => code === it.code && since_ms === it.since_ms))
+    .map((it) => ({ from: it.since_ms ?? 0, to: null, severity: kind(it), text: headline(it) }));
   // The worst are drawn last, so that nothing covers them.
-  const all = [...older, ...problems(events, ofOneStore)].sort((a, b) => rank(b.severity) - rank(a.severity));
+  const within = problems(events, ofOneStore).filter((it) => (it.to ?? Infinity) >= period.from);
+  const all = [...older, ...within].sort((a, b) => rank(b.severity) - rank(a.severity));
   const bars = all.map(({ from, to, severity, text }) =>
     h("span", {
       class: "problem",
@@ -75,7 +76,7 @@ export function timeline(events, period, checks, ofOneStore = false) {
       style: { "--at": percent(part(from)), width: percent(part(to ?? period.to) - part(from)) },
     }),
   );
-  const others = events.filter((it) => it.kind !== "began" && it.kind !== "ended");
+  const others = events.filter((it) => it.kind !== "began" && it.kind !== "ended" && it.at_ms >= period.from);
   /** @type {Map<number, Event[]>} */
   const groups = new Map();
   for (const event of others) {
@@ -89,15 +90,12 @@ export function timeline(events, period, checks, ofOneStore = false) {
       style: { "--at": percent(part(group[0].at_ms)) },
     }),
   );
-  const labels = ticks(period, LABELS_MAX[matchMedia("(max-width: 640px)").matches ? 0 : 1]).map(({ ms, text }) =>
-    h("span", { style: { "--at": percent(part(ms)) } }, text),
-  );
   const name = `${some(all.length, "problem")} and ${some(others.length, "other event")} since ${stamp(period.from)}`;
   return h(
     "div",
     { class: "timeline", role: "img", "aria-label": name },
     h("div", { class: "track" }, ...bars, ...marks),
-    h("div", { class: "ticks" }, ...labels),
+    timeAxis(period, TICKS),
   );
 }
 
@@ -106,8 +104,7 @@ export const timelineLegend = () =>
   h(
     "span",
     { class: "timeline-legend" },
-    h("span", null, h("span", { class: "problem", "data-severity": "degraded" }), "problem (taller is more severe)"),
-    h("span", null, h("span", { class: "problem", "data-severity": "unavailable" }), "Regions unavailable"),
+    h("span", null, ...["attention", "degraded", "at-risk"].map((it) => h("span", { class: "problem", "data-severity": it })), " problem (taller is worse)"),
     h("span", null, h("span", { class: "moment leader" }), "new PD leader"),
     h("span", null, h("span", { class: "moment" }), "other event"),
     h("span", null, "times in UTC"),

@@ -59,6 +59,13 @@ export function effect(body) {
   return end;
 }
 
+/** A signal that follows `read`, so that several effects can share its result. @template T @param {() => T} read */
+export function computed(read) {
+  const result = signal(/** @type {T} */ (undefined));
+  effect(() => (result.value = read()));
+  return result;
+}
+
 /**
  * Runs `body` as the owner of all effects that it creates.
  * @param {() => void} body @returns {() => void} ends these effects

@@ -2,6 +2,7 @@
 
 export const UNKNOWN = "?";
 const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+const NUMBERS = new Intl.NumberFormat("en-US", { maximumFractionDigits: 2 });
 /** @type {[string, number][]} */
 const SPANS = [["d", 86_400_000], ["h", 3_600_000], ["m", 60_000], ["s", 1_000]];
 
@@ -11,8 +12,7 @@ export const known = (value) => typeof value === "number" && Number.isFinite(val
 /** 4000 -> "4,000". Fractions keep at most two digits. @param {number | null | undefined} value */
 export function count(value) {
   if (!known(value)) return UNKNOWN;
-  const digits = Number.isInteger(value) || Math.abs(value) >= 100 ? 0 : 2;
-  return value.toLocaleString("en-US", { maximumFractionDigits: digits });
+  return NUMBERS.format(Math.abs(value) >= 100 ? Math.round(value) : value);
 }
 
 /**
@@ -30,8 +30,11 @@ export function bytes(value) {
   return `${value < 0 ? "-" : ""}${text} ${BYTE_UNITS[unit]}`;
 }
 
-/** A load per second. @param {number | null | undefined} value @param {string} unit `bytes/s` or `queries/s` */
-export const rate = (value, unit) => (unit.startsWith("bytes") ? `${bytes(value)}/s` : `${count(value)} ${unit}`);
+/** A value with its unit. @param {number | null | undefined} value @param {string} unit such as `bytes/s`, `queries/s`, `/s` or none */
+export function amount(value, unit) {
+  if (!known(value)) return UNKNOWN;
+  return unit.startsWith("bytes") ? bytes(value) + unit.slice(5) : count(value) + unit.replace(/^\w/, " $&");
+}
 
 /** A duration in its two largest units: 3,720,000 -> "1 h 2 m". @param {number | null | undefined} ms */
 export function span(ms) {

@@ -1,13 +1,13 @@
 // The page "Events": what has happened in the cluster, as a timeline and as a list.
 
 import { h, signal } from "../lib/dom.js";
-import { count, stamp } from "../lib/format.js";
+import { stamp } from "../lib/format.js";
 import { choice, format, withParameters } from "../lib/router.js";
 import { health } from "../live.js";
-import { chips, command, counted, empty, panel } from "../parts.js";
+import { chips, command, counted, empty, panel, showMore } from "../parts.js";
 import { DAY_MS, eventList, recentEvents } from "../event-list.js";
 import { pending } from "../polled.js";
-import { timeline, timelineLegend } from "../draw/timeline.js";
+import { fitted, timeline, timelineLegend } from "../draw/timeline.js";
 
 /** @typedef {import("../lib/router.js").Place} Place */
 
@@ -40,9 +40,8 @@ export function page(place, wrong) {
   const chart = () => {
     const list = data.answer.value;
     if (!list) return "";
-    const period = { from: list.as_of_ms - SPANS_MS[span], to: list.as_of_ms };
     const checks = store ? [] : (health.peek()?.checks ?? []);
-    return [timeline(list.events, period, checks, store !== null), h("p", { class: "explained" }, timelineLegend())];
+    return [timeline(list.events, fitted(list, SPANS_MS[span]), checks, store !== null), h("p", { class: "explained" }, timelineLegend())];
   };
   const note = () => {
     const list = data.answer.value;
@@ -54,11 +53,6 @@ export function page(place, wrong) {
       return empty(`There are too many events, so those before ${stamp(list.events[0]?.at_ms)} are left out. To see older ones, use pd-ctl events --around.`);
     return list?.events.length === 0 ? empty("No events in this time.") : "";
   };
-  const more = h(
-    "button",
-    { type: "button", hidden: () => all().length <= size.value, onclick: () => (size.value += WINDOW) },
-    () => `show ${count(Math.min(WINDOW, all().length - size.value))} more of ${count(all().length)}`,
-  );
   return [
     controls,
     panel(
@@ -67,7 +61,7 @@ export function page(place, wrong) {
       chart,
       note,
       eventList(() => all().slice(-size.value)),
-      h("div", { class: "next", hidden: data.absent }, more, command(`pd-ctl events --since ${span}${store ? ` --store ${store}` : ""}`)),
+      h("div", { class: "next", hidden: data.absent }, showMore(size, () => all().length), command(`pd-ctl events --since ${span}${store ? ` --store ${store}` : ""}`)),
     ),
   ];
 }

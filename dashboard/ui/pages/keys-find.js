@@ -15,21 +15,28 @@ function query(text) {
   return new URLSearchParams({ ...(keyspace && { keyspace }), name });
 }
 
-/** @param {import("../lib/router.js").Place} place @param {string} name such as `shop.orders` or `t_118` */
+/**
+ * With the parameter `else=key`, a name that no table has is searched as a key.
+ * @param {import("../lib/router.js").Place} place @param {string} name such as `shop.orders`, `orders` or `t_118`
+ */
 export function findTable(place, name) {
   /** @type {import("../polled.js").Optional<import("../types.d.ts").TableRange>} */
   const table = optional(() => `table?${query(name)}`, AGAIN_MS);
+  const instead = (/** @type {Record<string, string>} */ changes) => format(withParameters(place, { table: null, else: null, ...changes }));
+  const asKey = instead({ key: keyHex(name) });
   effect(() => {
     const found = table.answer.value;
     // Replace the address, so that the browser's back button does not return to this lookup.
-    if (found) location.replace(format(withParameters(place, { table: null, start: found.start_hex, end: found.end_hex })));
+    if (found) location.replace(instead({ start: found.start_hex, end: found.end_hex }));
+    else if (table.absent() && place.parameters.get("else") === "key") location.replace(asKey);
   });
-  const missing = () =>
-    table.absent()
-      ? [
-          empty(table.error.value.message),
-          h("p", null, h("a", { href: `#/keys?key=${keyHex(name)}` }, "Search for this text as a key")),
-        ]
-      : "";
-  return panel(`Table ${name}`, pending(table), missing);
+  const result = () => {
+    const error = table.error.value;
+    if (![400, 404].includes(error?.details?.status)) return pending(table)();
+    // If several databases have such a table, the message names them.
+    const candidates = String(error.message).split(/[\s,;"]+/).filter((word) => word.toLowerCase().endsWith(`.${name.toLowerCase()}`));
+    const links = [...new Set(candidates)].map((table) => h("a", { class: "chip", href: instead({ table }) }, table));
+    return [empty(error.message), h("p", { class: "next" }, ...links, h("a", { href: asKey }, "Search for this text as a key"))];
+  };
+  return panel(`Table ${name}`, result);
 }

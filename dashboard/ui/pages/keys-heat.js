@@ -1,13 +1,13 @@
 // The heat map of keys by time, with tables on the key axis, events on the time axis, and the selected cell in words.
 
-import { effect, h, signal } from "../lib/dom.js";
-import { clock, rate, span, stamp } from "../lib/format.js";
+import { computed, effect, h, signal } from "../lib/dom.js";
+import { amount, clock, span, stamp } from "../lib/format.js";
 import { health, now } from "../live.js";
-import { ago, empty, panel } from "../parts.js";
+import { ago, empty, panel, withTools } from "../parts.js";
 import { recentEvents } from "../event-list.js";
 import { pending, recorded } from "../polled.js";
 import { keepPainted } from "../draw/canvas.js";
-import { draw, grid, heatColour, heatValue, labels } from "../draw/heat.js";
+import { cropped, draw, folded, grid, heatColour, heatValue, labels } from "../draw/heat.js";
 import { timeline, timelineLegend } from "../draw/timeline.js";
 import { headline, hottest } from "./keys-hottest.js";
 
@@ -17,8 +17,10 @@ import { headline, hottest } from "./keys-hottest.js";
 
 /** The server records the load once a minute. */
 const AGAIN_MS = 60_000;
+/** A map with fewer columns is requested again for its own time. */
+const COARSE_COLUMNS = 50;
 /** Number of labels that fit on the key axis. */
-const LABELS = 22;
+const LABELS = 18;
 /** Rows and columns that each key moves the selection by. */
 const MOVES = /** @type {Record<string, [number, number]>} */ ({
   ArrowUp: [-1, 0],
@@ -32,24 +34,31 @@ const MOVES = /** @type {Record<string, [number, number]>} */ ({
 });
 
 /**
- * The panels about the load of a key range.
+ * The panels about the load of a key range: the heat map, and the hottest Regions.
  * @param {string} measure @param {number} spanMs @param {import("../lib/dom.js").Signal<Stretch>} range
  * @param {HTMLElement} controls @param {(start: string, end: string) => void} go shows another range
  */
 export function heat(measure, spanMs, range, controls, go) {
-  const since = () => String(Math.round(now.peek() - spanMs));
+  /** When the load of a range began. The server makes the columns of a shorter time finer. */
+  const begun = signal(/** @type {{range: Stretch, ms: number} | null} */ (null));
+  const since = () => String(Math.round(Math.max(now.peek() - spanMs, begun.value?.range === range.value ? begun.value.ms : 0)));
   /** @type {import("../polled.js").Optional<import("../types.d.ts").HeatMap>} */
   const data = recorded(() => `heat?${new URLSearchParams({ measure, since_ms: since(), ...range.value })}`, AGAIN_MS);
-  const shown = signal(/** @type {Grid | null} */ (null));
-  effect(() => (shown.value = data.answer.value?.cells.max ? grid(data.answer.value) : null));
+  const shown = computed(() => (data.answer.value?.cells.max ? folded(cropped(grid(data.answer.value))) : null));
+  effect(() => {
+    const map = shown.value?.map;
+    if (map && map.step_ms > AGAIN_MS && map.columns < COARSE_COLUMNS && begun.peek()?.range !== range.peek())
+      begun.value = { range: range.peek(), ms: map.start_ms };
+  });
   const none = () =>
     data.answer.value && !shown.value
       ? empty(`No load was recorded for these keys in the last ${span(spanMs)}. The leader records it once a minute.`)
       : "";
   const absent = () =>
     data.absent() ? empty("This server has no history of load, because it is a shadow or the leader runs an older version.") : "";
-  const content = h("div", { hidden: data.absent }, controls, pending(data), none, headline(data.answer), chart(shown, spanMs, go));
-  return h("div", null, panel("Load over time", absent, content), h("div", { hidden: data.absent }, hottest(data.answer)));
+  const content = h("div", { class: "heat-box", hidden: data.absent }, pending(data), none, headline(data.answer), chart(shown, spanMs, go));
+  effect(() => (controls.hidden = data.absent()));
+  return [withTools(panel("Load over time", absent, content), controls), hottest(data.answer)];
 }
 
 /**
@@ -184,7 +193,7 @@ function selectable(shown, open) {
 }
 
 /** Most cells are the mean of a range, which can be tiny but must not read as 0. @param {number} value @param {string} unit */
-const cellRate = (value, unit) => (value < 1 ? `< ${rate(1, unit)}` : rate(value, unit));
+const cellRate = (value, unit) => (value < 1 ? `< ${amount(1, unit)}` : amount(value, unit));
 
 /** @param {Grid} grid @param {number} row @param {number} column */
 function words({ map, cells }, row, column) {

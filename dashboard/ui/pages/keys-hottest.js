@@ -1,7 +1,7 @@
 // The Regions with the highest load, and their tables.
 
 import { each, effect, h } from "../lib/dom.js";
-import { rate } from "../lib/format.js";
+import { amount } from "../lib/format.js";
 import { ago, panel, regionLink, rowsTable, storeLink } from "../parts.js";
 
 /** @typedef {import("../types.d.ts").HeatMap} HeatMap */
@@ -11,10 +11,10 @@ export function headline(map) {
   const first = () => map.value?.hottest[0];
   return h(
     "p",
-    { class: "headline", hidden: () => !first() },
+    { class: "lead", hidden: () => !first() },
     "Hottest: ",
     h("b", null, () => first()?.table ?? first()?.keys_text),
-    () => ` with ${rate(first()?.rate, map.value?.cells.unit ?? "")} in `,
+    () => ` with ${amount(first()?.rate, map.value?.cells.unit ?? "")} in `,
     () => regionLink(first()?.region ?? 0),
     ", ",
     ago(() => first()?.at_ms),
@@ -40,7 +40,7 @@ export function hottest(map) {
         },
         h("th", { scope: "row" }, regionLink(region)),
         h("td", { class: () => (item.value.table ? "table-name" : "none") }, () => item.value.table ?? "–"),
-        h("td", { class: "number" }, () => rate(item.value.rate, map.value?.cells.unit ?? "")),
+        h("td", { class: "number" }, () => amount(item.value.rate, map.value?.cells.unit ?? "")),
         h("td", { class: "number" }, ago(() => item.value.at_ms)),
         h("td", null, () => storeLink(item.value.store)),
         h("td", { class: "quiet" }, () => item.value.keys_text),

@@ -3,7 +3,7 @@
 import { each, h, signal } from "../lib/dom.js";
 import { count } from "../lib/format.js";
 import { border } from "../keytext.js";
-import { empty, mark, panel, regionLink, rowsTable } from "../parts.js";
+import { empty, mark, panel, regionLink, rowsTable, showMore } from "../parts.js";
 import { troubleKinds, troubles } from "./keys-cell.js";
 
 /** @typedef {import("../types.d.ts").KeyMap} KeyMap */
@@ -80,13 +80,6 @@ export function problems(shown, select) {
     "Problems",
     () => (shown.value && !rows().length ? empty("No Region in this range has a problem.") : ""),
     h("div", { hidden: () => rows().length === 0 }, table),
-    () =>
-      rows().length > size.value
-        ? h(
-            "button",
-            { type: "button", onclick: () => (size.value += WINDOW) },
-            `show ${count(Math.min(WINDOW, rows().length - size.value))} more of ${count(rows().length)}`,
-          )
-        : "",
+    showMore(size, () => rows().length),
   );
 }

@@ -2,7 +2,7 @@
 
 import { effect, h, onEnd, signal } from "../lib/dom.js";
 import { share } from "../lib/format.js";
-import { border, keyHex } from "../keytext.js";
+import { border, key, keyHex } from "../keytext.js";
 import { choice, format, parse, withParameters } from "../lib/router.js";
 import { ask } from "../lib/stream.js";
 import { endpoint, health, looking, paused } from "../live.js";
@@ -85,7 +85,7 @@ export function page(place, wrong) {
     flight?.abort();
     const mine = (flight = new AbortController());
     const { start, end } = range.peek();
-    const cells = matchMedia("(max-width: 640px)").matches ? CELLS[0] : CELLS[1];
+    const cells = matchMedia("(max-width: 760px)").matches ? CELLS[0] : CELLS[1];
     try {
       /** @type {KeyMap} */
       const map = await ask(
@@ -162,8 +162,13 @@ export function page(place, wrong) {
     chips("Load", MEASURES, measure, (measure) => here({ measure, metric: "" })),
     chips("Last", Object.keys(SPANS_MS), span, (span) => here({ span })),
   );
+  const [heatMap, hottest] = heat(measure, SPANS_MS[span], range, heatControls, go);
+  const sought = place.parameters.get("key");
+  // Runs after the visit, which scrolls to the top.
+  if (sought !== null) setTimeout(() => strip.parentElement?.scrollIntoView({ block: "center" }));
   return [
-    // The map comes first, because it must not move under the pointer when a zoom changes the other panels.
+    // This panel has a fixed height, because the strip below it must not move under the pointer during a zoom.
+    heatMap,
     panel(
       "Regions now",
       h(
@@ -180,10 +185,11 @@ export function page(place, wrong) {
       ),
       () => (error.value ? trouble(error.value, load) : shown.value || none() ? "" : skeleton()),
       () => (none() ? empty("There are no Regions yet. The first store creates one when it starts.") : ""),
+      sought !== null && h("p", { class: "quiet" }, `The cell that contains the key ${key(keyHex(sought))} is selected.`),
       strip,
       cell(shown, cursor),
     ),
-    heat(measure, SPANS_MS[span], range, heatControls, go),
+    hottest,
     problems(shown, select),
   ];
 }
@@ -217,9 +223,9 @@ function lanes(shown, view, cursor, look) {
     })
   );
   const band = signal(/** @type {{from: number, to: number} | null} */ (null));
-  keepPainted(canvas, (dark) => {
+  keepPainted(canvas, () => {
     // Read all signals before the check of the width. An effect runs again only for signals that it has read.
-    const scene = { view: view.value, cursor: cursor.value, band: band.value, dark };
+    const scene = { view: view.value, cursor: cursor.value, band: band.value };
     if (shown.value && canvas.clientWidth) draw(canvas, { map: shown.value, ...scene });
   });
   gestures(canvas, {
@@ -264,9 +270,9 @@ function lanes(shown, view, cursor, look) {
       "div",
       { class: "legend" },
       h("span", null, h("span", { class: "swatch unavailable", "aria-hidden": "true" }), "unavailable: no majority of replicas"),
-      h("span", null, swatch("var(--risk)"), "missing, down or without a Region"),
-      h("span", null, swatch("var(--warn)"), "minor problems"),
-      h("span", null, swatch("var(--good)"), "operators"),
+      h("span", null, swatch("var(--degraded)"), "missing, down or without a Region"),
+      h("span", null, swatch("var(--attention)"), "minor problems"),
+      h("span", null, swatch("var(--planned)"), "operators"),
       h("span", null, "updated ", ago(() => shown.value?.as_of_ms), () => ` · ${share(shown.value?.heard_permille)} of regions known`),
     ),
   );

@@ -1,9 +1,11 @@
-// The page "Members": the leader and its leader changes, the state of each member, timestamps, and safe points.
+// The page "Members": the state of each member, leader changes, timestamps, and garbage collection.
 
 import { each, h } from "../lib/dom.js";
 import { bytes, count, known, span } from "../lib/format.js";
 import { members } from "../live.js";
-import { ago, command, empty, fact, panel, since, skeleton, state } from "../parts.js";
+import { memberState } from "../member-state.js";
+import { ago, command, empty, fact, panel, rowsTable, since, skeleton, state, withTools } from "../parts.js";
+import { garbage } from "./members-garbage.js";
 
 /** @typedef {import("../types.d.ts").MemberRow} MemberRow */
 
@@ -11,130 +13,52 @@ export const topics = ["members"];
 export const title = () => "Members";
 
 export function page() {
-  return [
-    table(),
-    timestamps(),
-    changes(),
-    safePoints(),
-    panel(
-      "Commands",
-      h(
-        "div",
-        { class: "next" },
-        command("pd-ctl health"),
-        // The leader answers these.
-        () => (members.value?.leader ? [command("pd-ctl member"), command("pd-ctl member leader show")] : []),
-      ),
-    ),
-  ];
+  // Only a leader responds to these.
+  const ofLeader = () => (members.value?.leader ? [command("pd-ctl member"), command("pd-ctl member leader show")] : []);
+  const commands = panel("Commands", h("div", { class: "next" }, command("pd-ctl health"), ofLeader));
+  return [group(), h("div", { class: "columns" }, h("div", null, garbage(), changes()), h("div", null, timestamps(), commands))];
 }
 
-function table() {
-  const body = h("tbody", null);
-  each(
-    body,
-    () => [...(members.value?.rows ?? [])].sort((a, b) => a.name.localeCompare(b.name)),
-    (it) => it.id,
-    (item) => {
-      const first = item.peek();
-      const cells = [
-        [
-          "Role",
-          () => [
-            state(
-              // The role is from its last answer.
-              () => (item.value.healthy === false ? `${item.value.role}, disconnected` : item.value.role),
-              () => severity(item.value),
-            ),
-          ],
-        ],
-        [
-          "Address",
-          () =>
-            item.value.client_urls.map((url) =>
-              h(
-                "div",
-                { class: "address" },
-                /^https?:\/\//.test(url) ? h("a", { href: `${url.replace(/\/$/, "")}/dashboard/#/members` }, url) : url,
-              ),
-            ),
-        ],
-        ["Term", () => count(item.value.term)],
-        ["Applied", () => `${count(item.value.applied)}${item.value.lag ? `, ${count(item.value.lag)} behind` : ""}`],
-        ["Sync", () => sync(item.value)],
-        ["Clock", () => (item.value.name === members.value?.from ? "own" : offset(item.value.clock_offset_ms))],
-        ["Data", () => bytes(item.value.data_bytes)],
-        ["Version", () => item.value.version || "?"],
-        ["Last seen", () => [ago(() => item.value.last_heard_ms)]],
-      ];
-      return h(
-        "tr",
-        {
-          tabindex: "-1",
-          // Data of a silent member is old.
-          class: () => (item.value.healthy === false ? "aged" : null),
-          "data-row": `member ${first.id}`,
-          "data-open": "#/members",
-        },
-        h("th", { scope: "row" }, () => item.value.name),
-        ...cells.map(([head, read]) =>
-          h(
-            "td",
-            {
-              "data-head": head,
-              class: ["Term", "Applied", "Sync", "Clock", "Data"].includes(String(head)) ? "number" : null,
-            },
-            /** @type {any} */ (read),
-          ),
-        ),
-      );
-    },
-  );
-  const heads = ["Member", "Role", "Address", "Term", "Applied", "Log sync", "Clock", "Data", "Version", "Last seen"].map(
-    (text, at) => h("th", { scope: "col", class: at >= 3 && at <= 7 ? "number" : null }, text),
-  );
+function group() {
+  const list = h("ul", { class: "members" });
+  each(list, () => (members.value?.rows ?? []).toSorted((a, b) => a.name.localeCompare(b.name)), (it) => it.id, member);
   const lead = () => {
     const it = members.value;
     if (!it) return skeleton();
-    return it.leader
-      ? h(
-          "p",
-          null,
-          h("strong", null, it.leader),
-          ` leads term ${count(it.term)}`,
-          it.leads_since_ms ? [" since ", since(it.leads_since_ms)] : "",
-          ".",
-        )
-      : h("p", null, h("strong", null, "Nobody leads"), " since ", since(it.no_leader_since_ms), ".");
+    if (!it.leader) return h("p", null, h("strong", null, "Nobody leads"), " since ", since(it.no_leader_since_ms), ".");
+    return h("p", null, h("strong", null, it.leader), ` leads term ${count(it.term)}`, it.leads_since_ms ? [" since ", since(it.leads_since_ms)] : "", ".");
   };
-  return panel(
-    "Who leads",
-    lead,
-    h(
-      "div",
-      { class: "scroll" },
-      h(
-        "table",
-        { class: "rows members" },
-        h("caption", { class: "spoken" }, "Members, as seen by this member"),
-        h("thead", null, h("tr", null, ...heads)),
-        body,
-      ),
-    ),
-  );
+  return withTools(panel("The group", list), h("div", null, lead));
 }
 
-/** @param {MemberRow} row */
-function severity(row) {
-  if (row.healthy === false) return "down";
-  if (row.healthy === null) return "learning";
-  return row.role === "unknown" ? "learning" : row.role === "learner" ? "attention" : "ok";
+/** @param {import("../lib/dom.js").Signal<MemberRow>} item */
+function member(item) {
+  const now = () => memberState(item.value);
+  const link = (/** @type {string} */ url) =>
+    h("div", { class: "address" }, /^https?:\/\//.test(url) ? h("a", { href: `${url.replace(/\/$/, "")}/dashboard/#/members` }, url) : url);
+  return h(
+    "li",
+    { tabindex: "-1", "data-row": `member ${item.peek().id}`, "data-open": "#/members", "data-severity": () => now().severity },
+    h("p", { class: "name" }, h("b", null, () => item.value.name), state(() => now().word, () => now().severity, () => now().icon)),
+    () => item.value.client_urls.map(link),
+    h(
+      "dl",
+      { class: "terms" },
+      fact("Last seen", ago(() => item.value.last_heard_ms)),
+      fact("Applied", () => `${count(item.value.applied)}${item.value.lag ? `, ${count(item.value.lag)} behind` : ""}`),
+      fact("Term", () => count(item.value.term)),
+      fact("Log sync", () => sync(item.value)),
+      fact("Clock", () => (item.value.name === members.value?.from ? "the reference" : offset(item.value.clock_offset_ms))),
+      fact("Data", () => bytes(item.value.data_bytes)),
+      fact("Version", () => item.value.version || "?"),
+    ),
+  );
 }
 
 /** @param {MemberRow} row */
 function sync(row) {
   if (known(row.fsync_p99_ms)) return `p99 ${count(row.fsync_p99_ms)} ms`;
-  return known(row.fsync_mean_ms) ? `mean ${count(Math.round(row.fsync_mean_ms * 100) / 100)} ms` : "?";
+  return known(row.fsync_mean_ms) ? `mean ${count(row.fsync_mean_ms)} ms` : "?";
 }
 
 /** @param {number | null} ms */
@@ -173,49 +97,10 @@ function changes() {
       );
     },
   );
-  const heads = ["When", "Leader", "Term", "Without a leader"].map((text, at) =>
-    h("th", { scope: "col", class: at > 1 ? "number" : null }, text),
-  );
+  const table = rowsTable("changes", "Leader changes that this member saw, newest first", ["When", "Leader", "Term", "Without a leader"], body, [2, 3]);
   return panel(
     "Leader changes",
     () => (members.value?.changes.length === 0 ? empty("None since this member started.") : ""),
-    h(
-      "table",
-      { class: "rows narrow", hidden: () => !members.value?.changes.length },
-      h("caption", null, "As seen by this member, newest first"),
-      h("thead", null, h("tr", null, ...heads)),
-      body,
-    ),
-  );
-}
-
-function safePoints() {
-  const body = h("tbody", null);
-  each(
-    body,
-    () => members.value?.safe_points ?? [],
-    (it) => it.service,
-    (item) =>
-      h(
-        "tr",
-        null,
-        h("th", { scope: "row" }, item.peek().service),
-        h("td", { class: "number", "data-head": "Safe point" }, () => String(item.value.value)),
-        h("td", { class: "number", "data-head": "Age" }, () => (known(item.value.age_ms) ? span(item.value.age_ms) : "?")),
-      ),
-  );
-  const heads = ["Service", "Safe point", "Age"].map((text, at) =>
-    h("th", { scope: "col", class: at ? "number" : null }, text),
-  );
-  return panel(
-    "Safe points",
-    () => (members.value && !members.value.safe_points.length ? empty("No service has set a safe point.") : ""),
-    h(
-      "table",
-      { class: "rows narrow", hidden: () => !members.value?.safe_points.length },
-      h("caption", null, "Services that hold back garbage collection"),
-      h("thead", null, h("tr", null, ...heads)),
-      body,
-    ),
+    h("div", { hidden: () => !members.value?.changes.length }, table),
   );
 }

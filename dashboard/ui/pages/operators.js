@@ -5,7 +5,7 @@ import { each, h, signal } from "../lib/dom.js";
 import { bytes, count, some, span } from "../lib/format.js";
 import { format, parse, withParameters } from "../lib/router.js";
 import { now, operators } from "../live.js";
-import { ago, counted, empty, panel, regionLink, skeleton, state, command } from "../parts.js";
+import { ago, counted, empty, panel, regionLink, showMore, skeleton, state, command } from "../parts.js";
 
 /** @typedef {import("../types.d.ts").OperatorRow} OperatorRow */
 /** @typedef {import("../lib/dom.js").Signal<OperatorRow>} Item */
@@ -59,8 +59,12 @@ export function page(place, wrong) {
       ["Region", "Purpose", "Result", "Bytes", "Gain", "Took", "When"],
       ended,
     ),
-    rates(),
-    panel("Commands", h("div", { class: "next" }, command("pd-ctl operator show"), command("pd-ctl operator history"))),
+    h(
+      "div",
+      { class: "columns" },
+      rates(),
+      panel("Commands", h("div", { class: "next" }, command("pd-ctl operator show"), command("pd-ctl operator history"))),
+    ),
   ];
 }
 
@@ -73,10 +77,10 @@ function matches(row, name, value) {
 /** @param {Place} place */
 function filters(place) {
   const set = FILTERS.filter((name) => place.parameters.has(name));
-  if (!set.length) return h("p", { class: "quiet" }, "Choose a reason, a kind or a store in a row to see only its operators.");
+  if (!set.length) return h("p", { class: "subtitle quiet" }, "Choose a reason, a kind or a store in a row to see only its operators.");
   return h(
     "p",
-    { class: "filters" },
+    { class: "subtitle" },
     "Only ",
     ...set.flatMap((name) => [
       h(
@@ -129,15 +133,7 @@ function part(name, read, none, heads, cells) {
     h("thead", null, h("tr", null, ...heads.map((text) => h("th", { scope: "col", class: text === "Bytes" ? "number" : null }, text)))),
     body,
   );
-  const more = () =>
-    read().length > size.value
-      ? h(
-          "button",
-          { type: "button", onclick: () => (size.value += WINDOW) },
-          `show ${count(Math.min(WINDOW, read().length - size.value))} more of ${count(read().length)}`,
-        )
-      : "";
-  return panel([name, counted(() => read().length)], () => (!operators.value ? skeleton() : read().length ? "" : empty(none)), table, more);
+  return panel([name, counted(() => read().length)], () => (!operators.value ? skeleton() : read().length ? "" : empty(none)), table, showMore(size, () => read().length));
 }
 
 /** @param {Item} item */
@@ -145,13 +141,13 @@ function lead(item) {
   const row = item.peek();
   return [
     h("th", { scope: "row" }, regionLink(row.region)),
-    h("td", { class: "wide" }, filter("desc", row.desc), " ", h("span", { class: "quiet" }, filter("kind", row.kind))),
+    h("td", { class: "wide" }, filter("desc", row.desc), " ", h("span", { class: "labels" }, filter("kind", row.kind))),
   ];
 }
 
 /** @param {Item} item */
 const onStores = (item) =>
-  h("td", null, () => item.value.stores.flatMap((id, at) => [at ? " " : "", filter("store", id, `store ${id}`)]));
+  h("td", null, () => item.value.stores.flatMap((id, at) => [at ? " " : "", filter("store", id, `store\u00a0${id}`)]));
 
 /** The bytes that it copies, and the effect that the balance expects. @param {Item} item */
 const worth = (item) => [
@@ -170,11 +166,10 @@ function gain(it) {
     h("span", { class: "whole" }, `store ${store}: ${score(before)} → ${score(after)}${it.unit === "bytes" ? "" : ` ${it.unit}`}`);
   return h(
     "span",
-    null,
+    { class: "gain" },
     side(it.from, it.from_before, it.from_after),
-    ", ",
     side(it.to, it.to_before, it.to_after),
-    it.reached === null ? "" : it.reached ? " · reached" : " · not reached",
+    it.reached === false && state(() => "not reached", () => "attention"),
   );
 }
 
@@ -197,8 +192,8 @@ function rates() {
     if (!all.length) return empty("This leader has not started or finished any operator in the last hour.");
     return h(
       "table",
-      { class: "rows narrow" },
-      h("caption", null, "Operators of the last hour under this leader"),
+      { class: "rows" },
+      h("caption", { class: "spoken" }, "Operators of the last hour under this leader"),
       h("thead", null, h("tr", null, ...heads)),
       h("tbody", null, ...all.map(row)),
     );

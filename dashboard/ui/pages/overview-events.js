@@ -1,35 +1,29 @@
-// The last 24 hours on the Overview.
+// The latest events on the Overview.
 
 import { effect, h } from "../lib/dom.js";
 import { stamp } from "../lib/format.js";
 import { health } from "../live.js";
-import { empty, panel } from "../parts.js";
+import { empty, panel, withTools } from "../parts.js";
 import { DAY_MS, eventList, recentEvents } from "../event-list.js";
 import { pending } from "../polled.js";
-import { timeline, timelineLegend } from "../draw/timeline.js";
+import { fitted, timeline, timelineLegend } from "../draw/timeline.js";
 
 /** Number of the newest events that are shown as text. */
-const EVENTS_SHOWN = 4;
+const EVENTS_SHOWN = 5;
 
 export function section() {
   const data = recentEvents(DAY_MS);
   const chart = () => {
-    const list = data.answer.value;
+    const [list, checks] = [data.answer.value, health.peek()?.checks ?? []];
     if (!list) return "";
+    if (!list.events.length && !checks.length) return empty("No events in the last 24 hours.");
     return [
-      timeline(list.events, { from: list.as_of_ms - DAY_MS, to: list.as_of_ms }, health.peek()?.checks ?? []),
+      timeline(list.events, fitted(list, DAY_MS), checks),
       h("p", { class: "explained" }, timelineLegend()),
       list.more && empty(`There are too many events, so those before ${stamp(list.events[0]?.at_ms)} are left out.`),
-      list.events.length === 0 && empty("No events in this time."),
     ];
   };
-  const box = panel(
-    "Last 24 hours",
-    pending(data),
-    chart,
-    eventList(() => data.answer.value?.events.slice(-EVENTS_SHOWN) ?? []),
-    h("p", null, h("a", { href: "#/events" }, "all events")),
-  );
+  const box = panel("Recent events", pending(data), chart, eventList(() => data.answer.value?.events.slice(-EVENTS_SHOWN) ?? []));
   effect(() => (box.hidden = data.absent()));
-  return box;
+  return withTools(box, h("a", { href: "#/events" }, "All events"));
 }

@@ -1,11 +1,13 @@
-// The page of one Region: its key range, its replicas, its operator, and the planner's reasons.
+// The page of one Region: its key range, its replicas, its load, its operator, and the planner's reasons.
 
 import { each, effect, h } from "../lib/dom.js";
 import { bytes, count, some, span } from "../lib/format.js";
 import { format, withParameters } from "../lib/router.js";
 import { key } from "../keytext.js";
-import { ago, command, empty, fact, mark, panel, state, storeLink } from "../parts.js";
+import { ago, command, empty, fact, mark, panel, state, storeLink, withTools } from "../parts.js";
 import { pending } from "../polled.js";
+import { allStores, labelText } from "../store-state.js";
+import { regionCharts } from "./charts.js";
 import { steps } from "./operators.js";
 import { asked, loadText, reasons, whyPanel } from "./why.js";
 
@@ -22,8 +24,7 @@ const FIT = /** @type {Record<string, string>} */ ({
   surplus: "attention",
 });
 
-/** @type {string[]} */
-export const topics = [];
+export const topics = ["stores"];
 /** @param {Place} place */
 export const title = (place) => `Region ${place.argument || "?"}`;
 
@@ -32,12 +33,13 @@ export function page(place, wrong) {
   if (!/^\d{1,19}$/.test(place.argument)) return [empty(`“${place.argument}” is not a Region ID, because IDs are numbers.`)];
   const question = asked("region", place.argument);
   return [
-    whyPanel(question, place.parameters.has("why")),
-    facts(question),
-    replicas(question),
-    whyNot(place, wrong),
-    operator(question),
-    commands(place.argument),
+    h("p", { class: "subtitle" }, () => question.answer.value?.region?.keys_text),
+    h(
+      "div",
+      { class: "columns" },
+      h("div", null, whyPanel(question, place.parameters.has("why")), replicas(question), regionCharts(() => question.answer.value?.region), operator(question), whyNot(place, wrong)),
+      h("div", null, facts(question), commands(place.argument)),
+    ),
   ];
 }
 
@@ -55,7 +57,7 @@ function answeredPanel(answer, name, ...content) {
 /** @param {ReturnType<typeof asked>} question */
 function facts({ answer }) {
   // Each fact is updated separately. A heartbeat changes only some of them, and links keep the focus.
-  const of = (/** @type {(it: WhyRegion) => import("../lib/dom.js").Content} */ read) => () => {
+  const of = (/** @type {(it: WhyRegion) => import("../lib/dom.js").Content | Node[]} */ read) => () => {
     const region = answer.value?.region;
     return region ? read(region) : "";
   };
@@ -63,7 +65,6 @@ function facts({ answer }) {
   const list = h(
     "dl",
     { class: "terms", hidden: () => !answer.value?.region },
-    fact("Keys", of((it) => it.keys_text || `${key(it.start_hex)} to ${key(it.end_hex, "end")}`)),
     fact("Load", of((it) => loadText(it.load))),
     fact("Epoch", of((it) => `version ${it.version} · conf_ver ${it.conf_ver}`)),
     fact(
@@ -76,7 +77,7 @@ function facts({ answer }) {
     fact("Leader", of((it) => (it.leader === null ? "not known" : storeLink(it.leader)))),
     fact("Size", of((it) => `${bytes(it.bytes)} · ${count(it.keys)} keys`)),
     fact("Last seen", ago(() => answer.value?.region?.heard_ms)),
-    fact("On the map", h("a", { href: map }, "show its key range")),
+    fact("Key space", h("a", { href: map }, "show its range")),
     fact("Start key", h("code", null, of((it) => it.start_hex || key("")))),
     fact("End key", h("code", null, of((it) => it.end_hex || key("", "end")))),
   );
@@ -90,53 +91,41 @@ function facts({ answer }) {
 /** @param {ReturnType<typeof asked>} question */
 function replicas({ answer }) {
   const region = () => answer.value?.region ?? null;
-  const body = h("tbody", null);
+  const list = h("ul", { class: "replicas" });
   each(
-    body,
+    list,
     () => region()?.peers ?? [],
     // An incomplete answer may lack the ID.
     (peer) => `${peer.id} ${peer.store}`,
-    (item) => {
-      const { id, store } = item.peek();
-      return h(
-        "tr",
-        {
-          tabindex: "-1",
-          "data-row": `peer ${id}`,
-          "data-open": `#/store/${store}`,
-          "data-why": `#/store/${store}?why=1`,
-        },
-        h("th", { scope: "row" }, storeLink(store)),
-        h("td", null, id === undefined ? "?" : `peer ${id}`),
-        h("td", null, () => `${item.value.role}${store === region()?.leader ? " · leader" : ""}`),
-        h(
-          "td",
-          null,
-          state(() => (item.value.state === "offline" ? "draining" : item.value.state)),
-          () => (item.value.down_s ? ` for ${span(item.value.down_s * 1_000)}` : ""),
-        ),
-        h(
-          "td",
-          { class: "wide" },
-          () => (item.value.place === "voter" ? "" : [mark(FIT[item.value.place] ?? "learning"), " "]),
-          () => item.value.fit,
-        ),
-      );
-    },
+    (item) => replica(item, () => region()?.leader),
   );
-  const heads = ["Store", "Peer", "Role", "State", "Fits the rule"].map((text) => h("th", { scope: "col" }, text));
-  const caption = () => {
+  const wanted = () => {
     const it = region();
     return it ? `${some(it.wanted, "voter")} wanted${open(it.open)}` : "";
   };
-  const table = h(
-    "table",
-    { class: "rows", hidden: () => region() === null },
-    h("caption", null, caption),
-    h("thead", null, h("tr", null, ...heads)),
-    body,
+  return withTools(answeredPanel(answer, "Replicas", list), h("span", { class: "quiet" }, wanted));
+}
+
+/** @param {import("../lib/dom.js").Signal<import("../types.d.ts").WhyPeer>} item @param {() => number | null | undefined} leader */
+function replica(item, leader) {
+  const { id, store } = item.peek();
+  const labels = () => {
+    const row = allStores().get(store)?.row;
+    return row ? labelText(row) : "";
+  };
+  return h(
+    "li",
+    { tabindex: "-1", "data-row": `peer ${id}`, "data-open": `#/store/${store}`, "data-why": `#/store/${store}?why=1` },
+    h("p", { class: "name" }, h("b", null, storeLink(store)), h("span", null, () => (store === leader() ? [mark("ok", "star"), "Leader"] : item.value.role))),
+    h(
+      "p",
+      null,
+      state(() => (item.value.state === "offline" ? "draining" : item.value.state)),
+      () => (item.value.down_s ? ` for ${span(item.value.down_s * 1_000)}` : ""),
+    ),
+    h("p", { class: "detail" }, `peer ${id ?? "?"} `, labels),
+    h("p", { class: "detail" }, () => (item.value.place === "voter" ? "" : [mark(FIT[item.value.place] ?? "learning"), item.value.fit])),
   );
-  return answeredPanel(answer, "Replicas", table);
 }
 
 /** @param {number} places */

@@ -24,7 +24,7 @@ export function page(place) {
   const data = optional(() => `rules?${new URLSearchParams({ name })}`, AGAIN_MS);
   const rows = () => data.answer.value?.rows ?? [];
   const body = h("tbody", null);
-  each(body, rows, (it) => it.name, row);
+  each(body, rows, (it) => it.name, (item) => row(item, () => data.answer.value?.learning ?? false));
   const status = () => {
     if (data.absent()) return empty("This member runs an older version, which cannot list the rules here.");
     if (health.value?.bootstrapped === false) return empty("Rules apply once the first store has started.");
@@ -54,14 +54,15 @@ function filter(place, name) {
 }
 
 /** @param {RuleList} list @param {string} name */
-function summary({ total, unmet, rows }, name) {
-  const met = unmet ? `${count(unmet)} of ${some(total, "rule")} ${unmet === 1 ? "is" : "are"} not met.` : "Every rule is met.";
+function summary({ total, unmet, rows, learning }, name) {
+  const rest = learning ? "The new leader does not know yet whether the rules are met." : "Every rule is met.";
+  const met = unmet ? `${count(unmet)} of ${some(total, "rule")} ${unmet === 1 ? "is" : "are"} not met.` : rest;
   if (rows.length === 0) return name ? `No rule's name contains “${name}”.` : "There are no placement rules.";
   return rows.length < total ? `${met} The list shows ${count(rows.length)} of ${some(total, "rule")}.` : met;
 }
 
-/** @param {import("../lib/dom.js").Signal<import("../types.d.ts").RuleRow>} item */
-function row(item) {
+/** @param {import("../lib/dom.js").Signal<import("../types.d.ts").RuleRow>} item @param {() => boolean} isLearning */
+function row(item, isLearning) {
   const keys = () => `#/keys?${new URLSearchParams({ start: item.value.start_hex, end: item.value.end_hex })}`;
   const why = () => (item.value.region ? `#/region/${item.value.region}?why=1` : null);
   const problem = () => {
@@ -78,8 +79,8 @@ function row(item) {
       "td",
       { class: "wide" },
       state(
-        () => (item.value.problem ? "not met" : "met"),
-        () => (item.value.problem ? "blocked" : "ok"),
+        () => (item.value.problem ? "not met" : isLearning() ? "unknown" : "met"),
+        () => (item.value.problem ? "blocked" : isLearning() ? "learning" : "ok"),
       ),
       problem,
     ),

@@ -1,16 +1,20 @@
-// The page of one store: the planner's reasons, its data, its events and its operators. For a selector such as `zone=z1`,
-// it explains these stores together.
+// The page of one store: its state, the planner's reasons, its last hour, its events and its operators. For a selector such
+// as `zone=z1`, it explains these stores together.
 
 import { each, effect, h } from "../lib/dom.js";
-import { bytes, count, some, span } from "../lib/format.js";
+import { bytes, count, some } from "../lib/format.js";
 import { operators, stores } from "../live.js";
-import { ago, bar, command, empty, fact, panel, regionLink, since, skeleton, subjects, taken } from "../parts.js";
+import { ago, bar, command, empty, fact, panel, regionLink, skeleton, subjects, withTools } from "../parts.js";
 import { eventList } from "../event-list.js";
 import { pending, polled } from "../polled.js";
-import { storeState } from "../store-state.js";
+import { allStores, diskSeverity, fullness, presentStores, selects, storeState, taken } from "../store-state.js";
+import { clusterPicture } from "../draw/cluster.js";
+import { storeCharts } from "./charts.js";
 import { steps } from "./operators.js";
+import { fullIn } from "./stores.js";
 import { asked, loadText, whyPanel } from "./why.js";
 
+/** @typedef {import("../store-state.js").Store} Store */
 /** @typedef {import("../types.d.ts").StoreRow} StoreRow */
 /** @typedef {import("../types.d.ts").StoreLoss} StoreLoss */
 /** @typedef {import("../lib/router.js").Place} Place */
@@ -19,6 +23,8 @@ import { asked, loadText, whyPanel } from "./why.js";
  * How often an open page updates the effects of losing the store. The server checks every Region of the store for this.
  */
 const LOSS_AGAIN_MS = 30_000;
+/** Most operators in the list. The page "Operators" has all. */
+const OPERATORS_SHOWN = 10;
 
 export const topics = ["stores", "operators"];
 /** @param {Place} place */
@@ -32,123 +38,90 @@ export function page(place) {
   if (isSelector(place.argument)) return several(place);
   if (!/^\d{1,19}$/.test(place.argument)) return [empty(`“${place.argument}” is neither a store ID nor a selector such as zone=z1.`)];
   const id = Number(place.argument);
-  const row = () => stores.value?.rows.get(id) ?? null;
+  const store = () => allStores().get(id);
   const question = asked("store", place.argument);
+  const labels = () => Object.entries(store()?.row.labels ?? {}).map((label) => label.join("="));
   return [
-    whyPanel(question, place.parameters.has("why")),
-    facts(id, row, question),
-    events(question, `#/events?span=7d&store=${id}`),
-    loss("If this store fails now", place.argument),
-    limits(row),
-    moves(id),
-    commands(id, row),
+    h(
+      "p",
+      { class: "subtitle", hidden: () => !store() },
+      h("span", null, storeState(store)),
+      h("span", { class: "address" }, () => store()?.row.address),
+      () => labels().map((filter) => h("a", { class: "chip", href: `#/stores?${new URLSearchParams({ filter })}` }, filter)),
+    ),
+    h(
+      "div",
+      { class: "columns" },
+      h(
+        "div",
+        null,
+        whyPanel(question, place.parameters.has("why")),
+        storeCharts(place.argument),
+        loss("If this store fails now", place.argument),
+        events(question, `#/events?span=7d&store=${id}`),
+        moves(id),
+      ),
+      h("div", null, facts(id, store), commands(id, store)),
+    ),
   ];
 }
 
 /** @param {Place} place */
 function several({ argument: selector, parameters }) {
   const question = asked("store", selector);
+  const picture = panel("These stores", clusterPicture(() => presentStores().filter(({ row }) => selects(selector, row)), "state"));
   return [
-    h("p", { class: "quiet" }, h("a", { href: `#/stores?${new URLSearchParams({ filter: selector })}` }, "list these stores")),
     whyPanel(question, parameters.has("why")),
-    events(question, "#/events?span=7d"),
+    withTools(picture, h("a", { href: `#/stores?${new URLSearchParams({ filter: selector })}` }, "As a list")),
     loss("If these stores fail now", selector),
+    events(question, "#/events?span=7d"),
   ];
 }
 
 /** @param {ReturnType<typeof asked>} question @param {string} all the address with more events */
 function events({ answer }, all) {
   const read = () => answer.value?.events ?? [];
-  const box = panel("Recent events", eventList(read), h("p", null, h("a", { href: all }, "all events of the last 7 days")));
+  const box = panel("Recent events", eventList(read));
   effect(() => (box.hidden = read().length === 0));
-  return box;
+  return withTools(box, h("a", { href: all }, "Last 7 days"));
 }
 
-/** @param {number} id @param {() => StoreRow | null} row @param {ReturnType<typeof asked>} question */
-function facts(id, row, { answer }) {
-  const of =
-    (/** @type {(it: StoreRow) => import("../lib/dom.js").Content | import("../lib/dom.js").Content[]} */ read) =>
-    () => {
-      const it = row();
-      return it ? read(it) : "?";
-    };
+/** @param {number} id @param {() => Store | undefined} store */
+function facts(id, store) {
+  const of = (/** @type {(row: StoreRow, store: Store) => import("../lib/dom.js").Content | Node[]} */ read) => () => {
+    const it = store();
+    return it ? read(it.row, it) : "?";
+  };
+  const limit = (/** @type {string} */ kind) =>
+    of(({ limits }) => {
+      const it = limits.find((limit) => limit.kind === kind);
+      if (!it || it.rate === null) return "no limit";
+      return [new Text(`up to ${count(it.rate)} per minute`), h("div", { class: "detail" }, `${some(it.refused_1h, "wait")} in the last hour`)];
+    });
   const list = h(
     "dl",
-    { class: "terms", hidden: () => row() === null },
-    fact("State", storeState(row)),
-    fact("Load", () => loadText(answer.value?.store?.load)),
-    fact(
-      "Address",
-      of((it) => it.address),
-    ),
-    fact(
-      "Status address",
-      of((it) => it.status_address || "none"),
-    ),
-    fact(
-      "Labels",
-      of(
-        (it) =>
-          Object.entries(it.labels)
-            .map(([name, value]) => `${name}=${value}`)
-            .join(" ") || "none",
-      ),
-    ),
-    fact(
-      "Last seen",
-      ago(() => row()?.last_heartbeat_ms),
-    ),
+    { class: "terms", hidden: () => !store() },
     fact(
       "Disk",
-      bar(
-        () => taken(row()),
-        () => row()?.capacity_bytes,
-        `disk of store ${id} used`,
-      ),
-      of(
-        (it) =>
-          taken(it) === null
-            ? ` not known, of ${bytes(it.capacity_bytes)}`
-            : ` ${bytes(taken(it))} of ${bytes(it.capacity_bytes)}, ${bytes(it.used_bytes)} of them its own`,
-      ),
+      of((it) => `${bytes(taken(it))} of ${bytes(it.capacity_bytes)}`),
+      of((it, store) => bar(() => fullness(it), `disk of store ${id} used`, () => diskSeverity(store))),
     ),
-    fact(
-      "Full in",
-      of((it) => (it.full_in_s === null ? "not expected" : span(it.full_in_s * 1_000))),
-    ),
-    fact(
-      "Regions",
-      of(
-        (it) =>
-          `${count(it.regions)} · ${count(it.leaders)} led${it.learners ? ` · ${some(it.learners, "learner")}` : ""}${it.pending ? ` · ${count(it.pending)} pending` : ""}`,
-      ),
-    ),
-    fact(
-      "Score",
-      of(
-        (it) =>
-          `${bytes(it.region_score)} of regions · ${count(it.leader_score)} leaders · slow ${count(it.slow_score)} of 100`,
-      ),
-    ),
-    fact(
-      "Snapshots",
-      of((it) => `${count(it.receiving_snaps)} in · ${count(it.sending_snaps)} out`),
-    ),
-    fact(
-      "Version",
-      of((it) => it.version || "?"),
-    ),
-    fact(
-      "Started",
-      of((it) => since(it.started_ms)),
-    ),
+    fact("Store's data", of((it) => bytes(it.used_bytes))),
+    fact("Full in", of((_, store) => fullIn(store) ?? "not expected")),
+    fact("Load", of((it) => loadText(it.load))),
+    fact("Regions", of((it) => `${count(it.regions)} with ${bytes(it.region_score)}${it.learners ? ` · ${some(it.learners, "learner")}` : ""}${it.pending ? ` · ${count(it.pending)} pending` : ""}`)),
+    fact("Leaders", of((it) => count(it.leaders))),
+    fact("Slow score", of((it) => (it.slow_score === null ? "not reported" : `${count(it.slow_score)} of 100`))),
+    fact("Snapshots", of((it) => `${count(it.receiving_snaps)} in · ${count(it.sending_snaps)} out`)),
+    fact("Peers added", limit("add-peer")),
+    fact("Peers removed", limit("remove-peer")),
+    fact("Last seen", ago(() => store()?.row.last_heartbeat_ms)),
+    fact("Started", of((it) => (it.started_ms ? ago(() => it.started_ms) : "?"))),
+    fact("Version", of((it) => it.version || "?")),
+    fact("Status page", of((it) => it.status_address || "none")),
   );
-  return panel(
-    "Details",
-    () =>
-      !stores.value ? skeleton() : row() ? "" : empty(`No store ${id} is known. The Stores page lists all stores.`),
-    list,
-  );
+  const none = () => (!stores.value ? skeleton() : store() ? "" : empty(`No store ${id} is known. The Stores page lists all stores.`));
+  return panel("Details", none, list);
 }
 
 /** The effects of losing stores. @param {string} title @param {string} selector */
@@ -158,13 +131,13 @@ function loss(title, selector) {
   const { answer } = data;
   const number = (/** @type {"regions" | "lost" | "on_one_replica" | "without_majority"} */ name) => () =>
     count(answer.value?.[name]);
-  return panel(
+  const box = panel(
     title,
     pending(data),
     h("p", { class: "summary" }, () => answer.value?.summary ?? ""),
     h(
       "dl",
-      { class: "terms", hidden: () => answer.value === null, "data-loss": selector },
+      { class: "tally", hidden: () => answer.value === null, "data-loss": selector },
       fact("Lost", number("lost")),
       fact("On one replica", number("on_one_replica")),
       fact("Without a majority", number("without_majority")),
@@ -175,44 +148,8 @@ function loss(title, selector) {
       { class: "subjects" },
       subjects(() => (answer.value?.named ?? []).map((region) => ({ region }))),
     ),
-    h("p", { class: "quiet" }, () => (answer.value ? ["counted ", ago(() => answer.value?.as_of_ms)] : "")),
   );
-}
-
-/** @param {() => StoreRow | null} row */
-function limits(row) {
-  const body = h("tbody", null);
-  each(
-    body,
-    () => row()?.limits ?? [],
-    (it) => it.kind,
-    (item) =>
-      h(
-        "tr",
-        null,
-        h("th", { scope: "row" }, item.peek().kind),
-        h("td", { class: "number", "data-head": "Rate" }, () =>
-          item.value.rate === null ? "no limit" : `${count(item.value.rate)} per minute`,
-        ),
-        h("td", { class: "number", "data-head": "Refused in 1 h" }, () => count(item.value.refused_1h)),
-      ),
-  );
-  const heads = [
-    ["Limit", null],
-    ["Rate", "number"],
-    ["Refused in 1 h", "number"],
-  ].map(([text, kind]) => h("th", { scope: "col", class: kind }, text));
-  return panel(
-    "Limits",
-    h(
-      "table",
-      { class: "rows narrow", hidden: () => !row()?.limits.length },
-      h("caption", { class: "spoken" }, "Limits of this store"),
-      h("thead", null, h("tr", null, ...heads)),
-      body,
-    ),
-    () => (row()?.limits.length ? "" : empty("This store has no limits of its own.")),
-  );
+  return withTools(box, h("span", { class: "quiet" }, () => (answer.value ? ["counted ", ago(() => answer.value?.as_of_ms)] : "")));
 }
 
 /** @param {number} id */
@@ -224,7 +161,7 @@ function moves(id) {
   const list = h("ul", { class: "plain" });
   each(
     list,
-    read,
+    () => read().slice(0, OPERATORS_SHOWN),
     (it) => it.id,
     (item) =>
       h(
@@ -240,27 +177,18 @@ function moves(id) {
         () => steps(item.value.steps, item.value.step ?? 0),
       ),
   );
-  return panel(
-    "Operators",
-    list,
-    () => (read().length ? "" : empty("No running operator involves this store.")),
-    h("p", null, h("a", { href: `#/operators?store=${id}` }, "all operators of this store")),
-  );
+  const box = panel("Operators", list, () => (read().length ? "" : empty("No running operator involves this store.")));
+  return withTools(box, h("a", { href: `#/operators?store=${id}` }, "All of this store"));
 }
 
-/** @param {number} id @param {() => StoreRow | null} row */
-function commands(id, row) {
-  const drain = () =>
-    row()?.state === "Offline" ? command(`pd-ctl store cancel-delete ${id}`) : command(`pd-ctl store delete ${id}`);
+/** Offers nothing that removes a store, because these commands are copied in a hurry. @param {number} id @param {() => Store | undefined} store */
+function commands(id, store) {
+  const task = (/** @type {string} */ name, /** @type {string} */ text) => [h("h3", null, name), command(text)];
   return panel(
     "Commands",
-    h(
-      "div",
-      { class: "next" },
-      command(`pd-ctl why store ${id}`),
-      command(`pd-ctl store ${id}`),
-      command(`pd-ctl region store ${id}`),
-      drain,
-    ),
+    task("Check whether it may stop", `pd-ctl ok-to-stop ${id}`),
+    task("Reserve it for maintenance", `pd-ctl hold ${id} --for 1h`),
+    task("List its Regions", `pd-ctl region store ${id}`),
+    () => (store()?.row.state === "Offline" ? task("Stop the drain", `pd-ctl store cancel-delete ${id}`) : ""),
   );
 }

@@ -1,8 +1,8 @@
 // The planner's reasons for a Region or a store. They are updated while the page is open.
 
 import { each, h } from "../lib/dom.js";
-import { count, rate, some } from "../lib/format.js";
-import { ago, command, empty, mark, naming, panel, since, subjectText } from "../parts.js";
+import { amount, count, some } from "../lib/format.js";
+import { ago, command, empty, mark, naming, panel, since, subjectText, withTools } from "../parts.js";
 import { pending, polled } from "../polled.js";
 
 /** @typedef {import("../types.d.ts").Why} Why */
@@ -23,7 +23,7 @@ export const asked = (kind, id, store = "") =>
 /** The load of a Region or a store. @param {import("../types.d.ts").WhyLoad | null | undefined} load */
 export const loadText = (load) =>
   load
-    ? `writes ${rate(load.written_bytes, "bytes/s")} · reads ${rate(load.read_bytes, "bytes/s")} · ${rate(load.queries, "queries/s")}`
+    ? [`writes ${amount(load.written_bytes, "bytes/s")}`, `reads ${amount(load.read_bytes, "bytes/s")}`, amount(load.queries, "queries/s")].map((it) => h("div", null, it))
     : "not known";
 
 /** @param {ReturnType<typeof asked>} question @param {boolean} focus whether the address asks for it */
@@ -32,11 +32,13 @@ export function whyPanel(question, focus) {
   const heading = h(
     "p",
     { class: "summary", id: "why-summary", tabindex: "-1", "data-why-here": "#why-summary" },
-    () => answer.value?.summary ?? "",
+    // The part before the first colon is the verdict.
+    h("b", null, () => answer.value?.summary.split(": ")[0]),
+    () => answer.value?.summary.match(/: .*/s)?.[0],
   );
   if (focus) queueMicrotask(() => setTimeout(() => heading.focus()));
-  return panel(
-    "Why",
+  const box = panel(
+    "What PD sees",
     pending(question),
     heading,
     reasons(() => answer.value?.lines ?? []),
@@ -49,8 +51,8 @@ export function whyPanel(question, focus) {
       reasons(() => answer.value?.kept ?? []),
     ),
     h("div", { class: "next" }, () => (answer.value?.next ?? []).map(command)),
-    h("p", { class: "quiet" }, () => (answer.value ? ["asked ", ago(() => answer.value?.as_of_ms)] : "")),
   );
+  return withTools(box, h("span", { class: "quiet" }, () => (answer.value ? ["asked ", ago(() => answer.value?.as_of_ms)] : "")));
 }
 
 /**

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { grid, heatColour, heatValue, labels } from "../draw/heat.js";
+import { cropped, folded, grid, heatColour, heatValue, labels, overTime } from "../draw/heat.js";
 
 const of = (tables, bytes, columns = 1) =>
   grid({
@@ -8,7 +8,9 @@ const of = (tables, bytes, columns = 1) =>
     key_texts: tables.map((_, at) => `key ${at}`),
     tables,
     columns,
-    cells: { v: Buffer.from(bytes).toString("base64") },
+    start_ms: 0,
+    step_ms: 60_000,
+    cells: { min: 1, max: 1_000, v: Buffer.from(bytes).toString("base64") },
   });
 
 test("heat is decoded, and missing cells have no load", () => {
@@ -38,4 +40,19 @@ test("a small hot table keeps its label among larger ones, and keys label rows w
   const heat = of([null, "a", "a", "a", "hot", "b", "b", "b"], [1, 9, 9, 9, 254, 9, 9, 9]);
   assert.deepEqual(labels(heat, 8).map((it) => it.text), ["key 0", "a", "hot", "b"]);
   assert.deepEqual(labels(heat, 2).map((it) => it.text), ["key 0", "hot"]);
+});
+
+test("the time before the first load is cut off", () => {
+  const { map, cells } = cropped(of(["a", "b"], [0, 0, 0, 5, 0, 0, 7, 0], 4));
+  assert.deepEqual([map.start_ms, map.columns, [...cells]], [120_000, 2, [0, 5, 7, 0]]);
+});
+
+test("idle system tables share one band, and a hot one keeps its row", () => {
+  const { map, cells } = folded(of(["mysql.a", "mysql.b", "sys.c", "mysql.hot", "shop.a", "shop.b"], [1, 9, 3, 254, 2, 2]));
+  assert.deepEqual(map.tables, ["idle system tables", "mysql.hot", "shop.a", "shop.b"]);
+  assert.deepEqual([map.keys, [...cells]], [["0", "3", "4", "5", "6"], [9, 254, 2, 2]]);
+});
+
+test("the load of a range over time is that of its hottest row, and unknown without a record", () => {
+  assert.deepEqual(overTime(of(["a", "a"], [0, 1, 1, 0, 0, 254], 3)), [null, 1, 1_000]);
 });

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { chooseBy, current, endpoint, health, pause, start, want } from "../live.js";
 
 /** The page must say within this time that its member has fallen silent. */
-const PROMISED_MS = 3_000;
+const PROMISED_MS = 6_000;
 const STEP_MS = 10;
 
 let nowMs = 0;
@@ -23,7 +23,7 @@ async function advance(ms) {
     nowMs += STEP_MS;
     for (const due of [...timers].filter(({ at }) => at <= nowMs)) {
       if (due.every === null) timers.delete(due);
-      else due.at += due.every;
+      else due.at = nowMs + due.every;
       due.run();
     }
     await new Promise(setImmediate);
@@ -42,7 +42,7 @@ async function hangingMember(_, { signal }) {
   return { ok: true, headers: new Map(), body };
 }
 
-test("a member that hangs makes the state unknown within 3 s, and the page goes on with another one", async (t) => {
+test("a member that hangs makes the state unknown within 6 s, a busy browser does not, and the page goes on with another one", async (t) => {
   const listens = { addEventListener() {} };
   Object.assign(globalThis, { document: { ...listens, hidden: false }, window: listens });
   Object.defineProperty(globalThis, "navigator", { value: {} });
@@ -57,15 +57,23 @@ test("a member that hangs makes the state unknown within 3 s, and the page goes 
   start();
   want(["health"]);
 
-  await advance(1_500);
+  await advance(3_000);
   assert.equal(health.peek()?.verdict, "ok");
   assert.ok(current.peek(), "a status that is a little late is still current");
-  await advance(PROMISED_MS - 1_500);
+  await advance(PROMISED_MS - 3_000);
   assert.ok(!current.peek());
 
   other = { endpoint: { name: "pd-2", url: "", api: "pd-2/" }, health: { as_of_ms: nowMs, leader: "pd-2" } };
   await advance(1_500);
   assert.equal(endpoint.peek().name, "pd-2");
   assert.ok(current.peek());
+
+  // No timer runs and no data is read while the browser is busy.
+  other = null;
+  nowMs += 2 * PROMISED_MS;
+  await advance(1_000);
+  assert.ok(current.peek());
+  await advance(PROMISED_MS);
+  assert.ok(!current.peek());
   pause(true);
 });

@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { path } from "../draw/spark.js";
 import { carried, holding, remembered, stretch, within as inView } from "../pages/keys-view.js";
 import { troubles } from "../pages/keys-cell.js";
 import { stretches } from "../pages/keys-table.js";
@@ -29,10 +28,6 @@ test("one trouble of many neighbours is one row", () => {
     [[0, 3], [3, 4], [5, 6]],
   );
   assert.equal(troubles([down, { ...down, down: 3 }].map((it) => /** @type {any} */ (it))), "4 down");
-});
-
-test("gaps in a line stay gaps", () => {
-  assert.equal(path([1, null, 3, 4], 0, 4).match(/M/g)?.length, 2);
 });
 
 const keyed = (/** @type {string[]} */ ...keys) => /** @type {any} */ ({ keys, regions: keys.slice(1).map(() => 1) });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { failed, worstFirst } from "../pages/overview-stores.js";
-import { selects, stateWords } from "../store-state.js";
+import { assess, overloads, selects } from "../store-state.js";
+import { hostOf, troubleFirst, zoneLabel, zones } from "../zones.js";
 
 const store = (id, zone, more) => ({ id, labels: { zone, rack: `r${id}` }, liveness: "Connected", node_state: "Serving", ...more });
 
@@ -11,19 +11,34 @@ test("selectors match as on the server", () => {
   assert.deepEqual(["Zone = Z1", "4, 1", "zone=z1,zone=z2", "zone=z1,rack=r2,3", "zone="].map(ids), [[1, 2], [1, 4], [1, 2, 4], [2, 3], []]);
 });
 
+const words = (row, status = null) => assess([row], status)[0].conditions.map((it) => `${it.word} ${it.severity}`);
+
 test("a draining store is called draining, whether or not it is connected", () => {
-  assert.deepEqual(stateWords(store(1, "z1", { node_state: "Removing" })), ["Draining"]);
-  assert.deepEqual(stateWords(store(1, "z1", { node_state: "Removing", liveness: "Down" })), ["Down", "Draining"]);
+  assert.deepEqual(words(store(1, "z1", { node_state: "Removing" })), ["Draining planned"]);
+  assert.deepEqual(words(store(1, "z1", { node_state: "Removing", liveness: "Down" })), ["Down down", "Draining planned"]);
 });
 
-test("the worst stores come first, and only those of a failed zone share a row", () => {
-  const silent = { liveness: "Disconnected" };
-  const all = [store(1, "z2"), store(2, "z2", { node_state: "Removing" }), store(3, "z2"), store(4, "z1", silent), store(5, "z1", silent), store(6, "z3", { liveness: "Down" })];
-  const checks = [
-    { severity: "at-risk", location: "zone=z1", stores: [4, 5, 6], subjects: [] },
-    { severity: "attention", subjects: [{ store: 3 }] },
-  ];
-  assert.deepEqual(worstFirst(all, checks).map((row) => row.stores.map((it) => it.id)), [[6], [4, 5], [3], [2], [1]]);
-  assert.equal(failed(worstFirst(all, checks)[1]), "2 stores");
-  assert.equal(failed(worstFirst([...all, store(7, "z1")], checks)[1]), "2 of 3 stores");
+test("a silent store under a hold is in maintenance, unless a check says worse", () => {
+  const [silent, holds] = [store(1, "z1", { liveness: "Disconnected" }), [{ stores: [1] }]];
+  assert.deepEqual(words(silent, { holds }), ["Maintenance planned", "Disconnected planned"]);
+  assert.deepEqual(words(store(1, "z1"), { holds }), ["On hold planned"]);
+  const checks = [{ code: "HOLD_EXPIRING", severity: "degraded", stores: [1] }, { code: "STORE_FULL", severity: "degraded", stores: [2] }];
+  assert.equal(words(silent, { holds, checks })[0], "Hold expiring degraded");
+});
+
+test("a store is overloaded only with far more load than most, and not in an idle or growing cluster", () => {
+  const loaded = (mib, at) => store(at + 1, "z1", { load: { written_bytes: mib * 2 ** 20, read_bytes: 0, queries: 0 } });
+  const ids = (...mib) => [...overloads(mib.map(loaded)).keys()];
+  assert.deepEqual([ids(10, 11, 30, 12), ids(10, 11, 20, 12), ids(0, 0, 0.5), ids(9, 9, 9, 0, 0, 0), ids(50)], [[3], [], [], [], []]);
+  const tiflash = { ...loaded(90, 3), labels: { engine: "tiflash" } };
+  assert.equal(overloads([...[10, 10, 10].map(loaded), tiflash]).size, 0);
+});
+
+test("zones are sorted by name, or with trouble first, and stores without labels form one group", () => {
+  const all = assess([store(1, "z10"), store(2, "z2"), store(3, "z3", { node_state: "Removing" }), store(4, "z4", { liveness: "Down" }), store(5)], null);
+  const names = (found) => found.map((it) => it.name);
+  assert.deepEqual(names(zones(all, zoneLabel(all))), ["z2", "z3", "z4", "z10", "No zone"]);
+  assert.deepEqual(names(troubleFirst(zones(all, "zone"))), ["z4", "z3", "z2", "z10", "No zone"]);
+  const plain = assess([store(1, "", { labels: {}, address: "[::1]:20160" })], null);
+  assert.deepEqual([names(zones(plain, zoneLabel(plain))), hostOf(plain[0])], [["All stores"], "[::1]"]);
 });

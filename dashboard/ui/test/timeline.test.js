@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { problems, ticks } from "../draw/timeline.js";
+import { ticks } from "../draw/time-axis.js";
+import { fitted, problems } from "../draw/timeline.js";
 
 const event = (kind, at_ms, stores, since_ms = 1) => ({ kind, at_ms, stores, since_ms, code: "REGION_SHORT", severity: "degraded", text: kind });
 const periods = (...events) => problems(events).map((it) => [it.from, it.to]);
@@ -26,4 +27,9 @@ test("problems are paired by their start, also without stores or without their b
 test("the axis has round times, and the day at midnight", () => {
   const from = Date.UTC(2026, 4, 3, 14, 7);
   assert.deepEqual(ticks({ from, to: from + 86_400_000 }, 4).map((it) => it.text), ["18:00", "04 May", "06:00", "12:00"]);
+});
+
+test("the axis starts shortly before the first event, but not before the chosen time", () => {
+  const minutes = (...events) => (1e9 - fitted({ events, as_of_ms: 1e9 }, 3_600_000).from) / 60_000;
+  assert.deepEqual([minutes(), minutes({ at_ms: 1e9 - 1_200_000, since_ms: 1 }), minutes({ at_ms: 1e9 - 3_500_000 })], [60, 22, 60]);
 });

@@ -13,6 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 use hyper::Method;
 use pd_client::Client;
 use proto::metapb;
+use tests::bench::{BenchedServer, Invented, Streams};
 use tests::cluster::binaries::{mute_pauses, mute_reported_pauses};
 use tests::cluster::{Cluster, Setup, TIMEOUT, eventually, http};
 use tests::mock_stores::{self, MockStores};
@@ -72,7 +73,7 @@ async fn the_page_in_a_browser() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_zone_of_100_stores_takes_five_lines_on_the_page() -> Result<()> {
+async fn a_lost_zone_of_100_stores_is_obvious_on_the_first_screen() -> Result<()> {
     let Some(directory) = ready().await? else { return Ok(()) };
     let pd_toml = mock_stores::PD_TOML.to_owned();
     let mut cluster = Cluster::prepare(Setup { pd_toml, ..Setup::of_a_test(1, 0) })?;
@@ -95,11 +96,29 @@ async fn a_lost_zone_of_100_stores_takes_five_lines_on_the_page() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a measurement that takes minutes"]
+async fn load_time_of_the_page_with_a_million_regions() -> Result<()> {
+    let directory = ready().await?.context("the measurement needs a browser")?;
+    let mut cluster = Cluster::prepare(Setup::new(1, 0))?;
+    cluster.start_members()?;
+    let leader = cluster.wait_for_pd_leader().await?;
+    let size = Invented { regions: 1_000_000, stores: 1_000, empty_stores: 0 };
+    let mut streams = Streams::open(&BenchedServer::of(&cluster.members()[leader]).await?, size).await?;
+    streams.report_regions(false).await?;
+    let mut node = script(&directory, "load_time.mjs");
+    node.arg(page(&cluster.endpoints()[leader]));
+    run(node).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "rewrites docs/web-page.png"]
 async fn screenshot_for_the_readme() -> Result<()> {
     let directory = ready().await?.context("a screenshot needs a browser")?;
     let pd_toml = "[replication]\nlocation-labels = [\"zone\"]\n".to_owned();
-    let cluster = Cluster::start(Setup { pd_toml, ..Setup::of_a_test(MEMBERS, 6) }).await?;
+    let mut setup = Setup { pd_toml, ..Setup::of_a_test(MEMBERS, 6) };
+    // Otherwise the picture shows how full the disk of this machine is.
+    setup.store_toml.push_str("capacity = \"256MiB\"\n");
+    let cluster = Cluster::start(setup).await?;
     let url = &cluster.endpoints()[0];
     for (index, store) in cluster.client().await?.get_all_stores(false).await?.iter().enumerate() {
         let label = format!(r#"{{"zone": "z{}"}}"#, index % 3 + 1);

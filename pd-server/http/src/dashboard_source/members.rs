@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use api::{Health, MemberList, MemberRole, MemberRow, SafePoint, View};
 use dashboard::Depth;
@@ -11,20 +10,14 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use pd_cluster::app_state::AppState;
 use pd_cluster::leader_changes::Leaders;
-use pd_kv::keys::Keys;
-use pd_kv::state::Kv;
-use pd_kv::{PD_GROUP, keys};
+use pd_kv::PD_GROUP;
 use pd_member::{Member, MemberId};
-use pd_records::tso::LOGICAL_BITS;
 use raft_core::Role;
 
 use super::directory::Directory;
 use super::fetch::Fetch;
 use super::meter::Meter;
 use super::now_ms;
-
-/// Longest wait for the disk. The data is only for display.
-const DISK_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub fn own(app: &AppState, meter: &Meter, directory: &Arc<Directory>) -> MemberRow {
     let own = app.pd.members.own();
@@ -117,12 +110,10 @@ impl Others {
     }
 }
 
-/// The leader history and the GC safe point, as this member knows them.
-#[derive(Clone, Copy)]
+/// The leader history and the safe points, as this member knows them.
 pub struct GroupHistory<'a> {
     pub leaders: &'a Leaders,
-    /// The GC safe point.
-    pub safe_point: Option<u64>,
+    pub safe_points: Vec<SafePoint>,
 }
 
 pub fn list(
@@ -147,22 +138,7 @@ pub fn list(
         rows,
         changes: kept.leaders.changes(),
         timestamps: view.and_then(|view| view.timestamps.clone()),
-        safe_points: kept.safe_point.map(|value| safe_point(value, as_of_ms)).into_iter().collect(),
-    }
-}
-
-/// The GC safe point that this member has applied. `None` if there is none, or if the disk does not respond in time.
-pub async fn gc_safe_point(app: &AppState) -> Option<u64> {
-    let read = |kv: &Kv| kv.cluster_id().map(|id| kv.get(&Keys::new(id).gc_safe_point())).transpose();
-    let found = app.pd.kv.read_for_display(DISK_TIMEOUT, read).await.ok().flatten().flatten();
-    found.and_then(|kv| keys::decode_hex(&kv.value).ok()).filter(|value| *value > 0)
-}
-
-fn safe_point(value: u64, now_ms: u64) -> SafePoint {
-    SafePoint {
-        service: "gc".to_owned(),
-        value: value.to_string(),
-        age_ms: now_ms.saturating_sub(value >> LOGICAL_BITS),
+        safe_points: kept.safe_points,
     }
 }
 

@@ -8,6 +8,7 @@ mod fetch;
 mod members;
 mod meter;
 mod operators;
+mod safe_points;
 mod stores;
 mod view;
 
@@ -125,7 +126,7 @@ impl Source for PageSource {
         async move {
             let leader = app.pd.leadership.state().leader;
             let own = app.pd.members.own();
-            let (view, rows, own_health, safe_point) = tokio::join!(
+            let (view, rows, own_health, safe_points) = tokio::join!(
                 async {
                     match &leader {
                         Some(leader) if leader.id == own.id => own_view.await,
@@ -139,11 +140,11 @@ impl Source for PageSource {
                     depth
                 ),
                 app.health_monitor.health(),
-                members::gc_safe_point(&app)
+                safe_points::read(&app)
             );
             let as_of_ms = now_ms();
             let health = view.as_ref().map_or(&own_health, |view| &view.health);
-            let kept = members::GroupHistory { leaders: &app.leaders, safe_point };
+            let kept = members::GroupHistory { leaders: &app.leaders, safe_points };
             let members = members::list(&app, rows, kept, health, view.as_ref(), as_of_ms);
             let cluster_id = Some(app.pd.cluster_id()).filter(|id| *id != 0).map(|id| id.to_string());
             SourceView { as_of_ms, member: own.name.clone(), cluster_id, own_health, view, members }

@@ -194,6 +194,7 @@ mod tests {
             event(2, 3_000, OperatorChange::Ended(EndReason::RegionVanished)),
         ];
         let planned = PlannerView {
+            loads: BTreeMap::new(),
             now: Time(4_000),
             stores: BTreeMap::new(),
             running: vec![view(3)],

@@ -139,7 +139,7 @@ async fn timestamps(app: &AppState, rates: Rates) -> TimestampState {
 
 const OF_A_SHADOW: [&str; 3] = ["regions", "stores_up", "used"];
 
-/// The six figures of the Overview page.
+/// The figures of the Overview page.
 fn figures(rates: Rates, snapshot: &ClusterSnapshot) -> Vec<Figure> {
     let stores = snapshot.stores.iter().filter(|row| row.state != StoreState::Tombstone);
     // A new leader does not know the number until each store has reported or is overdue.
@@ -170,9 +170,15 @@ fn figures(rates: Rates, snapshot: &ClusterSnapshot) -> Vec<Figure> {
     });
     let p99 = rates.timestamp_p99_ms.map(|ms| format!("p99 <= {ms} ms"));
     let count = |number: Option<usize>| number.map(|number| number as f64);
+    let load = |read: fn(api::WhyLoad) -> u64| {
+        stores.clone().filter_map(|row| row.load).map(|load| read(load) as f64).reduce(|sum, it| sum + it)
+    };
+    let of_all = || Some("sum of all stores".to_owned());
     vec![
         figure("timestamps", "Timestamps", "/s", rates.timestamps, p99),
         figure("region_heartbeats", "Region heartbeats", "/s", rates.region_heartbeats, None),
+        figure("written", "Writes", "bytes/s", load(|load| load.written_bytes), of_all()),
+        figure("read", "Reads", "bytes/s", load(|load| load.read_bytes), of_all()),
         figure("regions", "Regions", "", count(snapshot.regions), None),
         figure("stores_up", "Stores up", "", count(up), Some(format!("of {}", stores.count()))),
         figure("used", "Used", "bytes", Some(used).filter(|_| silent == 0), of_capacity),

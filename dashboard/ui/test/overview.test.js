@@ -1,0 +1,30 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { RECENT_MS, movesOf } from "../moves.js";
+import { causes } from "../pages/overview-cause.js";
+import { hottestTables } from "../pages/overview-tables.js";
+
+test("checks with the same headline share an entry, and those of an older server do not", () => {
+  const check = (code, headline, summary) => ({ code, headline, summary });
+  const all = causes([check("A", "Zone z2 is down", "a"), check("B", "", "b"), check("C", "Zone z2 is down", "c"), check("B", undefined, "d")]);
+  assert.deepEqual(all.map((it) => [it.row, it.checks.map(({ summary }) => summary).join()]), [["A", "a,c"], ["B", "b"], ["B 2", "d"]]);
+});
+
+test("operators add up to moves between stores, also for a minute after they have finished", () => {
+  const replica = ["add-learner peer 9 on store 5", "transfer-leader from store 4 to store 1", "remove-peer peer 8 on store 4"];
+  const rows = [
+    { state: "running", steps: ["transfer-leader from store 1 to store 2"] },
+    { state: "waiting", steps: ["add-learner peer 9 on store 6"] },
+    { state: "running", steps: replica },
+    { state: "finished", finished_ms: 1, steps: replica },
+    { state: "finished", finished_ms: 0, steps: replica },
+    { state: "cancelled", finished_ms: 1, steps: replica },
+    { state: "running", steps: ["split-region Scan 0 keys"] },
+  ];
+  assert.deepEqual(movesOf(rows, RECENT_MS).map(Object.values), [[4, 5, "replica", 2], [null, 6, "replica", 1], [1, 2, "leader", 1]]);
+});
+
+test("a table is listed once, with its hottest Region", () => {
+  const hottest = [["a", 1], [null, 2], ["a", 3], [null, 4], ["b", 5]].map(([table, region]) => ({ table, region }));
+  assert.deepEqual(hottestTables({ hottest }).map((it) => it.region), [1, 2, 4, 5]);
+});

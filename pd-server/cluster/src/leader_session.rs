@@ -279,7 +279,7 @@ impl LeaderSession {
     pub fn gc_leader(&self) -> GcLeader<'_> {
         let now_s = self.now_s();
         let ttl_start_s = i64::try_from(self.ttl_start_ms() / 1_000).unwrap_or(i64::MAX);
-        GcLeader { etcd: &self.etcd, keys: &self.keys, now_s, ttl_start_s }
+        GcLeader { etcd: &self.etcd, keys: &self.keys, tso: self.tso(), now_s, ttl_start_s }
     }
 
     /// The time from which a TTL that is granted now counts, in ms since 1970.

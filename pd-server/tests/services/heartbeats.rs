@@ -161,6 +161,20 @@ async fn heartbeats_feed_the_lookups() {
     assert_eq!((status.code(), status.message()), (Code::Unknown, "EOF"));
 }
 
+#[tokio::test]
+async fn an_impossible_epoch_does_not_make_true_reports_stale() {
+    let server = Server::start();
+    let mut pd = server.bootstrap().await;
+    let mut heartbeats = Heartbeats::open(&mut pd).await;
+    for (conf_ver, version) in [(1, u64::MAX), (u64::MAX, 1)] {
+        let region_epoch = Some(metapb::RegionEpoch { conf_ver, version });
+        heartbeats.send(&metapb::Region { region_epoch, ..region(7, "", "", 0) }).await;
+        assert!(heartbeats.refusal().await.message.starts_with("invalid request region epoch"));
+    }
+    heartbeats.send(&region(7, "", "", 3)).await;
+    wait_for_region(&mut pd, 7, 3).await;
+}
+
 /// One message can ask for keys in both halves of the split. It uses the same state of the Regions for all of them.
 #[tokio::test]
 async fn while_half_of_a_split_is_known_no_key_gets_a_region_that_lacks_it() {

@@ -1,17 +1,24 @@
 //! Tests which services hold back garbage collection, and how far it can go.
 
+use bytes::Bytes;
 use proto::meta_storagepb::meta_storage_client::MetaStorageClient;
 use proto::meta_storagepb::{GetRequest, PutRequest};
 use proto::pdpb;
+use serde_json::json;
 use tonic::{Code, Status};
 
 use crate::boot::bootstrap;
+use crate::heartbeats::{Heartbeats, region};
 use crate::server::{Deadline, PdConnection, Server};
 use crate::skewed_group::SkewedGroup;
+use crate::timestamps::now;
 
 /// How far a slow clock is behind. It is longer than [`TTL_S`].
 const SKEW_MS: i64 = 3_600_000;
 const TTL_S: i64 = 1_200;
+/// Differences of timestamps.
+const SECOND: u64 = 1_000 << 18;
+const HOUR: u64 = 3_600 * SECOND;
 const TXN_SAFE_POINT: &str = "/tidb/store/gcworker/saved_safe_point";
 const MIN_START_TS: &str = "/tidb/server/minstartts/";
 
@@ -186,7 +193,7 @@ async fn the_gc_safe_point_moves_forward_only_and_readers_learn_of_it() {
 }
 
 /// Writes the transaction safe point as TiDB up to v8.5 does, without asking PD.
-async fn put_txn_safe_point(server: &Server, value: &'static str) {
+async fn put_txn_safe_point(server: &Server, value: impl Into<Bytes>) {
     let mut meta = MetaStorageClient::connect(server.url()).await.unwrap();
     let put = PutRequest { key: TXN_SAFE_POINT.into(), value: value.into(), ..Default::default() };
     meta.put(put).await.unwrap();
@@ -257,4 +264,129 @@ async fn a_barrier_holds_although_the_only_voter_that_its_leader_reached_was_beh
     }
     assert_eq!(collect(&mut pd, 1_000).await.unwrap(), 600);
     group.stop().await;
+}
+
+/// Every call that moves a safe point, in an order in which each can succeed. The last three are for keyspace 1.
+const MOVES: [&str; 7] =
+    ["gc_worker", "txn", "gc", "collect", "keyspace gc_worker", "keyspace txn", "keyspace collect"];
+
+/// Makes one of [`MOVES`], and returns the new safe point or the error.
+async fn move_to(pd: &mut PdConnection, call: &str, target: u64) -> Result<u64, String> {
+    let (header, text) = (pd.header(), |status: Status| status.message().to_owned());
+    let unless_failed = |header: Option<pdpb::ResponseHeader>, reached: u64| {
+        header.unwrap().error.map_or(Ok(reached), |error| Err(error.message))
+    };
+    match call {
+        "gc_worker" => ask(pd, call, i64::MAX, target).await.map(|(_, reached)| reached).map_err(text),
+        "collect" => collect(pd, target).await.map_err(text),
+        "txn" | "keyspace txn" => {
+            let keyspace = Some(pdpb::keyspace_scope::Keyspace::KeyspaceId(1));
+            let keyspace_scope = (call != "txn").then_some(pdpb::KeyspaceScope { keyspace });
+            let request = pdpb::AdvanceTxnSafePointRequest { header, keyspace_scope, target };
+            let response = pd.client.advance_txn_safe_point(request).await.unwrap().into_inner();
+            unless_failed(response.header, response.new_txn_safe_point)
+        }
+        "gc" => {
+            let request = pdpb::AdvanceGcSafePointRequest { header, keyspace_scope: None, target };
+            let response = pd.client.advance_gc_safe_point(request).await.unwrap().into_inner();
+            unless_failed(response.header, response.new_gc_safe_point)
+        }
+        "keyspace gc_worker" => {
+            let request = pdpb::UpdateServiceSafePointV2Request {
+                header,
+                keyspace: Some(pdpb::update_service_safe_point_v2_request::Keyspace::KeyspaceId(1)),
+                service_id: "gc_worker".into(),
+                safe_point: target,
+                ttl: i64::MAX,
+            };
+            let response = pd.client.update_service_safe_point_v2(request).await;
+            Ok(response.map_err(text)?.into_inner().min_safe_point)
+        }
+        _ => {
+            let keyspace = Some(pdpb::update_gc_safe_point_v2_request::Keyspace::KeyspaceId(1));
+            let request = pdpb::UpdateGcSafePointV2Request { header, keyspace, safe_point: target };
+            Ok(pd.client.update_gc_safe_point_v2(request).await.map_err(text)?.into_inner().new_safe_point)
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_safe_point_far_ahead_is_rejected_and_one_slightly_ahead_is_capped() {
+    let server = Server::start();
+    let mut pd = server.bootstrap().await;
+    server.post("config", json!({"keyspace.wait-region-split": false})).await;
+    let keyspace = json!({"name": "own", "config": {"gc_management_type": "keyspace_level"}});
+    assert_eq!(server.http_json("POST", "/pd/api/v2/keyspaces", &keyspace).await.0, 200);
+    for call in MOVES {
+        for target in [now(&mut pd).await + HOUR, u64::MAX] {
+            let error = move_to(&mut pd, call, target).await.unwrap_err();
+            assert!(error.contains("s in the future"), "{call}: {error}");
+        }
+    }
+    for call in MOVES {
+        assert_eq!(move_to(&mut pd, call, 500).await, Ok(500), "{call}: nothing has changed");
+    }
+    // The GC safe point of v9 follows the transaction safe point that was granted, not a clock.
+    for call in MOVES.into_iter().filter(|call| *call != "gc") {
+        let before = now(&mut pd).await;
+        let reached = move_to(&mut pd, call, before + 50 * SECOND).await.unwrap();
+        assert!(before < reached && reached < now(&mut pd).await, "{call}: {before} {reached}");
+    }
+}
+
+#[tokio::test]
+async fn safe_points_follow_timestamps_that_a_restore_has_moved_ahead_of_the_clock() {
+    let mut server = Server::start();
+    let mut pd = server.bootstrap().await;
+    let restored = now(&mut pd).await + 2 * HOUR;
+    server.post("admin/reset-ts", json!({"tso": restored.to_string()})).await;
+    server.restart();
+    let mut pd = server.connect().await;
+    assert_eq!(collect(&mut pd, restored - HOUR).await.unwrap(), restored - HOUR);
+}
+
+#[tokio::test]
+async fn the_gc_safe_point_does_not_follow_a_written_transaction_safe_point_into_the_future() {
+    let server = Server::start();
+    let mut pd = server.bootstrap().await;
+    let future = now(&mut pd).await + HOUR;
+    put_txn_safe_point(&server, future.to_string()).await;
+    for call in ["gc", "collect"] {
+        assert!(move_to(&mut pd, call, future).await.unwrap_err().contains("in the future"), "{call}");
+        assert_eq!(move_to(&mut pd, call, 500).await, Ok(500));
+    }
+    assert_eq!(move_to(&mut pd, "gc_worker", 600).await, Ok(future));
+    put_txn_safe_point(&server, "600").await;
+    assert_eq!(move_to(&mut pd, "gc_worker", 700).await, Ok(700), "the mistake is corrected");
+}
+
+#[tokio::test]
+async fn tools_remove_their_barriers_with_the_largest_timestamp() {
+    let server = Server::start();
+    let mut pd = server.bootstrap().await;
+    // Early versions of TiCDC send a TTL of 1 s.
+    for (ttl, ts) in [(0, 100), (1, 200)] {
+        ask(&mut pd, "ticdc", TTL_S, ts).await.unwrap();
+        assert_eq!(collect(&mut pd, ts + 50).await.unwrap(), ts);
+        ask(&mut pd, "ticdc", ttl, u64::MAX).await.unwrap();
+        assert_eq!(collect(&mut pd, ts + 50).await.unwrap(), ts + 50);
+    }
+}
+
+#[tokio::test]
+async fn a_resolved_timestamp_in_the_future_does_not_become_the_minimum() {
+    let server = Server::start();
+    let mut pd = server.bootstrap().await;
+    let heartbeats = Heartbeats::open(&mut pd).await;
+    heartbeats.send(&region(2, "", "", 2)).await;
+    let (header, present) = (pd.header(), now(&mut pd).await);
+    let report = |min_resolved_ts| pdpb::ReportMinResolvedTsRequest {
+        header: header.clone(),
+        store_id: 1,
+        min_resolved_ts,
+    };
+    let rejected = pd.client.report_min_resolved_ts(report(present + HOUR)).await.unwrap_err();
+    assert!(rejected.message().contains("in the future"), "{rejected:?}");
+    pd.client.report_min_resolved_ts(report(present)).await.unwrap();
+    server.wait_for("/pd/api/v1/min-resolved-ts", |shown| shown["min_resolved_ts"] == present).await;
 }

@@ -8,7 +8,7 @@ use crate::boot::bootstrap;
 use crate::server::{PdConnection, Server};
 
 /// A new timestamp, as one number.
-async fn now(pd: &mut PdConnection) -> u64 {
+pub async fn now(pd: &mut PdConnection) -> u64 {
     let request = pdpb::GetMinTsRequest { header: pd.header() };
     let timestamp = pd.client.get_min_ts(request).await.unwrap().into_inner().timestamp.unwrap();
     u64::try_from(timestamp.physical << 18 | timestamp.logical).unwrap()

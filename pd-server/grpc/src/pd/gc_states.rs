@@ -7,6 +7,7 @@ use pd_cluster::LeaderSession;
 use pd_front::Policy;
 use pd_records::gc::{BarrierRequest, BarrierScope, GcBarrier, GcCaller, GcError, GcScope, GcState};
 use pd_records::keyspaces::NO_KEYSPACE_ID;
+use pd_records::tso::CapError;
 use proto::methods::pd as method;
 use proto::pdpb as wire;
 use proto::pdpb::keyspace_scope::Keyspace;
@@ -275,7 +276,7 @@ async fn resolve_scope_v2(session: &LeaderSession, id: u32, caller: GcCaller) ->
 /// Puts an error of the request into the header.
 fn in_header(error: GcError) -> PdError {
     match error {
-        GcError::State(_) | GcError::Contended => error.into(),
+        GcError::State(_) | GcError::Cap(CapError::Tso(_)) | GcError::Contended => error.into(),
         error => PdError::unknown(error.to_string()),
     }
 }

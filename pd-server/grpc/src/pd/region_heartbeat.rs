@@ -36,6 +36,9 @@ const REBIND: Duration = Duration::from_secs(60);
 const FINISH_LIMIT: Duration = Duration::from_secs(1);
 /// After this many heartbeats in a row, a stream lets other requests go first.
 const BURST: usize = 8;
+/// No Region reaches this version or `conf_ver`, which takes a change per millisecond for 30 years. Once accepted, such an epoch
+/// would make all true reports for its keys stale.
+const EPOCH_MAX: u64 = 1 << 40;
 
 type Heartbeat = Undecoded<RegionHeartbeatRequest>;
 
@@ -266,7 +269,7 @@ fn knows(cluster: &Cluster, store: u64) -> Result<bool, Status> {
     }
 }
 
-/// The missing part that makes a heartbeat invalid.
+/// The part that makes a heartbeat invalid.
 fn malformed(message: &RegionHeartbeatRequest) -> Option<&'static str> {
     if message.region.as_ref().is_none_or(|region| region.id == 0) {
         return Some("region");
@@ -274,7 +277,8 @@ fn malformed(message: &RegionHeartbeatRequest) -> Option<&'static str> {
     if message.leader.as_ref().is_none_or(|leader| leader.id == 0) {
         return Some("leader");
     }
-    None
+    let epoch = message.region.as_ref()?.region_epoch?;
+    (epoch.version.max(epoch.conf_ver) > EPOCH_MAX).then_some("region epoch")
 }
 
 /// Prints a heartbeat in error texts.

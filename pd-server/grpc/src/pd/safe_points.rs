@@ -6,10 +6,12 @@ use bytes::Bytes;
 use pd_cluster::{CallError, LeaderSession};
 use pd_front::Policy;
 use pd_records::gc::{BarrierRequest, GcError, GcScope};
+use pd_records::tso::CapError;
 use proto::methods::pd as method;
 use proto::pdpb as wire;
 use tonic::Status;
 
+use super::tso::failure;
 use crate::dispatch::header::{PdError, PdResult};
 use crate::dispatch::rpcs::Rpcs;
 use crate::dispatch::words::{KeyChanges, NamedLeader, Never, Normal, Operate, Read, Store};
@@ -70,6 +72,7 @@ impl From<GcError> for PdError {
     fn from(error: GcError) -> Self {
         match error {
             GcError::State(error) => error.into(),
+            GcError::Cap(CapError::Tso(error)) => Self::Status(failure(&error)),
             GcError::Contended => Self::Status(Status::unavailable(error.to_string())),
             error => Self::Status(Status::unknown(error.to_string())),
         }
@@ -81,7 +84,9 @@ async fn report_min_resolved_ts(
     session: Arc<LeaderSession>,
     request: wire::ReportMinResolvedTsRequest,
 ) -> PdResult<wire::ReportMinResolvedTsResponse> {
-    let reported = session.cluster()?.report_min_resolved_ts(request.store_id, request.min_resolved_ts).await;
+    let cluster = session.cluster()?;
+    let ts = session.tso().cap_at_now(request.min_resolved_ts).await.map_err(GcError::Cap)?;
+    let reported = cluster.report_min_resolved_ts(request.store_id, ts).await;
     reported.map_err(|error| match error {
         CallError::Store(refusal) => PdError::Status(Status::unknown(refusal.to_string())),
         other => other.into(),

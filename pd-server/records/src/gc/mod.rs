@@ -7,7 +7,8 @@
 //! | barrier | A service, such as a backup, needs all snapshots from here on, until the barrier expires. |
 //!
 //! The garbage collector moves the transaction safe point first, but not beyond a barrier or the oldest transaction. Then
-//! it moves the GC safe point. Neither goes back.
+//! it moves the GC safe point. Neither goes back, so neither may lie in the future. A barrier may, because it then holds
+//! nothing back, and TiCDC and BR remove theirs with the largest timestamp.
 //!
 //! Clients up to v8.5 know barriers as service safe points, and the transaction safe point as the one of the service
 //! [`GC_WORKER`].
@@ -29,6 +30,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tracing::info;
 
 use crate::keyspaces::{self, KeyspaceError, KeyspaceState};
+use crate::tso::{CapError, TsoHandle};
 
 /// The garbage collector of TiDB, as a service.
 pub(crate) const GC_WORKER: &str = "gc_worker";
@@ -59,6 +61,7 @@ pub struct GcLeader<'a> {
     /// Clients also write the transaction safe point.
     pub etcd: &'a Etcd,
     pub keys: &'a Keys,
+    pub tso: &'a TsoHandle,
     /// The time that decides whether a barrier has expired, in seconds since 1970.
     pub now_s: i64,
     /// The time from which TTLs in requests and responses count. It is later than `now_s` if the leader's clock may be
@@ -91,6 +94,9 @@ pub enum GcError {
     /// The replicated state cannot be read or written.
     #[error(transparent)]
     State(#[from] KvError),
+    /// A safe point lies in the future, or the current timestamp is not known.
+    #[error(transparent)]
+    Cap(#[from] CapError),
     /// The keyspace does not exist, or its record is broken.
     #[error("{0}")]
     Keyspace(KeyspaceError),
@@ -185,6 +191,15 @@ impl SafePoints {
         scope: GcScope,
         target: u64,
     ) -> Result<TxnAdvance, GcError> {
+        self.raise_txn(leader, scope, leader.tso.cap_at_now(target).await?).await
+    }
+
+    async fn raise_txn(
+        &self,
+        leader: GcLeader<'_>,
+        scope: GcScope,
+        target: u64,
+    ) -> Result<TxnAdvance, GcError> {
         let alone = self.alone().await;
         let advance = self.change(alone, leader, scope, |state| {
             let current = state.txn_safe_point;
@@ -218,6 +233,8 @@ impl SafePoints {
         scope: GcScope,
         target: u64,
     ) -> Result<(u64, u64), GcError> {
+        // Clients write the transaction safe point directly, so it is no limit that can be trusted.
+        let target = leader.tso.cap_at_now(target).await?;
         let alone = self.alone().await;
         self.change(alone, leader, scope, |state| {
             let (current, txn) = (state.gc_safe_point, state.txn_safe_point);
@@ -237,6 +254,7 @@ impl SafePoints {
     /// Moves the GC safe point towards `target`, and the transaction safe point with it if that is behind. Returns the new
     /// GC safe point. This is for clients that collect garbage themselves and know no transaction safe point.
     pub async fn collect(&self, leader: GcLeader<'_>, scope: GcScope, target: u64) -> Result<u64, GcError> {
+        let target = leader.tso.cap_at_now(target).await?;
         let alone = self.alone().await;
         self.change(alone, leader, scope, |state| {
             let (gc, txn) = (state.gc_safe_point, state.txn_safe_point);
@@ -353,10 +371,11 @@ impl SafePoints {
         if leader.ttl_start_s.saturating_add(request.ttl_s) != NEVER {
             return refused("TTL of gc_worker's service safe point must be infinity");
         }
+        let target = leader.tso.cap_at_now(request.ts).await?;
         let present = self.state(leader.keys, scope).await?.txn_safe_point;
-        let advance = match self.advance_txn(leader, scope, request.ts.max(present)).await {
+        let advance = match self.raise_txn(leader, scope, target.max(present)).await {
             // Another request was faster.
-            Err(GcError::TxnBack { current, .. }) => self.advance_txn(leader, scope, current).await?,
+            Err(GcError::TxnBack { current, .. }) => self.raise_txn(leader, scope, current).await?,
             advance => advance?,
         };
         let (id, expires_at_s) = match &advance.blocker {

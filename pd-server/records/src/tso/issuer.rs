@@ -108,6 +108,11 @@ impl Issuer {
         &self.counters
     }
 
+    /// No later timestamp is below this one. It is 0 until this process has allocated one.
+    pub(super) fn last(&self) -> Timestamp {
+        self.inner.lock().allocator.last()
+    }
+
     /// Allocates timestamps for requests that have arrived, in their order and as far as the bound allows. Returns how
     /// many requests have a reply. That is at least one, otherwise there is an error. `taken` is when the first request
     /// was taken.

@@ -6,6 +6,7 @@
 //! advance.
 
 mod allocator;
+mod cap;
 mod clock;
 mod external;
 mod issuer;
@@ -17,6 +18,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 pub use allocator::TimestampWindow;
+pub use cap::CapError;
 pub use clock::{ClockReading, WallClock};
 pub use external::{ExternalTimestampError, external, set_external};
 pub use issuer::{TimestampCounters, TsoState};

@@ -11,7 +11,7 @@ use proto::mvccpb::KeyValue;
 use proto::pdpb::Member;
 use tonic::Code;
 
-use super::{CLUSTER_ID, Holder, Kind, OldGroup, delete, put, refused, unchanged};
+use super::{CLUSTER_ID, ENCRYPTION_KEYS, Holder, Kind, OldGroup, delete, put, refused, unchanged};
 use crate::Result;
 
 /// Most operations and bytes of one transaction. etcd's defaults allow 128 and 1.5 MiB.
@@ -90,7 +90,9 @@ impl OldGroup {
         let is_handed_back = |key: &Bytes, lease| {
             let record = KeyValue { key: key.clone(), lease, ..KeyValue::default() };
             let is_of_pd = key.starts_with(b"/pd/") || key.starts_with(b"resource_group/");
+            // A tikv/pd needs its own data keys for its files, and may lack the master key for any others.
             key != CLUSTER_ID
+                && key != ENCRYPTION_KEYS
                 && Kind::of(self.cluster_id, &record).left_out.is_none()
                 && (is_of_pd || !keeps_etcd)
         };
@@ -155,7 +157,7 @@ pub fn is_for_tikv_pd(cluster_id: u64, key: &Bytes) -> bool {
         && !NOT_FOR_TIKV_PD.iter().any(|own| path.starts_with(own.as_bytes()))
 }
 
-fn number(value: &[u8]) -> Option<u64> {
+pub(super) fn number(value: &[u8]) -> Option<u64> {
     value.try_into().ok().map(u64::from_be_bytes)
 }
 

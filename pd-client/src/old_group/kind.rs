@@ -14,7 +14,7 @@ pub struct Kind {
 }
 
 /// All kinds. The first one that fits a key counts.
-pub static KINDS: [Kind; 15] = [
+pub static KINDS: [Kind; 16] = [
     left("records with a lease", "These are tikv/pd's own.", &[]),
     left(
         "members and leader",
@@ -40,6 +40,7 @@ pub static KINDS: [Kind; 15] = [
     ),
     taken("keyspaces", &["{}keyspaces/"]),
     taken("resource groups", &["resource_group/"]),
+    taken("encryption keys, for the way back", &[super::ENCRYPTION_KEYS]),
     taken("other records of PD", &["/pd/", "/global/config/"]),
     taken("keys of other programs", &[""]),
 ];
@@ -94,6 +95,7 @@ mod tests {
             ("/pd/7/gc/safe_point/service/br", "safe points"),
             ("/pd/7/keyspaces/meta/00000000", "keyspaces"),
             ("/pd/7/maintenance/maintenance_lock", "other records of PD"),
+            ("encryption_keys", "encryption keys, for the way back"),
             ("/pd/8/leader", "other records of PD"),
             ("/tidb/ddl/global_schema_version", "keys of other programs"),
         ] {

@@ -9,6 +9,7 @@
 mod etcd;
 mod hand_back;
 mod kind;
+mod microservices;
 mod permit;
 
 use std::future::Future;
@@ -55,6 +56,8 @@ pub const RECORDS_BYTES_MAX: usize = 1 << 30;
 pub const NEWEST_VERSION: (u64, u64) = (9, 0);
 
 const CLUSTER_ID: &[u8] = b"/pd/cluster_id";
+/// tikv/pd's data keys, sealed with its master key. They decrypt the Regions in the files of its members.
+const ENCRYPTION_KEYS: &str = "encryption_keys";
 const PAGE: i64 = 100;
 /// Most bytes of an answer. Even a page of oversized records fits.
 const ANSWER_BYTES_MAX: usize = 160 << 20;
@@ -271,7 +274,7 @@ impl OldGroup {
     }
 
     /// Why the cluster cannot be taken over, judged by its members and its records.
-    pub fn obstacle(&self, records: &[KeyValue]) -> Option<String> {
+    pub async fn obstacle(&self, records: &[KeyValue]) -> Option<String> {
         let is_own = |record: &KeyValue| {
             record.key == CLUSTER_ID && record.value == self.cluster_id.to_be_bytes().as_slice()
         };
@@ -290,11 +293,7 @@ impl OldGroup {
                 ));
             }
         }
-        let services = format!("/ms/{}/", self.cluster_id);
-        records.iter().any(|record| record.key.starts_with(services.as_bytes())).then(|| {
-            "separate services give out its timestamps or schedule, and they would go on; let PD do it all first"
-                .to_owned()
-        })
+        self.microservice_obstacle(records).await
     }
 
     /// Why the end of the old leader could not be seen from here. [`OldGroup::timestamps`] takes a refused connection for a
@@ -310,6 +309,11 @@ impl OldGroup {
              can be reached there",
             urls.join(", ")
         ))
+    }
+
+    /// Whether this group encrypts its Regions, or once did.
+    pub async fn has_encryption_keys(&self) -> Result<bool> {
+        Ok(self.get(ENCRYPTION_KEYS).await?.is_some())
     }
 
     /// Returns the owner of the leader record.

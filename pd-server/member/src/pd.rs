@@ -201,7 +201,7 @@ impl Pd {
             Taker { config: &config, directory: &directory, regions: &regions, clock: &clock, waiting };
         let (shadow, origin) = match &config.shadow {
             Some(url) => {
-                let (shadow, records) = Shadow::start(url, &config.tls, &regions, waiting).await?;
+                let (shadow, records) = Shadow::start(url, &config, &regions, waiting).await?;
                 (Some(Arc::new(shadow)), Origin::TakenOver(Arc::new(records)))
             }
             None => (None, origin(replaced, &view, taker).await?),

@@ -14,11 +14,19 @@ const LIMIT_MAX: usize = 8;
 
 pub fn routes(shared: Shared) -> Router {
     Router::new()
+        .route("/pd/api/v1/config", get(settings))
         .route("/pd/api/v1/regions/key", get(regions))
         .route("/pd/api/v1/regions/count", get(count))
         .route("/pd/api/v1/leader/resign", post(resign))
         .route("/pd/api/v1/leader/transfer/{name}", post(resign))
         .with_state(shared)
+}
+
+/// Encryption is on unless the record of its keys is missing or empty.
+async fn settings(State(shared): State<Shared>) -> String {
+    let encrypts = shared.state().etcd.get(b"encryption_keys").is_some_and(|keys| !keys.value.is_empty());
+    let method = if encrypts { "aes256-ctr" } else { "plaintext" };
+    json!({"security": {"encryption": {"data-encryption-method": method}}}).to_string()
 }
 
 /// The only member stays leader. It still answers as if it resigned.

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use pd_client::Client;
+use pd_client::old_group::OldGroup;
 use prost::Message;
 use proto::etcdserverpb::RangeRequest;
 use proto::keyspacepb::{KeyspaceMeta, keyspace_meta};
 use proto::metapb::Store;
 use proto::mvccpb::KeyValue;
+use proto::pdpb::Member;
 use proto::resource_manager::{GroupMode, ResourceGroup};
 use serde_json::{Value, json};
 use tests::cluster::{Cluster, Process, Setup, Start, TIMEOUT, binaries, eventually, http, ports, stores_up};
@@ -289,6 +291,11 @@ async fn before_the_fence_nothing_changes_and_after_it_one_can_go_back() -> Resu
     let (report, is_good) = check(&old)?;
     ensure!(!is_good && report["obstacle"].as_str().is_some_and(|why| said.contains(why)), "{report}");
     old.delete(&service);
+    old.put("encryption_keys", "sealed", 0);
+    let said = refusal(cluster.member(0).process_mut())?;
+    ensure!(said.contains("would store in plain text") && !old.is_fenced(), "{said}");
+    // Encryption has been turned off.
+    old.put("encryption_keys", "", 0);
     let version = format!("/pd/{}/member/4711/binary_version", old.cluster_id());
     old.put(&version, "v10.0.0", 0);
     let said = refusal(cluster.member(0).process_mut())?;
@@ -392,4 +399,23 @@ async fn records_from_v5_and_v6_mean_what_they_would_after_an_upgrade() -> Resul
     let client = cluster.client().await?;
     client.put_store(client.get_store(7).await?.0).await?;
     cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hand_back_leaves_tikv_pd_its_own_encryption_keys() -> Result<()> {
+    for handed_back in [None, Some("those of another tikv/pd")] {
+        let old = TikvPd::start()?;
+        old.put("encryption_keys", "its own", 0);
+        let group = OldGroup::connect(&old.url).await?;
+        group.fence(&Member { member_id: 1, ..Member::default() }).await?;
+        let stopped = async || (group.time_ms().await.is_none()).then_some(()).context("it still leads");
+        eventually("the end of timestamps", TIMEOUT, stopped).await?;
+        let records = group.records().await?.into_iter().map(|record| (record.key, record.value));
+        let keys = handed_back.map(|keys| ("encryption_keys".into(), keys.into()));
+        group
+            .receive(records.filter(|(key, _)| key != "encryption_keys").chain(keys).collect(), 1, false)
+            .await?;
+        ensure!(old.get("encryption_keys").is_some_and(|keys| keys.value == "its own"), "{handed_back:?}");
+    }
+    Ok(())
 }

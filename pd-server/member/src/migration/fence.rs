@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use super::inheritance::Inheritance;
-use super::{OldMembers, old_http};
+use super::{OldMembers, encryption, old_http};
 use crate::member_records::to_record;
 use crate::region_sync::Regions;
 use crate::{MemberDirectory, StartError, Waiting};
@@ -83,6 +83,7 @@ pub(crate) async fn adopt(
         }
         check_group(&old).await.map_err(failed)?;
         check_clock(&old, taker).await.map_err(failed)?;
+        encryption::check(&old, taker.config).await.map_err(failed)?;
         waiting.set("reading the Regions of the old group", std::iter::empty());
         // Only a leader of the old group knows the Regions, and there is no leader after the fence.
         let known = old_http::regions(old_http::RegionPages::new(tls, url, 0), regions, |_| {})
@@ -146,7 +147,7 @@ pub(super) async fn check_group(old: &OldGroup) -> Result<(), String> {
         return Err(has_moved(old, &holder.name, &holder.client_urls));
     }
     let records = old.records().await.map_err(|error| error.to_string())?;
-    old.obstacle(&records).map_or(Ok(()), Err)?;
+    old.obstacle(&records).await.map_or(Ok(()), Err)?;
     old.unreachable_leader().await.map_or(Ok(()), Err)
 }
 

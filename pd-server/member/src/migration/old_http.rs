@@ -90,6 +90,12 @@ fn resign_route(leader: &str, members: &[Member], own: &Member) -> String {
     format!("/pd/api/v1/leader/transfer/{}", name.replace('+', "%20"))
 }
 
+/// The configuration of the old leader.
+pub(super) async fn settings(tls: &Tls, url: &str) -> Result<serde_json::Value, String> {
+    let body = ask(tls, url, Method::GET, "/pd/api/v1/config").await?;
+    serde_json::from_slice(&body).map_err(|error| format!("its configuration: {error}"))
+}
+
 /// Reads all Regions that the old leader knows, and adds them to `regions` after `adjust`. Returns their number.
 pub(crate) async fn regions(
     mut pages: RegionPages,

@@ -15,7 +15,7 @@ use pd_client::old_group::OldGroup;
 use pd_kv::keys::Keys;
 use pd_kv::redaction::user_data;
 use pd_kv::wall_clock::now_ms;
-use pd_records::config::ServerUrl;
+use pd_records::config::{Config, ServerUrl};
 use prost::Message;
 use proto::metapb::Store;
 use proto::pdpb::StoreStats;
@@ -24,8 +24,8 @@ use tls::Tls;
 use tracing::{info, warn};
 
 use super::inheritance::Inheritance;
-use super::old_http;
 pub use super::old_http::RegionPages;
+use super::{encryption, old_http};
 use crate::region_sync::Regions;
 use crate::{StartError, Waiting};
 
@@ -70,13 +70,15 @@ impl Shadow {
     /// Reads the cluster for the first time. Its Regions go to `regions`.
     pub(crate) async fn start(
         url: &ServerUrl,
-        tls: &Tls,
+        config: &Config,
         regions: &Arc<Regions>,
         waiting: &Waiting,
     ) -> Result<(Self, Inheritance), StartError> {
         let failed = |reason: String| StartError::Shadow { url: url.to_string(), reason };
-        let old = OldGroup::connect_with_tls(&url.to_string(), tls.clone()).await;
-        let cluster_id = old.map_err(|error| failed(error.to_string()))?.cluster_id();
+        let old = OldGroup::connect_with_tls(&url.to_string(), config.tls.clone()).await;
+        let old = old.map_err(|error| failed(error.to_string()))?;
+        encryption::check(&old, config).await.map_err(failed)?;
+        let (tls, cluster_id) = (config.tls.clone(), old.cluster_id());
         let known = Known {
             leader: None,
             urls: Vec::new(),
@@ -86,7 +88,7 @@ impl Shadow {
             heartbeats_read: Instant::now(),
             reads: std::array::from_fn(|_| (now_ms(), None)),
         };
-        let shadow = Self { url: url.to_string(), tls: tls.clone(), cluster_id, known: Mutex::new(known) };
+        let shadow = Self { url: url.to_string(), tls, cluster_id, known: Mutex::new(known) };
         let inheritance = shadow.read_records().await.map_err(failed)?;
         if !inheritance.records.contains_key(&Keys::new(cluster_id).cluster()) {
             return Err(failed("its cluster is empty, because no store has started yet".to_owned()));
@@ -148,7 +150,7 @@ impl Shadow {
         let (_, old) = self.leader().await?;
         let (records, oversized) = old.records_that_fit().await.map_err(|error| error.to_string())?;
         let oversized = oversized.map(|which| format!("a record is too large: {}", user_data(&which)));
-        let obstacles = old.obstacle(&records).into_iter().chain(oversized).collect();
+        let obstacles = old.obstacle(&records).await.into_iter().chain(oversized).collect();
         let mut inheritance = Inheritance::of(records.into_iter())?;
         self.check_id(inheritance.cluster_id)?;
         self.known.lock().obstacles = obstacles;

@@ -85,7 +85,7 @@ async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
             member.name,
             member.client_urls.join(",")
         )),
-        Holder::Elected => match old.obstacle(&records) {
+        Holder::Elected => match old.obstacle(&records).await {
             None => old.unreachable_leader().await,
             obstacle => obstacle,
         },

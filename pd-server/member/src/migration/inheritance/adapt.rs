@@ -47,7 +47,8 @@ fn move_to_own_keys(records: &mut Records, prefix: &Bytes, key_of: impl Fn(&Valu
     }
 }
 
-/// With Local TSO, each data centre has a bound of its own, and timestamps must continue above all of them.
+/// With Local TSO, each data centre has a bound of its own, and in microservice mode each keyspace group. Timestamps must continue
+/// above all of them.
 fn join_timestamp_bounds(keys: &Keys, records: &mut Records) {
     let root = keys.root();
     let bounds = below(records, root.clone()).filter_map(|(key, record)| {
@@ -56,7 +57,10 @@ fn join_timestamp_bounds(keys: &Keys, records: &mut Records) {
             || matches!(path[..], [centre, b"timestamp"] if ![&b"region_label"[..], b"rule_group"].contains(&centre));
         keys::decode_be(record).ok().filter(|_| is_bound)
     });
-    if let Some(bound) = bounds.max() {
+    let tso_service = [b"/ms".as_slice(), &root[b"/pd".len()..], b"tso/"].concat();
+    let of_groups = below(records, tso_service.into())
+        .filter_map(|(key, record)| keys::decode_be(record).ok().filter(|_| key.ends_with(b"/timestamp")));
+    if let Some(bound) = bounds.chain(of_groups).max() {
         records.insert(keys.timestamp(), keys::encode_be(bound));
     }
 }
@@ -158,15 +162,17 @@ mod tests {
     }
 
     #[test]
-    fn timestamps_continue_above_the_bounds_of_local_tso() {
+    fn timestamps_continue_above_the_bounds_of_local_tso_and_keyspace_groups() {
         let keys = Keys::new(7);
-        for (path, expected) in
-            [("lta/dc-1/timestamp", 9), ("dc-1/timestamp", 9), ("keyspaces/id/timestamp", 5)]
-        {
-            let records = [
-                (keys.timestamp(), keys::encode_be(5)),
-                (format!("/pd/7/{path}").into(), keys::encode_be(9)),
-            ];
+        for (path, expected) in [
+            ("/pd/7/lta/dc-1/timestamp", 9),
+            ("/pd/7/dc-1/timestamp", 9),
+            ("/pd/7/keyspaces/id/timestamp", 5),
+            ("/ms/7/tso/00001/gta/timestamp", 9),
+            ("/ms/7/tso/00000/primary", 5),
+            ("/ms/8/tso/00001/gta/timestamp", 5),
+        ] {
+            let records = [(keys.timestamp(), keys::encode_be(5)), (path.into(), keys::encode_be(9))];
             assert_eq!(adapted(records)[&keys.timestamp()], keys::encode_be(expected), "{path}");
         }
     }

@@ -174,6 +174,7 @@ async function unavailableIn(page, theme) {
 /** Muted checks are listed with the end of the mute and the command to end it now. The health status ignores them. */
 async function muting(page) {
   await waitForText(page, "#verdict", /ok/);
+  await waitForText(page, ".note .headline", /^All problems are muted$/);
   await page.locator(".mutes > summary", { hasText: "2 mutes" }).click();
   await waitForText(page, ".cause .meta", /muted until \d\d:\d\d:\d\d UTC \(in 58 m/);
   await waitForText(page, '[data-mute="REGION_SHORT"]', /REGION_SHORT store 4 is muted until .* by alice/);

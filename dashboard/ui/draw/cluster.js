@@ -31,10 +31,10 @@ export function clusterPicture(read, colour) {
     return Math.max(0, ...loads, (2 * loads.reduce((sum, it) => sum + it, 0)) / (loads.length || 1));
   });
   const scale = { colour, fullLoad: () => fullLoad.value };
-  // Showing hosts would say nothing if all stores share one, or if each has its own.
+  // The usual number of stores on a host. It is 0 if hosts would say nothing, because all stores share one or each has its own.
   const perHost = computed(() => {
-    const most = Math.max(1, ...[...groupBy(all.value, hostOf).values()].map((it) => it.length));
-    return most === all.value.length ? 1 : most;
+    const sizes = [...groupBy(all.value, hostOf).values()].map((it) => it.length).sort((a, b) => a - b);
+    return sizes.length === 1 || sizes.length === all.value.length ? 0 : sizes[sizes.length >> 1];
   });
   const digits = computed(() => String(all.value.at(-1)?.row.id).length);
   const grouped = () => {
@@ -47,8 +47,8 @@ export function clusterPicture(read, colour) {
     const name = size.value;
     /** @type {Tile} */
     const tile = (item) => (name === "cards" ? card(item, scale, () => moving.value) : square(item, scale, name === "numbered"));
-    const byHost = perHost.value > 1;
-    const style = { "--per-host": perHost.value, "--digits": digits.value };
+    const byHost = perHost.value > 0;
+    const style = { "--per-host": perHost.value || 1, "--digits": digits.value };
     const list = h("div", { class: "zones" });
     each(list, grouped, (it) => it.selector ?? it.name, (item) => zone(item, tile, byHost, name !== "cards"));
     const box = h("div", { class: `picture ${name}`, style, onpointerover: point, onfocusin: point, onkeydown: step }, list);

@@ -53,7 +53,8 @@ export function status() {
 function news(hasProblems) {
   const stores = presentStores();
   const hot = [...overloads(stores.map((it) => it.row))];
-  if (hot.length) {
+  // Without a leader, the rows of the stores are old.
+  if (hot.length && health.value?.leader !== null) {
     const ratio = (/** @type {typeof hot[number]} */ [, it]) => it.value / (it.usual || 1);
     const [id, { measure, value, usual }] = hot.reduce((worst, it) => (ratio(it) > ratio(worst) ? it : worst));
     const [noun, unit] = MEASURES[measure];
@@ -61,6 +62,7 @@ function news(hasProblems) {
     return [{ condition: OVERLOADED, headline: are(hot.map(([id]) => id), OVERLOADED), next: `pd-ctl why store ${id}`, text }];
   }
   if (hasProblems || health.value?.verdict !== "ok" || !current.value) return [];
+  if (health.value.checks.length) return [{ condition: { word: "Muted", severity: "learning" }, headline: "All problems are muted" }];
   // A drain or a join explains the moves in a healthy cluster.
   for (const condition of [PHASES.Removing, PHASES.Preparing]) {
     const ids = stores.filter((it) => it.conditions.includes(condition)).map((it) => it.row.id);

@@ -2,7 +2,7 @@
 
 import { computed, each, h } from "../lib/dom.js";
 import { some, span } from "../lib/format.js";
-import { health } from "../live.js";
+import { health, operators } from "../live.js";
 import { moves } from "../moves.js";
 import { bar, empty, mark, naming, onlyStore, panel, storeLink, storeNames, subjectPlace, until, withTools } from "../parts.js";
 
@@ -31,7 +31,7 @@ export function section() {
     h("h3", { hidden: () => !all.value.length }, "Moves in the last minute"),
     flows,
     () => rest(all.value.length, "more route"),
-    () => (isCalm() ? empty("Nothing is moving.") : ""),
+    () => (isCalm() ? empty(operators.value && health.value?.leader !== null ? "Nothing is moving." : "Not known yet.") : ""),
   );
   return withTools(box, h("a", { href: "#/operators" }, "Operators"));
 }

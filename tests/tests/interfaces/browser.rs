@@ -115,10 +115,7 @@ async fn load_time_of_the_page_with_a_million_regions() -> Result<()> {
 async fn screenshot_for_the_readme() -> Result<()> {
     let directory = ready().await?.context("a screenshot needs a browser")?;
     let pd_toml = "[replication]\nlocation-labels = [\"zone\"]\n".to_owned();
-    let mut setup = Setup { pd_toml, ..Setup::of_a_test(MEMBERS, 6) };
-    // Otherwise the picture shows how full the disk of this machine is.
-    setup.store_toml.push_str("capacity = \"256MiB\"\n");
-    let cluster = Cluster::start(setup).await?;
+    let cluster = Cluster::start(Setup { pd_toml, ..Setup::of_a_test(MEMBERS, 6) }).await?;
     let url = &cluster.endpoints()[0];
     for (index, store) in cluster.client().await?.get_all_stores(false).await?.iter().enumerate() {
         let label = format!(r#"{{"zone": "z{}"}}"#, index % 3 + 1);

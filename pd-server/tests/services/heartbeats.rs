@@ -164,6 +164,12 @@ async fn heartbeats_feed_the_lookups() {
 #[tokio::test]
 async fn an_impossible_epoch_does_not_make_true_reports_stale() {
     let server = Server::start();
+    let mut pd = server.connect().await;
+    let (store, first) = (Some(store(1, &[])), Some(region(2, "", "", u64::MAX)));
+    let request = pdpb::BootstrapRequest { header: pd.header(), store, region: first };
+    let error = pd.client.bootstrap(request).await.unwrap().into_inner().header.unwrap().error;
+    assert_eq!(error.unwrap().message, "invalid first region epoch");
+
     let mut pd = server.bootstrap().await;
     let mut heartbeats = Heartbeats::open(&mut pd).await;
     for (conf_ver, version) in [(1, u64::MAX), (u64::MAX, 1)] {

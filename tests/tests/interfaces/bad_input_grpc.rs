@@ -367,7 +367,8 @@ async fn the_greatest_numbers_end_nothing() -> Result<()> {
     let greatest = u64::MAX.to_string();
     let (first, other) = (json!(greatest), json!((u64::MAX - 1).to_string()));
     let peer = json!({"id": greatest, "store_id": first});
-    let epoch = json!({"conf_ver": "7", "version": greatest});
+    // A higher version is rejected.
+    let epoch = json!({"conf_ver": "7", "version": (1_u64 << 40).to_string()});
     let region = json!({"id": greatest, "region_epoch": epoch, "peers": [peer]});
     let store = |id: &Value, address: String| json!({"id": id, "address": address});
     let ask = async |name: &str, mut request: Value| {

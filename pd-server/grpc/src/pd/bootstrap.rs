@@ -10,6 +10,7 @@ use prost::Message;
 use proto::methods::pd as method;
 use proto::{metapb, pdpb as wire};
 
+use super::region_heartbeat::has_impossible_epoch;
 use super::replication_mode::replication_status;
 use super::text::ClusterText;
 use crate::dispatch::header::{PdError, PdResult};
@@ -29,6 +30,9 @@ async fn bootstrap(
     session: Arc<LeaderSession>,
     request: wire::BootstrapRequest,
 ) -> PdResult<wire::BootstrapResponse> {
+    if request.region.as_ref().is_some_and(has_impossible_epoch) {
+        return Err(PdError::unknown("invalid first region epoch"));
+    }
     session.bootstrap_with_keyspaces(request.store, request.region).await?;
     let replication_status = replication_status(&*session.cluster()?);
     Ok(wire::BootstrapResponse { header: None, replication_status })

@@ -10,7 +10,7 @@ use pd_front::Policy;
 use pd_limits::HEARTBEATS_KEPT_MAX;
 use proto::RequestWithHeader;
 use proto::codec::Undecoded;
-use proto::metapb::NodeState;
+use proto::metapb::{NodeState, Region};
 use proto::methods::pd as method;
 use proto::pdpb::{RegionHeartbeatRequest, RegionHeartbeatResponse};
 use tokio::sync::{mpsc, oneshot};
@@ -277,8 +277,11 @@ fn malformed(message: &RegionHeartbeatRequest) -> Option<&'static str> {
     if message.leader.as_ref().is_none_or(|leader| leader.id == 0) {
         return Some("leader");
     }
-    let epoch = message.region.as_ref()?.region_epoch?;
-    (epoch.version.max(epoch.conf_ver) > EPOCH_MAX).then_some("region epoch")
+    message.region.as_ref().is_some_and(has_impossible_epoch).then_some("region epoch")
+}
+
+pub(super) fn has_impossible_epoch(region: &Region) -> bool {
+    region.region_epoch.is_some_and(|epoch| epoch.version.max(epoch.conf_ver) > EPOCH_MAX)
 }
 
 /// Prints a heartbeat in error texts.
@@ -286,7 +289,7 @@ struct Printed<'a>(&'a RegionHeartbeatRequest);
 
 impl std::fmt::Display for Printed<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let empty = proto::metapb::Region::default();
+        let empty = Region::default();
         let region = self.0.region.as_ref().unwrap_or(&empty);
         write!(f, "{}region:<{}> ", text::HeaderText(self.0.header.as_ref()), text::RegionText(region))?;
         match &self.0.leader {

@@ -131,7 +131,7 @@ async fn change_schema(sql: Sql, statements: Arc<AtomicUsize>) -> Result<()> {
 }
 
 /// Replaces one member at a time. No other program is restarted.
-async fn switch(scenario: &mut Scenario) -> Result<()> {
+pub async fn switch(scenario: &mut Scenario) -> Result<()> {
     for index in allow(scenario).await? {
         replace(scenario, index).await?;
     }
@@ -139,7 +139,7 @@ async fn switch(scenario: &mut Scenario) -> Result<()> {
 }
 
 /// Returns the members in the order of their replacement, with the leader last.
-async fn allow(scenario: &mut Scenario) -> Result<Vec<usize>> {
+pub async fn allow(scenario: &mut Scenario) -> Result<Vec<usize>> {
     let (leader, members) = (scenario.pd_leader().await?, scenario.options.setup.members);
     let allow = format!("adopt --allow {}", scenario.member_url(leader));
     scenario.until("the permit", async || scenario.pd.run(&allow).await).await?;
@@ -147,7 +147,7 @@ async fn allow(scenario: &mut Scenario) -> Result<Vec<usize>> {
     Ok((1..=members).map(|step| (leader + step) % members).collect())
 }
 
-async fn replace(scenario: &mut Scenario, index: usize) -> Result<()> {
+pub async fn replace(scenario: &mut Scenario, index: usize) -> Result<()> {
     scenario.stop_member(index)?;
     scenario.start_member(index)?;
     let member = scenario.pd.at(&scenario.member_url(index));
@@ -155,7 +155,7 @@ async fn replace(scenario: &mut Scenario, index: usize) -> Result<()> {
     scenario.progress().await
 }
 
-async fn hand_back(scenario: &mut Scenario) -> Result<()> {
+pub async fn hand_back(scenario: &mut Scenario) -> Result<()> {
     scenario.until("the check", async || scenario.pd.run("hand-back --in-place --check").await).await?;
     let stores = scenario.store_ids().await?;
     scenario.handed_back();

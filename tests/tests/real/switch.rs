@@ -1,4 +1,7 @@
-//! Switches from a real tikv/pd and back. The stores are our own, so this needs no other real program.
+//! Switches from a real tikv/pd and back. The stores are our own, so this file needs no other real program.
+
+mod encryption;
+mod microservices;
 
 use std::path::PathBuf;
 

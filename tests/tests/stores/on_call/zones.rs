@@ -7,7 +7,7 @@ use tests::cluster::{TIMEOUT, eventually, http};
 use super::Scene;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_zone_of_100_stores_takes_five_lines() -> Result<()> {
+async fn a_lost_zone_of_100_stores_is_one_short_entry() -> Result<()> {
     let scene = Scene::start(1, 300, 600, "").await?;
     scene.expect("ok-to-stop zone=z1", 0, "100 stores may stop").await?;
     scene.expect("ok-to-stop zone=z1,zone=z2", 1, "600 regions would have no quorum").await?;
@@ -18,7 +18,10 @@ async fn a_lost_zone_of_100_stores_takes_five_lines() -> Result<()> {
     scene.stores.stop_zone(1);
     let lost = "600 regions have too few healthy replicas because all 100 stores in zone z1 are disconnected";
     let status = scene.until("status", 1, lost).await?;
-    ensure!(status.lines().count() <= 5 && status.contains("affects table 1"), "{status}");
+    ensure!(status.lines().count() <= 7, "{status}");
+    for text in ["] Zone z1 is down\n", "PD starts to replace the replicas in 29 m", "affects all tables"] {
+        ensure!(status.contains(text), "{status}");
+    }
     scene.until("why store zone=z1", 0, "next: pd-ctl plan lose zone=z1").await?;
     scene.until("why store 4", 0, "events\n").await?;
     scene.expect("loss store zone=z2", 0, "if 100 stores fail now, 600 regions would lose quorum").await?;
@@ -43,7 +46,8 @@ async fn a_rule_that_cannot_be_met_is_named_everywhere() -> Result<()> {
         .until("rules", 0, "10 regions not placed as required, because placement rule pd/orders")
         .await?;
     ensure!(rules.contains("table 102  3 voters with zone in (z1, z2), each in its own zone"), "{rules}");
-    let why = scene.expect("why region 1000021", 0, "covers table 102, row 1000000 to before row 2000000").await?;
+    let why =
+        scene.expect("why region 1000021", 0, "covers table 102, row 1000000 to before row 2000000").await?;
     ensure!(
         why.contains("because\n  placement rule pd/orders needs")
             && !why.contains("already")

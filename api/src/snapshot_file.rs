@@ -18,6 +18,8 @@ pub const RESTORED_FILE: &str = "restore.snapshot";
 
 const MAGIC: &[u8; 8] = b"PDSTATE\n";
 const VERSION: u32 = 1;
+/// In this version, the first record holds what is needed to decrypt the values of the others.
+const ENCRYPTED_VERSION: u32 = 2;
 /// Most bytes of a key or a value. No transaction of PD is longer.
 const PART_BYTES_MAX: u32 = 16 << 20;
 const SECTOR: usize = 512;
@@ -41,9 +43,19 @@ pub struct SnapshotEncoder {
 impl SnapshotEncoder {
     #[must_use]
     pub fn new(head: SnapshotHead) -> Self {
+        Self::of_version(head, VERSION)
+    }
+
+    /// For a caller that adds its keys as the first record, and encrypts the values of the others.
+    #[must_use]
+    pub fn encrypted(head: SnapshotHead) -> Self {
+        Self::of_version(head, ENCRYPTED_VERSION)
+    }
+
+    fn of_version(head: SnapshotHead, version: u32) -> Self {
         let mut encoder = Self { hash: Sha256::new(), bytes: 0, records: 0, piece: Vec::new() };
         encoder.put(MAGIC);
-        encoder.put(&VERSION.to_be_bytes());
+        encoder.put(&version.to_be_bytes());
         encoder.put(&head.cluster_id.to_be_bytes());
         encoder.put(&head.revision.to_be_bytes());
         encoder
@@ -100,6 +112,7 @@ pub struct SnapshotReader<R> {
     bytes: usize,
     records: u64,
     head: SnapshotHead,
+    is_encrypted: bool,
     has_ended: bool,
 }
 
@@ -107,13 +120,24 @@ impl<R: Read> SnapshotReader<R> {
     /// Reads the head.
     pub fn open(input: R) -> io::Result<Self> {
         let head = SnapshotHead { cluster_id: 0, revision: 0 };
-        let mut reader = Self { input, hash: Sha256::new(), bytes: 0, records: 0, head, has_ended: false };
+        let mut reader = Self {
+            input,
+            hash: Sha256::new(),
+            bytes: 0,
+            records: 0,
+            head,
+            is_encrypted: false,
+            has_ended: false,
+        };
         if reader.array::<8>()? != *MAGIC {
             return Err(invalid("it is not a PD snapshot".to_owned()));
         }
         let version = u32::from_be_bytes(reader.array()?);
-        if version != VERSION {
-            return Err(invalid(format!("its version is {version}, this program knows {VERSION}")));
+        reader.is_encrypted = version == ENCRYPTED_VERSION;
+        if version != VERSION && !reader.is_encrypted {
+            return Err(invalid(format!(
+                "its version is {version}, this program knows {VERSION} and {ENCRYPTED_VERSION}"
+            )));
         }
         reader.head.cluster_id = u64::from_be_bytes(reader.array()?);
         reader.head.revision = u64::from_be_bytes(reader.array()?);
@@ -122,6 +146,10 @@ impl<R: Read> SnapshotReader<R> {
 
     pub fn head(&self) -> SnapshotHead {
         self.head
+    }
+
+    pub fn is_encrypted(&self) -> bool {
+        self.is_encrypted
     }
 
     /// Number of records so far.

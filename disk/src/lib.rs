@@ -4,7 +4,9 @@
 //!   it could not write and reports success next time. [`drop_page_cache`] keeps the next start from trusting such data.
 //! - [`Space`] keeps a process alive on a full disk by making writes wait for free space.
 //! - [`Map`] is an ordered map of bytes that stays consistent after a power cut.
+//! - [`Cipher`] encrypts records and files.
 
+mod cipher;
 mod failure;
 mod file;
 mod format_1;
@@ -12,6 +14,7 @@ mod map;
 mod space;
 mod threshold;
 
+pub use cipher::{Cipher, FrameReader, FrameWriter, Secret};
 pub use failure::{end_process, lacks_descriptors};
 pub use file::{
     create_folder, drop_page_cache, make_private, replace, sync, sync_existing_folder, sync_folder,

@@ -5,7 +5,8 @@
 //! | `map.redb` | redb database with the table `map`. A checksum follows each value |
 //! | `map.redb.draft` | left by a process that ended while it created the map. The next start removes it |
 //!
-//! The checksum is the CRC-32 of key and value, in 4 bytes (little-endian).
+//! The checksum is the CRC-32 of key and value, in 4 bytes (little-endian). A map whose values are encrypted also has the empty
+//! table `encrypted`. Keys are never encrypted, because the map is ordered by them.
 //!
 //! A write is atomic, and visible at once. It is durable after the next [`Map::sync`]. After a power cut, the map has
 //! the state of one moment at or after the last sync. Callers can repeat the lost writes from a Raft log.
@@ -29,9 +30,10 @@ use redb::{BackendError, Builder, Database, Durability, ReadableDatabase, Storag
 pub use view::{Entries, Entry, View};
 
 use self::view::RecentWrites;
-use crate::{Space, Threshold, create_folder, drop_page_cache, end_process, format_1, sync_folder};
+use crate::{Cipher, Space, Threshold, create_folder, drop_page_cache, end_process, format_1, sync_folder};
 
 const TABLE: TableDefinition<'_, &'static [u8], &'static [u8]> = TableDefinition::new("map");
+const ENCRYPTED: TableDefinition<'_, &'static [u8], &'static [u8]> = TableDefinition::new("encrypted");
 const FILE: &str = "map.redb";
 const DRAFT: &str = "map.redb.draft";
 
@@ -47,6 +49,7 @@ const RECENT_BYTES_MAX: Threshold =
 const RECENT_WRITE_BYTES: u64 = 96;
 
 const CRC_BYTES: usize = 4;
+const REWRITE_CACHE_BYTES: usize = 16 << 20;
 
 /// When a map is compared with its checksums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +65,8 @@ pub enum Check {
 pub struct Map {
     db: Database,
     path: PathBuf,
+    /// `None` if the values are plain.
+    cipher: Option<Cipher>,
     /// Writes that are not in the table of `db` yet.
     recent: RwLock<Arc<RecentWrites>>,
     /// The memory of `recent`. Its lock allows one writer at a time.
@@ -110,26 +115,38 @@ impl Map {
     /// # Errors
     /// Another process has the map open, its files are damaged, or the folder cannot be written.
     pub fn open(folder: &Path, cache_bytes: usize, check: Check, space: &Arc<Space>) -> io::Result<Self> {
-        let (path, draft) = (folder.join(FILE), folder.join(DRAFT));
+        let path = folder.join(FILE);
         space.write(folder, || create_folder(folder))?;
         if !path.exists() {
-            // The map is created under another name. So a power cut never leaves half a map under the final name.
-            match fs::remove_file(&draft) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                Ok(()) | Err(_) => {}
-            }
-            if let Err(error) = Self::make(folder, &draft, cache_bytes, space) {
-                // The next start needs the room.
-                let _ = fs::remove_file(&draft);
-                return Err(error);
-            }
-            space.write(folder, || fs::rename(&draft, &path))?;
+            let space = if format_1::is_in(folder) { &Space::for_a_copy(space.cipher()) } else { space };
+            Self::make(folder, cache_bytes, space, |made| format_1::copy(folder, made))?;
         }
         // This also runs after a start that was killed here. The old files may be removed only once the new name is
         // durable.
         sync_folder(folder)?;
         format_1::remove(folder)?;
         Self::open_file(path, cache_bytes, check, space)
+    }
+
+    /// Replaces the map in `folder`, if there is one, by a copy that this cipher has written.
+    ///
+    /// # Errors
+    /// The map cannot be read, or the disk has no room for the copy. The map then stays as it was.
+    pub fn rewrite(folder: &Path, cipher: &Cipher) -> io::Result<()> {
+        let (path, space) = (folder.join(FILE), Space::for_a_copy(cipher));
+        if !path.exists() {
+            return remove_draft(folder);
+        }
+        let copy = |made: &Map| {
+            let old = Self::open_file(path, REWRITE_CACHE_BYTES, Check::AtOpen, &space)?;
+            old.view()?.each(|entry| {
+                made.write(Batch {
+                    writes: vec![(entry.key().to_vec(), Some(Bytes::copy_from_slice(entry.value())))],
+                })
+            })
+        };
+        Self::make(folder, REWRITE_CACHE_BYTES, &space, copy)?;
+        sync_folder(folder)
     }
 
     /// Checks that the disk has room for [`Map::open`] to copy a map of format 1, if there is one in `folder`.
@@ -140,15 +157,22 @@ impl Map {
         format_1::check_room(folder)
     }
 
-    /// Creates the map under its draft name.
-    fn make(folder: &Path, draft: &Path, cache_bytes: usize, space: &Arc<Space>) -> io::Result<()> {
-        let fails_when_full = Arc::<Space>::default();
-        fails_when_full.close();
-        // The copy of an old map must not wait for room, because the copy itself takes that room.
-        let space = if format_1::is_in(folder) { &fails_when_full } else { space };
-        let made = Self::open_file(draft.to_path_buf(), cache_bytes, Check::OnRead, space)?;
-        format_1::copy(folder, &made)?;
-        made.sync()
+    /// Creates and fills the map under another name first, so that a power cut never leaves half a map under the final one.
+    fn make(
+        folder: &Path,
+        cache_bytes: usize,
+        space: &Arc<Space>,
+        fill: impl FnOnce(&Map) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let draft = folder.join(DRAFT);
+        remove_draft(folder)?;
+        let made = Self::open_file(draft.clone(), cache_bytes, Check::OnRead, space);
+        if let Err(error) = made.and_then(|made| fill(&made).and_then(|()| made.sync())) {
+            // The next start needs the room.
+            let _ = fs::remove_file(&draft);
+            return Err(error);
+        }
+        space.write(folder, || fs::rename(&draft, folder.join(FILE)))
     }
 
     fn open_file(path: PathBuf, cache_bytes: usize, check: Check, space: &Arc<Space>) -> io::Result<Self> {
@@ -162,7 +186,8 @@ impl Map {
         builder.set_cache_size(cache_bytes).set_check_integrity_on_open(check == Check::AtOpen);
         let db = builder.create_with_backend(backend).map_err(failed)?;
         let (recent, recent_bytes) = (RwLock::default(), Mutex::default());
-        let map = Self { db, path, recent, recent_bytes, unsynced_bytes: AtomicU64::new(0) };
+        let cipher = is_encrypted(&db, space.cipher())?.then(|| space.cipher().clone());
+        let map = Self { db, path, cipher, recent, recent_bytes, unsynced_bytes: AtomicU64::new(0) };
         // This creates the table, so that every view finds it.
         map.commit([], false)?;
         Ok(map)
@@ -229,6 +254,8 @@ impl Map {
         for (key, value) in writes {
             match value {
                 Some(value) => {
+                    let value =
+                        &*self.cipher.as_ref().map_or(value.into(), |cipher| cipher.encrypt(key, value));
                     let mut place = table.insert_reserve(key, value.len() + CRC_BYTES).map_err(failed)?;
                     let (data, crc) = place.as_mut().split_at_mut(value.len());
                     data.copy_from_slice(value);
@@ -251,7 +278,11 @@ impl Map {
         let locked = self.recent.read();
         let (transaction, recent) = (self.db.begin_read().map_err(failed)?, Arc::clone(&locked));
         drop(locked);
-        Ok(View { table: transaction.open_table(TABLE).map_err(failed)?, recent })
+        Ok(View {
+            table: transaction.open_table(TABLE).map_err(failed)?,
+            recent,
+            cipher: self.cipher.clone(),
+        })
     }
 
     pub fn bytes_on_disk(&self) -> io::Result<u64> {
@@ -266,6 +297,30 @@ impl Drop for Map {
             tracing::warn!(%error, path = %self.path.display(), "the latest writes could not be stored");
         }
     }
+}
+
+fn remove_draft(folder: &Path) -> io::Result<()> {
+    match fs::remove_file(folder.join(DRAFT)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// A new map is marked as encrypted if the cipher is on, and an existing one stays what it is.
+fn is_encrypted(db: &Database, cipher: &Cipher) -> io::Result<bool> {
+    let read = db.begin_read().map_err(failed)?;
+    let has = |table| match read.open_table(table) {
+        Ok(_) => Ok(true),
+        Err(redb::TableError::TableDoesNotExist(_)) => Ok(false),
+        Err(error) => Err(failed(error)),
+    };
+    if has(TABLE)? || !cipher.is_on() {
+        return has(ENCRYPTED);
+    }
+    let mut write = db.begin_write().map_err(failed)?;
+    write.set_durability(Durability::None).map_err(failed)?;
+    drop(write.open_table(ENCRYPTED).map_err(failed)?);
+    write.commit().map_err(failed).map(|()| true)
 }
 
 fn checksum(key: &[u8], value: &[u8]) -> u32 {

@@ -18,6 +18,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, StatVfs, fallocate, fstatvfs};
 
+use crate::Cipher;
+
 /// Size of the reserve, in bytes. It is many times what a member writes while it gives up leadership.
 const RESERVE_BYTES: u64 = 32 << 20;
 /// With less free space than this, the disk counts as full.
@@ -34,9 +36,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 const RESERVE: &str = "reserve";
 
-/// Free space for the files of one data folder.
+/// The disk of one data folder: its free space, and the cipher of its files.
 #[derive(Debug, Default)]
 pub struct Space {
+    cipher: Cipher,
     /// None if nothing is watched. Such files have no reserve.
     watched: Option<Watched>,
     is_full: AtomicBool,
@@ -89,14 +92,29 @@ impl Space {
     /// # Errors
     /// The reserve cannot be opened, or the thread that watches the disk cannot start.
     pub fn watch(folder: &Path) -> io::Result<Arc<Self>> {
+        Self::watch_with(folder, Cipher::default())
+    }
+
+    /// Like [`Space::watch`], for a folder whose files may be encrypted.
+    pub fn watch_with(folder: &Path, cipher: Cipher) -> io::Result<Arc<Self>> {
         let reserve =
             File::options().read(true).write(true).create(true).truncate(false).open(folder.join(RESERVE))?;
         let watched = Watched { folder: folder.to_path_buf(), reserve: Mutex::new(reserve) };
-        let space = Arc::new(Self { watched: Some(watched), ..Self::default() });
+        let space = Arc::new(Self { cipher, watched: Some(watched), ..Self::default() });
         space.check();
         let weak = Arc::downgrade(&space);
         thread::Builder::new().name("disk-space".into()).spawn(move || watch(&weak))?;
         Ok(space)
+    }
+
+    /// For a copy of data, whose writes must fail on a full disk, because the copy itself takes the room that they would wait for.
+    #[must_use]
+    pub fn for_a_copy(cipher: &Cipher) -> Arc<Self> {
+        Arc::new(Self { cipher: cipher.clone(), is_closed: true.into(), ..Self::default() })
+    }
+
+    pub const fn cipher(&self) -> &Cipher {
+        &self.cipher
     }
 
     pub fn is_full(&self) -> bool {

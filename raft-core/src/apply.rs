@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
 
 use bytes::Bytes;
+use disk::Cipher;
 use prost::Message as _;
 use proto::eraftpb::{ConfChange, ConfChangeV2, ConfState};
 use raft::eraftpb::{Entry, EntryType};
@@ -72,6 +73,7 @@ pub(crate) struct Apply {
     jobs: Receiver<Job>,
     inbox: Arc<Inbox>,
     files: Sender<FileJob>,
+    cipher: Cipher,
     groups: HashMap<u64, Machine>,
 }
 
@@ -81,8 +83,8 @@ struct Machine {
 }
 
 impl Apply {
-    pub fn new(jobs: Receiver<Job>, inbox: Arc<Inbox>, files: Sender<FileJob>) -> Self {
-        Self { jobs, inbox, files, groups: HashMap::new() }
+    pub fn new(jobs: Receiver<Job>, inbox: Arc<Inbox>, files: Sender<FileJob>, cipher: Cipher) -> Self {
+        Self { jobs, inbox, files, cipher, groups: HashMap::new() }
     }
 
     /// Returns when the Raft thread has ended.
@@ -147,8 +149,9 @@ impl Apply {
         let Some(machine) = self.groups.get_mut(&group) else { return };
         let (index, term) = (mark.index, mark.term);
         let conf_state = mark.conf_state.clone();
-        let installed = File::open(&file)
-            .and_then(|open| machine.machine.install(mark, &mut BufReader::with_capacity(1 << 20, open)));
+        let installed = File::open(&file).and_then(|open| {
+            machine.machine.install(mark, &mut BufReader::with_capacity(1 << 20, self.cipher.reader(open)))
+        });
         or_end(group, "install", installed);
         machine.conf_state = conf_state;
         tracing::info!(group, index, "snapshot installed");

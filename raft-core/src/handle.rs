@@ -142,7 +142,7 @@ impl Runtime {
             space: space.clone(),
         };
         let name = |role: &str| format!("raft-{}-{role}", config.name);
-        let apply = Apply::new(apply_queue, inbox.clone(), file_jobs);
+        let apply = Apply::new(apply_queue, inbox.clone(), file_jobs, space.cipher().clone());
         let files = Files {
             jobs: Arc::new(Mutex::new(file_queue)),
             inbox,
@@ -396,6 +396,11 @@ impl Handle {
     /// Whether the disk of the runtime's folder is full. No snapshots are received then.
     pub fn disk_full(&self) -> bool {
         self.shared.space.is_full()
+    }
+
+    /// The cipher of the files in [`Handle::snapshot_dir`], which a transport must read and write through it.
+    pub fn cipher(&self) -> disk::Cipher {
+        self.shared.space.cipher().clone()
     }
 
     /// When this member last received a message from its leader. On the leader itself, this is the current time. `None`

@@ -50,6 +50,7 @@ pub use doubling::{Doubling, Durations, Sizes, Tally};
 pub use error::{Busy, Error, ProposeError, Result};
 pub use handle::{Applied, Handle, Runtime, Start};
 pub use lease::Lease;
+pub use log::rewrite;
 pub use machine::{Committed, Mark, Outcome, SnapshotWriter, StateMachine, UnknownEntry};
 pub use stall::STALL_LIMIT;
 pub use status::{Counters, GroupStatus, Progress, Role, SurvivorState, Timing};

@@ -128,7 +128,7 @@ impl Files {
         let snapshot = snapshot.ok_or_else(|| io::Error::other("its message holds no snapshot"))?;
         let expected = SnapshotDescriptor::decode(snapshot.data.clone()).map_err(io::Error::other)?;
         let open = File::open(&file.0)?;
-        let found = describe(&open)?;
+        let found = describe(self.space.cipher().reader(&open))?;
         if found != expected {
             return Err(io::Error::other(format!("it should be {expected:?} but is {found:?}")));
         }
@@ -150,14 +150,14 @@ fn write_snapshot(
     space: &Space,
     writer: SnapshotWriter,
 ) -> io::Result<(Mark, SnapshotDescriptor)> {
-    let inner = BufWriter::with_capacity(1 << 20, File::create_new(file)?);
+    let inner = BufWriter::with_capacity(1 << 20, space.cipher().writer(File::create_new(file)?));
     let mut sum = Summing { inner, space, bytes: 0, crc: crc32fast::Hasher::new() };
     let mark = writer(&mut sum)?;
     sum.inner.flush()?;
     Ok((mark, SnapshotDescriptor { bytes: sum.bytes, crc32: sum.crc.finalize() }))
 }
 
-fn describe(mut file: &File) -> io::Result<SnapshotDescriptor> {
+fn describe(mut file: impl Read) -> io::Result<SnapshotDescriptor> {
     let mut crc = crc32fast::Hasher::new();
     let mut bytes = 0;
     let mut buffer = vec![0; 1 << 20];

@@ -48,6 +48,8 @@ pub struct State {
     pub stopped: BTreeSet<u64>,
     /// Stores whose files grow: since when, and by how many bytes per second.
     pub filling: BTreeMap<u64, (Instant, u64)>,
+    /// Without the interval of the stores' reports, PD knows no load of stores, and lists no Region as hot.
+    pub reports_interval: bool,
     /// Each set of peers that a Region has had since a test last took them.
     pub memberships: Vec<Vec<Peer>>,
 }
@@ -188,6 +190,9 @@ impl State {
             available,
             used_size,
             region_count,
+            interval: self
+                .reports_interval
+                .then_some(TimeInterval { start_timestamp: 0, end_timestamp: STORE_INTERVAL.as_secs() }),
             ..StoreStats::default()
         }
     }

@@ -232,3 +232,35 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_rewritten_map_has_its_entries_and_nothing_of_its_former_bytes() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = |cipher: &Cipher| {
+        Map::open(dir.path(), CACHE_BYTES, Check::AtOpen, &Space::for_a_copy(cipher)).unwrap()
+    };
+    let write = |cipher: &Cipher, key: &[u8]| {
+        let mut batch = Batch::default();
+        batch.put(key, "a secret".into());
+        open(cipher).write(batch).unwrap();
+    };
+    let is_readable = || fs::read(dir.path().join(FILE)).unwrap().windows(8).any(|part| part == b"a secret");
+    let cipher = crate::cipher::tests::cipher(&[1]);
+    write(&Cipher::default(), b"");
+    assert!(is_readable());
+    Map::rewrite(dir.path(), &cipher).unwrap();
+    write(&cipher, b"\xff\xff");
+    assert!(!is_readable());
+    assert_eq!(open(&cipher).get(b"").unwrap().unwrap(), "a secret");
+    assert!(open(&Cipher::default()).get(b"").is_err());
+    Map::rewrite(dir.path(), &cipher.only_decrypting()).unwrap();
+    let entries = open(&Cipher::default());
+    let values: Vec<_> = entries
+        .view()
+        .unwrap()
+        .range(b"", b"\xff\xff\xff")
+        .unwrap()
+        .map(|it| it.unwrap().value().to_vec())
+        .collect();
+    assert_eq!(values, [b"a secret"; 2]);
+}

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use redb::{OwnedAccessGuard, OwnedRange, ReadOnlyTable, ReadableTable};
 
 use super::{CRC_BYTES, checked, failed};
+use crate::Cipher;
 
 /// The newest value of each key that was written recently. `None` if it was deleted.
 pub(super) type RecentWrites = BTreeMap<Bytes, Option<Bytes>>;
@@ -17,6 +18,7 @@ pub(super) type RecentWrites = BTreeMap<Bytes, Option<Bytes>>;
 pub struct View {
     pub(super) table: ReadOnlyTable<&'static [u8], &'static [u8]>,
     pub(super) recent: Arc<RecentWrites>,
+    pub(super) cipher: Option<Cipher>,
 }
 
 /// A key and its value, read in place.
@@ -24,7 +26,7 @@ pub struct Entry(Place);
 
 enum Place {
     Table { key: OwnedAccessGuard<&'static [u8]>, value_with_crc: OwnedAccessGuard<&'static [u8]> },
-    Recent { key: Bytes, value: Bytes },
+    Memory { key: Bytes, value: Bytes },
 }
 
 /// Entries in the order of their keys, from the first or from the last one. A recent write replaces the entry of the
@@ -39,6 +41,7 @@ pub struct Entries {
     /// The end of the range that is reached last.
     limit: Vec<u8>,
     is_backwards: bool,
+    cipher: Option<Cipher>,
 }
 
 impl View {
@@ -47,7 +50,19 @@ impl View {
             return Ok(value.clone());
         }
         let Some(stored) = self.table.get(key).map_err(failed)? else { return Ok(None) };
-        Ok(Some(Bytes::copy_from_slice(checked(key, stored.value())?)))
+        let value = checked(key, stored.value())?;
+        Ok(Some(
+            self.cipher
+                .as_ref()
+                .map_or_else(|| Ok(value.to_vec()), |cipher| cipher.decrypt(key, value))?
+                .into(),
+        ))
+    }
+
+    /// Visits all entries of a map without recent writes.
+    pub(super) fn each(&self, mut visit: impl FnMut(Entry) -> io::Result<()>) -> io::Result<()> {
+        let Some((last, _)) = self.table.last().map_err(failed)? else { return Ok(()) };
+        self.range(b"", &[last.value(), &[0]].concat())?.try_for_each(|entry| visit(entry?))
     }
 
     /// Entries from `start` (inclusive) to `end` (exclusive). Empty if `end` is not above `start`.
@@ -70,6 +85,7 @@ impl View {
             of_recent: first_in(&self.recent, bounds, is_backwards),
             limit: if is_backwards { start } else { end }.to_vec(),
             is_backwards,
+            cipher: self.cipher.clone(),
         })
     }
 }
@@ -106,7 +122,7 @@ impl Entries {
             };
             self.of_recent = first_in(&self.recent, rest, self.is_backwards);
             if let Some(value) = value {
-                return Ok(Some(Entry(Place::Recent { key, value })));
+                return Ok(Some(Entry(Place::Memory { key, value })));
             }
         }
     }
@@ -114,8 +130,14 @@ impl Entries {
     fn read_table(&mut self) -> io::Result<Option<Entry>> {
         let next = if self.is_backwards { self.table.next_back() } else { self.table.next() };
         let Some((key, value_with_crc)) = next.transpose().map_err(failed)? else { return Ok(None) };
-        checked(key.value(), value_with_crc.value())?;
-        Ok(Some(Entry(Place::Table { key, value_with_crc })))
+        let value = checked(key.value(), value_with_crc.value())?;
+        Ok(Some(Entry(match &self.cipher {
+            Some(cipher) => Place::Memory {
+                value: cipher.decrypt(key.value(), value)?.into(),
+                key: Bytes::copy_from_slice(key.value()),
+            },
+            None => Place::Table { key, value_with_crc },
+        })))
     }
 }
 
@@ -131,7 +153,7 @@ impl Entry {
     pub fn key(&self) -> &[u8] {
         match &self.0 {
             Place::Table { key, .. } => key.value(),
-            Place::Recent { key, .. } => key,
+            Place::Memory { key, .. } => key,
         }
     }
 
@@ -141,7 +163,7 @@ impl Entry {
                 let stored = value_with_crc.value();
                 &stored[..stored.len().saturating_sub(CRC_BYTES)]
             }
-            Place::Recent { value, .. } => value,
+            Place::Memory { value, .. } => value,
         }
     }
 }

@@ -53,8 +53,9 @@ impl AppState {
         let metrics = Arc::new(Metrics::default());
         let sessions = LeaderSessions::start(Arc::clone(&pd), Arc::clone(&metrics), stop.clone());
         let access = AccessControl::new(pd.kv.clone(), pd.config.rules.clone(), pd.limits.passwords.clone());
-        let audit = AuditLog::open(&pd.config.data_dir, &pd.config.name);
-        let hot_history = HotHistory::open(&pd.config.data_dir);
+        let cipher = pd.members.directory().space().cipher();
+        let audit = AuditLog::open(&pd.config.data_dir, cipher, &pd.config.name);
+        let hot_history = HotHistory::open(&pd.config.data_dir, cipher);
         let middleware = ServiceMiddleware::new(pd.kv.clone(), audit.clone());
         let (leaders, tables) =
             (Leaders::follow(&pd, stop.clone()), TableNames::new(pd.kv.clone(), &pd.config.tls));

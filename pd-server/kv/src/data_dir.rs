@@ -14,6 +14,8 @@
 //! other directory ever gets the same ID. A member that lost its directory therefore comes back with a new ID, and cannot
 //! cast a second vote in place of its old one (rule 3).
 
+mod conversion;
+
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
@@ -25,11 +27,19 @@ use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
+use crate::encryption::{Encryption, KeyError, StoredSecrets};
+
+pub const HOT_HISTORY: &str = "hot-regions.log";
+/// For most requests, and for frequent ones.
+pub const AUDIT_LOGS: [&str; 2] = ["audit.log", "audit_keys.log"];
+
 const LOCK: &str = "LOCK";
 const RECORD: &str = "member.json";
 const RECORD_DRAFT: &str = "member.json.draft";
 /// tikv/pd shows this part of the seal's name when it fails to start.
 const SEAL_NOTE: &str = "not-for-tikv-pd.start-the-new-pd-server-here";
+const REGIONS: &str = "regions";
+const RAFT: &str = "raft";
 const STATE: &str = "state";
 /// The format of the data directory. In format 1, the replicated state was a sled database.
 const FORMAT: u32 = 2;
@@ -39,7 +49,7 @@ const FORMAT: u32 = 2;
 #[serde(transparent)]
 pub struct MemberId(pub u64);
 
-/// Why a data directory cannot be used. Nothing in it was changed.
+/// Why a data directory cannot be used. Its data is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     #[error("data directory {}: {reason}; the process needs a directory that it can write to", path.display())]
@@ -48,6 +58,14 @@ pub enum DataDirError {
     InUse { path: PathBuf, holder: String },
     #[error("data directory {}: {error}", path.display())]
     Upgrade { path: PathBuf, error: io::Error },
+    #[error("data directory {}: {error}", path.display())]
+    Key { path: PathBuf, error: KeyError },
+    #[error(
+        "cannot convert data directory {} to the settings in security.encryption: {error}. This needs room for a copy of its \
+         largest part, and the next start tries again",
+        path.display()
+    )]
+    Conversion { path: PathBuf, error: io::Error },
     #[error("data directory {} contains {found} but no {RECORD}, so it does not belong to this program; choose an \
          empty --data-dir", path.display())]
     Foreign { path: PathBuf, found: String },
@@ -103,7 +121,11 @@ impl DataDirError {
     /// Whether another start with the same directory and command must fail in the same way, whatever the other members do.
     pub fn is_final(&self) -> bool {
         match self {
-            Self::Unusable { .. } | Self::InUse { .. } | Self::Upgrade { .. } => false,
+            Self::Unusable { .. }
+            | Self::InUse { .. }
+            | Self::Upgrade { .. }
+            | Self::Key { .. }
+            | Self::Conversion { .. } => false,
             Self::Foreign { .. }
             | Self::OfTikvPd(_)
             | Self::Broken { .. }
@@ -136,6 +158,12 @@ pub struct MemberRecord {
     /// The log lacks entries that this member had acknowledged, so it must never take part again (rule 3).
     #[serde(default, skip_serializing_if = "is_false")]
     pub entries_lost: bool,
+    /// Versions without encryption reject a record with this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<StoredSecrets>,
+    /// Some files may not be encrypted with the newest secret yet, or not be decrypted yet.
+    #[serde(default, skip_serializing_if = "is_false")]
+    converting: bool,
 }
 
 /// A flag that is false is left out, so that the record keeps the form of the first version.
@@ -183,6 +211,11 @@ impl DataDir {
 
     /// Opens or creates the directory for the member with this name.
     pub fn open(path: &Path, name: &str) -> Result<Self, DataDirError> {
+        Self::open_with(path, name, &Encryption::default())
+    }
+
+    /// Like [`DataDir::open`]. It also converts the directory if its encryption differs from these settings.
+    pub fn open_with(path: &Path, name: &str, encryption: &Encryption) -> Result<Self, DataDirError> {
         let unusable =
             |error: io::Error| DataDirError::Unusable { path: path.to_path_buf(), reason: error.to_string() };
         disk::create_folder(path).and_then(|()| disk::sync_existing_folder(path)).map_err(unusable)?;
@@ -230,7 +263,8 @@ impl DataDir {
         if let Err(error) = disk::make_private(path) {
             info!(path = %path.display(), %error, "other users may be able to read the data directory");
         }
-        let space = Space::watch(path).map_err(unusable)?;
+        let cipher = conversion::convert(path, &mut record, encryption)?;
+        let space = Space::watch_with(path, cipher).map_err(unusable)?;
         Ok(Self { path: path.to_path_buf(), space, record: Mutex::new(record), _lock: lock })
     }
 
@@ -286,7 +320,7 @@ impl DataDir {
     }
 
     pub fn raft(&self) -> PathBuf {
-        self.path.join("raft")
+        self.path.join(RAFT)
     }
 
     pub fn state(&self) -> PathBuf {
@@ -387,6 +421,8 @@ fn draw(name: &str) -> MemberRecord {
         joins: false,
         removed: false,
         entries_lost: false,
+        encryption: None,
+        converting: false,
     }
 }
 

@@ -6,6 +6,7 @@
 
 pub mod audit_record;
 pub mod data_dir;
+pub mod encryption;
 pub mod etcd;
 pub mod keys;
 pub mod redaction;

@@ -11,9 +11,11 @@ use std::path::{Path, PathBuf};
 
 use api::{IDS_SKIPPED, RESTORED_FILE, SnapshotReader, continue_above};
 use bytes::Bytes;
+use disk::Cipher;
 use serde_json::{Map, Value, json};
 use tracing::{info, warn};
 
+use crate::encryption::Encryption;
 use crate::keys::{self, Keys};
 use crate::state::{Op, Revision, TXN_BYTES_MAX, TXN_OPERATIONS_MAX};
 use crate::wall_clock;
@@ -32,6 +34,7 @@ pub struct RestoredSnapshot {
     pub records: u64,
     /// The bound of timestamps, in nanoseconds of wall time.
     pub bound_ns: u64,
+    cipher: Cipher,
     /// Records with other values than in the file.
     adapted: BTreeMap<Bytes, Bytes>,
 }
@@ -39,6 +42,7 @@ pub struct RestoredSnapshot {
 /// The records of a snapshot, in parts that each fit into one log entry.
 pub struct Parts {
     reader: SnapshotReader<BufReader<File>>,
+    cipher: Cipher,
     /// The last part. These records are left out when the file is read.
     adapted: BTreeMap<Bytes, Bytes>,
     has_ended: bool,
@@ -48,7 +52,7 @@ pub struct Parts {
 
 impl RestoredSnapshot {
     /// Finds the snapshot in a data directory and reads all of it, because the checksum comes last.
-    pub fn find(data_dir: &Path) -> io::Result<Option<Self>> {
+    pub fn find(data_dir: &Path, encryption: &Encryption) -> io::Result<Option<Self>> {
         let path = data_dir.join(RESTORED_FILE);
         let about = |error: &io::Error, advice: &str| {
             io::Error::new(error.kind(), format!("{}: {error}; {advice}", path.display()))
@@ -59,12 +63,21 @@ impl RestoredSnapshot {
             Err(error) => return Err(about(&error, "this server must be able to read and remove it")),
         };
         let advice = "remove it, and run `pd-ctl snapshot restore` again with an undamaged file";
-        let found = Self::read(path.clone(), file).map_err(|error| about(&error, advice))?;
-        Ok(Some(found))
+        let damaged = |error: io::Error| about(&error, advice);
+        let mut reader = SnapshotReader::open(BufReader::new(file)).map_err(damaged)?;
+        let mut secrets = Vec::new();
+        if reader.is_encrypted() {
+            let (_, stored) = reader.next_record().map_err(damaged)?.unwrap_or_default();
+            let stored = serde_json::from_slice(&stored).map_err(|error| damaged(error.into()))?;
+            let unlocked = encryption.unlock(&stored);
+            secrets =
+                unlocked.map_err(|error| io::Error::other(format!("{}: {error}", path.display())))?.secrets;
+        }
+        let cipher = Cipher::new(secrets, encryption.rotation_period)?;
+        Ok(Some(Self::read(path.clone(), reader, cipher).map_err(damaged)?))
     }
 
-    fn read(path: PathBuf, file: File) -> io::Result<Self> {
-        let mut reader = SnapshotReader::open(BufReader::new(file))?;
+    fn read(path: PathBuf, mut reader: SnapshotReader<BufReader<File>>, cipher: Cipher) -> io::Result<Self> {
         let head = reader.head();
         if head.revision > REVISION_MAX {
             let text = format!("its revision {} exceeds the limit of {REVISION_MAX}", head.revision);
@@ -74,7 +87,7 @@ impl RestoredSnapshot {
         let of_interest =
             [keys.cluster(), keys.timestamp(), keys.alloc_id(), keys.keyspace_alloc_id(), keys.config()];
         let mut found = BTreeMap::new();
-        while let Some((key, value)) = reader.next_record()? {
+        while let Some((key, value)) = next_record(&mut reader, &cipher)? {
             if of_interest.iter().any(|known| *known == key) {
                 found.insert(Bytes::from(key), Bytes::from(value));
             }
@@ -93,6 +106,7 @@ impl RestoredSnapshot {
             revision: Revision(head.revision),
             records: reader.records(),
             bound_ns: bound_ns(&keys, &found)?,
+            cipher,
             adapted,
         })
     }
@@ -102,8 +116,17 @@ impl RestoredSnapshot {
     }
 
     pub fn parts(&self) -> io::Result<Parts> {
-        let reader = SnapshotReader::open(BufReader::new(File::open(&self.path)?))?;
-        Ok(Parts { reader, adapted: self.adapted.clone(), has_ended: false, next: None })
+        let mut reader = SnapshotReader::open(BufReader::new(File::open(&self.path)?))?;
+        if reader.is_encrypted() {
+            reader.next_record()?;
+        }
+        Ok(Parts {
+            reader,
+            cipher: self.cipher.clone(),
+            adapted: self.adapted.clone(),
+            has_ended: false,
+            next: None,
+        })
     }
 
     /// Removes the file from the data directory of a member that has its cluster. After a power cut, it must not come back.
@@ -147,13 +170,22 @@ impl Parts {
     }
 
     fn read(&mut self) -> io::Result<Option<(Bytes, Bytes)>> {
-        while let Some((key, value)) = self.reader.next_record()? {
+        while let Some((key, value)) = next_record(&mut self.reader, &self.cipher)? {
             if !self.adapted.contains_key(key.as_slice()) {
                 return Ok(Some((key.into(), value.into())));
             }
         }
         Ok(None)
     }
+}
+
+fn next_record(
+    reader: &mut SnapshotReader<BufReader<File>>,
+    cipher: &Cipher,
+) -> io::Result<Option<(Vec<u8>, Vec<u8>)>> {
+    let Some((key, value)) = reader.next_record()? else { return Ok(None) };
+    let value = if cipher.is_on() { cipher.decrypt(&key, &value)? } else { value };
+    Ok(Some((key, value)))
 }
 
 /// The records of the last IDs, raised above all IDs that other groups may have allocated since `records` were copied.
@@ -236,7 +268,7 @@ mod tests {
             (keys.timestamp(), keys::encode_be(9)),
         ];
         let directory = directory(&records);
-        let found = RestoredSnapshot::find(directory.path()).unwrap().unwrap();
+        let found = RestoredSnapshot::find(directory.path(), &Encryption::default()).unwrap().unwrap();
         assert_eq!((found.cluster_id, found.revision, found.records), (7, Revision(12), 7));
         assert_eq!(found.bound_ns, 9);
         let mut parts = found.parts().unwrap();
@@ -260,7 +292,7 @@ mod tests {
         assert_eq!(parts.next_part().unwrap(), None);
         RestoredSnapshot::remove_from(directory.path());
         RestoredSnapshot::remove_from(directory.path());
-        assert!(RestoredSnapshot::find(directory.path()).unwrap().is_none());
+        assert!(RestoredSnapshot::find(directory.path(), &Encryption::default()).unwrap().is_none());
     }
 
     #[test]
@@ -292,7 +324,8 @@ mod tests {
     fn a_file_that_cannot_be_restored_is_named_with_the_reason() {
         let keys = Keys::new(7);
         let refused = |directory: &tempfile::TempDir| {
-            let error = RestoredSnapshot::find(directory.path()).unwrap_err().to_string();
+            let error =
+                RestoredSnapshot::find(directory.path(), &Encryption::default()).unwrap_err().to_string();
             assert!(error.contains(RESTORED_FILE), "{error}");
             error
         };

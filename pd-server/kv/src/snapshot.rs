@@ -4,7 +4,9 @@
 use std::io;
 
 use api::{ClusterKeys, SnapshotEncoder, SnapshotHead};
+use disk::Cipher;
 
+use crate::data_dir::DataDir;
 use crate::keys::Keys;
 use crate::state::{KeyRange, Kv, KvError, PageLimit, Phase, Revision};
 
@@ -18,22 +20,46 @@ pub struct Snapshot {
     /// The keys that are still to be read.
     rest: KeyRange,
     encoder: SnapshotEncoder,
+    cipher: Cipher,
 }
 
 impl Snapshot {
+    /// If `kept_by` is an encrypted directory, the values are encrypted like its files, and the snapshot needs its master key.
+    ///
     /// # Errors
-    /// The record of a hand-back cannot be encoded.
-    pub fn begin(kv: &Kv, cluster_id: u64) -> Result<Self, KvError> {
+    /// One of the first records cannot be encoded.
+    pub fn begin(kv: &Kv, cluster_id: u64, kept_by: Option<&DataDir>) -> Result<Self, KvError> {
         let (phase, revision) = (kv.phase(), kv.revision());
-        let mut encoder = SnapshotEncoder::new(SnapshotHead { cluster_id, revision: revision.0 });
-        if let Phase::HandedBack(record) = phase {
-            serde_json::to_vec(&*record)
-                .map_err(io::Error::other)
-                .and_then(|record| encoder.add(ClusterKeys::new(cluster_id).stopped().as_bytes(), &record))
-                .map_err(|error| KvError::Storage(error.to_string()))?;
+        let head = SnapshotHead { cluster_id, revision: revision.0 };
+        let secrets = kept_by.and_then(|dir| dir.record().encryption);
+        let mut snapshot = Self {
+            keys: Keys::new(cluster_id),
+            revision,
+            rest: KeyRange { start: bytes::Bytes::new(), end: None },
+            encoder: if secrets.is_some() {
+                SnapshotEncoder::encrypted(head)
+            } else {
+                SnapshotEncoder::new(head)
+            },
+            cipher: kept_by.map(|dir| dir.space().cipher().clone()).unwrap_or_default(),
+        };
+        if let Some(secrets) = secrets {
+            snapshot
+                .encoder
+                .add(b"secrets", &serde_json::to_vec(&secrets).map_err(failed)?)
+                .map_err(failed)?;
         }
-        let rest = KeyRange { start: bytes::Bytes::new(), end: None };
-        Ok(Self { keys: Keys::new(cluster_id), revision, rest, encoder })
+        if let Phase::HandedBack(record) = phase {
+            snapshot.add(
+                ClusterKeys::new(cluster_id).stopped().as_bytes(),
+                &serde_json::to_vec(&*record).map_err(failed)?,
+            )?;
+        }
+        Ok(snapshot)
+    }
+
+    fn add(&mut self, key: &[u8], value: &[u8]) -> Result<(), KvError> {
+        self.encoder.add(key, &self.cipher.encrypt(key, value)).map_err(failed)
     }
 
     #[must_use]
@@ -49,10 +75,16 @@ impl Snapshot {
         let kvs = kv.first(&self.rest, PAGE, self.revision)?;
         let Some(last) = kvs.last() else { return Ok((self.encoder.finish(), None)) };
         // Leases end with their group, and the new group has its own members.
-        for kv in kvs.iter().filter(|kv| kv.lease == 0 && !self.keys.is_of_this_group(&kv.key)) {
-            self.encoder.add(&kv.key, &kv.value).map_err(|error| KvError::Storage(error.to_string()))?;
+        for kv in &kvs {
+            if kv.lease == 0 && !self.keys.is_of_this_group(&kv.key) {
+                self.add(&kv.key, &kv.value)?;
+            }
         }
         self.rest.start = KeyRange::single(last.key.clone()).end.unwrap_or_default();
         Ok((self.encoder.take(), Some(self)))
     }
+}
+
+fn failed(error: impl Into<io::Error>) -> KvError {
+    KvError::Storage(error.into().to_string())
 }

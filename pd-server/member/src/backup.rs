@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use pd_kv::data_dir::DataDir;
 use pd_kv::keys::Keys;
 use pd_kv::snapshot::Snapshot;
 use pd_kv::state::{Kv, Phase};
@@ -43,8 +44,10 @@ pub async fn keep_backups(pd: Arc<Pd>) {
             continue;
         };
         let (backups, kv) = (Backups::new(config, cluster_id, &pd.config.name), pd.kv.clone());
+        let data_dir = Arc::clone(&pd.members.directory().data_dir);
         let now = UNIX_EPOCH + Duration::from_millis(pd.clock.record_ms());
-        let mut attempt = pin!(pd.limits.low_priority().spawn_blocking(move || backups.update(&kv, now)));
+        let mut attempt =
+            pin!(pd.limits.low_priority().spawn_blocking(move || backups.update(&kv, &data_dir, now)));
         let done = match timeout(HANGS_AFTER, &mut attempt).await {
             Ok(done) => done,
             Err(_elapsed) => {
@@ -79,7 +82,7 @@ impl Backups {
 
     /// Writes a snapshot if one is due, and returns the time until the next. The files say when that is, so that a member which
     /// keeps restarting does not replace them all.
-    fn update(&self, kv: &Kv, now: SystemTime) -> io::Result<Duration> {
+    fn update(&self, kv: &Kv, data_dir: &DataDir, now: SystemTime) -> io::Result<Duration> {
         // An unwritable directory is reported even before there is a cluster.
         DirBuilder::new().recursive(true).mode(0o700).create(&self.config.dir)?;
         if kv.get(&Keys::new(self.cluster_id).cluster()).map_err(io::Error::other)?.is_none() {
@@ -93,7 +96,7 @@ impl Backups {
             return Ok(left);
         }
         let (draft, path) = (self.config.dir.join(format!("{}next.part", self.prefix)), self.path(now));
-        let written = self.write(kv, &draft).and_then(|()| fs::rename(&draft, &path));
+        let written = self.write(kv, data_dir, &draft).and_then(|()| fs::rename(&draft, &path));
         written.inspect_err(|_| drop(fs::remove_file(&draft)))?;
         // Unlike `disk::sync_folder`, a failure here must not end the process.
         match File::open(&self.config.dir)?.sync_all() {
@@ -104,10 +107,10 @@ impl Backups {
         Ok(self.config.interval)
     }
 
-    fn write(&self, kv: &Kv, path: &Path) -> io::Result<()> {
+    fn write(&self, kv: &Kv, data_dir: &DataDir, path: &Path) -> io::Result<()> {
         // The state can contain secrets of clients.
         let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-        let mut rest = Some(Snapshot::begin(kv, self.cluster_id).map_err(io::Error::other)?);
+        let mut rest = Some(Snapshot::begin(kv, self.cluster_id, Some(data_dir)).map_err(io::Error::other)?);
         while let Some(snapshot) = rest {
             let part;
             (part, rest) = snapshot.next_part(kv).map_err(io::Error::other)?;

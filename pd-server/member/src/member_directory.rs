@@ -55,7 +55,7 @@ pub struct MemberDirectory {
     pub(crate) backup_problem: Mutex<String>,
     /// A shadow has no other members and serves no stores, so its URLs need no checks.
     pub(crate) is_shadow: bool,
-    data_dir: Arc<DataDir>,
+    pub(crate) data_dir: Arc<DataDir>,
     view: StateView,
     /// The member records as last read. They are cached because they are needed often, and a read of the state may have
     /// to wait for writes.

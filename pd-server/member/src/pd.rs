@@ -140,7 +140,7 @@ impl Pd {
             check_origin(&config, &clock).await?;
         }
         let facts = Facts::of(&config.data_dir);
-        let data_dir = Arc::new(DataDir::open(&config.data_dir, &config.name)?);
+        let data_dir = Arc::new(open_data_dir(&config).await?);
         let (regions, regions_thread) = Regions::start(data_dir.path(), data_dir.space())?;
         let (state, space) = (data_dir.state(), data_dir.space().clone());
         // This blocks: it waits for space on a full disk, and converts a state of format 1.
@@ -400,6 +400,22 @@ async fn origin(
     }
 }
 
+/// Probes get their responses meanwhile, because a conversion can take seconds.
+async fn open_data_dir(config: &Config) -> Result<DataDir, StartError> {
+    let (path, name, encryption) = (config.data_dir.clone(), config.name.clone(), config.encryption.clone());
+    match (encryption.is_on(), &encryption.master_key) {
+        (false, _) => {}
+        (true, Some(_)) => {
+            info!("the data is encrypted with AES-256-GCM, whichever mode data-encryption-method names");
+        }
+        (true, None) => warn!(
+            "encryption protects nothing, because its keys are stored in plain text; set security.encryption.master-key"
+        ),
+    }
+    let opened = tokio::task::spawn_blocking(move || DataDir::open_with(&path, &name, &encryption));
+    Ok(opened.await.map_err(io::Error::other)??)
+}
+
 async fn read_data_dir(path: &Path) -> Result<Inheritance, StartError> {
     let path = path.to_path_buf();
     let read = tokio::task::spawn_blocking({
@@ -411,8 +427,8 @@ async fn read_data_dir(path: &Path) -> Result<Inheritance, StartError> {
 
 /// The snapshot with which the first leader starts, if there is one in the data directory.
 async fn restored(config: &Config, clock: &WallClock) -> Result<Option<Arc<RestoredSnapshot>>, StartError> {
-    let path = config.data_dir.clone();
-    let found = tokio::task::spawn_blocking(move || RestoredSnapshot::find(&path));
+    let (path, encryption) = (config.data_dir.clone(), config.encryption.clone());
+    let found = tokio::task::spawn_blocking(move || RestoredSnapshot::find(&path, &encryption));
     let Some(found) = found.await.map_err(io::Error::other)?? else { return Ok(None) };
     if config.initial_cluster.len() > 1 || !config.join.is_empty() {
         let reason = format!(

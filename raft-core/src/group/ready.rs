@@ -111,7 +111,7 @@ impl Group {
     fn append_entries(&mut self, ready: &mut Ready, env: &mut Env) -> Vec<Entry> {
         let entries = ready.take_entries();
         if !entries.is_empty() {
-            env.batch.append(self.id, &entries);
+            env.batch.append(self.id, &crate::log::encrypted(env.space.cipher(), self.id, &entries));
         }
         entries
     }

@@ -13,6 +13,7 @@
 //! its group.
 
 mod cache;
+mod encryption;
 mod files;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
@@ -25,7 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use disk::{Space, Threshold, end_process, sync_folder};
+use disk::{Cipher, Space, Threshold, end_process, sync_folder};
 use parking_lot::Mutex;
 use prost::Message as _;
 use proto::eraftpb as wire;
@@ -36,6 +37,8 @@ use raft_engine::{Command, Config, Engine, LogBatch, MessageExt, ReadableSize, R
 use crate::{Counters, Error, Result};
 use files::{LogFiles, exit_on_failed_sync};
 
+pub(crate) use encryption::encrypted;
+pub use encryption::rewrite;
 pub(crate) use storage::{GroupLog, MadeSnapshot, SnapshotSlot};
 pub(crate) use writer::LogWriter;
 
@@ -71,6 +74,7 @@ type LogEngine = Engine<LogFiles>;
 #[derive(Clone)]
 pub(crate) struct Log {
     engine: Arc<LogEngine>,
+    cipher: Cipher,
     dir: PathBuf,
     counters: Arc<Counters>,
     /// The engine's own lock is free again after a failed sync, and a second purge would retry that before the process exits.
@@ -112,8 +116,13 @@ impl Log {
         let engine = Engine::open_with_file_system(config, files).map_err(|e| folder(e.to_string()))?;
         // The engine syncs the names of later files, but not that of the first one.
         sync_folder(dir)?;
-        let log =
-            Self { engine: Arc::new(engine), dir: dir.to_path_buf(), counters, purging: Arc::default() };
+        let log = Self {
+            engine: Arc::new(engine),
+            cipher: space.cipher().clone(),
+            dir: dir.to_path_buf(),
+            counters,
+            purging: Arc::default(),
+        };
         log.repeat_lost_cuts()?;
         Ok(log)
     }
@@ -183,7 +192,7 @@ impl Log {
 
     /// Opens a group's log for raft-rs.
     pub fn group(&self, group: u64, found: &Found, conf_state: raft::eraftpb::ConfState) -> GroupLog {
-        GroupLog::new(self.engine.clone(), group, found, conf_state)
+        GroupLog::new(self.engine.clone(), self.cipher.clone(), group, found, conf_state)
     }
 
     /// Writes and syncs the batch of a round, for all groups at once. A failure ends the process, because memory and

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use disk::Cipher;
 use prost::Message as _;
 use proto::raftcore::{LogStart, SnapshotDescriptor};
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
@@ -37,6 +38,7 @@ pub(crate) struct MadeSnapshot {
 /// The log of one group. The engine has all entries, and the newest are also in memory.
 pub(crate) struct GroupLog {
     engine: Arc<LogEngine>,
+    cipher: Cipher,
     group: u64,
     initial: RaftState,
     start: LogStart,
@@ -47,9 +49,16 @@ pub(crate) struct GroupLog {
 }
 
 impl GroupLog {
-    pub(super) fn new(engine: Arc<LogEngine>, group: u64, found: &Found, conf_state: ConfState) -> Self {
+    pub(super) fn new(
+        engine: Arc<LogEngine>,
+        cipher: Cipher,
+        group: u64,
+        found: &Found,
+        conf_state: ConfState,
+    ) -> Self {
         Self {
             engine,
+            cipher,
             group,
             initial: RaftState::new(found.hard_state.clone(), conf_state),
             start: found.start,
@@ -111,6 +120,8 @@ impl GroupLog {
             let count = self
                 .engine
                 .fetch_entries_to::<Entries>(self.group, low, cached_from, Some(limit), &mut entries)
+                .map_err(|e| raft::Error::Store(StorageError::Other(Box::new(e))))?;
+            super::encryption::decrypt(&self.cipher, self.group, &mut entries)
                 .map_err(|e| raft::Error::Store(StorageError::Other(Box::new(e))))?;
             if (count as u64) < cached_from - low {
                 return Ok(entries);

@@ -201,7 +201,13 @@ fn open_with_small_files(dir: &Path) -> Log {
         ..Config::default()
     };
     let engine = Engine::open_with_file_system(config, Arc::new(LogFiles { space: Arc::default() })).unwrap();
-    Log { engine: Arc::new(engine), dir: dir.into(), counters: Arc::default(), purging: Arc::default() }
+    Log {
+        cipher: Cipher::default(),
+        engine: Arc::new(engine),
+        dir: dir.into(),
+        counters: Arc::default(),
+        purging: Arc::default(),
+    }
 }
 
 fn write(log: &Log, fill: impl FnOnce(&mut WriteBatch)) {

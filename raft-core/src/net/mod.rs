@@ -78,6 +78,11 @@ pub trait Inbound: Send + Sync + 'static {
     fn disk_full(&self) -> bool {
         false
     }
+
+    /// The cipher of the files in that folder.
+    fn cipher(&self) -> disk::Cipher {
+        disk::Cipher::default()
+    }
 }
 
 impl Inbound for Handle {
@@ -95,6 +100,10 @@ impl Inbound for Handle {
 
     fn disk_full(&self) -> bool {
         Handle::disk_full(self)
+    }
+
+    fn cipher(&self) -> disk::Cipher {
+        Handle::cipher(self)
     }
 }
 

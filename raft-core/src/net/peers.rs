@@ -133,10 +133,11 @@ impl Transport for Peers {
             }
             return;
         };
+        let cipher = self.reports.get().map(Handle::cipher).unwrap_or_default();
         let (me, handshake, permits) = (self.me.clone(), self.handshake.clone(), self.snapshots.clone());
         self.tokio.spawn(async move {
             let Ok(permit) = permits.acquire_owned().await else { return };
-            let sent = snapshot::send(&address, &*handshake, envelope, open).await;
+            let sent = snapshot::send(&address, &*handshake, envelope, open, cipher).await;
             drop(permit);
             if let Err(error) = &sent {
                 tracing::warn!(group, to, address, %error, "a snapshot could not be sent");

@@ -1,13 +1,16 @@
 //! Transfer of a snapshot over the network. The first chunk brings the Raft message. Each chunk has a part of the file,
 //! with a checksum.
 
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use disk::Cipher;
 use futures::{Stream, StreamExt};
-use proto::raftcore::{Envelope, SnapshotChunk};
+use prost::Message as _;
+use proto::raftcore::{Envelope, SnapshotChunk, SnapshotDescriptor};
 use tokio::fs::File;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Status};
 
@@ -23,20 +26,36 @@ pub(super) async fn send(
     handshake: &dyn Handshake,
     envelope: Envelope,
     file: std::fs::File,
+    cipher: Cipher,
 ) -> Result<(), GreetError> {
     let unreadable = |e: std::io::Error| GreetError::Unreachable {
         address: address.into(),
         reason: format!("our own file: {e}"),
     };
-    let total = file.metadata().map_err(unreadable)?.len();
+    let total = match envelope
+        .message
+        .as_ref()
+        .and_then(|message| message.snapshot.as_ref())
+        .filter(|_| cipher.is_on())
+    {
+        // An encrypted file is longer than its content.
+        Some(snapshot) => {
+            SnapshotDescriptor::decode(snapshot.data.clone()).map_err(|e| unreadable(e.into()))?.bytes
+        }
+        None => file.metadata().map_err(unreadable)?.len(),
+    };
     let mut client = connect_admitted(address, handshake).await?;
-    let mut request = Request::new(chunks(envelope, total, File::from_std(file)));
+    let mut request = Request::new(chunks(envelope, total, cipher.reader(file)));
     request.metadata_mut().insert_bin(IDENTITY, MetadataValue::from_bytes(&handshake.greeting()));
     client.snapshot(request).await.map(|_| ()).map_err(|status| failure(address, &status))
 }
 
 /// The chunks of a file. A read error ends them early, which the receiver notices.
-fn chunks(envelope: Envelope, total_bytes: u64, file: File) -> impl Stream<Item = SnapshotChunk> + Send {
+fn chunks(
+    envelope: Envelope,
+    total_bytes: u64,
+    file: impl Read + Send + 'static,
+) -> impl Stream<Item = SnapshotChunk> + Send {
     let state = (Some(envelope), file, 0);
     futures::stream::unfold(state, move |(mut envelope, mut file, offset)| async move {
         let first = envelope.is_some();
@@ -44,10 +63,12 @@ fn chunks(envelope: Envelope, total_bytes: u64, file: File) -> impl Stream<Item 
             return None;
         }
         let mut data = vec![0; CHUNK_BYTES.min(usize::try_from(total_bytes - offset).unwrap_or(CHUNK_BYTES))];
-        if let Err(error) = file.read_exact(&mut data).await {
-            tracing::warn!(%error, offset, "a snapshot file cannot be read");
-            return None;
-        }
+        let read = tokio::task::spawn_blocking(move || file.read_exact(&mut data).map(|()| (data, file)))
+            .await
+            .ok()?;
+        let (data, file) = read
+            .inspect_err(|error| tracing::warn!(%error, offset, "a snapshot file cannot be read"))
+            .ok()?;
         let crc32 = crc32fast::hash(&data);
         let next = offset + data.len() as u64;
         let chunk =
@@ -103,7 +124,7 @@ async fn receive_into(
         if crc32fast::hash(&chunk.data) != chunk.crc32 {
             return Err(Status::data_loss(format!("the chunk at {received} does not match its checksum")));
         }
-        file.write_all(&chunk.data).await.map_err(io)?;
+        file.write_all(&inbound.cipher().frames(&chunk.data)).await.map_err(io)?;
         received += chunk.data.len() as u64;
     }
     // The whole file is checked against the snapshot's descriptor and synced before raft-rs gets the message.
@@ -127,7 +148,7 @@ mod tests {
     async fn sent(bytes: &[u8], dir: &Path) -> Vec<SnapshotChunk> {
         let path = dir.join("made");
         std::fs::write(&path, bytes).unwrap();
-        let file = File::open(path).await.unwrap();
+        let file = std::fs::File::open(path).unwrap();
         chunks(envelope(), bytes.len() as u64, file).collect().await
     }
 

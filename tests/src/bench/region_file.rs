@@ -113,13 +113,13 @@ fn written_bytes() -> Result<u64> {
 }
 
 fn write_file(folder: &Path, known: &RegionReader, ids: &[RegionId]) -> Result<()> {
-    let mut file = RegionFile::new(folder);
+    let mut file = RegionFile::new(folder, &disk::Cipher::default());
     let written = if file.read().is_some() { file.append(known, ids) } else { file.write_all(known) };
     Ok(written?)
 }
 
 fn load_file(folder: &Path, _: usize) -> Result<RegionIndex> {
-    Ok(RegionFile::new(folder).read().context("the file is missing")?.load(NOW))
+    Ok(RegionFile::new(folder, &disk::Cipher::default()).read().context("the file is missing")?.load(NOW))
 }
 
 /// Writes protobuf messages to one file, each after its checksum and its length.

@@ -22,6 +22,19 @@ pub(super) enum Origin {
     Joins(String),
 }
 
+/// Writes the master key with this number into `folder`, and returns the section that encrypts with it.
+pub fn encryption_toml(folder: &Path, key: u8) -> Result<String> {
+    let path = folder.join(format!("master-{key}.key"));
+    if !path.exists() {
+        std::fs::write(&path, hex::encode([key; 32]) + "\n")?;
+    }
+    Ok(format!(
+        "[security.encryption]\ndata-encryption-method = 'aes128-ctr'\n\
+         [security.encryption.master-key]\ntype = 'file'\npath = '{}'\n",
+        path.display()
+    ))
+}
+
 impl Member {
     pub(super) fn new(
         folder: &Path,
@@ -35,6 +48,9 @@ impl Member {
         let data = folder.join(name);
         let config = folder.join(format!("{name}.toml"));
         std::fs::write(&config, toml).with_context(|| format!("writing {}", config.display()))?;
+        if std::env::var_os("ENCRYPTED").is_some() && !toml.contains("encryption") {
+            std::fs::write(&config, format!("{toml}\n{}", encryption_toml(folder, 1)?))?;
+        }
         let (flag, value) = match origin {
             Origin::Begins(initial_cluster) => ("--initial-cluster", initial_cluster),
             Origin::Joins(urls) => ("--join", urls),
@@ -80,6 +96,11 @@ impl Member {
 
     pub fn data(&self) -> &Path {
         &self.data
+    }
+
+    /// Replaces the configuration file for the next start.
+    pub fn configure(&self, toml: &str) -> Result<()> {
+        Ok(std::fs::write(self.data.with_added_extension("toml"), toml)?)
     }
 
     pub fn process(&self) -> &Process {

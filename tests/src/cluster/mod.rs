@@ -32,7 +32,7 @@ use pd_client::Client;
 use proto::metapb::PeerRole;
 
 use crate::disk_image::DiskImage;
-pub use member::Member;
+pub use member::{Member, encryption_toml};
 pub use process::{Process, Start};
 pub use store::{HeldPeer, HeldRegion, Store};
 pub use wait::{TIMEOUT, eventually};

@@ -6,6 +6,7 @@ mod backups;
 mod bad_days;
 mod bad_starts;
 mod deployment_tools;
+mod encryption;
 mod full_disk;
 mod member_starts;
 mod members;

@@ -26,7 +26,8 @@ fn needed(operation: CutOperation) -> &'static [&'static str] {
         | CutOperation::RegionSplit
         | CutOperation::RegionPeers
         | CutOperation::LogCompaction
-        | CutOperation::Conversion => &[],
+        | CutOperation::Conversion
+        | CutOperation::Encryption => &[],
     }
 }
 

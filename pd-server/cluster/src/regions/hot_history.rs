@@ -3,12 +3,13 @@
 //! in which it led.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use disk::Cipher;
+use pd_kv::data_dir::HOT_HISTORY;
 use pd_kv::wall_clock;
 use pd_records::config::{ReplicatedConfig, Rotation};
 use pd_records::logging::RotatingFile;
@@ -21,8 +22,6 @@ use tracing::warn;
 
 use crate::LeaderSessions;
 
-/// Name of the file in the data directory.
-const FILE: &str = "hot-regions.log";
 /// Size of a file, and number of older ones. Together they hold the usual 7 days of three stores with 64 hot Regions each.
 const ROTATION: Rotation = Rotation { bytes_max: 16 << 20, age_max: None, files_max: Some(7) };
 /// Most records in a response. They take about 10 MiB.
@@ -133,8 +132,9 @@ impl HotRegionRecord {
 
 impl HotHistory {
     /// Opens the files in a data directory. If that fails, the member logs it and serves without them.
-    pub fn open(directory: &Path) -> Self {
-        let file = RotatingFile::open(&directory.join(FILE), ROTATION);
+    pub fn open(directory: &Path, cipher: &Cipher) -> Self {
+        let file =
+            RotatingFile::open(&directory.join(HOT_HISTORY), ROTATION).map(|file| file.encrypted_by(cipher));
         Self(file.inspect_err(|error| warn!(%error, "cannot record hot Regions")).ok().map(Arc::new))
     }
 
@@ -156,22 +156,17 @@ impl HotHistory {
         let kept_ms = i64::try_from(days).unwrap_or(i64::MAX).saturating_mul(DAY_MS);
         let since = now_ms().saturating_sub(kept_ms);
         let mut found = Vec::new();
-        for path in self.0.as_deref().map(RotatingFile::paths).unwrap_or_default() {
-            // The oldest file may just have been deleted.
-            let Ok(file) = File::open(path) else { continue };
-            for line in BufReader::new(file).lines().map_while(Result::ok) {
-                // After a power cut, a line can be incomplete.
-                let Ok(record) = serde_json::from_str::<HotRegionRecord>(&line) else { continue };
-                if record.update_time < since || !filter.accepts(&record) {
-                    continue;
-                }
-                if found.len() == RECORDS_MAX {
-                    return Err(format!(
-                        "more than {RECORDS_MAX} records match; ask for a shorter period, or for fewer stores or Regions"
-                    ));
-                }
-                found.push(record);
+        for line in self.0.iter().flat_map(|file| file.lines()) {
+            let Ok(record) = serde_json::from_str::<HotRegionRecord>(&line) else { continue };
+            if record.update_time < since || !filter.accepts(&record) {
+                continue;
             }
+            if found.len() == RECORDS_MAX {
+                return Err(format!(
+                    "more than {RECORDS_MAX} records match; ask for a shorter period, or for fewer stores or Regions"
+                ));
+            }
+            found.push(record);
         }
         Ok(found)
     }
@@ -246,7 +241,7 @@ mod tests {
     #[test]
     fn the_history_has_what_was_recorded_and_is_wanted() {
         let directory = tempfile::tempdir().unwrap();
-        let history = HotHistory::open(directory.path());
+        let history = HotHistory::open(directory.path(), &Cipher::default());
         let now = now_ms();
         let (old, read) =
             (record(7, now - 2 * DAY_MS, HotRegionType::Read), record(7, now, HotRegionType::Read));

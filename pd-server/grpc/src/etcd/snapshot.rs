@@ -28,7 +28,7 @@ impl SnapshotStream {
             |_| Status::resource_exhausted("etcdserver: another snapshot is being sent: try again later");
         let permit = call.limits().snapshots.try_take(1).map_err(busy)?;
         let cluster_id = pd.kv.cluster_id().ok_or_else(|| errors::no_leader(()))?;
-        let snapshot = Snapshot::begin(&pd.kv, cluster_id).map_err(errors::of_state)?;
+        let snapshot = Snapshot::begin(&pd.kv, cluster_id, None).map_err(errors::of_state)?;
         Ok(Self { header: header(pd, snapshot.revision()), rest: Some(snapshot), _permit: permit, call })
     }
 

@@ -9,9 +9,7 @@ use super::old_http;
 
 /// Fails if the old group encrypts its Regions and this member would not.
 pub(super) async fn check(old: &OldGroup, config: &Config) -> Result<(), String> {
-    let own = config.stated.get("security.encryption.data-encryption-method");
-    let encrypts = own.is_some_and(|method| method != "plaintext");
-    if encrypts || !old.has_encryption_keys().await.map_err(|error| error.to_string())? {
+    if config.encryption.is_on() || !old.has_encryption_keys().await.map_err(|error| error.to_string())? {
         return Ok(());
     }
     // The keys stay when encryption is turned off.

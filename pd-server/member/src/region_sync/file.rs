@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use disk::{Cipher, FrameWriter};
 use scheduler::{Refusal, RegionId, RegionIndex, RegionLoader, RegionReader, RegionRef, RegionReport, Time};
 use tracing::warn;
 
@@ -38,21 +39,22 @@ const APPENDED_SHARE: u64 = 8;
 #[derive(Debug)]
 pub struct RegionFile {
     directory: PathBuf,
+    cipher: Cipher,
     /// None if nothing can be appended: before the file is read or written, and after that has failed.
     open: Option<OpenRegionFile>,
 }
 
 #[derive(Debug)]
 struct OpenRegionFile {
-    file: File,
+    file: FrameWriter<File>,
     /// Size of the part that was written as a whole.
     whole_bytes: u64,
     appended_bytes: u64,
 }
 
 impl RegionFile {
-    pub fn new(directory: &Path) -> RegionFile {
-        RegionFile { directory: directory.to_path_buf(), open: None }
+    pub fn new(directory: &Path, cipher: &Cipher) -> RegionFile {
+        RegionFile { directory: directory.to_path_buf(), cipher: cipher.clone(), open: None }
     }
 
     /// Reads the file. None if there is none. If it is not damaged, changes can be appended to it.
@@ -61,8 +63,12 @@ impl RegionFile {
         let path = self.directory.join(FILE);
         let read = File::options().read(true).write(true).open(&path).and_then(|mut file| {
             let mut bytes = Vec::new();
-            file.read_to_end(&mut bytes)?;
-            Ok((file, FileContent::new(bytes.into())))
+            let damage = match self.cipher.reader(&mut file).read_to_end(&mut bytes) {
+                Err(error) if !self.cipher.is_on() => return Err(error),
+                read => read.err().map(|_| "an encrypted block is incomplete or damaged"),
+            };
+            let content = FileContent::new(bytes.into());
+            Ok((file, FileContent { damage: damage.or(content.damage), ..content }))
         });
         let (mut file, content) = match read {
             Ok(read) => read,
@@ -75,10 +81,11 @@ impl RegionFile {
         // Changes are appended after the data that was read.
         let damage = content.damage.map_or(Ok(()), |what| Err(io::Error::other(what)));
         match damage.and_then(|()| file.seek(SeekFrom::End(0))) {
-            Ok(end) => {
+            Ok(_) => {
                 let whole_bytes = content.whole().last().map_or(0, |block| block.end as u64);
-                let appended_bytes = end - whole_bytes;
-                self.open = Some(OpenRegionFile { file, whole_bytes, appended_bytes });
+                let appended_bytes = content.bytes.len() as u64 - whole_bytes;
+                self.open =
+                    Some(OpenRegionFile { file: self.cipher.writer(file), whole_bytes, appended_bytes });
             }
             Err(error) => {
                 warn!(file = %path.display(), %error, "some Regions in the file are lost; stores will report them");
@@ -116,8 +123,9 @@ impl RegionFile {
         Ok(())
     }
 
-    fn write_draft(&self, draft: &Path, reader: &RegionReader) -> io::Result<(File, u64)> {
-        let mut blocks = Blocks::new(BufWriter::with_capacity(1 << 20, File::create(draft)?));
+    fn write_draft(&self, draft: &Path, reader: &RegionReader) -> io::Result<(FrameWriter<File>, u64)> {
+        let mut blocks =
+            Blocks::new(BufWriter::with_capacity(1 << 20, self.cipher.writer(File::create(draft)?)));
         blocks.out.write_all(&HEAD)?;
         let mut key = Some(bytes::Bytes::new());
         while let Some(from) = key {
@@ -133,7 +141,7 @@ impl RegionFile {
         out.write_all(&END_OF_WHOLE)?;
         let file = out.into_inner().map_err(io::IntoInnerError::into_error)?;
         // The draft must be on the disk before it replaces a good file.
-        file.sync_all()?;
+        file.inner.sync_all()?;
         fs::rename(draft, self.directory.join(FILE))?;
         Ok((file, bytes))
     }
@@ -323,7 +331,7 @@ pub(super) mod tests {
         for n in 0..5_000 {
             index.put(Time(1), &report(region(n + 1, n, n + 1))).unwrap();
         }
-        let mut file = RegionFile::new(dir.path());
+        let mut file = RegionFile::new(dir.path(), &Cipher::default());
         assert!(file.load(Time(1)).is_none() && file.wants_all(0));
         assert!(file.append(&index.reader(), &[RegionId(1)]).is_err());
         file.write_all(&index.reader()).unwrap();
@@ -335,7 +343,7 @@ pub(super) mod tests {
         replace_last(&mut index, &mut file, 6_000);
         replace_last(&mut index, &mut file, 6_001);
         let all = |index: &RegionIndex| index.reader().scan(b"", b"", usize::MAX);
-        let mut file = RegionFile::new(dir.path());
+        let mut file = RegionFile::new(dir.path(), &Cipher::default());
         let loaded = file.load(Time(1)).unwrap();
         assert_eq!(loaded.reader().len(), 5_000);
         assert_eq!(all(&loaded)[..4_999], all(&index)[..4_999]);
@@ -369,13 +377,13 @@ pub(super) mod tests {
         let mut index = RegionIndex::default();
         let lost = report(region(9, 0, 0));
         index.put(Time(1), &lost).unwrap();
-        let mut file = RegionFile::new(dir.path());
+        let mut file = RegionFile::new(dir.path(), &Cipher::default());
         file.write_all(&index.reader()).unwrap();
         let mut recovered = lost;
         recovered.meta.epoch.version -= 1;
         index.replace(Time(1), &recovered).unwrap();
         file.append(&index.reader(), &[RegionId(9)]).unwrap();
-        let loaded = RegionFile::new(dir.path()).load(Time(1)).unwrap();
+        let loaded = RegionFile::new(dir.path(), &Cipher::default()).load(Time(1)).unwrap();
         assert_eq!(loaded.reader().get(b"a").unwrap().meta, recovered.meta);
     }
 }

@@ -56,6 +56,7 @@ const BEHIND_MAX_MS: u64 = 1_000;
 pub struct Regions {
     began: Instant,
     directory: PathBuf,
+    cipher: disk::Cipher,
     place: Mutex<IndexState>,
     moved: Condvar,
     known: ArcSwap<KnownRegions>,
@@ -121,7 +122,7 @@ impl Drop for Loan {
     fn drop(&mut self) {
         let is_lent = matches!(*self.regions.place.lock(), IndexState::Lent(number) if number == self.number);
         if is_lent {
-            self.end(self.regions.load(&mut RegionFile::new(&self.regions.directory)));
+            self.end(self.regions.load(&mut self.regions.file()));
         }
     }
 }
@@ -148,6 +149,7 @@ impl Regions {
         let regions = Arc::new(Regions {
             began: Instant::now(),
             directory: directory.to_path_buf(),
+            cipher: space.cipher().clone(),
             place: Mutex::new(IndexState::Loading),
             moved: Condvar::new(),
             known: ArcSwap::new(KnownRegions::of(&RegionIndex::default())),
@@ -158,7 +160,7 @@ impl Regions {
         let (stop, stopped) = mpsc::channel();
         let (own, space) = (Arc::clone(&regions), Arc::clone(space));
         let work = move || {
-            let mut file = RegionFile::new(&own.directory);
+            let mut file = own.file();
             let index = own.load(&mut file);
             let known = own.known();
             let writer = Writer { file, index_id: known.id, mark: known.reader.changes() };
@@ -168,6 +170,10 @@ impl Regions {
         };
         let thread = thread::Builder::new().name("regions".into()).spawn(work)?;
         Ok((regions, RegionsThread { stop: Some(stop), thread: Some(thread) }))
+    }
+
+    fn file(&self) -> RegionFile {
+        RegionFile::new(&self.directory, &self.cipher)
     }
 
     /// The current time, by the clock that all planners of this process share.
@@ -216,7 +222,7 @@ impl Regions {
                 warn!(
                     "the planner of the previous leader term has not stopped; reading the Regions from the file"
                 );
-                self.load(&mut RegionFile::new(&self.directory))
+                self.load(&mut self.file())
             }
         };
         (index, Loan { regions: Arc::clone(self), number })

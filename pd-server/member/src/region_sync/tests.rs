@@ -37,7 +37,8 @@ fn many_changes_are_written_in_key_order() {
     let dir = tempfile::tempdir().unwrap();
     let mut index = RegionIndex::default();
     let known = KnownRegions::of(&index);
-    let mut writer = Writer { file: RegionFile::new(dir.path()), index_id: known.id, mark: 0 };
+    let mut writer =
+        Writer { file: RegionFile::new(dir.path(), &disk::Cipher::default()), index_id: known.id, mark: 0 };
     let mut put = |regions: std::ops::Range<u64>| {
         for n in regions.rev() {
             index.put(Time(1), &report(region(n + 1, n, n + 1))).unwrap();
@@ -54,7 +55,10 @@ fn many_changes_are_written_in_key_order() {
     put(20..40_000);
     writer.write(&known, usize::MAX).unwrap();
     assert_ne!(inode(), first);
-    assert_eq!(RegionFile::new(dir.path()).read().unwrap().load(Time(1)).reader().len(), 40_000);
+    assert_eq!(
+        RegionFile::new(dir.path(), &disk::Cipher::default()).read().unwrap().load(Time(1)).reader().len(),
+        40_000
+    );
 }
 
 /// Otherwise, a member that is killed then would start with older epochs than it has already returned.
@@ -63,7 +67,8 @@ fn few_changes_are_written_immediately_even_if_the_whole_file_is_due() {
     let dir = tempfile::tempdir().unwrap();
     let mut index = RegionIndex::default();
     let known = KnownRegions::of(&index);
-    let mut writer = Writer { file: RegionFile::new(dir.path()), index_id: known.id, mark: 0 };
+    let mut writer =
+        Writer { file: RegionFile::new(dir.path(), &disk::Cipher::default()), index_id: known.id, mark: 0 };
     index.put(Time(1), &report(region(1, 0, 1))).unwrap();
     writer.write(&known, RESTING_REGIONS).unwrap();
     assert!(!writer.file.is_open(), "there is no file to append to");
@@ -75,5 +80,8 @@ fn few_changes_are_written_immediately_even_if_the_whole_file_is_due() {
         writer.write(&known, RESTING_REGIONS).unwrap();
     }
     assert!(writer.file.wants_all(0));
-    assert_eq!(RegionFile::new(dir.path()).read().unwrap().load(Time(1)).reader().len(), 40_000);
+    assert_eq!(
+        RegionFile::new(dir.path(), &disk::Cipher::default()).read().unwrap().load(Time(1)).reader().len(),
+        40_000
+    );
 }

@@ -84,7 +84,7 @@ mod tests {
             // The last Region reaches the end of the key space.
             index.put(Time(1), &report(region(n + 1, n, (n + 1) % 20_000))).unwrap();
         }
-        let mut file = RegionFile::new(dir.path());
+        let mut file = RegionFile::new(dir.path(), &disk::Cipher::default());
         file.write_all(&index.reader()).unwrap();
         // One Region has changed, and one covers several blocks after merges.
         let newer = [region(30_000, 77, 78), region(30_001, 500, 9_000)];
@@ -96,7 +96,7 @@ mod tests {
         index.put(Time(1), &report(newest)).unwrap();
         file.append(&index.reader(), &[RegionId(30_001)]).unwrap();
 
-        let content = RegionFile::new(dir.path()).read().unwrap();
+        let content = RegionFile::new(dir.path(), &disk::Cipher::default()).read().unwrap();
         let unread = UnreadRegions::of(&content, Time(1)).unwrap();
         assert!(unread.blocks.len() > 5, "{} blocks", unread.blocks.len());
         let whole = index.reader();

@@ -101,7 +101,7 @@ impl File {
 /// and no signs, and it hardly checks its two maps.
 fn is_tolerated(setting: &Setting, value: &Toml) -> bool {
     match (setting.kind, value) {
-        _ if setting.effect == SettingEffect::Refused => false,
+        _ if setting.path == super::encryption::METHOD => false,
         _ if !has_effect(setting) => true,
         (SettingKind::Whole, Toml::Integer(_)) | (SettingKind::Duration, Toml::Integer(0)) => true,
         (SettingKind::Duration, Toml::String(text)) if text.starts_with('-') => true,

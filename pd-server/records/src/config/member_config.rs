@@ -114,19 +114,19 @@ sections! {
 
     /// Encryption on disk.
     Encryption {
-        data_encryption_method: String = "plaintext".into(), Refused,
-            "cipher for encrypting Region metadata at rest", range: "plaintext|aes128-ctr|aes192-ctr|aes256-ctr";
-        data_key_rotation_period: ReadableDuration = hours(168), NotYet, "how long a data key is used";
+        data_encryption_method: String = "plaintext".into(), AtStart,
+            "any value but plaintext encrypts the member's data, always with AES-256-GCM", range: "plaintext|aes128-ctr|aes192-ctr|aes256-ctr";
+        data_key_rotation_period: ReadableDuration = hours(168), AtStart, "how long a data key is used for new data";
         master_key: MasterKey = MasterKey::default(), Section, "the key that encrypts the data keys";
     }
 
     /// The key that encrypts the data keys.
     MasterKey {
-        r#type: String = "plaintext".into(), NotYet, "kind of the master key", range: "plaintext|kms|file";
+        r#type: String = "plaintext".into(), AtStart, "kind of the master key; kms is rejected", range: "plaintext|kms|file";
         key_id: String = String::new(), NotYet, "ID of the master key";
         region: String = String::new(), NotYet, "cloud region of the key management service";
         endpoint: String = String::new(), NotYet, "address of the key management service";
-        path: String = String::new(), NotYet, "file with the master key";
+        path: String = String::new(), AtStart, "file with the master key, in 64 hexadecimal digits";
     }
 
     /// The web page.

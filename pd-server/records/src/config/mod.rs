@@ -13,6 +13,7 @@ mod cluster_config;
 mod controller;
 mod document;
 mod draft;
+mod encryption;
 mod error;
 mod file;
 mod flags;
@@ -73,7 +74,6 @@ use self::file::File;
 use self::host::Host;
 pub use self::log::{LogConfig, LogFormat, LogLevel, Rotation};
 use self::member_config::{Dashboard, MemberConfig};
-use self::setting::SettingEffect;
 use self::unapplied::SCHEDULERS;
 use crate::access::Rules;
 use crate::address;
@@ -124,6 +124,7 @@ pub struct Config {
     pub rules: Option<Arc<Rules>>,
     /// How logs show user data.
     pub redaction: Redaction,
+    pub encryption: pd_kv::encryption::Encryption,
     /// The member's own settings as they are shown, including those without effect.
     own: MemberConfig,
     /// The values of the file. The replicated settings among them count at the first start of the group.
@@ -177,11 +178,11 @@ impl Config {
 
     fn resolve(flags: &Flags, file: &File, host: &Host) -> Result<Self, ConfigError> {
         let stated = file.stated();
-        check_protections(&stated)?;
         let flagged = flags.given();
         let mut own = MemberConfig::read(stated.iter().chain(&flagged))?;
         let tls = security::tls(&own.security)?;
         let rules = security::rules(&own.security.roles, &tls)?;
+        let encryption = encryption::read(&own.security.encryption, &stated, &file.mistakes)?;
         let redaction = security::redaction(&own.security.redact_info_log)?;
         let folder = flags.data_dir.clone().or_else(|| own.data_dir.as_ref().map(PathBuf::from));
         let folder = folder.filter(|folder| *folder != Path::new(""));
@@ -378,6 +379,7 @@ impl Config {
             missing_hosts,
             rules,
             redaction,
+            encryption,
             election_interval: stated.contains_key("election-interval").then_some(own.election_interval.0),
             own,
             stated,
@@ -386,21 +388,6 @@ impl Config {
             without_effect,
             file_mistakes,
         })
-    }
-}
-
-/// Rejects to start without a requested protection that does not exist yet. A log line about it would be overlooked.
-fn check_protections(stated: &Stated) -> Result<(), ConfigError> {
-    let is_asked = |(name, value): &(&&str, &Value)| {
-        catalog::named(name)
-            .is_some_and(|setting| setting.effect == SettingEffect::Refused && setting.default != **value)
-    };
-    match stated.iter().find(is_asked) {
-        Some((key, _)) => Err(wrong(
-            key,
-            "encryption at rest is not supported; remove this setting and encrypt the disk instead",
-        )),
-        None => Ok(()),
     }
 }
 

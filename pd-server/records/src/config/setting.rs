@@ -44,8 +44,6 @@ pub enum SettingEffect {
     AtStart,
     /// The setting has no effect yet.
     NotYet,
-    /// The setting requests a protection that does not exist yet, so a member with this setting does not start.
-    Refused,
     /// A section. Its settings have their own effects.
     Section,
     /// The setting configures something that this program does not need.
@@ -187,13 +185,9 @@ impl SettingEffect {
         match self {
             Self::AtOnce => "at once",
             Self::AtStart => "at start",
-            Self::NotYet
-            | Self::Refused
-            | Self::Section
-            | Self::Unneeded
-            | Self::OnlyShown
-            | Self::Renamed
-            | Self::Gone => "none yet",
+            Self::NotYet | Self::Section | Self::Unneeded | Self::OnlyShown | Self::Renamed | Self::Gone => {
+                "none yet"
+            }
         }
     }
 }

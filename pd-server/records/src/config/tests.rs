@@ -276,10 +276,36 @@ fn errors_name_the_setting_and_the_expected_value() {
         ("--shadow http://a:1 --initial-cluster a=http://a:9", "", "initial-cluster: a shadow keeps no data"),
         ("--shadow http://a:1 --adopt http://a:1", "", "--adopt: a shadow keeps no data"),
         ("--adopt 10.0.0.1:2379", "", "--adopt: \"10.0.0.1:2379\""),
+        ("", "[security.encryption]\ndata-encryption-method = 'aes'", "data-encryption-method"),
         (
             "",
-            "[security.encryption]\ndata-encryption-method = 'aes128-ctr'",
-            "encryption at rest is not supported",
+            "[security.encryption]\ndata-encryption-method = 'aes128-ctr'\nmaster-key.type = 'kms'",
+            "kms is not supported",
+        ),
+        (
+            "",
+            "[security.encryption]\ndata-encryption-method = 'aes128-ctr'\nmaster-key.type = 'fil'",
+            "master-key.type",
+        ),
+        (
+            "",
+            "[security.encryption]\ndata-encryption-method = 'aes128-ctr'\nmaster-key.type = 'file'",
+            "master-key.path: is missing",
+        ),
+        (
+            "",
+            "[security.encryption]\ndata-encryption-method = 'aes128-ctr'\nmasterkey.type = 'file'",
+            "unknown key",
+        ),
+        (
+            "",
+            "[security.encryption]\ndata-encryption-method = 'aes128-ctr'\nmaster-key.path = '/k'",
+            "would not be used",
+        ),
+        (
+            "",
+            "[security.encryption]\ndata-encryption-method = 'aes128-ctr'\nmaster-key = { type = 'file', path = '/no/key' }",
+            "/no/key",
         ),
         ("--advertise-client-urls http://a:1/x", "", "advertise-client-urls"),
         ("--join http://127.0.0.1:2379", "", "join: http://127.0.0.1:2379 is this member's own"),

@@ -2,8 +2,7 @@
 //! that it does not depend on the settings of the log.
 
 use std::collections::VecDeque;
-use std::fs::File;
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,8 +11,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use api::{AuditChange, AuditEntry, AuditList};
+use disk::Cipher;
 use parking_lot::Mutex;
 use pd_kv::audit_record::Change;
+use pd_kv::data_dir::AUDIT_LOGS;
 use pd_kv::redaction::user_data;
 use pd_kv::wall_clock::now_ms;
 use pd_limits::cut;
@@ -24,8 +25,6 @@ use super::rotating::RotatingFile;
 use crate::author::Author;
 use crate::config::Rotation;
 
-/// Names of the files in the data directory: for most requests, and for frequent ones.
-const FILES: [&str; 2] = ["audit.log", "audit_keys.log"];
 /// Size of a file, and number of older ones.
 const ROTATION: Rotation = Rotation { bytes_max: 8 << 20, age_max: None, files_max: Some(3) };
 /// Most bytes of the lines in a response, for each of the two kinds of files.
@@ -56,19 +55,23 @@ struct AuditState {
     member: String,
     /// Whether users want this log.
     is_wanted: AtomicBool,
-    /// In the order of [`FILES`]. Empty if they cannot be opened.
+    /// In the order of [`AUDIT_LOGS`]. Empty if they cannot be opened.
     files: Vec<RotatingFile>,
     /// Lines that are not in these files yet.
-    waiting: Mutex<[Vec<String>; FILES.len()]>,
+    waiting: Mutex<[Vec<String>; AUDIT_LOGS.len()]>,
     /// Held while lines are written, so that they stay in order. The value is the time of the last write.
     writing: Mutex<Instant>,
 }
 
 impl AuditLog {
     /// Opens the log in a data directory. If that fails, the member reports it and serves without an audit log.
-    pub fn open(directory: &Path, member: &str) -> Self {
-        let files: Result<Vec<_>, _> =
-            FILES.iter().map(|name| RotatingFile::open(&directory.join(name), ROTATION)).collect();
+    pub fn open(directory: &Path, cipher: &Cipher, member: &str) -> Self {
+        let files: Result<Vec<_>, _> = AUDIT_LOGS
+            .iter()
+            .map(|name| {
+                RotatingFile::open(&directory.join(name), ROTATION).map(|file| file.encrypted_by(cipher))
+            })
+            .collect();
         let files = files.inspect_err(|error| warn!(%error, "there is no audit log")).unwrap_or_default();
         let (waiting, writing) = (Mutex::default(), Mutex::new(Instant::now()));
         let is_wanted = AtomicBool::new(true);
@@ -153,21 +156,18 @@ impl AuditLog {
 /// Adds the newest entries of a period to `list`, from a file and its older ones.
 fn read_newest(file: &RotatingFile, period_ms: &RangeInclusive<u64>, list: &mut AuditList) {
     let (mut lines, mut bytes) = (VecDeque::new(), 0);
-    for path in file.paths() {
-        let Ok(file) = File::open(path) else { continue };
-        for line in BufReader::new(file).lines().map_while(Result::ok) {
-            let Ok(entry) = serde_json::from_str::<AuditEntry>(&line) else { continue };
-            if !period_ms.contains(&entry.at_ms) {
-                continue;
-            }
-            bytes += line.len();
-            lines.push_back((line.len(), entry));
-            while bytes > READ_BYTES_MAX
-                && let Some((first, _)) = lines.pop_front()
-            {
-                bytes -= first;
-                list.more = true;
-            }
+    for line in file.lines() {
+        let Ok(entry) = serde_json::from_str::<AuditEntry>(&line) else { continue };
+        if !period_ms.contains(&entry.at_ms) {
+            continue;
+        }
+        bytes += line.len();
+        lines.push_back((line.len(), entry));
+        while bytes > READ_BYTES_MAX
+            && let Some((first, _)) = lines.pop_front()
+        {
+            bytes -= first;
+            list.more = true;
         }
     }
     list.entries.extend(lines.into_iter().map(|(_, entry)| entry));
@@ -180,14 +180,14 @@ mod tests {
     #[test]
     fn a_change_is_one_line_whatever_its_texts_contain() {
         let directory = tempfile::tempdir().unwrap();
-        let log = AuditLog::open(directory.path(), "pd-1");
+        let log = AuditLog::open(directory.path(), &Cipher::default(), "pd-1");
         let author = Author { address: "10.0.0.1:5".into(), caller: "a\nb".into(), ..Author::default() };
         let change = Change { name: "x".into(), before: "\u{1b}[2J".into(), after: "\r\n".into() };
         let request =
             AuditedRequest { author, by: "certificate \"ops\"".into(), ..AuditedRequest::default() };
         log.write(&request, "{\n}", vec![change.clone()]);
         log.write(&request, &"x".repeat(5_000), vec![change; 3]);
-        let text = std::fs::read_to_string(directory.path().join(FILES[0])).unwrap();
+        let text = std::fs::read_to_string(directory.path().join(AUDIT_LOGS[0])).unwrap();
         assert_eq!(text.lines().count(), 2, "{text}");
         assert!(text.chars().all(|c| c == '\n' || !c.is_control()), "{text:?}");
         let found = log.read(&(0..=u64::MAX));
@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn many_writes_of_keys_do_not_hide_the_change_of_a_person() {
         let directory = tempfile::tempdir().unwrap();
-        let log = AuditLog::open(directory.path(), "pd-1");
+        let log = AuditLog::open(directory.path(), &Cipher::default(), "pd-1");
         let by = |by: &str, is_frequent| AuditedRequest {
             by: by.into(),
             is_frequent,

@@ -3,10 +3,11 @@
 //! `pd-2026-12-20T07-50-30.123.log`.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, BufRead, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use disk::Cipher;
 use parking_lot::Mutex;
 
 use crate::config::Rotation;
@@ -14,6 +15,7 @@ use crate::config::Rotation;
 pub struct RotatingFile {
     files: LogFiles,
     rotation: Rotation,
+    cipher: Cipher,
     open: Mutex<OpenLogFile>,
 }
 
@@ -37,9 +39,26 @@ impl RotatingFile {
         let file = append(path)?;
         let bytes = file.metadata()?.len();
         let open = Mutex::new(OpenLogFile { file, bytes });
-        let log = Self { files: LogFiles::new(path), rotation, open };
+        let log = Self { files: LogFiles::new(path), rotation, cipher: Cipher::default(), open };
         log.remove_old(SystemTime::now());
         Ok(log)
+    }
+
+    #[must_use]
+    pub fn encrypted_by(self, cipher: &Cipher) -> Self {
+        Self { cipher: cipher.clone(), ..self }
+    }
+
+    /// The lines of all files that can be read, the oldest first. After a power cut, one can be incomplete.
+    pub fn lines(&self) -> impl Iterator<Item = String> {
+        let open = |path: PathBuf| -> io::Result<Box<dyn BufRead>> {
+            Ok(match self.cipher.is_on() {
+                true => Box::new(io::Cursor::new(self.cipher.intact(fs::read(path)?))),
+                false => Box::new(io::BufReader::new(File::open(path)?)),
+            })
+        };
+        // The oldest file may just have been deleted.
+        self.paths().into_iter().flat_map(open).flat_map(|file| file.lines().map_while(Result::ok))
     }
 
     /// All files of the log. The oldest comes first.
@@ -138,9 +157,9 @@ impl Write for &RotatingFile {
         if open.bytes > 0 && open.bytes.saturating_add(line.len() as u64) > self.rotation.bytes_max {
             self.rotate(&mut open);
         }
-        let written = open.file.write(line)?;
-        open.bytes += written as u64;
-        Ok(written)
+        let stored = self.cipher.frames(line);
+        open.bytes += stored.len() as u64;
+        open.file.write_all(&stored).map(|()| line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -34,6 +34,8 @@ pub enum CutOperation {
     LogCompaction,
     /// A member and a store convert their data directories of format 1
     Conversion,
+    /// A member encrypts its data directory, and goes on writing
+    Encryption,
 }
 
 impl CutOperation {
@@ -59,6 +61,7 @@ impl CutOperation {
             CutOperation::RegionSplit => store::split_regions(folder).await,
             CutOperation::RegionPeers => store::add_peers(folder).await,
             CutOperation::Conversion => store::convert(folder).await,
+            CutOperation::Encryption => pd::encrypt(folder).await,
         };
         recorder?.finish().await
     }

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use hyper::Method;
 
 use super::{SIZES, write_sizes, write_small};
-use crate::cluster::{TIMEOUT, eventually, http};
+use crate::cluster::{TIMEOUT, encryption_toml, eventually, http};
 use crate::membership::{group_is, leader, leader_url};
 use crate::power_cut::clients::Writer;
 use crate::power_cut::ledger::Fact;
@@ -37,6 +37,21 @@ pub async fn compact_log(folder: &Path) -> Result<ClusterRecorder> {
     write_sizes(&writer, &SIZES, 0..2).await?;
     write_small(&writer, WRITERS, 0..COMPACTED_ENTRIES / WRITERS, 20).await?;
     write_sizes(&writer, &SIZES, 2..3).await?;
+    Ok(recorder)
+}
+
+pub async fn encrypt(folder: &Path) -> Result<ClusterRecorder> {
+    let mut recorder = ClusterRecorder::prepare(folder, 1, 0, "")?;
+    // The first start is not recorded. Data that exists afterwards counts as synced.
+    recorder.cluster.start_members()?;
+    recorder.cluster.wait_for_pd_leader().await?;
+    write_sizes(&Writer::meta(&recorder.ledger, &recorder.cluster.endpoints()).await?, &SIZES, 0..1).await?;
+    recorder.cluster.member(0).kill()?;
+    recorder.cluster.members()[0].configure(&encryption_toml(folder, 2)?)?;
+    recorder.start_member(0)?;
+    recorder.cluster.wait_for_pd_leader().await?;
+    write_sizes(&Writer::meta(&recorder.ledger, &recorder.cluster.endpoints()).await?, &SIZES[..2], 1..2)
+        .await?;
     Ok(recorder)
 }
 

@@ -278,8 +278,8 @@ codes! {
         "Immediately.",
         "Add a store with the labels that the message names, or change the default rule with `pd-ctl config set max-replicas N`. `pd-ctl config placement-rules show` lists the other rules. TiDB removes the rule of a dropped table only after `tidb_gc_life_time`.";
     GcStalled, "GC_STALLED", Blocked, "Garbage collection has stopped",
-        "The GC safe point has stopped advancing although nothing holds it back, so disks fill up and reads slow down. Keyspaces with their own garbage collection are not checked.",
-        "When it is older than 24 h, unless it has advanced within about the last hour, as it does with a long `tidb_gc_life_time`.",
+        "The GC safe point has stopped advancing, so disks fill up and reads slow down. Keyspaces with their own garbage collection are not checked.",
+        "When it is older than 24 h, unless it has advanced within about the last hour, as it does with a long `tidb_gc_life_time`. If `GC_HELD_BACK` explains it, only after 3 days.",
         "Check that a TiDB is running and that `tidb_gc_enable` is on, and look for `gc worker` in the TiDB logs. If you have just raised `tidb_gc_life_time`, the safe point stands still for that long, so mute this check.";
     SchedulingHalted, "SCHEDULING_HALTED", Attention, "Scheduling is halted",
         "Nothing is repaired, balanced or split, because `halt-scheduling` is on or an unsafe recovery is running. The code is also used when only repairs have stopped: the rule or replica checker is paused, `replica-schedule-limit` is 0, or `enable-make-up-replica` or `enable-remove-down-replica` is off.",

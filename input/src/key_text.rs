@@ -100,6 +100,7 @@ impl Style<'_> {
         let rests = [&first, &after].map(|key| split_table(key).map_or(&[][..], |(_, rest)| rest));
         match (Table::of(start), Table::of(end)) {
             _ if start.is_empty() && end.is_empty() => "all keys".to_owned(),
+            _ if start.is_empty() => format!("everything before {}", self.key(end)),
             (Some(table), _) if start == table.start_key() && end == table.end_key() => from,
             (Some(table), _) if end == table.end_key() => format!("{from} to the table's end"),
             (Some(table), Some(same)) if table == same => {
@@ -110,6 +111,7 @@ impl Style<'_> {
                     [[b'_', b'i', ..], [b'_', b'r', ..]] => {
                         format!("{}, the rows before {until}, and everything from {since}", self.table(table))
                     }
+                    [[], _] => format!("{from}, everything before {until}"),
                     _ => format!("{from} to before {until}"),
                 }
             }
@@ -130,7 +132,8 @@ impl Style<'_> {
             },
             [b'_', b'i', index @ ..] => match split_integer(index) {
                 Some((id, values)) => {
-                    let name = (self.index)(table, id & INDEX_ID_BITS).unwrap_or_else(|| id.to_string());
+                    let id = id & INDEX_ID_BITS;
+                    let name = (self.index)(table, id).unwrap_or_else(|| id.to_string());
                     if values.is_empty() {
                         format!("index {name}")
                     } else {

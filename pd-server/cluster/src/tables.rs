@@ -33,8 +33,6 @@ const CONCURRENT: usize = 8;
 const SERVERS_MAX: usize = 3;
 /// The definition of a table with thousands of partitions fits into this.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
-/// A name without a database is looked for in at most this many.
-const DATABASES_MAX: usize = 1_000;
 /// TiDB's own databases, which a search for a bare name leaves out.
 const SYSTEM_DATABASES: [&str; 5] =
     ["mysql", "sys", "information_schema", "performance_schema", "metrics_schema"];
@@ -198,7 +196,7 @@ impl TableNames {
                 let all = self.0.get::<Vec<Database>>(&servers, "/schema").await?.unwrap_or_default();
                 let is_of_users =
                     |name: &String| !SYSTEM_DATABASES.iter().any(|it| it.eq_ignore_ascii_case(name));
-                all.iter().map(|it| it.db_name.text()).filter(is_of_users).take(DATABASES_MAX).collect()
+                all.iter().map(|it| it.db_name.text()).filter(is_of_users).collect()
             }
         };
         let requests: Vec<_> =

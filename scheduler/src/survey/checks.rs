@@ -259,6 +259,8 @@ pub(super) fn health(survey: &Survey) -> ClusterHealth {
         && !learning
         && blamed.is_empty()
         && !all_are_silent
+        // A store with only learners is not blamed yet, and may be restarting or on hold.
+        && !input.expected().any(|store| store.status.health.trouble() == Some(StoreTrouble::Disconnected))
     {
         let (in_service, needed) = (shortage.stores as u64, shortage.needed as u64);
         findings.push(Finding {

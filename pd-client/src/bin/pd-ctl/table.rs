@@ -217,7 +217,7 @@ mod tests {
     fn known_lists_have_their_columns() {
         let regions = json!({"count": 1, "regions": [{"id": 7, "start_key": "", "end_key": "74",
             "peers": [{"store_id": 1}, {"store_id": 20}], "leader": {"store_id": 1}, "approximate_size": 3}]});
-        let expected = "ID  START  END  LEADER  STORES  SIZE MiB  KEYS  COVERS\n7          74   1       1,20    3               the start to before \"t\"\n";
+        let expected = "ID  START  END  LEADER  STORES  SIZE MiB  KEYS  COVERS\n7          74   1       1,20    3               everything before \"t\"\n";
         assert_eq!(of(&regions, Some(&REGIONS)), expected);
         assert_eq!(of(&regions["regions"][0], Some(&REGIONS)), expected, "a single one, too");
     }

@@ -25,7 +25,10 @@ pub fn headline(finding: &Finding, part: &ClusterPart) -> Option<String> {
         (_, FindingKind::RepairsPaused { .. }) => "Repairs are paused",
         (_, FindingKind::RepairsOff) => "Repairs are switched off",
         (_, FindingKind::RepairBlocked) => {
-            return part.health.findings.iter().find(|short| blocks(short, finding)).map(of_shortage);
+            let short = part.health.findings.iter().find(|short| blocks(short, finding)).map(of_shortage);
+            let has_no_target = matches!(finding.reason, Some(Refusal::NoTarget { .. })) && part.lacks_stores;
+            let lost = part.health.findings.iter().find(|it| has_no_target && is_lost(it));
+            return short.or_else(|| headline(lost?, part));
         }
         _ => return lacks_stores(finding).then(|| of_shortage(finding)),
     };
@@ -46,6 +49,11 @@ fn of_location(outage: &Outage) -> Option<String> {
 pub fn lacks_stores(finding: &Finding) -> bool {
     matches!(finding.kind, FindingKind::TooFewStores { .. })
         || finding.cause == Some(RegionCause::TooFewStores)
+}
+
+/// True if stores are the cause that have been silent for long enough to be replaced.
+fn is_lost(finding: &Finding) -> bool {
+    matches!(finding.cause, Some(RegionCause::Store(_, StoreTrouble::Down) | RegionCause::AllStores(_)))
 }
 
 fn of_shortage(finding: &Finding) -> String {
@@ -81,6 +89,8 @@ pub fn outlook(finding: &Finding, part: &ClusterPart) -> Option<String> {
         (FindingKind::Region(_), Some(RegionCause::Store(_, trouble))) => {
             if part.health.findings.iter().any(stops_repairs) {
                 "PD replaces no replica until repairs are resumed"
+            } else if part.lacks_stores {
+                "PD has too few stores left to replace the replicas; restart or add one, and stop no other"
             } else if trouble == StoreTrouble::Disconnected {
                 // A new leader gives every store time to report.
                 let grace = part.health.began.after_ms(RECORD_MS_MAX.min(part.max_store_down_ms));
@@ -107,9 +117,18 @@ mod tests {
     use super::*;
 
     fn health(findings: Vec<Finding>) -> Health {
+        health_of(findings, false)
+    }
+
+    fn health_of(findings: Vec<Finding>, lacks_stores: bool) -> Health {
         let health = ClusterHealth { findings, ..ClusterHealth::default() };
-        let part =
-            ClusterPart { health, at: Time(90_000), max_store_down_ms: 1_800_000, ..ClusterPart::default() };
+        let part = ClusterPart {
+            health,
+            at: Time(90_000),
+            max_store_down_ms: 1_800_000,
+            lacks_stores,
+            ..ClusterPart::default()
+        };
         let leader =
             MemberPart { leader: Some("pd".into()), leading: true, serves: true, ..MemberPart::default() };
         health_status(Some(&part), &leader)
@@ -143,6 +162,17 @@ mod tests {
         assert_eq!(headlines(vec![outage(9)]), ["2 stores in zone z2 are down"]);
         let halted = health(vec![outage(2), Finding::of(FindingKind::Halted)]).checks.remove(0);
         assert_eq!(halted.outlook.unwrap(), "PD replaces no replica until repairs are resumed");
+    }
+
+    #[test]
+    fn without_a_spare_store_a_lost_one_is_one_entry_that_promises_no_repair() {
+        let reason =
+            Refusal::NoTarget { region: RegionId(7), stores: 3, up: 2, because: Vec::new(), needs: None };
+        let blocked = Finding { reason: Some(reason), ..Finding::of(FindingKind::RepairBlocked) };
+        let health = health_of(vec![lost(RegionTrouble::Short, 1, StoreTrouble::Down), blocked], true);
+        let entries = health.entries();
+        assert_eq!((entries.len(), entries[0][1].title()), (1, "Store 1 is down"));
+        assert!(entries[0][0].outlook.as_ref().unwrap().starts_with("PD has too few stores"));
     }
 
     #[test]

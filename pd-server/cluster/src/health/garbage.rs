@@ -17,6 +17,10 @@ use super::status::{bare, single};
 /// A blocker is reported once it holds garbage collection back by this time, in ms. Working backups and changefeeds
 /// need less, and TiDB keeps 10 min by default.
 const HELD_MS_MIN: u64 = 24 * 60 * 60 * 1_000;
+/// Garbage collection counts as stopped after this time in ms, whatever holds it back.
+const EXCUSED_MS: u64 = 3 * HELD_MS_MIN;
+/// The safe point stops at its blocker, or up to one round of garbage collection before it. In ms.
+const NEAR_MS: u64 = 60 * 60 * 1_000;
 /// A read that ends within this time is repeated for each status.
 const CHEAP: Duration = Duration::from_millis(5);
 /// After a longer read, the pause is this many times its excess, up to [`REST_MAX`].
@@ -70,7 +74,23 @@ impl GcNeeds {
     }
 }
 
-pub fn check(need: &GcNeed, now_ms: u64) -> Option<Check> {
+/// `standing` is the safe point, unless it has advanced lately. A blocker that explains it needs only attention at first.
+pub fn checks(need: Option<&GcNeed>, standing: Option<u64>, now_ms: u64) -> Vec<Check> {
+    let mut held = need.and_then(|need| check(need, now_ms));
+    let stalled = standing.and_then(|safe_point| stalled(safe_point, now_ms));
+    let Some(stalled) = stalled else { return Vec::from_iter(held) };
+    let explains = |held: &&mut Check| held.since_ms <= stalled.since_ms.map(|ms| ms + NEAR_MS);
+    if let Some(cause) = held.as_mut().filter(explains) {
+        if stalled.oldest_ms < Some(EXCUSED_MS) {
+            return Vec::from_iter(held);
+        }
+        cause.headline.clone_from(&stalled.headline);
+        return vec![Check { next: cause.next.clone(), ..stalled }, cause.clone()];
+    }
+    [stalled].into_iter().chain(held).collect()
+}
+
+fn check(need: &GcNeed, now_ms: u64) -> Option<Check> {
     match need {
         Ok(blocker) => held_back(blocker, now_ms),
         Err(error) => {
@@ -80,8 +100,7 @@ pub fn check(need: &GcNeed, now_ms: u64) -> Option<Check> {
     }
 }
 
-/// `safe_point` has not advanced lately.
-pub fn stalled(safe_point: u64, now_ms: u64) -> Option<Check> {
+fn stalled(safe_point: u64, now_ms: u64) -> Option<Check> {
     let since_ms = safe_point >> LOGICAL_BITS;
     let age_ms = now_ms.checked_sub(since_ms).filter(|age_ms| *age_ms >= HELD_MS_MIN)?;
     let summary = format!("garbage collection has stopped, and its safe point is {} old", duration(age_ms));
@@ -127,6 +146,21 @@ mod tests {
     use pd_records::gc::GcBarrier;
 
     use super::*;
+
+    #[test]
+    fn a_barrier_excuses_a_standing_safe_point_only_if_it_is_the_cause_and_only_for_days() {
+        const NOW_MS: u64 = 1_700_000_000_000;
+        let codes = |barrier_h: u64, safe_point_h: u64| {
+            let [ts, safe_point] =
+                [barrier_h, safe_point_h].map(|hours| (NOW_MS - hours * 3_600_000) << LOGICAL_BITS);
+            let barrier = GcBarrier { id: "br".into(), ts, expires_at_s: None };
+            let need = Ok(Blocker::Barrier { barrier, is_global: false });
+            Vec::from_iter(checks(Some(&need), Some(safe_point), NOW_MS).iter().map(|check| check.code))
+        };
+        assert_eq!(codes(26, 26), [Code::GcHeldBack]);
+        assert_eq!([codes(26, 720), codes(72, 72)], [[Code::GcStalled, Code::GcHeldBack]; 2]);
+        assert_eq!(codes(1, 26), [Code::GcStalled]);
+    }
 
     #[test]
     fn a_service_that_blocks_garbage_collection_for_a_day_is_reported() {

@@ -20,14 +20,21 @@ struct Named {
 /// Turns each `headline` from a template into its text. In a template, `{}` stands for the stores or members of all checks that
 /// have this template.
 pub fn fill(checks: &mut [Check]) {
-    let key = |check: &Check| (check.headline.clone(), check.stores.is_empty());
+    let is_of_members = |check: &Check| matches!(check.subjects.first(), Some(Subject::Member(_)));
+    let key = |check: &Check| (check.headline.clone(), is_of_members(check), check.muted_until_ms.is_some());
     let mut named: BTreeMap<_, Named> = BTreeMap::new();
     for check in &*checks {
         named.entry(key(check)).or_default().add(check);
     }
     let texts: BTreeMap<_, _> = named.iter().map(|(key, named)| (key, named.text(&key.0))).collect();
     for check in checks {
-        check.headline = texts[&key(check)].clone();
+        // If the stores that cause a problem are muted, its group names none.
+        let has_names = !named[&key(check)].is_empty() || !check.headline.contains("{}");
+        check.headline = if has_names {
+            texts[&key(check)].clone()
+        } else {
+            check.code.headline().replace("{}", "a store")
+        };
     }
 }
 
@@ -43,6 +50,10 @@ impl Named {
         if check.code == Code::RegionNoQuorum && check.cause.is_some() {
             self.without_quorum += check.count;
         }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.stores.is_empty() && self.members.is_empty()
     }
 
     fn text(&self, template: &str) -> String {
@@ -101,6 +112,15 @@ mod tests {
         assert_eq!(
             headlines(vec![of_stores(Code::DrainBlocked, &[1, 2])]),
             ["The drain of stores 1 and 2 is stuck"]
+        );
+    }
+
+    #[test]
+    fn a_muted_store_has_its_own_headline() {
+        let muted = Check { muted_until_ms: Some(1), ..of_stores(Code::StoreDown, &[1]) };
+        assert_eq!(
+            headlines(vec![muted, of_stores(Code::StoreDown, &[4])]),
+            ["Store 1 is down", "Store 4 is down"]
         );
     }
 

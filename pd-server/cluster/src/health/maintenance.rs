@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use api::{Check, Code, Hold, Severity};
 use input::number_text::duration;
 
-use super::status::of_stores;
+use super::status::{is_plain, of_stores};
 use crate::store_names;
 
 /// A hold is expiring for this time in ms, or for its last quarter if that is shorter.
@@ -28,8 +28,9 @@ impl HoldsInForce {
         hold.until_ms.saturating_sub(self.now_ms)
     }
 
-    fn is_planned(&self, check: &Check) -> bool {
-        matches!(check.code, Code::RegionShort | Code::StoreDisconnected)
+    pub fn is_planned(&self, check: &Check) -> bool {
+        // A learner on a silent store counts as leftover.
+        matches!(check.code, Code::RegionShort | Code::RegionLeftover | Code::StoreDisconnected)
             && !check.stores.is_empty()
             && check.stores.iter().all(|store| self.of(*store).is_some())
     }
@@ -49,14 +50,17 @@ pub fn apply(checks: &mut Vec<Check>, holds: &HoldsInForce, as_of_ms: u64) {
         format!("{} {} down", store_names(stores), if stores.len() == 1 { "is" } else { "are" })
     };
 
-    let outlook =
-        Some(format!("PD keeps the replicas until the hold ends in {}", duration(holds.left_ms(first))));
+    let outlook = Some(format!(
+        "PD keeps the replicas until the hold ends in {}; stop no other store meanwhile",
+        duration(holds.left_ms(first))
+    ));
 
     let is_failure = |check: &Check| check.severity <= Severity::Degraded && !check.stores.is_empty();
     if checks.iter().any(|check| is_failure(check) && !holds.is_planned(check)) {
         for check in checks.iter_mut().filter(|check| holds.is_planned(check)) {
             check.next.retain(|step| !step.starts_with("pd-ctl hold "));
             check.outlook.clone_from(&outlook);
+            check.headline += " for maintenance";
         }
     } else {
         checks.retain(|check| !holds.is_planned(check));
@@ -79,7 +83,12 @@ pub fn apply(checks: &mut Vec<Check>, holds: &HoldsInForce, as_of_ms: u64) {
             stopped.iter().copied().filter(|store| holds.of(*store) == Some(hold)).collect();
         let summary =
             format!("{}, and the hold expires in {}", are_down(&stores), duration(holds.left_ms(hold)));
-        let next = vec![format!("pd-ctl hold {} --for 1h", hold.selector)];
+        let by = if is_plain(&hold.by) {
+            hold.by.clone()
+        } else {
+            format!("'{}'", hold.by.replace('\'', "'\\''"))
+        };
+        let next = vec![format!("pd-ctl hold {} --for 1h --by {by}", hold.selector)];
         let outlook = Some("once the hold has expired, PD treats the stop as a failure".to_owned());
         checks.push(Check {
             next,
@@ -91,7 +100,9 @@ pub fn apply(checks: &mut Vec<Check>, holds: &HoldsInForce, as_of_ms: u64) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::status::bare;
+    use scheduler::{ClusterHealth, Finding, FindingKind, RegionCause, RegionTrouble, StoreId, StoreTrouble};
+
+    use super::super::status::{ClusterPart, MemberPart, bare, health_status};
     use super::*;
 
     /// Stores 1 and 2 are on hold for two hours.
@@ -103,6 +114,35 @@ mod tests {
         let mut checks = down.iter().map(short).collect();
         apply(&mut checks, &HoldsInForce { all: vec![hold], now_ms: minute * 60_000 }, 0);
         checks.iter().map(|check| format!("{} {}", check.code, check.summary)).collect()
+    }
+
+    #[test]
+    fn a_failure_during_maintenance_has_its_own_entry_before_the_planned_stop() {
+        let hold = Hold {
+            selector: "1".into(),
+            stores: vec![1],
+            until_ms: 100,
+            by: "Al's team".into(),
+            ..Hold::default()
+        };
+        let lost = |store| Finding {
+            cause: Some(RegionCause::Store(StoreId(store), StoreTrouble::Disconnected)),
+            ..Finding::of(FindingKind::Region(RegionTrouble::Short))
+        };
+        let part = ClusterPart {
+            health: ClusterHealth { findings: vec![lost(1), lost(4)], ..ClusterHealth::default() },
+            ..ClusterPart::default()
+        };
+        let holds = HoldsInForce { all: vec![hold], now_ms: 99 };
+        let checks = health_status(
+            Some(&part),
+            &MemberPart { leader: Some("pd".into()), serves: true, holds, ..MemberPart::default() },
+        )
+        .checks;
+        let headlines =
+            ["Store 4 is down", "The hold of store 1 expires soon", "Store 1 is down for maintenance"];
+        assert_eq!(Vec::from_iter(checks.iter().map(Check::title)), headlines);
+        assert_eq!(checks[1].next, [r"pd-ctl hold 1 --for 1h --by 'Al'\''s team'"]);
     }
 
     #[test]

@@ -109,6 +109,7 @@ pub async fn collect(monitor: &HealthMonitor) -> MemberPart {
         gc_need,
         standing_safe_point,
         holds: HoldsInForce::default(),
+        mutes: Vec::new(),
         shadow: pd.shadow.as_ref().map(|shadow| shadow.state()),
         handed_back: match pd.kv.phase() {
             Phase::HandedBack(record) => Some(record),

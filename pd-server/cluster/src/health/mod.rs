@@ -174,18 +174,18 @@ impl HealthMonitor {
                 None => (None, None, None),
             }
         };
-        let ((part, planner_stuck_ms, cluster), member, muted) =
+        let ((part, planner_stuck_ms, cluster), member, mutes) =
             tokio::join!(cluster, member::collect(self), self.mutes());
         let holds = maintenance::HoldsInForce {
             all: cluster.as_ref().map(|cluster| cluster.holds.in_force()).unwrap_or_default(),
             now_ms: self.pd.clock.record_ms(),
         };
         let mut health =
-            status::health_status(part.as_ref(), &MemberPart { planner_stuck_ms, holds, ..member });
+            status::health_status(part.as_ref(), &MemberPart { planner_stuck_ms, holds, mutes, ..member });
         if let Some(cluster) = cluster {
             self.name_tables(&cluster, &mut health.checks).await;
         }
-        mutes::apply(health, &muted)
+        health
     }
 
     async fn name_tables(&self, cluster: &crate::Cluster, checks: &mut [Check]) {
@@ -363,16 +363,17 @@ impl HealthMonitor {
         let owed = PendingAnswer::since_now(&self.asked);
         let ask = async {
             let question = |planner: &mut Planner, now| {
-                (
-                    planner.survey_input(now),
-                    WorkFacts::ask(planner, now),
-                    planner.config().max_store_down_time_ms,
-                )
+                let part = ClusterPart {
+                    max_store_down_ms: planner.config().max_store_down_time_ms,
+                    lacks_stores: !planner.short_rules(now).is_empty(),
+                    ..ClusterPart::default()
+                };
+                (planner.survey_input(now), WorkFacts::ask(planner, now), part)
             };
-            let (input, facts, max_store_down_ms) = cluster.plan(question).await.ok()?;
+            let (input, facts, part) = cluster.plan(question).await.ok()?;
             let connected = input.stores.iter().filter(|it| it.status.health.sends_heartbeats());
             let resolved = cluster.min_resolved(connected.map(|it| it.store.0).collect()).await.ok()?;
-            Some((input, facts, max_store_down_ms, resolved.by_store))
+            Some((input, facts, ClusterPart { resolved: resolved.by_store.into_iter().collect(), ..part }))
         };
         let input = tokio::select! {
             input = ask => input,
@@ -380,7 +381,7 @@ impl HealthMonitor {
             () = session.ended() => return,
         };
         drop(owed);
-        let Some((input, facts, max_store_down_ms, resolved)) = input else { return };
+        let Some((input, facts, asked)) = input else { return };
         let kept = self
             .surveyed
             .lock()
@@ -424,10 +425,9 @@ impl HealthMonitor {
                     dr_status: cluster.dr_status(),
                     is_recovering: cluster.is_recovering(),
                     filling: filling_stores::find(&cluster),
-                    resolved: resolved.into_iter().collect(),
-                    max_store_down_ms,
                     // A shadow moves nothing itself.
                     work: if self.pd.shadow.is_some() { Vec::new() } else { work },
+                    ..asked
                 };
                 let made = Instant::now();
                 *self.surveyed.lock() = Some(Surveyed {

@@ -20,7 +20,7 @@ use super::installation::{self, Installation};
 use super::maintenance::{self, HoldsInForce};
 use super::security::{self, MemberSecurity};
 use super::{
-    dr_auto_sync, filling_stores, findings, garbage, headlines, resolved_ts, schedule_denied, switch,
+    dr_auto_sync, filling_stores, findings, garbage, headlines, mutes, resolved_ts, schedule_denied, switch,
     unreached_stores,
 };
 use crate::{DrStatus, UnreachedStore};
@@ -77,6 +77,8 @@ pub struct ClusterPart {
     pub resolved: Vec<(u64, u64)>,
     pub work: Vec<api::Work>,
     pub max_store_down_ms: u64,
+    /// Whether too few connected stores match some placement rule.
+    pub lacks_stores: bool,
 }
 
 /// The state of this member, and its view of the other members.
@@ -126,6 +128,7 @@ pub struct MemberPart {
     /// The GC safe point, unless it has advanced lately. Only the leader reads it.
     pub standing_safe_point: Option<u64>,
     pub holds: HoldsInForce,
+    pub mutes: Vec<api::Mute>,
     /// Set if this member leads and announces a URL that does not work.
     pub wrong_url: Option<WrongUrl>,
     /// Set if this member leads and most clients reach only a follower.
@@ -170,8 +173,7 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         found.extend(timestamps(member));
         found.extend(availability::paused(member));
         found.extend(settings(member));
-        let held_back = member.gc_need.as_ref().and_then(|need| garbage::check(need, member.as_of_ms));
-        found.extend(held_back.or_else(|| garbage::stalled(member.standing_safe_point?, member.as_of_ms)));
+        found.extend(garbage::checks(member.gc_need.as_ref(), member.standing_safe_point, member.as_of_ms));
     } else if found.is_empty() {
         let leader = member.leader.as_deref().unwrap_or("the leader");
         let summary = format!("this is only {}'s view, because it could not reach {leader}", member.name);
@@ -194,10 +196,9 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
     if let Some(stopped) = switch::stopped(member.handed_back.as_deref(), &member.switch) {
         found = vec![stopped];
     }
-    found.sort_by_key(|check| (check.severity, check.code));
-    headlines::fill(&mut found);
-    Health {
-        verdict: found.first().map_or(Severity::Ok, |check| check.severity),
+    found.sort_by_key(|check| (check.severity, member.holds.is_planned(check), check.code));
+    let health = Health {
+        verdict: Severity::Ok,
         as_of_ms: member.as_of_ms,
         member: member.name.clone(),
         leader: member.leader.clone(),
@@ -217,7 +218,10 @@ pub fn health_status(cluster: Option<&ClusterPart>, member: &MemberPart) -> Heal
         checks: found,
         muted: Vec::new(),
         shadow: member.shadow.clone(),
-    }
+    };
+    let mut health = mutes::apply(health, &member.mutes);
+    headlines::fill(&mut health.checks);
+    health
 }
 
 /// The survey assumes that all replicas work, so its result only holds while no Region or store has a problem.
@@ -495,7 +499,7 @@ fn stalled(member: &MemberPart) -> Option<Check> {
 }
 
 /// True if a shell takes the text as one word without a special meaning.
-fn is_plain(text: &str) -> bool {
+pub(super) fn is_plain(text: &str) -> bool {
     !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'))
 }
 

@@ -1,5 +1,7 @@
 //! Finds the keys of a table of TiDB.
 
+use std::time::Duration;
+
 use api::{ApiError, TableRange};
 use axum::extract::{RawQuery, State};
 use dashboard::response;
@@ -7,6 +9,7 @@ use input::key_text::Table;
 use pd_cluster::tables::{Found, TableNames};
 use pd_front::Need::Read;
 use pd_front::Responder::Local;
+use tokio::time::timeout;
 
 use super::annotation;
 use super::error_response::{ErrorResponse, V2Result};
@@ -17,6 +20,8 @@ use crate::routing::Route;
 const KEYSPACE_MAX: usize = (1 << 24) - 1;
 /// Most tables that the error for an ambiguous name lists.
 const CANDIDATES_MAX: usize = 5;
+/// A bare name costs one request to TiDB for each database. This is enough to try three servers.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(7);
 
 pub fn routes() -> Vec<Route> {
     vec![Route::get("/pd/api/v2/table", Read, Local, table).documented(annotation!(table))]
@@ -64,7 +69,12 @@ async fn by_name(tables: &TableNames, keyspace: Option<u32>, name: &str) -> Resu
         let text = format!("name is {name:?}, it must be like orders, shop.orders or t_118");
         return Err(ErrorResponse::parameter("name", text));
     }
-    let found = tables.find(keyspace, database, table).await;
+    let found = timeout(SEARCH_TIMEOUT, tables.find(keyspace, database, table)).await.map_err(|_| {
+        ErrorResponse::missing(
+            "name",
+            format!("TiDB has not found {name:?} in time; name its database, as in shop.orders"),
+        )
+    })?;
     let mut found = found.map_err(|error| ErrorResponse::missing("name", error.to_string()))?;
     if found.len() > 1 {
         let names: Vec<&str> = found.iter().take(CANDIDATES_MAX).map(|it| it.name.as_str()).collect();

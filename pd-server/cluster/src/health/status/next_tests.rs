@@ -146,7 +146,13 @@ fn statuses() -> [Health; 13] {
     let silent = findings().into_iter().filter(is_silent).collect();
     let stopped =
         ClusterPart { health: ClusterHealth { findings: silent, ..ClusterHealth::default() }, ..whole() };
-    let hold = api::Hold { selector: "4".into(), stores: vec![4], until_ms: 100, ..api::Hold::default() };
+    let hold = api::Hold {
+        selector: "4".into(),
+        stores: vec![4],
+        until_ms: 100,
+        by: "alice".into(),
+        ..api::Hold::default()
+    };
     let held = |now_ms| MemberPart {
         holds: HoldsInForce { all: vec![hold.clone()], now_ms },
         as_of_ms: 1_700_000_000_000,

@@ -71,7 +71,12 @@ fn facts(check: &Check, now_ms: u64) -> String {
     ];
     facts.extend(check.bytes.map(|bytes| format!("{} of data", units::bytes(bytes))));
     // PD does not know when a silent store failed, only that it was after this.
-    let is_silent = |code| matches!(code, Code::StoreDown | Code::StoreDisconnected | Code::StoreMaintenance);
+    let is_silent = |code| {
+        matches!(
+            code,
+            Code::StoreDown | Code::StoreDisconnected | Code::StoreMaintenance | Code::HoldExpiring
+        )
+    };
     let is_silent = is_silent(check.cause.as_ref().map_or(check.code, |cause| cause.code));
     let since = if is_silent { "last heartbeat at" } else { "since" };
     let age = |at_ms| units::duration(now_ms.saturating_sub(at_ms));

@@ -64,9 +64,12 @@ impl Cipher {
     /// The file cannot be read or replaced. It then stays as it was.
     pub fn rewrite_file(&self, path: &Path) -> io::Result<()> {
         let file = fs::read(path)?;
-        let is_encrypted = self.can_decrypt() && file.windows(MAGIC.len()).any(|part| part == MAGIC);
+        // A power cut can leave zeros in place of the first frame. Any other plain file may hold the magic bytes as data.
+        let is_torn = file.first() == Some(&0) && file.windows(MAGIC.len()).any(|part| part == MAGIC);
+        let is_encrypted = self.can_decrypt() && (file.starts_with(MAGIC) || is_torn);
         let plain = if is_encrypted { self.intact_frames(&file) } else { file };
         crate::replace(path, &self.frames(&plain))
+            .inspect_err(|_| drop(fs::remove_file(path.with_added_extension("draft"))))
     }
 
     fn intact_frames(&self, mut file: &[u8]) -> Vec<u8> {
@@ -165,14 +168,15 @@ mod tests {
     fn a_rewrite_can_be_repeated_and_undone() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
-        fs::write(&path, "text").unwrap();
+        let text = [b"a key with ", &MAGIC[..]].concat();
+        fs::write(&path, &text).unwrap();
         for cipher in [cipher(&[1]), cipher(&[1]), cipher(&[1, 2])] {
             cipher.rewrite_file(&path).unwrap();
-            assert_eq!(cipher.intact(fs::read(&path).unwrap()), b"text");
+            assert_eq!(cipher.intact(fs::read(&path).unwrap()), text);
         }
         for _ in 0..2 {
             cipher(&[2]).only_decrypting().rewrite_file(&path).unwrap();
-            assert_eq!(fs::read(&path).unwrap(), b"text");
+            assert_eq!(fs::read(&path).unwrap(), text);
         }
     }
 }

@@ -61,8 +61,7 @@ pub enum DataDirError {
     #[error("data directory {}: {error}", path.display())]
     Key { path: PathBuf, error: KeyError },
     #[error(
-        "cannot convert data directory {} to the settings in security.encryption: {error}. This needs room for a copy of its \
-         largest part, and the next start tries again",
+        "cannot convert data directory {} to the settings in security.encryption: {error}",
         path.display()
     )]
     Conversion { path: PathBuf, error: io::Error },

@@ -41,7 +41,7 @@ pub enum KeyError {
     Malformed(PathBuf),
     #[error(
         "it was encrypted with the master key that was in {}, which is now {state}. Put that key back, or name its file in \
-         security.encryption.master-key.path. To change the key, name a new file and keep the old one for one start",
+         security.encryption.master-key.path",
         path.display()
     )]
     OtherKey { path: PathBuf, state: String },
@@ -50,6 +50,12 @@ pub enum KeyError {
          [security.encryption] again, or set the method to \"plaintext\" to decrypt the data"
     )]
     NotConfigured,
+    #[error(
+        "it is protected by the master key {}, but the configuration names none. Add the section \
+         [security.encryption.master-key] again",
+        .0.display()
+    )]
+    NoMasterKey(PathBuf),
     #[error("its stored keys are damaged")]
     Damaged,
     #[error(transparent)]
@@ -80,8 +86,14 @@ impl Encryption {
         Ok(StoredSecrets { master_key: self.master_key.clone(), secrets })
     }
 
-    /// Tries the configured master key, and then the one in the recorded place.
+    /// Tries the configured master key, and then the one in the recorded place. Settings that would weaken the protection only
+    /// because something is missing from them are rejected.
     pub(crate) fn unlock(&self, stored: &StoredSecrets) -> Result<Unlocked, KeyError> {
+        match (self.is_wanted, &self.master_key, &stored.master_key) {
+            (None, ..) => return Err(KeyError::NotConfigured),
+            (Some(true), None, Some(recorded)) => return Err(KeyError::NoMasterKey(recorded.clone())),
+            _ => {}
+        }
         let bytes = hex::decode(&stored.secrets).map_err(|_| KeyError::Damaged)?;
         let (plain, has_configured_key) = match &stored.master_key {
             None => (bytes, self.master_key.is_none()),
@@ -132,7 +144,8 @@ mod tests {
     fn a_key_file_is_read_as_editors_save_it_and_never_quoted() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");
-        let settings = Encryption { master_key: Some(path.clone()), ..Encryption::default() };
+        let settings =
+            Encryption { is_wanted: Some(true), master_key: Some(path.clone()), ..Encryption::default() };
         let digits = "c7".repeat(32);
         std::fs::write(&path, &digits).unwrap();
         let stored = settings.lock(&[Secret::random(3).unwrap()]).unwrap();

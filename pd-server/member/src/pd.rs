@@ -403,14 +403,8 @@ async fn origin(
 /// Probes get their responses meanwhile, because a conversion can take seconds.
 async fn open_data_dir(config: &Config) -> Result<DataDir, StartError> {
     let (path, name, encryption) = (config.data_dir.clone(), config.name.clone(), config.encryption.clone());
-    match (encryption.is_on(), &encryption.master_key) {
-        (false, _) => {}
-        (true, Some(_)) => {
-            info!("the data is encrypted with AES-256-GCM, whichever mode data-encryption-method names");
-        }
-        (true, None) => warn!(
-            "encryption protects nothing, because its keys are stored in plain text; set security.encryption.master-key"
-        ),
+    if encryption.is_on() {
+        info!("the data is encrypted with AES-256-GCM, whichever mode data-encryption-method names");
     }
     let opened = tokio::task::spawn_blocking(move || DataDir::open_with(&path, &name, &encryption));
     Ok(opened.await.map_err(io::Error::other)??)

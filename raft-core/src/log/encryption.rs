@@ -62,17 +62,8 @@ pub fn rewrite(dir: &Path, cipher: &Cipher) -> Result<()> {
     for left in [&draft, &old].into_iter().filter(|left| left.exists()) {
         fs::remove_dir_all(left)?;
     }
-    disk::create_folder(&draft)?;
-    disk::create_folder(&snapshots)?;
-    let space = Space::for_a_copy(cipher);
-    let (from, to) = (Log::open(&log, &space, Arc::default())?, Log::open(&draft, &space, Arc::default())?);
-    let groups: BTreeSet<u64> = from.engine.raft_groups().into_iter().chain([PROMISES]).collect();
-    groups.into_iter().try_for_each(|group| copy(&from, &to, group).map_err(io::Error::other))?;
-    crate::driver::clear_snapshots(&snapshots, &from)?;
-    drop((from, to));
-    for file in fs::read_dir(&snapshots)?.collect::<io::Result<Vec<_>>>()? {
-        cipher.rewrite_file(&file.path())?;
-    }
+    // The next attempt needs the room.
+    copy_all(&log, &draft, &snapshots, cipher).inspect_err(|_| drop(fs::remove_dir_all(&draft)))?;
     for (from, to) in [(&log, &old), (&draft, &log)] {
         fs::rename(from, to)?;
         sync_folder(dir)?;
@@ -80,6 +71,20 @@ pub fn rewrite(dir: &Path, cipher: &Cipher) -> Result<()> {
     fs::remove_dir_all(&old)?;
     sync_folder(&snapshots)?;
     Ok(sync_folder(dir)?)
+}
+
+fn copy_all(log: &Path, draft: &Path, snapshots: &Path, cipher: &Cipher) -> Result<()> {
+    disk::create_folder(draft)?;
+    disk::create_folder(snapshots)?;
+    let space = Space::for_a_copy(cipher);
+    let (from, to) = (Log::open(log, &space, Arc::default())?, Log::open(draft, &space, Arc::default())?);
+    let groups: BTreeSet<u64> = from.engine.raft_groups().into_iter().chain([PROMISES]).collect();
+    groups.into_iter().try_for_each(|group| copy(&from, &to, group).map_err(io::Error::other))?;
+    crate::driver::clear_snapshots(snapshots, &from)?;
+    for file in fs::read_dir(snapshots)?.collect::<io::Result<Vec<_>>>()? {
+        cipher.rewrite_file(&file.path())?;
+    }
+    Ok(())
 }
 
 fn copy(from: &Log, to: &Log, group: u64) -> raft_engine::Result<()> {

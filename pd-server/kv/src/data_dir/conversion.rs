@@ -21,9 +21,7 @@ pub(super) fn convert(
 ) -> Result<Cipher, DataDirError> {
     let of_keys = |error: KeyError| DataDirError::Key { path: path.to_path_buf(), error };
     let failed = |error: io::Error| DataDirError::Conversion { path: path.to_path_buf(), error };
-    if record.encryption.is_some() && settings.is_wanted.is_none() {
-        return Err(of_keys(KeyError::NotConfigured));
-    }
+
     let unlocked =
         record.encryption.as_ref().map(|stored| settings.unlock(stored)).transpose().map_err(of_keys)?;
     let (mut secrets, has_key) =
@@ -38,6 +36,9 @@ pub(super) fn convert(
     let cipher = |secrets: &[Secret]| Cipher::new(secrets.to_vec(), settings.rotation_period).map_err(failed);
     let converts = record.converting || if is_on { !has_key } else { !secrets.is_empty() };
     if converts {
+        if !record.converting {
+            check_room(path).map_err(failed)?;
+        }
         info!(
             encrypted = is_on,
             "converting the data directory, because the settings of encryption have changed"
@@ -54,6 +55,34 @@ pub(super) fn convert(
         write(path, record).map_err(failed)?;
     }
     cipher(&secrets)
+}
+
+/// Once a conversion has begun, even the way back needs a copy, so it must not begin without room for one.
+fn check_room(path: &Path) -> io::Result<()> {
+    let disk = rustix::fs::statvfs(path)?;
+    let parts = entries(path)?.into_iter().filter(|part| !part.ends_with("reserve"));
+    let largest = parts.map(|part| bytes(&part)).collect::<io::Result<Vec<_>>>()?.into_iter().max();
+    // Encrypted data is longer, and redb grows its file in large steps.
+    let [needed, free] = [2 * largest.unwrap_or(0), disk.f_bavail.saturating_mul(disk.f_frsize)];
+    if free >= needed {
+        return Ok(());
+    }
+    let text = format!(
+        "{} MiB are free, but {} MiB are needed, so nothing was changed",
+        free >> 20,
+        needed.div_ceil(1 << 20)
+    );
+    Err(io::Error::new(io::ErrorKind::StorageFull, text))
+}
+
+/// A directory that cannot be listed, such as `lost+found`, has nothing to convert.
+fn bytes(path: &Path) -> io::Result<u64> {
+    let found = fs::symlink_metadata(path)?;
+    if found.is_dir() {
+        entries(path).unwrap_or_default().iter().map(|entry| bytes(entry)).sum()
+    } else {
+        Ok(found.len())
+    }
 }
 
 fn rewrite(path: &Path, cipher: &Cipher) -> io::Result<()> {
@@ -158,6 +187,7 @@ mod tests {
         let files = || (scene.record(), fs::read(scene.file(ROTATED)).unwrap());
         let before = files();
         assert!(scene.open(None, None).unwrap_err().contains("Add the section"));
+        assert!(scene.open(Some(true), None).unwrap_err().contains("the configuration names none"));
         assert!(scene.open(Some(true), Some("typo")).unwrap_err().contains("cannot read the master key"));
         fs::write(scene.0.path().join("old"), "03".repeat(32)).unwrap();
         assert!(scene.open(Some(true), Some("old")).unwrap_err().contains("old, which is now different"));
@@ -171,6 +201,15 @@ mod tests {
             );
         }
         assert_eq!(files(), before);
+    }
+
+    #[test]
+    fn a_conversion_does_not_begin_without_room() {
+        let scene = Scene::new();
+        let before = scene.record();
+        fs::File::create(scene.file(REGIONS)).unwrap().set_len(8 << 40).unwrap();
+        assert!(scene.open(Some(true), Some("old")).unwrap_err().contains("MiB are needed"));
+        assert_eq!((scene.record(), scene.open(None, None).unwrap()), (before, b"line".to_vec()));
     }
 
     #[test]

@@ -12,7 +12,7 @@ pub(super) const METHOD: &str = "security.encryption.data-encryption-method";
 pub(super) fn read(
     own: &member_config::Encryption,
     stated: &Stated,
-    mistakes: &[String],
+    mistakes: &mut Vec<String>,
 ) -> Result<Encryption, ConfigError> {
     let (key, is_on) = (&own.master_key, own.data_encryption_method != "plaintext");
     let has_file = key.r#type == "file" && !key.path.is_empty();
@@ -23,11 +23,18 @@ pub(super) fn read(
             .filter(|period| !period.is_zero())
             .unwrap_or_else(|| member_config::Encryption::default().data_key_rotation_period.0),
     };
+    let lacks_method = encryption.is_wanted.is_none() && has_file;
+    let is_about_it = |mistake: &&String| mistake.contains("encryption") || mistake.contains("master-key");
+    if let Some(mistake) = mistakes.iter().find(is_about_it).filter(|_| is_on || lacks_method) {
+        return Err(ConfigError(mistake.clone()));
+    }
+    if lacks_method {
+        mistakes.push(format!("security.encryption.master-key: nothing is encrypted without {METHOD}"));
+    } else if is_on && !has_file {
+        mistakes.push(format!("{METHOD}: it protects nothing without a master key, because the data keys are stored in plain text"));
+    }
     if !is_on {
         return Ok(encryption);
-    }
-    if let Some(mistake) = mistakes.iter().find(|mistake| mistake.contains("security.encryption.")) {
-        return Err(ConfigError(mistake.clone()));
     }
     let (kind, path) = ("security.encryption.master-key.type", "security.encryption.master-key.path");
     match (key.r#type.as_str(), key.path.is_empty()) {

@@ -182,7 +182,6 @@ impl Config {
         let mut own = MemberConfig::read(stated.iter().chain(&flagged))?;
         let tls = security::tls(&own.security)?;
         let rules = security::rules(&own.security.roles, &tls)?;
-        let encryption = encryption::read(&own.security.encryption, &stated, &file.mistakes)?;
         let redaction = security::redaction(&own.security.redact_info_log)?;
         let folder = flags.data_dir.clone().or_else(|| own.data_dir.as_ref().map(PathBuf::from));
         let folder = folder.filter(|folder| *folder != Path::new(""));
@@ -337,6 +336,7 @@ impl Config {
         let mut without_effect = file.without_effect();
         without_effect.extend(flags.without_effect());
         let mut file_mistakes = file.mistakes.clone();
+        let encryption = encryption::read(&own.security.encryption, &stated, &mut file_mistakes)?;
         let dashboard = dashboard_config(flags, &own.dashboard, &mut file_mistakes)?;
 
         own.client_urls = Some(join_urls(&client_urls));

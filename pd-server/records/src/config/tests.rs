@@ -307,6 +307,16 @@ fn errors_name_the_setting_and_the_expected_value() {
             "[security.encryption]\ndata-encryption-method = 'aes128-ctr'\nmaster-key = { type = 'file', path = '/no/key' }",
             "/no/key",
         ),
+        (
+            "",
+            "[security.encryption]\nmethod = 'aes128-ctr'\nmaster-key = { type = 'file', path = '/k' }",
+            "unknown key",
+        ),
+        (
+            "",
+            "[security]\nencryption.data-encryption-method = 'aes128-ctr'\nmaster-key.type = 'file'",
+            "unknown key",
+        ),
         ("--advertise-client-urls http://a:1/x", "", "advertise-client-urls"),
         ("--join http://127.0.0.1:2379", "", "join: http://127.0.0.1:2379 is this member's own"),
         ("--join http://127.0.0.1:2379,http://127.0.0.1:2380", "", "is this member's own"),

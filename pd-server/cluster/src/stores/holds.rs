@@ -111,8 +111,15 @@ fn release(mut holds: Vec<Hold>, stores: &[u64], holder: &Holder) -> Result<Vec<
     Ok(holds)
 }
 
+/// Whether the holder of `new` has all its stores on hold already. Somebody else's hold does not count, because its stores
+/// may still be running. Nor does one that has ended by the group's clock, which a leader with a slow clock still lists.
+fn is_renewal(holds: &[Hold], new: &Hold) -> bool {
+    let own = || holds.iter().filter(|known| known.by == new.by && known.until_ms > new.since_ms);
+    new.stores.iter().all(|store| own().any(|known| known.stores.contains(store)))
+}
+
 impl Cluster {
-    /// Adds a hold if its stores may stop. It replaces the same person's hold of the same stores.
+    /// Adds a hold if its stores may stop, or if it is a renewal. It replaces the same person's hold of the same stores.
     pub async fn hold(self: Arc<Self>, session: Arc<LeaderSession>, hold: Hold) -> Result<(), HoldError> {
         run_to_completion(async move {
             let _one = self.holds.changing.lock().await;
@@ -120,8 +127,7 @@ impl Cluster {
                 |check: StopCheck| if check.ok { Ok(()) } else { Err(HoldError::Unsafe(Box::new(check))) };
             let (stores, mut holds) = (hold.stores.clone(), self.holds.in_force());
             let selector = hold.selector.clone();
-            let is_renewal =
-                stores.iter().all(|store| holds.iter().any(|known| known.stores.contains(store)));
+            let is_renewal = is_renewal(&holds, &hold);
             holds.retain(|known| known.stores != stores || known.by != hold.by);
             if holds.len() >= HOLDS_MAX {
                 return Err(HoldError::Full);
@@ -209,6 +215,22 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_holder_renews_a_hold_without_a_check() {
+        let hold = |by: &str, stores: &[u64], since_ms| Hold {
+            stores: stores.to_vec(),
+            by: by.to_owned(),
+            since_ms,
+            until_ms: since_ms + 100,
+            ..Hold::default()
+        };
+        let holds = [hold("alice", &[1], 0), hold("alice", &[2], 0), hold("bob", &[3], 0)];
+        assert!(is_renewal(&holds, &hold("alice", &[1, 2], 50)));
+        assert!(!is_renewal(&holds, &hold("bob", &[1], 50)));
+        assert!(!is_renewal(&holds, &hold("alice", &[1, 3], 50)));
+        assert!(!is_renewal(&holds, &hold("alice", &[1], 100)), "it has ended by the group's clock");
+    }
 
     #[test]
     fn a_release_ends_only_the_holds_of_one_holder() {

@@ -76,7 +76,8 @@ async fn holds(session: Session, RawQuery(query): RawQuery) -> V2Result {
 }
 
 /// Reserves stores for a stop, if they may stop. Their leaders move away, and their replicas are not replaced while they are
-/// silent. A second hold of the same stores by the same person replaces the first.
+/// silent. A second hold of the same stores by the same person replaces the first. If that person holds all the stores
+/// already, the hold is granted without a check, so ask `ok-to-stop` before you stop them.
 #[utoipa::path(
     post,
     path = "/pd/api/v2/holds",

@@ -30,6 +30,10 @@ async fn a_hold_moves_leaders_delays_repairs_survives_a_failover_and_expires() -
     ensure!(scene.stores.state().regions.iter().all(|region| region.leader.store_id != 1));
     scene.stores.change(|state| state.regions[0].lagging = Some(lagging));
     scene.until("hold 1 --for 1h", 1, "must not stop").await?;
+    // Only the holder renews a hold without a check.
+    let (url, body) = (&scene.cluster.endpoints()[0], json!({"stores": "1", "for_s": 60, "by": "bob"}));
+    let (status, ..) = http::send(Method::POST, &format!("{url}/pd/api/v2/holds"), &body.to_string()).await?;
+    ensure!(status == 409, "another holder gets {status}");
     scene.stores.change(|state| state.regions[0].lagging = None);
     // Somebody else's short hold must not end the first one.
     scene.until("hold 1 --for 5s --by other", 0, "may stop").await?;

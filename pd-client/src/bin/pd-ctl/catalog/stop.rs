@@ -135,7 +135,8 @@ async fn reserve(session: Session, args: Args) -> Result<Answer, Failure> {
     }
 
     // A hold is renewed without a check, and another store can fail while the leaders move.
-    let is_renewal = hold.stores.iter().all(|store| earlier.holds.iter().any(|it| it.stores.contains(store)));
+    let own = || earlier.holds.iter().filter(|known| known.by == by && known.until_ms > hold.since_ms);
+    let is_renewal = hold.stores.iter().all(|store| own().any(|known| known.stores.contains(store)));
     let unhold = match args.flag("by") {
         Some(by) if by.chars().all(|c| c.is_alphanumeric() || "-_.@".contains(c)) => {
             format!("unhold {typed} --by {by}")

@@ -9,6 +9,7 @@ use pd_kv::keys::Keys;
 use pd_kv::state::{Kv, KvError, Op, run_to_completion};
 use pd_records::tso::WallClock;
 use scheduler::{Planner, StoreId, Time};
+use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use super::selector::of_ids;
@@ -29,6 +30,10 @@ pub enum HoldError {
     NotHeld,
     #[error("these stores are held by {}; to end somebody's hold, name the holder with --by", .0.join(" and "))]
     HeldByOthers(Vec<String>),
+    #[error(
+        "{by}'s hold of these stores has already ended, and they stay on hold until {by}'s hold of {wider} ends"
+    )]
+    Repeated { by: String, wider: String },
     #[error(transparent)]
     Call(#[from] CallError),
 }
@@ -43,24 +48,51 @@ pub enum Holder {
     Unnamed,
 }
 
+/// A hold as it is stored.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Entry {
+    #[serde(flatten)]
+    hold: Hold,
+    /// Stores that stayed in this hold when another hold of the same holder ended. They leave only when this one ends too, so
+    /// that a repeated request does not take them out.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    kept: BTreeSet<u64>,
+}
+
+impl From<Hold> for Entry {
+    fn from(hold: Hold) -> Self {
+        Self { hold, kept: BTreeSet::new() }
+    }
+}
+
 pub(crate) struct Holds {
     /// The group's clock, because a leader whose own clock is ahead would end holds early.
     clock: Arc<WallClock>,
-    stored: ArcSwap<Vec<Hold>>,
+    stored: ArcSwap<Vec<Entry>>,
     /// Held from the check of a change to its write, so that each check sees all earlier holds.
     changing: Mutex<()>,
 }
 
 impl Holds {
     pub fn load(kv: &Kv, keys: &Keys, clock: Arc<WallClock>) -> Result<Self, KvError> {
-        let stored = kv.get(&keys.health(RECORD))?.map(|found| decode(&found.value)).unwrap_or_default();
+        let found = kv.get(&keys.health(RECORD))?;
+        let stored = found.and_then(|found| serde_json::from_slice(&found.value).ok()).unwrap_or_default();
         Ok(Self { clock, stored: ArcSwap::from_pointee(stored), changing: Mutex::default() })
     }
 
     pub fn in_force(&self) -> Vec<Hold> {
-        let now_ms = self.clock.record_ms();
-        self.stored.load().iter().filter(|hold| hold.until_ms > now_ms).cloned().collect()
+        holds_of(&self.entries())
     }
+
+    /// The entries of the holds in force.
+    fn entries(&self) -> Vec<Entry> {
+        let now_ms = self.clock.record_ms();
+        self.stored.load().iter().filter(|it| it.hold.until_ms > now_ms).cloned().collect()
+    }
+}
+
+fn holds_of(entries: &[Entry]) -> Vec<Hold> {
+    entries.iter().map(|it| it.hold.clone()).collect()
 }
 
 pub(crate) fn decode(value: &[u8]) -> Vec<Hold> {
@@ -81,9 +113,10 @@ pub(crate) fn apply(planner: &mut Planner, now: Time, holds: &[Hold], now_ms: u6
 
 /// The holds that remain once `holder` has released `stores`. If the holder has a hold of exactly these stores, only that
 /// one ends, so that a host can be released within a zone that stays on hold.
-fn release(mut holds: Vec<Hold>, stores: &[u64], holder: &Holder) -> Result<Vec<Hold>, HoldError> {
+fn release(mut entries: Vec<Entry>, stores: &[u64], holder: &Holder) -> Result<Vec<Entry>, HoldError> {
+    let is_touched = |hold: &Hold| hold.stores.iter().any(|store| stores.contains(store));
     let holders = |is_meant: &dyn Fn(&Hold) -> bool| {
-        let touched = holds.iter().filter(|hold| hold.stores.iter().any(|store| stores.contains(store)));
+        let touched = entries.iter().map(|it| &it.hold).filter(|hold| is_touched(hold));
         Vec::from_iter(
             touched.filter(|hold| is_meant(hold)).map(|hold| hold.by.clone()).collect::<BTreeSet<_>>(),
         )
@@ -96,19 +129,28 @@ fn release(mut holds: Vec<Hold>, stores: &[u64], holder: &Holder) -> Result<Vec<
         Holder::Unnamed => all.clone(),
     };
     let [by] = &meant[..] else { return Err(HoldError::HeldByOthers(all)) };
-    if let Some(exact) = holds.iter().position(|hold| hold.by == *by && hold.stores == stores) {
-        holds.remove(exact);
-        return Ok(holds);
+    let before = entries.clone();
+    if let Some(exact) = entries.iter().position(|it| it.hold.by == *by && it.hold.stores == stores) {
+        entries.remove(exact);
+        for Entry { hold, kept } in entries.iter_mut().filter(|it| it.hold.by == *by) {
+            kept.extend(hold.stores.iter().filter(|store| stores.contains(store)));
+        }
+        return Ok(entries);
     }
-    for hold in holds.iter_mut().filter(|hold| hold.by == *by) {
+    entries.retain(|it| it.hold.by != *by || !it.hold.stores.iter().all(|store| stores.contains(store)));
+    for Entry { hold, kept } in entries.iter_mut().filter(|it| it.hold.by == *by) {
         let had = hold.stores.len();
-        hold.stores.retain(|store| !stores.contains(store));
+        hold.stores.retain(|store| !stores.contains(store) || kept.contains(store));
         if hold.stores.len() < had {
             hold.selector = of_ids(&hold.stores);
         }
     }
-    holds.retain(|hold| !hold.stores.is_empty());
-    Ok(holds)
+    match before.iter().map(|it| &it.hold).find(|hold| hold.by == *by && is_touched(hold)) {
+        Some(wider) if entries == before => {
+            Err(HoldError::Repeated { by: by.clone(), wider: wider.selector.clone() })
+        }
+        _ => Ok(entries),
+    }
 }
 
 /// Whether the holder of `new` has all its stores on hold already. Somebody else's hold does not count, because its stores
@@ -125,21 +167,21 @@ impl Cluster {
             let _one = self.holds.changing.lock().await;
             let safe =
                 |check: StopCheck| if check.ok { Ok(()) } else { Err(HoldError::Unsafe(Box::new(check))) };
-            let (stores, mut holds) = (hold.stores.clone(), self.holds.in_force());
+            let (stores, mut holds) = (hold.stores.clone(), self.holds.entries());
             let selector = hold.selector.clone();
-            let is_renewal = is_renewal(&holds, &hold);
-            holds.retain(|known| known.stores != stores || known.by != hold.by);
+            let is_renewal = is_renewal(&holds_of(&holds), &hold);
+            holds.retain(|known| known.hold.stores != stores || known.hold.by != hold.by);
             if holds.len() >= HOLDS_MAX {
                 return Err(HoldError::Full);
             }
-            holds.push(hold);
+            holds.push(hold.into());
             if is_renewal {
                 // These stores may have stopped already, and must not lose their hold because of trouble elsewhere.
                 return self.save_holds(&session, Some(holds)).await;
             }
             safe(self.check_stop(&selector, &stores, None).await?)?;
             // Operators went on during that check. From here on they respect the hold, so the second check stays true.
-            let (planned, clock) = (holds.clone(), Arc::clone(&self.wall));
+            let (planned, clock) = (holds_of(&holds), Arc::clone(&self.wall));
             let reserve = self.plan(move |planner, now| {
                 apply(planner, now, &planned, clock.record_ms());
                 planner.stop_input(now)
@@ -161,7 +203,7 @@ impl Cluster {
     ) -> Result<(), HoldError> {
         run_to_completion(async move {
             let _one = self.holds.changing.lock().await;
-            let holds = release(self.holds.in_force(), &stores, &holder)?;
+            let holds = release(self.holds.entries(), &stores, &holder)?;
             self.save_holds(&session, Some(holds)).await
         })
         .await
@@ -172,7 +214,7 @@ impl Cluster {
     pub(crate) async fn drop_expired_holds(&self, session: &LeaderSession) -> Result<(), KvError> {
         // A change that is under way drops them too.
         let Ok(_one) = self.holds.changing.try_lock() else { return Ok(()) };
-        let holds = self.holds.in_force();
+        let holds = self.holds.entries();
         if holds.len() < self.holds.stored.load().len() {
             self.write_holds(session, holds).await
         } else {
@@ -181,7 +223,7 @@ impl Cluster {
     }
 
     /// Writes `holds`, if there are any. In any case, the planner afterwards has the holds that are stored.
-    async fn save_holds(&self, session: &LeaderSession, holds: Option<Vec<Hold>>) -> Result<(), HoldError> {
+    async fn save_holds(&self, session: &LeaderSession, holds: Option<Vec<Entry>>) -> Result<(), HoldError> {
         let written = match holds {
             Some(holds) => self.write_holds(session, holds).await,
             None => Ok(()),
@@ -191,7 +233,7 @@ impl Cluster {
         Ok(written.map_err(CallError::from)?)
     }
 
-    async fn write_holds(&self, session: &LeaderSession, holds: Vec<Hold>) -> Result<(), KvError> {
+    async fn write_holds(&self, session: &LeaderSession, holds: Vec<Entry>) -> Result<(), KvError> {
         let value = serde_json::to_vec(&holds).expect("plain fields are JSON");
         session.writer.run(vec![Op::put(session.keys.health(RECORD), value)]).await?;
         self.holds.stored.store(Arc::new(holds));
@@ -233,6 +275,27 @@ mod tests {
     }
 
     #[test]
+    fn a_repeated_release_of_a_host_leaves_the_hold_of_its_zone_whole() {
+        let hold = |selector: &str, stores: &[u64]| Hold {
+            selector: selector.to_owned(),
+            stores: stores.to_vec(),
+            by: "alice".to_owned(),
+            ..Hold::default()
+        };
+        let (zone, alice) = (hold("zone=z1", &[1, 4, 7]), Holder::Named("alice".to_owned()));
+        let left = release(vec![zone.clone().into(), hold("host=h1", &[1]).into()], &[1], &alice).unwrap();
+        // The request may be repeated at the next leader.
+        let record = serde_json::to_vec(&left).unwrap();
+        assert_eq!(decode(&record), [zone]);
+        let left: Vec<Entry> = serde_json::from_slice(&record).unwrap();
+        let again = |stores: &[u64]| release(left.clone(), stores, &alice).map(|left| holds_of(&left));
+        assert!(again(&[1]).unwrap_err().to_string().ends_with("until alice's hold of zone=z1 ends"));
+        assert_eq!(again(&[4]).unwrap(), [hold("1,7", &[1, 7])]);
+        assert_eq!(again(&[1, 4, 7]).unwrap(), []);
+        assert_eq!(again(&[1, 2, 4, 7]).unwrap(), []);
+    }
+
+    #[test]
     fn a_release_ends_only_the_holds_of_one_holder() {
         let hold = |by: &str, user: Option<&str>, stores: &[u64]| Hold {
             selector: of_ids(stores),
@@ -242,10 +305,16 @@ mod tests {
             ..Hold::default()
         };
         let holds = [hold("alice", None, &[1, 2]), hold("alice", None, &[2]), hold("bot", Some("bob"), &[1])];
-        let left = |stores: &[u64], holder| match release(holds.to_vec(), stores, &holder) {
-            Ok(left) => {
-                left.iter().map(|it| format!("{} {}", it.by, it.selector)).collect::<Vec<_>>().join("; ")
-            }
+        let left = |stores: &[u64], holder| match release(
+            holds.clone().map(Entry::from).to_vec(),
+            stores,
+            &holder,
+        ) {
+            Ok(left) => holds_of(&left)
+                .iter()
+                .map(|it| format!("{} {}", it.by, it.selector))
+                .collect::<Vec<_>>()
+                .join("; "),
             Err(error) => error.to_string(),
         };
         let (user, named) = (|name: &str| Holder::User(name.into()), |name: &str| Holder::Named(name.into()));

@@ -131,7 +131,7 @@ async fn hold(session: Session, RawQuery(query): RawQuery, body: Bytes) -> V2Res
     responses(
         (status = 200, description = "The remaining holds", body = HoldList),
         (status = 403, description = "The request comes from a web page, which may only read", body = ApiError),
-        (status = 409, description = "The stores are held by somebody else", body = ApiError),
+        (status = 409, description = "The stores are held by somebody else, or only a wider hold is left", body = ApiError),
         (status = 404, description = "None of the stores is on hold", body = ApiError),
         (status = 400, description = "A parameter is unknown or invalid", body = ApiError),
         (status = 503, description = "No leader", body = ApiError),
@@ -168,9 +168,11 @@ fn rejection(error: HoldError) -> ErrorResponse {
                 .join("; "),
         ),
         HoldError::Full => ErrorResponse::full(error.to_string()),
-        HoldError::HeldByOthers(_) => ErrorResponse::not_possible(error.to_string()),
+        HoldError::HeldByOthers(_) | HoldError::Repeated { .. } => {
+            ErrorResponse::not_possible(error.to_string())
+        }
         HoldError::NotHeld => ErrorResponse::missing("stores", error.to_string()),
-        // The change may have been written, and a second release could then cut into a wider hold.
+        // The change may have been written.
         HoldError::Call(error) => {
             let cause = if matches!(error, CallError::Over) {
                 "the leader has changed".to_owned()

@@ -63,6 +63,9 @@ async fn a_hold_belongs_to_its_holder_and_makes_a_stop_maintenance() -> Result<(
     scene.expect("unhold 4 --by bob", 1, "held by alice").await?;
     scene.expect("unhold 1 --by bob", 0, "still on hold: zone=z1").await?;
     scene.until("events", 0, "bob's hold of store 1 was ended").await?;
+    scene.until("hold 1 --for 1h", 0, "may stop").await?;
+    scene.expect("unhold 1", 0, "still on hold: zone=z1").await?;
+    scene.expect("unhold 1", 1, "until alice's hold of zone=z1 ends").await?;
 
     scene.stores.stop_zone(1);
     scene.until("status", 0, "stores 1 and 4 are down for maintenance").await?;

@@ -255,3 +255,18 @@ fn muted(before: Option<&[u8]>, after: Option<&[u8]>) -> Vec<Event> {
     };
     new.map(|mute| event(EventKind::Config, &text(mute))).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_holder_of_a_store_gets_an_event_that_names_the_store_once() {
+        let hold =
+            |by: &str, until_ms| Hold { stores: vec![1], by: by.to_owned(), until_ms, ..Hold::default() };
+        let before = serde_json::to_vec(&[hold("alice", 200), hold("bob", 50)]).unwrap();
+        let texts: Vec<_> =
+            held(Some(&before), Some(b"[]"), 100).into_iter().map(|event| event.text).collect();
+        assert_eq!(texts, ["alice's hold of store 1 was ended", "bob's hold of store 1 expired"]);
+    }
+}

@@ -56,6 +56,7 @@ pub(crate) fn check_merge(
 ) -> Result<(RegionView, RegionView), Refusal> {
     let (from, into) = (cluster.index.view(source), cluster.index.view(target));
     check_neighbours(cluster, &from, &into)?;
+    check_unheld(cluster, [&from, &into])?;
     for region in [&from, &into] {
         check_healthy(region)?;
         if checker::next_fix(region, cluster, now).is_some() {
@@ -84,14 +85,23 @@ pub(super) fn check_ready(source: &RegionView, target: RegionId, cluster: &Clust
     }
 }
 
-/// Whether the Region can still merge, if it is the source of this step. It cannot after a split between the two Regions, or
-/// if other placement rules or labels begin there now. If the target is unknown, its own operator ends soon.
+/// Whether the Region can still merge, if it is the source of this step. It cannot after a split between the two Regions, if
+/// other placement rules or labels begin there now, or during a hold. If the target is unknown, its own operator ends soon.
 pub(super) fn is_possible(step: &Step, region: &RegionView, cluster: &Cluster) -> bool {
     let target = match step {
         Step::MergeRegion { source, target, .. } if *source == region.meta.id => cluster.index.find(*target),
         _ => None,
     };
-    target.is_none_or(|slot| check_neighbours(cluster, region, &cluster.index.view(slot)).is_ok())
+    target.map(|slot| cluster.index.view(slot)).is_none_or(|target| {
+        check_neighbours(cluster, region, &target).and(check_unheld(cluster, [region, &target])).is_ok()
+    })
+}
+
+/// The source serves nothing while it merges, and may wait for every replica, not just for a majority.
+fn check_unheld(cluster: &Cluster, regions: [&RegionView; 2]) -> Result<(), Refusal> {
+    let mut stores = regions.into_iter().flat_map(|region| region.meta.peers.iter()).map(|peer| peer.store);
+    let held = stores.find(|id| cluster.stores.get(*id).is_some_and(|store| store.held_until.is_some()));
+    held.map_or(Ok(()), |store| Err(Refusal::StoreHeld(store)))
 }
 
 fn check_neighbours(cluster: &Cluster, source: &RegionView, target: &RegionView) -> Result<(), Refusal> {

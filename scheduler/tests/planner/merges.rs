@@ -243,6 +243,25 @@ fn a_merge_ends_when_a_rule_begins_between_its_regions() {
 }
 
 #[test]
+fn regions_do_not_merge_while_one_of_their_stores_is_on_hold() {
+    let mut cluster = SimCluster::new(by_hand(), 1, 3);
+    cluster.add_regions(&[(vec![1, 2, 3], 10), (vec![1, 2, 3], 10)]);
+    cluster.deaf = true;
+    cluster.run(2_000);
+    let request = OperatorRequest::Merge { region: RegionId(1), target: RegionId(2) };
+    cluster.planner.add_operator(cluster.now, request.clone()).unwrap();
+    cluster.planner.handle_holds(cluster.now, &[(StoreId(3), cluster.now.after_ms(60_000))].into());
+    cluster.run(10_000);
+    assert_eq!(cluster.planner.operators().count(), 0);
+    assert_eq!(
+        cluster.planner.add_operator(cluster.now, request.clone()),
+        Err(Refusal::StoreHeld(StoreId(3)))
+    );
+    cluster.run(60_000);
+    cluster.planner.add_operator(cluster.now, request).unwrap();
+}
+
+#[test]
 fn both_operators_of_a_merge_end_together() {
     let mut cluster = cluster_of(by_hand(), 2, 10);
     cluster.deaf = true;

@@ -1,14 +1,21 @@
 //! `ok-to-stop`, `hold` and `unhold`: stop stores without costing a Region its quorum.
 
+mod old_leader;
+#[cfg(test)]
+mod tests;
+
+use std::io::Write;
+use std::pin::pin;
 use std::time::Duration;
 
 use api::{Hold, HoldList, StopCheck};
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::plan::TIMEOUT;
 use super::{author, current_user, duration, selector};
 use crate::answer::Answer;
+use crate::client::LOOK_FIRST;
 use crate::command::{Args, Command, Flag, Work};
 use crate::failure::{FAILED, Failure};
 use crate::request::{ApiRequest, Show, escaped};
@@ -17,11 +24,14 @@ use crate::{units, why};
 
 const HOLDS: &str = "/pd/api/v2/holds";
 const STORES: &str = "<store_id|label=value>...";
+const NO_HOLD: &str = "no hold: ";
 const POLL: Duration = Duration::from_millis(250);
 /// `hold` stops waiting once no leader has moved for this time.
 const STANDSTILL: Duration = Duration::from_secs(15);
 /// Followers count as lagging for a moment after their leader has moved, so a new hold waits this long for a yes.
 const SETTLING: Duration = Duration::from_secs(10);
+/// If `hold` takes longer, it says what an interruption leaves behind.
+const NOTE_AFTER: Duration = Duration::from_secs(1);
 
 pub fn ok_to_stop() -> Command {
     let about = "check whether stores may stop now (exits with 1 if a region or PD would lose its quorum)";
@@ -35,9 +45,14 @@ pub fn ok_to_stop() -> Command {
 
 pub fn hold() -> Command {
     let about = "reserve stores for a stop if that is safe: move their leaders away, and delay the repair of their replicas";
-    Command::new("hold", STORES, about, Work::Flow(|session, args| Box::pin(reserve(session, args))))
-        .flag(Flag::text("for", Some("1h"), "how long to hold them, such as 30m or 2d (at most 7d)"))
-        .flag(Flag::text("by", None, "who is holding them (default: the current user)"))
+    Command::new(
+        "hold",
+        STORES,
+        about,
+        Work::Flow(|session, args| Box::pin(reserve_with_note(session, args))),
+    )
+    .flag(Flag::text("for", Some("1h"), "how long to hold them, such as 30m or 2d (at most 7d)"))
+    .flag(Flag::text("by", None, "who is holding them (default: the current user)"))
 }
 
 pub fn unhold() -> Command {
@@ -53,34 +68,34 @@ pub fn hold_line(hold: &Hold) -> String {
     format!("on hold: {} until {} by {}", hold.selector, units::moment(hold.until_ms), hold.by)
 }
 
-async fn stop_check(session: &Session, args: &Args, query: &str) -> Result<(String, StopCheck), Failure> {
-    let request =
-        ApiRequest::get(format!("/pd/api/v2/ok-to-stop?stores={}{query}", escaped(&selector(args)?)));
+fn ids(stores: &[u64]) -> String {
+    stores.iter().map(u64::to_string).collect::<Vec<_>>().join(",")
+}
+
+async fn stop_check(session: &Session, selector: &str, query: &str) -> Result<(String, StopCheck), Failure> {
+    let request = ApiRequest::get(format!("/pd/api/v2/ok-to-stop?stores={}{query}", escaped(selector)));
     why::read_answer(session, &ApiRequest { timeout: Some(TIMEOUT), ..request }).await
 }
 
 async fn check(session: Session, args: Args) -> Result<Answer, Failure> {
     let max = args.flag("max").map(|max| format!("&max={}", escaped(max))).unwrap_or_default();
-    let (json, check) = stop_check(&session, &args, &max).await?;
-    let (is_safe, mut lines) = match check.batch.filter(|batch| !batch.is_empty()) {
+    let (json, check) = stop_check(&session, &selector(&args)?, &max).await?;
+    let verdict = |check: &StopCheck| -> Vec<String> {
+        let reasons = check.reasons.iter().map(|reason| format!("  {reason}"));
+        [check.summary.clone()].into_iter().chain(reasons).collect()
+    };
+    let (is_safe, mut lines) = match check.batch.as_deref().filter(|batch| !batch.is_empty()) {
         Some(batch) => {
-            let ids = batch.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
-            (
-                true,
-                vec![format!(
-                    "{} of the {} may stop together: {ids}",
-                    batch.len(),
-                    units::count(check.stores.len() as u64, "store")
-                )],
-            )
+            let all = units::count(check.stores.len() as u64, "store");
+            let mut lines = vec![format!("{} of the {all} may stop together: {}", batch.len(), ids(batch))];
+            // The first response gives reasons only for the whole selection, but the batch may need a warning about its hosts.
+            let (_, own) = stop_check(&session, &ids(batch), "").await?;
+            if own.ok && !own.reasons.is_empty() {
+                lines.extend(verdict(&own));
+            }
+            (true, lines)
         }
-        None => (
-            check.ok,
-            [check.summary]
-                .into_iter()
-                .chain(check.reasons.iter().map(|reason| format!("  {reason}")))
-                .collect(),
-        ),
+        None => (check.ok, verdict(&check)),
     };
     lines.extend(check.next.iter().map(|next| format!("next: {next}")));
     let answer = Answer::with_json(lines.iter().map(|line| units::plain(line) + "\n").collect(), json);
@@ -95,7 +110,12 @@ async fn end_hold(session: &Session, selector: &str, holder: (&str, &str)) -> Re
         holder.0,
         escaped(holder.1)
     ));
-    Ok(why::read_answer(session, &request.show(Show::Body)).await?.1)
+    match why::read_answer(session, &request.show(Show::Body)).await {
+        Err(failure) if old_leader::lacks(holder.0, &failure) => {
+            old_leader::end_hold(session, selector, holder.1).await
+        }
+        result => Ok(result?.1),
+    }
 }
 
 async fn release(session: Session, args: Args) -> Result<Answer, Failure> {
@@ -105,17 +125,61 @@ async fn release(session: Session, args: Args) -> Result<Answer, Failure> {
     Ok(Answer::words("Success!\n".to_owned() + &lines.collect::<String>()))
 }
 
-async fn reserve(session: Session, args: Args) -> Result<Answer, Failure> {
-    let (for_s, by) = (duration("for", args.flag("for").unwrap_or_default())?.as_secs(), author(&args));
-    let mut body = json!({ "stores": selector(&args)?, "for_s": for_s, "by": by });
-    if by != current_user() {
-        body["user"] = current_user().into();
+/// The selector as PD records it, and the command that ends its hold.
+fn selector_and_unhold(args: &Args) -> Result<(String, String), Failure> {
+    let typed: String = selector(args)?.split_whitespace().collect();
+    let unhold = match args.flag("by") {
+        Some(by) if by.chars().all(|c| c.is_alphanumeric() || "-_.@".contains(c)) => {
+            format!("unhold {typed} --by {by}")
+        }
+        Some(by) => format!("unhold {typed} --by '{}'", by.replace('\'', r"'\''")),
+        None => format!("unhold {typed}"),
+    };
+    Ok((typed, unhold))
+}
+
+/// The note comes in advance, because a signal handler would stay installed for the later commands of this process.
+async fn reserve_with_note(session: Session, args: Args) -> Result<Answer, Failure> {
+    let (_, unhold) = selector_and_unhold(&args)?;
+    let mut reserved = pin!(reserve(session, args, SETTLING));
+    if let Ok(result) = timeout(NOTE_AFTER, &mut reserved).await {
+        return result;
     }
+    let note =
+        format!("do not stop the stores yet. If you interrupt this, end the hold with: pd-ctl {unhold}");
+    // If standard error is closed, the note cannot be shown anywhere.
+    let _ = writeln!(std::io::stderr(), "note: {}", units::plain(&note));
+    reserved.await
+}
+
+async fn request_hold(session: &Session, args: &Args, for_s: u64) -> Result<(String, HoldList), Failure> {
+    let post = async |body| {
+        let request = ApiRequest::post(HOLDS, body).show(Show::Body).with_error_prefix("");
+        why::read_answer(session, &ApiRequest { timeout: Some(TIMEOUT), ..request }).await
+    };
+    let body = json!({ "stores": selector(args)?, "for_s": for_s, "by": author(args) });
+    let mut with_user = body.clone();
+    if author(args) != current_user() {
+        with_user["user"] = current_user().into();
+    }
+    match post(with_user).await {
+        Err(failure) if old_leader::lacks("user", &failure) => post(body).await,
+        result => result,
+    }
+}
+
+async fn reserve(session: Session, args: Args, settling: Duration) -> Result<Answer, Failure> {
+    let (for_s, by) = (duration("for", args.flag("for").unwrap_or_default())?.as_secs(), author(&args));
+    let (typed, unhold) = selector_and_unhold(&args)?;
     let (_, earlier): (_, HoldList) = why::read(&session, HOLDS.to_owned()).await?;
-    let request = ApiRequest::post(HOLDS, body).show(Show::Body).with_error_prefix("no hold: ");
-    let (mut json, list): (_, HoldList) =
-        why::read_answer(&session, &ApiRequest { timeout: Some(TIMEOUT), ..request }).await?;
-    let typed: String = selector(&args)?.split_whitespace().collect();
+    let (mut json, list) = request_hold(&session, &args, for_s).await.map_err(|failure| {
+        if failure.advice.as_deref() != Some(LOOK_FIRST) {
+            return failure.after(NO_HOLD);
+        }
+        failure.advise(format!(
+            "do not stop the stores, although they may be on hold now. Repeat the command, or end the hold with: pd-ctl {unhold}"
+        ))
+    })?;
     let own =
         list.holds.into_iter().zip(list.leaders).rfind(|(hold, _)| hold.selector == typed && hold.by == by);
     let Some((hold, mut leaders)) = own else { return Err(Failure::local("the hold has already ended\n")) };
@@ -137,27 +201,24 @@ async fn reserve(session: Session, args: Args) -> Result<Answer, Failure> {
     // A hold is renewed without a check, and another store can fail while the leaders move.
     let own = || earlier.holds.iter().filter(|known| known.by == by && known.until_ms > hold.since_ms);
     let is_renewal = hold.stores.iter().all(|store| own().any(|known| known.stores.contains(store)));
-    let unhold = match args.flag("by") {
-        Some(by) if by.chars().all(|c| c.is_alphanumeric() || "-_.@".contains(c)) => {
-            format!("unhold {typed} --by {by}")
-        }
-        Some(by) => format!("unhold {typed} --by '{}'", by.replace('\'', r"'\''")),
-        None => format!("unhold {typed}"),
-    };
-    let check = settled_check(&session, &args, if is_renewal { Duration::ZERO } else { SETTLING }).await;
+    let check =
+        settled_check(&session, &selector(&args)?, if is_renewal { Duration::ZERO } else { settling }).await;
     // The stores of a renewed hold may have stopped already, so it stays in any case.
     if !is_renewal && !check.as_ref().is_ok_and(|check| check.ok) {
-        let stores = hold.stores.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
-        let ended = end_hold(&session, &stores, ("by", &by)).await;
+        let ended = end_hold(&session, &ids(&hold.stores), ("by", &by)).await;
         ended.map_err(|failure| {
             failure.advise(format!("the stores must not stop, but may still be on hold: pd-ctl {unhold}"))
         })?;
-        let check = check?;
+        let check = check.map_err(|failure| failure.after(NO_HOLD))?;
         let reasons: Vec<String> =
             [check.summary].into_iter().chain(check.reasons.into_iter().take(1)).collect();
-        return Err(Failure::local(format!("no hold: {}\n", units::plain(&reasons.join("; ")))));
+        return Err(Failure::local(format!("{NO_HOLD}{}\n", units::plain(&reasons.join("; ")))));
     }
-    let check = check?;
+    let check = check.map_err(|failure| {
+        failure.advise(format!(
+            "the hold was renewed, but check before you stop a store: pd-ctl ok-to-stop {typed}"
+        ))
+    })?;
     let state = match leaders {
         _ if !check.ok => check.summary,
         0 if !check.reasons.is_empty() => check.summary,
@@ -174,10 +235,10 @@ async fn reserve(session: Session, args: Args) -> Result<Answer, Failure> {
 }
 
 /// Repeats the check for up to `patience`, until it says yes.
-async fn settled_check(session: &Session, args: &Args, patience: Duration) -> Result<StopCheck, Failure> {
+async fn settled_check(session: &Session, selector: &str, patience: Duration) -> Result<StopCheck, Failure> {
     let deadline = Instant::now() + patience;
     loop {
-        let check = stop_check(session, args, "").await.map(|(_, check)| check);
+        let check = stop_check(session, selector, "").await.map(|(_, check)| check);
         if check.as_ref().is_ok_and(|check| check.ok) || Instant::now() >= deadline {
             return check;
         }

@@ -73,7 +73,7 @@ pub async fn strike(world: &'static World) {
 
 /// Prefers the leader. If the plan spares a majority, all faults go to the first members that were hit.
 fn target(world: &World, victims: &mut Vec<&'static Node>) -> &'static Node {
-    if let Some(store) = one_of(world.nodes(Kind::Store)).filter(|_| percent(75)) {
+    if let Some(store) = one_of(world.nodes(Kind::Store)).filter(|_| !world.plan.has_holds && percent(75)) {
         return store;
     }
     let node = if percent(60) { world.likely_leader() } else { world.any_member() };
@@ -255,7 +255,9 @@ impl Fault {
     fn links(self, world: &World, host: Host) -> Vec<(Host, Host)> {
         let nodes = [Kind::Member, Kind::Store].into_iter().flat_map(|kind| world.nodes(kind));
         let (mut inside, mut outside) = (vec![host], Vec::new());
-        let (joins, is_spared) = (!world.plan.spares_majority && percent(30), percent(30));
+        // A group could include stores, and cut them off from each other.
+        let may_join = !world.plan.spares_majority && !world.plan.has_holds;
+        let (joins, is_spared) = (may_join && percent(30), percent(30));
         for other in nodes.map(|node| node.host).filter(|other| *other != host) {
             if joins && percent(30) {
                 inside.push(other);

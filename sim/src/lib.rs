@@ -3,7 +3,7 @@
 //!
 //! `seeds` starts one process for each seed, in which `run` plays it. `plan` draws what the seed switches on, `faults`
 //! and `operator` disturb the `world`, and each file in `invariants/` has the clients and the checks of one promise. Some seeds
-//! run `drills` instead of random faults.
+//! run `drills` instead of random faults. In runs with holds, the faults spare the stores, which get `store_failures` instead.
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 
@@ -17,6 +17,7 @@ mod plan;
 mod report;
 mod run;
 mod seeds;
+mod store_failures;
 mod world;
 
 use std::process::ExitCode;
@@ -38,6 +39,9 @@ struct Arguments {
     /// Add stores, with splits, merges and moving replicas
     #[arg(long)]
     stores: bool,
+    /// Add stores, and people who put them on hold and stop them; run only the clients that check holds
+    #[arg(long, conflicts_with_all = ["stores", "drill"])]
+    holds: bool,
     /// Run only this drill, and only the clients that measure its pause
     #[arg(long)]
     drill: Option<drills::Drill>,
@@ -62,7 +66,8 @@ impl Arguments {
     /// The flags that a seed needs to play the same way again.
     fn variant(&self) -> Vec<String> {
         let drill = self.drill.map(|drill| format!("--drill={}", faults::name(&drill).replace(' ', "-")));
-        self.stores.then(|| "--stores".to_owned()).into_iter().chain(drill).collect()
+        let switches = [self.stores.then_some("--stores"), self.holds.then_some("--holds")];
+        switches.into_iter().flatten().map(str::to_owned).chain(drill).collect()
     }
 }
 

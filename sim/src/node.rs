@@ -9,7 +9,9 @@ use parking_lot::Mutex;
 use pd_kv::PD_GROUP;
 use pd_records::config::{Config, Flags};
 use raft_core::{GroupStatus, Lease};
-use sim_os::Host;
+use sim_os::{Crash, Host};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::runtime::Builder;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
@@ -53,6 +55,8 @@ pub struct State {
     pub is_gone: bool,
     /// The next start follows the end of the process immediately.
     is_restarting: bool,
+    /// The number of [`KeptDown`] that prevent the next start.
+    kept_down: u32,
     /// The member's part of the Raft group, from the last process that got that far.
     pub raft: Option<RaftView>,
     stop: Option<oneshot::Sender<()>>,
@@ -62,6 +66,15 @@ impl State {
     /// [`State::raft`], unless it is from an earlier process.
     pub fn running_raft(&self) -> Option<&RaftView> {
         self.raft.as_ref().filter(|raft| raft.start == self.starts)
+    }
+}
+
+/// The process is not started again until this is dropped.
+pub struct KeptDown(&'static Node);
+
+impl Drop for KeptDown {
+    fn drop(&mut self) {
+        self.0.state.lock().kept_down -= 1;
     }
 }
 
@@ -86,6 +99,19 @@ impl Node {
     /// The address for clients.
     pub fn address(&self) -> String {
         address(self.kind, self.host)
+    }
+
+    /// Sends an HTTP request, and returns the status code and the body.
+    pub async fn exchange(&self, request: &str, body: &str) -> Option<(u16, String)> {
+        let head = format!("{request} HTTP/1.1\r\nhost: {}\r\nconnection: close", self.address());
+        let (mut stream, mut response) = (TcpStream::connect(self.address()).await.ok()?, String::new());
+        let request = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        stream.write_all(request.as_bytes()).await.ok()?;
+        stream.read_to_string(&mut response).await.ok()?;
+        Some((
+            response.split(' ').nth(1)?.parse().ok()?,
+            response.split_once("\r\n\r\n")?.1.trim().to_owned(),
+        ))
     }
 
     pub fn advertised_peer_url(&self, plan: &Plan) -> String {
@@ -148,12 +174,25 @@ impl Node {
             if !std::mem::take(&mut self.state.lock().is_restarting) {
                 world.endure(if percent(25) { millis(4_000, 20_000) } else { millis(10, 4_000) }).await;
             }
+            while self.state.lock().kept_down > 0 {
+                sleep(SUPERVISION_INTERVAL).await;
+            }
         }
+    }
+
+    /// Ends the process with a crash, or else with `SIGTERM`.
+    pub fn keep_down(&'static self, crash: Option<Crash>) -> KeptDown {
+        self.state.lock().kept_down += 1;
+        if self.host.is_running() {
+            self.state.lock().is_restarting = true;
+            crash.map_or_else(|| self.terminate(), |crash| self.host.crash(crash));
+        }
+        KeptDown(self)
     }
 
     pub fn kill_and_restart(&self) {
         self.state.lock().is_restarting = true;
-        self.host.crash(sim_os::Crash::Kill);
+        self.host.crash(Crash::Kill);
     }
 
     fn start(&'static self, plan: &'static Plan, flags: [String; 2]) {

@@ -50,6 +50,14 @@ impl Command {
                 | Self::Resign
         )
     }
+
+    /// Whether it neither adds nor removes a member or store.
+    pub fn keeps_nodes(self) -> bool {
+        !matches!(
+            self,
+            Self::AddMember | Self::RemoveMember | Self::ReplaceMember | Self::AddStore | Self::DrainStore
+        )
+    }
 }
 
 /// Gives commands until the calm begins, and completes the last one.

@@ -16,6 +16,7 @@ use crate::faults::Fault;
 use crate::invariants::store_keys::KEYS_PER_WRITER;
 use crate::operator::Command;
 use crate::report;
+use crate::store_failures::StoreFailure;
 
 #[derive(Debug)]
 pub struct Plan {
@@ -30,6 +31,9 @@ pub struct Plan {
     pub drills: Vec<Drill>,
     /// Only the clients take part that judge availability.
     pub is_bare: bool,
+    /// People put stores on hold and stop them. `faults` then strike only members, and stores have `store_failures`.
+    pub has_holds: bool,
+    pub store_failures: Vec<StoreFailure>,
     /// Members advertise the names of their hosts.
     pub has_names: bool,
     /// Each start of a member may set another `election-interval`.
@@ -71,6 +75,24 @@ impl Plan {
         }
     }
 
+    pub fn with_holds() -> Self {
+        let mut plan = Self::with_faults(true);
+        plan.faults.retain(|fault| *fault != Fault::Blackout);
+        plan.faults.extend(percent(40).then_some(Fault::ClockJump));
+        plan.commands.retain(|command| command.keeps_nodes());
+        Self {
+            stores: rand::random_range(3..=6),
+            length: millis(30_000, 45_000),
+            is_bare: true,
+            has_holds: true,
+            store_failures: StoreFailure::value_variants().iter().copied().filter(|_| percent(30)).collect(),
+            // PD must be up often enough to grant holds, and can outvote only one wrong clock.
+            fault_interval: millis(2_000, 10_000),
+            has_many_wrong_clocks: false,
+            ..plan
+        }
+    }
+
     fn with_faults(has_stores: bool) -> Self {
         let share = rand::random_range(15..80);
         let mut faults: Vec<_> = Fault::value_variants().iter().copied().filter(|_| percent(share)).collect();
@@ -93,6 +115,8 @@ impl Plan {
             faults,
             drills: Vec::new(),
             is_bare: false,
+            has_holds: false,
+            store_failures: Vec::new(),
             has_names: false,
             has_mixed_timeouts: percent(25),
             fault_interval: millis(200, 3_000),

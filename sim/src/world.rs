@@ -16,8 +16,6 @@ use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{BootstrapRequest, ErrorType, GetMembersRequest, RequestHeader};
 use raft_core::Role;
 use sim_os::Host;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{sleep, timeout};
@@ -299,22 +297,9 @@ impl World {
         Some(status)
     }
 
-    /// Sends an HTTP request, and returns the status code and the body.
+    /// [`Node::exchange`] with limited patience.
     pub async fn exchange(&self, node: &Node, request: &str, body: &str) -> Option<(u16, String)> {
-        let head = format!("{request} HTTP/1.1\r\nhost: {}\r\nconnection: close", node.address());
-        let exchange = async {
-            let (mut stream, mut response) = (TcpStream::connect(node.address()).await.ok()?, String::new());
-            stream
-                .write_all(format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).as_bytes())
-                .await
-                .ok()?;
-            stream.read_to_string(&mut response).await.ok().map(|_| response)
-        };
-        let response = self.attempt(exchange).await??;
-        Some((
-            response.split(' ').nth(1)?.parse().ok()?,
-            response.split_once("\r\n\r\n")?.1.trim().to_owned(),
-        ))
+        self.attempt(node.exchange(request, body)).await?
     }
 }
 

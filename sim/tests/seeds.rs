@@ -33,6 +33,14 @@ fn stores_keep_their_promises() {
     );
 }
 
+#[test]
+fn stores_stop_safely_under_holds() {
+    holds(
+        "--seeds 2 --jobs 1 --holds",
+        &["holds granted", "holds rejected", "stop of a held store", "writes during stops"],
+    );
+}
+
 macro_rules! drills {
     ($($name:ident: $drill:literal,)*) => {$(
         #[test]

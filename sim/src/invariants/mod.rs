@@ -2,6 +2,7 @@
 
 mod drains;
 mod gc;
+mod holds;
 mod ids;
 mod leases;
 pub mod linearizable;
@@ -14,6 +15,7 @@ mod regions;
 pub mod replicas;
 mod rules;
 pub mod service;
+pub mod stops;
 pub mod store_keys;
 mod timestamps;
 mod watches;
@@ -29,6 +31,9 @@ use crate::world::World;
 /// Starts the clients, which end with their final checks. Those that cost many calls take part only in some runs.
 pub fn start(world: &'static World) -> Vec<(&'static str, JoinHandle<()>)> {
     one_leader::check_leases(world);
+    if world.plan.has_holds {
+        return vec![("holds", spawn_local(holds::check(world).boxed_local()))];
+    }
     let has_stores = world.plan.stores > 0;
     let sometimes = || !world.plan.is_bare && percent(if has_stores { 40 } else { 60 });
     let keys = linearizable::Keys::new();

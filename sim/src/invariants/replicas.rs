@@ -44,7 +44,7 @@ pub async fn check(world: &'static World) {
 }
 
 /// In a joint membership, the smaller of the two groups.
-fn voters(region: &Region) -> usize {
+pub fn voters(region: &Region) -> usize {
     let count = |role| region.peers.iter().filter(|peer| peer.role() == role).count();
     count(PeerRole::Voter) + count(PeerRole::IncomingVoter).min(count(PeerRole::DemotingVoter))
 }

@@ -23,7 +23,7 @@ const FEW = 6;
 /** @param {() => Store[]} read sorted by ID @param {import("./tile.js").Colour} colour */
 export function clusterPicture(read, colour) {
   const all = computed(read);
-  const size = computed(() => SIZES.find(([, most]) => all.value.length <= most)?.[0]);
+  const size = computed(() => all.value.length && SIZES.find(([, most]) => all.value.length <= most)?.[0]);
   const moving = computed(moves);
   // An even load fills half of each tile, so that it does not look like a limit.
   const fullLoad = computed(() => {
@@ -45,6 +45,8 @@ export function clusterPicture(read, colour) {
   const point = (/** @type {Event} */ event) => (pointed.value = Number(tileOf(event)?.dataset.store) || pointed.peek());
   const picture = () => {
     const name = size.value;
+    // An empty picture would build a card for each store when the stores arrive, before it gets its new size.
+    if (!name) return "";
     /** @type {Tile} */
     const tile = (item) => (name === "cards" ? card(item, scale, () => moving.value) : square(item, scale, name === "numbered"));
     const byHost = perHost.value > 0;

@@ -3,6 +3,7 @@
 
 mod careless;
 mod changefeed;
+mod clients;
 mod comparison;
 mod deployment;
 mod failover;

@@ -87,7 +87,8 @@ function act(key) {
     case "Enter":
       return follow(row?.dataset.open ?? row?.querySelector("a")?.getAttribute("href"));
     case "w":
-      return follow(row?.dataset.why ?? whyHere());
+      // A small tile is not a row, because j and k would have to pass a thousand of them.
+      return follow(document.activeElement?.closest("[data-why]")?.getAttribute("data-why") ?? whyHere());
     case "y":
       copyLink();
       return true;

@@ -21,7 +21,7 @@ const NAMES = new Intl.Collator("en", { numeric: true });
 
 /** The stores by the values of a label, sorted by name. @param {Store[]} stores @param {string | null} label @returns {Zone[]} */
 export function zones(stores, label) {
-  const groups = [...groupBy(stores, ({ row }) => (label && row.labels[label]) || "")];
+  const groups = [...groupBy(stores, ({ row }) => (label && Object.hasOwn(row.labels, label) ? row.labels[label] : ""))];
   return groups
     .sort(([a], [b]) => Number(!a) - Number(!b) || NAMES.compare(a, b))
     .map(([value, stores]) =>

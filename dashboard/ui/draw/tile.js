@@ -48,6 +48,7 @@ function attributes(item, scale) {
   return {
     href: `#/store/${id}`,
     "data-store": id,
+    "data-why": `#/store/${id}?why=1`,
     "data-severity": () => it().severity,
     "data-icon": () => it().icon,
     class: () => (it().level === undefined ? "tile" : "tile level"),
@@ -72,7 +73,7 @@ export function card(item, scale, moves) {
   };
   return h(
     "a",
-    { ...attributes(item, scale), "data-row": `store ${id}`, "data-open": `#/store/${id}`, "data-why": `#/store/${id}?why=1` },
+    { ...attributes(item, scale), "data-row": `store ${id}`, "data-open": `#/store/${id}` },
     h("span", { class: "name" }, h("b", null, `Store ${id}`), h("span", { class: "host-name" }, () => item.value.row.labels.host ?? item.value.row.address)),
     h("span", { class: "states" }, storeState(() => item.value), moving("from", "out", "drain"), moving("to", "in", "join")),
     h("span", null, "Disk"),

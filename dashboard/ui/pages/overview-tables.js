@@ -24,10 +24,11 @@ export function section() {
   const regions = () => [writes, reads].flatMap((it) => it.answer.value?.hottest ?? []);
   const title = () => (regions().length && !regions().some((it) => it.table) ? "Hottest Regions" : "Hottest tables");
   const note = () => {
-    if (!writes.answer.value) return "";
-    return regions().length ? h("p", { class: "explained" }, "Peak load per Region in the last 15 min") : empty("No load in the last 15 min.");
+    if (regions().length) return h("p", { class: "explained" }, "Peak load per Region in the last 15 min");
+    return writes.answer.value && reads.answer.value ? empty("No load in the last 15 min.") : "";
   };
-  const box = panel(title, pending(writes), () => ranking("Writes", writes.answer.value), () => ranking("Reads", reads.answer.value), note);
+  const waiting = () => pending(writes)() || pending(reads)();
+  const box = panel(title, waiting, () => ranking("Writes", writes.answer.value), () => ranking("Reads", reads.answer.value), note);
   effect(() => (box.hidden = writes.absent()));
   return withTools(box, h("a", { href: "#/keys" }, "Heat map"));
 }

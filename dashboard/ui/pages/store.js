@@ -184,11 +184,13 @@ function moves(id) {
 /** Offers nothing that removes a store, because these commands are copied in a hurry. @param {number} id @param {() => Store | undefined} store */
 function commands(id, store) {
   const task = (/** @type {string} */ name, /** @type {string} */ text) => [h("h3", null, name), command(text)];
-  return panel(
+  const box = panel(
     "Commands",
     task("Check whether it may stop", `pd-ctl ok-to-stop ${id}`),
     task("Reserve it for maintenance", `pd-ctl hold ${id} --for 1h`),
     task("List its Regions", `pd-ctl region store ${id}`),
     () => (store()?.row.state === "Offline" ? task("Stop the drain", `pd-ctl store cancel-delete ${id}`) : ""),
   );
+  effect(() => (box.hidden = Boolean(stores.value) && !store()));
+  return box;
 }

@@ -15,7 +15,7 @@ export const RECENT_MS = 60_000;
  */
 export function movesOf(rows, nowMs) {
   const counts = (/** @type {OperatorRow} */ it) =>
-    it.state === "running" || it.state === "waiting" || (it.state === "finished" && nowMs - (it.finished_ms ?? 0) < RECENT_MS);
+    it.state === "running" || (it.state === "finished" && nowMs - (it.finished_ms ?? 0) < RECENT_MS);
   const single = rows.filter(counts).flatMap(({ steps }) => move(steps) ?? []);
   return [...groupBy(single, (it) => `${it.from} ${it.to} ${it.what}`).values()]
     .map((same) => ({ ...same[0], count: same.length }))

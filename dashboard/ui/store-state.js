@@ -9,13 +9,13 @@ import { groupBy, rank, state } from "./parts.js";
 /** @typedef {import("./types.d.ts").Health} Health */
 /** @typedef {keyof import("./types.d.ts").WhyLoad} Measure */
 /** @typedef {{word: string, severity: string, icon?: string}} Condition without an icon, it has that of its severity */
-/** @typedef {{row: StoreRow, conditions: Condition[]}} Store has at least one condition, the worst first */
+/** @typedef {{row: StoreRow, conditions: Condition[]}} Store has at least one condition, the most important first */
 /** @typedef {{measure: Measure, value: number, usual: number}} Overload */
 
 /** A store is overloaded from this many times the load that three quarters of the stores stay within, */
 const OVERLOAD_RATIO = 2;
 /** but only from this load per second, so that an idle cluster has no overloaded store. @type {[Measure, number][]} */
-const OVERLOAD_MIN = [["written_bytes", 2 ** 20], ["read_bytes", 2 ** 20], ["queries", 500]];
+const OVERLOAD_MIN = [["written_bytes", 10 * 2 ** 20], ["read_bytes", 10 * 2 ** 20], ["queries", 5_000]];
 
 export const OVERLOADED = { word: "Overloaded", severity: "attention", icon: "bolt" };
 export const MAINTENANCE = { word: "Maintenance", severity: "planned", icon: "pause" };
@@ -62,6 +62,9 @@ export function overloads(rows) {
   return found;
 }
 
+/** A small tile shows only the first condition, so a mere warning must not hide a stop or a drain. @param {Condition} it */
+const place = (it) => (it === MAINTENANCE || it === PHASES.Removing ? rank("attention") - 0.5 : rank(it.severity));
+
 /** Finds the conditions of each store. @param {StoreRow[]} rows @param {Health | null} status @returns {Store[]} */
 export function assess(rows, status) {
   const held = new Set(status?.holds?.flatMap((hold) => hold.stores));
@@ -78,7 +81,7 @@ export function assess(rows, status) {
     if (liveness !== "Connected") all.push({ word: liveness, severity: !isSilent(row) ? "learning" : held.has(id) ? "planned" : "down" });
     if (overloaded.has(id)) all.push(OVERLOADED);
     if (node_state !== "Serving") all.push(PHASES[node_state] ?? { word: node_state, severity: "learning" });
-    return { row, conditions: all.length ? all.sort((a, b) => rank(a.severity) - rank(b.severity)) : [CONNECTED] };
+    return { row, conditions: all.length ? all.sort((a, b) => place(a) - place(b)) : [CONNECTED] };
   });
 }
 

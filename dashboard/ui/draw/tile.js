@@ -69,7 +69,7 @@ export function card(item, scale, moves) {
   /** @param {"from" | "to"} end @param {string} word @param {string} icon */
   const moving = (end, word, icon) => () => {
     const replicas = moves().reduce((sum, it) => sum + (it[end] === id && it.what === "replica" ? it.count : 0), 0);
-    return replicas ? h("span", { class: "moving", title: `${some(replicas, "replica")} moving ${word}` }, mark("planned", icon), `${count(replicas)} ${word}`) : "";
+    return replicas ? h("span", { class: "moving", title: `${some(replicas, "replica")} moved ${word} in the last minute` }, mark("planned", icon), `${count(replicas)} ${word}`) : "";
   };
   return h(
     "a",

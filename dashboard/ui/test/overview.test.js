@@ -15,6 +15,7 @@ test("operators add up to moves between stores, also for a minute after they hav
   const rows = [
     { state: "running", steps: ["transfer-leader from store 1 to store 2"] },
     { state: "waiting", steps: ["add-learner peer 9 on store 6"] },
+    { state: "running", steps: ["add-learner peer 9 on store 6"] },
     { state: "running", steps: replica },
     { state: "finished", finished_ms: 1, steps: replica },
     { state: "finished", finished_ms: 0, steps: replica },

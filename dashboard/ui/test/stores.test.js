@@ -26,10 +26,16 @@ test("a silent store under a hold is in maintenance, unless a check says worse",
   assert.equal(words(silent, { holds, checks })[0], "Hold expiring degraded");
 });
 
+test("a warning does not hide that a store is stopped or draining", () => {
+  const checks = [{ code: "STORE_LOW_SPACE", severity: "attention", stores: [1] }];
+  assert.deepEqual(words(store(1, "z1", { node_state: "Removing" }), { checks }), ["Draining planned", "Low on space attention"]);
+  assert.equal(words(store(1, "z1", { liveness: "Disconnected" }), { checks, holds: [{ stores: [1] }] })[0], "Maintenance planned");
+});
+
 test("a store is overloaded only with far more load than most, and not in an idle or growing cluster", () => {
   const loaded = (mib, at) => store(at + 1, "z1", { load: { written_bytes: mib * 2 ** 20, read_bytes: 0, queries: 0 } });
   const ids = (...mib) => [...overloads(mib.map(loaded)).keys()];
-  assert.deepEqual([ids(10, 11, 30, 12), ids(10, 11, 20, 12), ids(0, 0, 0.5), ids(9, 9, 9, 0, 0, 0), ids(50)], [[3], [], [], [], []]);
+  assert.deepEqual([ids(10, 11, 30, 12), ids(10, 11, 20, 12), ids(0, 0, 5), ids(19, 19, 19, 0, 0, 0), ids(50)], [[3], [], [], [], []]);
   const tiflash = { ...loaded(90, 3), labels: { engine: "tiflash" } };
   assert.equal(overloads([...[10, 10, 10].map(loaded), tiflash]).size, 0);
 });

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use api::{Figure, OperatorRate, OperatorRow, OperatorState, StoreRow, StoreState, TimestampState, View};
 use dashboard::Depth;
+use input::number_text::grouped;
 use pd_cluster::app_state::AppState;
 use pd_cluster::health::why::load::store_loads;
 use pd_cluster::{Cluster, KnownStore, OperatorCounts, PlannerQueries, Stores};
@@ -173,6 +174,9 @@ fn figures(rates: Rates, snapshot: &ClusterSnapshot) -> Vec<Figure> {
     let load = |read: fn(api::WhyLoad) -> u64| {
         stores.clone().filter_map(|row| row.load).map(|load| read(load) as f64).reduce(|sum, it| sum + it)
     };
+    let mut of_stores = format!("of {}", grouped(stores.clone().count() as u64));
+    let draining = stores.clone().filter(|row| row.state == StoreState::Offline).count() as u64;
+    of_stores.extend((draining > 0).then(|| format!(", and {} draining", grouped(draining))));
     let of_all = || Some("sum of all stores".to_owned());
     vec![
         figure("timestamps", "Timestamps", "/s", rates.timestamps, p99),
@@ -180,7 +184,7 @@ fn figures(rates: Rates, snapshot: &ClusterSnapshot) -> Vec<Figure> {
         figure("written", "Writes", "bytes/s", load(|load| load.written_bytes), of_all()),
         figure("read", "Reads", "bytes/s", load(|load| load.read_bytes), of_all()),
         figure("regions", "Regions", "", count(snapshot.regions), None),
-        figure("stores_up", "Stores up", "", count(up), Some(format!("of {}", stores.count()))),
+        figure("stores_up", "Stores up", "", count(up), Some(of_stores)),
         figure("used", "Used", "bytes", Some(used).filter(|_| silent == 0), of_capacity),
         figure("operators", "Operators running", "", count(snapshot.operator_count), of_operators),
     ]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tests::real::{ANY_CODE, Scenario};
+use tests::real::{ANY_CODE, DEADLINE, Scenario};
 use tokio::time::sleep;
 
 use crate::prometheus::Prometheus;
@@ -24,7 +24,7 @@ async fn a_rolling_restart_with_holds_fires_no_alert_but_a_second_failure_does()
         let hold = format!("hold {} --for 1h", stores[index]);
         scenario.until("the hold", async || scenario.pd.run(&hold).await).await?;
         scenario.expect(&["STORE_MAINTENANCE"]);
-        scenario.tikv[index].process.request_stop()?;
+        scenario.tikv[index].process.stop(DEADLINE)?;
         scenario.reports("STORE_MAINTENANCE").await?;
         scenario.progress().await
     };

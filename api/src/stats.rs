@@ -20,7 +20,7 @@ pub struct Figure {
     pub name: String,
     /// The name for people.
     pub label: String,
-    /// `/s`, `bytes`, or empty for a count.
+    /// `/s`, `bytes`, `bytes/s`, or empty for a count.
     pub unit: String,
     /// The current value.
     pub value: Option<f64>,

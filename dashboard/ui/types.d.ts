@@ -93,7 +93,7 @@ export interface Figure {
   series: (number | null)[] | null;
   /** Time between two values of `series`, in milliseconds. */
   step_ms: number;
-  /** `/s`, `bytes`, or empty for a count. */
+  /** `/s`, `bytes`, `bytes/s`, or empty for a count. */
   unit: string;
   /** The current value. */
   value: number | null;

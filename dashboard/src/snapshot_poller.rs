@@ -31,7 +31,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(4);
 /// Holds the newest snapshot and triggers new reads.
 pub struct SnapshotPoller {
     newest: watch::Sender<Arc<Snapshot>>,
-    /// Start of the last read that included stores and operators. `None` before the first.
+    /// Start of the last read for a request or a stream. `None` before the first.
     last_full_read: parking_lot::Mutex<Option<Instant>>,
     /// Number of open streams.
     streams: AtomicUsize,
@@ -180,7 +180,8 @@ impl SnapshotPoller {
             series.sample(read.view.as_ref().map_or(&[][..], |view| &view.figures));
         }
         let next = self.newest.borrow().after(read, series, sampled.figures);
-        if depth == Depth::Rows {
+        // A sample for the charts does not count, so the first request after a pause sees the changes just before it.
+        if depth == Depth::Rows && self.is_watched() {
             *self.last_full_read.lock() = Some(began);
         }
         self.newest.send_replace(Arc::new(next));

@@ -18,6 +18,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tower::ServiceExt;
 
+use crate::snapshot_poller::{INTERVAL, SnapshotPoller};
 use crate::{Dashboard, Depth, Options, Source, SourceView, check_prefix};
 
 pub(crate) fn health(verdict: Severity) -> Health {
@@ -394,6 +395,15 @@ async fn stores_are_sampled_from_the_start() {
         let stats = bed.json(&format!("/pd/api/v2/stats?store={store}&series=used")).await;
         assert_eq!(stats["figures"][0]["series"].as_array().unwrap().last().unwrap().as_f64(), used);
     }
+}
+
+#[tokio::test]
+async fn a_request_sees_a_change_that_followed_a_sample_for_the_charts() {
+    let (source, poller) = (Arc::<TestSource>::default(), SnapshotPoller::new());
+    tokio::spawn(Arc::clone(&poller).run(Arc::clone(&source) as _, CancellationToken::new()));
+    tokio::time::sleep(INTERVAL).await;
+    *source.view.lock() = Some(a_view(Vec::new()));
+    assert!(poller.fresh(30 * INTERVAL).await.cluster.is_some());
 }
 
 #[tokio::test]

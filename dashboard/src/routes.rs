@@ -182,7 +182,7 @@ async fn members(
     tag = "cluster",
     params(
         ("series" = Option<String>, Query, description = "Names of the requested figures, separated by commas"),
-        ("store" = Option<u64>, Query, description = "The figures of this store. Their values are null for the times when it was not connected."),
+        ("store" = Option<usize>, Query, description = "The figures of this store. Their values are null for the times when it was not connected."),
     ),
     responses(
         (status = 200, description = "The figures as the leader saw them at `as_of_ms`", body = Stats),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use futures::TryFutureExt;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
@@ -68,6 +69,7 @@ impl Sessions {
         self.add(lease);
         let has_won = Arc::<AtomicBool>::default();
         let campaign = campaign(Arc::clone(&self.members), election.to_vec(), lease, Arc::clone(&has_won));
+        let campaign = campaign.inspect_err(|error| eprintln!("a campaign has failed: {error:#}"));
         Ok(Rival { lease, has_won, campaign: tokio::spawn(campaign) })
     }
 }
@@ -140,7 +142,8 @@ async fn campaign(
             continue;
         };
         let mut stream = connection.stream(&rpc);
-        stream.send(crate::replay::dynamic::from_json(&rpc.request, &request)?).await?;
+        // Sending fails if the member is gone already. The stream's next event then has the status.
+        let _ = stream.send(crate::replay::dynamic::from_json(&rpc.request, &request)?).await;
         stream.close();
         match stream.next().await {
             Some(crate::replay::dynamic::StreamEvent::Answer(won)) => {

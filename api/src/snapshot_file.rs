@@ -276,9 +276,9 @@ mod tests {
             assert!(check_snapshot(changed.as_slice()).is_err(), "byte {at}");
         }
         let mut newer = file;
-        newer[11] = 2;
+        newer[11] = 3;
         let error = check_snapshot(newer.as_slice()).unwrap_err().to_string();
-        assert_eq!(error, "its version is 2, this program knows 1");
+        assert_eq!(error, "its version is 3, this program knows 1 and 2");
     }
 
     #[test]

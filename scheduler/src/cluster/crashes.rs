@@ -13,6 +13,8 @@ const DOUBLINGS_MAX: u64 = 4;
 const FLAPPING_MIN: usize = 3;
 const FLAPPING_MS: u64 = 3_600_000;
 const FAILURES_MAX: usize = 100;
+/// A store that reports this long after the end of its hold or eviction has failed all the same, in ms.
+const LATE_MS: u64 = 20_000;
 
 /// The unplanned restarts of one store.
 #[derive(Clone, Debug, Default)]
@@ -22,9 +24,9 @@ pub(crate) struct Crashes {
     /// The end of the wait after the last one.
     trusted_at: Time,
     is_waiting: bool,
-    /// A stop was announced since the last heartbeat. Tools end an eviction as soon as the new process listens, which can
-    /// be before its first heartbeat.
-    is_stop_planned: bool,
+    /// When the store was last allowed to stop, since its last heartbeat. Tools end an eviction as soon as the new process
+    /// listens, which can be before its first heartbeat.
+    planned_until: Option<Time>,
     /// When the store came back from its latest crashes and unplanned silences, the oldest first.
     failures: Vec<Time>,
 }
@@ -32,13 +34,14 @@ pub(crate) struct Crashes {
 impl Crashes {
     /// Ends a wait that is over. `may_stop` is true during an eviction, a hold or an announced stop.
     pub fn watch(&mut self, may_stop: bool, now: Time) {
-        self.is_stop_planned |= may_stop;
+        self.planned_until = may_stop.then_some(now).or(self.planned_until);
         self.is_waiting = now < self.trusted_at;
     }
 
     pub fn handle_heartbeat(&mut self, has_restarted: bool, was_silent: bool, may_stop: bool, now: Time) {
-        let is_unplanned = !self.is_stop_planned && !may_stop;
-        if is_unplanned && (has_restarted || was_silent) {
+        let is_unplanned = self.planned_until.is_none() && !may_stop;
+        let is_late = !may_stop && self.planned_until.is_some_and(|end| now.ms_since(end) > LATE_MS);
+        if (is_unplanned || is_late) && (has_restarted || was_silent) {
             self.failures.drain(..self.failures.len().saturating_sub(FAILURES_MAX - 1));
             self.failures.push(now);
         }
@@ -46,7 +49,7 @@ impl Crashes {
             self.count = if now.ms_since(self.trusted_at) < FORGIVEN_MS { self.count + 1 } else { 1 };
             self.trusted_at = now.after_ms(self.wait_ms());
         }
-        self.is_stop_planned = false;
+        self.planned_until = None;
         self.watch(may_stop, now);
     }
 

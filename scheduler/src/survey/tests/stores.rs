@@ -200,6 +200,21 @@ fn a_store_that_fails_three_times_flaps_unless_its_stops_were_planned() {
 }
 
 #[test]
+fn a_failure_right_after_the_end_of_a_hold_counts() {
+    let mut scene = Scene::new(3, 5);
+    scene.planner.handle_holds(scene.now, &[(StoreId(3), Time(600_000))].into());
+    scene.pass(10);
+    scene.planner.handle_holds(scene.now, &[].into());
+    for _ in 0..3 {
+        scene.stores = vec![1, 2];
+        scene.pass(30);
+        scene.stores = vec![1, 2, 3];
+        scene.pass(10);
+    }
+    assert_eq!(scene.only().describe().1, "store 3 failed 3 times in the last hour");
+}
+
+#[test]
 fn a_rule_is_not_met_while_its_regions_lack_a_voter() {
     let mut scene = Scene::new(4, 5);
     scene.health();

@@ -56,7 +56,7 @@ spec:
                   matchLabels: {app: store}
       containers:
         - name: store
-          image: placement-driver:0.1.0
+          image: placement-driver:1.0.0
           imagePullPolicy: IfNotPresent
           command: [/store]
           args:

@@ -70,7 +70,7 @@ pub struct Member {
     pub client_urls: Vec<String>,
     /// The version of PD that its program is compatible with, for example `v9.0.0-beta.2`.
     pub binary_version: String,
-    /// Version and build of its program itself, for example `0.1.0+3f2a9c1`. Empty if it does not report them.
+    /// Version and build of its program itself, for example `1.0.0+3f2a9c1`. Empty if it does not report them.
     pub program_version: String,
     pub deploy_path: String,
     /// The commit that its program was built from.

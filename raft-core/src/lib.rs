@@ -8,7 +8,7 @@
 //! 2. Start a [`Runtime`], which owns the threads and the log, with a [`Transport`] such as the one in [`net`].
 //! 3. Create a group with [`Handle::create`], write with [`Handle::propose`], and read after [`Handle::read_index`].
 //!
-//! `examples/replicated_kv.rs` builds a key-value store this way. Comments such as "rule 3" refer to `docs/raft.md`.
+//! `examples/replicated_kv.rs` builds a key-value store this way. Comments such as "rule 3" refer to `docs/internals/raft.md`.
 
 #![warn(missing_docs)]
 

@@ -1,5 +1,5 @@
 //! Deterministic simulation: the production code of members and stores runs with its clients on the simulated operating
-//! system of `sim-os`, while faults strike and an operator changes the cluster. docs/simulation.md describes its use.
+//! system of `sim-os`, while faults strike and an operator changes the cluster. docs/internals/simulation.md describes its use.
 //!
 //! `seeds` starts one process for each seed, in which `run` plays it. `plan` draws what the seed switches on, `faults`
 //! and `operator` disturb the `world`, and each file in `invariants/` has the clients and the checks of one promise. Some seeds

@@ -153,7 +153,7 @@ fn headings(text: &str) -> BTreeSet<String> {
 
 fn pages() -> Result<Vec<DocPage>> {
     let mut pages = Vec::new();
-    for directory in ["", "docs"] {
+    for directory in ["", "docs", "docs/internals"] {
         for entry in std::fs::read_dir(root().join(directory))? {
             let name = entry?.file_name().to_string_lossy().into_owned();
             if name.ends_with(".md") {

@@ -1,4 +1,4 @@
-//! Encodes Regions for the file and for other members. `docs/regions.md` describes the format.
+//! Encodes Regions for the file and for other members. `docs/internals/regions.md` describes the format.
 
 use bytes::Bytes;
 use prost::encoding::decode_varint;

@@ -1,4 +1,4 @@
-//! The file in which a member keeps its Regions over a restart. `docs/regions.md` describes it.
+//! The file in which a member keeps its Regions over a restart. `docs/internals/regions.md` describes it.
 //!
 //! The file only makes a start faster, because stores report their Regions anyway. So changes are written without a
 //! sync, and a damaged part is left out.
